@@ -1,6 +1,6 @@
 //! An echo server and its client, to measure what the socket path costs.
 //!
-//! `echo server ADDR [SHARDS]` echoes what arrives. `echo client ADDR CONNECTIONS SIZE SECONDS`
+//! `socket_echo server ADDR [SHARDS]` echoes what arrives. `socket_echo client ADDR CONNECTIONS SIZE SECONDS`
 //! plays ping-pong on every connection with blocking sockets and prints latency and rate.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "a measuring program")]
 
