@@ -162,7 +162,8 @@ fn the_end_of_a_compacted_log_is_reached_from_each_of_its_offsets() {
     eventually("old values go", || (1..1_000).contains(&bytes()).then_some(()));
     // what is read from memory has not gone
     node.kill();
-    let node = Node::start(data.path(), 1, &settings);
+    // one more pass would merge that end into the segment behind it
+    let node = Node::start(data.path(), 1, &["log.cleaner.enable=false"]);
     let mut connection = node.connect();
     let mut has_met_one_without_records = false;
     for start in 0..BATCHES {
