@@ -134,6 +134,7 @@ fn a_damaged_log_is_refused_with_file_and_position() {
     std::fs::write(&file, bytes).expect("it is writable");
     let said = refused(data.path(), &["millrace.shards=1"]);
     assert!(said.contains("00000000000000000001.wal") && said.contains("corrupt at"), "{said}");
+    assert!(said.contains("millrace cluster remove"), "{said}");
 }
 
 /// Reads the first partition from `offset` to its end, or to an error.

@@ -31,7 +31,7 @@ pub struct RecoveredStream {
 #[derive(Debug, thiserror::Error)]
 pub enum StreamError {
     /// The log itself.
-    #[error(transparent)]
+    #[error("{0}{remedy}", remedy = remedy(.0))]
     Wal(#[from] WalError),
     /// What stands in it.
     #[error(transparent)]
@@ -47,6 +47,16 @@ pub enum StreamError {
         /// What does not parse.
         reason: String,
     },
+}
+
+fn remedy(error: &WalError) -> &'static str {
+    match error {
+        WalError::Corrupt { .. } => {
+            "; if other nodes have its partitions, start an empty node under another node.id and run \
+             `millrace cluster remove` for this one, else restore its data directory"
+        }
+        _ => "",
+    }
 }
 
 const WAL_BLOCK: u64 = storage::wal::FRAME_ALIGNMENT as u64;
