@@ -15,7 +15,7 @@ fn batch(offset: i64) -> Bytes {
 }
 
 #[test]
-fn a_reader_that_was_misled_by_a_wrong_length_finds_what_follows_once_it_is_right() {
+fn a_reader_that_met_a_wrong_length_finds_what_follows_once_it_is_right() {
     runtime::block_on(async {
         let scratch = Scratch::new();
         let log = open(&store(), &scratch.path(), LogConfig::default(), LogState::new(0, NOW));
@@ -29,7 +29,7 @@ fn a_reader_that_was_misled_by_a_wrong_length_finds_what_follows_once_it_is_righ
         let wrong = Bytes::copy_from_slice(&wrong.to_be_bytes());
         file.write_all_at(8, wrong).await.expect("it is written");
         let first = log.read(ReadRequest { bytes_max: 1, ..everything(0) }).await;
-        assert_eq!(first.expect("nobody looks").next_offset, 1);
+        assert!(matches!(first, Err(LogError::Corrupt { position: 0, .. })), "{first:?}");
         let second = log.read(everything(1)).await;
         assert!(matches!(second, Err(LogError::Corrupt { position: 0, .. })), "{second:?}");
         file.write_all_at(8, batches[0].slice(8..12)).await.expect("it is written");

@@ -34,7 +34,7 @@ impl Log {
         Ok(found)
     }
 
-    async fn txn_entries(&self, base: i64) -> Result<Vec<AbortedTransaction>, LogError> {
+    pub(super) async fn txn_entries(&self, base: i64) -> Result<Vec<AbortedTransaction>, LogError> {
         let (active, pending) = {
             let inner = self.inner.borrow();
             let active = inner.state.active;

@@ -2,43 +2,26 @@
 //!
 //! Two passes over the segments before the active one: the first collects the newest offset of each
 //! key, the second writes what stays. Segments that have become small are merged. A group of
-//! segments is replaced in steps that a crash may interrupt anywhere:
-//!
-//! 1. `.cleaned` files are written and synced; found at a start, they are deleted;
-//! 2. they are renamed to `.swap`, the log last. From `.log.swap` on the group is committed, and a
-//!    start finishes the rest; without it, `.swap` files are deleted;
-//! 3. the old segments behind the first are renamed to `.deleted`, and the `.swap` files take the
-//!    place of the first, the log last.
+//! segments is replaced so that a crash may come anywhere (`replacement.rs`).
 //!
 //! What is damaged, and what is before it, is left alone (`soundness.rs`).
 //!
 //! The last batch of each group stays, if only as a header, so that the group ends at the offset
-//! where the next segment begins. Readers notice a replacement by `Inner::generation`, which is odd
-//! while one is under way: then files and what is known of them do not fit each other.
+//! where the next segment begins.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
-use std::time::Duration;
 
-use bytes::Bytes;
 use record::{BatchError, BatchView, Decompressor};
-use runtime::fs::{self, File, OpenOptions};
 
-use super::active_segment::PendingIndexes;
 use super::error::LogError;
-use super::file_names::{CLEANED_SUFFIX, DELETED_SUFFIX, FileKind, SWAP_SUFFIX, with_suffix};
+use super::file_names::FileKind;
 use super::partition_log::{ClosedSegment, Inner, Log};
+use super::replacement::Cleaned;
 use super::segment_scan::SegmentScan;
-use super::state::ActiveState;
 use super::txn_index::AbortedTransaction;
 use crate::cleaner::{BatchFilter, Kept, OffsetMap};
 
 const READ_BYTES: usize = 1 << 20;
-/// What stays is written in pieces of about this size.
-const WRITE_BYTES: usize = 1 << 20;
-
-/// The indexes that go with a `.log`, in the order in which they are renamed.
-const INDEXES: [FileKind; 3] = [FileKind::Index, FileKind::TimeIndex, FileKind::TxnIndex];
 
 /// What a compaction did.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -50,16 +33,6 @@ pub struct Compacted {
     pub segments_after: usize,
     /// Records before this offset have been compared with each other.
     pub cleaned_offset: i64,
-}
-
-/// A segment that is being written anew.
-struct Cleaned {
-    log: File,
-    path: PathBuf,
-    written: u64,
-    buffer: Vec<u8>,
-    active: ActiveState,
-    indexes: PendingIndexes,
 }
 
 /// What there is to compact.
@@ -211,14 +184,12 @@ impl Log {
         producers: &BTreeMap<i64, i64>,
         aborted: &[AbortedTransaction],
     ) -> Result<Option<ClosedSegment>, LogError> {
-        self.check()?;
         let base = group[0].base_offset;
         let end_offset = {
             let inner = self.inner.borrow();
             inner.segment_after(group[group.len() - 1].base_offset).unwrap_or(base)
         };
-        let path = with_suffix(&self.path(base, FileKind::Log), CLEANED_SUFFIX);
-        let mut cleaned = Cleaned::create(path, base).await?;
+        let mut cleaned = Cleaned::create(self, base).await?;
         let interval = self.config().index_interval_bytes;
         let mut changed = group.len() > 1;
         for segment in group {
@@ -247,128 +218,6 @@ impl Log {
         }
         self.finish_cleaned(cleaned, base, group[0].written_ms).await.map(Some)
     }
-
-    async fn finish_cleaned(
-        &self,
-        mut cleaned: Cleaned,
-        base: i64,
-        written_ms: i64,
-    ) -> Result<ClosedSegment, LogError> {
-        cleaned.flush().await?;
-        self.check()?;
-        cleaned.active.add_time_entry(&mut cleaned.indexes);
-        let synced = cleaned.log.sync_data().await;
-        synced.map_err(LogError::io("sync", &cleaned.path))?;
-        let PendingIndexes { index, time_index, txn_index } = cleaned.indexes;
-        for (kind, bytes) in INDEXES.into_iter().zip([index, time_index, txn_index]) {
-            if kind == FileKind::TxnIndex && bytes.is_empty() {
-                continue;
-            }
-            let path = with_suffix(&self.path(base, kind), CLEANED_SUFFIX);
-            let io = |operation| LogError::io(operation, &path);
-            let file = File::open(&path, &OpenOptions::REPLACE).await.map_err(io("create"))?;
-            file.write_all_at(0, Bytes::from(bytes)).await.map_err(io("write"))?;
-            file.sync_data().await.map_err(io("sync"))?;
-        }
-        Ok(ClosedSegment {
-            base_offset: base,
-            bytes: cleaned.written,
-            max_timestamp: Some(cleaned.active.last_time_entry),
-            written_ms,
-        })
-    }
-
-    /// Removes the `.cleaned` files of a group. They are as large as a segment: on a full disk they would take the space
-    /// that retention needs before it can free any.
-    async fn drop_cleaned(&self, base: i64) {
-        if self.check().is_err() {
-            return; // where this log was deleted, a new one of its name may have files of the same names
-        }
-        for kind in INDEXES.into_iter().chain([FileKind::Log]) {
-            let path = with_suffix(&self.path(base, kind), CLEANED_SUFFIX);
-            let doomed = with_suffix(&path, DELETED_SUFFIX);
-            // What cannot be renamed goes when the log is prepared the next time.
-            if fs::rename(&path, &doomed).await.is_ok() {
-                self.store.reaper.add_file(doomed, Duration::ZERO);
-            }
-        }
-    }
-
-    /// Puts a cleaned segment in the place of its group. The caller holds the lock.
-    async fn swap_in(
-        &self,
-        group: &[ClosedSegment],
-        cleaned: ClosedSegment,
-    ) -> Result<(), LogError> {
-        let base = cleaned.base_offset;
-        for kind in INDEXES {
-            let path = self.path(base, kind);
-            rename(&with_suffix(&path, CLEANED_SUFFIX), &with_suffix(&path, SWAP_SUFFIX)).await?;
-        }
-        // This one is there, or the group would go with nothing in its place.
-        let path = with_suffix(&self.path(base, FileKind::Log), CLEANED_SUFFIX);
-        let swap = with_suffix(&self.path(base, FileKind::Log), SWAP_SUFFIX);
-        fs::rename(&path, &swap).await.map_err(LogError::io("rename", &path))?;
-        self.sync_own_dir().await?;
-        let others: Vec<i64> = group[1..].iter().map(|segment| segment.base_offset).collect();
-        let mut replacement = Replacement::begin(self);
-        self.inner.borrow_mut().replace(group, cleaned);
-        self.finish_swap(base, &others).await?;
-        replacement.done = true;
-        Ok(())
-    }
-
-    /// The number of replacements so far, twice, when none is under way.
-    pub(super) async fn generation(&self) -> Result<u64, LogError> {
-        loop {
-            let generation = self.inner.borrow().generation;
-            if generation.is_multiple_of(2) {
-                return Ok(generation);
-            }
-            // who replaces holds it
-            drop(self.lock().await?);
-        }
-    }
-
-    /// Makes `.swap` files the segment `base`, in place of it and of the segments `others`.
-    pub(super) async fn finish_swap(&self, base: i64, others: &[i64]) -> Result<(), LogError> {
-        for other in others {
-            for kind in FileKind::ALL {
-                self.doom(*other, kind).await?;
-            }
-            self.store.files.close_segment(self.id, *other);
-        }
-        // Without `.swap` nothing says any more that these are replaced: they must not come back.
-        if !others.is_empty() {
-            self.sync_own_dir().await?;
-        }
-        for kind in INDEXES {
-            let path = self.path(base, kind);
-            rename(&with_suffix(&path, SWAP_SUFFIX), &path).await?;
-        }
-        let path = self.path(base, FileKind::Log);
-        let swap = with_suffix(&path, SWAP_SUFFIX);
-        if fs::exists(&swap).await.map_err(LogError::io("look for", &swap))? {
-            // Were it replaced, all of it would be freed at once, by whoever closes it last.
-            self.doom(base, FileKind::Log).await?;
-            rename(&swap, &path).await?;
-        }
-        self.store.files.close_segment(self.id, base);
-        self.sync_own_dir().await
-    }
-
-    pub(super) async fn sync_own_dir(&self) -> Result<(), LogError> {
-        let dir = self.dir();
-        fs::sync_dir(&**dir).await.map_err(LogError::io("sync", &dir))
-    }
-}
-
-/// Renames a file if it is there.
-async fn rename(from: &PathBuf, to: &PathBuf) -> Result<(), LogError> {
-    match fs::rename(from, to).await {
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
-        renamed => renamed.map_err(LogError::io("rename", from)),
-    }
 }
 
 fn collect_keys(
@@ -387,65 +236,9 @@ fn collect_keys(
     Ok(())
 }
 
-/// From here until it is dropped readers must not trust what they planned.
-struct Replacement<'a> {
-    log: &'a Log,
-    done: bool,
-}
-
-impl Replacement<'_> {
-    fn begin(log: &Log) -> Replacement<'_> {
-        log.inner.borrow_mut().generation += 1;
-        Replacement { log, done: false }
-    }
-}
-
-impl Drop for Replacement<'_> {
-    fn drop(&mut self) {
-        let mut inner = self.log.inner.borrow_mut();
-        inner.generation += 1;
-        if !self.done {
-            // Some files are swapped and some are not: preparing the log anew finishes it.
-            inner.closed = None;
-        }
-    }
-}
-
-impl Cleaned {
-    async fn create(path: PathBuf, base: i64) -> Result<Cleaned, LogError> {
-        let log = File::open(&path, &OpenOptions::REPLACE).await;
-        let log = log.map_err(LogError::io("create", &path))?;
-        Ok(Cleaned {
-            log,
-            path,
-            written: 0,
-            buffer: Vec::new(),
-            active: ActiveState::new(base, 0),
-            indexes: PendingIndexes::default(),
-        })
-    }
-
-    async fn push(&mut self, batch: &[u8], index_interval_bytes: u32) -> Result<(), LogError> {
-        let header = record::BatchHeader::parse(batch)
-            .map_err(|source| LogError::BadBatch { offset: self.active.base_offset, source })?;
-        self.active.add_batch(&header, index_interval_bytes, &mut self.indexes);
-        self.buffer.extend_from_slice(batch);
-        if self.buffer.len() >= WRITE_BYTES { self.flush().await } else { Ok(()) }
-    }
-
-    async fn flush(&mut self) -> Result<(), LogError> {
-        let bytes = Bytes::from(std::mem::take(&mut self.buffer));
-        let len = bytes.len() as u64;
-        let written = self.log.write_all_at(self.written, bytes).await;
-        written.map_err(LogError::io("write", &self.path))?;
-        self.written += len;
-        Ok(())
-    }
-}
-
 impl Inner {
     /// The closed segments, each with the offset where the next one begins.
-    fn closed_and_ends(&self) -> impl Iterator<Item = (&ClosedSegment, i64)> {
+    pub(super) fn closed_and_ends(&self) -> impl Iterator<Item = (&ClosedSegment, i64)> {
         let closed = self.closed.as_deref().unwrap_or_default();
         let next = closed.iter().skip(1).map(|segment| segment.base_offset);
         closed.iter().zip(next.chain([self.state.active.base_offset]))
@@ -482,19 +275,5 @@ impl Inner {
             }
         }
         groups
-    }
-
-    fn replace(&mut self, group: &[ClosedSegment], cleaned: ClosedSegment) {
-        let bases: Vec<i64> = group.iter().map(|segment| segment.base_offset).collect();
-        let closed = self.closed.as_mut().expect("the log is prepared");
-        closed.retain(|segment| !bases.contains(&segment.base_offset));
-        let at = closed.partition_point(|segment| segment.base_offset < cleaned.base_offset);
-        closed.insert(at, cleaned);
-        let before: u64 = group.iter().map(|segment| segment.bytes).sum();
-        self.state.closed_bytes = self.state.closed_bytes - before + cleaned.bytes;
-        self.hints = Default::default();
-        self.dirty.retain(|(base, kind), _| {
-            *kind == FileKind::Snapshot && *base == cleaned.base_offset || !bases.contains(base)
-        });
     }
 }

@@ -3,7 +3,7 @@
 //! A disk that lost or changed bytes has harmed the records that stood there and nothing else: the log goes on at its
 //! end, and with it every other log of the shard, whose checkpoint would wait for this one. What was lost is never
 //! passed over in silence: a reader that gets there is told [`LogError::Corrupt`], until retention or
-//! [`Log::delete_before`] moves the log start behind it.
+//! [`Log::delete_before`] moves the log start behind it, or another replica gives it back (`repair.rs`).
 //!
 //! - A segment that became shorter is filled up with zeros, which are no batch, and closed: what comes stands in one of
 //!   its own, where no index leads through the damage. A directory that is gone is made anew and begins so.

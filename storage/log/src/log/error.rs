@@ -5,6 +5,8 @@ use std::path::{Path, PathBuf};
 
 use record::BatchError;
 
+use super::file_names;
+
 /// What Linux says of a sector that cannot be read.
 const EIO: i32 = 5;
 
@@ -92,6 +94,14 @@ impl LogError {
     /// Whether a file holds something else than what was written to it.
     pub(crate) fn is_damage(&self) -> bool {
         matches!(self, LogError::Corrupt { .. } | LogError::Truncated { .. })
+    }
+
+    /// Base offset of the segment whose file holds something else than what was written to it, if that is the error.
+    pub fn damaged_segment(&self) -> Option<i64> {
+        let (LogError::Corrupt { file, .. } | LogError::Truncated { file, .. }) = self else {
+            return None;
+        };
+        file_names::parse(file.file_name()?.to_str()?).map(|(base_offset, _)| base_offset)
     }
 
     /// Whether a file was not there.

@@ -28,6 +28,8 @@ mod producers;
 mod read;
 mod reaper;
 mod removal;
+mod repair;
+mod replacement;
 mod retention;
 mod segment_scan;
 mod soundness;
@@ -51,6 +53,7 @@ pub use partition_metadata::{
 pub use producer_snapshot::{PRODUCERS_MAX, ProducerEntries, ProducerEntry};
 pub use read::{READ_BYTES_MAX, ReadBatches, ReadRequest};
 pub use removal::{Aside, put_aside};
+pub use repair::Repair;
 pub use retention::Retained;
 pub use state::{ActiveState, LogState};
 pub use sync_together::{Leave, TOGETHER_FROM};

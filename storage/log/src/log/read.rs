@@ -3,9 +3,12 @@
 //! Sequential readers are remembered (`Hint`) and need no index; the first read of a reader looks
 //! the position up and walks headers from there, at most one index interval. One call reads from
 //! one segment.
+//!
+//! No batch is handed out unchecked: librdkafka does not look at checksums unless it is told to. The base offset lies
+//! outside of the checksum; a wrong one shows where the batch overlaps a neighbour or leaves its segment.
 
 use bytes::Bytes;
-use record::{BatchHeader, layout};
+use record::{BatchHeader, BatchView, layout};
 
 use super::error::LogError;
 use super::file_names::FileKind;
@@ -44,9 +47,19 @@ pub struct ReadBatches {
 /// A segment and where to begin in it.
 pub(super) struct Place {
     pub base_offset: i64,
+    /// Where the next segment begins, or the log ends.
+    end_offset: i64,
     /// Bytes of batches that may be read.
     pub limit: u64,
     start: Start,
+}
+
+impl Place {
+    /// Whether the offsets of a batch are this segment's.
+    fn holds(&self, header: &BatchHeader) -> bool {
+        self.base_offset <= header.base_offset
+            && (header.base_offset..self.end_offset).contains(&header.last_offset())
+    }
 }
 
 #[derive(Clone, Copy)]
@@ -63,7 +76,8 @@ impl Log {
     /// Reads whole batches from an offset on.
     ///
     /// Fails with [`LogError::OutOfRange`] outside `log_start_offset..=end_offset`; at the end it
-    /// returns nothing. What is lost is [`LogError::Corrupt`]. One copy, from the page cache.
+    /// returns nothing. It stops before a damaged batch, and is [`LogError::Corrupt`] if that is the first. One copy, from
+    /// the page cache, and one pass for the checksums.
     pub async fn read(&self, request: ReadRequest) -> Result<ReadBatches, LogError> {
         let offset = request.offset;
         self.check_range(offset)?;
@@ -142,20 +156,19 @@ impl Log {
             let start = self.inner.borrow().start_without_hint(base, offset);
             scan = scan_at(self.position(base, start, offset).await?);
         }
-        let (mut passed, mut found) = (None, None);
-        while let Some(header) = scan.header().await? {
-            if header.last_offset() >= offset {
-                found = Some(header);
-                break;
-            }
-            passed = Some(scan.position);
-            scan.skip(&header);
-        }
+        let began = scan.position;
+        let (passed, found) = walk_to(&mut scan, place, offset).await?;
         if let Some(passed) = passed
             && found.is_none_or(|header| header.base_offset > offset)
         {
             // Did compaction leave a gap here, or does the batch before it claim a wrong end?
             scan_at(passed).verify().await?;
+            if passed == began && offset > base {
+                // Or a wrong beginning, which only the one before it shows.
+                let start = self.inner.borrow().start_without_hint(base, offset - 1);
+                let earlier = self.position(base, start, offset - 1).await?;
+                walk_to(&mut scan_at(earlier), place, offset).await?;
+            }
         }
         Ok(found.map(|header| (scan, header)))
     }
@@ -214,7 +227,8 @@ impl Log {
         if bytes.len() < first.size || bytes.len() < wanted / 2 {
             bytes = scan.peek(wanted).await?;
         }
-        let (end, next_offset) = whole_batches(&bytes, wanted, request.offset_end, &scan)?;
+        let (end, next_offset) =
+            sound_batches(&bytes, wanted, request.offset_end, place, &scan).await?;
         let hint = Hint {
             offset: next_offset,
             base_offset: place.base_offset,
@@ -228,26 +242,67 @@ impl Log {
     }
 }
 
-/// How many bytes of whole batches may be returned, and the offset behind them.
-fn whole_batches(
+/// Moves to the batch that holds `offset` or is the first behind it. Returns the position of the last batch that was
+/// passed, and the header of the one found.
+async fn walk_to(
+    scan: &mut SegmentScan,
+    place: &Place,
+    offset: i64,
+) -> Result<(Option<u64>, Option<BatchHeader>), LogError> {
+    let (mut passed, mut next_offset) = (None, place.base_offset);
+    while let Some(header) = scan.header().await? {
+        if header.base_offset < next_offset || !place.holds(&header) {
+            return Err(out_of_order(scan, &header));
+        }
+        if header.last_offset() >= offset {
+            return Ok((passed, Some(header)));
+        }
+        (passed, next_offset) = (Some(scan.position), header.next_offset());
+        scan.skip(&header);
+    }
+    Ok((passed, None))
+}
+
+/// How many of `bytes`, which begin at the cursor, are whole and sound batches that may be returned, and the offset
+/// behind them.
+async fn sound_batches(
     bytes: &[u8],
     wanted: usize,
     offset_end: i64,
+    place: &Place,
     scan: &SegmentScan,
 ) -> Result<(usize, i64), LogError> {
-    let mut end = 0;
-    let mut next_offset = 0;
-    while bytes.len() - end >= layout::BATCH_OVERHEAD {
-        let header = BatchHeader::parse_prefix(&bytes[end..])
-            .map_err(|error| scan.corrupt(error.to_string()))?;
-        let fits = end + header.size <= wanted.min(bytes.len());
-        if !fits || header.base_offset >= offset_end {
+    let (mut end, mut next_offset) = (0, place.base_offset);
+    let mut before_last = (end, next_offset);
+    while let Some(header) = scan.header_ahead(end).await?.filter(|header| place.holds(header)) {
+        if header.base_offset < next_offset {
+            // Either of the two may be the wrong one.
+            return if before_last.0 > 0 {
+                Ok(before_last)
+            } else {
+                Err(out_of_order(scan, &header))
+            };
+        }
+        if end + header.size > wanted.min(bytes.len()) || header.base_offset >= offset_end {
             break;
         }
-        end += header.size;
-        next_offset = header.next_offset();
+        match BatchView::parse(&bytes[end..]).and_then(|batch| batch.verify_crc()) {
+            Ok(()) => {}
+            Err(_) if end > 0 => break,
+            Err(error) => return Err(scan.corrupt(error.to_string())),
+        }
+        before_last = (end, next_offset);
+        (end, next_offset) = (end + header.size, header.next_offset());
+        runtime::task::yield_if_needed().await;
     }
-    Ok((end, next_offset))
+    match end {
+        0 => Err(scan.corrupt("a batch has changed while it was read".to_owned())),
+        _ => Ok((end, next_offset)),
+    }
+}
+
+fn out_of_order(scan: &SegmentScan, header: &BatchHeader) -> LogError {
+    scan.corrupt(format!("a batch with base offset {} is out of order", header.base_offset))
 }
 
 impl Inner {
@@ -257,17 +312,19 @@ impl Inner {
         let active = &self.state.active;
         let closed = self.closed.as_deref().unwrap_or_default();
         let after = closed.partition_point(|segment| segment.base_offset <= offset);
-        let (base_offset, limit) = if offset >= active.base_offset || closed.is_empty() {
-            (active.base_offset, u64::from(active.log_bytes))
+        let (base_offset, end_offset, limit) = if offset >= active.base_offset || closed.is_empty()
+        {
+            (active.base_offset, self.state.end_offset, u64::from(active.log_bytes))
         } else {
-            let segment = &closed[after.saturating_sub(1)];
-            (segment.base_offset, segment.bytes)
+            let nth = after.saturating_sub(1);
+            let end = closed.get(nth + 1).map_or(active.base_offset, |next| next.base_offset);
+            (closed[nth].base_offset, end, closed[nth].bytes)
         };
         let start = match hint {
             Some(hint) if hint.base_offset == base_offset => Start::Exact(hint.position),
             _ => self.start_without_hint(base_offset, offset),
         };
-        Place { base_offset, limit, start }
+        Place { base_offset, end_offset, limit, start }
     }
 
     fn start_without_hint(&self, base_offset: i64, offset: i64) -> Start {

@@ -50,6 +50,24 @@ impl SegmentScan {
         Ok(Some(header))
     }
 
+    /// The header that lies `distance` bytes behind the cursor, which stays; `None` at the end, or if it is damaged.
+    pub async fn header_ahead(&self, distance: usize) -> Result<Option<BatchHeader>, LogError> {
+        let position = self.position + distance as u64;
+        if position >= self.limit {
+            return Ok(None);
+        }
+        let start = (position - self.window_start) as usize;
+        if let Some(bytes) = self.window.get(start..start + layout::BATCH_OVERHEAD) {
+            return Ok(BatchHeader::parse_prefix(bytes).ok());
+        }
+        let read = self.file.read_at(position, layout::BATCH_OVERHEAD).await;
+        match read.map_err(LogError::read(&self.path, position)) {
+            Ok(bytes) => Ok(BatchHeader::parse_prefix(&bytes).ok()),
+            Err(error) if error.is_damage() => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
     /// Whether the batch at the cursor is the one that begins with `offset`.
     pub async fn begins_at(&mut self, offset: i64) -> Result<bool, LogError> {
         match self.header().await {

@@ -3,7 +3,7 @@
 //! Nobody knows which keys stood in what was lost, nor, where a list of aborted transactions is damaged, which records
 //! before it count. So those segments stay as they are, for readers to be told (`damage.rs`). What is behind them is
 //! compacted among itself, or a log that is written for ever would grow for ever; its tombstones stay, since what they
-//! delete may be before the damage. It is over when the damaged segment is gone (retention, `Log::delete_before`); after
+//! delete may be before the damage. It is over when the damaged segment is repaired (`repair.rs`) or gone; after
 //! a start it is found anew.
 //!
 //! A list of aborted transactions has no checksum and no end of its own: that it lacks one shows in the log alone, where
@@ -11,12 +11,11 @@
 //! does not look for the markers.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
 
 use record::{BatchHeader, BatchView, ControlType};
 
 use super::error::LogError;
-use super::file_names::{self, FileKind};
+use super::file_names::FileKind;
 use super::partition_log::{ClosedSegment, Inner, Log};
 use super::txn_index::AbortedTransaction;
 
@@ -62,13 +61,16 @@ impl Log {
         Ok(last)
     }
 
+    /// Base offset of the last segment that compaction found damaged, while it is there.
+    pub fn damaged_segment(&self) -> Option<i64> {
+        let inner = self.inner.borrow();
+        inner.damaged.filter(|base| inner.is_closed(*base))
+    }
+
     /// Remembers which closed segment the error tells of; false if that is none, or was known.
     pub(super) fn leave_alone(&self, error: &LogError) -> bool {
-        let (LogError::Corrupt { file, .. } | LogError::Truncated { file, .. }) = error else {
-            return false;
-        };
         let mut inner = self.inner.borrow_mut();
-        let Some(base) = segment_of(file).filter(|base| inner.is_closed(*base)) else {
+        let Some(base) = error.damaged_segment().filter(|base| inner.is_closed(*base)) else {
             return false;
         };
         let is_news = inner.damaged.is_none_or(|known| known < base);
@@ -97,11 +99,6 @@ impl Inner {
         let closed = self.closed.as_deref().unwrap_or_default();
         closed.iter().any(|segment| segment.base_offset == base)
     }
-}
-
-fn segment_of(file: &Path) -> Option<i64> {
-    let (base, _) = file_names::parse(file.file_name()?.to_str()?)?;
-    Some(base)
 }
 
 /// Whether a control batch commits or aborts a transaction.

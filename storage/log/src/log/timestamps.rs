@@ -208,6 +208,7 @@ fn first_record(
 ) -> Result<Option<TimestampHit>, LogError> {
     let corrupt = |error: record::BatchError| scan.corrupt(error.to_string());
     let batch = BatchView::parse(bytes).map_err(corrupt)?;
+    batch.verify_crc().map_err(corrupt)?;
     let mut records = batch.plain_records(decompressor).map_err(corrupt)?;
     while let Some(record) = records.next() {
         let record = record.map_err(corrupt)?;

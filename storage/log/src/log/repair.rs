@@ -1,0 +1,135 @@
+//! Writing a damaged segment anew, with its indexes, from the batches that another replica has.
+//!
+//! [`Log::begin_repair`], a checkpoint, [`Repair::run`]. The new file takes the place of the old one as a compacted one
+//! does (`replacement.rs`): readers and appends go on, and a crash leaves either of the two. Mending bytes in place was
+//! rejected: it helps neither with a sector that cannot be read nor with an index, and replicas of a compacted topic
+//! have different bytes.
+//!
+//! Replicas compact each for itself, so segments of two do not mix: one may still have a record whose tombstone the
+//! other has dropped. Of a compacted log all closed segments are written anew, the damaged one last: as long as the log is
+//! a mixture it is damaged too, and is repaired again after a crash.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+use record::BatchHeader;
+use runtime::sync::Permit;
+
+use super::error::LogError;
+use super::partition_log::{ClosedSegment, Log};
+use super::replacement::Cleaned;
+
+/// A repair that has begun. Until it is dropped the log is not compacted, and retention passes it by.
+#[must_use]
+pub struct Repair<'a> {
+    log: &'a Log,
+    /// What is written anew, in this order, each with the offset where it ends.
+    segments: Vec<(ClosedSegment, i64)>,
+    _maintenance: Permit,
+}
+
+impl Log {
+    /// Begins the repair of the segment with this base offset ([`LogError::damaged_segment`]), which is closed if it is
+    /// the active one. Waits for a compaction that is under way. `None` if there is no such segment any more.
+    ///
+    /// # Errors
+    /// Those of listing the directory and of closing a segment.
+    pub async fn begin_repair(&self, base_offset: i64) -> Result<Option<Repair<'_>>, LogError> {
+        let _maintenance = self.maintenance.acquire(1).await;
+        let _permit = self.lock().await?;
+        self.prepare().await?;
+        let active = self.inner.borrow().state.active;
+        if active.base_offset == base_offset && active.log_bytes > 0 {
+            self.roll(runtime::time::wall_clock_ms()).await?;
+        }
+        let mut inner = self.inner.borrow_mut();
+        let mut segments: Vec<_> = inner.closed_and_ends().map(|(it, end)| (*it, end)).collect();
+        segments.retain(|(_, end)| *end > inner.state.log_start_offset);
+        let Some(nth) = segments.iter().position(|(it, _)| it.base_offset == base_offset) else {
+            return Ok(None);
+        };
+        let damaged = segments.remove(nth);
+        if !inner.config.compact {
+            segments.clear();
+        }
+        segments.push(damaged);
+        // The other replica may have compacted less.
+        inner.state.cleaned_offset = 0;
+        Ok(Some(Repair { log: self, segments, _maintenance }))
+    }
+}
+
+impl Repair<'_> {
+    /// Writes the segments anew and returns their bytes; they are durable then. A checkpoint must have been written since
+    /// [`Log::begin_repair`] ([`Log::mark_checkpointed`]).
+    ///
+    /// `source` gives the first batches of a range of offsets, one per buffer, checked, without gaps and at least one. Only
+    /// the batch that holds the log start may begin before the range.
+    ///
+    /// # Errors
+    /// Those of `source`; [`LogError::Gap`] if it gives other batches; [`LogError::BatchTooLarge`] if they make more than a
+    /// segment can hold; those of the files. The damaged segment is as it was then.
+    ///
+    /// # Panics
+    /// Without that checkpoint: a start would go back to a segment as the active one that has been replaced.
+    pub async fn run<E: From<LogError>>(
+        self,
+        mut source: impl AsyncFnMut(Range<i64>) -> Result<Vec<Bytes>, E>,
+    ) -> Result<u64, E> {
+        let (log, mut bytes) = (self.log, 0);
+        for (segment, end_offset) in &self.segments {
+            let (base, known) = (segment.base_offset, log.inner.borrow().checkpointed_base);
+            assert!(
+                base < known,
+                "segment {base} is repaired, the checkpoint knows {known} as active"
+            );
+            let offsets = base.max(log.inner.borrow().checkpointed_start)..*end_offset;
+            if offsets.is_empty() {
+                continue;
+            }
+            let written = self.write_anew(segment, offsets, &mut source).await;
+            if written.is_err() {
+                log.drop_cleaned(base).await;
+            }
+            let written = written?;
+            let _permit = log.lock().await?;
+            log.swap_in(&[*segment], written).await?;
+            log.inner.borrow_mut().damaged.take_if(|damaged| *damaged == base);
+            bytes += written.bytes;
+        }
+        Ok(bytes)
+    }
+
+    async fn write_anew<E: From<LogError>>(
+        &self,
+        segment: &ClosedSegment,
+        mut offsets: Range<i64>,
+        source: &mut impl AsyncFnMut(Range<i64>) -> Result<Vec<Bytes>, E>,
+    ) -> Result<ClosedSegment, E> {
+        let (log, base) = (self.log, segment.base_offset);
+        let mut anew = Cleaned::create(log, base).await?;
+        for aborted in log.txn_entries(base).await? {
+            aborted.push_to(&mut anew.indexes.txn_index);
+        }
+        let mut written_to = base;
+        while !offsets.is_empty() {
+            let batches = source(offsets.clone()).await?;
+            if batches.is_empty() {
+                return Err(LogError::Gap { expected: offsets.start, found: offsets.end }.into());
+            }
+            for batch in batches {
+                let expected = offsets.start;
+                let header = BatchHeader::parse(&batch)
+                    .map_err(|source| LogError::BadBatch { offset: expected, source })?;
+                let follows = (written_to..=expected).contains(&header.base_offset);
+                if !follows || !offsets.contains(&header.last_offset()) {
+                    return Err(LogError::Gap { expected, found: header.base_offset }.into());
+                }
+                anew.push(&batch, log.config().index_interval_bytes).await?;
+                written_to = header.next_offset();
+                offsets.start = written_to;
+            }
+        }
+        Ok(log.finish_cleaned(anew, base, segment.written_ms).await?)
+    }
+}

@@ -1,0 +1,183 @@
+//! Damage is never handed to a reader, and a damaged segment is written anew from another replica.
+
+mod model;
+mod scratch;
+
+use std::ops::Range;
+use std::path::Path;
+use std::rc::Rc;
+
+use bytes::Bytes;
+use model::{Model, NOW, check, everything, open, small, store};
+use record::{Codec, layout};
+use scratch::{Image, Scratch, put_image, take_image};
+use storage::log::{Log, LogConfig, LogError, LogState, ReadRequest};
+
+const FIRST: &str = "00000000000000000000.log";
+
+/// A log of so many batches of one to three records, as it stands on the disk.
+async fn written(dir: &Path, batches: i64) -> (Model, LogState, Image) {
+    let (log, mut model) = (open(&store(), dir, small(), LogState::new(0, NOW)), Model::default());
+    for nth in 0..batches {
+        let timestamps = &[nth; 3][..1 + nth as usize % 3];
+        log.append(&[model.append(timestamps, 60, Codec::None)], &[]).await.unwrap();
+    }
+    (model, log.sync().await.unwrap(), take_image(dir).await)
+}
+
+async fn reopen(dir: &Path, image: &Image, state: LogState) -> Rc<Log> {
+    put_image(dir, image).await;
+    open(&store(), dir, small(), state)
+}
+
+/// Reads from `offset` on, each batch as it was written, up to the end or the first error.
+async fn read_on(log: &Log, model: &Model, mut offset: i64, bytes_max: usize) -> Option<LogError> {
+    while offset < model.end_offset {
+        match log.read(ReadRequest { bytes_max, ..everything(offset) }).await {
+            Ok(read) => {
+                assert!(model.from(offset).starts_with(&read.bytes), "other bytes at {offset}");
+                assert!(read.next_offset > offset);
+                offset = read.next_offset;
+            }
+            Err(error) => return Some(error),
+        }
+    }
+    None
+}
+
+/// What another replica sends.
+fn piece(model: &Model, offsets: Range<i64>) -> Result<Vec<Bytes>, LogError> {
+    let wanted = model.batches.iter().filter(|batch| offsets.contains(&(batch.next_offset() - 1)));
+    Ok(wanted.take(3).map(|batch| batch.bytes.clone()).collect())
+}
+
+async fn repair(
+    log: &Log,
+    base_offset: i64,
+    mut source: impl FnMut(Range<i64>) -> Result<Vec<Bytes>, LogError>,
+) -> Result<LogState, LogError> {
+    let repair = log.begin_repair(base_offset).await?.expect("the segment is there");
+    let state = log.sync().await?;
+    log.mark_checkpointed(&state);
+    repair.run(async |offsets| source(offsets)).await.map(|_| state)
+}
+
+#[test]
+fn no_reader_gets_or_skips_a_batch_with_a_wrong_base_offset_length_or_content() {
+    runtime::block_on(async {
+        let scratch = Scratch::new();
+        let dir = scratch.path().join("t-0");
+        let (model, state, sound) = written(&dir, 10).await;
+        let of_base_offset = [(0, 128), (3, 1), (7, 1), (7, 2), (7, 4), (7, 8), (7, 16)];
+        let others = [(11, 1), (layout::MAGIC, 1), (26, 1), (layout::BATCH_OVERHEAD + 20, 1)];
+        let mut position = 0;
+        for batch in &model.batches {
+            for (byte, bit) in of_base_offset.into_iter().chain(others) {
+                let mut image = sound.clone();
+                image.get_mut(FIRST).unwrap()[position + byte] ^= bit;
+                let log = reopen(&dir, &image, state).await;
+                for (offset, bytes_max) in (0..model.end_offset).flat_map(|at| [(at, 1), (at, 700)])
+                {
+                    let failed = read_on(&log, &model, offset, bytes_max).await;
+                    assert!(failed.is_some() || offset >= batch.next_offset());
+                    assert!(failed.is_none_or(|error| error.damaged_segment() == Some(0)));
+                }
+            }
+            position += batch.bytes.len();
+        }
+    });
+}
+
+#[test]
+fn a_repaired_segment_is_what_it_was_whether_closed_or_active() {
+    runtime::block_on(async {
+        type Damage = fn(&mut Vec<u8>);
+        let damages: [Damage; 3] =
+            [|it| it[700] ^= 1, |it| it[512..1024].fill(0), |it| it.truncate(600)];
+        for (damage, batches) in damages.into_iter().flat_map(|it| [(it, 10), (it, 40)]) {
+            let scratch = Scratch::new();
+            let dir = scratch.path().join("t-0");
+            let (mut model, state, sound) = written(&dir, batches).await;
+            let mut image = sound.clone();
+            damage(image.get_mut(FIRST).unwrap());
+            let log = reopen(&dir, &image, state).await;
+            let damaged = read_on(&log, &model, 0, 700).await.unwrap().damaged_segment().unwrap();
+            let state = repair(&log, damaged, |offsets| piece(&model, offsets)).await.unwrap();
+            check(&log, &model).await;
+            let repaired = take_image(&dir).await;
+            for name in [FIRST, "00000000000000000000.index"] {
+                assert_eq!(repaired[name], sound[name], "{name}");
+            }
+            // no checkpoint has seen the repair
+            let log = open(&store(), &dir, small(), state);
+            log.append(&[model.append(&[99], 60, Codec::None)], &[]).await.unwrap();
+            check(&log, &model).await;
+        }
+    });
+}
+
+#[test]
+fn nobody_is_asked_for_what_lies_before_the_log_start() {
+    runtime::block_on(async {
+        let scratch = Scratch::new();
+        let dir = scratch.path().join("t-0");
+        let (mut model, state, image) = written(&dir, 40).await;
+        let log = reopen(&dir, &image, state).await;
+        // within a batch
+        model.log_start_offset = log.delete_before(4);
+        let source = |offsets: Range<i64>| {
+            assert!(offsets.start >= 4);
+            piece(&model, offsets)
+        };
+        repair(&log, 0, source).await.unwrap();
+        check(&log, &model).await;
+    });
+}
+
+#[test]
+fn a_source_that_leaves_out_repeats_or_ends_early_changes_nothing() {
+    runtime::block_on(async {
+        let scratch = Scratch::new();
+        let dir = scratch.path().join("t-0");
+        let (model, state, image) = written(&dir, 40).await;
+        let log = reopen(&dir, &image, state).await;
+        type Lie = fn(Range<i64>) -> Range<i64>;
+        let lies: [Lie; 3] = [|it| it.start + 3..it.end, |it| 0..it.end, |it| it.start..10];
+        for lie in lies {
+            let repaired = repair(&log, 0, |offsets| piece(&model, lie(offsets))).await;
+            assert!(matches!(repaired, Err(LogError::Gap { .. })), "{repaired:?}");
+            assert_eq!(take_image(&dir).await, image);
+        }
+    });
+}
+
+#[test]
+fn of_a_compacted_log_all_closed_segments_come_anew_the_damaged_one_last_and_compaction_goes_on() {
+    runtime::block_on(async {
+        let scratch = Scratch::new();
+        let dir = scratch.path().join("t-0");
+        let (model, state, mut image) = written(&dir, 70).await;
+        image.get_mut(FIRST).unwrap()[700] ^= 1;
+        let log = reopen(&dir, &image, state).await;
+        log.set_config(Rc::new(LogConfig { compact: true, ..small() }));
+        let behind = log.compact(NOW, i64::MAX, 1 << 20).await.unwrap();
+        assert!(behind.bytes_after < behind.bytes_before);
+        assert_eq!(log.damaged_segment(), Some(0));
+
+        let mut ends = Vec::new();
+        let source = |offsets: Range<i64>| {
+            ends.push(offsets.end);
+            piece(&model, offsets)
+        };
+        let state = repair(&log, 0, source).await.unwrap();
+        assert_eq!(ends.last(), ends.iter().min());
+        assert_eq!((log.damaged_segment(), state.cleaned_offset), (None, 0));
+        check(&log, &model).await;
+
+        log.compact(NOW, i64::MAX, 1 << 20).await.unwrap();
+        let left = model::read_from(&log, 0, 700).await;
+        let headers = record::batches(&left).map(|batch| batch.unwrap().header);
+        let closed = headers.filter(|header| header.base_offset < state.active.base_offset);
+        assert_eq!(closed.map(|header| header.records_count).sum::<i32>(), 1, "one key");
+    });
+}
