@@ -150,6 +150,10 @@ shard_metrics! {
         checkpoints,
         /// Segments removed by retention.
         segments_deleted,
+        /// Reads of segments that failed.
+        segment_read_errors,
+        /// Damaged segments written anew from another replica.
+        segments_repaired,
         /// Bytes that compaction freed.
         compacted_bytes ;
     gauges:
@@ -159,6 +163,8 @@ shard_metrics! {
         tail_cache_bytes,
         /// Bytes not yet in segments.
         undestaged_bytes,
+        /// Damaged segments that wait for their repair.
+        segments_to_repair,
         /// Fetch sessions open.
         fetch_sessions,
         /// Consumer groups known.

@@ -22,6 +22,8 @@ use record::BatchBuilder;
 mod node;
 use node::cluster::{Cluster, NODES};
 use node::eventually;
+use node::numbers::write_number;
+use node::records::damage_first_record;
 use node::requests::{BY_NAME_MAX, batch, known, name, text};
 
 /// What is said to one record for partition 0 with `acks=all`, and its offset.
@@ -351,4 +353,54 @@ fn replicas_go_to_a_node_that_is_away_only_if_there_is_no_other_way() {
     cluster.restart(1);
     cluster.wait_in_sync("three");
     wait_readable(&cluster, &[1], "three", 0);
+}
+
+/// Three nodes with a topic `t` of one partition, of which so many replicas have a damaged first record, its
+/// leader first; with that node, and what its segment was.
+fn with_damaged_replicas(count: usize) -> (Cluster, usize, Vec<u8>) {
+    let mut cluster = Cluster::start();
+    cluster.create("t", 1);
+    for number in 0..5 {
+        write_number(&cluster.bootstrap(), "t", number);
+    }
+    let leader = cluster.leader("t", 0);
+    let sound = fetch(&mut cluster.connect(leader), "t", 0, "", 12).records.expect("records");
+    for node in (0..NODES).map(|nth| (leader + nth) % NODES) {
+        eventually("the replica has all", || {
+            let has = fetch(&mut cluster.connect(node), "t", 0, "", 12).records?;
+            (has == sound).then_some(())
+        });
+    }
+    for node in (0..count).map(|nth| (leader + nth) % NODES) {
+        cluster.stop(node);
+        damage_first_record(&cluster.home(node).join("data/t-0"));
+        cluster.restart(node);
+        cluster.wait_in_sync("t");
+    }
+    (cluster, leader, sound.to_vec())
+}
+
+#[test]
+fn a_consumer_notices_nothing_of_damage_while_one_replica_is_sound_and_the_segment_is_repaired() {
+    let (cluster, damaged, sound) = with_damaged_replicas(2);
+    let records = eventually("it serves", || {
+        let answer = fetch(&mut cluster.connect(damaged), "t", 0, "", 12);
+        assert_ne!(known(answer.error_code), ErrorCode::CorruptMessage);
+        answer.records.filter(|records| !records.is_empty())
+    });
+    assert_eq!(records, sound);
+    let segment = cluster.home(damaged).join("data/t-0/00000000000000000000.log");
+    eventually("it is repaired", || (std::fs::read(&segment).ok()? == sound).then_some(()));
+}
+
+#[test]
+fn a_batch_that_is_damaged_on_all_replicas_is_refused_and_those_behind_it_are_read() {
+    let (cluster, node, sound) = with_damaged_replicas(NODES);
+    eventually("all replicas have been asked", || {
+        let answer = fetch(&mut cluster.connect(node), "t", 0, "", 12);
+        assert_eq!(answer.records.unwrap_or_default(), [][..]);
+        (known(answer.error_code) == ErrorCode::CorruptMessage).then_some(())
+    });
+    let behind = fetch(&mut cluster.connect(node), "t", 1, "", 12).records.expect("records");
+    assert!(!behind.is_empty() && sound.ends_with(&behind));
 }

@@ -31,14 +31,15 @@ use runtime::time::{Instant, sleep, timeout};
 use serde::{Deserialize, Serialize};
 
 use super::copied::Copied;
-use super::messages::{DESCRIBE_GROUP, METADATA_SNAPSHOT, READ_BATCHES, decode_call, encode};
+use super::messages::{
+    DESCRIBE_GROUP, METADATA_SNAPSHOT, NOT_HERE, READ_BATCHES, decode_call, encode,
+};
 use super::moves::Side;
+use super::replica_reads::{CHUNK_BYTES, ReadBatches};
 use crate::ids::{METADATA_GROUP, NodeId, PartitionId, RaftGroupId, TopicId};
 use crate::metadata::encode_records;
 use crate::shard::{CheckpointFailure, Partition, Shard, node_of};
 
-/// Bytes asked for at a time, if one batch is not larger: what producers wait behind (scenario 20 of the benches).
-const CHUNK_BYTES: usize = 128 << 10;
 /// For how many times as long as a piece took the copy of a group pauses behind it, attempt by attempt; then not at all.
 const PAUSES: [u32; 3] = [3, 1, 1];
 /// How long a call may take.
@@ -50,10 +51,6 @@ const RETRY_AFTER: Duration = Duration::from_millis(300);
 const ATTEMPTS: usize = 10;
 /// A round of a move that can wait: in a longer one, what was nearly complete would fall behind again.
 const ROUND_MAX: Duration = Duration::from_secs(2);
-/// The leader cannot say what was asked.
-const NOT_HERE: u16 = 3;
-/// A throttle holds a copy back.
-const THROTTLED: u16 = 7;
 
 /// The metadata up to an index.
 #[derive(Debug, Serialize, Deserialize)]
@@ -95,19 +92,6 @@ impl PartitionCopy {
             producers: state.producers.snapshot(end),
         }
     }
-}
-
-/// Batches from an offset on.
-#[derive(Debug, Serialize, Deserialize)]
-pub(super) struct ReadBatches {
-    topic: TopicId,
-    index: i32,
-    offset: i64,
-    bytes_max: usize,
-    /// The copy can wait for a throttle.
-    can_wait: bool,
-    /// The end that the copier was told.
-    end: i64,
 }
 
 /// Why a copy stopped; it goes on with the next offer.
@@ -226,49 +210,6 @@ impl Shard {
         };
         let partitions = self.owned().into_iter().filter_map(copy).collect();
         Ok(vec![encode(&GroupState { applied: applied.0, metadata: image.index, partitions })])
-    }
-
-    /// Answers [`READ_BATCHES`].
-    pub(super) async fn read_for_copy(
-        self: Rc<Self>,
-        body: Bytes,
-    ) -> Result<Vec<Bytes>, CallFailure> {
-        let ReadBatches { topic, index, offset, bytes_max, can_wait, end } = decode_call(&body)?;
-        let id = PartitionId { topic, index };
-        let known = self.partition(id).map(|partition| partition.state.borrow().high_watermark());
-        if let Some(known) = known.filter(|known| *known < end) {
-            // After a start a replica learns anew what is committed: an answer would say that nothing lies behind that.
-            let reason = format!("it is known up to {known} only, not {end}");
-            return Err(CallFailure::new(NOT_HERE, reason));
-        }
-        if can_wait && !self.may_copy(id, Side::Leader) {
-            return Err(CallFailure::new(THROTTLED, CopyError::Throttled.to_string()));
-        }
-        let piece = if can_wait { self.piece_max(id, Side::Leader) } else { usize::MAX };
-        let bytes_max = bytes_max.min(CHUNK_BYTES).min(piece);
-        let read = self.read_committed_batches(id, offset, bytes_max).await;
-        let read = read.map_err(|e| CallFailure::new(NOT_HERE, e.to_string()))?;
-        if can_wait {
-            self.has_copied(id, Side::Leader, read.iter().map(Bytes::len).sum());
-        }
-        Ok(read)
-    }
-
-    /// Committed batches that another replica has of a partition, for who cannot read them here; nothing at its end.
-    pub(crate) async fn read_elsewhere(
-        &self,
-        from: NodeId,
-        group: RaftGroupId,
-        id: PartitionId,
-        offset: i64,
-    ) -> Result<Bytes, CopyError> {
-        let shard = self.host_on(from, group).ok_or(CopyError::UnknownNode)?;
-        let PartitionId { topic, index } = id;
-        // whatever it knows: what lies behind that is read here again
-        let (bytes_max, can_wait, end) = (CHUNK_BYTES, false, 0);
-        let ask = ReadBatches { topic, index, offset, bytes_max, can_wait, end };
-        let peer = PeerId { node: from.0, shard };
-        Ok(self.call_peer(peer, READ_BATCHES, encode(&ask)).await?)
     }
 
     /// Gets everything that `from` has of a group up to what it offers at least, durably; returns up to where. Attempts
@@ -402,18 +343,13 @@ impl Shard {
                 return Err(CopyError::Overtaken);
             }
             let began = Instant::now();
-            let before = copied.end;
             let piece = if can_wait { self.piece_max(id, Side::Follower) } else { usize::MAX };
             let bytes_max = CHUNK_BYTES.min(piece);
             // the first batch may begin before the log start, where nobody reads
-            let offset = before.max(copy.log_start);
+            let offset = copied.end.max(copy.log_start);
             let ask = ReadBatches { topic, index, offset, bytes_max, can_wait, end: copy.end };
-            let bytes = self.take_piece(peer, id, &ask, copied).await?;
+            let bytes = self.take_piece(peer, &ask, copied).await?;
             self.has_copied(id, Side::Follower, bytes);
-            if copied.end == before {
-                // compaction has removed everything up to the end
-                copied.fill_gap(copy.end);
-            }
             if copied.is_enough() {
                 self.store_copied(partition, copied.drain()).await?;
             }
@@ -423,47 +359,6 @@ impl Shard {
             sleep(began.elapsed() * pause).await;
         }
         Ok(())
-    }
-
-    /// Takes in what a replica sends, or the others if it cannot read that any more: its segment may be damaged. Returns how
-    /// many bytes came.
-    async fn take_piece(
-        &self,
-        peer: PeerId,
-        id: PartitionId,
-        ask: &ReadBatches,
-        copied: &mut Copied,
-    ) -> Result<usize, CopyError> {
-        let before = copied.end;
-        let mut failed: Option<CopyError> = None;
-        for source in std::iter::once(peer).chain(self.other_replicas(peer, id)) {
-            let error = match self.call_peer(source, READ_BATCHES, encode(ask)).await {
-                Ok(bytes) => match copied.take(&bytes, ask.end) {
-                    Err(error) if copied.end == before => {
-                        CopyError::Damaged(format!("a copied batch: {error}"))
-                    }
-                    _ => return Ok(bytes.len()),
-                },
-                Err(CallError::Failed(failure)) if failure.code == NOT_HERE => {
-                    CallError::Failed(failure).into()
-                }
-                // whoever leads is asked again later
-                Err(error) if source == peer => return Err(error.into()),
-                Err(error) => error.into(),
-            };
-            failed.get_or_insert(error);
-        }
-        Err(failed.expect("somebody was asked"))
-    }
-
-    /// Where else a partition is, as far as it is in the same group there.
-    fn other_replicas(&self, than: PeerId, id: PartitionId) -> Vec<PeerId> {
-        let image = self.image();
-        let Some(group) = image.group_of(id) else { return Vec::new() };
-        let voters = image.voters(group).iter().filter(|node| **node != image.node);
-        let on_shard =
-            |node: &NodeId| Some(PeerId { node: node.0, shard: self.host_on(*node, group)? });
-        voters.filter_map(on_shard).filter(|peer| *peer != than).collect()
     }
 
     /// Where the batch begins in which the log start lies: only whole batches are copied.

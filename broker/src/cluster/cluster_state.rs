@@ -52,6 +52,8 @@ pub struct Cluster {
     pub(super) offers: RefCell<BTreeMap<RaftGroupId, SnapshotOffer>>,
     /// One group is copied at a time.
     pub(super) copying: Semaphore,
+    /// Segments that wait for their repair, by base offset; a task works on them as long as there are any.
+    pub(super) damaged: RefCell<BTreeSet<(PartitionId, i64)>>,
     /// By group that this shard leads.
     pub(super) caught_up: RefCell<BTreeMap<RaftGroupId, CaughtUp>>,
     /// What the shards of this node lead, until the other nodes are told; on the metadata shard.
@@ -89,6 +91,7 @@ impl Cluster {
             next_turn: Cell::new(runtime::random::u64() >> 1),
             offers: RefCell::default(),
             copying: Semaphore::new(1),
+            damaged: RefCell::default(),
             caught_up: RefCell::default(),
             led_here: RefCell::default(),
             rounds_in_sync: RefCell::default(),

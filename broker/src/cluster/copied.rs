@@ -26,7 +26,11 @@ impl Copied {
     /// Goes on where the partition ends.
     pub fn behind(state: &PartitionState) -> Copied {
         let epoch = state.epochs.latest().map_or(0, |latest| latest.epoch);
-        let end = state.high_watermark();
+        Copied::at(state.high_watermark(), epoch)
+    }
+
+    /// Goes on at offset `end`, which is of this leader epoch.
+    pub fn at(end: i64, epoch: i32) -> Copied {
         Copied { end, written: end, epoch, batches: Vec::new(), bytes: 0 }
     }
 
@@ -44,7 +48,10 @@ impl Copied {
             if header.last_offset() >= limit {
                 break;
             }
-            if header.last_offset() >= self.end {
+            if header.records_count == 0 && header.base_offset < self.end {
+                // It stands for a gap of the other replica's, of which this one has a part.
+                self.fill_gap(header.next_offset());
+            } else if header.last_offset() >= self.end {
                 self.fill_gap(header.base_offset);
                 self.put(header, batch);
             }
@@ -103,8 +110,16 @@ mod tests {
     }
 
     #[test]
+    fn a_gap_that_begins_before_the_end_is_taken_from_there_on() {
+        let mut copied = Copied::at(15, 1);
+        copied.take(&without_records(10, 10, 1), 30).unwrap();
+        let [(taken, _)] = copied.drain()[..] else { panic!("one batch") };
+        assert_eq!((taken.base_offset, taken.next_offset()), (15, 20));
+    }
+
+    #[test]
     fn batches_are_taken_once_without_gaps_and_below_the_limit() {
-        let mut copied = Copied { end: 12, written: 12, epoch: 1, batches: Vec::new(), bytes: 0 };
+        let mut copied = Copied::at(12, 1);
         let sent = [(10, 2), (12, 3), (20, 5), (25, 5)].map(|(at, n)| without_records(at, n, 3));
         let sent = Bytes::from(sent.concat());
         copied.take(&sent, 28).unwrap();

@@ -53,6 +53,12 @@ pub const NOT_CONTROLLER: u16 = 1;
 pub const TURNED_AWAY: u16 = 20;
 /// The turn has run out.
 pub const TURN_IS_OVER: u16 = 2;
+/// The shard does not have what was asked for, or not yet.
+pub const NOT_HERE: u16 = 3;
+/// A throttle holds a copy back.
+pub const THROTTLED: u16 = 7;
+/// The batches asked for are damaged on that replica.
+pub const DAMAGED: u16 = 8;
 
 /// A node is alive.
 #[derive(Debug, Serialize, Deserialize)]

@@ -11,6 +11,7 @@
 //! - `change.rs`: how a node that does not lead the metadata group changes metadata;
 //! - `leaders.rs`: who leads which group, told by each leader to all nodes, again and again;
 //! - `catch_up.rs`, `copied.rs`: a replica that is behind the Raft log gets what it lacks, durably, out of band;
+//! - `repair.rs`: a damaged segment is written anew; `replica_reads.rs`: batches that one replica asks of another;
 //! - `moves`: a partition changes its group, and with it the nodes that have it;
 //! - `left_over_groups.rs`: groups that carry nothing end;
 //! - `link.rs`: Raft's messages between the shards that host the replicas, and the listener for peers;
@@ -31,10 +32,11 @@ mod messages;
 mod moves;
 mod quorum;
 mod registration;
+mod repair;
+mod replica_reads;
 mod unregistration;
 mod voters;
 
-pub(crate) use catch_up::CopyError;
 pub use cluster_state::Cluster;
 use cluster_state::{CaughtUp, LentTurn};
 pub(crate) use link::PeerTransport;

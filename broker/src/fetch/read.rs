@@ -1,7 +1,7 @@
 //! Reading partitions of this shard.
 //!
 //! Lives on: the shard that owns the partitions. Tail reads are slices of WAL frames, never copied; older offsets come
-//! from segments in one buffer per partition.
+//! from segments in one buffer per partition, or from another replica where those cannot be read.
 //!
 //! A follower is read up to the high watermark that it knows (KIP-392). A reader that comes from the leader may be ahead of
 //! it for a moment, and waits for it; who is still ahead when its time is over is told OFFSET_NOT_AVAILABLE and goes back to
@@ -196,8 +196,21 @@ impl Shard {
         };
         read.has_more = true;
         if bytes_max > 0 || first {
-            let stored =
-                self.read_segments(&partition, part.offset, limit, bytes_max, first).await?;
+            let request = ReadRequest {
+                offset: part.offset,
+                bytes_max,
+                min_one_batch: first,
+                offset_end: limit,
+            };
+            let stored = match self.read_segments(&partition, request).await {
+                Err(failed @ (ReadError::Corrupt | ReadError::Storage))
+                    if !mutant::is("other-replicas-not-read") =>
+                {
+                    // Boxed: the future of every fetch would be larger for it.
+                    Box::pin(self.read_around(part.partition, request, failed)).await?
+                }
+                stored => stored?,
+            };
             read.bytes = stored.bytes.len();
             read.has_more = stored.next_offset < limit;
             if !stored.bytes.is_empty() {
@@ -207,7 +220,7 @@ impl Shard {
         Ok(read)
     }
 
-    /// Committed batches of a partition from `offset` on, for another replica; also where this node does not lead.
+    /// Committed batches of a partition from `offset` on, as this replica has them; also where this node does not lead.
     pub(crate) async fn read_committed_batches(
         self: &Rc<Self>,
         id: PartitionId,
@@ -225,24 +238,20 @@ impl Shard {
             ReadStart::OutOfRange => return Err(ReadError::OutOfRange),
             ReadStart::AtEnd | ReadStart::Cache(_) => {}
             ReadStart::Segments => {
-                let read = self.read_segments(&partition, offset, limit, bytes_max, true).await?;
-                records.push(read.bytes);
+                let request =
+                    ReadRequest { offset, bytes_max, min_one_batch: true, offset_end: limit };
+                records.push(self.read_segments(&partition, request).await?.bytes);
             }
         }
         Ok(records)
     }
 
     async fn read_segments(
-        &self,
+        self: &Rc<Self>,
         partition: &Rc<Partition>,
-        offset: i64,
-        limit: i64,
-        bytes_max: usize,
-        at_least_one: bool,
+        request: ReadRequest,
     ) -> Result<ReadBatches, ReadError> {
         self.metrics.segment_reads.add(1);
-        let request =
-            ReadRequest { offset, bytes_max, min_one_batch: at_least_one, offset_end: limit };
         match partition.log.read(request).await {
             Ok(read) => Ok(read),
             Err(LogError::OutOfRange { .. }) => {
@@ -250,15 +259,19 @@ impl Shard {
                 Err(ReadError::OutOfRange)
             }
             Err(error) => {
-                self.say_unreadable(partition, &error);
+                self.found_unreadable(partition, &error);
                 let corrupt = matches!(error, LogError::Corrupt { .. });
                 Err(if corrupt { ReadError::Corrupt } else { ReadError::Storage })
             }
         }
     }
 
-    /// Once a second and shard at most: a consumer may ask for the same record again and again.
-    fn say_unreadable(&self, partition: &Partition, error: &LogError) {
+    /// Has damage repaired. Says so once a second and shard at most: a consumer may ask for the same record again and again.
+    pub(crate) fn found_unreadable(self: &Rc<Self>, partition: &Partition, error: &LogError) {
+        self.metrics.segment_read_errors.add(1);
+        if let Some(base_offset) = error.damaged_segment() {
+            self.repair_soon(partition.id, base_offset);
+        }
         if self.unreadable_said.is_due(BETWEEN_UNREADABLE) {
             tracing::error!(partition = ?partition.id, %error, "a segment cannot be read");
         }

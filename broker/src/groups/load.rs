@@ -15,14 +15,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use coordinator::GroupCoordinator;
 use record::BatchError;
+use rpc::{CallError, PeerId};
 use runtime::time::Instant;
 
 use super::registry::settings;
 use super::replay::Replay;
 use super::seat::Seat;
-use crate::cluster::CopyError;
-use crate::fetch::{ReadError, ReadLimits, ReadPart};
-use crate::ids::{NodeId, PartitionId, RaftGroupId};
+use crate::fetch::ReadError;
+use crate::ids::{NodeId, PartitionId};
 use crate::shard::Shard;
 
 /// Read at a time.
@@ -40,7 +40,7 @@ enum LoadError {
     #[error(transparent)]
     Batch(#[from] BatchError),
     #[error(transparent)]
-    Replica(#[from] CopyError),
+    Replica(#[from] CallError),
 }
 
 impl LoadError {
@@ -59,7 +59,7 @@ impl LoadError {
 #[derive(Clone, Copy, Debug)]
 enum Source {
     Here,
-    Replica(NodeId),
+    Replica(PeerId),
     /// Here, but for what is damaged.
     WhatIsLeft,
 }
@@ -99,11 +99,12 @@ impl Seat {
             Err(error) if error.is_of_files() => error,
             read => return read,
         };
-        for replica in self.other_replicas(shard) {
+        let is_live = |replica: &PeerId| shard.image().is_live(NodeId(replica.node));
+        for replica in shard.other_replicas(self.partition).into_iter().filter(is_live) {
             let read = self.read_from(shard, Source::Replica(replica)).await;
             let error = read.as_ref().err().map(ToString::to_string);
             tracing::warn!(
-                partition = ?self.partition, %unreadable, replica = replica.0, error,
+                partition = ?self.partition, %unreadable, replica = replica.node, error,
                 "groups are read from another replica"
             );
             if read.is_ok() {
@@ -114,16 +115,6 @@ impl Seat {
             true => self.read_from(shard, Source::WhatIsLeft).await,
             false => Err(unreadable),
         }
-    }
-
-    fn other_replicas(&self, shard: &Shard) -> Vec<NodeId> {
-        let image = shard.image();
-        let group = shard.partition(self.partition).map(|it| it.state.borrow().group);
-        let Some(view) = group.and_then(|group| image.groups.get(&group)) else {
-            return Vec::new();
-        };
-        let is_other = |node: &NodeId| *node != image.node && image.is_live(*node);
-        view.voters.iter().copied().filter(is_other).collect()
     }
 
     async fn read_from(
@@ -144,7 +135,7 @@ impl Seat {
         let mut replay = Replay { coordinator, log_start_offset: start, offset: start };
         while replay.offset < end {
             let before = replay.offset;
-            match (self.read_on(shard, group, source, &mut replay).await, source) {
+            match (self.read_on(shard, source, &mut replay).await, source) {
                 (Ok(()), _) if replay.offset > before => {}
                 // the newest records may be nowhere else yet
                 (Ok(()), Source::Replica(_)) => source = Source::Here,
@@ -164,21 +155,17 @@ impl Seat {
     async fn read_on(
         &self,
         shard: &Rc<Shard>,
-        group: RaftGroupId,
         source: Source,
         replay: &mut Replay,
     ) -> Result<(), LoadError> {
         let (partition, offset) = (self.partition, replay.offset);
         let chunks = match source {
             Source::Replica(from) => {
-                vec![shard.read_elsewhere(from, group, partition, offset).await?]
+                vec![shard.read_elsewhere(from, partition, offset).await?]
             }
-            Source::Here => read_here(shard, partition, offset, READ_BYTES).await?,
-            Source::WhatIsLeft => match read_here(shard, partition, offset, READ_BYTES).await {
-                // also for damage behind the first batch
-                Err(ReadError::Corrupt) => read_here(shard, partition, offset, 1).await?,
-                read => read?,
-            },
+            Source::Here | Source::WhatIsLeft => {
+                read_here(shard, partition, offset, READ_BYTES).await?
+            }
         };
         chunks.iter().try_for_each(|chunk| replay.batches(shard, chunk))?;
         Ok(())
@@ -208,11 +195,7 @@ impl Seat {
     }
 
     async fn is_sound(&self, shard: &Rc<Shard>, offset: i64) -> bool {
-        let read = read_here(shard, self.partition, offset, 1).await;
-        let is_sound = |bytes: &Bytes| {
-            record::batches(bytes).all(|batch| batch.is_ok_and(|batch| batch.verify_crc().is_ok()))
-        };
-        read.is_ok_and(|chunks| chunks.iter().all(is_sound))
+        read_here(shard, self.partition, offset, 1).await.is_ok()
     }
 }
 
@@ -223,23 +206,8 @@ async fn read_here(
     offset: i64,
     bytes_max: usize,
 ) -> Result<Vec<Bytes>, ReadError> {
-    let part = ReadPart {
-        slot: 0,
-        partition,
-        offset,
-        bytes_max: Some(bytes_max),
-        current_leader_epoch: -1,
-        last_fetched_epoch: -1,
-        preferred: None,
-    };
-    let limits = ReadLimits {
-        bytes_max,
-        bytes_min: 0,
-        read_committed: false,
-        from_any_replica: false,
-        deadline: Instant::now(),
-    };
-    let mut answers = shard.read_parts(&[part], &limits).await;
-    let (_, read) = answers.pop().ok_or(ReadError::UnknownPartition)?;
-    Ok(read?.records)
+    if shard.partition(partition).is_some_and(|it| !it.state.borrow().leads) {
+        return Err(ReadError::NotLeader);
+    }
+    shard.read_committed_batches(partition, offset, bytes_max).await
 }

@@ -104,7 +104,7 @@ impl Shard {
         // what came while the segments were searched may have been found there
         let limit = limit(&partition.state.borrow());
         let found = found.map_err(|error| {
-            tracing::error!(partition = ?id, %error, "offsets cannot be looked up");
+            self.found_unreadable(&partition, &error);
             LookupError::Storage
         })?;
         Ok(found.filter(|f| f.offset < limit).unwrap_or(FoundOffset::NONE))

@@ -102,7 +102,7 @@ pub struct Partition {
     /// It waits for destage.
     queued: Cell<bool>,
     /// Its directory still has the files of the one that it replaces: nobody is to look at them ([`Shard::begin_anew`]).
-    begins: Cell<bool>,
+    pub(crate) begins: Cell<bool>,
     /// An image of this metadata index or a later one has it.
     created_at: Cell<u64>,
     /// Held by the request that waits for room for a batch: it is not overtaken on this partition.

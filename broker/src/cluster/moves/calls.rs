@@ -9,14 +9,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::cluster::catch_up::PartitionCopy;
 use crate::cluster::messages::{
-    COMPLETE_COPIES, DESCRIBE_PARTITION, MOVE_PROGRESS, SEAL_PARTITIONS, decode_call, encode,
+    COMPLETE_COPIES, DESCRIBE_PARTITION, MOVE_PROGRESS, NOT_HERE, SEAL_PARTITIONS, decode_call,
+    encode,
 };
 use crate::ids::{NodeId, PartitionId, TopicId};
 use crate::metadata::Image;
 use crate::shard::{Shard, to_its_end};
-
-/// The shard has nothing of what was asked.
-const NOT_HERE: u16 = 3;
 
 /// One move.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]

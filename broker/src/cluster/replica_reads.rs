@@ -1,0 +1,202 @@
+//! Committed batches of a partition that one replica asks of another: to catch up, to move, to repair a segment, and for
+//! consumers meanwhile.
+//!
+//! Lives on: the shards that own the partition. Whoever is asked answers from its own files alone, so that two replicas
+//! with the same damage do not ask each other in a circle.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use rpc::{CallError, CallFailure, PeerId};
+use runtime::time::timeout;
+use serde::{Deserialize, Serialize};
+use storage::log::{self, ReadRequest};
+
+use super::catch_up::CopyError;
+use super::copied::Copied;
+use super::messages::{DAMAGED, NOT_HERE, READ_BATCHES, THROTTLED, decode_call, encode};
+use super::moves::Side;
+use crate::fetch::ReadError;
+use crate::ids::{NodeId, PartitionId, TopicId};
+use crate::shard::Shard;
+
+/// Bytes asked for at a time, if one batch is not larger: what producers wait behind (scenario 20 of the benches).
+pub(super) const CHUNK_BYTES: usize = 128 << 10;
+/// How long a consumer's fetch waits for one replica.
+const FETCH_WAIT_MAX: Duration = Duration::from_secs(2);
+
+/// Batches from an offset on.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct ReadBatches {
+    pub topic: TopicId,
+    pub index: i32,
+    pub offset: i64,
+    pub bytes_max: usize,
+    /// The copy can wait for a throttle.
+    pub can_wait: bool,
+    /// Who does not know that everything before this offset is committed refuses.
+    pub end: i64,
+}
+
+impl ReadBatches {
+    /// One piece, whatever throttles say.
+    pub fn at_once(id: PartitionId, offset: i64, end: i64) -> ReadBatches {
+        let PartitionId { topic, index } = id;
+        ReadBatches { topic, index, offset, bytes_max: CHUNK_BYTES, can_wait: false, end }
+    }
+}
+
+impl Shard {
+    /// Answers [`READ_BATCHES`].
+    pub(super) async fn read_for_copy(
+        self: Rc<Self>,
+        body: Bytes,
+    ) -> Result<Vec<Bytes>, CallFailure> {
+        let ReadBatches { topic, index, offset, bytes_max, can_wait, end } = decode_call(&body)?;
+        let id = PartitionId { topic, index };
+        let known = self.partition(id).map(|partition| partition.state.borrow().high_watermark());
+        if let Some(known) = known.filter(|known| *known < end) {
+            // After a start a replica learns anew what is committed: an answer would say that nothing lies behind that.
+            let reason = format!("it is known up to {known} only, not {end}");
+            return Err(CallFailure::new(NOT_HERE, reason));
+        }
+        if can_wait && !self.may_copy(id, Side::Leader) {
+            return Err(CallFailure::new(THROTTLED, CopyError::Throttled.to_string()));
+        }
+        let piece = if can_wait { self.piece_max(id, Side::Leader) } else { usize::MAX };
+        let bytes_max = bytes_max.min(CHUNK_BYTES).min(piece);
+        let read = self.read_committed_batches(id, offset, bytes_max).await;
+        let read = read.map_err(|error| {
+            let code = if error == ReadError::Corrupt { DAMAGED } else { NOT_HERE };
+            CallFailure::new(code, error.to_string())
+        })?;
+        if can_wait {
+            self.has_copied(id, Side::Leader, read.iter().map(Bytes::len).sum());
+        }
+        Ok(read)
+    }
+
+    /// Committed batches that another replica has of a partition, as far as it knows them; nothing at its end.
+    pub(crate) async fn read_elsewhere(
+        &self,
+        from: PeerId,
+        id: PartitionId,
+        offset: i64,
+    ) -> Result<Bytes, CallError> {
+        self.call_peer(from, READ_BATCHES, encode(&ReadBatches::at_once(id, offset, 0))).await
+    }
+
+    /// Serves a consumer from any other replica, where the read of this one's segments ended with `failed`.
+    ///
+    /// # Errors
+    /// `failed` if there is no other replica or all are damaged there. [`ReadError::Storage`], which clients repeat, while
+    /// one might still have the batches.
+    pub(crate) async fn read_around(
+        &self,
+        id: PartitionId,
+        request: ReadRequest,
+        mut failed: ReadError,
+    ) -> Result<log::ReadBatches, ReadError> {
+        for replica in self.other_replicas(id) {
+            let read = self.read_elsewhere(replica, id, request.offset);
+            match timeout(FETCH_WAIT_MAX, read).await {
+                Ok(Ok(bytes)) => match within(&bytes, request) {
+                    Some(read) => return Ok(read),
+                    None => failed = ReadError::Storage,
+                },
+                Ok(Err(CallError::Failed(failure))) if failure.code == DAMAGED => {}
+                Ok(Err(_)) | Err(_) => failed = ReadError::Storage,
+            }
+        }
+        Err(failed)
+    }
+
+    /// Takes in what a replica sends, or the others if it cannot read that any more: its segment may be damaged. Returns how
+    /// many bytes came; `copied` has got further.
+    pub(super) async fn take_piece(
+        &self,
+        peer: PeerId,
+        ask: &ReadBatches,
+        copied: &mut Copied,
+    ) -> Result<usize, CopyError> {
+        let before = copied.end;
+        let mut failed: Option<CopyError> = None;
+        let mut others = self.other_replicas(PartitionId { topic: ask.topic, index: ask.index });
+        others.retain(|other| *other != peer);
+        for source in std::iter::once(peer).chain(others) {
+            let error = match self.call_peer(source, READ_BATCHES, encode(ask)).await {
+                Ok(bytes) => match copied.take(&bytes, ask.end) {
+                    _ if copied.end > before => return Ok(bytes.len()),
+                    Ok(()) => {
+                        // compaction has removed everything up to the end
+                        copied.fill_gap(ask.end);
+                        return Ok(bytes.len());
+                    }
+                    Err(error) => CopyError::Damaged(format!("a copied batch: {error}")),
+                },
+                Err(CallError::Failed(failure)) if [NOT_HERE, DAMAGED].contains(&failure.code) => {
+                    CallError::Failed(failure).into()
+                }
+                // it is asked again later
+                Err(error) if source == peer => return Err(error.into()),
+                Err(error) => error.into(),
+            };
+            failed.get_or_insert(error);
+        }
+        Err(failed.expect("somebody was asked"))
+    }
+
+    /// The shards of other nodes that have a partition, those of fenced nodes last.
+    pub(crate) fn other_replicas(&self, id: PartitionId) -> Vec<PeerId> {
+        let image = self.image();
+        let (Some(_), Some(group)) = (self.cluster(), image.group_of(id)) else {
+            return Vec::new();
+        };
+        let voters = image.voters(group).iter().filter(|node| **node != image.node);
+        let on_shard =
+            |node: &NodeId| Some(PeerId { node: node.0, shard: self.host_on(*node, group)? });
+        let mut replicas: Vec<PeerId> = voters.filter_map(on_shard).collect();
+        replicas.sort_by_key(|replica| !image.is_live(NodeId(replica.node)));
+        replicas
+    }
+}
+
+/// What the limits of a read allow of another replica's batches; `None` if it sent none, or others than were asked for.
+fn within(bytes: &Bytes, request: ReadRequest) -> Option<log::ReadBatches> {
+    let (mut end, mut next_offset) = (0, request.offset);
+    for batch in record::batches(bytes) {
+        let header = batch.ok().filter(|batch| batch.verify_crc().is_ok())?.header;
+        if header.last_offset() < next_offset {
+            return None;
+        }
+        let fits = end + header.size <= request.bytes_max || (end == 0 && request.min_one_batch);
+        if !fits || header.base_offset >= request.offset_end {
+            break;
+        }
+        (end, next_offset) = (end + header.size, header.next_offset());
+    }
+    (!bytes.is_empty()).then(|| log::ReadBatches { bytes: bytes.slice(..end), next_offset })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::copied::without_records;
+
+    #[test]
+    fn a_consumer_gets_of_another_replica_what_its_limits_allow() {
+        let batches = [10, 15, 20].map(|at| without_records(at, 5, 0));
+        let (size, sent) = (batches[0].len(), Bytes::from(batches.concat()));
+        let all =
+            ReadRequest { offset: 12, bytes_max: 1 << 20, min_one_batch: false, offset_end: 99 };
+        let got =
+            |request| within(&sent, request).map(|it| (it.bytes.len() / size, it.next_offset));
+        assert_eq!(got(all), Some((3, 25)));
+        assert_eq!(got(ReadRequest { offset_end: 20, ..all }), Some((2, 20)));
+        assert_eq!(got(ReadRequest { bytes_max: 1, ..all }), Some((0, 12)));
+        assert_eq!(got(ReadRequest { bytes_max: 1, min_one_batch: true, ..all }), Some((1, 15)));
+        assert_eq!(got(ReadRequest { offset: 15, ..all }), None, "it sent older ones");
+        assert_eq!(within(&Bytes::new(), all), None, "it is not that far");
+    }
+}
