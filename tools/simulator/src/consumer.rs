@@ -118,7 +118,7 @@ impl Consumer {
                 self.begins(op, &at, found.log_start_offset, &deleted);
                 self.ends.insert(at.clone(), found.high_watermark);
                 self.run.ends.borrow_mut().insert(at.clone(), found.high_watermark);
-                pause |= !self.take(op, &at, partition, &found.records.unwrap_or_default());
+                self.take(op, &at, partition, &found.records.unwrap_or_default());
             }
         }
         self.run.end(op, Outcome::Ok);
@@ -246,21 +246,13 @@ impl Consumer {
             .with_topics(topics.collect())
     }
 
-    /// Notes the records from the position on and moves it; false if it cannot go on there for now.
-    fn take(&mut self, op: OpId, at: &(String, i32), partition: PartitionId, bytes: &[u8]) -> bool {
-        let Some(mut next) = self.next.get(at).copied() else {
-            return true;
-        };
-        let mut whole = true;
+    /// Notes the records from the position on and moves it.
+    fn take(&mut self, op: OpId, at: &(String, i32), partition: PartitionId, bytes: &[u8]) {
+        let Some(mut next) = self.next.get(at).copied() else { return };
         for batch in record::batches(bytes) {
             let Ok(batch) = batch else {
                 break;
             };
-            if batch.verify_crc().is_err() && self.run.may_be_damaged() {
-                self.run.mark("a reader saw a wrong checksum");
-                whole = false;
-                break;
-            }
             let epoch = self.epochs.entry(at.clone()).or_default();
             *epoch = (*epoch).max(batch.header.partition_leader_epoch);
             if self.take_batch(op, partition, &batch, next).is_none() {
@@ -271,7 +263,6 @@ impl Consumer {
             next = next.max(batch.header.next_offset());
         }
         self.next.insert(at.clone(), next);
-        whole
     }
 
     /// Nothing if the batch is not one.

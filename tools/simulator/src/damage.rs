@@ -6,9 +6,9 @@
 //! so none is made there.
 //!
 //! **In a segment** a bit of a batch flips that its checksum covers, or its length: a fetch is refused with
-//! CORRUPT_MESSAGE, or the reader sees the wrong checksum. A node that starts with another number of shards moves logs,
+//! CORRUPT_MESSAGE, and no reader sees the batch. A node that starts with another number of shards moves logs,
 //! and refuses to start over a segment that it cannot go on in, naming it. Base offset and leader epoch are outside of the checksum, as
-//! in Kafka's format, and are left alone: nobody could tell. Afterwards the bit is set right again, as if the disk had
+//! in Kafka's format, and are left alone here. Afterwards the bit is set right again, as if the disk had
 //! come back from a backup, and everything has to be readable.
 
 use crate::faults::start;
@@ -138,6 +138,15 @@ pub async fn flip_in_segments(run: &Run) {
 /// Flips a bit of a batch in a segment where it is noticed; nothing if there is none.
 pub fn flip_a_batch(node: &NodeHandle, below: &dyn Fn(u64) -> u64) -> Option<BitFlip> {
     let files = node.with_disk(|disk| disk.files("*.log"));
+    flip_a_batch_of(node, &files, below)
+}
+
+/// The same in one of these segments.
+pub fn flip_a_batch_of(
+    node: &NodeHandle,
+    files: &[PathBuf],
+    below: &dyn Fn(u64) -> u64,
+) -> Option<BitFlip> {
     let path = files.get(below(files.len().max(1) as u64) as usize)?;
     let content = node.with_disk(|disk| disk.read(path))?;
     let mut batches = Vec::new();

@@ -78,6 +78,16 @@ impl Reader {
         }
     }
 
+    /// Reads one partition from one of its replicas, as far as that answers.
+    pub async fn read_replica(&mut self, at: &At, node: usize) {
+        loop {
+            self.preferred.insert(at.clone(), node);
+            if self.poll(at).await.is_none_or(|end| end <= self.next[at]) {
+                return;
+            }
+        }
+    }
+
     /// One fetch from the leader; the high watermark, if it was answered.
     async fn poll(&mut self, at: &At) -> Option<i64> {
         let cluster = self.client.cluster.clone();
@@ -127,7 +137,7 @@ impl Reader {
             self.goes_on(at, asks, life, answer.log_start_offset);
         }
         self.was_asked_for(at, answer.log_start_offset);
-        let whole = self.take(op, at, &answer.records.clone().unwrap_or_default());
+        self.take(op, at, &answer.records.clone().unwrap_or_default());
         cluster.end(op, Outcome::Ok);
         if preferred.is_some() {
             cluster.mark("records were read from a follower");
@@ -137,9 +147,6 @@ impl Reader {
         }
         let known = cluster.ends.borrow().get(at).copied().unwrap_or(0);
         cluster.ends.borrow_mut().insert(at.clone(), known.max(answer.high_watermark));
-        if !whole {
-            sleep(RETRY_PAUSE).await;
-        }
         Some(answer.high_watermark)
     }
 
@@ -237,8 +244,8 @@ impl Reader {
         }
     }
 
-    /// Notes the records from the position on and moves it; false if it cannot go on there for now.
-    fn take(&mut self, op: OpId, at: &At, bytes: &[u8]) -> bool {
+    /// Puts what was read into the history.
+    fn take(&mut self, op: OpId, at: &At, bytes: &[u8]) {
         let cluster = self.client.cluster.clone();
         let mut history = cluster.history.borrow_mut();
         let partition = history.partition(&format!("{}-{}", at.0, at.1));
@@ -246,10 +253,6 @@ impl Reader {
         for batch in record::batches(bytes) {
             let Ok(batch) = batch else { break };
             if batch.verify_crc().is_err() {
-                if cluster.may_be_damaged() {
-                    cluster.mark("a reader saw a wrong checksum");
-                    return false;
-                }
                 let offset = batch.header.base_offset;
                 history.observe(op, Observation::Corrupt { partition, offset });
                 break;
@@ -271,6 +274,5 @@ impl Reader {
                 }
             }
         }
-        true
     }
 }

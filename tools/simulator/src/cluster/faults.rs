@@ -208,11 +208,11 @@ fn trouble_voters(cluster: &Cluster) {
     }
 }
 
-fn any_crash(cluster: &Cluster) -> Crash {
+pub fn any_crash(cluster: &Cluster) -> Crash {
     if cluster.below(2) == 0 { Crash::Kill } else { Crash::PowerCut }
 }
 
-async fn stop(cluster: &Cluster, node: &NodeHandle) {
+pub async fn stop(cluster: &Cluster, node: &NodeHandle) {
     cluster.mark("a node was stopped");
     node.stop();
     if !ends_within(node, ENDED).await {

@@ -191,11 +191,11 @@ pub fn partition_of(path: &std::path::Path) -> Option<(&str, i32)> {
 
 /// What a node says of a partition.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Told {
-    index: i32,
+pub struct Told {
+    pub index: i32,
     leader: i32,
     epoch: i32,
-    replicas: Vec<i32>,
+    pub replicas: Vec<i32>,
 }
 
 type View = BTreeMap<String, Vec<Told>>;
@@ -227,7 +227,8 @@ async fn difference(cluster: &Cluster, client: &mut Client) -> Option<String> {
     None
 }
 
-fn view(answer: MetadataResponse) -> View {
+/// The partitions of all topics, by name.
+pub fn view(answer: MetadataResponse) -> View {
     let mut view = View::new();
     for topic in answer.topics {
         let name = topic.name.map(|name| name.to_string()).unwrap_or_default();

@@ -20,6 +20,7 @@ mod produce;
 mod raft_rules;
 mod reassign;
 mod replicas;
+mod rot;
 mod run;
 mod voters;
 

@@ -236,6 +236,11 @@ impl Plan {
         (self.batches / 3).is_multiple_of(2)
     }
 
+    /// Whether bits of one replica flip after healing, for good.
+    pub fn one_rots(&self) -> bool {
+        self.batches % 5 < 2
+    }
+
     pub fn disk(&self) -> DiskFaults {
         DiskFaults {
             ordered_metadata: !self.strict_names,

@@ -3,7 +3,7 @@
 use super::plan::{Client as Kind, Plan};
 use super::{
     churn, client, committer, consume, elect, faults, forgotten, judge, member, produce,
-    raft_rules, reassign, replicas, voters,
+    raft_rules, reassign, replicas, rot, voters,
 };
 use crate::scenario::Verdict;
 use crate::shared::At;
@@ -196,6 +196,7 @@ async fn live(cluster: Rc<Cluster>) -> Result<(), String> {
     judge::everything_is_read(&cluster).await?;
     judge::last_batches_stand(&cluster).await?;
     judge::nothing_is_on_its_way(&cluster).await?;
+    rot::one_replica_rots(&cluster).await?;
     forgotten::one_is_forgotten(&cluster).await?;
     judge::others_lead(&cluster).await?;
     judge::nodes_agree(&cluster).await?;

@@ -1,0 +1,83 @@
+//! After healing, in some seeds: bits flip in the segments of a partition's preferred leader, and nobody sets them right.
+//!
+//! Consumers must notice nothing, and the node must repair its files, also if it falls while it does.
+
+use super::client::Client;
+use super::consume::Reader;
+use super::plan::Client as Kind;
+use super::{At, Cluster, faults, judge};
+use crate::damage;
+use runtime::sim::NodeHandle;
+use runtime::time::{sleep, timeout};
+use std::path::PathBuf;
+use std::rc::Rc;
+use std::time::Duration;
+
+/// Segments that are read must be sound again in so much time.
+const REPAIRED: Duration = Duration::from_secs(30);
+const LOOK_AGAIN: Duration = Duration::from_millis(500);
+
+pub async fn one_replica_rots(cluster: &Rc<Cluster>) -> Result<(), String> {
+    if !cluster.plan.one_rots() {
+        return Ok(());
+    }
+    let at = cluster.any_partition();
+    let Some(index) = first_of_several(cluster, &at).await else { return Ok(()) };
+    let (node, below) = (&cluster.nodes[index], |bound| cluster.below(bound));
+    // Then all that it has is in segments, and nothing in memory.
+    faults::stop(cluster, node).await;
+    for _ in 0..1 + below(3) {
+        let _stays = damage::flip_a_batch_of(node, &segments(node, &at), &below);
+    }
+    let was_damaged = !is_sound(node, &at);
+    cluster.start(index);
+    judge::leaders_are_there(cluster).await?;
+    if below(2) == 0 {
+        node.crash_at_disk_operation(1 + below(120), faults::any_crash(cluster));
+        Reader::new(cluster).read_replica(&at, index).await;
+        if timeout(LOOK_AGAIN, node.ended()).await.is_ok() {
+            cluster.mark("a node fell while it was to repair a segment");
+        }
+        node.power_cut();
+        faults::heal(cluster).await;
+        judge::leaders_are_there(cluster).await?;
+    }
+    // Time to lead again.
+    sleep(Duration::from_millis(below(8_000))).await;
+    judge::everything_is_read(cluster).await?;
+    // Nobody reads what lies before the log start, so nobody finds it damaged.
+    if !was_damaged || cluster.with(Kind::Deleter) {
+        return Ok(());
+    }
+    let repaired = async {
+        while !is_sound(node, &at) {
+            Reader::new(cluster).read_replica(&at, index).await;
+            sleep(LOOK_AGAIN).await;
+        }
+    };
+    let stays = |_| format!("node {index} has not repaired {at:?} within {REPAIRED:?}");
+    timeout(REPAIRED, repaired).await.map_err(stays)?;
+    cluster.mark("a damaged segment was repaired");
+    Reader::new(cluster).read_replica(&at, index).await;
+    Ok(())
+}
+
+/// The first replica of a partition that has more than one.
+async fn first_of_several(cluster: &Rc<Cluster>, at: &At) -> Option<usize> {
+    let known = judge::view(Client::new(cluster).metadata().await);
+    let replicas = &known.get(&at.0)?.iter().find(|told| told.index == at.1)?.replicas;
+    (replicas.len() > 1).then(|| replicas[0] as usize - 1)
+}
+
+fn segments(node: &NodeHandle, at: &At) -> Vec<PathBuf> {
+    let mut files = node.with_disk(|disk| disk.files("*.log"));
+    files.retain(|path| judge::partition_of(path) == Some((&at.0, at.1)));
+    files
+}
+
+fn is_sound(node: &NodeHandle, at: &At) -> bool {
+    segments(node, at).iter().all(|path| {
+        let content = node.with_disk(|disk| disk.read(path)).unwrap_or_default();
+        record::batches(&content).all(|batch| batch.is_ok_and(|batch| batch.verify_crc().is_ok()))
+    })
+}
