@@ -4,14 +4,8 @@ use crate::step;
 use anyhow::Result;
 
 pub fn run(args: &[String]) -> Result<bool> {
-    step::must(step::cargo().args([
-        "build",
-        "--release",
-        "--package",
-        "broker",
-        "--package",
-        "benches",
-    ]))?;
+    // By itself: together with the benches it would get their features, and be built anew.
+    step::must(step::cargo().args(["build", "--release", "--package", "broker"]))?;
     let mut benches = step::cargo();
     benches.args(["run", "--quiet", "--release", "--package", "benches", "--"]).args(args);
     benches.env("MILLRACE_BIN", step::target_dir().join("release/millrace"));

@@ -32,6 +32,8 @@ pub struct Args {
 
 /// One profile for simulator runs and simulated tests, so that they share one build.
 pub const PROFILE: [&str; 2] = ["--profile", "simulation"];
+/// Crates with tests that need the simulated world.
+pub const SIMULATED: [&str; 3] = ["runtime", "storage", "simulator"];
 const SEEDS_PER_ROUND: u64 = 50;
 /// In the target folder: other flags, other builds.
 const FOLDER: &str = "simulation";
@@ -45,7 +47,10 @@ pub fn cargo() -> Command {
 }
 
 pub fn run(args: &Args) -> Result<bool> {
-    step::must(cargo().args(["build", "--package", "simulator"]).args(PROFILE))?;
+    // These packages and an example give dependencies the features that they have in the tests, whose build is then used.
+    let mut build = cargo();
+    build.args(["build", "--bin", "simulator", "--example", "kafka_partition"]).args(PROFILE);
+    step::must(build.args(SIMULATED.iter().flat_map(|name| ["--package", name])))?;
     let program = step::target_dir().join(FOLDER).join("simulation/simulator");
     match (args.minutes, args.fresh) {
         (None, None) => {

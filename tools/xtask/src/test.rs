@@ -17,14 +17,12 @@ pub struct Args {
     rest: Vec<String>,
 }
 
-/// Crates with tests that need the simulated world.
-const SIMULATED: [&str; 3] = ["runtime", "storage", "simulator"];
-
 pub fn run(args: &Args) -> Result<bool> {
     host::prepare()?;
     let mut tally = Tally::default();
     tally.run(&mut real(args))?;
-    let simulated: Vec<&str> = SIMULATED.into_iter().filter(|name| wanted(args, name)).collect();
+    let simulated: Vec<&str> =
+        sim::SIMULATED.into_iter().filter(|name| wanted(args, name)).collect();
     if !simulated.is_empty() {
         let mut test = sim::cargo();
         test.args(["test", "--no-fail-fast"]).args(sim::PROFILE);
