@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use hdrhistogram::Histogram;
 
-use crate::device::synced_writes;
+use crate::device::{large_writes, synced_writes};
 use crate::host::wait_for_calm;
 use crate::rivals::{Cluster, Durability, Place, System};
 use crate::sample::Sample;
@@ -40,6 +40,8 @@ pub struct Found {
     pub measured: Vec<Measured>,
     /// Synced writes by the device alone before each block, in microseconds.
     pub device: Histogram<u64>,
+    /// Its large writes, in MB/s.
+    pub device_rates: Vec<f64>,
 }
 
 pub fn run(plan: &Plan) -> Result<Found> {
@@ -47,7 +49,7 @@ pub fn run(plan: &Plan) -> Result<Found> {
         side.prepare()?;
     }
     let mut all = Vec::new();
-    let mut device = Histogram::new(3)?;
+    let (mut device, mut device_rates) = (Histogram::new(3)?, Vec::new());
     for pair in 0..plan.pairs {
         let mut order: Vec<usize> = (0..plan.sides.len()).collect();
         if pair % 2 == 1 {
@@ -57,6 +59,8 @@ pub fn run(plan: &Plan) -> Result<Found> {
             let system = plan.sides[side];
             wait_for_calm(&plan.place.dir, CALM_LIMIT);
             device.add(synced_writes(&plan.place.dir, DEVICE_WRITES)?)?;
+            device_rates.push(large_writes(&plan.place.dir)?);
+            wait_for_calm(&plan.place.dir, CALM_LIMIT);
             eprintln!("pair {} of {}: {}", pair + 1, plan.pairs, system.name());
             let samples = run_block(plan, system).with_context(|| system.name().to_owned())?;
             all.extend(samples.into_iter().map(|mut sample| {
@@ -65,7 +69,7 @@ pub fn run(plan: &Plan) -> Result<Found> {
             }));
         }
     }
-    Ok(Found { measured: all, device })
+    Ok(Found { measured: all, device, device_rates })
 }
 
 fn run_block(plan: &Plan, system: System) -> Result<Vec<Sample>> {

@@ -194,8 +194,8 @@ fn compare_systems(args: &Args, place: Place, settings: Settings) -> Result<()> 
     };
     let durabilities = durabilities(args);
     let plan = Plan { pairs: conditions.pairs, sides, scenarios, durabilities, settings, place };
-    let interleave::Found { measured, device } = interleave::run(&plan)?;
-    conditions.facts.push(("device alone".to_owned(), device::describe(&device)));
+    let interleave::Found { measured, device, device_rates } = interleave::run(&plan)?;
+    conditions.facts.push(("device alone".to_owned(), device::describe(&device, &device_rates)));
     let rows = comparison::compare(&measured, &plan.sides);
     report::write(&args.out, &conditions, &rows, &measured)?;
     println!("{}", report::text(&conditions, &rows, &measured));

@@ -71,6 +71,9 @@ impl<'a> Stage<'a> {
         let configs = self.system.topic_configs(self.durability);
         self.admin.create_topic(&name, partitions, self.place.nodes, &configs)?;
         self.admin.wait_for_leaders(&name, partitions)?;
+        // The load stays with the leaders that it finds. One that went elsewhere under an earlier load would come back
+        // in the middle of the window.
+        self.admin.wait_for_preferred(&name, Duration::from_secs(20))?;
         const PROBED_MAX: i32 = 64;
         for partition in (0..partitions).take(PROBED_MAX as usize).chain([partitions - 1]) {
             self.admin.produce_until_acknowledged(&name, partition, Duration::from_secs(60))?;

@@ -42,6 +42,8 @@ pub struct Admin {
 pub struct Placed {
     pub partition: i32,
     pub leader: i32,
+    /// The leader is the first replica.
+    pub is_preferred: bool,
     pub in_sync: usize,
 }
 
@@ -99,6 +101,7 @@ impl Admin {
         let placed = led.map(|p| Placed {
             partition: p.partition_index,
             leader: p.leader_id.0,
+            is_preferred: p.replica_nodes.first() == Some(&p.leader_id),
             in_sync: p.isr_nodes.len(),
         });
         Ok(placed.collect())
@@ -176,6 +179,15 @@ impl Admin {
             }
             std::thread::sleep(Duration::from_millis(5));
         }
+    }
+
+    /// Waits until all partitions are led by their preferred replicas, for `limit` at most.
+    pub fn wait_for_preferred(&mut self, topic: &str, limit: Duration) -> Result<()> {
+        let start = Instant::now();
+        while start.elapsed() < limit && !self.placed(topic)?.iter().all(|it| it.is_preferred) {
+            std::thread::sleep(Duration::from_millis(100));
+        }
+        Ok(())
     }
 
     /// A fresh idempotent producer id with its epoch.
