@@ -19,7 +19,7 @@ use runtime::fs::WriteBackend;
 use runtime::shards::Context;
 use runtime::sim::{DiskFaults, DiskOperation, FaultRule, NodeHandle, World};
 use storage::log::{Log, LogConfig, LogError, LogState};
-use storage::wal::{FrameBuilder, FrameTag, ReplayPoint, Wal, WalOptions, WalReader};
+use storage::wal::{FrameBuilder, FrameTag, ReplayPoint, Wal, WalOptions, WalPosition, WalReader};
 
 const DIR: &str = "/t-0";
 
@@ -264,5 +264,57 @@ fn a_wal_is_read_in_pieces_where_it_cannot_be_read_at_once() {
         assert_eq!(frame.expect("it is there").payload, &b"acknowledged"[..]);
         assert!(reader.next().await.expect("the end").is_none());
         assert_eq!(node.with_disk(|disk| disk.rules()), 0, "reads failed");
+    });
+}
+
+/// A stream whose first file of 4 MiB is followed by one of 8.
+async fn new_wal() -> Rc<Wal> {
+    Wal::create(Path::new("/wal"), WalOptions::default()).await.unwrap()
+}
+
+/// Writes so many frames of 256 KiB, 25 MB a second.
+async fn write_frames(wal: &Wal, frames: usize) {
+    for _ in 0..frames {
+        wal.seal(FrameBuilder::copy_of(&[1; 255 << 10], None), FrameTag::default()).unwrap();
+        wal.write_queued().await.unwrap();
+        runtime::time::sleep(Duration::from_millis(10)).await;
+    }
+}
+
+/// By how many bytes the disk's use changes in a simulated second: in all, and at most in 5 ms.
+async fn change_of_use(node: &NodeHandle) -> (i64, i64) {
+    let used = || node.with_disk(|disk| disk.used()) as i64;
+    let (first, mut largest) = (used(), 0);
+    for _ in 0..200 {
+        let before = used();
+        runtime::time::sleep(Duration::from_millis(5)).await;
+        largest = largest.max((used() - before).abs());
+    }
+    (used() - first, largest)
+}
+
+#[test]
+fn wal_files_come_and_go_in_small_steps() {
+    on_a_disk(|node| async move {
+        let wal = new_wal().await;
+        let (grown, step) = change_of_use(&node).await;
+        assert!(grown == 8 << 20 && step <= 1 << 20, "{grown} in steps of {step}");
+        write_frames(&wal, 17).await;
+        wal.settle().await.unwrap();
+        wal.release_before(wal.durable_end());
+        let (grown, step) = change_of_use(&node).await;
+        assert!(grown == -4 << 20 && step <= 1 << 20, "{grown} in steps of {step}");
+    });
+}
+
+#[test]
+fn the_next_wal_file_is_ready_in_time_for_a_writer_that_is_faster_than_small_steps() {
+    on_a_disk(|_| async move {
+        let wal = new_wal().await;
+        write_frames(&wal, 120).await;
+        assert_eq!(
+            (wal.durable_end().file - WalPosition::START.file, wal.stats().file_waits),
+            (3, 0)
+        );
     });
 }

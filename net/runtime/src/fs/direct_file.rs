@@ -42,6 +42,15 @@ impl DirectFile {
         Ok(DirectFile(file))
     }
 
+    /// Appends really written zeros up to `size` bytes, a multiple of [`ALIGNMENT`]; durable when it returns. A file that is
+    /// as long already stays as it is. After an error any part of them may be on the disk.
+    pub async fn grow(&mut self, size: u64) -> io::Result<()> {
+        if !size.is_multiple_of(ALIGNMENT as u64) {
+            return Err(unaligned("size"));
+        }
+        if size > self.len() { self.0.grow(size).await } else { Ok(()) }
+    }
+
     /// Writes all of `bufs` one after another from `pos`; on stable storage when it returns.
     ///
     /// `pos` and every buffer's address and length are multiples of [`ALIGNMENT`], else
@@ -95,7 +104,7 @@ impl DirectFile {
         self.0.read_at(pos, len).await
     }
 
-    /// The length in bytes, fixed while open.
+    /// The length in bytes; no write changes it.
     #[allow(clippy::len_without_is_empty, reason = "a log file is never empty")]
     pub fn len(&self) -> u64 {
         self.0.len()

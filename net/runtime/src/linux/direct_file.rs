@@ -55,6 +55,12 @@ impl DirectFile {
         Ok(DirectFile { fd, len: found.max(size), direct, backend })
     }
 
+    pub async fn grow(&mut self, size: u64) -> io::Result<()> {
+        zero(&Shard::current().ring, &self.fd, self.len, size).await?;
+        self.len = size;
+        Ok(())
+    }
+
     pub async fn write_durable(&self, pos: u64, bufs: Vec<Bytes>) -> io::Result<()> {
         let shard = Shard::current();
         shard.writes.count();
@@ -109,10 +115,10 @@ impl DirectFile {
 /// Really writes zeros from `from` (rounded down) to `size`: space that is only reserved would make
 /// the first durable write to each block pay for the conversion of its extent.
 async fn zero(ring: &Rc<Ring>, fd: &Rc<OwnedFd>, from: u64, size: u64) -> io::Result<()> {
-    let zeros = AlignedBuf::zeroed(ZERO_CHUNK).freeze();
     // A partial last block cannot be written directly without its neighbours: begin at its start.
     // It holds nothing, for a file shorter than its size was never handed to a writer.
     let mut pos = from - from % ALIGNMENT as u64;
+    let zeros = AlignedBuf::zeroed(ZERO_CHUNK.min((size - pos) as usize)).freeze();
     while pos < size {
         let len = (size - pos).min(ZERO_CHUNK as u64) as usize;
         ring.write(fd, pos, vec![zeros.slice(..len)], 0).await?;

@@ -28,6 +28,12 @@ impl DirectFile {
         Ok(DirectFile { handle, len: found.max(size) })
     }
 
+    pub async fn grow(&mut self, size: u64) -> io::Result<()> {
+        zero(&self.handle, self.len, size).await?;
+        self.len = size;
+        Ok(())
+    }
+
     pub async fn write_durable(&self, pos: u64, bufs: Vec<Bytes>) -> io::Result<()> {
         self.handle.store(pos, &bufs)?;
         self.handle.operate(DiskOperation::Write, pos).await?;

@@ -1,6 +1,6 @@
 //! The files of a stream: which exist, which come next, which can be used again.
 //!
-//! Pure bookkeeping; `stream` performs the I/O. Frames get their place before the file they go to
+//! Pure bookkeeping; `file_supply` performs the I/O. Frames get their place before the file they go to
 //! exists, so the pool plans: for each number from the oldest needed file to one beyond the newest
 //! used one it holds a size, and names the first planned file that is not open yet.
 
@@ -10,6 +10,7 @@ use std::rc::Rc;
 
 use runtime::fs::DirectFile;
 
+use super::FRAME_ALIGNMENT;
 use super::options::WalOptions;
 
 /// A file on disk, zeroed or recycled, under a number.
@@ -17,14 +18,22 @@ use super::options::WalOptions;
 pub(crate) struct WalFile {
     pub path: PathBuf,
     pub bytes: u64,
-    /// Absent for files of an earlier start that only wait to be released.
+    /// Absent for a released file that has been cut: it is not used again.
     pub handle: Option<Rc<DirectFile>>,
+}
+
+impl WalFile {
+    pub fn open(path: PathBuf, handle: DirectFile) -> WalFile {
+        WalFile { path, bytes: handle.len(), handle: Some(Rc::new(handle)) }
+    }
 }
 
 /// A file to be made ready, and what from.
 pub(crate) struct Preparation {
     pub number: u64,
     pub bytes: u64,
+    /// How many of them should be ready by now.
+    pub due_bytes: u64,
     /// A released file to rename; `None`: write a new one full of zeroes.
     pub recycled: Option<WalFile>,
 }
@@ -71,7 +80,7 @@ impl FilePool {
     /// Adopts a file that an earlier start left. Files before `oldest_needed` are released.
     pub fn adopt(&mut self, number: u64, file: WalFile, oldest_needed: u64) {
         if number < oldest_needed {
-            self.release(file);
+            self.released.push(file);
         } else if number <= self.number + 1 {
             self.planned.insert(number, file.bytes);
             self.open.insert(number, file);
@@ -113,8 +122,23 @@ impl FilePool {
     /// The first planned file that does not exist, with a released file if one is large enough.
     pub fn next_preparation(&mut self) -> Option<Preparation> {
         let (&number, &bytes) = self.planned.iter().find(|(n, _)| !self.open.contains_key(n))?;
-        let fit = self.released.iter().position(|file| file.bytes >= bytes);
-        Some(Preparation { number, bytes, recycled: fit.map(|at| self.released.swap_remove(at)) })
+        let fits = |file: &WalFile| file.handle.is_some() && file.bytes >= bytes;
+        let fit = self.released.iter().position(fits);
+        let recycled = fit.map(|at| self.released.swap_remove(at));
+        let due_bytes = if number > self.number { self.due_of_next(bytes) } else { bytes };
+        Some(Preparation { number, bytes, due_bytes, recycled })
+    }
+
+    /// The next file is due in step with the one in use, and all its `bytes` when three quarters of that are taken.
+    fn due_of_next(&self, bytes: u64) -> u64 {
+        let unit = FRAME_ALIGNMENT as u64;
+        let due_at = (self.planned[&self.number] / unit * 3 / 4).max(1);
+        bytes.min(bytes / unit * (self.offset / unit) / due_at * unit)
+    }
+
+    /// How many planned files do not exist.
+    pub fn missing(&self) -> usize {
+        self.planned.keys().filter(|number| !self.open.contains_key(number)).count()
     }
 
     /// Takes a prepared file in. If the plan has outgrown it meanwhile, it is dropped.
@@ -138,26 +162,41 @@ impl FilePool {
     pub fn release_before(&mut self, number: u64) {
         let number = number.min(self.number);
         let keep = self.open.split_off(&number);
-        for file in std::mem::replace(&mut self.open, keep).into_values() {
-            self.release(file);
-        }
+        self.released.extend(std::mem::replace(&mut self.open, keep).into_values());
         self.planned = self.planned.split_off(&number);
     }
 
-    fn release(&mut self, file: WalFile) {
-        let worth_keeping = file.bytes >= self.options.file_bytes;
-        if worth_keeping && self.released.len() < self.options.spare_files_max {
-            self.released.push(file);
-        } else {
+    /// Takes out a released file that is not worth keeping: one that was cut, is small, or is one too many.
+    pub fn next_surplus(&mut self) -> Option<WalFile> {
+        let worth = |file: &WalFile| (file.handle.is_some(), file.bytes);
+        let (least, at) = self.released.iter().map(worth).zip(0..).min()?;
+        let are_too_many = self.released.len() > self.options.spare_files_max;
+        (are_too_many || least < (true, self.options.file_bytes))
+            .then(|| self.released.swap_remove(at))
+    }
+
+    /// Takes back what is left of such a file.
+    pub fn keep_rest(&mut self, path: PathBuf, bytes: u64) {
+        self.released.push(WalFile { path, bytes, handle: None });
+    }
+
+    /// Has all such files deleted at once.
+    pub fn doom_surplus(&mut self) {
+        while let Some(file) = self.next_surplus() {
             self.doomed.push(file);
         }
     }
 
     /// Keeps none of the released files, but for those that take the places of planned ones.
     pub fn doom_released(&mut self) {
-        let missing = self.planned.keys().filter(|number| !self.open.contains_key(number)).count();
-        let spare = self.released.split_off(missing.min(self.released.len()));
+        self.doom_surplus();
+        let spare = self.released.split_off(self.missing().min(self.released.len()));
         self.doomed.extend(spare);
+    }
+
+    /// Has a file deleted that is not in the pool.
+    pub fn doom(&mut self, file: WalFile) {
+        self.doomed.push(file);
     }
 
     /// The next file to delete.

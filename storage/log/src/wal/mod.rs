@@ -14,6 +14,7 @@
 
 mod error;
 mod file_pool;
+mod file_supply;
 mod frame;
 mod frame_builder;
 mod options;

@@ -4,30 +4,24 @@
 //! all that is queued and returns when it is durable. A caller that loops over it gets one write at
 //! low load, and batches exactly what arrived during the write in flight under load.
 //!
-//! Files are made ready by a background task, ahead of need; only when frames come faster than it
-//! can zero a new file does a write wait for it. A write never makes a file grow.
+//! Files are made ready ahead of need (`file_supply.rs`). A write never makes a file grow.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
-use std::io;
 use std::path::{Path, PathBuf};
-use std::rc::{Rc, Weak};
-use std::time::Duration;
+use std::rc::Rc;
 
 use runtime::fs::{self, DirectFile};
 use runtime::mutant;
-use runtime::sync::Notify;
 use runtime::task;
 
-use super::file_pool::{FilePool, Preparation, WalFile, file_path};
+use super::file_pool::{FilePool, WalFile, file_path};
+use super::file_supply::{FileSupply, Zeroing};
 use super::frame::FrameHeader;
 use super::reader::WalReader;
 use super::stream_identity::StreamIdentity;
 use super::write_queue::{State, WalStats};
 use super::{FrameBuilder, FrameTag, ReplayPoint, SealedFrame, WalError, WalOptions, WalPosition};
-
-/// Pause before a file that could not be prepared (full disk) is tried again.
-const PREPARE_RETRY: Duration = Duration::from_secs(1);
 
 /// Whether others on the shard wait while a write is made.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -38,21 +32,14 @@ enum Company {
 
 /// A stream that can be written.
 pub struct Wal {
-    dir: PathBuf,
-    options: WalOptions,
+    pub(super) dir: PathBuf,
+    pub(super) options: WalOptions,
     identity: StreamIdentity,
     /// Where the first frame of this epoch lies, or will.
     begin: WalPosition,
-    state: RefCell<State>,
+    pub(super) state: RefCell<State>,
     writing: Cell<bool>,
-    preparing: Cell<bool>,
-    /// There was none for the last file that was to be made ready.
-    lacks_space: Cell<bool>,
-    /// The background task has something to do.
-    wanted: Rc<Notify>,
-    /// A preparation ended.
-    prepared: Notify,
-    tender: RefCell<Option<task::Task<()>>>,
+    pub(super) supply: FileSupply,
 }
 
 impl Wal {
@@ -92,20 +79,14 @@ impl Wal {
             begin: reader.next,
             state: RefCell::new(state),
             writing: Cell::new(false),
-            preparing: Cell::new(false),
-            lacks_space: Cell::new(false),
-            wanted: Rc::new(Notify::new()),
-            prepared: Notify::new(),
-            tender: RefCell::new(None),
+            supply: FileSupply::default(),
         });
         while wal.state.borrow().pool.get(reader.next.file).is_none() {
-            wal.prepare_next().await?;
+            wal.prepare_next(Zeroing::All).await?;
         }
         wal.repeat_last_write(&reader).await?;
         wal.state.borrow_mut().pool.plan_ahead();
-        let tender =
-            task::spawn(task::Class::Latency, tend(Rc::downgrade(&wal), Rc::clone(&wal.wanted)));
-        *wal.tender.borrow_mut() = Some(tender);
+        wal.keep_files_ready();
         Ok(wal)
     }
 
@@ -170,7 +151,7 @@ impl Wal {
         let file_before = state.pool.number;
         let (file, offset) = state.pool.place(bytes);
         if file != file_before {
-            self.wanted.notify_one();
+            self.supply.wake();
         }
         let position = WalPosition { sequence: state.next_sequence, file, offset };
         state.next_sequence += 1;
@@ -295,34 +276,6 @@ impl Wal {
         self.state.borrow().failed.clone()
     }
 
-    /// Frames before `position` are not needed any more: a checkpoint that starts there is durable.
-    /// Files wholly before it are recycled or deleted in the background.
-    pub fn release_before(&self, position: WalPosition) {
-        let mut state = self.state.borrow_mut();
-        let file = position.file.min(state.durable.file);
-        state.pool.release_before(file);
-        drop(state);
-        self.wanted.notify_one();
-    }
-
-    /// Deletes the files that are kept to be used again: on a full disk segments need their space first, since without
-    /// them no checkpoint lets any other file go.
-    pub fn give_back_spares(&self) {
-        self.state.borrow_mut().pool.doom_released();
-        self.wanted.notify_one();
-    }
-
-    /// Waits until the files ahead are ready and the released ones are gone; for an orderly stop.
-    pub async fn settle(&self) -> Result<(), WalError> {
-        loop {
-            if self.preparing.get() {
-                self.prepared.notified().await;
-            } else if !self.prepare_next().await? {
-                return Ok(());
-            }
-        }
-    }
-
     fn check_open(&self) -> Result<(), WalError> {
         match &self.state.borrow().failed {
             Some(error) => Err(error.clone()),
@@ -335,119 +288,6 @@ impl Wal {
         let mut state = self.state.borrow_mut();
         state.queue.clear();
         state.failed.get_or_insert(error).clone()
-    }
-
-    /// The open file with this number, made ready here if the background task is not at it. A full
-    /// disk is waited out: what comes to this file is not acknowledged yet, and nothing is broken.
-    async fn file_for(&self, number: u64) -> Result<WalFile, WalError> {
-        let mut waited = false;
-        loop {
-            if let Some(file) = self.state.borrow().pool.get(number) {
-                return Ok(file.clone());
-            }
-            if !waited {
-                waited = true;
-                self.state.borrow_mut().stats.file_waits += 1;
-            }
-            if self.preparing.get() {
-                self.prepared.notified().await;
-                continue;
-            }
-            match self.prepare_next().await {
-                Ok(_) => self.wanted.notify_one(),
-                Err(error) if error.is_disk_full() => runtime::time::sleep(PREPARE_RETRY).await,
-                Err(error) => return Err(error),
-            }
-        }
-    }
-
-    /// Whether the disk has no space for the next file: what is left of the one in use is for what cannot be refused.
-    pub fn lacks_space(&self) -> bool {
-        self.lacks_space.get()
-    }
-
-    /// Deletes what is doomed and makes one planned file ready; `false` if all is ready.
-    async fn prepare_next(&self) -> Result<bool, WalError> {
-        let prepared = self.prepare_one().await;
-        self.lacks_space.set(prepared.as_ref().is_err_and(WalError::is_disk_full));
-        prepared
-    }
-
-    async fn prepare_one(&self) -> Result<bool, WalError> {
-        let _guard = PreparingGuard::new(self);
-        loop {
-            let doomed = self.state.borrow_mut().pool.next_doomed();
-            let Some(file) = doomed else { break };
-            drop(file.handle);
-            fs::remove_file(&file.path).await.map_err(WalError::io("delete", &file.path))?;
-        }
-        let preparation = self.state.borrow_mut().pool.next_preparation();
-        let Some(preparation) = preparation else {
-            return Ok(false);
-        };
-        let recycled = preparation.recycled.is_some();
-        let number = preparation.number;
-        let file = self.make_ready(preparation).await?;
-        let mut state = self.state.borrow_mut();
-        state.pool.supply(number, file);
-        state.stats.files_recycled += u64::from(recycled);
-        state.stats.files_created += u64::from(!recycled);
-        Ok(true)
-    }
-
-    /// Renames or creates the file; its name is durable when this returns.
-    async fn make_ready(&self, preparation: Preparation) -> Result<WalFile, WalError> {
-        let path = file_path(&self.dir, preparation.number);
-        let file = match preparation.recycled {
-            Some(file) => file,
-            None => self.create_file(preparation.bytes).await?,
-        };
-        fs::rename(&file.path, &path).await.map_err(WalError::io("rename", &file.path))?;
-        fs::sync_dir(&self.dir).await.map_err(WalError::io("sync", &self.dir))?;
-        Ok(WalFile { path, ..file })
-    }
-
-    /// A new file full of zeroes, under a name that recovery ignores.
-    async fn create_file(&self, bytes: u64) -> Result<WalFile, WalError> {
-        let path = self.dir.join("new.tmp");
-        if fs::exists(&path).await.map_err(WalError::io("look for", &path))? {
-            fs::remove_file(&path).await.map_err(WalError::io("delete", &path))?;
-        }
-        // Not begun in vain: the space that it would take for a moment may be what a checkpoint needs.
-        let space = fs::disk_space(&self.dir).await.map_err(WalError::io("look at", &self.dir))?;
-        if space.available < bytes {
-            return Err(WalError::io("create", &path)(io::ErrorKind::StorageFull.into()));
-        }
-        match DirectFile::open(&path, bytes, self.options.backend).await {
-            Ok(handle) => Ok(WalFile { path, bytes, handle: Some(Rc::new(handle)) }),
-            Err(error) => {
-                // Half a file on a full disk would keep the rest of the node from its last bytes.
-                let _ = fs::remove_file(&path).await;
-                Err(WalError::io("create", &path)(error))
-            }
-        }
-    }
-}
-
-/// Keeps files ready until the stream is dropped.
-async fn tend(wal: Weak<Wal>, wanted: Rc<Notify>) {
-    let mut refused = false;
-    loop {
-        let Some(strong) = wal.upgrade() else { return };
-        // A writer that is out of files prepares one itself; both at once would race for a number.
-        let outcome = if strong.preparing.get() { Ok(false) } else { strong.prepare_next().await };
-        drop(strong);
-        match outcome {
-            Ok(true) => refused = false,
-            Ok(false) => wanted.notified().await,
-            Err(error) => {
-                if !refused {
-                    tracing::warn!(%error, "no WAL file can be made ready; tried again until one is");
-                }
-                refused = true;
-                runtime::time::sleep(PREPARE_RETRY).await;
-            }
-        }
     }
 }
 
@@ -479,21 +319,5 @@ impl Drop for WriteGuard<'_> {
                 message: "the write was abandoned".to_owned(),
             });
         }
-    }
-}
-
-struct PreparingGuard<'a>(&'a Wal);
-
-impl<'a> PreparingGuard<'a> {
-    fn new(wal: &'a Wal) -> PreparingGuard<'a> {
-        assert!(!wal.preparing.replace(true), "two preparations at once");
-        PreparingGuard(wal)
-    }
-}
-
-impl Drop for PreparingGuard<'_> {
-    fn drop(&mut self) {
-        self.0.preparing.set(false);
-        self.0.prepared.notify_waiters();
     }
 }

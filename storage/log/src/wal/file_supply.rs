@@ -1,0 +1,290 @@
+//! Makes the files that the pool plans, and deletes those that it dooms: in a background task, or in a writer that is out of
+//! files.
+//!
+//! A released file is renamed. A new one is filled with zeroes, and every sync on that disk waits for those that were
+//! written before it. So the task writes a few at a time, and more only as the file in use fills up. Syncs also wait
+//! while the disk is told of freed blocks (`discard`), so a file that is not needed any more is cut shorter step by step.
+
+use std::cell::{Cell, RefCell};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::rc::{Rc, Weak};
+use std::time::Duration;
+
+use runtime::fs::{self, DirectFile, File, OpenOptions};
+use runtime::sync::Notify;
+use runtime::task;
+
+use super::file_pool::{Preparation, WalFile, file_path};
+use super::{Wal, WalError, WalPosition};
+
+/// Pause before a file that could not be prepared (full disk) is tried again.
+const PREPARE_RETRY: Duration = Duration::from_secs(1);
+/// The least that is zeroed in one step, and the pause behind each: 16 MB/s.
+const STEP_BYTES_MIN: u64 = 256 << 10;
+const STEP_PAUSE: Duration = Duration::from_millis(16);
+/// What is cut off a surplus file in one step.
+const CUT_BYTES: u64 = 512 << 10;
+
+/// How much of a new file is zeroed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Zeroing {
+    /// Somebody waits for it.
+    All,
+    /// What is due by now.
+    Step,
+}
+
+#[derive(Default)]
+pub(super) struct FileSupply {
+    preparing: Cell<bool>,
+    /// There was none for the last file that was to be made ready.
+    lacks_space: Cell<bool>,
+    /// The new file, between two steps. If a released one takes its place, it waits for the next.
+    unfinished: Cell<Option<DirectFile>>,
+    /// The background task has something to do.
+    wanted: Rc<Notify>,
+    /// A preparation ended.
+    prepared: Notify,
+    tender: RefCell<Option<task::Task<()>>>,
+}
+
+impl FileSupply {
+    /// The pool has planned or doomed something.
+    pub fn wake(&self) {
+        self.wanted.notify_one();
+    }
+}
+
+impl Wal {
+    /// Starts the background task.
+    pub(super) fn keep_files_ready(self: &Rc<Self>) {
+        let tender = tend(Rc::downgrade(self), Rc::clone(&self.supply.wanted));
+        self.supply.tender.replace(Some(task::spawn(task::Class::Latency, tender)));
+    }
+
+    /// Frames before `position` are not needed any more: a checkpoint that starts there is durable.
+    /// Files wholly before it are recycled or deleted in the background.
+    pub fn release_before(&self, position: WalPosition) {
+        let mut state = self.state.borrow_mut();
+        let file = position.file.min(state.durable.file);
+        state.pool.release_before(file);
+        drop(state);
+        self.supply.wake();
+    }
+
+    /// Deletes the files that are kept to be used again: on a full disk segments need their space first, since without
+    /// them no checkpoint lets any other file go.
+    pub fn give_back_spares(&self) {
+        let pool = &mut self.state.borrow_mut().pool;
+        pool.doom_released();
+        if pool.missing() == 0
+            && let Some(file) = self.supply.unfinished.take()
+        {
+            pool.doom(WalFile::open(self.unfinished_path(), file));
+        }
+        self.supply.wake();
+    }
+
+    /// Waits until the files ahead are ready and the released ones are gone; for an orderly stop.
+    pub async fn settle(&self) -> Result<(), WalError> {
+        loop {
+            if self.supply.preparing.get() {
+                self.supply.prepared.notified().await;
+                continue;
+            }
+            self.state.borrow_mut().pool.doom_surplus();
+            if !self.prepare_next(Zeroing::All).await? {
+                return Ok(());
+            }
+        }
+    }
+
+    /// The open file with this number, made ready here if the background task is not at it. A full
+    /// disk is waited out: what comes to this file is not acknowledged yet, and nothing is broken.
+    pub(super) async fn file_for(&self, number: u64) -> Result<WalFile, WalError> {
+        let mut waited = false;
+        loop {
+            if let Some(file) = self.state.borrow().pool.get(number) {
+                return Ok(file.clone());
+            }
+            if !waited {
+                waited = true;
+                self.state.borrow_mut().stats.file_waits += 1;
+            }
+            if self.supply.preparing.get() {
+                self.supply.prepared.notified().await;
+                continue;
+            }
+            match self.prepare_next(Zeroing::All).await {
+                Ok(_) => self.supply.wake(),
+                Err(error) if error.is_disk_full() => runtime::time::sleep(PREPARE_RETRY).await,
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
+    /// Whether the disk has no space for the next file: what is left of the one in use is for what cannot be refused.
+    pub fn lacks_space(&self) -> bool {
+        self.supply.lacks_space.get()
+    }
+
+    /// Deletes what is doomed and works on the first planned file that is missing, or else on one that is too many; `false`
+    /// if there is neither.
+    pub(super) async fn prepare_next(&self, zeroing: Zeroing) -> Result<bool, WalError> {
+        // Only a whole file ends the lack, and producers wait for that.
+        let zeroing = if self.lacks_space() { Zeroing::All } else { zeroing };
+        let prepared = self.prepare_one(zeroing).await;
+        self.supply.lacks_space.set(prepared.as_ref().is_err_and(WalError::is_disk_full));
+        prepared
+    }
+
+    async fn prepare_one(&self, zeroing: Zeroing) -> Result<bool, WalError> {
+        let _guard = PreparingGuard::new(self);
+        self.delete_doomed().await?;
+        let preparation = self.state.borrow_mut().pool.next_preparation();
+        let Some(preparation) = preparation else {
+            return Ok(self.cut_surplus().await);
+        };
+        let recycled = preparation.recycled.is_some();
+        let file = match preparation.recycled {
+            Some(file) => file,
+            None => {
+                let file = self.zero_more(&preparation, zeroing).await?;
+                if file.len() < preparation.bytes {
+                    self.supply.unfinished.set(Some(file));
+                    return Ok(true);
+                }
+                WalFile::open(self.unfinished_path(), file)
+            }
+        };
+        let path = file_path(&self.dir, preparation.number);
+        fs::rename(&file.path, &path).await.map_err(WalError::io("rename", &file.path))?;
+        fs::sync_dir(&self.dir).await.map_err(WalError::io("sync", &self.dir))?;
+        let mut state = self.state.borrow_mut();
+        state.pool.supply(preparation.number, WalFile { path, ..file });
+        state.stats.files_recycled += u64::from(recycled);
+        state.stats.files_created += u64::from(!recycled);
+        Ok(true)
+    }
+
+    async fn delete_doomed(&self) -> Result<(), WalError> {
+        loop {
+            let doomed = self.state.borrow_mut().pool.next_doomed();
+            let Some(file) = doomed else { return Ok(()) };
+            drop(file.handle);
+            fs::remove_file(&file.path).await.map_err(WalError::io("delete", &file.path))?;
+        }
+    }
+
+    /// Cuts a piece off a surplus file, if there is one. What cannot be cut is doomed.
+    async fn cut_surplus(&self) -> bool {
+        let Some(file) = self.state.borrow_mut().pool.next_surplus() else { return false };
+        let left = file.bytes.saturating_sub(CUT_BYTES);
+        let options = OpenOptions { write: true, ..OpenOptions::default() };
+        let cut = async { File::open(&file.path, &options).await?.set_len(left).await };
+        match cut.await {
+            Ok(()) if left > 0 => self.state.borrow_mut().pool.keep_rest(file.path, left),
+            _ => self.state.borrow_mut().pool.doom(file),
+        }
+        true
+    }
+
+    /// A name that recovery ignores.
+    fn unfinished_path(&self) -> PathBuf {
+        self.dir.join("new.tmp")
+    }
+
+    /// The new file, with more zeroes than it had.
+    async fn zero_more(
+        &self,
+        plan: &Preparation,
+        zeroing: Zeroing,
+    ) -> Result<DirectFile, WalError> {
+        let path = self.unfinished_path();
+        let unfinished = self.supply.unfinished.take();
+        let zeroed = unfinished.as_ref().map_or(0, DirectFile::len);
+        let size = match zeroing {
+            Zeroing::All => plan.bytes,
+            Zeroing::Step => plan.due_bytes.max(zeroed + STEP_BYTES_MIN).min(plan.bytes),
+        };
+        let grown = match unfinished {
+            Some(mut file) => file.grow(size).await.map(|()| file),
+            None => {
+                self.clear_the_way(&path, plan.bytes).await?;
+                DirectFile::open(&path, size, self.options.backend).await
+            }
+        };
+        if grown.is_err() {
+            // Half a file on a full disk would keep the rest of the node from its last bytes.
+            let _ = fs::remove_file(&path).await;
+        }
+        grown.map_err(WalError::io("create", &path))
+    }
+
+    /// Sees to it that nothing is at `path`, and that there is space for `bytes`.
+    async fn clear_the_way(&self, path: &Path, bytes: u64) -> Result<(), WalError> {
+        if fs::exists(path).await.map_err(WalError::io("look for", path))? {
+            fs::remove_file(path).await.map_err(WalError::io("delete", path))?;
+        }
+        let is_short = async || {
+            let space = fs::disk_space(&self.dir).await;
+            space.map(|space| space.available < bytes).map_err(WalError::io("look at", &self.dir))
+        };
+        if !is_short().await? {
+            return Ok(());
+        }
+        self.state.borrow_mut().pool.doom_surplus();
+        self.delete_doomed().await?;
+        // Not begun in vain: the space that it would take for a moment may be what a checkpoint needs.
+        if is_short().await? {
+            return Err(WalError::io("create", path)(io::ErrorKind::StorageFull.into()));
+        }
+        Ok(())
+    }
+}
+
+/// Keeps files ready until the stream is dropped.
+async fn tend(wal: Weak<Wal>, wanted: Rc<Notify>) {
+    let mut refused = false;
+    loop {
+        let Some(strong) = wal.upgrade() else { return };
+        // A writer that is out of files prepares one itself; both at once would race for a number.
+        let outcome = if strong.supply.preparing.get() {
+            Ok(false)
+        } else {
+            strong.prepare_next(Zeroing::Step).await
+        };
+        drop(strong);
+        match outcome {
+            Ok(true) => {
+                refused = false;
+                let _ = runtime::time::timeout(STEP_PAUSE, wanted.notified()).await;
+            }
+            Ok(false) => wanted.notified().await,
+            Err(error) => {
+                if !refused {
+                    tracing::warn!(%error, "no WAL file can be made ready; tried again until one is");
+                }
+                refused = true;
+                runtime::time::sleep(PREPARE_RETRY).await;
+            }
+        }
+    }
+}
+
+struct PreparingGuard<'a>(&'a Wal);
+
+impl<'a> PreparingGuard<'a> {
+    fn new(wal: &'a Wal) -> PreparingGuard<'a> {
+        assert!(!wal.supply.preparing.replace(true), "two preparations at once");
+        PreparingGuard(wal)
+    }
+}
+
+impl Drop for PreparingGuard<'_> {
+    fn drop(&mut self) {
+        self.0.supply.preparing.set(false);
+        self.0.supply.prepared.notify_waiters();
+    }
+}
