@@ -8,7 +8,8 @@
 //!
 //! Nor may threads of the class together take a CPU that others need, shards of other nodes among
 //! them: one that had left the class once waited there for seconds behind two that had not. So a shard that nobody gave a
-//! priority by name is in the class only as long as it uses little of its CPU ([`SHARE_MAX_PERCENT`]).
+//! priority by name is in the class only as long as it uses little of its CPU ([`SHARE_MAX_PERCENT`]). One quiet window
+//! does not bring it back: shards that share a CPU would take turns in the class, each quiet because the others starved it.
 
 use std::cell::Cell;
 use std::io;
@@ -24,6 +25,12 @@ const SLEEP_NS: u64 = 20_000;
 const SHARE_MAX_PERCENT: u64 = 25;
 /// Over which time that is measured.
 const WINDOW_NS: u64 = 50_000_000;
+/// Each window in which a shard used more takes so many in which it did not to make up for, and all of them no more than
+/// the second number.
+const PENALTY_WINDOWS: u32 = 4;
+const PENALTY_WINDOWS_MAX: u32 = 40;
+/// A shard that used no more than this is back at once: its work has ended, or it does not get to it.
+const SHARE_IDLE_PERCENT: u64 = 5;
 
 /// The class of the thread that owns this.
 pub(super) struct Realtime {
@@ -31,8 +38,8 @@ pub(super) struct Realtime {
     priority: u8,
     /// Whatever it uses.
     always: bool,
-    /// It used little in the last window.
-    is_light: Cell<bool>,
+    /// In so many more windows it has to use little.
+    penalty: Cell<u32>,
     /// When this window began, and what CPU time the thread had used by then.
     window: Cell<(u64, u64)>,
     raised: Cell<bool>,
@@ -61,9 +68,9 @@ impl Realtime {
         set: fn(u8) -> io::Result<()>,
         cpu_ns: fn() -> u64,
     ) -> Realtime {
-        let (is_light, raised) = (Cell::new(true), Cell::new(false));
+        let (penalty, raised) = (Cell::new(0), Cell::new(false));
         let (window, woke_ns) = (Cell::new((0, 0)), Cell::new(0));
-        Realtime { priority, always, is_light, window, raised, woke_ns, set, cpu_ns }
+        Realtime { priority, always, penalty, window, raised, woke_ns, set, cpu_ns }
     }
 
     pub fn priority(&self) -> u8 {
@@ -75,7 +82,7 @@ impl Realtime {
         if now_ns - since_ns >= SLEEP_NS {
             self.measure(now_ns);
             self.woke_ns.set(now_ns);
-            self.put(self.is_light.get());
+            self.put(self.is_light());
         } else {
             self.ran(now_ns);
         }
@@ -83,13 +90,13 @@ impl Realtime {
 
     /// The thread has run, and may go on without a sleep.
     pub fn ran(&self, now_ns: u64) {
-        if self.measure(now_ns) && self.is_light.get() {
+        if self.measure(now_ns) && self.is_light() {
             // It may have waited for the CPU all the time, and could do so for ever.
             self.woke_ns.set(now_ns);
             self.put(true);
         }
         let is_busy = now_ns.saturating_sub(self.woke_ns.get()) > BUSY_NS;
-        if self.raised.get() && (is_busy || !self.is_light.get()) {
+        if self.raised.get() && (is_busy || !self.is_light()) {
             self.put(false);
         }
     }
@@ -103,8 +110,17 @@ impl Realtime {
         }
         let used = (self.cpu_ns)();
         self.window.set((now_ns, used));
-        self.is_light.set((used - before) * 100 <= passed * SHARE_MAX_PERCENT);
+        let used_more = |percent| (used - before) * 100 > passed * percent;
+        self.penalty.update(|penalty| match penalty {
+            _ if used_more(SHARE_MAX_PERCENT) => PENALTY_WINDOWS_MAX.min(penalty + PENALTY_WINDOWS),
+            1.. if used_more(SHARE_IDLE_PERCENT) => penalty - 1,
+            _ => 0,
+        });
         true
+    }
+
+    fn is_light(&self) -> bool {
+        self.penalty.get() == 0
     }
 
     /// A refusal leaves the thread as it is: what was granted at the start may be taken away.
@@ -193,11 +209,24 @@ mod tests {
         assert_eq!(ASKED.take(), [0]);
         realtime.parked(2 * WINDOW_NS, 2 * WINDOW_NS + SLEEP_NS);
         assert!(ASKED.take().is_empty(), "one sleep says nothing yet");
-        window(&realtime, 3 * WINDOW_NS, 10);
+        (3..3 + u64::from(PENALTY_WINDOWS)).for_each(|nth| window(&realtime, nth * WINDOW_NS, 10));
         assert_eq!(ASKED.take(), [7]);
         let always = thread_of(7, true);
         window(&always, WINDOW_NS, 90);
         assert_eq!(ASKED.take(), [7], "whoever asks for a priority gets it");
+    }
+
+    #[test]
+    fn a_shard_that_uses_much_in_every_other_window_stays_out_of_the_class() {
+        let realtime = thread_of(7, false);
+        for nth in 1..=1_000 {
+            window(&realtime, nth * WINDOW_NS, if nth % 2 == 1 { 40 } else { 15 });
+        }
+        assert!(ASKED.take().is_empty());
+        for nth in 1..=u64::from(PENALTY_WINDOWS_MAX) {
+            window(&realtime, (1_000 + nth) * WINDOW_NS, 15);
+        }
+        assert_eq!(ASKED.take(), [7], "however long that went on");
     }
 
     #[test]
