@@ -35,9 +35,6 @@ use crate::{
     Term,
 };
 
-/// A follower keeps this part of what a leader would keep for its members.
-const FOLLOWER_SHARE: usize = 8;
-
 /// Frames of one group that were sealed together, and what their durability permits.
 pub(crate) struct Unwritten {
     /// Where the last of the frames lies.
@@ -93,6 +90,8 @@ pub(crate) struct Group {
     pub(crate) generation: u32,
     /// Up to here a durable checkpoint covers the log.
     pub(crate) checkpointed: RaftIndex,
+    /// Up to here no member needs entries, as a leader said last.
+    pub(crate) told_unneeded: u64,
     /// Copies of entries that are not durable yet.
     pub(crate) copying: Option<Copying>,
     /// A snapshot whose frame is not durable yet.
@@ -163,6 +162,7 @@ impl Group {
             removed: None,
             generation: 0,
             checkpointed: start.index,
+            told_unneeded: 0,
             copying: None,
             installing: None,
             offer_ticks: 0,
@@ -339,16 +339,30 @@ impl Group {
             self.note_held(&message, out);
             return Ok(Ok(()));
         }
+        self.note_unneeded(&message);
         let marked = is_marked(&message);
+        let is_commit_notice = self.is_commit_notice(&message);
         if self.raft.step(message).is_err() {
             let reason = "a proposal for a replica that does not lead";
             return Ok(Err(StepError::Malformed { raft_group: self.id, reason }));
+        }
+        if is_commit_notice {
+            self.raft.msgs.retain(|answer| answer.reject);
         }
         if marked {
             self.answer_from_memory(out);
         }
         self.pump(wal, out, None)?;
         Ok(Ok(()))
+    }
+
+    /// Whether a message only says that more is committed. It needs no answer but a refusal: the entries had their own, and a
+    /// leader that has missed one asks again behind each heartbeat, without such news.
+    fn is_commit_notice(&self, message: &Message) -> bool {
+        message.get_msg_type() == MessageType::MsgAppend
+            && message.term == self.raft.term
+            && message.entries.is_empty()
+            && message.commit.min(message.index) > self.raft.raft_log.committed
     }
 
     /// Moves the group's clock. A leader without peers has no use for it.
@@ -409,27 +423,6 @@ impl Group {
             covers_before: WalPosition::START,
             generation: self.generation,
         })
-    }
-
-    /// Lets go of entries up to `index`, which a durable checkpoint covers. With other members, up
-    /// to `peer_log_bytes_max` stay: on a leader what a member may still need, on a follower, which
-    /// may lead soon, a part of it.
-    pub fn truncate_prefix(&mut self, index: RaftIndex, peer_log_bytes_max: usize) {
-        let mut index = index.0.min(self.delivered);
-        let log = &self.raft.raft_log;
-        if self.is_leader() {
-            let needed = |at: &raft::Progress| at.matched.max(at.pending_snapshot);
-            let slowest = self.raft.prs().iter().map(|(_, at)| needed(at)).min();
-            let within = log.store.index_within(peer_log_bytes_max);
-            index = index.min(slowest.unwrap_or(index).max(within));
-        } else if self.has_peers() {
-            index = index.min(log.store.index_within(peer_log_bytes_max / FOLLOWER_SHARE));
-        }
-        index = index.min(log.applied);
-        while self.memberships.get(1).is_some_and(|(at, _)| *at <= index) {
-            self.memberships.pop_front();
-        }
-        self.raft.raft_log.store.truncate_prefix(index);
     }
 
     pub(crate) fn push_unwritten(&mut self, unwritten: Unwritten, out: &mut Outbox) {

@@ -179,6 +179,7 @@ impl Group {
         }
         let mut messages = mem::take(&mut self.raft.msgs);
         self.memory.mark(&mut messages);
+        self.tell_unneeded(&mut messages);
         let ahead_of_write = self.is_leader() && self.durable.term == self.term();
         let is_early = |message: &Message| match message.get_msg_type() {
             MessageType::MsgHeartbeatResponse => true,

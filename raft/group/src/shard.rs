@@ -281,15 +281,11 @@ impl<W: FrameLog> RaftShard<W> {
     }
 
     /// Lets go of the payloads of entries up to and including `index`, before a checkpoint covers
-    /// them: their batches are in segments, and the WAL has them for a restart. Does nothing for a
-    /// group with other members, which may still ask for its entries.
+    /// them: their batches are in segments, and the WAL has them for a restart. Those stay
+    /// that another member may still ask for.
     pub fn release_payloads(&self, raft_group: RaftGroupId, index: RaftIndex) {
-        let mut state = self.state.borrow_mut();
-        if let Some((group, _, _)) = state.group_mut(raft_group)
-            && !group.has_peers()
-        {
-            let index = index.0.min(group.delivered).min(group.raft.raft_log.applied);
-            group.raft.raft_log.store.release_payloads(index);
+        if let Some((group, _, _)) = self.state.borrow_mut().group_mut(raft_group) {
+            group.release_payloads(index);
         }
     }
 

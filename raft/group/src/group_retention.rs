@@ -1,0 +1,62 @@
+//! How long a replica keeps entries in memory: until they are in segments here and no member can ask for them.
+//!
+//! A leader knows how far its members are, and says in its heartbeats what none of them needs. Followers keep the rest as
+//! it does, for one of them may lead next. At a checkpoint what is kept for members is cut to a bound; who is further
+//! behind gets a snapshot. So a wrong word of a leader costs a copy or memory up to that bound, never an entry.
+
+use raft::eraftpb::{Message, MessageType};
+
+use crate::RaftIndex;
+use crate::group::Group;
+
+impl Group {
+    /// Up to where no member needs entries.
+    fn unneeded(&self) -> u64 {
+        if !self.has_peers() {
+            return u64::MAX;
+        }
+        if !self.is_leader() {
+            return self.told_unneeded;
+        }
+        let has = self.raft.prs().iter().map(|(_, at)| at.matched.max(at.pending_snapshot));
+        has.min().unwrap_or_default()
+    }
+
+    /// Puts it into heartbeats, whose `index` `raft` does not use.
+    pub(crate) fn tell_unneeded(&self, messages: &mut [Message]) {
+        for heartbeat in messages.iter_mut().filter(|message| is_heartbeat(message)) {
+            heartbeat.index = self.unneeded();
+        }
+    }
+
+    pub(crate) fn note_unneeded(&mut self, message: &Message) {
+        if is_heartbeat(message) && message.term >= self.raft.term {
+            self.told_unneeded = message.index;
+        }
+    }
+
+    /// See [`crate::RaftShard::release_payloads`].
+    pub(crate) fn release_payloads(&mut self, index: RaftIndex) {
+        let index = self.applied_up_to(index).min(self.unneeded());
+        self.raft.raft_log.store.release_payloads(index);
+    }
+
+    /// Lets go of entries up to `index`, which a durable checkpoint covers. Of those that a member may need, up to
+    /// `peer_log_bytes_max` stay.
+    pub(crate) fn truncate_prefix(&mut self, index: RaftIndex, peer_log_bytes_max: usize) {
+        let within = self.raft.raft_log.store.index_within(peer_log_bytes_max);
+        let index = self.applied_up_to(index).min(self.unneeded().max(within));
+        while self.memberships.get(1).is_some_and(|(at, _)| *at <= index) {
+            self.memberships.pop_front();
+        }
+        self.raft.raft_log.store.truncate_prefix(index);
+    }
+
+    fn applied_up_to(&self, index: RaftIndex) -> u64 {
+        index.0.min(self.delivered).min(self.raft.raft_log.applied)
+    }
+}
+
+fn is_heartbeat(message: &Message) -> bool {
+    message.get_msg_type() == MessageType::MsgHeartbeat
+}
