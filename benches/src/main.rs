@@ -27,6 +27,7 @@ mod wire;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use clap::{Parser, ValueEnum};
@@ -131,6 +132,10 @@ struct Args {
     broker_cpus: String,
     #[arg(long, default_value_t = 1)]
     load_cpu: usize,
+    /// Microseconds that the load sleeps in each turn instead of polling, which count as latency; for a host that stops a
+    /// machine whose CPUs are all busy
+    #[arg(long, default_value_t = 0)]
+    load_nap: u64,
     #[arg(long, default_value_t = 19092)]
     port: u16,
 }
@@ -152,6 +157,7 @@ fn main() -> Result<()> {
         seconds: args.seconds.unwrap_or(if quick { 5.0 } else { 15.0 }),
         lead_in: if quick { 1.0 } else { 3.0 },
         warm_up: args.warm_up.unwrap_or(if quick { 10.0 } else { 60.0 }),
+        nap: Duration::from_micros(args.load_nap),
         rates: args.rate.clone(),
         partitions: args.partitions.clone(),
         departures: args.departure.iter().map(|leave| leave.departure()).collect(),
@@ -190,7 +196,10 @@ fn compare_systems(args: &Args, place: Place, settings: Settings) -> Result<()> 
         warm_up: settings.warm_up,
         pairs: args.blocks.unwrap_or(if settings.quick { 1 } else { 8 }),
         broker_cpus: place.broker_cpus.clone(),
-        load_cpus: args.load_cpu.to_string(),
+        load_cpus: match args.load_nap {
+            0 => args.load_cpu.to_string(),
+            nap => format!("{} with naps of {nap} us", args.load_cpu),
+        },
     };
     let durabilities = durabilities(args);
     let plan = Plan { pairs: conditions.pairs, sides, scenarios, durabilities, settings, place };

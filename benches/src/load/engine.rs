@@ -1,5 +1,7 @@
 //! Drives agents until a window has passed and their answers are in, or a limit is reached.
 
+use std::time::Duration;
+
 use anyhow::{Context, Result};
 use rustix::event::epoll;
 
@@ -42,10 +44,12 @@ impl Engine {
     }
 
     /// Runs until the recorder's window is over and every agent is done. `at_start` and `at_end`
-    /// are called once each, when the window opens and closes.
+    /// are called once each, when the window opens and closes. In each turn it sleeps for `nap`; what falls due or
+    /// arrives meanwhile waits, and that counts as latency.
     pub fn run(
         &mut self,
         recorder: &mut Recorder,
+        nap: Duration,
         mut at_start: impl FnMut(),
         mut at_end: impl FnMut(),
     ) -> Result<()> {
@@ -77,6 +81,9 @@ impl Engine {
                 if agent.connection().has_unsent() {
                     agent.connection().flush()?;
                 }
+            }
+            if !nap.is_zero() {
+                std::thread::sleep(nap);
             }
             events.clear();
             let capacity = rustix::buffer::spare_capacity(&mut events);

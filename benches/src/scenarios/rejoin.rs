@@ -128,6 +128,7 @@ impl Rejoin<'_> {
             let watcher = scope.spawn(|| watch(address, topic, replicas, &begun));
             engine.run(
                 &mut recorder,
+                self.settings.nap,
                 || {
                     started = cluster.start_one(victim);
                     begun.store(now_ns(), Ordering::Release);

@@ -24,6 +24,8 @@ pub struct Settings {
     pub lead_in: f64,
     /// Load on a fresh JVM before its first point.
     pub warm_up: f64,
+    /// How long the load sleeps in each turn.
+    pub nap: Duration,
     /// Rates of scenario 1; empty for all.
     pub rates: Vec<u32>,
     /// Numbers of partitions in scenarios 10 and 14; empty for all.
@@ -136,6 +138,7 @@ impl<'a> Stage<'a> {
         let mut end = Snapshot::default();
         engine.run(
             recorder,
+            self.settings.nap,
             || start = Snapshot::take(&pids, data),
             || end = Snapshot::take(&pids, data),
         )?;
