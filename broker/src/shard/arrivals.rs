@@ -19,6 +19,7 @@ use runtime::task::{self, Class};
 use runtime::time::sleep;
 use storage::log::{Log, LogState};
 
+use super::pace::Pace;
 use super::{CheckpointFailure, Partition, Shard};
 use crate::ids::PartitionId;
 use crate::metadata::Image;
@@ -162,7 +163,7 @@ impl Shard {
         }
         self.forget(std::slice::from_ref(partition));
         let gone = async {
-            self.checkpoint().await?;
+            self.checkpoint(Pace::Hurried).await?;
             self.log_store.delete_all(std::slice::from_ref(&partition.log)).await?;
             Ok(())
         };

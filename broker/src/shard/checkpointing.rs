@@ -14,11 +14,12 @@ use std::rc::Rc;
 use bytes::Bytes;
 use raft_group::{GroupCheckpoint, GroupError, RaftIndex};
 use runtime::mutant;
+use runtime::time::Instant;
 use serde::{Deserialize, Serialize};
 use storage::checkpoint::{Checkpoint, CheckpointError, LogCheckpoint, OwnerCheckpoint};
 use storage::log::{Leave, LogError, LogState, PARTITION_METADATA, topic_id_from_text};
 
-use super::destage::Pace;
+use super::pace::Pace;
 use super::segments::PartitionExtra;
 use super::{METADATA_SHARD, Partition, RecoveredLog, Shard};
 use crate::ids::{METADATA_GROUP, PartitionId, TopicId};
@@ -27,6 +28,8 @@ use crate::node::checkpoint_path;
 
 /// WAL files in use beyond which a checkpoint is due, in multiples of one file.
 const WAL_FILES_MAX: u64 = 4;
+/// Logs are synced one by one for this part of the checkpoint interval at most.
+const ONE_BY_ONE_SHARE: u32 = 10;
 
 /// Why there is no new checkpoint; the old one stays valid.
 #[derive(Debug, thiserror::Error)]
@@ -104,20 +107,20 @@ impl Shard {
     }
 
     /// Writes a checkpoint of everything applied so far. The caller holds the maintenance turn.
-    pub(super) async fn checkpoint(self: &Rc<Self>) -> Result<(), CheckpointFailure> {
-        self.checkpoint_and(Leave::Open).await
+    pub(super) async fn checkpoint(self: &Rc<Self>, pace: Pace) -> Result<(), CheckpointFailure> {
+        self.checkpoint_and(Leave::Open, pace).await
     }
 
     /// Takes the maintenance turn and writes a checkpoint.
     pub(crate) async fn checkpoint_now(self: Rc<Self>) -> Result<(), CheckpointFailure> {
         let _turn = self.maintenance.acquire(1).await;
-        self.checkpoint().await
+        self.checkpoint(Pace::Hurried).await
     }
 
     /// The last checkpoint, at a clean stop: segments are closed as Kafka closes them.
     pub(crate) async fn final_checkpoint(self: &Rc<Self>) -> Result<(), CheckpointFailure> {
         let _turn = self.maintenance.acquire(1).await;
-        self.checkpoint_and(Leave::Closed).await
+        self.checkpoint_and(Leave::Closed, Pace::Hurried).await
     }
 
     /// Makes a metadata image durable that was copied as a whole. While the node starts, groups that are in the WAL may not
@@ -146,16 +149,21 @@ impl Shard {
         })
     }
 
-    async fn checkpoint_and(self: &Rc<Self>, leave: Leave) -> Result<(), CheckpointFailure> {
-        self.last_checkpoint.set(runtime::time::Instant::now());
+    async fn checkpoint_and(
+        self: &Rc<Self>,
+        leave: Leave,
+        pace: Pace,
+    ) -> Result<(), CheckpointFailure> {
+        self.last_checkpoint.set(Instant::now());
         let settled = self.settled.get();
         let snapshot = self.metadata_snapshot();
-        let mut applied = self.destage_all(Pace::Hurried).await?;
+        let mut applied = self.destage_all(pace).await?;
         if let Some((index, _)) = &snapshot {
             // after a snapshot the image may be ahead of what Raft has handed out
             let delivered = self.raft.status(METADATA_GROUP).map_or(0, |s| s.delivered.0);
             applied.insert(METADATA_GROUP, RaftIndex((*index).min(delivered)));
         }
+        self.sync_one_by_one(pace).await?;
         let logs = self.sync_logs(leave).await?;
         if mutant::is("checkpoint-claims-too-much") {
             applied.extend(self.destage.applied());
@@ -205,6 +213,25 @@ impl Shard {
         for (partition, state) in amended {
             partition.log.mark_checkpointed(&state);
             self.follow_log_start(&partition);
+        }
+        Ok(())
+    }
+
+    /// Syncs logs ahead of a checkpoint while there is time: requests would wait behind all that are synced side by side.
+    async fn sync_one_by_one(&self, pace: Pace) -> Result<(), LogError> {
+        let mut dirty = self.owned();
+        dirty.retain(|partition| partition.log.is_dirty());
+        if dirty.len() >= self.node.config.checkpoint_together_from {
+            return Ok(());
+        }
+        let until = Instant::now() + self.node.config.checkpoint_interval / ONE_BY_ONE_SHARE;
+        for partition in dirty {
+            let began = Instant::now();
+            if began >= until || !self.has_leisure(pace) {
+                break;
+            }
+            self.log_store.sync_all(std::slice::from_ref(&partition.log), Leave::Open).await?;
+            self.pause_behind(began.elapsed(), pace).await;
         }
         Ok(())
     }

@@ -6,9 +6,6 @@
 //! Memory: a committed batch pins its WAL frame until it is destaged and evicted, and the Raft log pins it too until it
 //! is released. Both are let go here. `pinned` counts frames, not batches: a small commit costs a whole 4 KiB frame.
 //! Produce waits when more than the budget is pinned and not yet in segments.
-//!
-//! Requests wait behind each write, for the CPU and for the disk. So as long as little has gathered, writes are small and as
-//! long a pause follows each; when more comes than that moves, they are large and follow one another ([`Pace`]).
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -25,6 +22,7 @@ use runtime::task::{self, Class};
 use runtime::time::{self, Instant};
 use storage::log::LogError;
 
+use super::pace::Pace;
 use super::{CheckpointFailure, Partition, Shard};
 
 /// Bytes of one partition that go to its segments in one write, in a hurry and without. They are gathered in one turn of the
@@ -41,15 +39,6 @@ const CACHED_WRITES_MAX: usize = 1 << 16;
 /// A commit pins at least one unit of the WAL.
 const FRAME_BYTES_MIN: usize = 4096;
 
-/// How fast batches are moved.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Pace {
-    /// Slowly, unless more than half of the budget is pinned.
-    Calm,
-    /// Somebody waits for the end of it.
-    Hurried,
-}
-
 /// What waits for destage on one shard.
 #[derive(Default)]
 pub struct Destage {
@@ -57,7 +46,7 @@ pub struct Destage {
     /// Destaged and still cached, oldest first.
     cached: RefCell<VecDeque<(Rc<Partition>, usize)>>,
     /// Frame bytes committed and not known to be in segments.
-    pinned: Cell<usize>,
+    pub(super) pinned: Cell<usize>,
     /// Last entry applied of each group.
     applied: RefCell<BTreeMap<RaftGroupId, RaftIndex>>,
     /// Segments hold what no checkpoint knows.
@@ -233,7 +222,7 @@ impl Shard {
         }
     }
 
-    fn destage_threshold(&self) -> usize {
+    pub(super) fn destage_threshold(&self) -> usize {
         self.node.config.tail_cache_bytes / 4
     }
 
@@ -298,9 +287,9 @@ impl Shard {
 
     async fn destage_or_checkpoint(self: &Rc<Self>) -> Result<(), CheckpointFailure> {
         let _turn = self.maintenance.acquire(1).await;
-        let moved = self.destage_all(Pace::Calm).await.map_err(CheckpointFailure::from);
+        let moved = self.destage_all(Pace::Leisurely).await.map_err(CheckpointFailure::from);
         let done = match moved {
-            Ok(_) if self.checkpoint_is_due() => self.checkpoint().await,
+            Ok(_) if self.checkpoint_is_due() => self.checkpoint(Pace::Leisurely).await,
             moved => moved.map(drop),
         };
         if let Err(error) = &done {
@@ -369,11 +358,6 @@ impl Shard {
         self.destage_all(Pace::Calm).await.map(drop)
     }
 
-    /// Whether there is time to move batches slowly.
-    fn is_calm(&self, pace: Pace) -> bool {
-        pace == Pace::Calm && self.destage.pinned.get() <= self.node.config.tail_cache_bytes / 2
-    }
-
     async fn destage_partition(
         &self,
         partition: &Rc<Partition>,
@@ -411,7 +395,7 @@ impl Shard {
             self.destage.cached.borrow_mut().push_back((partition.clone(), bytes));
             // What is small goes side by side, and needs no pause.
             if is_calm && bytes >= SIDE_BY_SIDE_BYTES {
-                time::sleep(began.elapsed()).await;
+                self.pause_behind(began.elapsed(), pace).await;
             } else {
                 task::yield_if_needed().await;
             }

@@ -21,6 +21,7 @@ mod hosting;
 mod leadership;
 mod lookups;
 mod metadata_writer;
+mod pace;
 mod partitions;
 mod patience;
 mod producer_bound;

@@ -75,6 +75,11 @@ impl Semaphore {
         Some(Permit { semaphore: self.clone(), count })
     }
 
+    /// Whether somebody waits for permits.
+    pub fn is_awaited(&self) -> bool {
+        !self.0.borrow().waiters.is_empty()
+    }
+
     /// Permits not given out.
     pub fn available(&self) -> usize {
         self.0.borrow().available
