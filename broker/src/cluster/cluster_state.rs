@@ -54,6 +54,8 @@ pub struct Cluster {
     pub(super) copying: Semaphore,
     /// Segments that wait for their repair, by base offset; a task works on them as long as there are any.
     pub(super) damaged: RefCell<BTreeSet<(PartitionId, i64)>>,
+    /// One more has come.
+    pub(super) damage_found: Notify,
     /// By group that this shard leads.
     pub(super) caught_up: RefCell<BTreeMap<RaftGroupId, CaughtUp>>,
     /// What the shards of this node lead, until the other nodes are told; on the metadata shard.
@@ -92,6 +94,7 @@ impl Cluster {
             offers: RefCell::default(),
             copying: Semaphore::new(1),
             damaged: RefCell::default(),
+            damage_found: Notify::new(),
             caught_up: RefCell::default(),
             led_here: RefCell::default(),
             rounds_in_sync: RefCell::default(),

@@ -23,8 +23,9 @@ use super::Cluster;
 use super::formation::cluster_bytes;
 use super::messages::{
     BEGIN_CHANGE, CHANGE_VOTERS, COMMIT_CHANGE, COMPLETE_COPIES, DESCRIBE_GROUP,
-    DESCRIBE_PARTITION, HAND_OVER, HEARTBEAT, Heartbeat, JOIN, LEADERS, METADATA_SNAPSHOT,
-    MOVE_PROGRESS, QUORUM, RAFT, READ_BATCHES, SEAL_PARTITIONS, WHO_LEADS, decode, encode,
+    DESCRIBE_PARTITION, HAND_OVER, HEARTBEAT, Heartbeat, JOIN, LEADERS, LOG_START,
+    METADATA_SNAPSHOT, MOVE_PROGRESS, QUORUM, RAFT, READ_BATCHES, SEAL_PARTITIONS, WHO_LEADS,
+    decode, encode,
 };
 use crate::ids::{METADATA_GROUP, NodeId, RaftGroupId};
 use crate::metadata::{Image, LedGroup, MetadataRecord, NodeLink, hosting_shard};
@@ -121,6 +122,7 @@ impl Handler for Receiver {
         Box::pin(async move {
             match method {
                 DESCRIBE_GROUP => shard.describe_group(&body),
+                LOG_START => shard.tell_log_start(&body),
                 READ_BATCHES => shard.read_for_copy(body).await,
                 MOVE_PROGRESS | SEAL_PARTITIONS | COMPLETE_COPIES | DESCRIBE_PARTITION => {
                     shard.answer_move(method, body).await

@@ -30,6 +30,8 @@ pub const METADATA_SNAPSHOT: u16 = 5;
 pub const DESCRIBE_GROUP: u16 = 6;
 /// Committed batches of a partition.
 pub const READ_BATCHES: u16 = 7;
+/// Where a replica's log begins: topic id and partition index, answers with the offset (i64).
+pub const LOG_START: u16 = 8;
 /// The leader of a data group is to hand it over: [`HandOver`], nothing comes back.
 pub const HAND_OVER: u16 = 30;
 /// The metadata group as its leader sees it; `quorum.rs` has the type of the answer.

@@ -1,4 +1,4 @@
-//! Segments that a reader or compaction found damaged are written anew from other replicas.
+//! Segments that were found damaged or missing are written anew from other replicas.
 //!
 //! Lives on: the shard that owns the partition, in one background task while there is something to repair; leaders and
 //! followers alike. Consumers are served from another replica meanwhile (`replica_reads.rs`). What is to be repaired is
@@ -12,7 +12,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use rpc::PeerId;
 use runtime::task::{self, Class};
-use runtime::time::{Instant, sleep};
+use runtime::time::{Instant, sleep, timeout};
 
 use super::Cluster;
 use super::catch_up::CopyError;
@@ -23,12 +23,19 @@ use crate::shard::{Partition, Shard};
 
 /// Segments of a shard that wait for their repair; others are found again later.
 const DAMAGED_MAX: usize = 1024;
-/// The pause behind a round in which something failed doubles from the first to the longest.
+/// The pause behind a round in which something failed doubles from the first to the longest. New damage ends it.
 const RETRY_AFTER: Range<Duration> = Duration::from_secs(1)..Duration::from_secs(300);
 /// For how many times as long as a piece took a repair pauses behind it: producers go first.
 const PAUSE: u32 = 3;
 
 impl Shard {
+    /// Has repaired what the log itself knows to be damaged.
+    pub(crate) fn repair_if_damaged(self: &Rc<Self>, partition: &Partition) {
+        if let Some(base_offset) = partition.log.damaged_segment() {
+            self.repair_soon(partition.id, base_offset);
+        }
+    }
+
     /// Has the segment with this base offset repaired, if other nodes have the partition.
     pub(crate) fn repair_soon(self: &Rc<Self>, id: PartitionId, base_offset: i64) {
         let Some(cluster) = self.cluster() else { return };
@@ -42,7 +49,9 @@ impl Shard {
         if damaged.is_empty() {
             task::spawn(Class::Background, self.clone().repair_all(cluster.clone())).detach();
         }
-        damaged.insert((id, base_offset));
+        if damaged.insert((id, base_offset)) {
+            cluster.damage_found.notify_one();
+        }
         self.metrics.segments_to_repair.set(damaged.len() as u64);
     }
 
@@ -56,42 +65,60 @@ impl Shard {
             }
             let mut has_failed = false;
             for (partition, base_offset) in damaged {
-                if let Err(error) = self.repair(partition, base_offset, round).await {
-                    tracing::warn!(?partition, base_offset, %error, "a damaged segment is repaired later");
-                    has_failed = true;
+                if !cluster.damaged.borrow().contains(&(partition, base_offset)) {
                     continue;
                 }
-                cluster.damaged.borrow_mut().remove(&(partition, base_offset));
-                self.metrics.segments_to_repair.set(cluster.damaged.borrow().len() as u64);
+                match self.repair(partition, base_offset, round).await {
+                    Ok(done) => {
+                        let mut damaged = cluster.damaged.borrow_mut();
+                        damaged.retain(|(id, base)| *id != partition || !done.contains(base));
+                        self.metrics.segments_to_repair.set(damaged.len() as u64);
+                    }
+                    Err(error) => {
+                        tracing::warn!(?partition, base_offset, %error, "a damaged segment is repaired later");
+                        has_failed = true;
+                    }
+                }
             }
-            if has_failed {
-                sleep(pause).await;
+            if has_failed && !cluster.damaged.borrow().is_empty() {
+                let _ = timeout(pause, cluster.damage_found.notified()).await;
                 pause = RETRY_AFTER.end.min(pause * 2);
             }
         }
     }
 
     /// Each round asks another replica first. Nothing is to do where the segment, the partition or its replicas are gone.
+    /// Returns the base offsets that need no repair any more.
     async fn repair(
         self: &Rc<Self>,
         id: PartitionId,
         base_offset: i64,
         round: usize,
-    ) -> Result<(), CopyError> {
+    ) -> Result<Range<i64>, CopyError> {
+        let nothing_to_do = Ok(base_offset..base_offset + 1);
         let source = self.other_replicas(id).into_iter().cycle().nth(round);
-        let (Some(partition), Some(source)) = (self.partition(id), source) else { return Ok(()) };
+        let (Some(partition), Some(source)) = (self.partition(id), source) else {
+            return nothing_to_do;
+        };
         if partition.begins.get() {
-            return Ok(());
+            return nothing_to_do;
         }
         if !self.is_settled() {
             return Err(CopyError::TooEarly);
         }
         let began = Instant::now();
-        let Some(repair) = partition.log.begin_repair(base_offset).await? else { return Ok(()) };
-        self.clone().checkpoint_now().await?;
-        if !self.partition(id).is_some_and(|now| Rc::ptr_eq(&now, &partition)) {
-            return Ok(());
+        // Each replica has its own retention: what all others have deleted does not come back.
+        if let Some(start) = self.log_start_elsewhere(id).await {
+            partition.log.want_start(start);
         }
+        let Some(repair) = partition.log.begin_repair(base_offset).await? else {
+            return nothing_to_do;
+        };
+        self.clone().checkpoint_now().await?;
+        if !self.still_has(&partition) {
+            return nothing_to_do;
+        }
+        let done = repair.offsets();
         let bytes =
             repair.run(async |offsets| self.piece_of(&partition, offsets, source).await).await?;
         self.metrics.segments_repaired.add(1);
@@ -99,7 +126,8 @@ impl Shard {
             dir = %partition.log.dir().display(), base_offset, bytes, took = ?began.elapsed(),
             "a damaged segment was repaired from another replica; check this node's disk"
         );
-        Ok(())
+        self.repair_if_damaged(&partition);
+        Ok(done)
     }
 
     /// The first batches of these offsets.

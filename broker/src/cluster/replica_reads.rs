@@ -15,7 +15,7 @@ use storage::log::{self, ReadRequest};
 
 use super::catch_up::CopyError;
 use super::copied::Copied;
-use super::messages::{DAMAGED, NOT_HERE, READ_BATCHES, THROTTLED, decode_call, encode};
+use super::messages::{DAMAGED, LOG_START, NOT_HERE, READ_BATCHES, THROTTLED, decode_call, encode};
 use super::moves::Side;
 use crate::fetch::ReadError;
 use crate::ids::{NodeId, PartitionId, TopicId};
@@ -23,8 +23,8 @@ use crate::shard::Shard;
 
 /// Bytes asked for at a time, if one batch is not larger: what producers wait behind (scenario 20 of the benches).
 pub(super) const CHUNK_BYTES: usize = 128 << 10;
-/// How long a consumer's fetch waits for one replica.
-const FETCH_WAIT_MAX: Duration = Duration::from_secs(2);
+/// How long one replica is waited for where there are others to ask.
+const REPLICA_WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// Batches from an offset on.
 #[derive(Debug, Serialize, Deserialize)]
@@ -77,6 +77,26 @@ impl Shard {
         Ok(read)
     }
 
+    /// Answers [`LOG_START`].
+    pub(super) fn tell_log_start(&self, body: &Bytes) -> Result<Vec<Bytes>, CallFailure> {
+        let (topic, index) = decode_call(body)?;
+        let partition = self.partition(PartitionId { topic, index });
+        let start = partition.map(|partition| partition.state.borrow().log_start_offset());
+        Ok(vec![encode(&start.ok_or_else(|| CallFailure::new(NOT_HERE, "no such partition"))?)])
+    }
+
+    /// The lowest log start among the other replicas that answer.
+    pub(super) async fn log_start_elsewhere(&self, id: PartitionId) -> Option<i64> {
+        let mut starts: Vec<i64> = Vec::new();
+        for replica in self.other_replicas(id) {
+            let ask = self.call_peer(replica, LOG_START, encode(&(id.topic, id.index)));
+            if let Ok(Ok(answer)) = timeout(REPLICA_WAIT_MAX, ask).await {
+                starts.extend(decode_call::<i64>(&answer));
+            }
+        }
+        starts.into_iter().min()
+    }
+
     /// Committed batches that another replica has of a partition, as far as it knows them; nothing at its end.
     pub(crate) async fn read_elsewhere(
         &self,
@@ -100,7 +120,7 @@ impl Shard {
     ) -> Result<log::ReadBatches, ReadError> {
         for replica in self.other_replicas(id) {
             let read = self.read_elsewhere(replica, id, request.offset);
-            match timeout(FETCH_WAIT_MAX, read).await {
+            match timeout(REPLICA_WAIT_MAX, read).await {
                 Ok(Ok(bytes)) => match within(&bytes, request) {
                     Some(read) => return Ok(read),
                     None => failed = ReadError::Storage,

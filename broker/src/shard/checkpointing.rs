@@ -251,10 +251,7 @@ impl Shard {
                     logs.insert(log_name(partition.id), log_checkpoint(partition, state));
                 }
                 // A topic that is deleted is let go first.
-                None if self
-                    .partition(partition.id)
-                    .is_some_and(|it| Rc::ptr_eq(&it, partition)) =>
-                {
+                None if self.still_has(partition) => {
                     let file = partition.log.dir().join(PARTITION_METADATA);
                     return Err(CheckpointFailure::Renamed { file, topic: partition.id.topic });
                 }

@@ -30,9 +30,7 @@ impl Shard {
                     if let Err(error) = shard.compact_if_due(&partition).await {
                         tracing::warn!(partition = ?partition.id, %error, "not compacted for now");
                     }
-                    if let Some(base_offset) = partition.log.damaged_segment() {
-                        shard.repair_soon(partition.id, base_offset);
-                    }
+                    shard.repair_if_damaged(&partition);
                     task::yield_if_needed().await;
                 }
             }

@@ -82,6 +82,11 @@ impl Shard {
         (left, deleted)
     }
 
+    /// Whether the partition has neither gone nor been replaced by one that begins anew.
+    pub(crate) fn still_has(&self, partition: &Rc<Partition>) -> bool {
+        self.partition(partition.id).is_some_and(|now| Rc::ptr_eq(&now, partition))
+    }
+
     /// Returns the partitions that are not this shard's any more.
     fn adopt_topic(self: &Rc<Self>, image: &Image, topic: &Arc<Topic>) -> Vec<Rc<Partition>> {
         let mut left = Vec::new();
@@ -104,8 +109,11 @@ impl Shard {
                         partition.created_at.set(image.index);
                     }
                     state.sealed = image.is_sealed(placement.id);
-                    if !Arc::ptr_eq(&state.config, &topic.config) {
-                        partition.log.set_config(self.log_config(&topic.config));
+                    let has_replicas = placement.replicas.len() > 1;
+                    if !Arc::ptr_eq(&state.config, &topic.config)
+                        || has_replicas != partition.log.config().has_replicas
+                    {
+                        partition.log.set_config(self.log_config(&topic.config, has_replicas));
                         state.config = topic.config.clone();
                     }
                     state.hear_epoch(placement.leader_epoch);

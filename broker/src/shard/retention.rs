@@ -46,7 +46,7 @@ impl Shard {
     }
 
     /// Applies retention; returns the partitions of which more goes after the next checkpoint, which is owed then.
-    async fn retain_all(&self, partitions: Vec<Rc<Partition>>) -> Vec<Rc<Partition>> {
+    async fn retain_all(self: &Rc<Self>, partitions: Vec<Rc<Partition>>) -> Vec<Rc<Partition>> {
         let mut waiting = Vec::new();
         for partition in partitions {
             if self.retain(&partition).await {
@@ -70,12 +70,13 @@ impl Shard {
     }
 
     /// Applies retention to one partition; whether more goes after the next checkpoint.
-    pub(super) async fn retain(&self, partition: &Rc<Partition>) -> bool {
+    pub(super) async fn retain(self: &Rc<Self>, partition: &Rc<Partition>) -> bool {
         if partition.begins.get() {
             return false;
         }
         let now_ms = self.clock_ms();
         let retained = partition.log.retain(now_ms).await;
+        self.repair_if_damaged(partition);
         let _turn = self.maintenance.acquire(1).await;
         let mut waits = false;
         match retained {

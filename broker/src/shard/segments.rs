@@ -108,7 +108,7 @@ impl Shard {
             state.leads = true;
         }
         let dir = self.node.config.data_dir.join(format!("{}-{}", topic.name, placement.id.index));
-        let config = self.log_config(&topic.config);
+        let config = self.log_config(&topic.config, placement.replicas.len() > 1);
         let log = Log::open(&self.log_store, dir, topic.id.0, config, log_state);
         let (id, state) = (placement.id, RefCell::new(state));
         let created_at = Cell::new(self.image().index);
@@ -134,7 +134,7 @@ impl Shard {
     }
 
     /// The settings that segments obey.
-    pub(super) fn log_config(&self, topic: &TopicConfig) -> Rc<LogConfig> {
+    pub(super) fn log_config(&self, topic: &TopicConfig, has_replicas: bool) -> Rc<LogConfig> {
         let expiration = self.settings().producer_id_expiration.as_millis();
         Rc::new(LogConfig {
             segment_bytes: u32::try_from(topic.segment_bytes).unwrap_or(u32::MAX),
@@ -154,6 +154,7 @@ impl Shard {
             delete_retention_ms: topic.delete_retention_ms,
             file_delete_delay_ms: u64::try_from(topic.file_delete_delay_ms).unwrap_or(0),
             producer_id_expiration_ms: i64::try_from(expiration).unwrap_or(i64::MAX),
+            has_replicas,
         })
     }
 }

@@ -181,3 +181,79 @@ fn of_a_compacted_log_all_closed_segments_come_anew_the_damaged_one_last_and_com
         assert_eq!(closed.map(|header| header.records_count).sum::<i32>(), 1, "one key");
     });
 }
+
+/// A replica that has lost the files of these segments, counted from the oldest.
+async fn replica_without(
+    dir: &Path,
+    sound: &Image,
+    state: LogState,
+    gone: Range<usize>,
+) -> Rc<Log> {
+    let bases: Vec<&str> = sound.keys().filter_map(|name| name.strip_suffix(".log")).collect();
+    let mut image = sound.clone();
+    image.retain(|name, _| !bases[gone.clone()].iter().any(|base| name.starts_with(base)));
+    put_image(dir, &image).await;
+    open_replica(dir, state)
+}
+
+fn open_replica(dir: &Path, state: LogState) -> Rc<Log> {
+    open(&store(), dir, LogConfig { has_replicas: true, ..small() }, state)
+}
+
+#[test]
+fn segments_that_a_replica_has_lost_are_not_skipped_and_come_back_as_they_were() {
+    runtime::block_on(async {
+        for gone in [0..1, 0..3, 1..3] {
+            let scratch = Scratch::new();
+            let dir = scratch.path().join("t-0");
+            let (model, state, sound) = written(&dir, 90).await;
+            let log = replica_without(&dir, &sound, state, gone).await;
+            assert_eq!(read_on(&log, &model, 0, 700).await.unwrap().damaged_segment(), Some(0));
+            repair(&log, 0, |offsets| piece(&model, offsets)).await.unwrap();
+            check(&log, &model).await;
+            let repaired = take_image(&dir).await;
+            for (name, bytes) in sound.iter().filter(|(name, _)| name.ends_with(".log")) {
+                assert_eq!(repaired.get(name), Some(bytes), "{name}");
+            }
+        }
+    });
+}
+
+#[test]
+fn a_repair_of_many_segments_goes_on_after_a_start_and_no_search_answers_without_them() {
+    runtime::block_on(async {
+        let scratch = Scratch::new();
+        let dir = scratch.path().join("t-0");
+        let (mut model, state, sound) = written(&dir, 90).await;
+        // within a batch
+        model.log_start_offset = 4;
+        let state = LogState { log_start_offset: 4, ..state };
+        let log = replica_without(&dir, &sound, state, 0..3).await;
+        assert_eq!(log.offset_for_timestamp(5).await.unwrap_err().damaged_segment(), Some(0));
+        let half = |offsets: Range<i64>| piece(&model, offsets.start..offsets.end / 2);
+        repair(&log, 0, half).await.unwrap_err();
+
+        let log = open_replica(&dir, state);
+        log.retain(0).await.unwrap();
+        let rest = log.damaged_segment().expect("it is known without a reader");
+        assert!(rest > 4);
+        repair(&log, rest, |offsets| piece(&model, offsets)).await.unwrap();
+        assert_eq!(log.damaged_segment(), None);
+        check(&log, &model).await;
+    });
+}
+
+#[test]
+fn what_the_other_replicas_have_deleted_meanwhile_is_not_asked_for() {
+    runtime::block_on(async {
+        let scratch = Scratch::new();
+        let dir = scratch.path().join("t-0");
+        let (mut model, state, sound) = written(&dir, 90).await;
+        let log = replica_without(&dir, &sound, state, 0..3).await;
+        model.log_start_offset = 30;
+        log.want_start(30);
+        assert_eq!(log.log_start_offset(), 0, "no checkpoint knows it");
+        repair(&log, 0, |offsets| piece(&model, offsets.start.max(30)..offsets.end)).await.unwrap();
+        check(&log, &model).await;
+    });
+}

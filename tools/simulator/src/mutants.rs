@@ -75,6 +75,7 @@ pub const ALL: &[Mutant] = &[
     in_cluster("copy-forgets-producers", "a copied partition has no producers"),
     in_cluster("other-replicas-not-read", "a damaged batch is refused although others have it"),
     in_cluster("damage-stays", "a damaged segment is not written anew"),
+    in_cluster("missing-counts-as-deleted", "a replica begins behind segments that it has lost"),
     in_cluster("sealed-takes-batches", "a partition takes batches while it changes its group"),
     in_cluster("moved-before-its-end", "it goes to replicas that lack its last batches"),
 ];

@@ -149,6 +149,13 @@ impl Disk {
         Ok(())
     }
 
+    /// Deletes a file, or a directory with all in it, durably, as an operator would.
+    pub fn delete(&mut self, path: &Path) -> io::Result<()> {
+        self.remove(path, self.find(path)?.directory().is_ok())?;
+        self.commit_names();
+        Ok(())
+    }
+
     /// Flips one bit of a file, on stable storage too; false if there is no such byte.
     pub fn flip_bit(&mut self, path: impl AsRef<Path>, byte: u64, bit: u8) -> bool {
         self.flip(path, byte, bit).is_some()

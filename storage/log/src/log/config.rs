@@ -30,6 +30,8 @@ pub struct LogConfig {
     pub file_delete_delay_ms: u64,
     /// `producer.id.expiration.ms`: producers not heard of for this long leave the snapshots.
     pub producer_id_expiration_ms: i64,
+    /// Other nodes have the partition too: segments that are missing count as damage, not as deleted.
+    pub has_replicas: bool,
 }
 
 impl Default for LogConfig {
@@ -48,6 +50,7 @@ impl Default for LogConfig {
             delete_retention_ms: 24 * 3600 * 1000,
             file_delete_delay_ms: 60_000,
             producer_id_expiration_ms: 24 * 3600 * 1000,
+            has_replicas: false,
         }
     }
 }

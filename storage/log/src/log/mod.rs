@@ -18,6 +18,7 @@ mod error;
 mod file_names;
 mod index_search;
 mod leader_epochs;
+mod missing;
 mod offset_index;
 mod open_files;
 mod partition_log;

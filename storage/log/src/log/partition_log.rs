@@ -153,7 +153,7 @@ pub(super) struct Inner {
     pub failed: Option<LogError>,
     /// Changes when a segment is replaced: what a reader planned before is void.
     pub generation: u64,
-    /// Base offset of the last closed segment that compaction found damaged.
+    /// Base offset of the last segment that compaction or a start found damaged.
     pub damaged: Option<i64>,
     /// Base offset of the active segment in the last durable checkpoint. A start may go back to
     /// it, so no segment from it on is deleted or rewritten.

@@ -2,7 +2,7 @@
 //!
 //! Writes that were not part of the last checkpoint may have left longer files, newer segments and
 //! half-done renames; all of it is cut off, because the WAL replays what it held. Segments may also
-//! be missing at the front, where retention deleted them after the checkpoint.
+//! be missing at the front (`missing.rs`).
 //!
 //! [`LogState`]: super::LogState
 
@@ -74,11 +74,12 @@ impl Log {
         self.remove_beyond(&state, &mut listing).await?;
         // Once it has its length again nobody sees the damage: what fails from here on must not forget it.
         if self.cut_active(&state, &listing).await? {
-            self.inner.borrow_mut().owes_roll = true;
+            let mut inner = self.inner.borrow_mut();
+            inner.owes_roll = true;
+            inner.damaged = Some(state.active.base_offset);
         }
         self.adopt_snapshots(&state, &listing).await?;
-        self.adopt_closed(&listing);
-        Ok(())
+        self.adopt_closed(&listing).await
     }
 
     /// The directory of a log that no checkpoint vouches for may be that of a deleted topic of the same name, which a
@@ -286,10 +287,9 @@ impl Log {
         Ok(())
     }
 
-    fn adopt_closed(&self, listing: &Listing) {
-        let mut inner = self.inner.borrow_mut();
-        let active = inner.state.active.base_offset;
-        let closed: Vec<ClosedSegment> = listing
+    async fn adopt_closed(&self, listing: &Listing) -> Result<(), LogError> {
+        let active = self.inner.borrow().state.active.base_offset;
+        let mut closed: Vec<ClosedSegment> = listing
             .iter()
             .filter(|((base, kind), _)| *kind == FileKind::Log && *base < active)
             .map(|((base_offset, _), listed)| ClosedSegment {
@@ -300,9 +300,15 @@ impl Log {
             })
             .collect();
         let first = closed.first().map_or(active, |segment| segment.base_offset);
-        inner.state.log_start_offset = inner.state.log_start_offset.max(first);
+        let placeholder = self.hold_place_before(first).await?;
+        let mut inner = self.inner.borrow_mut();
+        match placeholder {
+            Some(placeholder) => closed.insert(0, placeholder),
+            None => inner.state.log_start_offset = inner.state.log_start_offset.max(first),
+        }
         inner.state.closed_bytes = closed.iter().map(|segment| segment.bytes).sum();
         inner.closed = Some(closed);
+        Ok(())
     }
 
     /// Reads the leader epochs, once; those behind the end of the log are dropped.

@@ -8,6 +8,9 @@
 //! Replicas compact each for itself, so segments of two do not mix: one may still have a record whose tombstone the
 //! other has dropped. Of a compacted log all closed segments are written anew, the damaged one last: as long as the log is
 //! a mixture it is damaged too, and is repaired again after a crash.
+//!
+//! A segment may stand for many that are missing. Whenever one is full, a placeholder (`missing.rs`) takes over the rest,
+//! so a repair that is interrupted goes on from there.
 
 use std::ops::Range;
 
@@ -60,6 +63,12 @@ impl Log {
 }
 
 impl Repair<'_> {
+    /// The offsets of all segments that are written anew.
+    pub fn offsets(&self) -> Range<i64> {
+        let ranges = self.segments.iter().map(|(segment, end)| segment.base_offset..*end);
+        ranges.reduce(|a, b| a.start.min(b.start)..a.end.max(b.end)).expect("one is damaged")
+    }
+
     /// Writes the segments anew and returns their bytes; they are durable then. A checkpoint must have been written since
     /// [`Log::begin_repair`] ([`Log::mark_checkpointed`]).
     ///
@@ -67,8 +76,8 @@ impl Repair<'_> {
     /// the batch that holds the log start may begin before the range.
     ///
     /// # Errors
-    /// Those of `source`; [`LogError::Gap`] if it gives other batches; [`LogError::BatchTooLarge`] if they make more than a
-    /// segment can hold; those of the files. The damaged segment is as it was then.
+    /// Those of `source`; [`LogError::Gap`] if it gives other batches; those of the files. What was not written
+    /// anew is still damaged then.
     ///
     /// # Panics
     /// Without that checkpoint: a start would go back to a segment as the active one that has been replaced.
@@ -83,27 +92,41 @@ impl Repair<'_> {
                 base < known,
                 "segment {base} is repaired, the checkpoint knows {known} as active"
             );
-            let offsets = base.max(log.inner.borrow().checkpointed_start)..*end_offset;
-            if offsets.is_empty() {
-                continue;
+            let mut offsets = base.max(log.inner.borrow().checkpointed_start)..*end_offset;
+            let mut segment = *segment;
+            while !offsets.is_empty() {
+                let written = self.write_anew(&segment, &mut offsets, &mut source).await;
+                if written.is_err() {
+                    log.drop_cleaned(segment.base_offset).await;
+                }
+                let (replaced, written) = (segment, written?);
+                let _permit = log.lock().await?;
+                if !offsets.is_empty() {
+                    segment = log.write_placeholder(offsets.start).await?;
+                    log.inner.borrow_mut().replace(&[], segment);
+                }
+                log.swap_in(&[replaced], written).await?;
+                bytes += written.bytes;
             }
-            let written = self.write_anew(segment, offsets, &mut source).await;
-            if written.is_err() {
-                log.drop_cleaned(base).await;
-            }
-            let written = written?;
-            let _permit = log.lock().await?;
-            log.swap_in(&[*segment], written).await?;
             log.inner.borrow_mut().damaged.take_if(|damaged| *damaged == base);
-            bytes += written.bytes;
         }
         Ok(bytes)
     }
 
+    /// How large what replaces a segment may become. A compacted one may grow: the other replica may have compacted less.
+    fn bytes_max(&self, segment: &ClosedSegment) -> u64 {
+        let config = self.log.config();
+        match config.compact && !segment.is_placeholder() {
+            true => u64::MAX,
+            false => segment.bytes.max(config.segment_bytes.into()),
+        }
+    }
+
+    /// Writes as many of `offsets` as fit into a segment, and leaves the others.
     async fn write_anew<E: From<LogError>>(
         &self,
         segment: &ClosedSegment,
-        mut offsets: Range<i64>,
+        offsets: &mut Range<i64>,
         source: &mut impl AsyncFnMut(Range<i64>) -> Result<Vec<Bytes>, E>,
     ) -> Result<ClosedSegment, E> {
         let (log, base) = (self.log, segment.base_offset);
@@ -112,7 +135,7 @@ impl Repair<'_> {
             aborted.push_to(&mut anew.indexes.txn_index);
         }
         let mut written_to = base;
-        while !offsets.is_empty() {
+        'segment: while !offsets.is_empty() {
             let batches = source(offsets.clone()).await?;
             if batches.is_empty() {
                 return Err(LogError::Gap { expected: offsets.start, found: offsets.end }.into());
@@ -124,6 +147,10 @@ impl Repair<'_> {
                 let follows = (written_to..=expected).contains(&header.base_offset);
                 if !follows || !offsets.contains(&header.last_offset()) {
                     return Err(LogError::Gap { expected, found: header.base_offset }.into());
+                }
+                if header.base_offset > base && !anew.takes(&header, self.bytes_max(segment)) {
+                    offsets.start = header.base_offset;
+                    break 'segment;
                 }
                 anew.push(&batch, log.config().index_interval_bytes).await?;
                 written_to = header.next_offset();

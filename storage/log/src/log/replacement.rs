@@ -204,11 +204,17 @@ impl Cleaned {
         })
     }
 
+    /// Whether the format allows this batch too, and it is the first or all are within `bytes_max`.
+    pub fn takes(&self, header: &record::BatchHeader, bytes_max: u64) -> bool {
+        let bytes = u64::from(self.active.log_bytes) + header.size as u64;
+        let is_near = header.last_offset() - self.active.base_offset <= i64::from(i32::MAX);
+        is_near && (self.active.log_bytes == 0 || bytes <= bytes_max.min(i32::MAX as u64))
+    }
+
     pub async fn push(&mut self, batch: &[u8], index_interval_bytes: u32) -> Result<(), LogError> {
         let header = record::BatchHeader::parse(batch)
             .map_err(|source| LogError::BadBatch { offset: self.active.base_offset, source })?;
-        let is_too_far = header.last_offset() - self.active.base_offset > i64::from(i32::MAX);
-        if is_too_far || self.active.log_bytes as usize + header.size > i32::MAX as usize {
+        if !self.takes(&header, u64::MAX) {
             return Err(LogError::BatchTooLarge { bytes: header.size });
         }
         self.active.add_batch(&header, index_interval_bytes, &mut self.indexes);
@@ -227,7 +233,7 @@ impl Cleaned {
 }
 
 impl Inner {
-    fn replace(&mut self, group: &[ClosedSegment], cleaned: ClosedSegment) {
+    pub(super) fn replace(&mut self, group: &[ClosedSegment], cleaned: ClosedSegment) {
         let bases: Vec<i64> = group.iter().map(|segment| segment.base_offset).collect();
         let closed = self.closed.as_mut().expect("the log is prepared");
         closed.retain(|segment| !bases.contains(&segment.base_offset));

@@ -81,13 +81,21 @@ impl Log {
         Ok(retained)
     }
 
-    /// Whether that is clear without looking at the directory.
+    /// Has the log begin at `offset`, at its end at most, from the next checkpoint on, as if retention wanted it.
+    pub fn want_start(&self, offset: i64) {
+        let mut inner = self.inner.borrow_mut();
+        inner.wanted_start = inner.wanted_start.max(offset.min(inner.state.end_offset));
+    }
+
+    /// Whether it is clear that nothing goes, without looking at the directory.
     fn has_nothing_to_delete(&self, now_ms: i64) -> bool {
         let inner = self.inner.borrow();
         let state = &inner.state;
         let active = &state.active;
-        // One that had several segments may have files that were renamed to be deleted when the node ended.
-        if !inner.tidied && (state.closed_bytes > 0 || active.base_offset > 0) {
+        // One that had several segments may have files that were renamed to be deleted when the node ended. A replica that
+        // nobody reads or writes would never find out that its files are gone.
+        let is_replica = inner.config.has_replicas && active.log_bytes > 0;
+        if !inner.tidied && (state.closed_bytes > 0 || active.base_offset > 0 || is_replica) {
             return false;
         }
         if active.log_bytes == 0 && state.closed_bytes == 0 {

@@ -61,10 +61,10 @@ impl Log {
         Ok(last)
     }
 
-    /// Base offset of the last segment that compaction found damaged, while it is there.
+    /// Base offset of a closed segment that compaction or the first look at the directory found damaged, while it is there.
     pub fn damaged_segment(&self) -> Option<i64> {
         let inner = self.inner.borrow();
-        inner.damaged.filter(|base| inner.is_closed(*base))
+        inner.first_placeholder().or(inner.damaged.filter(|base| inner.is_closed(*base)))
     }
 
     /// Remembers which closed segment the error tells of; false if that is none, or was known.

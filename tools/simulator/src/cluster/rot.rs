@@ -1,4 +1,5 @@
-//! After healing, in some seeds: bits flip in the segments of a partition's preferred leader, and nobody sets them right.
+//! After healing, in some seeds: bits flip in the segments of a partition's preferred leader, or segments vanish, and nobody
+//! sets that right.
 //!
 //! Consumers must notice nothing, and the node must repair its files, also if it falls while it does.
 
@@ -26,10 +27,7 @@ pub async fn one_replica_rots(cluster: &Rc<Cluster>) -> Result<(), String> {
     let (node, below) = (&cluster.nodes[index], |bound| cluster.below(bound));
     // Then all that it has is in segments, and nothing in memory.
     faults::stop(cluster, node).await;
-    for _ in 0..1 + below(3) {
-        let _stays = damage::flip_a_batch_of(node, &segments(node, &at), &below);
-    }
-    let was_damaged = !is_sound(node, &at);
+    let was_damaged = harm(cluster, node, &at);
     cluster.start(index);
     judge::leaders_are_there(cluster).await?;
     if below(2) == 0 {
@@ -50,9 +48,12 @@ pub async fn one_replica_rots(cluster: &Rc<Cluster>) -> Result<(), String> {
         return Ok(());
     }
     let repaired = async {
-        while !is_sound(node, &at) {
+        loop {
             Reader::new(cluster).read_replica(&at, index).await;
             sleep(LOOK_AGAIN).await;
+            if is_sound(node, &at) {
+                break;
+            }
         }
     };
     let stays = |_| format!("node {index} has not repaired {at:?} within {REPAIRED:?}");
@@ -60,6 +61,27 @@ pub async fn one_replica_rots(cluster: &Rc<Cluster>) -> Result<(), String> {
     cluster.mark("a damaged segment was repaired");
     Reader::new(cluster).read_replica(&at, index).await;
     Ok(())
+}
+
+/// Whether there was something to harm.
+fn harm(cluster: &Cluster, node: &NodeHandle, at: &At) -> bool {
+    let (files, below) = (segments(node, at), |bound| cluster.below(bound));
+    let Some(dir) = files.first().and_then(|first| first.parent()) else { return false };
+    let gone = match below(4) {
+        0 => vec![dir.to_owned()],
+        1 => files[..=below(files.len() as u64) as usize].to_vec(),
+        _ => {
+            for _ in 0..1 + below(3) {
+                let _stays = damage::flip_a_batch_of(node, &files, &below);
+            }
+            return !is_sound(node, at);
+        }
+    };
+    for path in gone {
+        node.with_disk(|disk| disk.delete(&path)).expect("it is there");
+    }
+    cluster.mark("segments of a replica vanished");
+    true
 }
 
 /// The first replica of a partition that has more than one.
