@@ -122,6 +122,23 @@ fn a_node_that_cannot_start_says_why_in_one_sentence() {
 }
 
 #[test]
+fn a_wal_that_is_gone_is_not_begun_anew() {
+    let home = tempfile::tempdir().unwrap();
+    let (data, away) = (home.path().join("data"), home.path().join("away"));
+    assert!(Node::start(&data, 2, &[]).stop().success());
+    for (gone, named) in [(".millrace/wal-1", "wal-1 is gone"), (".millrace", "wal-0 is gone")] {
+        std::fs::rename(data.join(gone), &away).unwrap();
+        let said = refused(&data, &[]);
+        assert!(said.contains(named) && said.contains("restore"), "{said}");
+        std::fs::rename(&away, data.join(gone)).unwrap();
+    }
+    // one that the node has removed itself is not missed
+    for shards in [1, 1, 2] {
+        assert!(Node::start(&data, shards, &[]).stop().success());
+    }
+}
+
+#[test]
 fn a_damaged_log_is_refused_with_file_and_position() {
     let data = tempfile::tempdir().unwrap();
     let node = Node::start(data.path(), 1, &[]);

@@ -28,7 +28,7 @@ use storage::wal::{Wal, WalError, WalReader};
 use super::data_dir::Formation;
 use super::foreign_data::{self, ForeignData};
 use super::recovery::{self, RecoveredStream, StreamError};
-use super::{DataDirError, NodeContext, data_dir, lost_majority, serving, takeover};
+use super::{DataDirError, NodeContext, data_dir, lost_majority, serving, stream_count, takeover};
 use crate::ids::{PartitionId, RaftGroupId};
 use crate::metadata::hosting_shard;
 use crate::shard::{
@@ -192,6 +192,7 @@ impl Boot {
             };
         }
         let config = &self.node.config;
+        stream_count::check(&config.data_dir).await?;
         foreign_data::refuse(&config.data_dir, data_dir::PRIVATE).await?;
         let formation = match config.quorum.is_clustered() {
             true => Formation::Agreed,
@@ -369,10 +370,12 @@ async fn settle(
         }
         settled_everywhere(shard).await?;
         store_everywhere(shard).await?;
+        stream_count::forget(&shard.node.config.data_dir).await?;
         for stream in gone {
             data_dir::remove_stream(&shard.node.config.data_dir, stream).await?;
         }
     }
+    stream_count::note(&shard.node.config.data_dir, shard.count).await?;
     let dropped =
         shard.shards().map(|to| shard.on(to, |there| async move { there.drop_carried() }));
     join_all(dropped).await;

@@ -3,6 +3,7 @@
 //! ```text
 //! DIR/meta.properties          version, cluster.id, node.id, directory.id (as Kafka writes it)
 //! DIR/.millrace/wal-<shard>/   WAL files and checkpoint of one shard's stream
+//! DIR/millrace-wal-streams     how many of those there are (`stream_count.rs`)
 //! DIR/<topic>-<partition>/     Kafka's files
 //! ```
 //!
@@ -27,6 +28,9 @@ pub(super) const PRIVATE: &str = ".millrace";
 const CLUSTERED: &str = "clustered";
 /// Names in it that begin so are of streams that are being removed.
 const REMOVED: &str = "removed-";
+/// What to do about a node whose WAL cannot be read; the end of a sentence.
+pub(super) const WITHOUT_WAL: &str = "; if other nodes have its partitions, start an empty node under another node.id and run \
+                                      `millrace cluster remove` for this one, else restore its data directory";
 
 /// Why a data directory cannot be used; each message is one sentence with the remedy.
 #[derive(Debug, thiserror::Error)]
@@ -53,6 +57,12 @@ pub enum DataDirError {
         found: i32,
         /// node.id configured.
         expected: i32,
+    },
+    /// A WAL stream that an earlier start had.
+    #[error("the WAL in {path} is gone{WITHOUT_WAL}")]
+    StreamGone {
+        /// Its directory.
+        path: PathBuf,
     },
     /// An identity file that does not parse.
     #[error("{path} is damaged ({reason}); restore it from a backup or use an empty directory")]

@@ -10,6 +10,7 @@ mod foreign_data;
 mod lost_majority;
 pub(crate) mod recovery;
 mod serving;
+mod stream_count;
 mod takeover;
 
 pub use boot::{BootError, BootMessage, shard_main};

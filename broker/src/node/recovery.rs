@@ -51,10 +51,7 @@ pub enum StreamError {
 
 fn remedy(error: &WalError) -> &'static str {
     match error {
-        WalError::Corrupt { .. } => {
-            "; if other nodes have its partitions, start an empty node under another node.id and run \
-             `millrace cluster remove` for this one, else restore its data directory"
-        }
+        WalError::Corrupt { .. } | WalError::MissingFile { .. } => super::data_dir::WITHOUT_WAL,
         _ => "",
     }
 }

@@ -120,7 +120,9 @@ impl Group {
             _ => false,
         };
         if knows_more {
-            return Err("claims entries that this replica does not have");
+            return Err(
+                "claims entries that this replica does not have; if its data directory was put back from a copy, replace the node",
+            );
         }
         let contradicts = |entry: &Entry| {
             entry.index > log.store.start_index()
