@@ -79,7 +79,7 @@ impl Shard {
     /// The commit thread of this shard, started on first use.
     pub fn commit_thread(&self) -> io::Result<&CommitThread> {
         if self.commit_thread.get().is_none() {
-            let _ = self.commit_thread.set(CommitThread::start(0)?);
+            let _ = self.commit_thread.set(CommitThread::start()?);
         }
         Ok(self.commit_thread.get().expect("set just now"))
     }

@@ -7,6 +7,9 @@
 //! that saves two switches of threads and two wake-ups, a third of a lone synced write on a quick
 //! disk. The shard is deaf meanwhile, so it does this only while writes have lately been quicker
 //! than [`HERE_NS_MAX`]; one that stalls is followed by some dozens through the thread.
+//!
+//! The thread is in the real-time class while its shard may be (`realtime.rs`). Above a busy shard it would interrupt that
+//! three times per write: with three nodes on one CPU that doubled the p99 (scenario 2 of the benches).
 
 use std::cell::Cell;
 use std::io;
@@ -35,12 +38,14 @@ pub(super) struct CommitThread {
     /// Moving average of what a small write takes; unknown at first.
     pace_ns: Cell<u64>,
     in_flight: Cell<usize>,
+    priority: Cell<u8>,
 }
 
 struct Request {
     fd: Arc<OwnedFd>,
     pos: u64,
     bufs: Vec<Bytes>,
+    priority: u8,
     asked: Asked<Written>,
 }
 
@@ -48,28 +53,28 @@ struct Request {
 type Written = (io::Result<()>, u64);
 
 impl CommitThread {
-    /// Starts the thread, in the real-time class if it is given a priority there: it sleeps in the
-    /// disk nearly all of the time.
-    pub fn start(realtime_priority: u8) -> io::Result<CommitThread> {
-        let requests = start_worker("commit", move |requests| {
-            if realtime_priority > 0 {
-                // The shards' own threads were granted it, or nothing would have started.
-                let _ = realtime::set_class(realtime_priority);
-            }
-            serve(requests);
-        })?;
+    /// Starts the thread.
+    pub fn start() -> io::Result<CommitThread> {
+        let requests = start_worker("commit", serve)?;
         Ok(CommitThread {
             requests,
             pace_ns: Cell::new(HERE_NS_MAX * PACE_WEIGHT),
             in_flight: Cell::new(0),
+            priority: Cell::new(0),
         })
+    }
+
+    /// The thread's priority in the real-time class from the next write on, 0 for the ordinary class.
+    #[cfg_attr(feature = "glommio", allow(dead_code, reason = "only our own executor has classes"))]
+    pub fn set_priority(&self, priority: u8) {
+        self.priority.set(priority);
     }
 
     /// Writes all of `bufs` from `pos`; on stable storage when it returns.
     pub async fn write(&self, fd: Arc<OwnedFd>, pos: u64, bufs: Vec<Bytes>) -> io::Result<()> {
         let small = bytes_of(&bufs) <= HERE_BYTES_MAX;
         let (asked, answer) = ask();
-        let request = Request { fd, pos, bufs, asked };
+        let request = Request { fd, pos, bufs, priority: self.priority.get(), asked };
         let _busy = Busy::new(&self.in_flight);
         self.requests.send(request).map_err(|_| io::Error::other("the commit thread has ended"))?;
         let (result, took_ns) = answer.await;
@@ -127,7 +132,12 @@ fn bytes_of(bufs: &[Bytes]) -> usize {
 }
 
 fn serve(requests: Receiver<Request>) {
-    for Request { fd, pos, bufs, asked } in requests {
+    let mut last_priority = 0;
+    for Request { fd, pos, bufs, priority, asked } in requests {
+        if std::mem::replace(&mut last_priority, priority) != priority {
+            // What was granted at the start may have been taken away.
+            let _ = realtime::set_class(priority);
+        }
         let begin = now_ns();
         let result = write_all(&fd, pos, bufs);
         asked.answer((result, now_ns() - begin));
@@ -174,7 +184,7 @@ mod tests {
 
     #[test]
     fn a_shard_writes_itself_only_after_quick_writes_and_not_after_a_stall() {
-        let commit = CommitThread::start(0).expect("a thread");
+        let commit = CommitThread::start().expect("a thread");
         let small = [Bytes::from_static(&[0; 4096])];
         assert!(!commit.may_write_here(&small), "nothing is known of the disk yet");
         let mut writes = 0;

@@ -73,8 +73,9 @@ impl Realtime {
         Realtime { priority, always, penalty, window, raised, woke_ns, set, cpu_ns }
     }
 
+    /// What the thread has after a sleep: 0 while it uses much of its CPU.
     pub fn priority(&self) -> u8 {
-        self.priority
+        if self.is_light() { self.priority } else { 0 }
     }
 
     /// The thread would have slept from `since_ns` to `now_ns`, had it not been woken.
@@ -223,6 +224,7 @@ mod tests {
             window(&realtime, nth * WINDOW_NS, if nth % 2 == 1 { 40 } else { 15 });
         }
         assert!(ASKED.take().is_empty());
+        assert_eq!(realtime.priority(), 0, "and so does its commit thread");
         for nth in 1..=u64::from(PENALTY_WINDOWS_MAX) {
             window(&realtime, (1_000 + nth) * WINDOW_NS, 15);
         }

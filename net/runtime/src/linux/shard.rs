@@ -66,12 +66,14 @@ impl Shard {
         CURRENT.with_borrow(|current| f(current.as_ref()))
     }
 
-    /// The commit thread of this shard, started on first use.
+    /// The commit thread of this shard, started on first use, and in its class.
     pub fn commit_thread(&self) -> io::Result<&CommitThread> {
         if self.commit_thread.get().is_none() {
-            let _ = self.commit_thread.set(CommitThread::start(self.executor.realtime_priority())?);
+            let _ = self.commit_thread.set(CommitThread::start()?);
         }
-        Ok(self.commit_thread.get().expect("set just now"))
+        let thread = self.commit_thread.get().expect("set just now");
+        thread.set_priority(self.executor.realtime_priority());
+        Ok(thread)
     }
 
     /// Whether the running task is the only one with something to do.
