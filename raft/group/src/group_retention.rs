@@ -10,19 +10,23 @@ use crate::RaftIndex;
 use crate::group::Group;
 
 impl Group {
-    /// Up to where no member needs entries.
+    /// Up to where no member needs entries. A snapshot that was offered does not count: the member may be copying an older
+    /// one.
     fn unneeded(&self) -> u64 {
+        self.slowest(|at| at.matched)
+    }
+
+    fn slowest(&self, has: fn(&raft::Progress) -> u64) -> u64 {
         if !self.has_peers() {
             return u64::MAX;
         }
         if !self.is_leader() {
             return self.told_unneeded;
         }
-        let has = self.raft.prs().iter().map(|(_, at)| at.matched.max(at.pending_snapshot));
-        has.min().unwrap_or_default()
+        self.raft.prs().iter().map(|(_, at)| has(at)).min().unwrap_or_default()
     }
 
-    /// Puts it into heartbeats, whose `index` `raft` does not use.
+    /// Puts [`Group::unneeded`] into heartbeats, whose `index` `raft` does not use.
     pub(crate) fn tell_unneeded(&self, messages: &mut [Message]) {
         for heartbeat in messages.iter_mut().filter(|message| is_heartbeat(message)) {
             heartbeat.index = self.unneeded();
@@ -45,7 +49,8 @@ impl Group {
     /// `peer_log_bytes_max` stay.
     pub(crate) fn truncate_prefix(&mut self, index: RaftIndex, peer_log_bytes_max: usize) {
         let within = self.raft.raft_log.store.index_within(peer_log_bytes_max);
-        let index = self.applied_up_to(index).min(self.unneeded().max(within));
+        let slowest = self.slowest(|at| at.matched.max(at.pending_snapshot));
+        let index = self.applied_up_to(index).min(slowest.max(within));
         while self.memberships.get(1).is_some_and(|(at, _)| *at <= index) {
             self.memberships.pop_front();
         }

@@ -74,3 +74,24 @@ fn a_leader_that_missed_an_answer_gets_another_one() {
     let status = cluster.at(1).shard.status(GROUP).unwrap();
     assert!(status.matched.contains(&(ReplicaId(3), status.committed)));
 }
+
+#[test]
+fn entries_that_come_while_a_member_copies_a_snapshot_stay_for_it() {
+    let mut cluster = led_by_one();
+    let before = commit(&mut cluster, "a");
+    cluster.at(1).shard.release_payloads(GROUP, before);
+    let learner = Node::with(options(4, 1), MemoryWal::in_steps());
+    learner.shard.create_group(GROUP, Membership::of_voters((1..=3).map(ReplicaId))).unwrap();
+    cluster.nodes.push(learner);
+    cluster.cut.push(false);
+    let change = ConfChange { changes: vec![MemberChange::AddLearner(ReplicaId(4))] };
+    cluster.at(1).shard.propose_conf_change(GROUP, &change).unwrap();
+    heartbeats(&mut cluster);
+    let meanwhile = commit(&mut cluster, "b");
+    // It is offered newer ones, but ends the copy that it has begun.
+    for _ in 0..30 {
+        heartbeats(&mut cluster);
+        cluster.at(1).shard.release_payloads(GROUP, meanwhile);
+    }
+    assert!(cluster.at(1).shard.entry(GROUP, meanwhile).is_some());
+}
