@@ -154,6 +154,7 @@ fn print(sample: &Sample) {
         "CPU per request",
         "CPU per GB",
         "device bytes per byte",
+        "smallest replica",
         "resident",
         "load turn, longest",
         "create topic",

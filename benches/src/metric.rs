@@ -36,6 +36,7 @@ pub const METRICS: &[Metric] = &[
     lower("CPU per GB", "s"),
     lower("broker CPU", "%"),
     lower("device bytes per byte", ""),
+    higher("smallest replica", "%"),
     lower("resident", "MiB"),
     lower("load turn, longest", "ms"),
     lower("create topic", "ms"),

@@ -1,5 +1,7 @@
 //! Scenarios 4 and 5: how much a broker takes in, and what a gigabyte costs it.
 
+use std::path::Path;
+
 use anyhow::Result;
 
 use super::Stage;
@@ -29,7 +31,22 @@ pub fn run(stage: &mut Stage<'_>, kind: &Ingest) -> Result<Vec<Sample>> {
     let (recorder, usage) = saturate(stage, &topic, kind)?;
     let mut sample = stage.sample(kind.scenario, "maximum");
     sample.take_load(&recorder, usage);
+    // A majority acknowledges: a replica that falls behind leaves its share of disk and CPU to the others.
+    let stored = stage.cluster.members().iter().map(|member| stored_bytes(&member.dir, &topic));
+    let mut stored: Vec<u64> = stored.collect();
+    stored.sort_unstable();
+    if let [least, .., most] = stored[..] {
+        sample.set("smallest replica", 100.0 * least as f64 / most as f64);
+    }
     Ok(vec![sample])
+}
+
+/// Bytes in the segments of a topic on the node that lives in `dir`.
+fn stored_bytes(dir: &Path, topic: &str) -> u64 {
+    let listed = |partition| std::fs::read_dir(dir.join(format!("data/{topic}-{partition}"))).ok();
+    let files = (0..PARTITIONS).filter_map(listed).flatten().flatten();
+    let segments = files.filter(|file| file.path().extension().is_some_and(|it| it == "log"));
+    segments.filter_map(|file| file.metadata().ok()).map(|file| file.len()).sum()
 }
 
 /// Four producers write to all partitions of `topic` as fast as they may.
