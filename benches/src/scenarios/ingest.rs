@@ -31,20 +31,28 @@ pub fn run(stage: &mut Stage<'_>, kind: &Ingest) -> Result<Vec<Sample>> {
     let (recorder, usage) = saturate(stage, &topic, kind)?;
     let mut sample = stage.sample(kind.scenario, "maximum");
     sample.take_load(&recorder, usage);
-    // A majority acknowledges: a replica that falls behind leaves its share of disk and CPU to the others.
-    let stored = stage.cluster.members().iter().map(|member| stored_bytes(&member.dir, &topic));
-    let mut stored: Vec<u64> = stored.collect();
-    stored.sort_unstable();
-    if let [least, .., most] = stored[..] {
-        sample.set("smallest replica", 100.0 * least as f64 / most as f64);
+    if stage.place.nodes > 1 {
+        sample.set("smallest replica", smallest_replicas(stage, &topic));
     }
     Ok(vec![sample])
 }
 
-/// Bytes in the segments of a topic on the node that lives in `dir`.
-fn stored_bytes(dir: &Path, topic: &str) -> u64 {
-    let listed = |partition| std::fs::read_dir(dir.join(format!("data/{topic}-{partition}"))).ok();
-    let files = (0..PARTITIONS).filter_map(listed).flatten().flatten();
+/// The smallest replicas of all partitions, in percent of the largest. A majority acknowledges, and one that falls behind
+/// leaves its share of disk and CPU to the others.
+fn smallest_replicas(stage: &Stage<'_>, topic: &str) -> f64 {
+    let (mut least, mut most) = (0, 0);
+    for partition in 0..PARTITIONS {
+        let dir = format!("data/{topic}-{partition}");
+        let members = stage.cluster.members().iter();
+        let stored: Vec<u64> = members.map(|it| segment_bytes(&it.dir.join(&dir))).collect();
+        least += stored.iter().min().unwrap_or(&0);
+        most += stored.iter().max().unwrap_or(&0);
+    }
+    100.0 * least as f64 / most as f64
+}
+
+fn segment_bytes(dir: &Path) -> u64 {
+    let files = std::fs::read_dir(dir).into_iter().flatten().flatten();
     let segments = files.filter(|file| file.path().extension().is_some_and(|it| it == "log"));
     segments.filter_map(|file| file.metadata().ok()).map(|file| file.len()).sum()
 }
