@@ -122,6 +122,11 @@ impl Wal {
         let mut pool = FilePool::new(options.clone(), end.file, end.offset);
         for (&number, &bytes) in &reader.files {
             let path = file_path(&reader.dir, number);
+            if number < reader.from.file && bytes != options.file_bytes {
+                // It is not used again, and a crash while it was cut may have left it at any length.
+                pool.keep_rest(path, bytes);
+                continue;
+            }
             let handle = DirectFile::open(&path, bytes, options.backend).await;
             let handle = Some(Rc::new(handle.map_err(WalError::io("open", &path))?));
             pool.adopt(number, WalFile { path, bytes, handle }, reader.from.file);
