@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use client::{Connection, NewTopic};
 use node::records::{create, read_all, write};
-use node::requests::{BY_NAME_MAX, alter_broker, batch, fetch, produce, text};
+use node::requests::{BROKER, BY_NAME_MAX, alter, alter_broker, batch, fetch, produce, text};
 use node::{Node, eventually, memory_peak_kib};
 use protocol::ErrorCode;
 use protocol::messages::describe_producers_request::TopicRequest;
@@ -449,23 +449,25 @@ fn a_request_for_a_transaction_is_refused_and_takes_nothing() {
 fn connection_limits_change_while_the_node_runs() {
     let data = tempfile::tempdir().unwrap();
     let node = Node::start(data.path(), 2, &[]);
-    let held: Vec<Connection> = (0..4).map(|_| node.connect()).collect();
-    assert_eq!(alter_broker(&node, "1", "max.connections.per.ip", "4"), ErrorCode::None);
-    // the connection that altered it is gone by now, or soon
-    eventually("the fifth is refused", || Connection::open(&node.address).err());
-    drop(held);
+    // The node learns of a close some time after it, so nothing is closed while places are counted.
+    let mut admin = node.connect();
+    let mut set = |of, name, value| alter(&mut admin, BROKER, of, name, Some(value));
+    let connect = |count| (0..count).map(|_| node.connect()).collect::<Vec<_>>();
+    let next_is_refused = || Connection::open(&node.address).is_err();
+
+    assert_eq!(set("1", "max.connections.per.ip", "4"), ErrorCode::None);
+    let few = connect(3);
+    assert!(next_is_refused(), "the fifth of an address");
+    assert_eq!(set("", "max.connections.per.ip.overrides", "127.0.0.1:20"), ErrorCode::None);
+    let _more = connect(10);
+    assert_eq!(set("1", "max.connections", "15"), ErrorCode::None);
+    let _last = connect(1);
+    assert!(next_is_refused(), "the sixteenth of the node");
+    drop(few);
     eventually("places are free again", || Connection::open(&node.address).ok());
-    assert_eq!(
-        alter_broker(&node, "", "max.connections.per.ip.overrides", "127.0.0.1:20"),
-        ErrorCode::None
-    );
-    let many: Vec<_> = (0..15).map(|_| node.connect()).collect();
-    drop(many);
-    assert_eq!(alter_broker(&node, "1", "max.connections", "2"), ErrorCode::None);
-    eventually("places are free again", || Connection::open(&node.address).ok());
-    let bad = alter_broker(&node, "1", "max.connections.per.ip.overrides", "nonsense");
-    assert_eq!(bad, ErrorCode::InvalidRequest);
-    assert_eq!(alter_broker(&node, "1", "listeners", "PLAINTEXT://:1"), ErrorCode::InvalidRequest);
+
+    assert_eq!(set("1", "max.connections.per.ip.overrides", "nonsense"), ErrorCode::InvalidRequest);
+    assert_eq!(set("1", "listeners", "PLAINTEXT://:1"), ErrorCode::InvalidRequest);
 }
 
 #[test]
