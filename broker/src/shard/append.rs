@@ -17,22 +17,21 @@ use std::time::Duration;
 use bytes::Bytes;
 use config::{Durability, TopicConfig};
 use futures_util::future::join_all;
-use raft_group::{ProposeError, RaftIndex, WindowFull};
+use raft_group::{ProposeError, WindowFull};
 use record::{BatchRefusal, Validated};
 use runtime::mutant;
 use runtime::sync::Semaphore;
 use runtime::task::yield_if_needed;
 use runtime::time::Instant;
 
+use super::acknowledgement::Proposal;
 use super::append_rules::is_judged_by_the_log;
 use super::copies::Copies;
 use super::partitions::raft_durability;
 use super::{Partition, Shard};
 use crate::entry::{self, ItemKind};
-use crate::ids::{PartitionId, RaftGroupId};
-use crate::partition::{
-    AppendOutcome, MissingBatch, PartitionState, ProduceJoin, ProduceTicket, SequenceError,
-};
+use crate::ids::PartitionId;
+use crate::partition::{AppendOutcome, MissingBatch, ProduceJoin, ProduceTicket, SequenceError};
 
 /// A request that takes longer to be judged, because it has many large batches, lets others have their turns.
 const TURN_MAX: Duration = Duration::from_millis(2);
@@ -75,10 +74,7 @@ pub struct Appended {
     pub log_append_time_ms: i64,
     /// First offset of the log.
     pub log_start_offset: i64,
-    /// Losses of leadership before it.
-    tenure: u64,
-    /// What its acknowledgement waits for if that is not the commit: group, copies, index of the entry.
-    copies: Option<(RaftGroupId, Copies, u64)>,
+    pub(super) proposal: Proposal,
 }
 
 /// Why a batch is not in the log.
@@ -276,33 +272,11 @@ impl Shard {
         }
     }
 
-    /// What is not acknowledged after the wait was cut short by the request's timeout, by the end of the partition or of
-    /// this node's leadership.
-    fn check_acknowledged(&self, parts: &[AppendPart], answers: &mut [AppendAnswer]) {
-        for (part, (_, answer)) in parts.iter().zip(answers) {
-            let Ok(appended) = answer else { continue };
-            let error = match self.partition(part.partition) {
-                None => Some(AppendError::UnknownPartition),
-                Some(p) => self.missing(&p.state.borrow(), appended),
-            };
-            if let Some(error) = error {
-                *answer = Err(error.into());
-            }
-        }
-    }
-
-    /// What a batch lacks to be acknowledged.
-    fn missing(&self, state: &PartitionState, appended: &Appended) -> Option<AppendError> {
-        let committed = state.has_committed(appended.tenure, appended.last_offset);
-        let leads = state.tenure() == appended.tenure;
-        let has = |(group, copies, index)| leads && self.copies.borrow().has(group, copies, index);
-        let asks_for_more = matches!(appended.copies, Some((_, Copies::Durable(_), _)));
-        match appended.copies.is_some_and(has) {
-            true if committed || !asks_for_more => None,
-            false if committed && !asks_for_more => None,
-            _ if !leads => Some(AppendError::NotLeader),
-            false if committed => Some(AppendError::NotEnoughReplicasAfterAppend),
-            _ => Some(AppendError::TimedOut),
+    /// Why this shard does not have a partition.
+    pub(super) fn not_here(&self, id: PartitionId) -> AppendError {
+        match self.is_elsewhere(id) {
+            true => AppendError::NotLeader,
+            false => AppendError::UnknownPartition,
         }
     }
 
@@ -330,10 +304,7 @@ impl Shard {
         if let Some(missing) = part.missing {
             self.refused.borrow_mut().note(part.partition, missing, Instant::now());
         }
-        let partition = partition.ok_or_else(|| match self.is_elsewhere(part.partition) {
-            true => AppendError::NotLeader,
-            false => AppendError::UnknownPartition,
-        })?;
+        let partition = partition.ok_or_else(|| self.not_here(part.partition))?;
         if !partition.state.borrow().takes_batches() {
             return Err(AppendError::NotLeader);
         }
@@ -349,36 +320,6 @@ impl Shard {
             return Err(AppendError::TooLarge { bytes });
         }
         self.place(&partition, &config, &part.records, &validated, copies, request)
-    }
-
-    /// What the acknowledgement of a batch waits for if not for the commit; an error if `min.insync.replicas` cannot be
-    /// had now. A group of one replica is always in sync, and so costs no look.
-    fn copies_wanted(
-        &self,
-        group: RaftGroupId,
-        config: &TopicConfig,
-        all: bool,
-    ) -> Result<Option<Copies>, AppendError> {
-        let memory = config.durability == Durability::Memory;
-        let least = if all { usize::try_from(config.min_insync_replicas).unwrap_or(1) } else { 1 };
-        if self.cluster().is_none() || (least <= 1 && !memory) {
-            return Ok(None);
-        }
-        let image = self.image();
-        let Some(view) = image.groups.get(&group) else { return Ok(None) };
-        let least = view.voters.len().min(least);
-        let in_sync = || view.in_sync().iter().filter(|node| image.is_live(**node)).count();
-        if least > 1 && in_sync() < least {
-            return Err(AppendError::NotEnoughReplicas);
-        }
-        let majority = view.voters.len() / 2 + 1;
-        Ok(match memory {
-            _ if least > majority && !mutant::is("min-in-sync-not-waited-for") => {
-                Some(Copies::Durable(least))
-            }
-            true if view.voters.len() > 1 => Some(Copies::Held),
-            _ => None,
-        })
     }
 
     fn place(
@@ -455,22 +396,15 @@ impl Shard {
         {
             self.wait_copies(group, copies, index, request.join);
         }
+        let proposal =
+            Proposal { incarnation: partition.incarnation, tenure: state.tenure(), copies };
         Ok(Attempt::Done(Appended {
             base_offset,
             last_offset,
             log_append_time_ms,
             log_start_offset,
-            tenure: state.tenure(),
-            copies,
+            proposal,
         }))
-    }
-
-    fn wait_copies(&self, group: RaftGroupId, copies: Copies, index: u64, join: &Rc<ProduceJoin>) {
-        let ticket = || ProduceTicket::take(join);
-        let waits = self.copies.borrow_mut().wait(group, copies, index, ticket);
-        if let (true, Copies::Durable(voters)) = (waits, copies) {
-            self.raft.want_copies(group, RaftIndex(index), voters);
-        }
     }
 }
 

@@ -1,4 +1,4 @@
-//! Order among requests that wait for room: one shard whose commit loop runs only when a test lets it.
+//! Requests that wait, for room or for their commit: one shard whose commit loop runs only when a test lets it.
 
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -14,21 +14,51 @@ use record::{BatchBuilder, ProducerFields};
 use super::append::{AppendAnswer, AppendPart, Origin};
 use super::bench::{Bench, MIB, TOPIC, on_a_shard};
 use crate::error_codes::KafkaCode;
-use crate::ids::{PartitionId, RaftGroupId};
+use crate::ids::{NodeId, PartitionId, RaftGroupId};
+use crate::metadata::{MetadataRecord, PartitionRecord};
 
 type Answers = Pin<Box<dyn Future<Output = Vec<AppendAnswer>>>>;
 
+/// One record of this size for a partition.
+fn part(slot: u32, index: i32, bytes: usize) -> AppendPart {
+    let mut batch = BatchBuilder::new();
+    batch.push(1_000, None, Some(&vec![b'v'; bytes]), &[]).unwrap();
+    let records = Bytes::copy_from_slice(batch.finish().unwrap());
+    AppendPart { slot, partition: PartitionId { topic: TOPIC, index }, records, missing: None }
+}
+
 impl Bench {
+    /// Begins a request that waits for its commit.
+    async fn produce(&self, parts: Vec<AppendPart>) -> Answers {
+        let (shard, origin) = (self.shard.clone(), Origin::Client { api_version: 9, all: true });
+        let patience = Some(Duration::from_secs(60));
+        let mut answers: Answers =
+            Box::pin(async move { shard.append(parts, origin, patience).await });
+        assert_eq!(offsets_now(&mut answers).await, None);
+        answers
+    }
+
+    fn lose_the_lead(&self) {
+        let leadership = Leadership::Following(None);
+        let change = LeadershipChange { raft_group: RaftGroupId(1), leadership, term: Term(1) };
+        self.shard.leadership_changed(change);
+    }
+
+    /// The metadata tells that partition 0 is another node's.
+    async fn move_away(&self) {
+        let (topic, index, to) = (TOPIC, 0, RaftGroupId(2));
+        let partition = PartitionRecord { group: to, epoch_base: 0 };
+        self.change(&[
+            MetadataRecord::CreateRaftGroup { group: to, voters: vec![NodeId(2)] },
+            MetadataRecord::BeginMove { topic, index, to, id: 0 },
+            MetadataRecord::FinishMove { topic, index, partition },
+        ])
+        .await;
+    }
+
     /// Begins to append a batch of this size to each of these partitions.
     async fn append(&self, indexes: &[i32], bytes: usize) -> (Answers, Option<Vec<i64>>) {
-        let mut batch = BatchBuilder::new();
-        batch.push(1_000, None, Some(&vec![b'v'; bytes]), &[]).unwrap();
-        let records = Bytes::copy_from_slice(batch.finish().unwrap());
-        let part = |(slot, index): (usize, &i32)| {
-            let partition = PartitionId { topic: TOPIC, index: *index };
-            AppendPart { slot: slot as u32, partition, records: records.clone(), missing: None }
-        };
-        let parts = indexes.iter().enumerate().map(part).collect();
+        let parts = (0..).zip(indexes).map(|(slot, index)| part(slot, *index, bytes)).collect();
         let (shard, origin) = (self.shard.clone(), Origin::Client { api_version: 9, all: true });
         let mut answers: Answers = Box::pin(async move { shard.append(parts, origin, None).await });
         let done = offsets_now(&mut answers).await;
@@ -108,23 +138,49 @@ fn requests_that_share_a_partition_keep_their_order_on_each_of_them() {
 fn what_was_lost_with_the_lead_while_a_neighbour_waited_for_room_is_not_acknowledged() {
     on_a_shard(|bench| async move {
         let _large = bench.append(&[0], 7 * MIB).await;
-        let part = |slot, index, bytes| {
-            let mut batch = BatchBuilder::new();
-            batch.push(1_000, None, Some(&vec![b'v'; bytes]), &[]).unwrap();
-            let records = Bytes::copy_from_slice(batch.finish().unwrap());
-            let partition = PartitionId { topic: TOPIC, index };
-            AppendPart { slot, partition, records, missing: None }
-        };
-        let parts = vec![part(0, 1, 10), part(1, 0, 2 * MIB)];
-        let origin = Origin::Client { api_version: 9, all: true };
-        let mut both = Box::pin(bench.shard.append(parts, origin, Some(Duration::from_secs(60))));
-        assert!(poll_fn(|cx| Poll::Ready(both.as_mut().poll(cx).is_pending())).await);
+        let both = bench.produce(vec![part(0, 1, 10), part(1, 0, 2 * MIB)]).await;
         assert_eq!(bench.log_end(1), 1, "the first part has its place");
-        let leadership = Leadership::Following(None);
-        let change = LeadershipChange { raft_group: RaftGroupId(1), leadership, term: Term(1) };
-        bench.shard.leadership_changed(change);
+        bench.lose_the_lead();
         let answers = bench.run_with(both).await;
         assert!(answers.iter().all(|(_, answer)| answer.is_err()), "{answers:?}");
+    });
+}
+
+#[test]
+fn what_was_lost_with_the_lead_is_not_acknowledged_by_a_new_replica_of_its_partition() {
+    on_a_shard(|bench| async move {
+        bench.join_a_cluster();
+        let answers = bench.produce(vec![part(0, 0, 10)]).await;
+        bench.lose_the_lead();
+        // the next leader has written other records at that offset, and deleted them
+        let partition = bench.shard.partition(PartitionId { topic: TOPIC, index: 0 }).unwrap();
+        bench.run_with(bench.shard.begin_anew(&partition, 5)).await.unwrap();
+        let answer = answers.await.remove(0).1.map_err(|refused| refused.error.code());
+        assert_eq!(answer, Err(ErrorCode::NotLeaderOrFollower));
+    });
+}
+
+#[test]
+fn a_producer_that_waits_while_its_partition_moves_away_is_sent_to_the_leader() {
+    on_a_shard(|bench| async move {
+        bench.join_a_cluster();
+        let answers = bench.produce(vec![part(0, 0, 10)]).await;
+        bench.move_away().await;
+        let answer = answers.await.remove(0).1.map_err(|refused| refused.error.code());
+        assert_eq!(answer, Err(ErrorCode::NotLeaderOrFollower));
+    });
+}
+
+#[test]
+fn a_deletion_of_records_that_waits_while_its_partition_moves_away_is_not_acknowledged() {
+    on_a_shard(|bench| async move {
+        bench.join_a_cluster();
+        bench.write(0, 1_000).await;
+        let id = PartitionId { topic: TOPIC, index: 0 };
+        let mut deletion = Box::pin(bench.shard.delete_records(id, 1));
+        assert!(poll_fn(|cx| Poll::Ready(deletion.as_mut().poll(cx).is_pending())).await);
+        bench.move_away().await;
+        assert_eq!(deletion.await.map_err(|e| e.code()), Err(ErrorCode::NotLeaderOrFollower));
     });
 }
 
@@ -167,10 +223,7 @@ fn a_batch_that_follows_a_refused_one_is_refused_until_that_one_has_come_again()
 fn a_batch_that_follows_one_lost_with_the_lead_waits_for_it() {
     on_a_shard(|bench| async move {
         assert_eq!(bench.append_sequence(0).await, Ok(0));
-        let (group, term) = (RaftGroupId(1), Term(1));
-        let leadership = Leadership::Following(None);
-        let change = LeadershipChange { raft_group: group, leadership, term };
-        bench.shard.leadership_changed(change);
+        bench.lose_the_lead();
         let partition = bench.shard.partition(PartitionId { topic: TOPIC, index: 0 }).unwrap();
         assert!(!partition.state.borrow().leads);
         partition.state.borrow_mut().leads = true;

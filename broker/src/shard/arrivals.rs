@@ -9,12 +9,10 @@
 //! renamed, its files go in the background. Its directory has the same name wherever on the node it lives, so nothing is opened while any shard
 //! has something of that name to take away ([`Shard::has_left`]).
 
-use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use runtime::sync::Semaphore;
 use runtime::task::{self, Class};
 use runtime::time::sleep;
 use storage::log::{Log, LogState};
@@ -186,15 +184,9 @@ impl Shard {
         let log = Log::open(&self.log_store, dir, partition.id.topic.0, log_config, log_state);
         let mut state = PartitionState::new(partition.id, group, config, stored);
         state.coming = coming;
-        Rc::new(Partition {
-            id: partition.id,
-            state: RefCell::new(state),
-            log,
-            queued: Cell::new(false),
-            begins: Cell::new(true),
-            created_at: partition.created_at.clone(),
-            append_turn: Semaphore::new(1),
-        })
+        let anew = self.new_partition(state, log, partition.created_at.get());
+        anew.begins.set(true);
+        anew
     }
 }
 

@@ -145,17 +145,19 @@ impl Shard {
         id: PartitionId,
         before: i64,
     ) -> Result<i64, LookupError> {
-        let partition = self.known(id)?;
         let join = ProduceJoin::new();
-        let to = loop {
+        let (partition, to) = loop {
+            let partition = self.known(id)?;
             match self.propose_log_start(&partition, before, &join)? {
-                Some(to) => break to,
+                Some(to) => break (partition, to),
                 None => self.raft.window_closed().await,
             }
         };
+        let tenure = partition.state.borrow().tenure();
+        // also ends when the lead is lost or the partition goes
         join.done().await;
-        let state = partition.state.borrow();
-        match state.leads {
+        let is_the_same = Rc::ptr_eq(&self.known(id)?, &partition);
+        match is_the_same && partition.state.borrow().tenure() == tenure {
             true => Ok(to),
             false => Err(LookupError::NotLeader),
         }

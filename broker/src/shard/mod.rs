@@ -3,6 +3,7 @@
 //! Everything here lives on one thread. State is private to its owner and changed in synchronous code; async code
 //! performs effects. No borrow is held across an await. Other shards are reached by [`Shard::on`] only.
 
+mod acknowledgement;
 mod admin;
 mod append;
 mod append_rules;
@@ -100,6 +101,8 @@ pub struct Partition {
     pub state: RefCell<PartitionState>,
     /// Segments.
     pub log: Rc<Log>,
+    /// Tells it from those of the same id that this shard had before: they left, or were replaced.
+    incarnation: u64,
     /// It waits for destage.
     queued: Cell<bool>,
     /// Its directory still has the files of the one that it replaces: nobody is to look at them ([`Shard::begin_anew`]).
@@ -171,6 +174,8 @@ pub struct Shard {
     /// Another image came into force.
     installed: Notify,
     partitions: RefCell<HashMap<PartitionId, Rc<Partition>>>,
+    /// How many have been opened.
+    incarnations: Cell<u64>,
     /// As altered while the node runs.
     settings: RefCell<Rc<NodeConfig>>,
     metadata_writer: OnceCell<MetadataWriter>,
@@ -250,6 +255,7 @@ impl Shard {
             image: RefCell::new(image),
             installed: Notify::new(),
             partitions: RefCell::default(),
+            incarnations: Cell::new(0),
             settings: RefCell::new(Rc::new(node.config.clone())),
             metadata_writer,
             watch_number: Cell::new(0),

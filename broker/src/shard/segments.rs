@@ -110,11 +110,26 @@ impl Shard {
         let dir = self.node.config.data_dir.join(format!("{}-{}", topic.name, placement.id.index));
         let config = self.log_config(&topic.config, placement.replicas.len() > 1);
         let log = Log::open(&self.log_store, dir, topic.id.0, config, log_state);
-        let (id, state) = (placement.id, RefCell::new(state));
-        let created_at = Cell::new(self.image().index);
-        let append_turn = Semaphore::new(1);
-        let [queued, begins] = [false, false].map(Cell::new);
-        Rc::new(Partition { id, state, log, queued, begins, created_at, append_turn })
+        self.new_partition(state, log, self.image().index)
+    }
+
+    /// The next incarnation of a partition that metadata has from the index `created_at` on.
+    pub(super) fn new_partition(
+        &self,
+        state: PartitionState,
+        log: Rc<Log>,
+        created_at: u64,
+    ) -> Rc<Partition> {
+        Rc::new(Partition {
+            id: state.id,
+            state: RefCell::new(state),
+            log,
+            incarnation: self.incarnations.replace(self.incarnations.get() + 1),
+            queued: Cell::new(false),
+            begins: Cell::new(false),
+            created_at: Cell::new(created_at),
+            append_turn: Semaphore::new(1),
+        })
     }
 
     /// Many logs are synced together from then on. Before anything is written.

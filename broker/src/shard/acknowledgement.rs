@@ -1,0 +1,108 @@
+//! What a batch must have to be acknowledged, and whether it has that when its request is answered.
+//!
+//! Lives on: the shard that owns the partition. A request is answered when its last part is done, and by then the
+//! partition of an earlier part may have lost its lead, left the shard and come back. An offset below the high watermark
+//! therefore proves nothing by itself: another leader may have given it to other records.
+
+use std::rc::Rc;
+
+use config::{Durability, TopicConfig};
+use raft_group::RaftIndex;
+use runtime::mutant;
+
+use super::copies::Copies;
+use super::{AppendAnswer, AppendError, AppendPart, Appended, Partition, Shard};
+use crate::ids::RaftGroupId;
+use crate::partition::{ProduceJoin, ProduceTicket};
+
+/// Where and when a batch was given its offsets.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Proposal {
+    /// Of the partition on this shard.
+    pub incarnation: u64,
+    /// Losses of leadership of that incarnation before it.
+    pub tenure: u64,
+    /// What its acknowledgement waits for if that is not the commit: group, copies, index of the entry.
+    pub copies: Option<(RaftGroupId, Copies, u64)>,
+}
+
+impl Shard {
+    /// What the acknowledgement of a batch waits for if not for the commit; an error if `min.insync.replicas` cannot be
+    /// had now. A group of one replica is always in sync, and so costs no look.
+    pub(super) fn copies_wanted(
+        &self,
+        group: RaftGroupId,
+        config: &TopicConfig,
+        all: bool,
+    ) -> Result<Option<Copies>, AppendError> {
+        let memory = config.durability == Durability::Memory;
+        let least = if all { usize::try_from(config.min_insync_replicas).unwrap_or(1) } else { 1 };
+        if self.cluster().is_none() || (least <= 1 && !memory) {
+            return Ok(None);
+        }
+        let image = self.image();
+        let Some(view) = image.groups.get(&group) else { return Ok(None) };
+        let least = view.voters.len().min(least);
+        let in_sync = || view.in_sync().iter().filter(|node| image.is_live(**node)).count();
+        if least > 1 && in_sync() < least {
+            return Err(AppendError::NotEnoughReplicas);
+        }
+        let majority = view.voters.len() / 2 + 1;
+        Ok(match memory {
+            _ if least > majority && !mutant::is("min-in-sync-not-waited-for") => {
+                Some(Copies::Durable(least))
+            }
+            true if view.voters.len() > 1 => Some(Copies::Held),
+            _ => None,
+        })
+    }
+
+    pub(super) fn wait_copies(
+        &self,
+        group: RaftGroupId,
+        copies: Copies,
+        index: u64,
+        join: &Rc<ProduceJoin>,
+    ) {
+        let ticket = || ProduceTicket::take(join);
+        let waits = self.copies.borrow_mut().wait(group, copies, index, ticket);
+        if let (true, Copies::Durable(voters)) = (waits, copies) {
+            self.raft.want_copies(group, RaftIndex(index), voters);
+        }
+    }
+
+    /// What is not acknowledged after the wait was cut short by the request's timeout, by the end of the partition or of
+    /// this node's leadership.
+    pub(super) fn check_acknowledged(&self, parts: &[AppendPart], answers: &mut [AppendAnswer]) {
+        for (part, (_, answer)) in parts.iter().zip(answers) {
+            let Ok(appended) = answer else { continue };
+            let error = match self.partition(part.partition) {
+                None => Some(self.not_here(part.partition)),
+                Some(partition) => self.missing(&partition, appended),
+            };
+            if let Some(error) = error {
+                *answer = Err(error.into());
+            }
+        }
+    }
+
+    /// What a batch lacks to be acknowledged.
+    fn missing(&self, partition: &Partition, appended: &Appended) -> Option<AppendError> {
+        let Proposal { incarnation, tenure, copies } = appended.proposal;
+        if partition.incarnation != incarnation {
+            return Some(AppendError::NotLeader);
+        }
+        let state = partition.state.borrow();
+        let committed = state.has_committed(tenure, appended.last_offset);
+        let leads = state.tenure() == tenure;
+        let has = |(group, copies, index)| leads && self.copies.borrow().has(group, copies, index);
+        let asks_for_more = matches!(copies, Some((_, Copies::Durable(_), _)));
+        match copies.is_some_and(has) {
+            true if committed || !asks_for_more => None,
+            false if committed && !asks_for_more => None,
+            _ if !leads => Some(AppendError::NotLeader),
+            false if committed => Some(AppendError::NotEnoughReplicasAfterAppend),
+            _ => Some(AppendError::TimedOut),
+        }
+    }
+}
