@@ -6,7 +6,6 @@ use std::path::Path;
 use runtime::fs;
 
 use super::CheckpointError;
-use crate::log::{TopicId, topic_id_text};
 
 /// Up to where each log is known to be on disk; Kafka recovers what lies behind.
 pub const RECOVERY_POINTS: &str = "recovery-point-offset-checkpoint";
@@ -14,7 +13,6 @@ pub const RECOVERY_POINTS: &str = "recovery-point-offset-checkpoint";
 pub const HIGH_WATERMARKS: &str = "replication-offset-checkpoint";
 /// The log start offsets.
 pub const LOG_START_OFFSETS: &str = "log-start-offset-checkpoint";
-const META_PROPERTIES: &str = "meta.properties";
 const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
 
 /// An offset of one partition.
@@ -23,14 +21,6 @@ pub struct PartitionOffset {
     pub topic: String,
     pub partition: i32,
     pub offset: i64,
-}
-
-/// Who a data directory belongs to.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct MetaProperties {
-    pub cluster_id: String,
-    pub node_id: i32,
-    pub directory_id: TopicId,
 }
 
 /// Writes one of the three offset files; durable when it returns.
@@ -55,14 +45,6 @@ pub async fn read_offsets(
     let bytes = fs::read(&path).await.map_err(io("read"))?;
     parse_offsets(&String::from_utf8_lossy(&bytes))
         .ok_or(CheckpointError::Damaged { file: path.clone(), reason: "not a list of offsets" })
-}
-
-/// Writes `meta.properties`.
-pub async fn write_meta_properties(
-    data_dir: &Path,
-    meta: &MetaProperties,
-) -> Result<(), CheckpointError> {
-    write(data_dir, META_PROPERTIES, &meta_text(meta)).await
 }
 
 /// Marks a clean stop: Kafka then trusts the recovery points. `broker_epoch` may be -1.
@@ -115,15 +97,6 @@ fn parse_offsets(text: &str) -> Option<Vec<PartitionOffset>> {
     (offsets.len() == count).then_some(offsets)
 }
 
-fn meta_text(meta: &MetaProperties) -> String {
-    format!(
-        "cluster.id={}\ndirectory.id={}\nnode.id={}\nversion=1\n",
-        meta.cluster_id,
-        topic_id_text(&meta.directory_id),
-        meta.node_id
-    )
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -142,19 +115,5 @@ mod tests {
         {
             assert_eq!(parse_offsets(bad), None, "{bad:?}");
         }
-    }
-
-    #[test]
-    fn the_owner_of_a_directory_is_named_as_kafka_does() {
-        let meta = MetaProperties {
-            cluster_id: "MkU3OEVBNTcwNTJENDM2Qg".to_owned(),
-            node_id: 3,
-            directory_id: [0; 16],
-        };
-        assert_eq!(
-            meta_text(&meta),
-            "cluster.id=MkU3OEVBNTcwNTJENDM2Qg\ndirectory.id=AAAAAAAAAAAAAAAAAAAAAA\n\
-             node.id=3\nversion=1\n"
-        );
     }
 }

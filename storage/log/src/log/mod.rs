@@ -49,7 +49,7 @@ pub use file_names::PARTITION_METADATA;
 pub use leader_epochs::{EpochStart, LeaderEpochs};
 pub use partition_log::{Log, LogStore, LogStoreOptions};
 pub use partition_metadata::{
-    DirOwner, TopicId, owner_of_dir, topic_id_from_file, topic_id_from_text, topic_id_text,
+    DirOwner, TopicId, owner_of_dir, topic_id_from_file, topic_id_from_text,
 };
 pub use producer_snapshot::{PRODUCERS_MAX, ProducerEntries, ProducerEntry};
 pub use read::{READ_BYTES_MAX, ReadBatches, ReadRequest};

@@ -57,7 +57,7 @@ pub fn topic_id_from_file(text: &str) -> Option<TopicId> {
 }
 
 /// URL-safe base64 without padding, as Kafka's `Uuid.toString` writes it.
-pub fn topic_id_text(topic_id: &TopicId) -> String {
+fn topic_id_text(topic_id: &TopicId) -> String {
     let bits = u128::from_be_bytes(*topic_id);
     // The last character holds the last two bits, followed by four zeroes.
     (0..TEXT_BYTES)
@@ -69,7 +69,7 @@ pub fn topic_id_text(topic_id: &TopicId) -> String {
         .collect()
 }
 
-/// Inverse of [`topic_id_text`].
+/// Reads an id as Kafka writes it: 22 characters of URL-safe base64.
 pub fn topic_id_from_text(text: &str) -> Option<TopicId> {
     if text.len() != TEXT_BYTES {
         return None;
