@@ -18,6 +18,9 @@ use node::{Node, thin_disk};
 
 /// What the process ends with, EX_IOERR of sysexits.h.
 const FAIL_STOP: i32 = 74;
+/// What the node says, by which of the two met the error first.
+const WAL_FAILED: &str = "nothing after it was acknowledged";
+const SEGMENTS_FAILED: &str = "the WAL has what was acknowledged";
 /// The WAL and the segments are written all the time, whatever the free space.
 const BUSY: [&str; 4] = [
     "millrace.wal.file.bytes=4194304",
@@ -68,7 +71,7 @@ fn a_write_that_fails_ends_the_node_and_nothing_after_it_is_acknowledged() {
         let pid = node.id().to_string();
         let limited = Command::new("prlimit").args(["--pid", &pid, "--fsize=0"]).status();
         assert!(limited.expect("prlimit runs").success());
-        assert_fail_stop(node, &said, &["nothing after it was acknowledged"]);
+        assert_fail_stop(node, &said, &[WAL_FAILED]);
         let acknowledged = load.cut_off();
         assert_all_there(&Node::start(data.path(), 1, &BUSY), &acknowledged);
     }
@@ -83,8 +86,7 @@ fn a_sync_that_fails_ends_the_node_and_the_wal_has_what_was_acknowledged() {
         let load = Load::start(&node.address, 0);
         load.progress(500);
         let foreign = disk.run_out();
-        let segments = "the WAL has what was acknowledged";
-        assert_fail_stop(node, &said, &[segments, "nothing after it was acknowledged"]);
+        assert_fail_stop(node, &said, &[WAL_FAILED, SEGMENTS_FAILED]);
         let acknowledged = load.cut_off();
         drop(foreign);
         disk.mount_again();
@@ -101,7 +103,7 @@ fn a_file_system_that_turns_read_only_ends_the_node() {
         let load = Load::start(&node.address, 0);
         load.progress(500);
         disk.turn_read_only();
-        assert_fail_stop(node, &said, &["nothing after it was acknowledged"]);
+        assert_fail_stop(node, &said, &[WAL_FAILED, SEGMENTS_FAILED]);
         let acknowledged = load.cut_off();
         disk.mount_again();
         assert_all_there(&Node::start(&data, 1, &BUSY), &acknowledged);
