@@ -68,7 +68,9 @@ impl Shard {
         for entry in listed.into_iter().filter(|entry| entry.is_dir) {
             let Some((topic, index)) = partition_of(&entry.name) else { continue };
             let path = dir.join(&entry.name);
-            if let Some(id) = self.expected(image, topic, index) {
+            if let Some(id) = self.expected(image, topic, index)
+                && !self.is_left_over(id, &path).await
+            {
                 if image.is_coming(id, image.node) {
                     arrivals.insert(id, path);
                 }
@@ -103,6 +105,19 @@ impl Shard {
             None => self.recovered_logs.borrow().contains_key(&id),
         };
         is_mine.then_some(id)
+    }
+
+    /// Whether the directory that has the name of a partition is unfinished, or an earlier topic's. The partition would
+    /// replace it with its first write, but may be deleted before. What a checkpoint names is not looked at.
+    async fn is_left_over(&self, id: PartitionId, dir: &Path) -> bool {
+        if self.recovered_logs.borrow().contains_key(&id) {
+            return false;
+        }
+        match owner_of_dir(dir).await {
+            Ok(DirOwner::Unfinished) => true,
+            Ok(DirOwner::Topic(owner)) => owner != id.topic.0,
+            Ok(DirOwner::Unknown) | Err(_) => false,
+        }
     }
 
     /// Adds what was on its way here when the node ended, does not come any more, and was opened by no shard of this start;
@@ -265,6 +280,27 @@ mod tests {
             assert!(cluster.leaving.borrow().contains(&id));
             bench.run_until(|| cluster.leaving.borrow().is_empty()).await;
             assert!(!fs::exists(&dir).await.unwrap());
+        });
+    }
+
+    #[test]
+    fn what_is_left_over_under_the_name_of_a_partition_does_not_outlast_it() {
+        on_a_shard(|bench| async move {
+            let shard = &bench.shard;
+            bench.join_a_cluster();
+            let [unfinished, earlier] =
+                ["t-0", "t-1"].map(|name| shard.node.config.data_dir.join(name));
+            let owner = b"version: 0\ntopic_id: TWtVM09FVkJOVGN3TlRKRQ";
+            for (dir, file) in
+                [(&unfinished, "partition.metadata.tmp"), (&earlier, "partition.metadata")]
+            {
+                fs::create_dir_all(dir).await.unwrap();
+                fs::write_atomic(dir.join(file), owner).await.unwrap();
+            }
+            shard.rename_strays(&shard.image()).await;
+            bench.change(&[MetadataRecord::DeleteTopic { topic: TOPIC }]).await;
+            assert!(!fs::exists(&unfinished).await.unwrap());
+            assert!(!fs::exists(&earlier).await.unwrap());
         });
     }
 
