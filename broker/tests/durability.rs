@@ -103,9 +103,7 @@ fn refused(data: &Path, settings: &[&str]) -> String {
     for setting in settings {
         command.args(["--set", setting]);
     }
-    let output = command.output().expect("the binary runs");
-    assert!(!output.status.success(), "it started with {settings:?}");
-    String::from_utf8_lossy(&output.stderr).into_owned()
+    String::from_utf8_lossy(&node::process::refused(command).stderr).into_owned()
 }
 
 #[test]

@@ -8,8 +8,6 @@
 
 mod node;
 
-use std::path::Path;
-
 use client::{Connection, NewTopic};
 use node::load::Load;
 use node::records::{assert_all_there, create, read_all};
@@ -167,20 +165,11 @@ fn a_node_on_a_full_disk_stops_when_told_and_starts_when_there_is_space() {
         load.refusal();
         let acknowledged = load.end();
         assert!(node.stop().success());
-        assert!(said_at_start(&data, &settings).contains("space"));
-        drop(foreign);
+        // The node may have given space back, and a start would by removing the mark of a clean stop.
+        let _ = std::fs::remove_file(data.join(".kafka_cleanshutdown"));
+        let rest = Foreign::fill(disk, "rest");
+        assert!(Node::refusal(&data, 1, &settings).contains("space"));
+        drop((foreign, rest));
         assert_all_there(&Node::start(&data, 1, &settings), &acknowledged);
     });
-}
-
-/// What a start that fails says.
-fn said_at_start(data: &Path, settings: &[&str]) -> String {
-    let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_millrace"));
-    command.args(["dev", "--port", "0", "--shards", "1", "--data"]).arg(data);
-    for setting in settings {
-        command.args(["--set", setting]);
-    }
-    let output = command.output().expect("the binary runs");
-    assert!(!output.status.success(), "it started without space");
-    String::from_utf8_lossy(&output.stderr).into_owned()
 }

@@ -85,7 +85,7 @@ impl Place {
 
     /// Starts and expects that the node ends by itself; the sentence that it says.
     pub fn refused(&self, quorum: &str) -> String {
-        sentence(self.command(quorum, &[]).output().expect("the binary runs"))
+        sentence(super::process::refused(self.command(quorum, &[])))
     }
 
     pub fn recover(&self, quorum: &str, more: &[&str]) -> Output {

@@ -2,7 +2,7 @@
 
 use std::io::{BufRead, BufReader};
 use std::path::Path;
-use std::process::{Child, ChildStderr, Command, ExitStatus, Stdio};
+use std::process::{Child, ChildStderr, Command, ExitStatus, Output, Stdio};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -28,7 +28,26 @@ fn dev(data: &Path, shards: usize, settings: &[&str]) -> Command {
     command
 }
 
+/// Runs a start that is to be refused. A node that gets ready fails the test, and is not waited for.
+pub fn refused(mut command: Command) -> Output {
+    let command = command.stdout(Stdio::piped()).stderr(Stdio::piped());
+    let mut child = command.spawn().expect("the binary runs");
+    let out = BufReader::new(child.stdout.take().expect("its output is piped"));
+    let is_ready = out.lines().map_while(Result::ok).any(|line| line.contains("is ready"));
+    if is_ready {
+        child.kill().expect("the node runs");
+    }
+    let output = child.wait_with_output().expect("it ends");
+    assert!(!is_ready && !output.status.success(), "it started: {command:?}");
+    output
+}
+
 impl Node {
+    /// What a node says that does not start on `data`.
+    pub fn refusal(data: &Path, shards: usize, settings: &[&str]) -> String {
+        String::from_utf8_lossy(&refused(dev(data, shards, settings)).stderr).into_owned()
+    }
+
     /// Starts a node on `data` and waits until it is ready. The system chooses the port.
     pub fn start(data: &Path, shards: usize, settings: &[&str]) -> Node {
         Node::run(dev(data, shards, settings))
