@@ -172,19 +172,6 @@ impl Shard {
         coordinator_of(&self.image(), group_id)?.leader
     }
 
-    /// Offsets from memory may be old where another node coordinates already: a member would consume again what was
-    /// committed there.
-    async fn still_leads(&self, seat: &Seat) -> bool {
-        if self.cluster().is_none() {
-            return true;
-        }
-        let group = self.partition(seat.partition).map(|partition| partition.state.borrow().group);
-        match group {
-            Some(group) => self.raft.leads_now(group).await,
-            None => false,
-        }
-    }
-
     async fn ask_seat(
         self: &Rc<Self>,
         to: ShardId,
@@ -193,7 +180,11 @@ impl Shard {
     ) -> Result<Response, GroupError> {
         let ask = move |there: Rc<Shard>| async move {
             let seat = there.groups.seat(index).ok_or(GroupError::NotCoordinator)?;
-            if matches!(request, Request::OffsetFetch(_)) && !there.still_leads(&seat).await {
+            // Offsets from memory may be old where another node coordinates already: a member would consume again what was
+            // committed there.
+            if matches!(request, Request::OffsetFetch(_))
+                && !there.still_leads(seat.partition).await
+            {
                 return Err(GroupError::NotCoordinator);
             }
             seat.ask(there, request).await

@@ -148,9 +148,14 @@ impl Shard {
         let join = ProduceJoin::new();
         let (partition, to) = loop {
             let partition = self.known(id)?;
-            match self.propose_log_start(&partition, before, &join)? {
-                Some(to) => break (partition, to),
-                None => self.raft.window_closed().await,
+            match self.propose_log_start(&partition, before, &join) {
+                Ok(Some(to)) => break (partition, to),
+                Ok(None) => self.raft.window_closed().await,
+                // No client asks again after this, and the log may be longer at a successor that is not known yet.
+                Err(LookupError::OutOfRange) if !self.still_leads(id).await => {
+                    return Err(LookupError::NotLeader);
+                }
+                Err(error) => return Err(error),
             }
         };
         let tenure = partition.state.borrow().tenure();
@@ -160,6 +165,18 @@ impl Shard {
         match is_the_same && partition.state.borrow().tenure() == tenure {
             true => Ok(to),
             false => Err(LookupError::NotLeader),
+        }
+    }
+
+    /// Whether a majority says that this node leads the group of a partition; costs a round of heartbeats.
+    pub(crate) async fn still_leads(&self, id: PartitionId) -> bool {
+        if self.cluster().is_none() {
+            return true;
+        }
+        let group = self.partition(id).map(|partition| partition.state.borrow().group);
+        match group {
+            Some(group) => self.raft.leads_now(group).await,
+            None => false,
         }
     }
 

@@ -129,6 +129,7 @@ pub const ALL: &[Kept] = &[
     nodes(1_798_183_896_224, "a power cut left a released WAL file at an odd length"),
     nodes(1_798_189_833_304, "a batch that was judged by a later replica of its partition"),
     nodes(2_000_001_849, "a directory that a crash left unfinished outlasted its topic"),
+    nodes(2_000_010_433, "a deposed leader refused to delete records that its successor had"),
 ];
 
 impl Kept {
