@@ -218,13 +218,17 @@ impl Boot {
     }
 
     /// Reads the own stream and those left over that fall to this shard.
+    ///
+    /// What it returns is durable: a group that moves supersedes an older copy in its new stream before it is whole there.
     async fn recover(&self, streams: &[u16]) -> Result<(Start, Recovered), BootError> {
         let config = &self.node.config;
         let own = recovery::read_stream(&config.data_dir, self.id.0, config).await?;
-        let RecoveredStream { mut groups, mut logs, metadata, reader } = own;
+        let RecoveredStream { mut groups, mut logs, metadata, mut reader } = own;
+        reader.make_durable().await?;
         for stream in left_over_streams(streams, self.count) {
             if usize::from(stream) % self.count == self.id.index() {
-                let other = recovery::read_stream(&config.data_dir, stream, config).await?;
+                let mut other = recovery::read_stream(&config.data_dir, stream, config).await?;
+                other.reader.make_durable().await?;
                 groups.extend(other.groups);
                 for (name, log) in other.logs {
                     keep_newer(&mut logs, name, log);

@@ -130,6 +130,7 @@ pub const ALL: &[Kept] = &[
     nodes(1_798_189_833_304, "a batch that was judged by a later replica of its partition"),
     nodes(2_000_001_849, "a directory that a crash left unfinished outlasted its topic"),
     nodes(2_000_010_433, "a deposed leader refused to delete records that its successor had"),
+    nodes(2_000_007_719, "a copy of a group in a left-over stream was trusted and never durable"),
 ];
 
 impl Kept {

@@ -18,8 +18,12 @@ fn run(seed: u64) -> Rc<Run> {
 }
 
 fn run_on(seed: u64, disk: DiskFaults) -> Rc<Run> {
+    run_with(seed, disk, 100)
+}
+
+fn run_with(seed: u64, disk: DiskFaults, checkpoint_ms: u64) -> Rc<Run> {
     let world = World::with_seed(seed);
-    let plan = Plan { checkpoint_ms: 100, ..Plan::draw(&world) };
+    let plan = Plan { checkpoint_ms, ..Plan::draw(&world) };
     let node = world.add_node("node", disk);
     let run = Run::new(world, node, plan);
     run.topics.borrow_mut().clear();
@@ -227,4 +231,63 @@ fn streams_of_shards_that_are_gone_do_not_come_back_in_part() {
         assert_eq!(offsets, [1; PARTITIONS as usize], "operation {operation}, seed {seed}");
     }
     assert!(kills > 50, "only {kills} kills");
+}
+
+/// Starts the node and has it crash while a copy of `batch` is written to a WAL stream, and not yet synced.
+async fn crash_in_the_copy(run: &Run, shards: usize, stream: u16, batch: &[u8], crash: Crash) {
+    /// The node writes offset and epoch into so many first bytes.
+    const STAMPED: usize = 16;
+    /// No stream of the test gets longer.
+    const STREAM_BYTES: usize = 256 << 10;
+    let batch = &batch[STAMPED..];
+    let copies = |file: Vec<u8>| {
+        file[..STREAM_BYTES].windows(batch.len()).filter(|bytes| *bytes == batch).count()
+    };
+    let file = format!("/data/.millrace/wal-{stream}/00000000000000000001.wal");
+    let is_unsynced = || {
+        run.node.with_disk(|disk| {
+            disk.is_durable(&file) == Some(false)
+                && disk.read(&file).map(copies) > disk.stable(&file).map(copies)
+        })
+    };
+    start_with(run, shards);
+    let written = async {
+        while !is_unsynced() {
+            sleep(Duration::from_micros(40)).await;
+        }
+    };
+    timeout(Duration::from_secs(2), written).await.expect("a group moves there");
+    run.node.crash(crash);
+    run.node.ended().await;
+}
+
+/// A node is killed while a group moves to a second shard, and loses its power while it moves back. Returns what offsets are
+/// given then.
+async fn move_there_and_back(run: Rc<Run>) -> Vec<i64> {
+    start_with(&run, 2);
+    create_topic(&run, "moved", 2, Vec::new()).await.expect("a topic");
+    run.node.kill();
+    run.node.ended().await;
+    start_with(&run, 1);
+    let batch = build(&[run.value()], ProducerFields::default(), 100);
+    let mut connection = run.connect().await;
+    for partition in 0..2 {
+        let sent =
+            send_once(&mut connection, &("moved".to_owned(), partition), batch.clone()).await;
+        assert!(matches!(sent, Ok((0, 0))));
+    }
+    run.node.kill();
+    run.node.ended().await;
+    crash_in_the_copy(&run, 2, 1, &batch, Crash::Kill).await;
+    crash_in_the_copy(&run, 1, 0, &batch, Crash::PowerCut).await;
+    start_with(&run, 1);
+    write_everywhere(&run, "moved", 2).await
+}
+
+#[test]
+fn a_copy_of_a_group_that_never_became_durable_does_not_supersede_one_that_did() {
+    for seed in 1..30 {
+        let run = run_with(seed, DiskFaults::default(), 60_000);
+        assert_eq!(run.world.run(move_there_and_back(run.clone())), [1, 1], "seed {seed}");
+    }
 }

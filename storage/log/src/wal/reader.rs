@@ -46,8 +46,9 @@ pub struct WalReader {
     pub(super) epoch_seen: u64,
     /// The last write that was read: its first sequence, and where the part of it that was read
     /// begins and ends. A write lies in one file.
-    pub(super) last_write: Option<(u64, WalPosition, WalPosition)>,
-    pub(super) ended: bool,
+    last_write: Option<(u64, WalPosition, WalPosition)>,
+    ended: bool,
+    is_durable: bool,
     backend: WriteBackend,
     window: Option<Window>,
 }
@@ -84,6 +85,7 @@ impl WalReader {
             epoch_seen: epoch_min,
             last_write: None,
             ended: false,
+            is_durable: false,
             backend,
             window: None,
         };
@@ -125,6 +127,29 @@ impl WalReader {
             }
         }
         Ok(None)
+    }
+
+    /// Makes durable what was read, and the names in the stream's directory; to be called before anything relies on them.
+    ///
+    /// A process that was killed did not wait for its last write, so that is made once more. Everything before it was
+    /// durable when it was written. Panics if the reader has not reached the end.
+    pub async fn make_durable(&mut self) -> Result<(), WalError> {
+        assert!(self.ended, "the WAL in {} was not read to its end", self.dir.display());
+        if self.is_durable || self.identity.is_none() {
+            return Ok(());
+        }
+        if let Some((_, begin, end)) = self.last_write {
+            let path = file_path(&self.dir, begin.file);
+            let file = DirectFile::open(&path, self.files[&begin.file], self.backend).await;
+            let file = file.map_err(WalError::io("open", &path))?;
+            let bytes = file.read_at(begin.offset, (end.offset - begin.offset) as usize).await;
+            let bytes = bytes.map_err(WalError::io("read", &path))?.freeze();
+            let written = file.write_durable(begin.offset, vec![bytes]).await;
+            written.map_err(WalError::io("write", &path))?;
+        }
+        fs::sync_dir(&self.dir).await.map_err(WalError::io("sync", &self.dir))?;
+        self.is_durable = true;
+        Ok(())
     }
 
     fn check_files(&self) -> Result<(), WalError> {

@@ -47,9 +47,9 @@ impl Wal {
     ///
     /// The new epoch is durable when this returns, and so is the file the first frame goes to.
     /// Panics if the reader has not reached the end.
-    pub async fn start(reader: WalReader, options: WalOptions) -> Result<Rc<Wal>, WalError> {
+    pub async fn start(mut reader: WalReader, options: WalOptions) -> Result<Rc<Wal>, WalError> {
         options.check();
-        assert!(reader.ended, "the WAL in {} was not read to its end", reader.dir.display());
+        reader.make_durable().await?;
         let dir = reader.dir.clone();
         fs::create_dir_all(&dir).await.map_err(WalError::io("create", &dir))?;
         if reader.identity.is_none()
@@ -84,7 +84,6 @@ impl Wal {
         while wal.state.borrow().pool.get(reader.next.file).is_none() {
             wal.prepare_next(Zeroing::All).await?;
         }
-        wal.repeat_last_write(&reader).await?;
         wal.state.borrow_mut().pool.plan_ahead();
         wal.keep_files_ready();
         Ok(wal)
@@ -95,26 +94,6 @@ impl Wal {
         let mut reader = WalReader::open(dir, ReplayPoint::START, options.backend).await?;
         assert!(reader.next().await?.is_none(), "the WAL in {} is not empty", dir.display());
         Wal::start(reader, options).await
-    }
-
-    /// What the last life wrote last can be read, but a process that was killed did not wait for it to be durable.
-    /// Readers get it from now on, so it is written once more. Everything before it was durable when it was written.
-    async fn repeat_last_write(&self, reader: &WalReader) -> Result<(), WalError> {
-        let Some((_, begin, end)) = reader.last_write else {
-            return Ok(());
-        };
-        let path = file_path(&reader.dir, begin.file);
-        let handle = match self.state.borrow().pool.get(begin.file) {
-            Some(file) => file.handle.clone(),
-            None => None,
-        };
-        let Some(handle) = handle.filter(|_| end.offset > begin.offset) else {
-            return Ok(());
-        };
-        let bytes = handle.read_at(begin.offset, (end.offset - begin.offset) as usize).await;
-        let bytes = bytes.map_err(WalError::io("read", &path))?.freeze();
-        let written = handle.write_durable(begin.offset, vec![bytes]).await;
-        written.map_err(WalError::io("write", &path))
     }
 
     async fn adopt_files(reader: &WalReader, options: &WalOptions) -> Result<FilePool, WalError> {
