@@ -12,10 +12,9 @@ use raft_group::{Leadership, LeadershipChange, Term};
 use record::{BatchBuilder, ProducerFields};
 
 use super::append::{AppendAnswer, AppendPart, Origin};
-use super::bench::{Bench, MIB, TOPIC, on_a_shard};
+use super::bench::{Bench, MIB, TOPIC, moved_away, on_a_shard};
 use crate::error_codes::KafkaCode;
-use crate::ids::{NodeId, PartitionId, RaftGroupId};
-use crate::metadata::{MetadataRecord, PartitionRecord};
+use crate::ids::{PartitionId, RaftGroupId};
 
 type Answers = Pin<Box<dyn Future<Output = Vec<AppendAnswer>>>>;
 
@@ -42,18 +41,6 @@ impl Bench {
         let leadership = Leadership::Following(None);
         let change = LeadershipChange { raft_group: RaftGroupId(1), leadership, term: Term(1) };
         self.shard.leadership_changed(change);
-    }
-
-    /// The metadata tells that partition 0 is another node's.
-    async fn move_away(&self) {
-        let (topic, index, to) = (TOPIC, 0, RaftGroupId(2));
-        let partition = PartitionRecord { group: to, epoch_base: 0 };
-        self.change(&[
-            MetadataRecord::CreateRaftGroup { group: to, voters: vec![NodeId(2)] },
-            MetadataRecord::BeginMove { topic, index, to, id: 0 },
-            MetadataRecord::FinishMove { topic, index, partition },
-        ])
-        .await;
     }
 
     /// Begins to append a batch of this size to each of these partitions.
@@ -165,7 +152,7 @@ fn a_producer_that_waits_while_its_partition_moves_away_is_sent_to_the_leader() 
     on_a_shard(|bench| async move {
         bench.join_a_cluster();
         let answers = bench.produce(vec![part(0, 0, 10)]).await;
-        bench.move_away().await;
+        bench.change(&moved_away()).await;
         let answer = answers.await.remove(0).1.map_err(|refused| refused.error.code());
         assert_eq!(answer, Err(ErrorCode::NotLeaderOrFollower));
     });
@@ -179,7 +166,7 @@ fn a_deletion_of_records_that_waits_while_its_partition_moves_away_is_not_acknow
         let id = PartitionId { topic: TOPIC, index: 0 };
         let mut deletion = Box::pin(bench.shard.delete_records(id, 1));
         assert!(poll_fn(|cx| Poll::Ready(deletion.as_mut().poll(cx).is_pending())).await);
-        bench.move_away().await;
+        bench.change(&moved_away()).await;
         assert_eq!(deletion.await.map_err(|e| e.code()), Err(ErrorCode::NotLeaderOrFollower));
     });
 }

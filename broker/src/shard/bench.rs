@@ -124,6 +124,17 @@ impl Bench {
     }
 }
 
+/// What tells that partition 0 is another node's now.
+pub(crate) fn moved_away() -> Vec<MetadataRecord> {
+    let (topic, index, to) = (TOPIC, 0, RaftGroupId(2));
+    let partition = PartitionRecord { group: to, epoch_base: 0 };
+    vec![
+        MetadataRecord::CreateRaftGroup { group: to, voters: vec![NodeId(2)] },
+        MetadataRecord::BeginMove { topic, index, to, id: 0 },
+        MetadataRecord::FinishMove { topic, index, partition },
+    ]
+}
+
 /// A shard that has what is left in `dir` and knows no topic.
 async fn empty_shard(context: Context<Message>, dir: &Path) -> Rc<Shard> {
     let file = format!("node.id=1\nlog.dirs={}", dir.display());

@@ -9,8 +9,8 @@
 //! ([`Shard::begin_to_host`]), so nothing judged here is in use.
 //!
 //! A directory goes only if its `partition.metadata` names what is not this node's; without that file only if it holds
-//! nothing. One that has the name of a partition of this node is left to that partition (`Log::prepare`), unless this node
-//! writes none yet. A partition that moved may come back, and then a checkpoint must not speak of files that are gone: so
+//! nothing. One that has the name of a partition of this node is left to that partition (`Log::prepare`) if a checkpoint
+//! names it. A partition that moved may come back, and then a checkpoint must not speak of files that are gone: so
 //! its directory goes after checkpoints that do not name it, and until then it is not opened here.
 //!
 //! One that was on its way here when the node ended is kept for that, and goes if the partition does not come any more: its
@@ -241,23 +241,17 @@ mod tests {
     use runtime::fs;
 
     use super::partition_of;
-    use crate::ids::{NodeId, PartitionId, RaftGroupId};
-    use crate::metadata::{MetadataRecord, PartitionRecord};
-    use crate::shard::bench::{TOPIC, on_a_shard};
+    use crate::ids::{PartitionId, RaftGroupId};
+    use crate::metadata::MetadataRecord;
+    use crate::shard::bench::{TOPIC, moved_away, on_a_shard};
 
     #[test]
     fn what_was_on_its_way_here_goes_with_its_topic_though_nothing_has_opened_it() {
         on_a_shard(|bench| async move {
             let (shard, cluster) = (&bench.shard, bench.join_a_cluster());
-            let (here, elsewhere) = (RaftGroupId(1), RaftGroupId(2));
-            let index = 0;
-            let away = PartitionRecord { group: elsewhere, epoch_base: 0 };
-            let moved = [
-                MetadataRecord::CreateRaftGroup { group: elsewhere, voters: vec![NodeId(2)] },
-                MetadataRecord::BeginMove { topic: TOPIC, index, to: elsewhere, id: 0 },
-                MetadataRecord::FinishMove { topic: TOPIC, index, partition: away },
-                MetadataRecord::BeginMove { topic: TOPIC, index, to: here, id: 0 },
-            ];
+            let (here, index) = (RaftGroupId(1), 0);
+            let mut moved = moved_away();
+            moved.push(MetadataRecord::BeginMove { topic: TOPIC, index, to: here, id: 0 });
             bench.change(&moved).await;
             bench.run_until(|| cluster.leaving.borrow().is_empty()).await;
             bench.write(1, 1_000).await;
