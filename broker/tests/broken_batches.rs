@@ -1,17 +1,10 @@
 //! Batches that no client library sends: what their fields say is not what they hold, or they hold far more than their
 //! bytes. A node refuses each and appends nothing. How batches are judged one by one stands in `storage/record/tests`.
-#![allow(
-    clippy::disallowed_methods,
-    clippy::disallowed_types,
-    reason = "tests of processes live outside the runtime"
-)]
 
-mod node;
-
+use crate::node::records::{create, read_all, write};
+use crate::node::requests::{BY_NAME_MAX, batch, known, produce, text};
+use crate::node::{Node, memory_peak_kib};
 use client::Connection;
-use node::records::{create, read_all, write};
-use node::requests::{BY_NAME_MAX, batch, known, produce, text};
-use node::{Node, memory_peak_kib};
 use protocol::ErrorCode;
 use protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use protocol::messages::{ProduceRequest, TopicName};

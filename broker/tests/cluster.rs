@@ -1,9 +1,4 @@
 //! Three nodes as processes: what is acknowledged survives the death of any one of them, and a client meets one cluster.
-#![allow(
-    clippy::disallowed_methods,
-    clippy::disallowed_types,
-    reason = "tests of processes live outside the runtime"
-)]
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::Child;
@@ -13,11 +8,10 @@ use protocol::ErrorCode;
 use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use protocol::messages::{BrokerId, ListOffsetsRequest, MetadataRequest};
 
-mod node;
-use node::cluster::{Cluster, NODES, wait_ready};
-use node::eventually;
-use node::numbers::{read_numbers, write_number};
-use node::requests::{known, name};
+use crate::node::cluster::{Cluster, NODES, wait_ready};
+use crate::node::eventually;
+use crate::node::numbers::{read_numbers, write_number};
+use crate::node::requests::{known, name};
 
 /// Writes numbers; those whose first attempt failed may stand in the log twice.
 fn write(cluster: &Cluster, topic: &str, numbers: std::ops::Range<u32>, again: &mut BTreeSet<u32>) {

@@ -1,19 +1,12 @@
 //! Configs of topics that are altered while the node runs: each is seen to take effect on a topic that is there already,
 //! and to go back to what the topic inherits.
-#![allow(
-    clippy::disallowed_methods,
-    clippy::disallowed_types,
-    reason = "tests of processes live outside the runtime"
-)]
-
-mod node;
 
 use std::path::Path;
 
+use crate::node::records::{create, write};
+use crate::node::requests::{BY_NAME_MAX, alter_broker, alter_topic, batch, fetch, known, produce};
+use crate::node::{Node, eventually};
 use client::Start;
-use node::records::{create, write};
-use node::requests::{BY_NAME_MAX, alter_broker, alter_topic, batch, fetch, known, produce};
-use node::{Node, eventually};
 use protocol::ErrorCode;
 use record::{BatchHeader, Codec};
 

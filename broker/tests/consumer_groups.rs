@@ -1,10 +1,5 @@
 //! Consumer groups of a whole node, over the wire: what survives a crash, what a stop does to those who wait, what goes
 //! with a topic.
-#![allow(
-    clippy::disallowed_methods,
-    clippy::disallowed_types,
-    reason = "tests of processes live outside the runtime"
-)]
 
 use std::io::Write;
 use std::net::TcpStream;
@@ -20,10 +15,9 @@ use protocol::messages::sync_group_request::SyncGroupRequestAssignment;
 use protocol::messages::*;
 use protocol::{ApiKey, ErrorCode, RequestHeader, StrBytes, encode_request};
 
-mod node;
-use node::records::{damage_first_record, write};
-use node::requests::text;
-use node::{Node, eventually};
+use crate::node::records::{damage_first_record, write};
+use crate::node::requests::text;
+use crate::node::{Node, eventually};
 
 const NO_DELAY: &[&str] = &["group.initial.rebalance.delay.ms=0"];
 

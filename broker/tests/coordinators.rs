@@ -1,10 +1,5 @@
 //! What three nodes promise to consumer groups: a coordinator only once its topic can have all its replicas, and that
 //! members and offsets live on when it dies or its disk lies.
-#![allow(
-    clippy::disallowed_methods,
-    clippy::disallowed_types,
-    reason = "tests of processes live outside the runtime"
-)]
 
 use client::Connection;
 use protocol::messages::offset_commit_request::{
@@ -13,11 +8,10 @@ use protocol::messages::offset_commit_request::{
 use protocol::messages::*;
 use protocol::{ErrorCode, StrBytes};
 
-mod node;
-use node::cluster::{Cluster, NODES};
-use node::eventually;
-use node::records::damage_first_record;
-use node::requests::{known, name, text};
+use crate::node::cluster::{Cluster, NODES};
+use crate::node::eventually;
+use crate::node::records::damage_first_record;
+use crate::node::requests::{known, name, text};
 
 fn find_coordinator(
     cluster: &Cluster,

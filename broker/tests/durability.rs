@@ -1,18 +1,12 @@
 //! What was acknowledged is there after kill -9, a stop, and another number of shards; and what a node refuses.
-#![allow(
-    clippy::disallowed_methods,
-    clippy::disallowed_types,
-    reason = "tests of processes live outside the runtime"
-)]
-
-mod node;
 
 use std::path::Path;
 use std::process::Command;
 
+use crate::node;
+use crate::node::Node;
+use crate::node::records::{assert_once_each, create, read_all, write};
 use client::{ClientError, NewRecord, Start};
-use node::Node;
-use node::records::{assert_once_each, create, read_all, write};
 use protocol::ErrorCode;
 use record::Codec;
 

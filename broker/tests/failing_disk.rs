@@ -1,20 +1,13 @@
 //! A real write or a real sync that the kernel fails: the process ends at once and says why, nothing is acknowledged after
 //! it, and what was acknowledged is there when the disk is well again.
-#![allow(
-    clippy::disallowed_methods,
-    clippy::disallowed_types,
-    reason = "tests of processes live outside the runtime"
-)]
-
-mod node;
 
 use std::path::Path;
 use std::process::Command;
 
-use node::load::Load;
-use node::process::Said;
-use node::records::{assert_all_there, create};
-use node::{Node, thin_disk};
+use crate::node::load::Load;
+use crate::node::process::Said;
+use crate::node::records::{assert_all_there, create};
+use crate::node::{Node, thin_disk};
 
 /// What the process ends with, EX_IOERR of sysexits.h.
 const FAIL_STOP: i32 = 74;

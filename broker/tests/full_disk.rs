@@ -1,18 +1,11 @@
 //! A data directory on a file system that another program fills while clients produce: produce is refused with a
 //! retriable error, everything else goes on, nothing acknowledged is lost, and it heals.
-#![allow(
-    clippy::disallowed_methods,
-    clippy::disallowed_types,
-    reason = "tests of processes live outside the runtime"
-)]
 
-mod node;
-
+use crate::node::load::Load;
+use crate::node::records::{assert_all_there, create, read_all};
+use crate::node::small_disk::{self, Foreign};
+use crate::node::{Node, eventually};
 use client::{Connection, NewTopic};
-use node::load::Load;
-use node::records::{assert_all_there, create, read_all};
-use node::small_disk::{self, Foreign};
-use node::{Node, eventually};
 use protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,

@@ -1,22 +1,17 @@
 //! What a whole node does with clients that ask for too much, and limits that are changed while it runs. How requests
 //! are decoded and connections are bounded is tested where it is done (`net/protocol`, `net/server`, `storage/record`);
 //! here it is seen that a node is set up so.
-#![allow(
-    clippy::disallowed_methods,
-    clippy::disallowed_types,
-    reason = "tests of processes live outside the runtime"
-)]
-
-mod node;
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
+use crate::node::records::{create, read_all, write};
+use crate::node::requests::{
+    BROKER, BY_NAME_MAX, alter, alter_broker, batch, fetch, produce, text,
+};
+use crate::node::{Node, eventually, memory_peak_kib};
 use client::{Connection, NewTopic};
-use node::records::{create, read_all, write};
-use node::requests::{BROKER, BY_NAME_MAX, alter, alter_broker, batch, fetch, produce, text};
-use node::{Node, eventually, memory_peak_kib};
 use protocol::ErrorCode;
 use protocol::messages::describe_producers_request::TopicRequest;
 use protocol::messages::join_group_request::JoinGroupRequestProtocol;

@@ -1,20 +1,13 @@
 //! Connections that say nothing cost next to nothing, however many; and a process that may not open enough of them shares
 //! out what it has and says so.
-#![allow(
-    clippy::disallowed_methods,
-    clippy::disallowed_types,
-    reason = "tests of processes live outside the runtime"
-)]
-
-mod node;
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::process::Command;
 
+use crate::node::records::{create, read_all, write};
+use crate::node::{Node, eventually};
 use client::Connection;
-use node::records::{create, read_all, write};
-use node::{Node, eventually};
 
 const CONNECTIONS: usize = 10_000;
 /// Of the node itself; what the kernel keeps for a socket is not counted.

@@ -1,15 +1,8 @@
 //! Partitions without traffic cost next to nothing: about 8 KiB of memory, no descriptor, no thread; and a node with
 //! ten thousand of them starts and stops.
-#![allow(
-    clippy::disallowed_methods,
-    clippy::disallowed_types,
-    reason = "tests of processes live outside the runtime"
-)]
 
-mod node;
-
-use node::Node;
-use node::records::{create, read_all, write};
+use crate::node::Node;
+use crate::node::records::{create, read_all, write};
 
 const TOPICS: usize = 10;
 const PARTITIONS_EACH: i32 = 1_000;

@@ -1,9 +1,4 @@
 //! Partitions that move between three nodes: nothing that is acknowledged is lost, and groups keep what they committed.
-#![allow(
-    clippy::disallowed_methods,
-    clippy::disallowed_types,
-    reason = "tests of processes live outside the runtime"
-)]
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -20,12 +15,12 @@ use protocol::messages::{
 };
 use protocol::{ErrorCode, StrBytes};
 
-mod node;
-use node::cluster::Cluster;
-use node::eventually;
-use node::numbers::{read_numbers, write_number};
-use node::records::damage_first_record;
-use node::requests::{BROKER, TOPIC, alter};
+use crate::node;
+use crate::node::cluster::Cluster;
+use crate::node::eventually;
+use crate::node::numbers::{read_numbers, write_number};
+use crate::node::records::damage_first_record;
+use crate::node::requests::{BROKER, TOPIC, alter};
 
 /// The last version of OffsetCommit and OffsetFetch that names topics.
 const BY_NAME_MAX: i16 = 9;

@@ -1,10 +1,5 @@
 //! Who belongs to a cluster and who votes in it, on real processes: clusters that begin with one node, voters that come
 //! and go, nodes that are forgotten or refused, leadership that is given back, and going on after a majority is lost.
-#![allow(
-    clippy::disallowed_methods,
-    clippy::disallowed_types,
-    reason = "tests of processes live outside the runtime"
-)]
 
 use std::collections::BTreeSet;
 use std::process::Command;
@@ -21,12 +16,11 @@ use rpc::{CallError, PeerId, Peers};
 use runtime::shards::ShardId;
 use tempfile::TempDir;
 
-mod node;
-use node::place::{
+use crate::node::place::{
     Place, add_voter, brokers, connect, create, members, places, read, remove_voter, sentence,
     servers, start_all, unregister, voters, wait_fenced, wait_in_sync, write,
 };
-use node::{Node, eventually};
+use crate::node::{Node, eventually};
 
 const NONE: i16 = 0;
 

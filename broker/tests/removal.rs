@@ -1,10 +1,5 @@
 //! Nodes that leave a cluster for good, alive or dead, by `millrace cluster remove`, and directories that are lost: nothing
 //! that is acknowledged goes with them, and what would cost a majority is refused.
-#![allow(
-    clippy::disallowed_methods,
-    clippy::disallowed_types,
-    reason = "tests of processes live outside the runtime"
-)]
 
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader};
@@ -13,9 +8,8 @@ use std::process::{Child, Command, Output, Stdio};
 use client::Client;
 use tempfile::TempDir;
 
-mod node;
-use node::Node;
-use node::place::{
+use crate::node::Node;
+use crate::node::place::{
     Place, add_voter, brokers, create, members, places, read, sentence, servers, start_all, voters,
     wait_fenced, wait_in_sync, write,
 };

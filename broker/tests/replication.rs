@@ -1,10 +1,5 @@
 //! What three nodes promise about copies: how many an acknowledgement stands for, what a crash may take, which replica
 //! may be read, and where replicas go while a node is away.
-#![allow(
-    clippy::disallowed_methods,
-    clippy::disallowed_types,
-    reason = "tests of processes live outside the runtime"
-)]
 
 use std::collections::BTreeSet;
 
@@ -19,12 +14,11 @@ use protocol::messages::produce_request::{PartitionProduceData, TopicProduceData
 use protocol::messages::*;
 use record::BatchBuilder;
 
-mod node;
-use node::cluster::{Cluster, NODES};
-use node::eventually;
-use node::numbers::write_number;
-use node::records::damage_first_record;
-use node::requests::{BY_NAME_MAX, batch, known, name, text};
+use crate::node::cluster::{Cluster, NODES};
+use crate::node::eventually;
+use crate::node::numbers::write_number;
+use crate::node::records::damage_first_record;
+use crate::node::requests::{BY_NAME_MAX, batch, known, name, text};
 
 /// What is said to one record for partition 0 with `acks=all`, and its offset.
 fn produce(

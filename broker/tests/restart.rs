@@ -1,17 +1,10 @@
 //! A start does not look at what is stored: no segment is opened, however many there are, and none is even missed until
 //! somebody reads it.
-#![allow(
-    clippy::disallowed_methods,
-    clippy::disallowed_types,
-    reason = "tests of processes live outside the runtime"
-)]
-
-mod node;
 
 use std::path::Path;
 
-use node::Node;
-use node::records::{assert_once_each, create, read_all, write};
+use crate::node::Node;
+use crate::node::records::{assert_once_each, create, read_all, write};
 
 const SETTINGS: [&str; 2] = ["log.segment.bytes=1048576", "millrace.tail.cache.bytes=4194304"];
 const RECORDS: u32 = 12_000;

@@ -1,11 +1,4 @@
 //! Running a node as a person does: the commands, the files, the ports, the signals; what it says and what it leaves.
-#![allow(
-    clippy::disallowed_methods,
-    clippy::disallowed_types,
-    reason = "tests of processes live outside the runtime"
-)]
-
-mod node;
 
 use std::collections::BTreeSet;
 use std::io::{Read, Write};
@@ -13,10 +6,10 @@ use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
+use crate::node::address::free_port;
+use crate::node::records::{create, read_all, write};
+use crate::node::{Node, eventually};
 use client::{Client, NewRecord};
-use node::address::free_port;
-use node::records::{create, read_all, write};
-use node::{Node, eventually};
 use record::Codec;
 
 /// `config/server.properties` of Apache Kafka 4.3 without its comments.

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use coordinator::*;
 
-mod world;
-use world::{World, commit, join, offsets_of};
+use crate::world;
+use crate::world::{World, commit, join, offsets_of};
 
 fn joined(world: &mut World, group: &str, client: &str, member_id: &str) -> JoinGroupResponse {
     let uuid = world.uuid();

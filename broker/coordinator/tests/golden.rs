@@ -4,8 +4,8 @@ use coordinator::record::{GroupValue, OffsetValue, RecordKey};
 use coordinator::*;
 use std::sync::Arc;
 
-mod world;
-use world::World;
+use crate::world;
+use crate::world::World;
 
 fn hex(text: &str) -> Vec<u8> {
     let digits: Vec<u8> = text.bytes().filter(u8::is_ascii_hexdigit).collect();

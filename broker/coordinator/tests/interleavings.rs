@@ -14,8 +14,8 @@ use coordinator::record::{GroupValue, RecordKey};
 use coordinator::*;
 use proptest::prelude::*;
 
-mod world;
-use world::World;
+use crate::world;
+use crate::world::World;
 
 const GROUPS: [&str; 2] = ["g", "h"];
 const CLIENTS: usize = 5;

@@ -15,8 +15,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use coordinator::*;
 
-mod world;
-use world::World;
+use crate::world;
+use crate::world::World;
 
 const GROUP: &str = "g";
 

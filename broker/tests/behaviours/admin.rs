@@ -13,10 +13,10 @@ use protocol::messages::describe_configs_response::DescribeConfigsResult;
 use protocol::messages::*;
 
 use super::fresh;
-use super::node::Node;
-use super::node::records::{create, write};
-use super::node::requests::{BROKER, TOPIC, alter, text};
 use super::questions::{metadata_of, name, offset_at};
+use crate::node::Node;
+use crate::node::records::{create, write};
+use crate::node::requests::{BROKER, TOPIC, alter, text};
 
 fn topic(topic: &str, partitions: i32, config: Option<(&str, &str)>) -> CreatableTopic {
     let configs = config.into_iter().map(|(key, value)| {

@@ -8,10 +8,10 @@ use protocol::messages::fetch_response::PartitionData;
 use record::BatchBuilder;
 
 use super::fresh;
-use super::node::records::create;
-use super::node::requests::known;
-use super::node::{Node, eventually};
 use super::questions::*;
+use crate::node::records::create;
+use crate::node::requests::known;
+use crate::node::{Node, eventually};
 
 fn code(data: &PartitionData) -> ErrorCode {
     known(data.error_code)

@@ -8,9 +8,9 @@ use protocol::messages::fetch_request::ForgottenTopic;
 use protocol::messages::{FetchRequest, FetchResponse};
 
 use super::fresh;
-use super::node::records::create;
-use super::node::requests::{BY_NAME_MAX, known};
 use super::questions::*;
+use crate::node::records::create;
+use crate::node::requests::{BY_NAME_MAX, known};
 
 fn ask(connection: &mut Connection, request: &FetchRequest) -> FetchResponse {
     connection.call_up_to(request, BY_NAME_MAX).expect("an answer")

@@ -6,9 +6,9 @@ use protocol::ErrorCode;
 use protocol::messages::*;
 
 use super::fresh;
-use super::node::Node;
-use super::node::eventually;
-use super::node::requests::text;
+use crate::node::Node;
+use crate::node::eventually;
+use crate::node::requests::text;
 
 fn pending_member(connection: &mut Connection, group: &str) -> i16 {
     let protocol = join_group_request::JoinGroupRequestProtocol::default().with_name(text("range"));

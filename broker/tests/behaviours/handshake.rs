@@ -6,9 +6,9 @@ use std::net::TcpStream;
 use protocol::messages::*;
 use protocol::{ErrorCode, SUPPORTED};
 
-use super::node::Node;
-use super::node::requests::text;
 use super::{fresh, questions};
+use crate::node::Node;
+use crate::node::requests::text;
 
 /// Sends an ApiVersions request in this version, with `rest` behind its client id; the answer without its length.
 fn ask_versions(stream: &mut TcpStream, version: u8, rest: &[u8]) -> Vec<u8> {

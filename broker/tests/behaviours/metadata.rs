@@ -8,9 +8,9 @@ use protocol::messages::*;
 use protocol::{ErrorCode, Uuid};
 
 use super::fresh;
-use super::node::records::create;
-use super::node::{Node, eventually};
 use super::questions::{fetch_of, from, metadata_of, name};
+use crate::node::records::create;
+use crate::node::{Node, eventually};
 
 /// Nobody said what the caller may do.
 const NOT_TOLD: i32 = i32::MIN;

@@ -10,10 +10,10 @@ use protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFe
 use protocol::messages::*;
 
 use super::fresh;
-use super::node::eventually;
-use super::node::records::create;
-use super::node::requests::text;
 use super::questions::*;
+use crate::node::eventually;
+use crate::node::records::create;
+use crate::node::requests::text;
 
 #[test]
 fn special_timestamps_have_their_versions_and_without_tiers_the_local_log_is_all() {

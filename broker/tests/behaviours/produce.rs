@@ -7,10 +7,10 @@ use protocol::messages::{DescribeProducersRequest, InitProducerIdRequest};
 use record::TimestampType;
 
 use super::fresh;
-use super::node::records::create;
-use super::node::requests::known;
-use super::node::{Node, eventually};
 use super::questions::{fetch_one, from, name, produce, records, sequenced};
+use crate::node::records::create;
+use crate::node::requests::known;
+use crate::node::{Node, eventually};
 
 fn said(connection: &mut Connection, batch: &[u8]) -> (ErrorCode, i64) {
     let answer = produce(connection, "t", batch);

@@ -12,8 +12,8 @@ use protocol::messages::produce_response::PartitionProduceResponse;
 use protocol::messages::*;
 use record::{BatchBuilder, ProducerFields};
 
-use super::node::requests::BY_NAME_MAX;
-pub use super::node::requests::name;
+use crate::node::requests::BY_NAME_MAX;
+pub use crate::node::requests::name;
 
 /// Nobody waits that long: an answer comes because there is something to tell.
 pub const FOR_EVER_MS: i32 = i32::MAX;

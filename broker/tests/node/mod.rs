@@ -1,11 +1,5 @@
 //! What the tests of whole processes share: the built binary as a child, records that name their number and load
 //! made of them, disks that are small enough to be filled or promise more than they have.
-#![allow(
-    clippy::disallowed_methods,
-    clippy::disallowed_types,
-    reason = "tests of processes live outside the runtime"
-)]
-#![allow(dead_code, unused_imports, reason = "each test binary uses a part")]
 
 pub mod address;
 pub mod cluster;

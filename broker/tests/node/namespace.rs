@@ -30,6 +30,17 @@ pub fn with(name: &str, ways: &[&[&str]], script: &str, body: impl FnOnce(&Path)
     };
     let binary = std::env::current_exe().expect("this test has a path");
     let binary = binary.to_str().expect("in UTF-8");
-    let inner = [binary, "--exact", name, "--nocapture", "--test-threads=1"];
+    let path = test_path(binary, name);
+    let inner = [binary, "--exact", &path, "--nocapture", "--test-threads=1"];
     assert!(run(way, &inner), "the inner run failed");
+}
+
+/// The module path of test `name`. A filter that matches nothing would pass without running anything.
+fn test_path(binary: &str, name: &str) -> String {
+    let list = Command::new(binary).args(["--list", name]).output().expect("the tests are listed");
+    let list = String::from_utf8(list.stdout).expect("in UTF-8");
+    let paths = list.lines().filter_map(|line| line.strip_suffix(": test"));
+    let matches: Vec<&str> = paths.filter(|path| path.ends_with(&format!("::{name}"))).collect();
+    assert_eq!(matches.len(), 1, "tests named {name}: {matches:?}");
+    matches[0].to_owned()
 }

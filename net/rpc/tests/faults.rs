@@ -1,13 +1,12 @@
 //! A network that delays, loses, resets and cuts, nodes that are killed: in the simulated world.
-#![cfg(simulation)]
-
-mod support;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
+use crate::support;
+use crate::support::{CLUSTER, ECHO, directory};
 use bytes::{Buf, Bytes};
 use rpc::*;
 use runtime::net::TcpListener;
@@ -15,7 +14,6 @@ use runtime::shards::{Context, ShardId};
 use runtime::sim::{DiskFaults, NetworkFaults, NodeHandle, World, WorldOptions};
 use runtime::task::{Class, spawn};
 use runtime::time::{Instant, sleep};
-use support::{CLUSTER, ECHO, directory};
 
 const PORT: u16 = 9093;
 const NODES: i32 = 3;

@@ -1,17 +1,15 @@
 //! Whoever does not keep to the protocol is refused, named once, and harms nobody; both worlds.
 
-mod support;
-
 use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
 
+use crate::support::*;
 use bytes::{Bytes, BytesMut};
 use rpc::*;
 use runtime::block_on;
 use runtime::net::{TcpListener, TcpStream};
 use runtime::task::{Class, Task, spawn};
-use support::*;
 
 const GREETING_BYTES: usize = 16;
 const HELLO_BYTES: usize = 128;

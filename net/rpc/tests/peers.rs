@@ -1,18 +1,16 @@
 //! What nodes can rely on between each other; the same in both worlds.
 
-mod support;
-
 use std::rc::Rc;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use crate::support::*;
 use bytes::Bytes;
 use rpc::*;
 use runtime::block_on;
 use runtime::net::TcpListener;
 use runtime::shards::{self, Context, ShardId};
 use runtime::task::{Class, spawn};
-use support::*;
 
 #[test]
 fn messages_arrive_in_order_and_calls_are_answered() {

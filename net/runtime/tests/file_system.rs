@@ -1,5 +1,4 @@
 //! What a sync of a whole simulated file system promises.
-#![cfg(simulation)]
 
 use std::time::Duration;
 

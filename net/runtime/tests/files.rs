@@ -4,8 +4,7 @@ use bytes::Bytes;
 use runtime::block_on;
 use runtime::fs::{self, AlignedBuf, DirectFile, File, FileSystem, OpenOptions, WriteBackend};
 
-mod support;
-use support::Dir;
+use crate::support::Dir;
 
 #[test]
 fn what_is_written_is_read_back_short_at_the_end() {

@@ -1,5 +1,4 @@
 //! What shards and their mailboxes promise on real threads.
-#![cfg(not(simulation))]
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};

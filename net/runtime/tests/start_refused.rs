@@ -1,7 +1,6 @@
 //! A host that refuses what a shard needs is named in one sentence with the remedy.
 //!
 //! Each case runs this test binary again as a child that first takes the thing away from itself.
-#![cfg(not(simulation))]
 #![allow(clippy::disallowed_methods, reason = "the test takes limits from a child process")]
 
 use std::process::Command;
@@ -32,7 +31,7 @@ fn child() {
 
 fn said(case: &str) -> String {
     let child = Command::new(std::env::current_exe().unwrap())
-        .args(["--exact", "child", "--nocapture"])
+        .args(["--exact", "start_refused::child", "--nocapture"])
         .env(CASE, case)
         .output()
         .unwrap();

@@ -1,5 +1,4 @@
 //! What the simulated world promises.
-#![cfg(simulation)]
 
 use std::cell::{Cell, RefCell};
 use std::io::ErrorKind;
@@ -14,9 +13,7 @@ use runtime::sim::{Crash, DiskFaults, DiskOperation, FaultRule, World, WorldOpti
 use runtime::task::{Class, spawn, yield_now};
 use runtime::time::{Instant, sleep, wall_clock_ms};
 
-#[path = "support/echo.rs"]
-mod echo;
-use echo::{address, echo_shard, ping};
+use crate::echo::{address, echo_shard, ping};
 
 /// A busy run: files, sockets, mailboxes, a crash and a restart.
 fn busy_run(seed: u64) -> (u64, u64, u64) {

@@ -1,5 +1,4 @@
 //! What the simulated network promises.
-#![cfg(simulation)]
 
 use std::io::ErrorKind;
 use std::time::Duration;
@@ -9,9 +8,7 @@ use runtime::net::TcpStream;
 use runtime::sim::{DiskFaults, NetworkFaults, World};
 use runtime::time::{sleep, timeout};
 
-#[path = "support/echo.rs"]
-mod echo;
-use echo::{address, echo_shard, ping};
+use crate::echo::{address, echo_shard, ping};
 
 #[test]
 fn a_killed_node_closes_its_connections_and_then_refuses() {

@@ -1,11 +1,9 @@
 //! A node is stopped at any moment, with any part of what was not durable on its disk: whatever was
 //! applied before is applied again, the same, and in order.
 
-mod node;
-
 use std::collections::BTreeMap;
 
-use node::*;
+use crate::node::*;
 use raft_group::*;
 
 const GROUPS: [RaftGroupId; 3] = [RaftGroupId(7), RaftGroupId(8), RaftGroupId(900)];

@@ -1,10 +1,8 @@
 //! What a change of members commits, and how many there can be.
 
-mod node;
-
 use std::collections::BTreeMap;
 
-use node::*;
+use crate::node::*;
 use raft_group::*;
 
 #[test]

@@ -1,14 +1,12 @@
 //! The same shard on the real WAL, with each of its durable writers: write, stop in the middle,
 //! read back, go on.
 
-mod node;
-
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
-use node::{Heard, ME, Recorder};
+use crate::node::{Heard, ME, Recorder};
 use raft_group::*;
 use runtime::fs::WriteBackend;
 use runtime::task;

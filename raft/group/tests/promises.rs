@@ -1,9 +1,7 @@
 //! What a leader can say beyond "committed", and how soon there is another one: copies on more voters than
 //! a majority, and a leader whose connections broke.
 
-mod node;
-
-use node::*;
+use crate::node::*;
 use raft_group::*;
 
 /// Numbers of voters of which was told that they have the entry at `index`.

@@ -1,8 +1,6 @@
 //! What a replica refuses of what others send, before `raft` sees it.
 
-mod node;
-
-use node::*;
+use crate::node::*;
 use raft::eraftpb::MessageType;
 use raft_group::*;
 

@@ -1,8 +1,6 @@
 //! Groups move from one WAL stream to another at a restart; a crash may come at any moment of it.
 
-mod node;
-
-use node::*;
+use crate::node::*;
 use raft_group::*;
 
 fn on_stream(stream: u16) -> RaftOptions {

@@ -1,10 +1,8 @@
 //! A tail that a later leader replaces: what is left of it in the WAL means nothing, whenever the node stops.
 
-mod node;
-
 use std::collections::BTreeMap;
 
-use node::*;
+use crate::node::*;
 use raft_group::*;
 
 /// One of three replicas, which has written `tail` of the leader of term 2 and knows nothing of it to be committed.

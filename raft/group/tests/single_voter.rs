@@ -1,10 +1,8 @@
 //! One voter on the in-memory WAL: what is written when, and what the broker hears.
 
-mod node;
-
 use std::pin::pin;
 
-use node::*;
+use crate::node::*;
 use raft_group::*;
 
 #[test]

@@ -1,8 +1,6 @@
 //! A replica whose disk is slower than those of the others: how much it lets their leaders put into its queue.
 
-mod node;
-
-use node::*;
+use crate::node::*;
 use raft_group::*;
 
 const QUEUED_BYTES_MAX: usize = 4000;

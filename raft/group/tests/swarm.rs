@@ -1,12 +1,10 @@
 //! Random clusters: see `node/swarm.rs` for what goes wrong and what must hold.
 //!
-//! `RAFT_SEEDS=from..to cargo test -p raft_group --test swarm` runs other seeds than the usual ones.
-
-mod node;
+//! `RAFT_SEEDS=from..to cargo test -p raft_group swarm::` runs other seeds than the usual ones.
 
 use std::collections::BTreeMap;
 
-use node::Swarm;
+use crate::node::Swarm;
 
 const STEPS: usize = 2500;
 
@@ -29,7 +27,7 @@ fn nothing_is_lost_and_everything_heals_whatever_happens_between_replicas() {
             swarm.marks
         });
         let Ok(seen) = run else {
-            panic!("fails: RAFT_SEEDS={seed}..{} cargo test -p raft_group --test swarm", seed + 1);
+            panic!("fails: RAFT_SEEDS={seed}..{} cargo test -p raft_group swarm::", seed + 1);
         };
         for (name, count) in seen {
             *marks.entry(name).or_default() += count;

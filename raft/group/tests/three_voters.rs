@@ -1,11 +1,9 @@
 //! Three shards on in-memory WALs with an in-memory network between them: elections, replication,
 //! commit on any durable majority, overwritten tails, changes of members.
 
-mod node;
-
 use std::collections::BTreeMap;
 
-use node::*;
+use crate::node::*;
 use raft_group::*;
 
 #[test]

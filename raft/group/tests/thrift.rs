@@ -1,8 +1,6 @@
 //! What replicas spare themselves: memory for entries that all have, and answers that say nothing.
 
-mod node;
-
-use node::*;
+use crate::node::*;
 use raft_group::*;
 
 fn led_by_one() -> Cluster {

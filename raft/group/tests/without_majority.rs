@@ -1,10 +1,8 @@
 //! A group whose entries find no majority does not keep the WAL that the other groups of its shard write.
 
-mod node;
-
 use std::collections::BTreeMap;
 
-use node::*;
+use crate::node::*;
 use raft_group::*;
 use storage::wal::WalPosition;
 

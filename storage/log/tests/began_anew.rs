@@ -1,15 +1,14 @@
 //! A log that begins anew where others have what it lacks: of its past nothing stays.
 
-mod model;
-mod scratch;
-
 use std::path::Path;
 use std::rc::Rc;
 
+use crate::model;
+use crate::model::{NOW, everything, store};
+use crate::scratch;
+use crate::scratch::Scratch;
 use bytes::Bytes;
-use model::{NOW, everything, store};
 use record::Codec;
-use scratch::Scratch;
 use storage::log::{Log, LogConfig, LogError, LogState, LogStore};
 
 fn batch(offset: i64) -> Bytes {

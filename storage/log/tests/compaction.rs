@@ -1,20 +1,17 @@
 //! Compaction against a model, whole and interrupted at every step.
 
-mod compacted;
-mod scratch;
-
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use crate::compacted::{MAP_BYTES, NOW, open};
+use crate::scratch::{Image, Scratch, put_image, take_image};
 use bytes::Bytes;
-use compacted::{MAP_BYTES, NOW, open};
 use proptest::prelude::*;
 use record::codec::DECOMPRESSED_BYTES_MAX;
 use record::{
     AppendRules, BatchBuilder, BatchView, Codec, Decompressor, ProducerFields, Records,
     validate_for_append,
 };
-use scratch::{Image, Scratch, put_image, take_image};
 use storage::log::{Dirty, Log, LogError, LogState, ReadRequest};
 
 /// Key and value of a record.

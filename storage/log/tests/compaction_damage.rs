@@ -1,12 +1,9 @@
 //! Compaction of a log of which something was lost: what is damaged stays as it is, what is behind it is compacted.
 
-mod compacted;
-mod scratch;
-
+use crate::compacted::{KEPT_MS, MAP_BYTES, NOW, open};
+use crate::scratch::{Image, Scratch, put_image, take_image};
 use bytes::Bytes;
-use compacted::{KEPT_MS, MAP_BYTES, NOW, open};
 use record::{BatchBuilder, BatchHeader, Codec, EndTxnMarker, ProducerFields};
-use scratch::{Image, Scratch, put_image, take_image};
 use storage::log::{AbortedTransaction, Log, LogError, LogState, ReadRequest};
 
 fn record(key: &str, value: Option<&str>, producer: Option<i64>) -> Vec<u8> {

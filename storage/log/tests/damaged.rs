@@ -1,14 +1,11 @@
 //! Files that hold less, or something else, than the checkpoint vouches for: the log goes on, and says what is lost.
 
-mod model;
-mod scratch;
-
 use std::path::PathBuf;
 use std::rc::Rc;
 
-use model::{Model, NOW, check, everything, open, read_from, small, store};
+use crate::model::{Model, NOW, check, everything, open, read_from, small, store};
+use crate::scratch::{Image, Scratch, put_image, take_image};
 use record::Codec;
-use scratch::{Image, Scratch, put_image, take_image};
 use storage::log::{AbortedTransaction, Log, LogError, LogState, LogStore, ReadRequest};
 
 const FIRST: &str = "00000000000000000000";

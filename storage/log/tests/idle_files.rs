@@ -1,15 +1,13 @@
 //! Descriptors of logs that nobody uses any more.
 
-mod model;
-mod scratch;
-
 use std::rc::Rc;
 use std::time::Duration;
 
-use model::{NOW, batch, everything};
+use crate::model;
+use crate::model::{NOW, batch, everything};
+use crate::scratch::Scratch;
 use record::Codec;
 use runtime::time::{sleep, timeout};
-use scratch::Scratch;
 use storage::log::{Log, LogConfig, LogError, LogState, LogStore, LogStoreOptions};
 
 const SOON: Duration = Duration::from_millis(20);

@@ -4,13 +4,12 @@
 //! `index.interval.bytes=700`, `segment.bytes=1048576`, 300 records by `kafka-producer-perf-test`
 //! with an idempotent producer, after a clean stop of the broker.
 
-mod scratch;
-
 use std::path::Path;
 use std::rc::Rc;
 
+use crate::scratch;
+use crate::scratch::{Image, Scratch, take_image};
 use bytes::Bytes;
-use scratch::{Image, Scratch, take_image};
 use storage::log::{
     Log, LogConfig, LogState, LogStore, LogStoreOptions, ReadRequest, topic_id_from_file,
 };

@@ -1,16 +1,14 @@
 //! Partition logs against a model: appends, rolls, reads, deletions, crashes at a checkpoint.
 
-mod model;
-mod scratch;
-
 use std::path::PathBuf;
 use std::rc::Rc;
 
+use crate::model::{Model, NOW, batch, check, everything, open, small, store};
+use crate::scratch;
+use crate::scratch::Scratch;
 use bytes::Bytes;
-use model::{Model, NOW, batch, check, everything, open, small, store};
 use proptest::prelude::*;
 use record::{BatchBuilder, Codec, ProducerFields};
-use scratch::Scratch;
 use storage::log::{
     AbortedTransaction, Log, LogConfig, LogError, LogState, LogStore, ReadRequest, Retained,
 };

@@ -1,13 +1,11 @@
 //! A length in a segment that is misread, and right again later: readers get corruption first, and then what is there.
 
-mod model;
-mod scratch;
-
+use crate::model;
+use crate::model::{NOW, everything, open, store};
+use crate::scratch::Scratch;
 use bytes::Bytes;
-use model::{NOW, everything, open, store};
 use record::Codec;
 use runtime::fs::{File, OpenOptions};
-use scratch::Scratch;
 use storage::log::{LogConfig, LogError, LogState, ReadRequest};
 
 fn batch(offset: i64) -> Bytes {

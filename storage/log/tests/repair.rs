@@ -1,16 +1,14 @@
 //! Damage is never handed to a reader, and a damaged segment is written anew from another replica.
 
-mod model;
-mod scratch;
-
 use std::ops::Range;
 use std::path::Path;
 use std::rc::Rc;
 
+use crate::model;
+use crate::model::{Model, NOW, check, everything, open, small, store};
+use crate::scratch::{Image, Scratch, put_image, take_image};
 use bytes::Bytes;
-use model::{Model, NOW, check, everything, open, small, store};
 use record::{Codec, layout};
-use scratch::{Image, Scratch, put_image, take_image};
 use storage::log::{Log, LogConfig, LogError, LogState, ReadRequest};
 
 const FIRST: &str = "00000000000000000000.log";

@@ -1,9 +1,6 @@
 //! What only a simulated disk shows: sectors that cannot be read, space that ends, and days that pass.
-#![cfg(simulation)]
 
-mod compacted;
-mod model;
-
+use crate::compacted;
 use std::cell::Cell;
 use std::future::poll_fn;
 use std::io::ErrorKind;
@@ -12,8 +9,9 @@ use std::rc::Rc;
 use std::task::Poll;
 use std::time::Duration;
 
+use crate::model;
+use crate::model::{Model, NOW, check, everything, open, small, store};
 use futures_util::future::join;
-use model::{Model, NOW, check, everything, open, small, store};
 use record::{BatchBuilder, Codec, ProducerFields};
 use runtime::fs::WriteBackend;
 use runtime::shards::Context;

@@ -1,13 +1,11 @@
 //! Many logs made durable by one sync of the file system.
 
-mod scratch;
-
 use std::path::Path;
 use std::rc::Rc;
 
+use crate::scratch::{Scratch, take_image};
 use bytes::Bytes;
 use record::{BatchBuilder, ProducerFields};
-use scratch::{Scratch, take_image};
 use storage::log::{Leave, Log, LogConfig, LogState, LogStore, LogStoreOptions};
 
 const TOPIC: [u8; 16] = *b"0123456789abcdef";

@@ -1,13 +1,11 @@
 //! The WAL against a model, with crashes that leave any subset of the sectors of the last write.
 
-mod scratch;
-
 use std::path::Path;
 use std::rc::Rc;
 
+use crate::scratch::{Image, Scratch, put_image, take_image};
 use proptest::prelude::*;
 use runtime::fs::WriteBackend;
-use scratch::{Image, Scratch, put_image, take_image};
 use storage::wal::{
     FrameBuilder, FrameTag, ReplayPoint, Wal, WalError, WalOptions, WalPosition, WalReader,
 };

@@ -33,7 +33,7 @@ pub struct Args {
 /// One profile for simulator runs and simulated tests, so that they share one build.
 pub const PROFILE: [&str; 2] = ["--profile", "simulation"];
 /// Crates with tests that need the simulated world.
-pub const SIMULATED: [&str; 3] = ["runtime", "storage", "simulator"];
+pub const SIMULATED: [&str; 4] = ["runtime", "rpc", "storage", "simulator"];
 const SEEDS_PER_ROUND: u64 = 50;
 /// In the target folder: other flags, other builds.
 const FOLDER: &str = "simulation";

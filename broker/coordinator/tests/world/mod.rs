@@ -1,5 +1,4 @@
 //! A coordinator with a log of its own, driven request by request.
-#![allow(dead_code, reason = "each test binary uses a part")]
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

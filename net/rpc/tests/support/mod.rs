@@ -1,7 +1,5 @@
 //! Nodes of one shard each, and a broker that remembers what it is told.
 
-#![allow(dead_code, reason = "each test file uses its part")]
-
 use std::cell::{Cell, RefCell};
 use std::net::SocketAddr;
 use std::rc::Rc;

@@ -1,5 +1,4 @@
 //! A partition log as a list of batches, and whether a log reads like it.
-#![allow(dead_code, reason = "each test uses its part of it")]
 
 use std::path::Path;
 use std::rc::Rc;

@@ -5,8 +5,8 @@ use super::tree::Tree;
 use anyhow::Result;
 use std::collections::BTreeSet;
 
-const FOLDERS: [&str; 9] =
-    [".cargo", ".ci", "benches", "broker", "deploy", "net", "raft", "storage", "tools"];
+const FOLDERS: [&str; 10] =
+    [".cargo", ".ci", "benches", "broker", "deploy", "docs", "net", "raft", "storage", "tools"];
 const FILES: [&str; 12] = [
     ".dockerignore",
     ".gitignore",

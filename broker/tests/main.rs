@@ -1,0 +1,26 @@
+//! Integration tests of the `millrace` binary, in one test binary: each further one costs a link.
+#![allow(
+    clippy::disallowed_methods,
+    clippy::disallowed_types,
+    reason = "tests of processes live outside the runtime"
+)]
+
+mod behaviours;
+mod broken_batches;
+mod cluster;
+mod configs;
+mod consumer_groups;
+mod coordinators;
+mod durability;
+mod failing_disk;
+mod full_disk;
+mod limits;
+mod many_connections;
+mod many_partitions;
+mod moving;
+mod node;
+mod quorum;
+mod removal;
+mod replication;
+mod restart;
+mod running;

@@ -1,0 +1,7 @@
+//! Integration tests of `rpc`, in one binary: each further binary costs a link step.
+
+#[cfg(simulation)]
+mod faults;
+mod hostile;
+mod peers;
+mod support;

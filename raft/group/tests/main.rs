@@ -1,0 +1,16 @@
+//! Integration tests of `raft_group`, in one binary: each further binary costs a link step.
+
+mod crash;
+mod members;
+mod node;
+mod on_disk;
+mod promises;
+mod refused_messages;
+mod rehoming;
+mod replaced_tail;
+mod single_voter;
+mod slow_disk;
+mod swarm;
+mod three_voters;
+mod thrift;
+mod without_majority;

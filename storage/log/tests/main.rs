@@ -1,0 +1,18 @@
+//! Integration tests of `storage`, in one binary: each further binary costs a link step.
+
+mod began_anew;
+mod compacted;
+mod compaction;
+mod compaction_damage;
+mod damaged;
+mod idle_files;
+mod kafka_files;
+mod log_model;
+mod misread_length;
+mod model;
+mod repair;
+mod scratch;
+#[cfg(simulation)]
+mod simulated_disk;
+mod sync_together;
+mod wal_crash;

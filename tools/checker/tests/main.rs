@@ -1,0 +1,4 @@
+//! Integration tests of `checker`, in one binary: each further binary costs a link step.
+
+mod anomalies;
+mod lines;
