@@ -13,10 +13,11 @@ const PORTS_WITHIN: u16 = 12_000;
 
 /// A loopback address of this process alone, another one each time: all its ports are free.
 pub fn own_host() -> Ipv4Addr {
-    let [_, _, high, low] = std::process::id().to_be_bytes();
-    // 127.0.0.1 and 127.0.1.1 are in use
-    let last = u8::try_from(HOSTS.fetch_add(1, Ordering::Relaxed) + 2).expect("fewer than 254");
-    Ipv4Addr::new(127, high, low, last)
+    // 14 bits of the process id, then 10 of a counter; 127.0.0.1 and 127.0.1.1 are in use.
+    let process = 1 + std::process::id() % 16_382;
+    let host = u32::from(HOSTS.fetch_add(1, Ordering::Relaxed)) + 2;
+    assert!(host < 1 << 10, "the tests of one process use fewer than 1,022 hosts");
+    Ipv4Addr::from_bits(127 << 24 | process << 10 | host)
 }
 
 /// A port of 127.0.0.1 that is free.
