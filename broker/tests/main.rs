@@ -24,3 +24,4 @@ mod removal;
 mod replication;
 mod restart;
 mod running;
+mod surroundings;

@@ -1,64 +1,66 @@
-//! The HTTP side of a node: `/metrics` (OpenMetrics text), `/health` (the process answers), `/ready` (it serves).
+//! The HTTP routes of a node: `/metrics` (OpenMetrics text), `/health` (the process responds) and
+//! `/ready` (the node serves).
 //!
-//! Lives on: a side thread of the binary, never on a shard; it reads the shards' counters and nothing else.
-#![allow(
-    clippy::disallowed_methods,
-    reason = "a side thread that serves HTTP may use the standard library; no shard waits for it"
-)]
+//! Runs on the side thread of `http_server`, never on a shard. It only reads what the shards publish.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use hdrhistogram::Histogram;
+use http_server::header::{CONTENT_TYPE, HeaderValue};
+use http_server::{Handler, Limits, Request, Response, StatusCode};
 use prometheus_client::encoding::text::encode;
 use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::{Registry, Unit};
-use tiny_http::{Header, Response, Server};
 
 use super::latency_buckets::LatencyBuckets;
 use super::replica_health::ReplicaHealth;
 use crate::metrics::NodeMetrics;
+use crate::node::NodeContext;
 
-/// Serves until the process ends. Returns the bound address.
+const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
+const PLAIN_TEXT: &str = "text/plain; charset=utf-8";
+
+/// Serves until the process exits.
 ///
 /// # Errors
 /// One sentence that names the address and what to do.
-pub fn serve(
-    address: SocketAddr,
-    metrics: NodeMetrics,
-    ready: Arc<AtomicBool>,
-) -> Result<SocketAddr, String> {
-    let server = Server::http(address).map_err(|e| {
+#[allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "runs before the shards")]
+pub(super) fn serve(address: SocketAddr, node: Arc<NodeContext>) -> Result<(), String> {
+    let listener = std::net::TcpListener::bind(address).map_err(|e| {
         format!("cannot listen on {address} for metrics ({e}); set millrace.metrics.listen to a free address")
     })?;
-    let bound = server.server_addr().to_ip().unwrap_or(address);
-    let run = move || {
-        for request in server.incoming_requests() {
-            let path = request.url().split('?').next().unwrap_or_default();
-            let (code, body) = match path {
-                "/metrics" => (200, render(&metrics)),
-                "/health" => (200, "ok\n".to_owned()),
-                "/ready" if ready.load(Ordering::Relaxed) => (200, "ready\n".to_owned()),
-                "/ready" => (503, "starting or stopping\n".to_owned()),
-                _ => (404, "try /metrics, /health or /ready\n".to_owned()),
-            };
-            let kind = "application/openmetrics-text; version=1.0.0; charset=utf-8";
-            let header = Header::from_bytes("Content-Type", kind).expect("a constant header");
-            let answer = Response::from_string(body).with_status_code(code).with_header(header);
-            let _ = request.respond(answer);
+    http_server::serve(listener, Limits::default(), Routes { node })
+        .map_err(|e| format!("cannot start the HTTP thread: {e}"))
+}
+
+struct Routes {
+    node: Arc<NodeContext>,
+}
+
+impl Handler for Routes {
+    async fn respond(&self, request: Request) -> Response {
+        let text = |status, body: &str| response(status, PLAIN_TEXT, body.to_owned());
+        match request.uri().path() {
+            "/metrics" => response(StatusCode::OK, OPEN_METRICS, render(&self.node.metrics)),
+            "/health" => text(StatusCode::OK, "ok\n"),
+            "/ready" if self.node.is_ready() => text(StatusCode::OK, "ready\n"),
+            "/ready" => text(StatusCode::SERVICE_UNAVAILABLE, "starting or stopping\n"),
+            _ => text(StatusCode::NOT_FOUND, "try /metrics, /health or /ready\n"),
         }
-    };
-    std::thread::Builder::new()
-        .name("http".into())
-        .spawn(run)
-        .map_err(|e| format!("cannot start the metrics thread: {e}"))?;
-    Ok(bound)
+    }
+}
+
+fn response(status: StatusCode, content_type: &'static str, body: String) -> Response {
+    let mut response = Response::new(body.into());
+    *response.status_mut() = status;
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
+    response
 }
 
 /// All metrics as OpenMetrics text: counters, gauges and latencies summed over all shards, and the health of replicas.
-pub fn render(metrics: &NodeMetrics) -> String {
+fn render(metrics: &NodeMetrics) -> String {
     let mut registry = Registry::with_prefix("millrace");
     let Some(first) = metrics.shards.first() else {
         return String::new();

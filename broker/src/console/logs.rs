@@ -1,8 +1,17 @@
 //! Log output: text for people, JSON lines for machines, both on standard error.
 
+use std::io::{self, IsTerminal, Write};
+use std::sync::{Arc, OnceLock};
+
 use config::LogFormat;
+use tracing::{Level, Metadata};
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::filter::LevelFilter;
+use tracing_subscriber::fmt::MakeWriter;
+
+use super::log_queue::LogQueue;
+
+static QUEUE: OnceLock<Arc<LogQueue>> = OnceLock::new();
 
 /// Installs the subscriber. `level` is a filter such as `info` or `info,server=debug`; the environment variable
 /// `MILLRACE_LOG` wins over it.
@@ -18,13 +27,88 @@ pub fn install(format: LogFormat, level: &str) -> Result<(), String> {
         return Err(refused("no level is in it".to_owned()));
     }
     let filter = EnvFilter::try_new(&text).map_err(|e| refused(e.to_string()))?;
-    let builder = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr);
+    let notice = if format == LogFormat::Json { dropped_as_json } else { dropped_as_text };
+    let queue = LogQueue::start(io::stderr(), notice);
+    let _ = QUEUE.set(queue.map_err(|e| format!("cannot start the log thread: {e}"))?);
+    // By default the subscriber reports its own errors with `eprintln!`, which panics on a closed pipe.
+    let builder = tracing_subscriber::fmt().log_internal_errors(false);
+    let builder = builder.with_env_filter(filter).with_writer(QueuedLines);
     let installed = match format {
         LogFormat::Json => builder.json().try_init(),
-        LogFormat::Text => {
-            use std::io::IsTerminal;
-            builder.with_ansi(std::io::stderr().is_terminal()).try_init()
-        }
+        LogFormat::Text => builder.with_ansi(io::stderr().is_terminal()).try_init(),
     };
     installed.map_err(|e| format!("logging is already set up: {e}"))
+}
+
+/// Waits briefly until the queued lines are written.
+pub fn flush() {
+    if let Some(queue) = QUEUE.get() {
+        queue.flush();
+    }
+}
+
+/// Prints a message of the command itself, after the log lines so far. Never panics.
+pub fn print_message(message: &str) {
+    let line = format!("millrace: {message}\n");
+    let _ = match QUEUE.get() {
+        Some(_) => Line { flush: true }.write_all(line.as_bytes()),
+        None => io::stderr().write_all(line.as_bytes()),
+    };
+}
+
+/// Prints to standard output, after the log lines so far, without making the calling shard wait.
+#[allow(clippy::disallowed_methods, reason = "the write may block for ever, so it gets a thread")]
+pub fn print_output(text: String) {
+    let print = move || {
+        flush();
+        let _ = io::stdout().write_all(text.as_bytes());
+    };
+    if let Err(error) = std::thread::Builder::new().spawn(print) {
+        tracing::warn!(%error, "failed to print to standard output");
+    }
+}
+
+fn dropped_as_text(lines: u64) -> String {
+    format!("WARN dropped {lines} log lines because standard error was not being read\n")
+}
+
+fn dropped_as_json(lines: u64) -> String {
+    let message = "dropped log lines because standard error was not being read";
+    let fields = serde_json::json!({ "message": message, "lines": lines });
+    format!("{}\n", serde_json::json!({ "level": "WARN", "fields": fields }))
+}
+
+struct QueuedLines;
+
+impl MakeWriter<'_> for QueuedLines {
+    type Writer = Line;
+
+    fn make_writer(&self) -> Line {
+        Line { flush: false }
+    }
+
+    /// An error may be the last line before the process exits.
+    fn make_writer_for(&self, metadata: &Metadata<'_>) -> Line {
+        Line { flush: *metadata.level() == Level::ERROR }
+    }
+}
+
+struct Line {
+    flush: bool,
+}
+
+impl Write for Line {
+    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        if let Some(queue) = QUEUE.get() {
+            queue.push(line);
+        }
+        if self.flush {
+            flush();
+        }
+        Ok(line.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
 }

@@ -4,6 +4,7 @@ mod args;
 mod check;
 mod http;
 mod latency_buckets;
+mod log_queue;
 mod logs;
 mod recover;
 mod replica_health;
@@ -11,4 +12,3 @@ mod run_cluster;
 mod run_node;
 
 pub use args::run;
-pub use http::{render, serve};

@@ -89,7 +89,7 @@ pub fn start(mut args: StartArgs) -> i32 {
 }
 
 pub(super) fn refuse(sentence: &str) -> i32 {
-    eprintln!("millrace: {sentence}");
+    logs::print_message(sentence);
     1
 }
 
@@ -163,7 +163,7 @@ fn run(config: NodeConfig) -> Result<(), String> {
     share_descriptors(&context, &options);
     if let Some(listen) = metrics_listen {
         let address = resolve(&listen)?;
-        http::serve(address, context.metrics.clone(), context.ready.clone())?;
+        http::serve(address, context.clone())?;
     }
     let shared = context.clone();
     shards::run(options, move |shard| node::shard_main(shard, shared.clone()))
@@ -231,7 +231,7 @@ fn check_addresses(config: &NodeConfig) -> Result<(), String> {
             }
             if !said && started.elapsed() > LEFTOVER_SOCKETS_MAX / 10 {
                 said = true;
-                eprintln!("millrace: {} is in use; waiting for it", listener.address);
+                logs::print_message(&format!("{} is in use; waiting for it", listener.address));
             }
             std::thread::sleep(std::time::Duration::from_millis(5));
         }
@@ -261,12 +261,13 @@ fn announce(context: &NodeContext) {
         false => address.to_string(),
     };
     let addresses: Vec<String> = bound.iter().map(|(_, address)| reachable(address)).collect();
-    println!(
-        "millrace is ready: bootstrap.servers={} data={} shards={}",
+    let line = format!(
+        "millrace is ready: bootstrap.servers={} data={} shards={}\n",
         addresses.join(","),
         context.config.data_dir.display(),
         context.metrics.shards.len(),
     );
+    logs::print_output(line);
 }
 
 /// Takes the directory for this process; the lock ends with the process.

@@ -76,6 +76,11 @@ impl Node {
         Starting(Some(command.spawn().expect("the binary runs")))
     }
 
+    /// Runs this command with the output that it names; the node will listen at `address`.
+    pub fn unobserved(mut command: Command, address: String) -> Node {
+        Node { child: command.spawn().expect("the binary runs"), address, line: String::new() }
+    }
+
     fn launch(mut command: Command, stderr: Stdio) -> Node {
         let command = command.stdout(Stdio::piped()).stderr(stderr);
         Node::ready(command.spawn().expect("the binary runs"))

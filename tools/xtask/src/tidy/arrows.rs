@@ -11,12 +11,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Crate and those of our crates that it may use. What is absent here is not an accident: `server` does not know what
 /// a partition is, `storage` knows neither topics nor Raft, `raft_group` no sockets, `protocol` never sees one.
-const ARROWS: [(&str, &[&str]); 18] = [
+const ARROWS: [(&str, &[&str]); 19] = [
     ("runtime", &[]),
     ("protocol", &[]),
     ("record", &[]),
     ("config", &[]),
     ("coordinator", &[]),
+    ("http_server", &[]),
     ("checker", &[]),
     ("xtask", &[]),
     ("server", &["protocol", "runtime"]),
@@ -40,6 +41,7 @@ const ARROWS: [(&str, &[&str]); 18] = [
             "raft_group",
             "config",
             "coordinator",
+            "http_server",
             "cli",
         ],
     ),
@@ -80,6 +82,8 @@ const SHARD_CRATES: [&str; 10] = [
     "coordinator",
     "broker",
 ];
+/// The one crate that may bring another executor: it runs on a side thread and depends on no shard crate.
+const SIDE_THREAD: &str = "http_server";
 const OTHER_EXECUTORS: [&str; 3] = ["tokio", "async-std", "smol"];
 
 fn members(metadata: &Metadata) -> Vec<&Package> {
@@ -142,14 +146,14 @@ pub fn no_tokio_in_a_shard(tree: &Tree) -> Result<Findings> {
     Ok(findings)
 }
 
-/// Everything that is linked when `from` is, in the features that the workspace resolves.
+/// Everything that is linked when `from` is, apart from the side thread, in the features that the workspace resolves.
 fn reachable(metadata: &Metadata, from: &PackageId) -> Result<BTreeSet<PackageId>> {
     let nodes = &metadata.resolve.as_ref().context("cargo metadata without a resolution")?.nodes;
     let nodes: BTreeMap<&PackageId, _> = nodes.iter().map(|node| (&node.id, node)).collect();
     let mut seen = BTreeSet::new();
     let mut open = vec![from];
     while let Some(id) = open.pop() {
-        if !seen.insert(id.clone()) {
+        if metadata[id].name.as_str() == SIDE_THREAD || !seen.insert(id.clone()) {
             continue;
         }
         let node = nodes.get(id).context("a package that is not resolved")?;

@@ -1,0 +1,29 @@
+//! Bounds on what HTTP clients can take from the process.
+
+use std::time::Duration;
+
+/// Bounds of one HTTP listener.
+#[derive(Clone, Copy, Debug)]
+pub struct Limits {
+    /// Open connections. One more closes the connection that has been idle longest, so that idle
+    /// clients cannot lock out a health probe.
+    pub connections_max: usize,
+    /// Request line and headers; a larger head gets status 431. At least 8 KiB.
+    pub head_bytes_max: usize,
+    /// A larger body gets status 413.
+    pub body_bytes_max: usize,
+    /// A connection is closed this long after it was accepted or its last request head arrived.
+    /// That bounds slow requests, unread responses and idle connections alike.
+    pub connection_timeout: Duration,
+}
+
+impl Default for Limits {
+    fn default() -> Limits {
+        Limits {
+            connections_max: 32,
+            head_bytes_max: 16 << 10,
+            body_bytes_max: 64 << 10,
+            connection_timeout: Duration::from_secs(30),
+        }
+    }
+}

@@ -1,0 +1,65 @@
+//! The side thread and its accept loop.
+
+use std::cell::Cell;
+use std::io;
+use std::rc::Rc;
+use std::time::Duration;
+
+use tokio::net::TcpListener;
+use tokio::task::{JoinHandle, LocalSet, spawn_local, yield_now};
+use tokio::time::{Instant, sleep};
+
+use crate::connection::{self, LastActive};
+use crate::{Handler, Limits};
+
+/// Pause after a failed accept, which usually means that the process is out of descriptors.
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
+
+/// Serves `listener` on a new thread until the process exits.
+///
+/// # Errors
+/// If the operating system refuses the thread or its event loop.
+pub fn serve(
+    listener: std::net::TcpListener,
+    limits: Limits,
+    handler: impl Handler,
+) -> io::Result<()> {
+    let executor = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    listener.set_nonblocking(true)?;
+    let listener = {
+        let _context = executor.enter();
+        TcpListener::from_std(listener)?
+    };
+    let run =
+        move || LocalSet::new().block_on(&executor, run_accept_loop(listener, limits, handler));
+    std::thread::Builder::new().name("http".into()).spawn(run).map(drop)
+}
+
+async fn run_accept_loop(listener: TcpListener, limits: Limits, handler: impl Handler) {
+    let handler = Rc::new(handler);
+    let mut open: Vec<(LastActive, JoinHandle<()>)> = Vec::new();
+    loop {
+        let stream = match listener.accept().await {
+            Ok((stream, _)) => stream,
+            Err(error) => {
+                tracing::debug!(%error, "failed to accept an HTTP connection");
+                sleep(ACCEPT_BACKOFF).await;
+                continue;
+            }
+        };
+        open.retain(|(_, task)| !task.is_finished());
+        if open.len() >= limits.connections_max
+            && let Some(idlest) = (0..open.len()).min_by_key(|at| open[*at].0.get())
+        {
+            open.remove(idlest).1.abort();
+        }
+        let last_active = Rc::new(Cell::new(Instant::now()));
+        let (handler, active) = (handler.clone(), last_active.clone());
+        let task =
+            spawn_local(async move { connection::run(stream, &*handler, limits, active).await });
+        open.push((last_active, task));
+        // Requests that queued up while the process was paused are served before further accepts
+        // can evict their connections.
+        yield_now().await;
+    }
+}

@@ -1,0 +1,99 @@
+//! The HTTP server against clients that are slow, large, many or gone.
+#![allow(
+    clippy::disallowed_methods,
+    clippy::disallowed_types,
+    reason = "the server under test lives outside the runtime"
+)]
+
+use std::io::{Read, Write};
+use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::time::Duration;
+
+use http_server::{Handler, Limits, Request, Response};
+
+struct Echo;
+
+impl Handler for Echo {
+    async fn respond(&self, request: Request) -> Response {
+        Response::new(format!("{} {}", request.uri().path(), request.body().len()).into())
+    }
+}
+
+fn start(limits: Limits) -> SocketAddr {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap();
+    http_server::serve(listener, limits, Echo).unwrap();
+    address
+}
+
+fn send(address: SocketAddr, request: &str) -> TcpStream {
+    let mut stream = TcpStream::connect(address).unwrap();
+    stream.set_read_timeout(Some(Duration::from_secs(25))).unwrap();
+    // The server may reject an oversized request before all of it is written.
+    let _ = stream.write_all(request.as_bytes());
+    stream
+}
+
+/// Everything that arrives until the server closes the connection.
+fn until_closed(mut stream: TcpStream) -> String {
+    let mut text = Vec::new();
+    if let Err(error) = stream.read_to_end(&mut text) {
+        assert_eq!(error.kind(), std::io::ErrorKind::ConnectionReset, "the connection stayed open");
+    }
+    String::from_utf8(text).unwrap()
+}
+
+fn assert_serves(address: SocketAddr) {
+    let response = until_closed(send(address, "GET /ready HTTP/1.0\r\n\r\n"));
+    assert!(response.contains(" 200 ") && response.ends_with("/ready 0"), "{response}");
+}
+
+#[test]
+fn a_probe_that_shuts_down_its_sending_side_gets_its_response() {
+    let stream = send(start(Limits::default()), "GET /ready HTTP/1.1\r\nHost: h\r\n\r\n");
+    stream.shutdown(Shutdown::Write).unwrap();
+    assert!(until_closed(stream).ends_with("/ready 0"));
+}
+
+#[test]
+fn probes_that_reset_their_connection_do_no_harm() {
+    let address = start(Limits::default());
+    for request in ["", "GET /rea", "GET /ready HTTP/1.0\r\n\r\n"].repeat(30) {
+        let stream = send(address, request);
+        rustix::net::sockopt::set_socket_linger(&stream, Some(Duration::ZERO)).unwrap();
+    }
+    assert_serves(address);
+}
+
+#[test]
+fn idle_connections_make_room_for_a_new_one() {
+    let address = start(Limits { connections_max: 2, ..Limits::default() });
+    let (oldest, _newer) = (send(address, "GET /"), send(address, "GET /"));
+    assert_serves(address);
+    assert_eq!(until_closed(oldest), "");
+}
+
+#[test]
+fn a_request_that_never_completes_is_closed() {
+    let address =
+        start(Limits { connection_timeout: Duration::from_millis(20), ..Limits::default() });
+    for request in ["", "GET / HTTP/1.1\r\nHo", "POST / HTTP/1.1\r\nContent-Length: 9\r\n\r\nabc"] {
+        assert_eq!(until_closed(send(address, request)), "");
+    }
+}
+
+#[test]
+fn oversized_and_malformed_requests_get_an_error_status() {
+    let address = start(Limits { body_bytes_max: 4, ..Limits::default() });
+    let long_head =
+        format!("GET / HTTP/1.0\r\nX: {}", "x".repeat(Limits::default().head_bytes_max));
+    for (request, status) in [
+        ("POST / HTTP/1.0\r\nContent-Length: 4\r\n\r\nabcd", " 200 "),
+        ("POST / HTTP/1.0\r\nContent-Length: 5\r\n\r\nabcde", " 413 "),
+        (&long_head, " 431 "),
+        ("\0\0\0\x12 not http\r\n\r\n", " 400 "),
+    ] {
+        let response = until_closed(send(address, request));
+        assert!(response.contains(status), "{status}: {response}");
+    }
+}
