@@ -28,7 +28,7 @@ pub const ITEM_HEADER_BYTES: usize = 28;
 pub enum ItemKind {
     /// The body is a record batch, stamped with its base offset and leader epoch.
     Batch,
-    /// The body is the new log start offset (`DeleteRecords`).
+    /// The body is the new log start offset (DeleteRecords, retention).
     LogStart,
 }
 

@@ -15,6 +15,7 @@ mod durability;
 mod failing_disk;
 mod full_disk;
 mod limits;
+mod log_start;
 mod many_connections;
 mod many_partitions;
 mod moving;

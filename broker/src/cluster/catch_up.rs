@@ -87,7 +87,8 @@ impl PartitionCopy {
         PartitionCopy {
             topic: partition.id.topic,
             index: partition.id.index,
-            log_start: state.log_start_offset(),
+            // A sole replica may have decided on a start offset that awaits its checkpoint.
+            log_start: state.log_start_offset().max(partition.log.next_start_offset().min(end)),
             end,
             producers: state.producers.snapshot(end),
         }

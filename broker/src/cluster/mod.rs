@@ -24,6 +24,7 @@ mod change;
 mod cluster_state;
 mod copied;
 mod formation;
+mod leader_log_start;
 mod leaders;
 mod left_over_groups;
 mod link;

@@ -107,7 +107,7 @@ impl Shard {
             return Err(CopyError::TooEarly);
         }
         let began = Instant::now();
-        // Each replica has its own retention: what all others have deleted does not come back.
+        // Records that all other replicas have deleted cannot be repaired.
         if let Some(start) = self.log_start_elsewhere(id).await {
             partition.log.want_start(start);
         }

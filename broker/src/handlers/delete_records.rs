@@ -16,12 +16,11 @@ use protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse, TopicName}
 use super::Call;
 use super::scatter::scatter;
 use crate::error_codes::KafkaCode;
-use crate::shard::LookupError;
 
 /// Answers a request.
 pub async fn handle(call: Call, request: DeleteRecordsRequest) -> DeleteRecordsResponse {
     let image = call.shard.image();
-    let patience = Duration::from_millis(request.timeout_ms.max(0) as u64);
+    let timeout = Duration::from_millis(request.timeout_ms.max(0) as u64);
     let mut wanted: BTreeMap<&TopicName, BTreeMap<i32, i64>> = BTreeMap::new();
     for topic in request.topics.iter().filter(|topic| !topic.partitions.is_empty()) {
         let offsets = topic.partitions.iter().map(|asked| (asked.partition_index, asked.offset));
@@ -50,8 +49,8 @@ pub async fn handle(call: Call, request: DeleteRecordsRequest) -> DeleteRecordsR
     let done = scatter(&call.shard, orders, move |shard, parts| async move {
         // side by side: they share commits
         let moves = parts.into_iter().map(|(place, (id, before))| {
-            let moved = runtime::time::timeout(patience, shard.delete_records(id, before));
-            async move { (place, moved.await.unwrap_or(Err(LookupError::TimedOut))) }
+            let moved = shard.delete_records(id, before, timeout);
+            async move { (place, moved.await) }
         });
         join_all(moves).await
     });
@@ -59,7 +58,7 @@ pub async fn handle(call: Call, request: DeleteRecordsRequest) -> DeleteRecordsR
         let slot = &mut topics[t].partitions[p];
         *slot = match moved {
             Ok(low_watermark) => answer(slot.partition_index, ErrorCode::None, low_watermark),
-            Err(e) => answer(slot.partition_index, e.code(), -1),
+            Err(e) => answer(slot.partition_index, e.cause.code(), e.low_watermark),
         };
     }
     DeleteRecordsResponse::default().with_topics(topics)

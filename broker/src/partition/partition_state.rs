@@ -92,6 +92,8 @@ pub struct PartitionState {
     /// How often leadership was lost, and the high watermark when it last was.
     lost: (u64, i64),
     log_start_offset: i64,
+    /// Highest log start offset applied from the Raft log since the partition was opened.
+    replicated_log_start: i64,
     high_watermark: i64,
     log_end_offset: i64,
     destaged_end: i64,
@@ -122,6 +124,7 @@ impl PartitionState {
             told_epoch: 0,
             lost: (0, 0),
             log_start_offset,
+            replicated_log_start: 0,
             high_watermark: end,
             log_end_offset: end,
             destaged_end: end,
@@ -136,6 +139,11 @@ impl PartitionState {
     /// First offset a reader may ask for.
     pub fn log_start_offset(&self) -> i64 {
         self.log_start_offset
+    }
+
+    /// The log start offset that every replica is known to get from the Raft log.
+    pub fn replicated_log_start(&self) -> i64 {
+        self.replicated_log_start
     }
 
     /// First offset that is not committed.
@@ -254,6 +262,7 @@ impl PartitionState {
     /// An entry of the Raft log moves the log start: whoever asked for it hears.
     pub fn commit_log_start(&mut self, to: i64) {
         self.advance_log_start(to);
+        self.replicated_log_start = self.replicated_log_start.max(to);
         self.waiters.log_start_moved(to);
     }
 

@@ -164,10 +164,11 @@ fn a_deletion_of_records_that_waits_while_its_partition_moves_away_is_not_acknow
         bench.join_a_cluster();
         bench.write(0, 1_000).await;
         let id = PartitionId { topic: TOPIC, index: 0 };
-        let mut deletion = Box::pin(bench.shard.delete_records(id, 1));
+        let mut deletion =
+            Box::pin(bench.shard.delete_records(id, 1, std::time::Duration::from_secs(60)));
         assert!(poll_fn(|cx| Poll::Ready(deletion.as_mut().poll(cx).is_pending())).await);
         bench.change(&moved_away()).await;
-        assert_eq!(deletion.await.map_err(|e| e.code()), Err(ErrorCode::NotLeaderOrFollower));
+        assert_eq!(deletion.await.map_err(|e| e.cause.code()), Err(ErrorCode::NotLeaderOrFollower));
     });
 }
 

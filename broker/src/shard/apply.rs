@@ -95,6 +95,7 @@ fn apply_item(shard: &Rc<Shard>, partition: &Rc<Partition>, item: Item, early: b
             if !runtime::mutant::is("deletion-forgotten") {
                 partition.log.delete_before(to);
             }
+            shard.retention.log_start_moved(partition.id);
             true
         }
     }

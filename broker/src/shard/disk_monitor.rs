@@ -102,7 +102,7 @@ fn tell_all(shard: &Rc<Shard>, full: bool, scarce: bool) {
             there.disk_scarce.set(scarce);
             if full {
                 there.destage_is_stuck();
-                there.became_full.notify_waiters();
+                there.retention.check_now();
             }
         });
     }

@@ -1,16 +1,13 @@
-//! Questions about offsets of partitions of this shard, and moving a log's start.
+//! Questions about offsets of partitions of this shard.
 //!
 //! Lives on: the shard that owns the partitions. Source: Kafka's `Partition.fetchOffsetForTimestamp`,
-//! `lastOffsetForLeaderEpoch`, `deleteRecordsOnLeader`.
+//! `lastOffsetForLeaderEpoch`.
 
 use std::rc::Rc;
 
-use config::TopicConfig;
-
 use super::{Partition, Shard};
-use crate::entry::{self, ItemKind};
 use crate::ids::PartitionId;
-use crate::partition::{ActiveProducer, PartitionState, ProduceJoin, ProduceTicket};
+use crate::partition::{ActiveProducer, PartitionState};
 
 /// Special timestamps of ListOffsets.
 pub mod timestamp {
@@ -136,38 +133,6 @@ impl Shard {
         Ok(state.producers.active())
     }
 
-    /// Moves the log start to `before` (-1: the high watermark) and returns the new log start once that is durable.
-    ///
-    /// # Errors
-    /// [`LookupError`].
-    pub async fn delete_records(
-        self: &Rc<Self>,
-        id: PartitionId,
-        before: i64,
-    ) -> Result<i64, LookupError> {
-        let join = ProduceJoin::new();
-        let (partition, to) = loop {
-            let partition = self.known(id)?;
-            match self.propose_log_start(&partition, before, &join) {
-                Ok(Some(to)) => break (partition, to),
-                Ok(None) => self.raft.window_closed().await,
-                // No client asks again after this, and the log may be longer at a successor that is not known yet.
-                Err(LookupError::OutOfRange) if !self.still_leads(id).await => {
-                    return Err(LookupError::NotLeader);
-                }
-                Err(error) => return Err(error),
-            }
-        };
-        let tenure = partition.state.borrow().tenure();
-        // also ends when the lead is lost or the partition goes
-        join.done().await;
-        let is_the_same = Rc::ptr_eq(&self.known(id)?, &partition);
-        match is_the_same && partition.state.borrow().tenure() == tenure {
-            true => Ok(to),
-            false => Err(LookupError::NotLeader),
-        }
-    }
-
     /// Whether a majority says that this node leads the group of a partition; costs a round of heartbeats.
     pub(crate) async fn still_leads(&self, id: PartitionId) -> bool {
         if self.cluster().is_none() {
@@ -180,62 +145,12 @@ impl Shard {
         }
     }
 
-    fn known(&self, id: PartitionId) -> Result<Rc<Partition>, LookupError> {
+    pub(super) fn known(&self, id: PartitionId) -> Result<Rc<Partition>, LookupError> {
         self.partition(id).ok_or_else(|| match self.is_elsewhere(id) {
             true => LookupError::NotLeader,
             false => LookupError::UnknownPartition,
         })
     }
-
-    /// The log start that will stand in the Raft log; none if there is no room in the window now.
-    ///
-    /// Also where the log starts behind `before` already: retention may have moved it, which a crash undoes.
-    fn propose_log_start(
-        &self,
-        partition: &Rc<Partition>,
-        before: i64,
-        join: &Rc<ProduceJoin>,
-    ) -> Result<Option<i64>, LookupError> {
-        let mut state = partition.state.borrow_mut();
-        if !state.takes_batches() {
-            return Err(LookupError::NotLeader);
-        }
-        if !may_delete(&state.config) {
-            return Err(LookupError::PolicyViolation);
-        }
-        let to = if before == -1 { state.high_watermark() } else { before };
-        if to < 0 || to > state.high_watermark() {
-            return Err(LookupError::OutOfRange);
-        }
-        let to = to.max(state.log_start_offset());
-        if to == 0 {
-            return Ok(Some(to));
-        }
-        match self.bind_metadata(partition, state.group) {
-            Ok(true) => {}
-            Ok(false) => return Ok(None),
-            Err(_) => return Err(LookupError::NotLeader),
-        }
-        let header = entry::item_header(ItemKind::LogStart, false, partition.id, 8);
-        let body = to.to_le_bytes();
-        let group = state.group;
-        let placed = self
-            .raft
-            .open_window(group, raft_group::Durability::Disk)
-            .map(|mut window| window.append_all(&[&header, &body]).is_ok());
-        match placed {
-            Ok(true) => {
-                state.waiters.wait_log_start(to, ProduceTicket::take(join));
-                Ok(Some(to))
-            }
-            Ok(false) | Err(raft_group::ProposeError::Backlog { .. }) => Ok(None),
-            Err(_) => Err(LookupError::NotLeader),
-        }
-    }
-}
-
-fn may_delete(config: &TopicConfig) -> bool {
-    !config.cleanup_policy.compact || config.cleanup_policy.delete
 }
 
 fn check_epoch(state: &PartitionState, current_leader_epoch: i32) -> Result<(), LookupError> {
@@ -304,7 +219,8 @@ mod tests {
             bench.change(&records).await;
             let moved = shard.image().index;
             bench.run_until(|| bench.leads(0)).await;
-            assert_eq!(bench.run_with(shard.delete_records(PARTITION, 1)).await, Ok(1));
+            let deletion = shard.delete_records(PARTITION, 1, std::time::Duration::from_secs(60));
+            assert_eq!(bench.run_with(deletion).await, Ok(1));
             assert_eq!(shard.cluster().unwrap().bound_metadata(group), moved);
         });
     }

@@ -20,6 +20,7 @@ mod destage;
 mod disk_monitor;
 mod hosting;
 mod leadership;
+mod log_start;
 mod lookups;
 mod metadata_writer;
 mod pace;
@@ -58,6 +59,7 @@ pub use apply::Applier;
 pub(crate) use disk_monitor::start as watch_disk;
 pub(crate) use hosting::{host_name, replica_of};
 pub(crate) use leadership::node_of;
+pub use log_start::DeleteRecordsError;
 pub use lookups::{FoundOffset, LookupError, timestamp};
 pub use metadata_writer::{Change, ChangeError, METADATA_SHARD, MetadataWriter};
 pub(crate) use router::to_its_end;
@@ -70,6 +72,7 @@ use destage::Destage;
 use patience::Patience;
 use refused::RefusedBatches;
 pub(crate) use refused::Unplaced;
+use retention::RetentionQueue;
 pub(crate) use segments::RecoveredLog;
 
 use leadership::HeldGroup;
@@ -133,8 +136,8 @@ pub struct Shard {
     pub disk_full: Cell<bool>,
     /// Replicas take small entries only while this is set.
     pub disk_scarce: Cell<bool>,
-    /// That begins.
-    became_full: Notify,
+    /// Work for the retention task.
+    retention: RetentionQueue,
     /// Shard 0 was told that the WAL here has no space.
     wal_full_told: Seldom,
     /// On shard 0: a write has found no space since the last look at it.
@@ -230,7 +233,7 @@ impl Shard {
             admin: Admin::default(),
             disk_full: Cell::new(false),
             disk_scarce: Cell::new(false),
-            became_full: Notify::new(),
+            retention: RetentionQueue::default(),
             wal_full_told: Seldom::default(),
             space_refused: Cell::new(false),
             groups: Groups::default(),

@@ -1,51 +1,132 @@
-//! Deleting what is too old or too much, and forgetting silent producers.
+//! Retention: advances log start offsets, deletes the segments before them, and expires producers.
 //!
-//! Lives on: every shard, one background task, every `log.retention.check.interval.ms`. What is to go goes after the next
-//! checkpoint, which says where the log begins then. Deleting a segment is a rename; its bytes are freed slowly afterwards,
-//! so produce latency never shows it.
+//! Lives on: every shard, one background task. It checks all partitions every
+//! `log.retention.check.interval.ms`, and a single partition as soon as its log start offset moves.
+//!
+//! Only the leader applies `retention.ms` and `retention.bytes`. It proposes the new log start
+//! offset through the Raft log (`log_start.rs`), and every replica deletes its own segments before
+//! that offset, so a new leader never serves records that its predecessor had purged. A sole replica
+//! skips the Raft log and records the offset in its checkpoint, which works without any free space.
 
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
+use runtime::sync::Notify;
 use runtime::task::{self, Class};
-use runtime::time;
+use runtime::time::{self, Instant};
 use storage::log::LogError;
 
 use super::{Partition, Shard};
+use crate::ids::PartitionId;
 
-/// What DeleteRecords or a lower limit let go on a full disk goes after so long at most.
-const INTERVAL_ON_A_FULL_DISK: Duration = Duration::from_secs(10);
+/// Longest interval between checks while the disk is full.
+const FULL_DISK_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Work that the retention task does ahead of its next periodic check.
+#[derive(Default)]
+pub(super) struct RetentionQueue {
+    /// Partitions whose log start offset moved; bounded by the partitions of the shard.
+    moved: RefCell<BTreeSet<PartitionId>>,
+    check_requested: Cell<bool>,
+    wake: Notify,
+}
+
+impl RetentionQueue {
+    /// Schedules the deletion of the segments before a partition's new log start offset.
+    pub fn log_start_moved(&self, partition: PartitionId) {
+        self.moved.borrow_mut().insert(partition);
+        self.wake.notify_one();
+    }
+
+    /// Requests a check of all partitions.
+    pub fn check_now(&self) {
+        self.check_requested.set(true);
+        self.wake.notify_one();
+    }
+}
 
 impl Shard {
     /// Starts the background task.
     pub(super) fn run_retention(self: &Rc<Self>) {
-        let shard = self.clone();
-        let run = async move {
-            loop {
-                shard.retention_is_due().await;
-                let waiting = shard.retain_all(shard.owned()).await;
-                if !waiting.is_empty() {
-                    // another one may have come since
-                    shard.destage.owe_checkpoint();
-                    shard.destage.next_checkpoint().await;
-                    shard.retain_all(waiting).await;
-                }
+        task::spawn(Class::Background, self.clone().run_retention_loop()).detach();
+    }
+
+    async fn run_retention_loop(self: Rc<Self>) {
+        let mut last_check = Instant::now();
+        loop {
+            let mut interval = self.node.config.retention_check_interval;
+            if self.disk_full.get() {
+                interval = interval.min(FULL_DISK_INTERVAL);
             }
-        };
-        task::spawn(Class::Background, run).detach();
-    }
-
-    /// Returns after `log.retention.check.interval.ms`; at once when the disk becomes full, and soon again while it is: space
-    /// that may go is what everybody waits for.
-    async fn retention_is_due(&self) {
-        let mut interval = self.node.config.retention_check_interval;
-        if self.disk_full.get() {
-            interval = interval.min(INTERVAL_ON_A_FULL_DISK);
+            let wait = interval.saturating_sub(last_check.elapsed());
+            let timed_out = time::timeout(wait, self.retention.wake.notified()).await.is_err();
+            task::yield_now().await;
+            let moved = self.retention.moved.take();
+            let requested = self.retention.check_requested.take();
+            if timed_out || requested || last_check.elapsed() >= interval {
+                self.advance_log_starts().await;
+                self.trim_logs(self.owned()).await;
+                last_check = Instant::now();
+            } else if self.is_settled() {
+                // Entries replayed during the start are left to the first periodic check.
+                let moved = moved.into_iter().filter_map(|id| self.partition(id));
+                self.trim_logs(moved.collect()).await;
+            }
         }
-        let _ = time::timeout(interval, self.became_full.notified()).await;
     }
 
-    /// Applies retention; returns the partitions of which more goes after the next checkpoint, which is owed then.
+    /// Applies `retention.ms` and `retention.bytes` to all partitions.
+    async fn advance_log_starts(self: &Rc<Self>) {
+        let mut followed = Vec::new();
+        for partition in self.owned() {
+            let expired = self.retention_start(&partition).await;
+            if self.is_sole_replica(partition.id) {
+                expired.into_iter().for_each(|start| partition.log.want_start(start));
+            } else if partition.state.borrow().leads {
+                self.replicate_log_start(&partition, expired.unwrap_or(0)).await;
+            } else if expired.is_some() || (self.disk_full.get() && partition.log.bytes() > 0) {
+                followed.push(partition);
+            }
+            task::yield_now().await;
+        }
+        self.adopt_leaders_log_starts(followed).await;
+    }
+
+    /// The log start offset that retention calls for, if a segment has expired.
+    async fn retention_start(&self, partition: &Partition) -> Option<i64> {
+        if partition.begins.get() {
+            return None;
+        }
+        let start = partition.log.retention_start(self.clock_ms()).await;
+        start.inspect_err(|error| warn_not_deleted(partition, error)).ok().flatten()
+    }
+
+    /// Whether no other node has the partition or is receiving it.
+    fn is_sole_replica(&self, id: PartitionId) -> bool {
+        let image = self.image();
+        let is_alone = |group| *image.voters(group) == [image.node];
+        image.move_of(id).is_none() && image.group_of(id).is_some_and(is_alone)
+    }
+
+    /// Deletes the segments before the log start offsets, waiting for a checkpoint where needed.
+    async fn trim_logs(self: &Rc<Self>, partitions: Vec<Rc<Partition>>) {
+        let waiting = self.retain_all(partitions).await;
+        if waiting.is_empty() {
+            return;
+        }
+        // Producers are waiting for the space, so a full disk does not wait for the interval.
+        let is_urgent = self.disk_full.get() && self.is_settled();
+        if !is_urgent || self.clone().checkpoint_now().await.is_err() {
+            // A checkpoint that ended during the pass has cleared the request.
+            self.destage.owe_checkpoint();
+            self.destage.next_checkpoint().await;
+        }
+        self.retain_all(waiting).await;
+    }
+
+    /// Returns the partitions that have more segments to delete after the next checkpoint.
     async fn retain_all(self: &Rc<Self>, partitions: Vec<Rc<Partition>>) -> Vec<Rc<Partition>> {
         let mut waiting = Vec::new();
         for partition in partitions {
@@ -57,25 +138,29 @@ impl Shard {
         waiting
     }
 
-    /// The partition begins where its segments do: a checkpoint knows that retention takes some, or they are found gone.
+    /// Adopts the start offset of the partition's log, which a checkpoint or missing files may have
+    /// advanced, and drops the cached batches before it.
     pub(crate) fn follow_log_start(&self, partition: &Partition) {
         let start = partition.log.log_start_offset();
         let mut state = partition.state.borrow_mut();
         if start > state.log_start_offset() {
             state.advance_log_start(start);
-            let freed = state.tail.trim(start);
-            drop(state);
-            self.tail_shrank(freed);
         }
+        // Segments have no gaps: deleted batches that are not flushed yet must still be written.
+        let flushed = start.min(state.destaged_end());
+        let freed = state.tail.trim(flushed);
+        drop(state);
+        self.tail_shrank(freed);
     }
 
-    /// Applies retention to one partition; whether more goes after the next checkpoint.
+    /// Deletes the segments before a partition's log start offset and expires its producers. Returns
+    /// whether more segments can be deleted after the next checkpoint.
     pub(super) async fn retain(self: &Rc<Self>, partition: &Rc<Partition>) -> bool {
         if partition.begins.get() {
             return false;
         }
         let now_ms = self.clock_ms();
-        let retained = partition.log.retain(now_ms).await;
+        let retained = partition.log.delete_segments(now_ms).await;
         self.repair_if_damaged(partition);
         let _turn = self.maintenance.acquire(1).await;
         let mut waits = false;
@@ -85,10 +170,7 @@ impl Shard {
                 self.follow_log_start(partition);
                 waits = retained.waits_for_checkpoint;
             }
-            Err(LogError::Deleted { .. }) => {}
-            Err(error) => {
-                tracing::warn!(partition = ?partition.id, %error, "old segments stay for now");
-            }
+            Err(error) => warn_not_deleted(partition, &error),
         }
         let expired = self.settings().producer_id_expiration.as_millis();
         let before = now_ms.saturating_sub(i64::try_from(expired).unwrap_or(i64::MAX));
@@ -102,6 +184,12 @@ impl Shard {
             tracing::debug!(partition = ?partition.id, %error, "an idle log keeps its files open");
         }
         waits
+    }
+}
+
+fn warn_not_deleted(partition: &Partition, error: &LogError) {
+    if !matches!(error, LogError::Deleted { .. }) {
+        tracing::warn!(partition = ?partition.id, %error, "failed to delete old segments; will retry");
     }
 }
 
@@ -145,11 +233,14 @@ mod tests {
             let mut compaction = Box::pin(partition.log.compact(0, i64::MAX, 1 << 20));
             assert!(waits(&mut compaction).await);
             let patience = Duration::from_secs(60);
+            let checked = time::timeout(patience, shard.advance_log_starts()).await;
+            checked.expect("it does not wait");
             let retained = time::timeout(patience, shard.retain(partition)).await;
             assert!(!retained.expect("it does not wait"), "the log has its turn later");
             let checkpoint = time::timeout(patience, shard.clone().checkpoint_now());
             checkpoint.await.expect("nothing is in its way").expect("it is written");
             compaction.await.expect("it goes on");
+            shard.advance_log_starts().await;
             let waits = shard.retain(partition).await;
             assert!(waits, "all of it is old: it goes after the next checkpoint");
         });

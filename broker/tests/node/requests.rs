@@ -1,6 +1,7 @@
 //! Requests as a client library would not send them, and the codes that come back.
 
 use client::Connection;
+use protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
@@ -69,6 +70,26 @@ pub fn fetch(topic: &str, partitions: std::ops::Range<i32>) -> FetchRequest {
         .with_topic(name(topic))
         .with_partitions(partitions.map(partition).collect());
     FetchRequest::default().with_max_bytes(i32::MAX).with_session_epoch(-1).with_topics(vec![topic])
+}
+
+/// Deletes the records before `offset`. Returns each partition's error and low watermark.
+pub fn delete_records(
+    connection: &mut Connection,
+    topic: &str,
+    partitions: impl IntoIterator<Item = i32>,
+    offset: i64,
+    timeout_ms: i32,
+) -> Vec<(ErrorCode, i64)> {
+    let before =
+        |index| DeleteRecordsPartition::default().with_partition_index(index).with_offset(offset);
+    let topic = DeleteRecordsTopic::default()
+        .with_name(name(topic))
+        .with_partitions(partitions.into_iter().map(before).collect());
+    let request =
+        DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(timeout_ms);
+    let response = connection.call(&request).expect("a response");
+    let results = response.topics[0].partitions.iter();
+    results.map(|result| (known(result.error_code), result.low_watermark)).collect()
 }
 
 /// Types of resources that have configs.

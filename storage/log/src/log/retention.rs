@@ -1,12 +1,14 @@
 //! Deleting old segments (`UnifiedLog.deleteOldSegments` of Kafka).
 //!
-//! A segment goes when it lies before the log start offset, when the log without it still has
-//! `retention.bytes`, or when its largest timestamp is older than `retention.ms`; always from the
-//! oldest on, and the active segment only after a new one was begun.
+//! Two steps, so that replicas can agree on the log start offset in between:
 //!
-//! In two steps: a log start is wanted first, and segments go once a durable checkpoint has it. So a crash brings back
-//! no log start that is older than one that was told to clients. Deleting is a rename; the bytes go later, slowly
-//! (`reaper`).
+//! 1. [`Log::retention_start`] applies `retention.bytes` and `retention.ms` to whole segments, oldest
+//!    first, and returns the log start offset that they call for. It changes nothing.
+//! 2. [`Log::delete_segments`] deletes the segments that lie wholly before the log start offset, once
+//!    a durable checkpoint has that offset. The active segment is rolled first.
+//!
+//! A crash therefore never restores a log start offset whose segments are gone. Deleting is a
+//! rename; the `reaper` frees the bytes later.
 
 use super::error::LogError;
 use super::file_names::FileKind;
@@ -33,24 +35,44 @@ struct Candidate {
 }
 
 impl Log {
-    /// Deletes the segments that the settings and the log start offset no longer want, as far as the
-    /// last checkpoint ([`Log::mark_checkpointed`]) knows that the log begins behind them; the next one
-    /// will know it of the others.
+    /// Both steps of retention, for a log that decides its start offset alone. The new start offset
+    /// takes effect with the next checkpoint.
     pub async fn retain(&self, now_ms: i64) -> Result<Retained, LogError> {
-        if self.has_nothing_to_delete(now_ms) {
-            let log_start_offset = self.log_start_offset();
-            return Ok(Retained { log_start_offset, ..Retained::default() });
+        if let Some(start) = self.retention_start(now_ms).await? {
+            self.want_start(start);
         }
-        let log_start_offset = self.log_start_offset();
-        let Some(_maintenance) = self.maintenance.try_acquire(1) else {
-            // It is being compacted, which may take minutes: others do not wait for that.
-            return Ok(Retained { log_start_offset, ..Retained::default() });
-        };
+        self.delete_segments(now_ms).await
+    }
+
+    /// The log start offset that `retention.bytes` and `retention.ms` call for, if a segment has expired.
+    pub async fn retention_start(&self, now_ms: i64) -> Result<Option<i64>, LogError> {
+        if !self.inner.borrow().may_have_expired(now_ms) {
+            return Ok(None);
+        }
+        // Compaction may take minutes, and other logs must not wait for it.
+        let Some(_maintenance) = self.maintenance.try_acquire(1) else { return Ok(None) };
         self.largest_timestamps().await?;
+        let _permit = self.lock().await?;
+        self.prepare().await?;
+        let inner = self.inner.borrow();
+        let candidates = inner.candidates(now_ms);
+        let live = &candidates[inner.count_before_start(&candidates)..];
+        Ok(live[..inner.count_expired(live, now_ms)].last().map(|last| last.end_offset))
+    }
+
+    /// Deletes the segments before the log start offset that the last checkpoint
+    /// ([`Log::mark_checkpointed`]) no longer needs. The others wait for the next checkpoint.
+    pub async fn delete_segments(&self, now_ms: i64) -> Result<Retained, LogError> {
+        let log_start_offset = self.log_start_offset();
+        let unchanged = Retained { log_start_offset, ..Retained::default() };
+        if !self.inner.borrow().may_have_deletable() {
+            return Ok(unchanged);
+        }
+        let Some(_maintenance) = self.maintenance.try_acquire(1) else { return Ok(unchanged) };
         let permit = self.lock().await?;
         self.prepare().await?;
         let candidates = self.inner.borrow().candidates(now_ms);
-        let mut count = self.inner.borrow().deletable(&candidates, now_ms);
+        let mut count = self.inner.borrow().count_before_start(&candidates);
         if candidates[..count].last().is_some_and(|last| last.is_active) {
             match self.roll(now_ms).await {
                 // the others may be all the space that comes
@@ -61,10 +83,7 @@ impl Log {
         let doomed = &candidates[..count];
         let mut retained = Retained::default();
         let (base, start) = {
-            let mut inner = self.inner.borrow_mut();
-            if let Some(last) = doomed.last() {
-                inner.wanted_start = inner.wanted_start.max(last.end_offset);
-            }
+            let inner = self.inner.borrow();
             (inner.checkpointed_base, inner.checkpointed_start)
         };
         drop(permit);
@@ -87,31 +106,9 @@ impl Log {
         inner.wanted_start = inner.wanted_start.max(offset.min(inner.state.end_offset));
     }
 
-    /// Whether it is clear that nothing goes, without looking at the directory.
-    fn has_nothing_to_delete(&self, now_ms: i64) -> bool {
-        let inner = self.inner.borrow();
-        let state = &inner.state;
-        let active = &state.active;
-        // One that had several segments may have files that were renamed to be deleted when the node ended. A replica that
-        // nobody reads or writes would never find out that its files are gone.
-        let is_replica = inner.config.has_replicas && active.log_bytes > 0;
-        if !inner.tidied && (state.closed_bytes > 0 || active.base_offset > 0 || is_replica) {
-            return false;
-        }
-        if active.log_bytes == 0 && state.closed_bytes == 0 {
-            return true;
-        }
-        let config = &inner.config;
-        let by_size = config.delete
-            && config.retention_bytes >= 0
-            && state.closed_bytes + u64::from(active.log_bytes) > config.retention_bytes as u64;
-        let unlimited = !config.delete || config.retention_ms < 0;
-        let only_active = state.closed_bytes == 0;
-        let active_is_young =
-            now_ms.saturating_sub(active.max_timestamp.timestamp) <= config.retention_ms;
-        !by_size
-            && (unlimited || (only_active && active_is_young))
-            && (only_active || state.log_start_offset == 0)
+    /// The log start offset that the next checkpoint will record.
+    pub fn next_start_offset(&self) -> i64 {
+        self.inner.borrow().state_to_keep().log_start_offset
     }
 
     async fn delete_segment(&self, segment: &Candidate) -> Result<(), LogError> {
@@ -137,6 +134,32 @@ impl Log {
 }
 
 impl Inner {
+    /// False if no segment can have expired. Does not need the directory.
+    fn may_have_expired(&self, now_ms: i64) -> bool {
+        let (config, state) = (&self.config, &self.state);
+        let bytes = state.closed_bytes + u64::from(state.active.log_bytes);
+        let by_size = u64::try_from(config.retention_bytes).is_ok_and(|limit| bytes > limit);
+        let active_age_ms = now_ms.saturating_sub(state.active.max_timestamp.timestamp);
+        let by_time = config.retention_ms >= 0
+            && (state.closed_bytes > 0 || active_age_ms > config.retention_ms);
+        config.delete && bytes > 0 && (by_size || by_time)
+    }
+
+    /// False if no file can be due for deletion. Does not need the directory.
+    fn may_have_deletable(&self) -> bool {
+        let state = self.state_to_keep();
+        let has_closed = state.closed_bytes > 0;
+        let has_active = state.active.log_bytes > 0;
+        // The first listing after a start finds files that were renamed for deletion, and tells an
+        // idle replica that its files are missing.
+        let is_replica = self.config.has_replicas && has_active;
+        let needs_listing =
+            !self.tidied && (has_closed || state.active.base_offset > 0 || is_replica);
+        needs_listing
+            || (has_closed && state.log_start_offset > 0)
+            || (has_active && state.log_start_offset >= state.end_offset)
+    }
+
     fn candidates(&self, now_ms: i64) -> Vec<Candidate> {
         let active = &self.state.active;
         let closed = self.closed.as_deref().unwrap_or_default();
@@ -166,16 +189,18 @@ impl Inner {
         candidates
     }
 
-    /// How many of the candidates, from the oldest on, go.
-    fn deletable(&self, candidates: &[Candidate], now_ms: i64) -> usize {
+    /// How many of the oldest candidates lie wholly before the log start offset.
+    fn count_before_start(&self, candidates: &[Candidate]) -> usize {
+        let start = self.state_to_keep().log_start_offset;
+        count_while(candidates, |segment| segment.end_offset <= start)
+    }
+
+    /// How many of the oldest candidates have expired by size or by time.
+    fn count_expired(&self, rest: &[Candidate], now_ms: i64) -> usize {
         let config = &self.config;
-        let before_start = count_while(candidates, |segment| {
-            !segment.is_active && segment.end_offset <= self.state.log_start_offset
-        });
         if !config.delete {
-            return before_start;
+            return 0;
         }
-        let rest = &candidates[before_start..];
         let mut by_size = 0;
         if config.retention_bytes >= 0 {
             let total: u64 = rest.iter().map(|segment| segment.bytes).sum();
@@ -193,7 +218,7 @@ impl Inner {
                 now_ms.saturating_sub(segment.largest_timestamp) > config.retention_ms
             });
         }
-        before_start + by_size + by_time
+        by_size + by_time
     }
 }
 

@@ -1,0 +1,63 @@
+//! Followers ask their leaders for log start offsets that the Raft log does not deliver.
+//!
+//! Lives on: the retention task of every shard. There are two such cases. A follower that is short
+//! of space rejects entries with produced batches, so it never reaches the later entry that would
+//! let it free space. And a leader of an earlier release applies retention without replicating it.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use rpc::{CallError, PeerId};
+
+use super::messages::{LOG_START, decode_call, encode};
+use crate::ids::PartitionId;
+use crate::shard::{Partition, Shard};
+
+/// Concurrent calls to one leader.
+const CALLS_MAX: usize = 32;
+const CALL_TIMEOUT: Duration = Duration::from_secs(2);
+
+impl Shard {
+    /// Schedules the leader's log start offset for the next checkpoint of each partition.
+    pub(crate) async fn adopt_leaders_log_starts(&self, partitions: Vec<Rc<Partition>>) {
+        let mut by_leader: BTreeMap<PeerId, Vec<Rc<Partition>>> = BTreeMap::new();
+        for partition in partitions {
+            if let Some(leader) = self.remote_leader(partition.id) {
+                by_leader.entry(leader).or_default().push(partition);
+            }
+        }
+        let ask_leader = async |(leader, partitions): (PeerId, Vec<Rc<Partition>>)| {
+            for chunk in partitions.chunks(CALLS_MAX) {
+                let calls = chunk.iter().map(|partition| self.adopt_log_start(leader, partition));
+                if join_all(calls).await.contains(&false) {
+                    return;
+                }
+            }
+        };
+        join_all(by_leader.into_iter().map(ask_leader)).await;
+    }
+
+    /// Returns whether the leader responded.
+    async fn adopt_log_start(&self, leader: PeerId, partition: &Partition) -> bool {
+        let Some(cluster) = self.cluster() else { return false };
+        let request = vec![encode(&(partition.id.topic, partition.id.index))];
+        match cluster.peers.call(leader, LOG_START, request, CALL_TIMEOUT).await {
+            Ok(response) => {
+                if let Ok(start) = decode_call(&response) {
+                    partition.log.want_start(start);
+                }
+                true
+            }
+            Err(error) => matches!(error, CallError::Failed(_)),
+        }
+    }
+
+    fn remote_leader(&self, id: PartitionId) -> Option<PeerId> {
+        let image = self.image();
+        let placement = image.placement_by_id(id)?;
+        let leader = placement.leader.filter(|leader| *leader != image.node)?;
+        Some(PeerId { node: leader.0, shard: self.host_on(leader, placement.group)? })
+    }
+}
