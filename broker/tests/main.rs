@@ -26,3 +26,4 @@ mod replication;
 mod restart;
 mod running;
 mod surroundings;
+mod upgrade;

@@ -91,6 +91,8 @@ pub struct NodeConfig {
     pub listeners: Vec<Listener>,
     /// Who decides about metadata, and where nodes meet.
     pub quorum: Quorum,
+    /// Whether a new format version may be finalized without a request.
+    pub auto_finalize_format: bool,
     pub heartbeat_interval: Duration,
     /// A node that is silent for longer is fenced.
     pub session_timeout: Duration,
@@ -167,6 +169,7 @@ impl NodeConfig {
             rack: values.text("broker.rack").filter(|rack| !rack.is_empty()),
             rack_aware_reads: selects_by_rack(&values)?,
             quorum: quorum::resolve(&values, node_id, &listeners)?,
+            auto_finalize_format: values.boolean("millrace.format.auto.finalize"),
             heartbeat_interval: v.millis("broker.heartbeat.interval.ms"),
             session_timeout: v.millis("broker.session.timeout.ms"),
             replica_lag_max: v.millis("replica.lag.time.max.ms"),

@@ -19,9 +19,9 @@ use runtime::task::{self, Class};
 use runtime::time::{Instant, sleep};
 
 use super::Cluster;
-use super::messages::{Join, Known, NOT_CONTROLLER, TURNED_AWAY, decode_call};
+use super::messages::{Join, Known, NOT_CONTROLLER, TURNED_AWAY, decode_extended};
 use crate::ids::{METADATA_GROUP, NodeId};
-use crate::metadata::{Image, MetadataRecord};
+use crate::metadata::{FormatVersion, Image, MetadataRecord};
 use crate::node::{BootError, set_cluster_id};
 use crate::shard::{Change, METADATA_SHARD, Shard, node_of, replica_of};
 
@@ -176,8 +176,18 @@ impl Shard {
     /// Answers a node that does not vote and wants to learn the metadata.
     pub(super) fn take_in(self: &Rc<Self>, body: &Bytes) -> Result<Vec<Bytes>, CallFailure> {
         let refused = |reason: String| CallFailure::new(NOT_CONTROLLER, reason);
-        let join: Join = decode_call(body)?;
+        let (join, supported): (Join, _) = decode_extended(body)?;
         let image = self.metadata_writer().latest();
+        let (supported, finalized) =
+            (supported.unwrap_or(FormatVersion::V1), image.format_version());
+        if supported < finalized {
+            let reason = format!(
+                "the cluster uses format version {finalized} and node {} only supports version \
+                 {supported}; upgrade it",
+                join.node.0
+            );
+            return Err(CallFailure::new(TURNED_AWAY, reason));
+        }
         if let Err(reason) = image.check_directory(join.node, join.directory) {
             return Err(CallFailure::new(TURNED_AWAY, reason));
         }
@@ -265,8 +275,24 @@ mod tests {
 
     use crate::cluster::messages::{Join, TURNED_AWAY, encode};
     use crate::ids::{METADATA_GROUP, NodeId, TopicId};
+    use crate::metadata::{FormatVersion, MetadataRecord};
     use crate::shard::bench::on_a_shard;
     use crate::shard::replica_of;
+
+    #[test]
+    fn a_node_that_is_older_than_the_finalized_format_is_rejected_with_the_remedy() {
+        on_a_shard(|bench| async move {
+            let finalize = MetadataRecord::FinalizeFormat { version: FormatVersion::V2 };
+            bench.shard.metadata_writer().annotate(|image| image.apply(&finalize).is_ok());
+            let (node, directory) = (NodeId(2), TopicId([9; 16]));
+            let join = Join { node, directory, peer: ("h".to_owned(), 1), shards: 1 };
+            let rejected = bench.shard.take_in(&encode(&join)).unwrap_err();
+            assert_eq!(rejected.code, TURNED_AWAY);
+            assert!(rejected.reason.ends_with("only supports version 1; upgrade it"));
+            let current = bench.shard.take_in(&encode(&(join, FormatVersion::V2)));
+            assert_ne!(current.unwrap_err().code, TURNED_AWAY);
+        });
+    }
 
     #[test]
     fn a_node_too_many_is_turned_away_with_what_to_do() {

@@ -23,10 +23,11 @@ use super::Cluster;
 use super::formation::cluster_bytes;
 use super::messages::{
     BEGIN_CHANGE, CHANGE_VOTERS, COMMIT_CHANGE, COMPLETE_COPIES, DESCRIBE_GROUP,
-    DESCRIBE_PARTITION, HAND_OVER, HEARTBEAT, Heartbeat, JOIN, LEADERS, LOG_START,
+    DESCRIBE_PARTITION, FORMAT_SUPPORT, HAND_OVER, HEARTBEAT, Heartbeat, JOIN, LEADERS, LOG_START,
     METADATA_SNAPSHOT, MOVE_PROGRESS, QUORUM, RAFT, READ_BATCHES, SEAL_PARTITIONS, WHO_LEADS,
     decode, encode,
 };
+use super::upgrade::FormatSupport;
 use crate::ids::{METADATA_GROUP, NodeId, RaftGroupId};
 use crate::metadata::{Image, LedGroup, MetadataRecord, NodeLink, hosting_shard};
 use crate::shard::{METADATA_SHARD, Shard, node_of, replica_of};
@@ -131,6 +132,7 @@ impl Handler for Receiver {
                 other if shard.id != METADATA_SHARD => Err(CallFailure::unknown_method(other)),
                 METADATA_SNAPSHOT => Ok(shard.snapshot_metadata()),
                 WHO_LEADS => Ok(vec![encode(&shard.who_leads())]),
+                FORMAT_SUPPORT => Ok(vec![encode(&FormatSupport::of(&shard))]),
                 QUORUM => Ok(vec![encode(&shard.report_quorum())]),
                 CHANGE_VOTERS => shard.take_voter_change(body).await,
                 JOIN => shard.take_in(&body),
@@ -274,7 +276,8 @@ impl Shard {
         }
         for record in self.recovered_metadata(writer.applied_index()) {
             match record {
-                MetadataRecord::RegisterBroker(broker) => {
+                MetadataRecord::RegisterBroker(broker)
+                | MetadataRecord::RegisterController(broker) => {
                     let ((host, port), directory) = (broker.peer, Some(broker.directory.0));
                     nodes.insert(broker.node, NodeAddress { host, port, directory });
                 }

@@ -18,7 +18,8 @@ pub const LEADERS: u16 = 3;
 
 /// Who leads the metadata group? Answers with [`Known`].
 pub const WHO_LEADS: u16 = 1;
-/// A node that does not vote asks the leader to be told about metadata: [`Join`], nothing comes back.
+/// A node that does not vote asks the leader to be told about metadata: [`Join`], extended by the
+/// latest format version that it supports; nothing comes back.
 pub const JOIN: u16 = 2;
 /// A turn to change metadata: nothing, answers with [`Turn`].
 pub const BEGIN_CHANGE: u16 = 3;
@@ -38,6 +39,8 @@ pub const HAND_OVER: u16 = 30;
 pub const QUORUM: u16 = 31;
 /// A voter of the metadata group comes or goes; `voters.rs` has the types.
 pub const CHANGE_VOTERS: u16 = 32;
+/// The format versions that a node supports; `upgrade.rs` has the type of the response.
+pub const FORMAT_SUPPORT: u16 = 90;
 
 /// Of partitions that change their group; `moves/calls.rs` has the types of this and the next three. Which of them are
 /// nearly copied?
@@ -129,6 +132,16 @@ pub fn encode<T: Serialize>(message: &T) -> bytes::Bytes {
 /// A message from its bytes.
 pub fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, BadMessage> {
     postcard::from_bytes(body).map_err(|e| BadMessage(format!("it cannot be decoded: {e}")))
+}
+
+/// A call or response followed by fields that were added later. Older nodes neither send nor read those.
+pub fn decode_extended<T: DeserializeOwned, E: DeserializeOwned>(
+    body: &[u8],
+) -> Result<(T, Option<E>), CallFailure> {
+    match decode_call(body) {
+        Ok((message, extension)) => Ok((message, Some(extension))),
+        Err(_) => Ok((decode_call(body)?, None)),
+    }
 }
 
 /// The same for calls, which are answered.

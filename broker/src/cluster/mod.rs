@@ -7,6 +7,7 @@
 //!   down, and a node of another cluster ends;
 //! - `registration.rs`: a node says who and where it is, and is refused if its id belongs to another directory;
 //! - `voters.rs`: who votes on metadata, changed while the cluster runs; `quorum.rs`: how far each of them is;
+//! - `upgrade.rs`: a format version is finalized once every node supports it;
 //! - `liveness.rs`: heartbeats; who is silent for `broker.session.timeout.ms` is fenced, and unfenced when it is back;
 //! - `change.rs`: how a node that does not lead the metadata group changes metadata;
 //! - `leaders.rs`: who leads which group, told by each leader to all nodes, again and again;
@@ -36,6 +37,7 @@ mod registration;
 mod repair;
 mod replica_reads;
 mod unregistration;
+pub(crate) mod upgrade;
 mod voters;
 
 pub use cluster_state::Cluster;

@@ -17,7 +17,7 @@ use runtime::time::{Instant, sleep};
 
 use super::messages::{JOIN, Join, Known, TURNED_AWAY, WHO_LEADS, decode_call, encode};
 use crate::ids::{METADATA_GROUP, NodeId};
-use crate::metadata::{BrokerRecord, Image, MetadataRecord};
+use crate::metadata::{BrokerRecord, FormatVersion, Image, MetadataRecord};
 use crate::node::BootError;
 use crate::shard::{Change, METADATA_SHARD, Shard, host_name, node_of};
 
@@ -124,7 +124,10 @@ impl Shard {
     async fn join_request(&self) -> Bytes {
         let directory = self.node.identity.get().expect("the data directory is open").directory;
         let (peer, shards) = (self.peer_address().await, self.count as u16);
-        encode(&Join { node: self.node.node_id(), directory, peer, shards })
+        encode(&(
+            Join { node: self.node.node_id(), directory, peer, shards },
+            FormatVersion::LATEST,
+        ))
     }
 
     /// Asks the others who leads, and the leader to be told of metadata. A voter of another cluster ends this node, and

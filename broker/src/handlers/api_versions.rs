@@ -5,17 +5,24 @@ use protocol::api_versions::{Feature, is_software_name, response};
 use protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 
 use super::Call;
+use crate::metadata::FormatVersion;
 
 /// From this version on a client names its software.
 const SOFTWARE_NAME_FROM: i16 = 3;
 
-/// Features of Kafka 4.3 that this node has, at the level it has them. Clients act on
-/// `transaction.version` alone; the others gate APIs that are not advertised.
-pub(super) const FEATURES: &[Feature] =
-    &[Feature { name: "metadata.version", min_level: 7, max_level: 30, finalized_level: 30 }];
-
-/// Finalized features never change while this is the only one.
-const FEATURES_EPOCH: i64 = 0;
+/// The features of this node with their finalized levels. Clients act on `transaction.version`
+/// alone; Kafka's other features gate APIs that are not advertised.
+pub(super) fn features(format: FormatVersion) -> [Feature; 2] {
+    [
+        Feature { name: "metadata.version", min_level: 7, max_level: 30, finalized_level: 30 },
+        Feature {
+            name: FormatVersion::FEATURE,
+            min_level: FormatVersion::V1.0.into(),
+            max_level: FormatVersion::LATEST.0.into(),
+            finalized_level: format.0.into(),
+        },
+    ]
+}
 
 /// Answers a request of a served version.
 pub async fn handle(call: Call, request: ApiVersionsRequest) -> ApiVersionsResponse {
@@ -23,5 +30,7 @@ pub async fn handle(call: Call, request: ApiVersionsRequest) -> ApiVersionsRespo
     if call.version() >= SOFTWARE_NAME_FROM && !names.iter().all(|name| is_software_name(name)) {
         return ApiVersionsResponse::default().with_error_code(ErrorCode::InvalidRequest.code());
     }
-    response(call.version(), FEATURES, FEATURES_EPOCH)
+    // The format version is the only level that changes, and it only grows: it serves as the epoch.
+    let format = call.shard.image().format_version();
+    response(call.version(), &features(format), i64::from(format.0) - 1)
 }

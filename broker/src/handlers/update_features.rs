@@ -1,8 +1,8 @@
 //! UpdateFeatures (key 57): levels of features finalized for the whole cluster (KIP-584, KIP-778).
 //!
-//! A level says what all nodes understand. There is one level that every version of Millrace so far understands, so an
-//! update either asks for what is finalized already or is refused; nothing is recorded. Source of the order of refusals:
-//! Kafka's `FeatureControlManager.updateFeature`.
+//! Only `millrace.format.version` can change, and only upwards; any other update must name the level
+//! that is finalized already. The order of the checks is that of Kafka's
+//! `FeatureControlManager.updateFeature`.
 
 use protocol::messages::update_features_request::FeatureUpdateKey;
 use protocol::messages::update_features_response::UpdatableFeatureResult;
@@ -10,7 +10,10 @@ use protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 use protocol::{ErrorCode, StrBytes};
 
 use super::Call;
-use super::api_versions::FEATURES;
+use super::api_versions::features;
+use crate::cluster::upgrade::{self, Trigger, UpgradeError};
+use crate::metadata::FormatVersion;
+use crate::shard::METADATA_SHARD;
 
 /// The first and the last kind of change that a request names.
 const UPGRADE: i8 = 1;
@@ -20,18 +23,42 @@ const RESULTS_TO: i16 = 1;
 
 /// Answers a request.
 pub async fn handle(call: Call, request: UpdateFeaturesRequest) -> UpdateFeaturesResponse {
-    answer(&request, call.version())
+    let response = answer(&request, call.version(), call.shard.image().format_version());
+    let updates = request.feature_updates.iter();
+    let formats = updates.filter(|update| &*update.feature == FormatVersion::FEATURE);
+    let level = formats.filter_map(|update| u8::try_from(update.max_version_level).ok()).max();
+    let Some(level) = level.filter(|_| response.error_code == 0) else { return response };
+    let trigger = Trigger::Request { validate_only: request.validate_only };
+    let finalize = move |shard| upgrade::finalize(shard, FormatVersion(level), trigger);
+    match call.shard.on(METADATA_SHARD, finalize).await {
+        Ok(()) => response,
+        Err(UpgradeError::Commit(error)) => failure(ErrorCode::NotController, &error.to_string()),
+        Err(error) => {
+            let name = FormatVersion::FEATURE;
+            let reason = format!("Invalid update version {level} for feature {name}: {error}.");
+            failure(ErrorCode::InvalidUpdateVersion, &reason)
+        }
+    }
 }
 
-fn answer(request: &UpdateFeaturesRequest, version: i16) -> UpdateFeaturesResponse {
+fn failure(code: ErrorCode, reason: &str) -> UpdateFeaturesResponse {
+    let message = format!(
+        "The update failed for all features since the following feature had an error: {reason}"
+    );
+    UpdateFeaturesResponse::default()
+        .with_error_code(code.code())
+        .with_error_message(Some(StrBytes::from_string(message)))
+}
+
+/// The response if the upgrades that the request asks for succeed.
+fn answer(
+    request: &UpdateFeaturesRequest,
+    version: i16,
+    format: FormatVersion,
+) -> UpdateFeaturesResponse {
     let updates = &request.feature_updates;
-    if let Some(reason) = updates.iter().find_map(|update| refusal(update, version)) {
-        let message = format!(
-            "The update failed for all features since the following feature had an error: {reason}"
-        );
-        return UpdateFeaturesResponse::default()
-            .with_error_code(ErrorCode::InvalidUpdateVersion.code())
-            .with_error_message(Some(StrBytes::from_string(message)));
+    if let Some(reason) = updates.iter().find_map(|update| refusal(update, version, format)) {
+        return failure(ErrorCode::InvalidUpdateVersion, &reason);
     }
     let result = |update: &FeatureUpdateKey| {
         UpdatableFeatureResult::default()
@@ -45,17 +72,22 @@ fn answer(request: &UpdateFeaturesRequest, version: i16) -> UpdateFeaturesRespon
     UpdateFeaturesResponse::default().with_error_message(None).with_results(results)
 }
 
-/// Why a feature stays at its level; nothing if that is the level asked for.
-fn refusal(update: &FeatureUpdateKey, version: i16) -> Option<String> {
+/// Why a feature stays at its level; nothing if that is the level asked for, or a valid upgrade.
+fn refusal(update: &FeatureUpdateKey, version: i16, format: FormatVersion) -> Option<String> {
     let (name, level) = (&*update.feature, update.max_version_level);
     // Before version 1 a request only says whether it may be a downgrade.
     let is_known_kind = version == 0 || (UPGRADE..=UNSAFE_DOWNGRADE).contains(&update.upgrade_type);
-    let known = FEATURES.iter().find(|feature| feature.name == name);
+    let known = features(format).into_iter().find(|feature| feature.name == name);
     let reason = match known {
         _ if !is_known_kind => "The controller does not support the given upgrade type.".to_owned(),
         _ if level < 0 => "A feature version cannot be less than 0.".to_owned(),
         None => "This cluster does not know the feature.".to_owned(),
         Some(feature) if level == feature.finalized_level => return None,
+        Some(feature) if name == FormatVersion::FEATURE => match level {
+            _ if level < feature.finalized_level => "The format cannot be downgraded.".to_owned(),
+            _ if level <= feature.max_level => return None,
+            _ => format!("This node supports versions 1 to {}.", feature.max_level),
+        },
         Some(feature) => {
             format!("This cluster has the feature at level {} alone.", feature.finalized_level)
         }
@@ -72,12 +104,13 @@ mod tests {
             .with_feature(StrBytes::from_static_str(feature))
             .with_max_version_level(level)
             .with_upgrade_type(kind);
-        answer(&UpdateFeaturesRequest::default().with_feature_updates(vec![update]), version)
+        let request = UpdateFeaturesRequest::default().with_feature_updates(vec![update]);
+        answer(&request, version, FormatVersion::V1)
     }
 
     #[test]
     fn only_the_level_that_is_finalized_already_is_taken() {
-        let level = FEATURES[0].finalized_level;
+        let level = features(FormatVersion::V1)[0].finalized_level;
         let taken = asked("metadata.version", level, UPGRADE, 1);
         assert_eq!((taken.error_code, taken.error_message, taken.results.len()), (0, None, 1));
         assert!(asked("metadata.version", level, UPGRADE, 2).results.is_empty());

@@ -15,6 +15,7 @@ use raft_group::{EpochBase, Term};
 use runtime::shards::ShardId;
 use runtime::time::Instant;
 
+use super::FormatVersion;
 use super::led_groups::RaftGroupView;
 use super::moves::Moves;
 use super::nodes::{RegisteredNode, RemovedNode};
@@ -50,6 +51,7 @@ pub struct Image {
     pub next_producer_id: i64,
     /// Partitions that are changing their group.
     pub moves: Arc<Moves>,
+    format_version: FormatVersion,
     by_name: BTreeMap<Arc<str>, Arc<Topic>>,
     by_id: BTreeMap<TopicId, Arc<Topic>>,
     defaults: Arc<BrokerValues>,
@@ -129,11 +131,17 @@ impl Image {
             configs: Arc::default(),
             next_producer_id: 0,
             moves: Arc::default(),
+            format_version: FormatVersion::V1,
             by_name: BTreeMap::new(),
             by_id: BTreeMap::new(),
             file_defaults: defaults.clone(),
             defaults,
         }
+    }
+
+    /// The finalized format version: nothing newer may be written to a log or sent to a peer.
+    pub fn format_version(&self) -> FormatVersion {
+        self.format_version
     }
 
     /// What the node's file says.
@@ -263,16 +271,24 @@ impl Image {
         let version = self.version;
         let misfit = |problem: String| ImageError { version, problem };
         match record {
+            MetadataRecord::FinalizeFormat { version } => {
+                self.format_version = self.format_version.max(*version);
+            }
+            _ if record.format_version() > self.format_version => {
+                return Err(misfit(format!("format {} is not finalized", record.format_version())));
+            }
             MetadataRecord::RegisterNode { node, rack, endpoints } => {
                 let registered = RegisteredNode {
                     rack: rack.as_deref().map(Arc::from),
                     endpoints: endpoints.clone().into(),
                     fenced: false,
                     link: None,
+                    is_broker: true,
                 };
                 self.nodes.insert(*node, registered);
             }
-            MetadataRecord::RegisterBroker(broker) => self.register(broker),
+            MetadataRecord::RegisterBroker(broker) => self.register(broker, true),
+            MetadataRecord::RegisterController(node) => self.register(node, false),
             MetadataRecord::Fence { node } => self.fence(*node, true),
             MetadataRecord::Unfence { node } => self.fence(*node, false),
             MetadataRecord::RemoveNode { node } => self.remove_node(*node, false),
@@ -366,38 +382,6 @@ impl Image {
             }
         }
         Ok(())
-    }
-
-    /// The records that recreate this image (leadership is not part of it).
-    pub fn to_records(&self) -> Vec<MetadataRecord> {
-        let mut out = Vec::new();
-        if self.nodes.values().any(|node| node.link.is_some()) {
-            out.push(MetadataRecord::ClusterId { id: self.cluster_id.to_string() });
-        }
-        out.extend(self.nodes.iter().map(|(id, node)| node.to_record(*id)));
-        out.extend(self.removed.iter().flat_map(|(id, node)| node.to_records(*id)));
-        for (group, view) in &self.groups {
-            let voters = view.voters.to_vec();
-            out.push(MetadataRecord::CreateRaftGroup { group: *group, voters });
-        }
-        for t in self.by_name.values() {
-            out.push(MetadataRecord::CreateTopic {
-                topic: t.id,
-                name: t.name.to_string(),
-                partitions: t.partitions.to_vec(),
-                configs: t.overrides.iter().map(|(k, v)| (k.into(), v.into())).collect(),
-            });
-        }
-        out.extend(self.moves_to_records());
-        for (resource, values) in self.configs.iter() {
-            let changes = values
-                .iter()
-                .map(|(k, v)| super::ConfigChange { key: k.clone(), value: Some(v.clone()) })
-                .collect();
-            out.push(MetadataRecord::AlterConfig { resource: resource.clone(), changes });
-        }
-        out.push(MetadataRecord::ProducerIds { next: self.next_producer_id });
-        out
     }
 
     fn alter_config(

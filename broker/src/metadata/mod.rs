@@ -2,13 +2,16 @@
 //!
 //! Lives on: the shard that hosts raft group 0 writes; every shard holds one immutable [`Image`] at a time.
 
+mod format_version;
 mod image;
 mod led_groups;
 mod moves;
 mod nodes;
 mod placement;
 mod record;
+mod snapshot;
 
+pub use format_version::FormatVersion;
 pub use image::{INTERNAL_TOPICS, Image, ImageError, PartitionPlacement, Topic, hosting_shard};
 pub use led_groups::{LedGroup, RaftGroupView};
 pub use moves::{Move, Moves, Reassignment};

@@ -17,6 +17,8 @@ pub struct RegisteredNode {
     pub fenced: bool,
     /// How other nodes find it; absent in a cluster of one.
     pub link: Option<NodeLink>,
+    /// False for `process.roles=controller`: such a node serves no clients and gets no replicas.
+    pub is_broker: bool,
 }
 
 /// What other nodes know of a node of a cluster.
@@ -55,9 +57,13 @@ impl RegisteredNode {
     pub(super) fn to_record(&self, node: NodeId) -> MetadataRecord {
         let rack = self.rack.as_deref().map(str::to_owned);
         let endpoints = self.endpoints.to_vec();
+        let register = match self.is_broker {
+            true => MetadataRecord::RegisterBroker,
+            false => MetadataRecord::RegisterController,
+        };
         match &self.link {
             None => MetadataRecord::RegisterNode { node, rack, endpoints },
-            Some(link) => MetadataRecord::RegisterBroker(BrokerRecord {
+            Some(link) => register(BrokerRecord {
                 node,
                 rack,
                 endpoints,
@@ -78,7 +84,7 @@ impl RegisteredNode {
 }
 
 impl Image {
-    pub(super) fn register(&mut self, broker: &BrokerRecord) {
+    pub(super) fn register(&mut self, broker: &BrokerRecord, is_broker: bool) {
         let link = NodeLink {
             directory: broker.directory,
             peer: (broker.peer.0.as_str().into(), broker.peer.1),
@@ -90,6 +96,7 @@ impl Image {
             endpoints: broker.endpoints.clone().into(),
             fenced: broker.fenced,
             link: Some(link),
+            is_broker,
         };
         self.nodes.insert(broker.node, registered);
         self.removed.remove(&broker.node);
@@ -143,9 +150,14 @@ impl Image {
         }
     }
 
-    /// Nodes that clients are told of.
+    /// Registered nodes that can host replicas, fenced or not.
+    pub fn brokers(&self) -> impl Iterator<Item = (&NodeId, &RegisteredNode)> {
+        self.nodes.iter().filter(|(_, node)| node.is_broker)
+    }
+
+    /// Brokers that clients are told of.
     pub fn live_nodes(&self) -> impl Iterator<Item = (&NodeId, &RegisteredNode)> {
-        self.nodes.iter().filter(|(_, node)| !node.fenced)
+        self.brokers().filter(|(_, node)| !node.fenced)
     }
 
     /// Whether a node is known and not fenced.

@@ -1,6 +1,7 @@
 //! Records of the metadata log, and the same records as a snapshot.
 //!
-//! An entry of raft group 0 carries one version byte and a list of records that take effect together. A snapshot
+//! An entry of raft group 0 carries one version byte and a list of records that take effect together. The byte is
+//! the lowest [`FormatVersion`] that has all of them, so a node that is too old names the version. A snapshot
 //! of the image is the list of records that recreates it, in the same encoding, so there is one format to read.
 //!
 //! Encoding: postcard (varint integers, enum variants by position). Variants are only ever appended, never
@@ -8,10 +9,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::FormatVersion;
 use crate::ids::{NodeId, RaftGroupId, TopicId, group_id};
-
-/// First byte of every encoded list.
-const FORMAT_VERSION: u8 = 1;
 
 /// One change of cluster metadata.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -149,6 +148,24 @@ pub enum MetadataRecord {
         /// Nodes that vote, in Kafka's replica order.
         voters: Vec<NodeId>,
     },
+    /// The cluster may write the formats of this version from now on.
+    FinalizeFormat {
+        /// Every registered node supports it.
+        version: FormatVersion,
+    },
+    /// Registers a node that only votes on metadata: it has no client endpoints and no replicas.
+    RegisterController(BrokerRecord),
+}
+
+impl MetadataRecord {
+    /// The format version that a node needs to read this record.
+    pub fn format_version(&self) -> FormatVersion {
+        match self {
+            MetadataRecord::FinalizeFormat { version } => *version,
+            MetadataRecord::RegisterController(_) => FormatVersion::V2,
+            _ => FormatVersion::V1,
+        }
+    }
 }
 
 /// A node of a cluster of several.
@@ -206,7 +223,8 @@ pub struct ConfigChange {
 
 /// Encodes `records` as the payload of one control entry or one snapshot.
 pub fn encode_records(records: &[MetadataRecord]) -> Vec<u8> {
-    let out = vec![FORMAT_VERSION];
+    let version = records.iter().map(MetadataRecord::format_version).max();
+    let out = vec![version.unwrap_or(FormatVersion::V1).0];
     postcard::to_extend(records, out).expect("metadata records have no unserialisable types")
 }
 
@@ -216,8 +234,10 @@ pub fn encode_records(records: &[MetadataRecord]) -> Vec<u8> {
 /// The sentence says what is wrong; bytes come from checksummed frames, so this means a foreign version.
 pub fn decode_records(bytes: &[u8]) -> Result<Vec<MetadataRecord>, String> {
     match bytes.split_first() {
-        Some((&FORMAT_VERSION, rest)) => postcard::from_bytes(rest)
-            .map_err(|e| format!("metadata records cannot be decoded: {e}")),
+        Some((&version, rest)) if (1..=FormatVersion::LATEST.0).contains(&version) => {
+            postcard::from_bytes(rest)
+                .map_err(|e| format!("metadata records cannot be decoded: {e}"))
+        }
         Some((v, _)) => Err(format!(
             "metadata format {v} is not known to this version; start the version that wrote it"
         )),
@@ -228,6 +248,16 @@ pub fn decode_records(bytes: &[u8]) -> Result<Vec<MetadataRecord>, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_entries_with_new_records_carry_a_new_version_byte() {
+        let old = MetadataRecord::Fence { node: NodeId(3) };
+        let finalize = MetadataRecord::FinalizeFormat { version: FormatVersion::V2 };
+        assert_eq!(encode_records(std::slice::from_ref(&old)), [1, 1, 9, 6]);
+        let both = [old, finalize];
+        assert_eq!(encode_records(&both), [2, 2, 9, 6, 19, 2]);
+        assert_eq!(decode_records(&encode_records(&both)).unwrap(), both);
+    }
 
     #[test]
     fn records_round_trip_and_a_foreign_version_is_named() {

@@ -29,6 +29,7 @@ use super::data_dir::Formation;
 use super::foreign_data::{self, ForeignData};
 use super::recovery::{self, RecoveredStream, StreamError};
 use super::{DataDirError, NodeContext, data_dir, lost_majority, serving, stream_count, takeover};
+use crate::cluster::upgrade;
 use crate::ids::{PartitionId, RaftGroupId};
 use crate::metadata::hosting_shard;
 use crate::shard::{
@@ -342,6 +343,9 @@ async fn lead_boot(
         result.map_err(BootError::Listen)?;
     }
     shard.delete_moved_away(moved_away);
+    if shard.cluster().is_some() {
+        task::spawn(Class::Background, upgrade::run_auto_finalize_loop(shard.clone())).detach();
+    }
     if shard.node.config.quorum.auto_join {
         task::spawn(Class::Background, shard.clone().join_voters()).detach();
     }

@@ -16,7 +16,9 @@ use std::time::Duration;
 use super::{Applier, Change, Router, Shard};
 use crate::cluster::PeerTransport;
 use crate::ids::{METADATA_GROUP, NodeId, RaftGroupId};
-use crate::metadata::{Image, LedGroup, MetadataRecord, RaftGroupView, decode_records};
+use crate::metadata::{
+    FormatVersion, Image, LedGroup, MetadataRecord, RaftGroupView, decode_records,
+};
 use crate::node::BootError;
 
 /// How often, and how far apart, a new group's preferred leader asks for votes before it leaves that to time.
@@ -216,8 +218,12 @@ impl Shard {
             return self.join_cluster(endpoints).await;
         }
         let (node, rack, shards) = (self.node.node_id(), self.node.config.rack.clone(), self.count);
+        let auto_finalize = self.node.config.auto_finalize_format;
         let register = move |image: &Image| {
             let mut records = Vec::new();
+            if auto_finalize && image.format_version() < FormatVersion::LATEST {
+                records.push(MetadataRecord::FinalizeFormat { version: FormatVersion::LATEST });
+            }
             let known = image.nodes.get(&node);
             let same = known.is_some_and(|known| {
                 *known.endpoints == *endpoints && known.rack.as_deref() == rack.as_deref()
