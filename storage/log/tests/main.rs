@@ -16,3 +16,4 @@ mod scratch;
 mod simulated_disk;
 mod sync_together;
 mod wal_crash;
+mod wal_staging;

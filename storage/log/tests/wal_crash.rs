@@ -12,7 +12,7 @@ use storage::wal::{
 
 const SECTOR: usize = 512;
 
-fn options() -> WalOptions {
+pub fn options() -> WalOptions {
     WalOptions {
         backend: WriteBackend::IoUring,
         file_bytes: 96 << 10,
@@ -25,7 +25,7 @@ fn payload(number: u64, len: usize) -> Vec<u8> {
     (0..len).map(|at| (number as usize * 31 + at * 7) as u8).collect()
 }
 
-fn seal(wal: &Wal, number: u64, len: usize) -> WalPosition {
+pub fn seal(wal: &Wal, number: u64, len: usize) -> WalPosition {
     let mut builder = FrameBuilder::new(0);
     builder.append(&payload(number, len));
     let tag = FrameTag { owner: number, kind: 3, major: number * 2, minor: number * 3 };
@@ -36,7 +36,7 @@ fn seal(wal: &Wal, number: u64, len: usize) -> WalPosition {
 }
 
 /// Reads the stream; checks that tags and payloads belong together; returns (number, length).
-async fn read_all(
+pub async fn read_all(
     dir: &Path,
     from: ReplayPoint,
 ) -> Result<(Vec<(u64, usize)>, WalReader), WalError> {

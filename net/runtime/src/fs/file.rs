@@ -62,6 +62,13 @@ impl File {
         self.0.write_at(pos, bufs).await
     }
 
+    /// Writes all of `bufs` from `pos` into the page cache, on the calling thread. The bytes survive
+    /// this process when it returns. It takes microseconds, but holds up the shard if the file
+    /// system blocks, so it is only for small files that are overwritten in place.
+    pub fn write_cached(&self, pos: u64, bufs: Vec<Bytes>) -> io::Result<()> {
+        self.0.write_cached(pos, bufs)
+    }
+
     /// Brings the bytes and the length of the file to stable storage (`fdatasync`). After an error
     /// it is unknown what is there, and a repetition proves nothing: stop.
     pub async fn sync_data(&self) -> io::Result<()> {

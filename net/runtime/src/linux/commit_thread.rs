@@ -144,7 +144,17 @@ fn serve(requests: Receiver<Request>) {
     }
 }
 
-fn write_all(fd: &OwnedFd, mut pos: u64, mut bufs: Vec<Bytes>) -> io::Result<()> {
+fn write_all(fd: &OwnedFd, pos: u64, bufs: Vec<Bytes>) -> io::Result<()> {
+    write_all_with(fd, pos, bufs, libc::RWF_DSYNC)
+}
+
+/// Blocks in `pwritev2` with these flags until all of `bufs` is written.
+pub(super) fn write_all_with(
+    fd: &OwnedFd,
+    mut pos: u64,
+    mut bufs: Vec<Bytes>,
+    flags: i32,
+) -> io::Result<()> {
     while !bufs.is_empty() {
         let iov: Vec<libc::iovec> = bufs
             .iter()
@@ -158,7 +168,7 @@ fn write_all(fd: &OwnedFd, mut pos: u64, mut bufs: Vec<Bytes>) -> io::Result<()>
                 iov.as_ptr(),
                 iov.len() as i32,
                 pos as libc::off_t,
-                libc::RWF_DSYNC,
+                flags,
             )
         };
         match n {

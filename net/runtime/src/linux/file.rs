@@ -115,6 +115,10 @@ impl File {
         self.write_buffered(pos, bufs, len >= BULK_BYTES_MIN).await
     }
 
+    pub fn write_cached(&self, pos: u64, bufs: Vec<Bytes>) -> io::Result<()> {
+        super::commit_thread::write_all_with(&self.fd, pos, bufs, 0)
+    }
+
     async fn write_buffered(&self, pos: u64, bufs: Vec<Bytes>, is_bulk: bool) -> io::Result<()> {
         let ring = Rc::clone(&Shard::current().ring);
         if is_bulk && !self.keeps_pages.get() {

@@ -161,6 +161,10 @@ impl File {
         operation.await
     }
 
+    pub fn write_cached(&self, pos: u64, bufs: Vec<Bytes>) -> io::Result<()> {
+        self.handle.store(pos, &bufs)
+    }
+
     pub async fn sync_data(&self) -> io::Result<()> {
         let snapshot = self.handle.data().borrow().snapshot();
         self.handle.sync(snapshot).await

@@ -8,6 +8,7 @@
 //! - a frame's sequence is its predecessor's plus one, its epoch is not lower than its predecessor's;
 //! - what [`Wal::write_queued`] returned as durable is found again by [`WalReader`], or the reader
 //!   returns [`WalError::Corrupt`]; what it did not return may or may not be found;
+//! - what [`Wal::stage`] covered is found again too, unless the operating system crashed;
 //! - after one failed write nothing is ever written again ([`WalError::Failed`]).
 //!
 //! `storage/FORMAT.md` has the bytes and the rule that tells a torn tail from corruption.
@@ -20,6 +21,8 @@ mod frame_builder;
 mod options;
 mod position;
 mod reader;
+mod staged_frames;
+mod staging;
 mod stream;
 mod stream_identity;
 mod write_queue;

@@ -9,6 +9,9 @@
 //! of the same torn write do not testify, whichever of their sectors arrived. Searched are the rest
 //! of the file, the next file (the missing frame may be its first), and the first frame of every
 //! file behind that (a file is entered through its first frame).
+//!
+//! A frame that is missing from the WAL files but was staged (`staging.rs`) is taken from there,
+//! and written to its place by [`WalReader::make_durable`].
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -19,6 +22,7 @@ use runtime::fs::{self, DirectFile, WriteBackend};
 use super::error::Found;
 use super::file_pool::{file_number, file_path};
 use super::frame::{FrameHeader, HEADER_BYTES};
+use super::staged_frames::StagedFrames;
 use super::stream_identity::StreamIdentity;
 use super::{FRAME_ALIGNMENT, FrameTag, ReplayPoint, WalError, WalPosition};
 
@@ -44,13 +48,22 @@ pub struct WalReader {
     /// Where the next frame should be; the end of the log once `ended`.
     pub(super) next: WalPosition,
     pub(super) epoch_seen: u64,
-    /// The last write that was read: its first sequence, and where the part of it that was read
-    /// begins and ends. A write lies in one file.
-    last_write: Option<(u64, WalPosition, WalPosition)>,
+    staged: StagedFrames,
+    /// The writes that may not be durable in the WAL files, in order.
+    unsynced: Vec<UnsyncedWrite>,
     ended: bool,
     is_durable: bool,
     backend: WriteBackend,
     window: Option<Window>,
+}
+
+/// The frames that were read of one write. A write lies in one file.
+struct UnsyncedWrite {
+    first_sequence: u64,
+    begin: WalPosition,
+    frames: Vec<Bytes>,
+    /// How many of them come from a staging file.
+    staged: usize,
 }
 
 struct Window {
@@ -61,6 +74,7 @@ struct Window {
 }
 
 enum Place {
+    /// The header, and the whole frame with its padding.
     Frame(FrameHeader, Bytes),
     Nothing(Found),
 }
@@ -83,7 +97,8 @@ impl WalReader {
             from,
             next: from,
             epoch_seen: epoch_min,
-            last_write: None,
+            staged: StagedFrames::default(),
+            unsynced: Vec::new(),
             ended: false,
             is_durable: false,
             backend,
@@ -98,6 +113,9 @@ impl WalReader {
             }
         }
         reader.check_files()?;
+        if let Some(identity) = reader.identity {
+            reader.staged = StagedFrames::load(dir, identity).await?;
+        }
         Ok(reader)
     }
 
@@ -112,40 +130,65 @@ impl WalReader {
     pub async fn next(&mut self) -> Result<Option<RecoveredFrame>, WalError> {
         while !self.ended {
             match self.place_at(self.next).await? {
-                Place::Frame(header, payload) => {
-                    self.next = header.end();
-                    self.epoch_seen = header.epoch;
-                    let begin = match self.last_write {
-                        Some((first, begin, _)) if first == header.write_first => begin,
-                        _ => header.position,
-                    };
-                    self.last_write = Some((header.write_first, begin, header.end()));
-                    let position = header.position;
-                    return Ok(Some(RecoveredFrame { position, tag: header.tag, payload }));
-                }
-                Place::Nothing(found) => self.leave_file(found).await?,
+                Place::Frame(header, frame) => return Ok(Some(self.advance(header, frame, false))),
+                Place::Nothing(found) => match self.next_staged() {
+                    Some((header, frame)) => return Ok(Some(self.advance(header, frame, true))),
+                    None => self.leave_file(found).await?,
+                },
             }
         }
         Ok(None)
     }
 
+    fn next_staged(&mut self) -> Option<(FrameHeader, Bytes)> {
+        let (header, frame) = self.staged.take_next(self.next)?;
+        let size = *self.files.get(&header.position.file)?;
+        (header.epoch >= self.epoch_seen && header.end().offset <= size).then_some((header, frame))
+    }
+
+    /// Moves past a frame, and keeps it until its write is known to be durable.
+    fn advance(&mut self, header: FrameHeader, frame: Bytes, is_staged: bool) -> RecoveredFrame {
+        self.next = header.end();
+        self.epoch_seen = header.epoch;
+        if self.unsynced.last().is_none_or(|write| write.first_sequence != header.write_first) {
+            if !is_staged {
+                // This write began only after the earlier ones had completed.
+                self.unsynced.retain(|write| write.staged > 0);
+            }
+            let (first_sequence, begin) = (header.write_first, header.position);
+            self.unsynced.push(UnsyncedWrite {
+                first_sequence,
+                begin,
+                frames: Vec::new(),
+                staged: 0,
+            });
+        }
+        let payload = payload_of(&header, &frame);
+        let write = self.unsynced.last_mut().expect("pushed above");
+        write.frames.push(frame);
+        write.staged += usize::from(is_staged);
+        RecoveredFrame { position: header.position, tag: header.tag, payload }
+    }
+
     /// Makes durable what was read, and the names in the stream's directory; to be called before anything relies on them.
     ///
-    /// A process that was killed did not wait for its last write, so that is made once more. Everything before it was
-    /// durable when it was written. Panics if the reader has not reached the end.
+    /// A killed process did not wait for its last write and never began the staged ones. They are made now, one at a time
+    /// as the writer would have, so a crash here leaves an ordinary torn tail. Panics if the reader has not reached the end.
     pub async fn make_durable(&mut self) -> Result<(), WalError> {
         assert!(self.ended, "the WAL in {} was not read to its end", self.dir.display());
         if self.is_durable || self.identity.is_none() {
             return Ok(());
         }
-        if let Some((_, begin, end)) = self.last_write {
+        for UnsyncedWrite { begin, frames, .. } in &self.unsynced {
             let path = file_path(&self.dir, begin.file);
             let file = DirectFile::open(&path, self.files[&begin.file], self.backend).await;
             let file = file.map_err(WalError::io("open", &path))?;
-            let bytes = file.read_at(begin.offset, (end.offset - begin.offset) as usize).await;
-            let bytes = bytes.map_err(WalError::io("read", &path))?.freeze();
-            let written = file.write_durable(begin.offset, vec![bytes]).await;
+            let written = file.write_durable(begin.offset, frames.clone()).await;
             written.map_err(WalError::io("write", &path))?;
+        }
+        let frames: usize = self.unsynced.drain(..).map(|write| write.staged).sum();
+        if frames > 0 {
+            tracing::info!(dir = %self.dir.display(), frames, "restored staged WAL frames");
         }
         fs::sync_dir(&self.dir).await.map_err(WalError::io("sync", &self.dir))?;
         self.is_durable = true;
@@ -240,13 +283,12 @@ impl WalReader {
             return Ok(Place::Nothing(Found::Length { bytes: header.frame_bytes() }));
         }
         let frame = self.read(file, offset, header.frame_bytes()).await?;
-        let payload = frame.slice(HEADER_BYTES..HEADER_BYTES + header.payload_bytes as usize);
-        let computed = crc32c::crc32c(&payload);
+        let computed = crc32c::crc32c(&payload_of(&header, &frame));
         if computed != header.payload_checksum {
             let expected = header.payload_checksum;
             return Ok(Place::Nothing(Found::PayloadChecksum { expected, found: computed }));
         }
-        Ok(Place::Frame(header, payload))
+        Ok(Place::Frame(header, frame))
     }
 
     fn parse_own(&self, block: &[u8], file: u64, offset: u64) -> Result<FrameHeader, Found> {
@@ -347,4 +389,8 @@ impl WalReader {
         let start = (offset - window.offset) as usize;
         Ok(window.bytes.slice(start..start + len as usize))
     }
+}
+
+fn payload_of(header: &FrameHeader, frame: &Bytes) -> Bytes {
+    frame.slice(HEADER_BYTES..HEADER_BYTES + header.payload_bytes as usize)
 }

@@ -17,8 +17,9 @@ use runtime::task;
 
 use super::file_pool::{FilePool, WalFile, file_path};
 use super::file_supply::{FileSupply, Zeroing};
-use super::frame::FrameHeader;
+use super::frame::{FrameHeader, HEADER_BYTES};
 use super::reader::WalReader;
+use super::staging::Staging;
 use super::stream_identity::StreamIdentity;
 use super::write_queue::{State, WalStats};
 use super::{FrameBuilder, FrameTag, ReplayPoint, SealedFrame, WalError, WalOptions, WalPosition};
@@ -40,6 +41,7 @@ pub struct Wal {
     pub(super) state: RefCell<State>,
     writing: Cell<bool>,
     pub(super) supply: FileSupply,
+    pub(super) staging: Staging,
 }
 
 impl Wal {
@@ -72,6 +74,7 @@ impl Wal {
             failed: None,
             stats: WalStats::default(),
         };
+        let staging = Staging::create(&dir).await;
         let wal = Rc::new(Wal {
             dir,
             options,
@@ -80,6 +83,7 @@ impl Wal {
             state: RefCell::new(state),
             writing: Cell::new(false),
             supply: FileSupply::default(),
+            staging,
         });
         while wal.state.borrow().pool.get(reader.next.file).is_none() {
             wal.prepare_next(Zeroing::All).await?;
@@ -154,6 +158,7 @@ impl Wal {
         chunk.frames.push(frame.clone());
         chunk.bytes += bytes;
         chunk.end = header.end();
+        self.staging.sealed(position, frame.slice(..HEADER_BYTES + payload.len()));
         Ok(SealedFrame { position, payload, checksum, frame })
     }
 
@@ -224,6 +229,7 @@ impl Wal {
             state.durable.sequence
         );
         state.durable = chunk.end;
+        self.staging.write_completed(chunk.first_sequence);
         state.stats.writes += 1;
         state.stats.frames += frames;
         state.stats.written_bytes += chunk.bytes;
