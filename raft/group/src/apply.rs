@@ -26,9 +26,9 @@ pub struct Committed {
     pub ticket: Option<WindowTicket>,
 }
 
-/// An entry with [`crate::Durability::Memory`] of a sole voter that is on its way to the disk. It
-/// will be [`Committed`] unless the node stops first, and may be applied already. With more voters
-/// see [`Apply::held`].
+/// An entry with [`crate::Durability::Memory`] of a sole voter that is in the page cache. It will be
+/// [`Committed`] unless the operating system crashes first, and may be applied already. With more
+/// voters see [`Apply::held`].
 #[derive(Clone, Debug)]
 pub struct Accepted {
     pub ticket: WindowTicket,
@@ -87,12 +87,13 @@ pub trait Apply {
     /// the start of its log; after a restart from there again.
     fn apply(&mut self, committed: Committed);
 
-    /// An entry can be acknowledged to those who asked for memory only. Before its `apply`.
+    /// An entry can be acknowledged to those who asked for memory only. Before its `apply`; not
+    /// called if the entry could not be staged.
     fn accepted(&mut self, accepted: Accepted) {
         let _ = accepted;
     }
 
-    /// In a group with several voters, an entry with [`crate::Durability::Memory`] is in memory on a
+    /// In a group with several voters, an entry with [`crate::Durability::Memory`] is staged on a
     /// majority: it can be acknowledged to those who asked for memory only, but must not be applied or
     /// shown to readers before its `apply`, which may never come. Not told if `apply` comes first.
     fn held(&mut self, ticket: WindowTicket) {
@@ -172,4 +173,8 @@ pub(crate) struct Outbox {
     pub last_sealed: Option<WalPosition>,
     /// Frames among `queued_frames` that belong to no group here.
     pub unowned_frames: usize,
+    /// Some of `events` and `messages` may leave only once the sealed frames are staged.
+    pub needs_staging: bool,
+    /// Where the newest staged frame lies.
+    pub last_staged: Option<WalPosition>,
 }

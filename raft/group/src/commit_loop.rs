@@ -135,6 +135,7 @@ impl<W: FrameLog> RaftShard<W> {
     fn hand_out(&self, apply: &mut impl Apply, transport: &mut impl Transport) {
         let (mut events, mut messages) = {
             let mut state = self.state.borrow_mut();
+            state.out.stage(&*self.wal);
             (mem::take(&mut state.out.events), mem::take(&mut state.out.messages))
         };
         if !messages.is_empty() {

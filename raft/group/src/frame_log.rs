@@ -22,6 +22,10 @@ pub trait FrameLog {
         self.write_queued()
     }
 
+    /// Hands all sealed frames to the kernel, so that they survive a crash of the process. Returns
+    /// false if that is not possible now.
+    fn stage(&self) -> bool;
+
     /// Everything before this position is durable.
     fn durable_end(&self) -> WalPosition;
 }
@@ -37,6 +41,10 @@ impl FrameLog for Wal {
 
     fn write_queued_alone(&self) -> impl Future<Output = Result<WalPosition, WalError>> {
         Wal::write_queued_alone(self)
+    }
+
+    fn stage(&self) -> bool {
+        Wal::stage(self)
     }
 
     fn durable_end(&self) -> WalPosition {

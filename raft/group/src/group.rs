@@ -25,14 +25,14 @@ use crate::frame_kind::FrameKind;
 use crate::group_confirmation::Confirmation;
 use crate::group_copies::CopiesWanted;
 use crate::group_log::{GroupLog, LogEntry};
-use crate::group_memory::{HeldInMemory, is_held, is_marked};
+use crate::group_memory::HeldInMemory;
 use crate::group_snapshot::Installing;
 use crate::group_state::{HardState, LogStart, Membership, Origin};
+use crate::lost_entries::LostEntries;
 use crate::options::RaftOptions;
 use crate::window::{Window, WindowLimits, WindowTicket};
 use crate::{
-    EntryKind, FrameLog, GroupCheckpoint, GroupError, RaftGroupId, RaftIndex, ReplicaId, StepError,
-    Term,
+    EntryKind, FrameLog, GroupCheckpoint, GroupError, RaftGroupId, RaftIndex, ReplicaId, Term,
 };
 
 /// Frames of one group that were sealed together, and what their durability permits.
@@ -100,6 +100,8 @@ pub(crate) struct Group {
     pub(crate) offer_ticks: usize,
     /// What followers hold before it is durable.
     pub(crate) memory: HeldInMemory,
+    /// Acknowledged entries that this replica has lost and not fetched again.
+    pub(crate) lost: Option<LostEntries>,
     /// Copies beyond the majority that the broker waits for.
     pub(crate) copies: CopiesWanted,
     /// Who asks whether this replica leads.
@@ -167,6 +169,7 @@ impl Group {
             installing: None,
             offer_ticks: 0,
             memory: HeldInMemory::default(),
+            lost: None,
             copies: CopiesWanted::default(),
             confirmation: Confirmation::default(),
             #[cfg(simulation)]
@@ -311,58 +314,6 @@ impl Group {
         message.from = to.0;
         let _ = self.raft.step(message);
         self.pump(wal, out, None)
-    }
-
-    /// Takes a message of another replica.
-    pub fn step<W: FrameLog>(
-        &mut self,
-        mut message: Message,
-        wal: &W,
-        out: &mut Outbox,
-    ) -> Result<Result<(), StepError>, WalError> {
-        if let Err(error) = self.check_message(&message) {
-            #[cfg(simulation)]
-            if let StepError::Malformed { reason, .. } = &error {
-                self.show_refused(reason);
-            }
-            return Ok(Err(error));
-        }
-        if message.get_msg_type() == MessageType::MsgRequestVoteResponse
-            && runtime::mutant::is("old-vote-counts")
-        {
-            message.term = message.term.max(self.raft.term);
-        }
-        if message.get_msg_type() == MessageType::MsgSnapshot {
-            return self.take_offer(message, wal, out);
-        }
-        if is_held(&message) {
-            self.note_held(&message, out);
-            return Ok(Ok(()));
-        }
-        self.note_unneeded(&message);
-        let marked = is_marked(&message);
-        let is_commit_notice = self.is_commit_notice(&message);
-        if self.raft.step(message).is_err() {
-            let reason = "a proposal for a replica that does not lead";
-            return Ok(Err(StepError::Malformed { raft_group: self.id, reason }));
-        }
-        if is_commit_notice {
-            self.raft.msgs.retain(|answer| answer.reject);
-        }
-        if marked {
-            self.answer_from_memory(out);
-        }
-        self.pump(wal, out, None)?;
-        Ok(Ok(()))
-    }
-
-    /// Whether a message only says that more is committed. It needs no answer but a refusal: the entries had their own, and a
-    /// leader that has missed one asks again behind each heartbeat, without such news.
-    fn is_commit_notice(&self, message: &Message) -> bool {
-        message.get_msg_type() == MessageType::MsgAppend
-            && message.term == self.raft.term
-            && message.entries.is_empty()
-            && message.commit.min(message.index) > self.raft.raft_log.committed
     }
 
     /// Moves the group's clock. A leader without peers has no use for it.

@@ -103,26 +103,20 @@ impl Group {
         self.check_claims(message).and_then(|()| check_entries(message)).or_else(malformed)
     }
 
-    /// What `raft` would panic on: the sender believes that this replica has lost or committed something else. No correct
-    /// replica does.
+    /// What `raft` would panic on: the sender claims entries that this leader never had, or contradicts committed ones.
     fn check_claims(&self, message: &Message) -> Result<(), &'static str> {
         let log = &self.raft.raft_log;
         if message.term < self.raft.term {
             return Ok(());
         }
-        let beyond = log.last_index() + 1;
-        let knows_more = match message.get_msg_type() {
-            MessageType::MsgHeartbeat => message.commit >= beyond,
-            // One that has lost its lead with its unwritten tail ignores such answers.
-            MessageType::MsgAppendResponse if self.is_leader() => {
-                message.term == self.raft.term && !message.reject && message.index >= beyond
-            }
-            _ => false,
-        };
-        if knows_more {
-            return Err(
-                "claims entries that this replica does not have; if its data directory was put back from a copy, replace the node",
-            );
+        // A former leader that lost its unwritten tail ignores such responses.
+        if message.get_msg_type() == MessageType::MsgAppendResponse
+            && self.is_leader()
+            && message.term == self.raft.term
+            && !message.reject
+            && message.index > log.last_index()
+        {
+            return Err("acknowledges entries that this leader does not have");
         }
         let contradicts = |entry: &Entry| {
             entry.index > log.store.start_index()
@@ -141,6 +135,11 @@ fn check_entries(message: &Message) -> Result<(), &'static str> {
     if message.get_msg_type() == MessageType::MsgAppend && message.log_term == 0 {
         // `raft` takes it for the term of whatever is not in the log. Logs begin behind an entry, too.
         return Err("entries behind none");
+    }
+    if message.index == u64::MAX && message.get_msg_type() != MessageType::MsgHeartbeat
+        || message.reject_hint == u64::MAX
+    {
+        return Err("an index that no log reaches");
     }
     let mut previous = (message.index, message.log_term);
     for entry in &message.entries {

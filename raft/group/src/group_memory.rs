@@ -1,23 +1,24 @@
-//! Memory durability in a group with several voters: a leader says which entries a majority holds in
-//! memory, before any disk has them.
+//! Memory durability: an entry is acknowledged once a majority has staged it in the page cache
+//! ([`FrameLog::stage`]), before any disk has it.
 //!
 //! ```text
-//! leader     marks its appends while entries of memory durability are not committed
-//! follower   answers a marked append at once, besides the answer that waits for its disk
-//! leader     a majority, itself included, holds the entry: [`crate::Apply::held`]
+//! leader     stages the entry; marks its appends while such entries are not committed
+//! follower   stages a marked append and responds at once, and again when its disk has it
+//! leader     a majority holds the entry: [`crate::Apply::held`]
 //! ```
 //!
-//! Such an entry survives whatever happens to connections and leaders, because a vote is given only
-//! by who knows its own log; it is lost if holders stop within the milliseconds until their disks
-//! have it. So it may be acknowledged to those who asked for no more, but it is not committed: nobody
-//! may read it, and nothing may be built on it. Commit stays a matter of disks alone: `raft` never
-//! sees the early answers.
+//! Such an entry survives lost connections, new leaders and crashed processes, because a restarted
+//! holder finds it in its log and votes accordingly. It can be lost only if a holder's operating
+//! system crashes in the milliseconds before the disk has it. So it may be acknowledged, but it is
+//! not committed, and nobody may read it. Commit depends on disks alone: `raft` never sees the early
+//! responses. A replica that cannot stage counts only once its disk has the entry.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use raft::eraftpb::{Message, MessageType};
 
+use crate::FrameLog;
 use crate::apply::{Event, Outbox};
 use crate::group::Group;
 use crate::window::WindowTicket;
@@ -40,6 +41,11 @@ impl HeldInMemory {
     pub fn clear(&mut self) {
         self.pending.clear();
         self.held.clear();
+    }
+
+    /// A replica has lost entries that it reported as held.
+    pub fn forget(&mut self, replica: u64) {
+        self.held.remove(&replica);
     }
 
     pub fn await_majority(&mut self, ticket: WindowTicket) {
@@ -76,6 +82,22 @@ pub(crate) fn is_held(message: &Message) -> bool {
     message.get_msg_type() == MessageType::MsgAppendResponse && message.context[..] == *HELD
 }
 
+impl Outbox {
+    /// Stages the frames that early acknowledgements depend on, or else drops those. Must be called
+    /// before any event or message leaves.
+    pub(crate) fn stage(&mut self, wal: &impl FrameLog) {
+        if !std::mem::take(&mut self.needs_staging) {
+            return;
+        }
+        if runtime::mutant::is("memory-not-staged") || wal.stage() {
+            self.last_staged = self.last_sealed;
+        } else {
+            self.events.retain(|event| !matches!(event, Event::Accepted(_)));
+            self.messages.retain(|(_, message)| !is_held(message));
+        }
+    }
+}
+
 impl Group {
     /// Lets the answers to a marked append go at once, as answers from memory.
     pub(crate) fn answer_from_memory(&self, out: &mut Outbox) {
@@ -84,6 +106,7 @@ impl Group {
                 let mut held = answer.clone();
                 held.context = Bytes::from_static(HELD);
                 out.messages.push((self.id, held));
+                out.needs_staging = true;
             }
         }
     }
@@ -97,10 +120,12 @@ impl Group {
         *held = message.index.max(*held);
         while let Some(first) = self.memory.pending.front() {
             let index = first.index.0;
+            let entry = self.raft.raft_log.store.entry(index);
+            let is_staged = entry.is_some_and(|entry| Some(entry.position) <= out.last_staged);
             let has = |replica: crate::ReplicaId| {
                 let held = self.memory.held.get(&replica.0).copied().unwrap_or_default();
                 let matched = self.raft.prs().get(replica.0).map_or(0, |at| at.matched);
-                replica == self.replica || held.max(matched) >= index
+                (replica == self.replica && is_staged) || held.max(matched) >= index
             };
             if !self.membership().has_majority(has) {
                 break;

@@ -148,6 +148,7 @@ impl Group {
         );
         self.tickets.push_back(ticket);
         if durability == Durability::Memory {
+            out.needs_staging = true;
             if self.membership().is_sole_voter(self.replica) {
                 let payload = sealed.payload.clone();
                 out.events.push(Event::Accepted(Accepted { ticket, payload }));

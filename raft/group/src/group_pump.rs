@@ -52,6 +52,7 @@ impl Group {
         // a change of members may have made a majority of those that had answered
         self.go_on_confirming(out);
         self.note_leadership(out);
+        self.note_lost_entries_restored();
         self.tell_copies(out);
         self.pin_election_timeout();
         #[cfg(simulation)]
@@ -180,6 +181,7 @@ impl Group {
         let mut messages = mem::take(&mut self.raft.msgs);
         self.memory.mark(&mut messages);
         self.tell_unneeded(&mut messages);
+        self.name_acknowledged(&mut messages);
         let ahead_of_write = self.is_leader() && self.durable.term == self.term();
         let is_early = |message: &Message| match message.get_msg_type() {
             MessageType::MsgHeartbeatResponse => true,

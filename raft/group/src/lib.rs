@@ -28,10 +28,12 @@ mod group_pump;
 mod group_retention;
 mod group_snapshot;
 mod group_state;
+mod group_step;
 mod group_suspicion;
 mod group_timeout;
 mod ids;
 mod leader_epoch;
+mod lost_entries;
 mod memory_wal;
 #[cfg(simulation)]
 pub mod observer;

@@ -30,6 +30,9 @@ struct State {
     frames: Vec<MemoryFrame>,
     next: u64,
     durable: u64,
+    /// Frames before this sequence survive a crash of the process.
+    staged: u64,
+    can_stage: bool,
     in_flight: Option<u64>,
     in_steps: bool,
     keeps_frames: bool,
@@ -77,6 +80,8 @@ impl MemoryWal {
                 frames,
                 next,
                 durable: next,
+                staged: next,
+                can_stage: true,
                 in_flight: None,
                 in_steps,
                 keeps_frames: true,
@@ -92,6 +97,25 @@ impl MemoryWal {
         let state = self.state.borrow();
         let durable = state.frames.iter().filter(|f| f.position.sequence < state.durable).count();
         let kept = state.frames.len().min(durable + torn);
+        MemoryWal::with_frames(state.frames[..kept].to_vec(), state.in_steps)
+    }
+
+    /// Frames that are staged and not durable: [`MemoryWal::crash`] with at least as many torn ones
+    /// is a crash of the process alone.
+    pub fn staged(&self) -> usize {
+        let state = self.state.borrow();
+        state.staged.saturating_sub(state.durable) as usize
+    }
+
+    /// Makes staging fail, as on a full disk, or work again.
+    pub fn allow_staging(&self, allowed: bool) {
+        self.state.borrow_mut().can_stage = allowed;
+    }
+
+    /// What a restart finds if the last `frames` frames are corrupt, durable or not.
+    pub fn lose_tail(&self, frames: usize) -> MemoryWal {
+        let state = self.state.borrow();
+        let kept = state.frames.len() - frames;
         MemoryWal::with_frames(state.frames[..kept].to_vec(), state.in_steps)
     }
 
@@ -194,6 +218,14 @@ impl FrameLog for MemoryWal {
             Poll::Pending
         })
         .await
+    }
+
+    fn stage(&self) -> bool {
+        let mut state = self.state.borrow_mut();
+        if state.can_stage {
+            state.staged = state.next;
+        }
+        state.can_stage
     }
 
     fn durable_end(&self) -> WalPosition {

@@ -33,6 +33,10 @@ pub trait Observer {
     fn began(&mut self, at: (RaftGroupId, ReplicaId), term: Term, vote: Option<ReplicaId>);
     /// A message was refused as one that no correct replica sends.
     fn refused(&mut self, at: (RaftGroupId, ReplicaId), reason: &'static str);
+    /// A replica has learned that it lacks entries up to `index`, which it had acknowledged.
+    fn lost_entries(&mut self, at: (RaftGroupId, ReplicaId), index: u64) {
+        let _ = (at, index);
+    }
 }
 
 /// What a replica has that leads from now on.
@@ -103,6 +107,11 @@ impl Group {
         let log = &self.raft.raft_log.store;
         let entries: Vec<u64> = (log.start_index() + 1..=log.last_index_known()).collect();
         self.show_appended(&entries);
+    }
+
+    pub(crate) fn show_lost_entries(&self, index: u64) {
+        let at = (self.id, self.replica);
+        tell(|observer| observer.lost_entries(at, index));
     }
 
     pub(crate) fn show_refused(&self, reason: &'static str) {

@@ -1,6 +1,7 @@
 //! Integration tests of `raft_group`, in one binary: each further binary costs a link step.
 
 mod crash;
+mod lost_entries;
 mod members;
 mod node;
 mod on_disk;
@@ -10,6 +11,7 @@ mod rehoming;
 mod replaced_tail;
 mod single_voter;
 mod slow_disk;
+mod staging;
 mod swarm;
 mod three_voters;
 mod thrift;

@@ -185,7 +185,8 @@ fn memory_entries_are_accepted_before_the_disk_has_them() {
         let group = RaftGroupId(1);
         node.shard.create_group(group, Membership::of_voters([ME])).unwrap();
         node.shard.ready(group).await.unwrap();
-        for n in 0..50 {
+        // These fit into the first WAL file; entries for a file that is not ready wait for the disk.
+        for n in 0..10 {
             {
                 let mut window = node.shard.open_window(group, Durability::Memory).unwrap();
                 window.append(&payload(1, n)).unwrap();

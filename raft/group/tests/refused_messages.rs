@@ -27,10 +27,7 @@ fn messages_that_no_replica_sends_are_errors() {
         &|m| m.entries[0].context = vec![77].into(),
         &|m| m.entries[0].context = vec![5].into(),
         &|m| m.set_msg_type(raft::eraftpb::MessageType::MsgHup),
-        &|m| {
-            m.set_msg_type(raft::eraftpb::MessageType::MsgHeartbeat);
-            m.commit = 1000;
-        },
+        &|m| m.index = u64::MAX,
     ];
     for change in bad {
         let mut message = good.clone();

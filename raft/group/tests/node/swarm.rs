@@ -8,7 +8,7 @@
 //! - **commit monotonic**: within a life no commit index goes back;
 //! - **leader completeness**: who leads has every entry that anybody has applied;
 //! - **log matching**: two logs that agree on a term at an index agree below it;
-//! - **memory**: what a majority held in memory is lost only where replicas stop;
+//! - **memory**: what a majority held in memory is lost only where machines crash;
 //! - **durable data first**: no log begins behind what its replica has durable.
 //!
 //! The broker's data is modelled by how far it is: a checkpoint or a snapshot makes it durable.
@@ -53,7 +53,7 @@ pub struct Swarm {
     acknowledged: BTreeSet<(Term, u64)>,
     /// What a majority held in memory.
     held: BTreeSet<(Term, u64)>,
-    /// No replica ever stops.
+    /// Only processes crash: what was staged survives.
     calm: bool,
     /// Rare things that happened, by name.
     pub marks: BTreeMap<&'static str, u64>,
@@ -133,9 +133,10 @@ impl Swarm {
             }
             52 => self.cut(),
             53 => self.cuts.clear(),
-            54 if self.random.below(3) == 0 && !self.calm => {
-                let undurable = self.at(replica).node.wal.undurable();
-                let torn = self.random.below(undurable + 1);
+            54 if self.random.below(3) == 0 => {
+                let wal = self.at(replica).node.wal.clone();
+                let kept = if self.calm { wal.staged() } else { 0 };
+                let torn = kept + self.random.below(wal.undurable() - kept + 1);
                 self.crash(replica, torn);
             }
             55 => (0..12).for_each(|_| self.tick(replica)),

@@ -1,0 +1,69 @@
+//! The path of a message from another replica: validation, this crate's extensions, then `raft`.
+
+use raft::eraftpb::{Message, MessageType};
+use storage::wal::WalError;
+
+use crate::apply::Outbox;
+use crate::group::Group;
+use crate::group_memory::{is_held, is_marked};
+use crate::{FrameLog, StepError};
+
+impl Group {
+    /// Takes a message of another replica.
+    pub fn step<W: FrameLog>(
+        &mut self,
+        mut message: Message,
+        wal: &W,
+        out: &mut Outbox,
+    ) -> Result<Result<(), StepError>, WalError> {
+        if let Err(error) = self.check_message(&message) {
+            #[cfg(simulation)]
+            if let StepError::Malformed { reason, .. } = &error {
+                self.show_refused(reason);
+            }
+            return Ok(Err(error));
+        }
+        if message.get_msg_type() == MessageType::MsgRequestVoteResponse
+            && runtime::mutant::is("old-vote-counts")
+        {
+            message.term = message.term.max(self.raft.term);
+        }
+        if message.get_msg_type() == MessageType::MsgSnapshot {
+            return self.take_offer(message, wal, out);
+        }
+        if is_held(&message) {
+            self.note_held(&message, out);
+            return Ok(Ok(()));
+        }
+        if self.abstains(&message) {
+            return Ok(Ok(()));
+        }
+        self.note_unneeded(&message);
+        self.withdraw_acknowledgements(&message);
+        let withdrawal = self.verify_heartbeat(&mut message);
+        let marked = is_marked(&message);
+        let is_commit_notice = self.is_commit_notice(&message);
+        if self.raft.step(message).is_err() {
+            let reason = "a proposal for a replica that does not lead";
+            return Ok(Err(StepError::Malformed { raft_group: self.id, reason }));
+        }
+        self.raft.msgs.extend(withdrawal);
+        if is_commit_notice {
+            self.raft.msgs.retain(|answer| answer.reject);
+        }
+        if marked {
+            self.answer_from_memory(out);
+        }
+        self.pump(wal, out, None)?;
+        Ok(Ok(()))
+    }
+
+    /// Whether a message only says that more is committed. It needs no answer but a refusal: the entries had their own, and a
+    /// leader that has missed one asks again behind each heartbeat, without such news.
+    fn is_commit_notice(&self, message: &Message) -> bool {
+        message.get_msg_type() == MessageType::MsgAppend
+            && message.term == self.raft.term
+            && message.entries.is_empty()
+            && message.commit.min(message.index) > self.raft.raft_log.committed
+    }
+}

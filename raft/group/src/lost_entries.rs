@@ -1,0 +1,166 @@
+//! A follower that has lost entries which it acknowledged, because its last WAL write was corrupted.
+//!
+//! ```text
+//! leader     each heartbeat names the last entry that the follower acknowledged (index and term)
+//! follower   lacks it: ignores the heartbeat's commit index and sends a marked rejection
+//! leader     forgets the follower's progress and probes again; entries or a snapshot follow
+//! ```
+//!
+//! The lost entries may be committed on the strength of this replica's acknowledgement. Until it
+//! has them again, it votes as if its log still ended with them, and does not become a candidate.
+//!
+//! The exchange uses fields that `raft` ignores, so older nodes take part: an older leader names
+//! only its commit index, and handles the rejection like any other.
+
+use bytes::Bytes;
+use raft::eraftpb::{Message, MessageType};
+
+use crate::Term;
+use crate::group::Group;
+use crate::group_log::GroupLog;
+
+/// Context of a rejection that withdraws earlier acknowledgements.
+const LOST: &[u8] = b"lost";
+
+/// The end of the log that a replica acknowledged and no longer has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct LostEntries {
+    /// Term and index of the last entry. If the leader did not name the term, its own stands in.
+    last: (u64, u64),
+    /// The leader's term. A vote in it may have been lost too.
+    leader_term: u64,
+}
+
+/// How a follower's log compares with what its leader believes it has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Comparison {
+    Intact,
+    /// An entry of an earlier term is at this index, and the heartbeat does not name the term.
+    Unverified(u64),
+    Lost(LostEntries),
+}
+
+fn compare(heartbeat: &Message, log: &GroupLog, committed: u64) -> Comparison {
+    let index = heartbeat.reject_hint.max(heartbeat.commit);
+    if index <= committed {
+        return Comparison::Intact;
+    }
+    let named = Some(heartbeat.log_term).filter(|term| *term > 0 && index == heartbeat.reject_hint);
+    let term = named.unwrap_or(heartbeat.term);
+    match log.term_at(index) {
+        Some(own) if own == Term(term) => Comparison::Intact,
+        Some(_) if named.is_none() => Comparison::Unverified(index),
+        _ => Comparison::Lost(LostEntries { last: (term, index), leader_term: heartbeat.term }),
+    }
+}
+
+impl LostEntries {
+    /// Whether `message` could elect a leader that lacks the entries.
+    fn forbids(&self, message: &Message) -> bool {
+        match message.get_msg_type() {
+            MessageType::MsgRequestVote | MessageType::MsgRequestPreVote => {
+                (message.log_term, message.index) < self.last || message.term <= self.leader_term
+            }
+            MessageType::MsgRequestPreVoteResponse => !message.reject,
+            MessageType::MsgTimeoutNow => true,
+            _ => false,
+        }
+    }
+}
+
+impl Group {
+    /// Puts the last entry that each follower acknowledged into its heartbeat.
+    pub(crate) fn name_acknowledged(&self, messages: &mut [Message]) {
+        for message in messages {
+            if message.get_msg_type() == MessageType::MsgHeartbeat
+                && let Some(progress) = self.raft.prs().get(message.to)
+            {
+                let term = self.raft.raft_log.store.term_at(progress.matched);
+                message.reject_hint = progress.matched;
+                message.log_term = term.map_or(0, |term| term.0);
+            }
+        }
+    }
+
+    /// Checks a heartbeat against the log before `raft` sees it. If the log may lack what the leader
+    /// counts on, clears the commit index and returns the rejection to send.
+    pub(crate) fn verify_heartbeat(&mut self, message: &mut Message) -> Option<Message> {
+        if message.get_msg_type() != MessageType::MsgHeartbeat || message.term < self.raft.term {
+            return None;
+        }
+        let log = &self.raft.raft_log;
+        let index = match compare(message, &log.store, log.committed) {
+            Comparison::Intact => return None,
+            Comparison::Unverified(index) => index,
+            Comparison::Lost(lost) => {
+                self.note_lost(lost);
+                lost.last.1
+            }
+        };
+        message.commit = 0;
+        let log = &self.raft.raft_log;
+        let hint = log.last_index().min(index - 1);
+        let mut rejection = Message {
+            from: self.replica.0,
+            to: message.from,
+            term: message.term,
+            index,
+            reject: true,
+            reject_hint: hint,
+            log_term: log.store.term_at(hint).map_or(0, |term| term.0),
+            commit: log.committed,
+            context: Bytes::from_static(LOST),
+            ..Message::default()
+        };
+        rejection.set_msg_type(MessageType::MsgAppendResponse);
+        Some(rejection)
+    }
+
+    fn note_lost(&mut self, lost: LostEntries) {
+        if self.lost.is_none() {
+            tracing::warn!(
+                raft_group = %self.id,
+                acknowledged = lost.last.1,
+                last_index = self.raft.raft_log.last_index(),
+                "replica has lost acknowledged entries (corrupt WAL tail or restored data \
+                 directory); fetching them from the leader"
+            );
+            #[cfg(simulation)]
+            self.show_lost_entries(lost.last.1);
+        }
+        self.lost = self.lost.max(Some(lost));
+    }
+
+    /// Ends the restriction on elections once the log is as up to date as it was.
+    pub(crate) fn note_lost_entries_restored(&mut self) {
+        let log = &self.raft.raft_log;
+        if self.lost.take_if(|lost| (log.last_term(), log.last_index()) >= lost.last).is_some() {
+            tracing::info!(raft_group = %self.id, "replica has recovered its lost entries");
+        }
+    }
+
+    /// Whether an election message must be ignored because this replica has lost entries.
+    pub(crate) fn abstains(&self, message: &Message) -> bool {
+        self.lost.is_some_and(|lost| lost.forbids(message))
+    }
+
+    /// On the leader, forgets what a follower acknowledged if `message` withdraws it. `raft` then
+    /// takes the message for the rejection of a probe.
+    pub(crate) fn withdraw_acknowledgements(&mut self, message: &Message) {
+        let withdraws = message.reject
+            && message.get_msg_type() == MessageType::MsgAppendResponse
+            && message.context[..] == *LOST
+            && message.term == self.raft.term
+            && message.reject_hint < message.index;
+        if withdraws
+            && self.is_leader()
+            && let Some(progress) = self.raft.mut_prs().get_mut(message.from)
+            && progress.matched >= message.index
+        {
+            progress.matched = 0;
+            progress.become_probe();
+            progress.next_idx = message.index + 1;
+            self.memory.forget(message.from);
+        }
+    }
+}
