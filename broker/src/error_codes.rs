@@ -26,6 +26,8 @@ impl KafkaCode for AppendError {
             }
             AppendError::NotEnoughReplicas => ErrorCode::NotEnoughReplicas,
             AppendError::NotEnoughReplicasAfterAppend => ErrorCode::NotEnoughReplicasAfterAppend,
+            // Kafka has no code for this. Every client retries this one and knows that nothing was stored.
+            AppendError::TooManyProducers => ErrorCode::NotEnoughReplicas,
             AppendError::DiskFull => ErrorCode::KafkaStorageError,
             AppendError::Batch(refusal) => refusal.kind().code(),
             AppendError::Sequence(e) => e.code(),

@@ -134,6 +134,10 @@ shard_metrics! {
         produce_refused,
         /// Batches recognised as repeated.
         produce_duplicates,
+        /// Idle producer states evicted to stay within millrace.producer.ids.max.
+        producer_state_evictions,
+        /// Batches of new producers rejected at millrace.producer.ids.max.
+        producer_state_rejections,
         /// Fetch requests.
         fetch_requests,
         /// Bytes of records handed out.
@@ -144,6 +148,8 @@ shard_metrics! {
         segment_reads,
         /// Entries committed.
         entries_committed,
+        /// Invalid Raft messages that were dropped.
+        raft_messages_rejected,
         /// Bytes moved from the WAL to segments.
         destaged_bytes,
         /// Checkpoints written.
@@ -167,6 +173,8 @@ shard_metrics! {
         segments_to_repair,
         /// Fetch sessions open.
         fetch_sessions,
+        /// Idempotent producer states held, one per producer and partition.
+        producer_states,
         /// Consumer groups known.
         consumer_groups,
         /// Bytes free on the data directory's file system.

@@ -13,7 +13,6 @@ use crate::node::requests::{
 use crate::node::{Node, eventually, memory_peak_kib};
 use client::{Connection, NewTopic};
 use protocol::ErrorCode;
-use protocol::messages::describe_producers_request::TopicRequest;
 use protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use protocol::messages::*;
 
@@ -403,27 +402,6 @@ fn a_group_takes_no_more_members_than_group_max_size() {
     let codes: Vec<i16> = joins.into_iter().map(|join| join.join().expect("it ends")).collect();
     let full = ErrorCode::GroupMaxSizeReached.code();
     assert!(codes.iter().filter(|code| **code == full).count() >= 3, "{codes:?}");
-}
-
-#[test]
-fn a_flood_of_producer_ids_is_bounded() {
-    let data = tempfile::tempdir().unwrap();
-    let node = Node::start(data.path(), 1, &["millrace.producer.ids.max=40"]);
-    create(&node, "t", 2, &[]);
-    let mut connection = node.connect();
-    for id in 0..400 {
-        let codes = produce(&mut connection, "t", [(id % 2) as i32], &batch(10, Some(id)));
-        assert_eq!(codes, [ErrorCode::None.code()]);
-    }
-    let topic =
-        TopicRequest::default().with_name(TopicName(text("t"))).with_partition_indexes(vec![0, 1]);
-    let request = DescribeProducersRequest::default().with_topics(vec![topic]);
-    let answer = connection.call(&request).expect("an answer");
-    let known = answer.topics[0].partitions.iter().map(|p| p.active_producers.len());
-    let known: usize = known.sum();
-    assert!(known <= 46, "{known} producers are remembered");
-    // a forgotten one may go on
-    assert_eq!(produce(&mut connection, "t", [0], &batch(10, Some(0))), [ErrorCode::None.code()]);
 }
 
 #[test]

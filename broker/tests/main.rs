@@ -20,6 +20,8 @@ mod many_connections;
 mod many_partitions;
 mod moving;
 mod node;
+mod process_crash;
+mod producer_bound;
 mod quorum;
 mod removal;
 mod replication;

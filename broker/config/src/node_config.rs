@@ -73,6 +73,8 @@ pub struct Limits {
     pub receive_buffer_bytes: Option<usize>,
     /// Per shard.
     pub producer_ids_max: usize,
+    /// How long after its last batch a producer's state is safe from eviction.
+    pub producer_retry_window: Duration,
 }
 
 impl Limits {
@@ -353,6 +355,7 @@ fn limits(v: &Reader<'_>) -> Result<Limits, ConfigError> {
         send_buffer_bytes: buffer("socket.send.buffer.bytes"),
         receive_buffer_bytes: buffer("socket.receive.buffer.bytes"),
         producer_ids_max: v.size("millrace.producer.ids.max"),
+        producer_retry_window: v.millis("millrace.producer.retry.window.ms"),
     })
 }
 

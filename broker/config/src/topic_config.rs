@@ -12,7 +12,7 @@ use crate::value::Value;
 pub enum Durability {
     /// Acknowledged when a majority of the Raft group has synced it.
     Disk,
-    /// Acknowledged when a majority has it in memory; synced within milliseconds.
+    /// Acknowledged when a majority has it in the page cache; synced within milliseconds.
     Memory,
 }
 

@@ -82,7 +82,7 @@ const KEYS: &[Key] = &[
     int("internal.segment.bytes").internal()
         .applied("Segment size below the smallest segment.bytes, for tests."),
     string("millrace.durability").default("disk").valid(OneOf(&["disk", "memory"]))
-        .applied("disk acknowledges what is synced; memory acknowledges first and syncs milliseconds later."),
+        .applied("disk acknowledges what is synced; memory acknowledges what is in the page cache and syncs milliseconds later."),
 ];
 
 /// Broker key under which a topic key is inherited and shown as a synonym

@@ -72,7 +72,7 @@ fn defaults_are_kafkas_and_our_own_limits_are_on() {
     assert_eq!(node.limits.request_partitions_max, 200_000);
     assert_eq!(node.limits.fetch_bytes_max, 55 << 20);
     assert_eq!(node.limits.fetch_sessions_max, 1_000);
-    assert_eq!(node.limits.producer_ids_max, 100_000);
+    assert_eq!(node.limits.producer_ids_max, 250_000);
     assert_eq!(node.offsets_topic_partitions, 50);
     assert!(node.auto_create_topics);
     assert_eq!(node.metrics_listen, None);

@@ -38,6 +38,9 @@ const TICK: Duration = Duration::from_millis(50);
 /// Largest entry that a replica takes while its disk is nearly full.
 const SMALL_BYTES_MAX: usize = 1 << 10;
 
+/// Shortest time between two log lines about invalid Raft messages.
+const REJECTION_LOG_INTERVAL: Duration = Duration::from_secs(10);
+
 /// Carries Raft's messages: what goes to one peer shard in one turn of the commit loop goes in one frame.
 pub(crate) struct PeerTransport {
     shard: Weak<Shard>,
@@ -184,7 +187,8 @@ impl Shard {
         let is_removed = self.image().removed.contains_key(&NodeId(from.node));
         for (group, mut message) in messages {
             if node_of(ReplicaId(message.from)) != Some(NodeId(from.node)) {
-                return Err(BadMessage("a Raft message in the name of another node".to_owned()));
+                self.reject_raft_message(from, group, "a message in the name of another node");
+                continue;
             }
             // It may learn the metadata to register again; it neither leads nor votes.
             if is_removed && (group != METADATA_GROUP || !is_progress(&message)) {
@@ -204,8 +208,9 @@ impl Shard {
                 Ok(()) | Err(StepError::NotMember { .. } | StepError::Stopped) => {}
                 // the group is not here yet, or not any more
                 Err(StepError::UnknownGroup(_)) => {}
-                Err(error @ StepError::Malformed { .. }) => {
-                    return Err(BadMessage(error.to_string()));
+                Err(StepError::Malformed { reason, .. }) => {
+                    self.reject_raft_message(from, group, reason);
+                    continue;
                 }
             }
             if group == METADATA_GROUP {
@@ -213,6 +218,14 @@ impl Shard {
             }
         }
         Ok(())
+    }
+
+    /// Drops one invalid message. The connection stays open, because other groups share it.
+    fn reject_raft_message(&self, from: PeerId, group: RaftGroupId, reason: &str) {
+        self.metrics.raft_messages_rejected.add(1);
+        if self.rejected_message_log.is_due(REJECTION_LOG_INTERVAL) {
+            tracing::warn!(%from, %group, reason, "dropped an invalid Raft message");
+        }
     }
 
     /// Begins to talk to other nodes; on every shard, before the metadata group is brought up.
@@ -356,3 +369,6 @@ impl Shard {
         self.set_cluster(cluster);
     }
 }
+
+#[cfg(test)]
+mod isolation_tests;

@@ -378,6 +378,7 @@ fn as_failure(error: &AppendError) -> AppendFailure {
         | AppendError::NotEnoughReplicas
         | AppendError::NotEnoughReplicasAfterAppend
         | AppendError::TooEarly
+        | AppendError::TooManyProducers
         | AppendError::TimedOut => AppendFailure::NotAvailable,
     }
 }

@@ -268,6 +268,11 @@ fn write_partition(
     let log_start_offset = *log_start_offset;
     let failure = PartitionOutcome::failure(index, error.code());
     let failure = PartitionOutcome { log_start_offset, current_leader, ..failure };
+    if matches!(error, AppendError::TooManyProducers) {
+        // Its code alone would point to replication.
+        let message = error.to_string();
+        return writer.partition(&PartitionOutcome { error_message: Some(&message), ..failure });
+    }
     let AppendError::Batch(refusal) = error else {
         return writer.partition(&failure);
     };

@@ -129,6 +129,7 @@ async fn live(
     let (start, found) = boot.recover(&streams).await?;
     let hosted = boot.exchange(found).await?;
     let wal = Wal::start(start.reader, recovery::wal_options(&boot.node.config)).await?;
+    wal.protect_last_write();
     let shard = Shard::new(id, count, boot.node.clone(), boot.mailbox.clone(), wal);
     shard.open_file_system().await;
     shard.keep_recovered(hosted.groups);

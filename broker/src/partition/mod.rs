@@ -3,11 +3,13 @@
 //! Lives on: the shard that hosts the partition's Raft group; one owner, plain synchronous state changes.
 
 mod partition_state;
+mod producer_budget;
 mod producer_state;
 mod tail_cache;
 mod waiters;
 
 pub use partition_state::{AppendOutcome, PartitionState, ReadStart, StoredLog};
+pub use producer_budget::ProducerBudget;
 pub use producer_state::{
     ActiveProducer, BatchSequence, MissingBatch, ProducerStates, SequenceCheck, SequenceError,
 };

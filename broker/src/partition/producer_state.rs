@@ -4,8 +4,8 @@
 //! proposed; a checkpoint takes only what lies below a committed offset, so a crash never leaves the memory of a
 //! batch that never became durable.
 //!
-//! Invariants: at most [`BATCHES_MAX`] committed batches per producer, oldest first, offsets and sequences ascending;
-//! at most [`PRODUCERS_MAX`] producers (those silent for longest give way).
+//! Invariants: at most [`BATCHES_MAX`] committed batches per producer, oldest first, offsets and sequences ascending.
+//! The number of producers is bounded per shard (`producer_budget.rs`), not per partition.
 
 use std::collections::VecDeque;
 
@@ -15,11 +15,6 @@ use serde::{Deserialize, Serialize};
 
 /// Batches remembered per producer, as many as a client may have in flight (`max.in.flight.requests`).
 pub const BATCHES_MAX: usize = 5;
-
-/// Producers remembered per partition.
-pub const PRODUCERS_MAX: usize = 50_000;
-/// So many give way at a time: to find them takes a look at all.
-const GIVE_WAY_TOGETHER: usize = PRODUCERS_MAX / 16;
 
 /// The producer fields of one batch and where it stands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -176,13 +171,11 @@ impl ProducerStates {
         committed_end: i64,
         now_ms: i64,
     ) {
-        if self.by_id.len() >= PRODUCERS_MAX && !self.by_id.contains_key(&producer_id) {
-            self.forget_longest_silent();
-        }
         let p = self.by_id.entry(producer_id).or_insert_with(|| Producer {
             epoch,
             seen_ms: now_ms,
-            batches: VecDeque::new(),
+            // Most producers of a flood write only once.
+            batches: VecDeque::with_capacity(1),
         });
         if epoch != p.epoch {
             p.epoch = epoch;
@@ -232,9 +225,29 @@ impl ProducerStates {
         forgotten
     }
 
-    /// Forgets producers silent since before `before_ms` (`producer.id.expiration.ms`).
-    pub fn expire(&mut self, before_ms: i64) {
-        self.by_id.retain(|_, p| p.seen_ms >= before_ms);
+    /// Removes the producers whose last append was before `before_ms`; returns how many.
+    pub fn expire(&mut self, before_ms: i64) -> usize {
+        self.retain(|p| p.seen_ms >= before_ms)
+    }
+
+    /// Keeps the `count` producers whose last batches are latest in the log; returns how many were
+    /// removed.
+    pub fn keep_latest(&mut self, count: usize) -> usize {
+        let last_offset = |p: &Producer| p.batches.back().map_or(-1, |last| last.last_offset);
+        let mut offsets: Vec<i64> = self.by_id.values().map(last_offset).collect();
+        let Some(last_removed) = offsets.len().checked_sub(count + 1) else { return 0 };
+        let cutoff = *offsets.select_nth_unstable(last_removed).1;
+        self.retain(|p| last_offset(p) > cutoff)
+    }
+
+    fn retain(&mut self, keep: impl Fn(&Producer) -> bool) -> usize {
+        let before = self.by_id.len();
+        self.by_id.retain(|_, p| keep(p));
+        if self.by_id.len() < self.by_id.capacity() / 4 {
+            // Otherwise each partition would keep the table of its largest flood.
+            self.by_id.shrink_to_fit();
+        }
+        before - self.by_id.len()
     }
 
     /// When each producer was last heard of, ms, in no particular order.
@@ -272,7 +285,8 @@ impl ProducerStates {
         postcard::to_allocvec(&all).expect("producer state has no unserialisable types")
     }
 
-    /// Reads what [`ProducerStates::snapshot`] wrote; `now_ms` restarts the expiry clocks.
+    /// Reads what [`ProducerStates::snapshot`] wrote. Producers keep their age: if all counted as
+    /// active, a shard near its bound would reject new producers after every restart.
     ///
     /// # Errors
     /// The sentence says what is wrong with the bytes.
@@ -284,16 +298,10 @@ impl ProducerStates {
         let all: Vec<(i64, Producer)> = postcard::from_bytes(bytes)
             .map_err(|e| format!("producer state cannot be decoded: {e}"))?;
         for (id, mut p) in all {
-            p.seen_ms = now_ms;
+            p.seen_ms = p.seen_ms.min(now_ms);
             states.by_id.insert(id, p);
         }
         Ok(states)
-    }
-
-    fn forget_longest_silent(&mut self) {
-        let mut seen: Vec<(i64, i64)> = self.by_id.iter().map(|(id, p)| (p.seen_ms, *id)).collect();
-        let first_kept = *seen.select_nth_unstable(GIVE_WAY_TOGETHER).1;
-        self.by_id.retain(|id, p| (p.seen_ms, *id) >= first_kept);
     }
 }
 
@@ -371,16 +379,35 @@ mod tests {
         assert_eq!(s.active(), [active(5, 1, 1, 44), active(7, 0, 2, 1_000)]);
     }
 
-    /// A look at all producers for each new one would not end.
     #[test]
-    fn of_very_many_producers_the_latest_stay() {
+    fn a_partition_recognises_a_retry_however_many_producers_followed() {
         let mut s = ProducerStates::default();
-        let count = 10 * PRODUCERS_MAX as i64;
-        for id in 0..count {
+        for id in 0..60_000 {
             s.append(id, 0, batch(0, 1, id), id, id);
         }
-        assert!((PRODUCERS_MAX - GIVE_WAY_TOGETHER..=PRODUCERS_MAX).contains(&s.by_id.len()));
-        assert!((count - s.by_id.len() as i64..count).all(|id| s.by_id.contains_key(&id)));
+        assert_eq!(s.check(0, 0, 0, 0), Ok(SequenceCheck::Duplicate(batch(0, 1, 0))));
+    }
+
+    #[test]
+    fn the_producers_latest_in_the_log_are_kept() {
+        let mut s = ProducerStates::default();
+        for (offset, id) in (0..).zip([7, 3, 9]) {
+            s.append(id, 0, batch(0, 1, offset), offset, 0);
+        }
+        s.append(7, 0, batch(1, 1, 3), 3, 0);
+        assert_eq!((s.keep_latest(3), s.keep_latest(2)), (0, 1));
+        assert!(s.knows(7) && s.knows(9));
+    }
+
+    #[test]
+    fn restored_producers_keep_their_age_and_are_never_from_the_future() {
+        let mut s = ProducerStates::default();
+        s.append(1, 0, batch(0, 1, 0), 0, 100);
+        s.append(2, 0, batch(0, 1, 1), 0, 900);
+        let restored = ProducerStates::restore(&s.snapshot(2), 500).unwrap();
+        let mut seen_ms: Vec<i64> = restored.seen_ms().collect();
+        seen_ms.sort_unstable();
+        assert_eq!(seen_ms, [100, 500]);
     }
 
     #[test]

@@ -8,7 +8,7 @@
 //! on that partition only. So a client that fills windows delays nobody whose batch still fits.
 //!
 //! When [`Shard::append`] returns, everything it reports as appended is durable as the topic asks (`disk`: synced;
-//! `memory`: in the memory of a majority), and with `acks=all` on `min.insync.replicas` voters. Cost: no allocation per
+//! `memory`: in the page cache of a majority), and with `acks=all` on `min.insync.replicas` voters. Cost: no allocation per
 //! batch beyond the waiter.
 
 use std::rc::Rc;
@@ -113,6 +113,9 @@ pub enum AppendError {
     /// An earlier batch of its producer was refused and has not come again.
     #[error("an earlier batch of the producer was refused and has to come first")]
     TooEarly,
+    /// The shard is at `millrace.producer.ids.max` and has no idle state to evict; retriable.
+    #[error("the broker has too many active idempotent producers (millrace.producer.ids.max)")]
+    TooManyProducers,
     /// The shard no longer accepts anything.
     #[error("the node is stopping")]
     Stopping,
@@ -145,6 +148,7 @@ enum Attempt {
 struct Request<'a> {
     origin: Origin,
     now_ms: i64,
+    producer_clock_ms: i64,
     join: &'a Rc<ProduceJoin>,
 }
 
@@ -158,7 +162,8 @@ impl Shard {
         patience: Option<Duration>,
     ) -> Vec<AppendAnswer> {
         let join = ProduceJoin::new();
-        let request = Request { origin, now_ms: self.clock_ms(), join: &join };
+        let (now_ms, producer_clock_ms) = (self.clock_ms(), self.producer_bound.clock_ms());
+        let request = Request { origin, now_ms, producer_clock_ms, join: &join };
         let mut answers = Vec::with_capacity(parts.len());
         let mut waiting = Vec::new();
         let (began, mut is_late) = ((parts.len() > 1).then(Instant::now), false);
@@ -319,6 +324,7 @@ impl Shard {
         if bytes as u64 > config.segment_bytes {
             return Err(AppendError::TooLarge { bytes });
         }
+        self.admit_producer(&partition, &validated.header)?;
         self.place(&partition, &config, &part.records, &validated, copies, request)
     }
 
@@ -356,7 +362,7 @@ impl Shard {
             return Err(AppendError::TooEarly);
         }
         let known = state.producers.len();
-        let outcome = state.propose(batch, request.now_ms)?;
+        let outcome = state.propose(batch, request.producer_clock_ms)?;
         self.refused.borrow_mut().took(partition.id, batch);
         if state.producers.len() > known {
             self.producer_added();
@@ -414,6 +420,7 @@ fn will_come_again(error: &AppendError) -> bool {
         AppendError::UnknownPartition
         | AppendError::NotLeader
         | AppendError::NotEnoughReplicas
+        | AppendError::TooManyProducers
         | AppendError::DiskFull => true,
         // the one before it is noted
         AppendError::TooEarly

@@ -78,7 +78,7 @@ fn apply_item(shard: &Rc<Shard>, partition: &Rc<Partition>, item: Item, early: b
             let bytes = item.body.len();
             let body = unpinned(item.body);
             let known = state.producers.len();
-            let news = state.commit(&header, body, shard.clock_ms());
+            let news = state.commit(&header, body, shard.producer_bound.clock_ms());
             if state.producers.len() > known {
                 shard.producer_added();
             }

@@ -1,6 +1,6 @@
 //! Acknowledgements that do not wait for the commit of an entry, but for less or for more.
 //!
-//! - Less: a topic of `memory` durability with several voters. A majority *holds* the entry in memory; disks follow
+//! - Less: a topic of `memory` durability with several voters. A majority *holds* the entry in its page cache; disks follow
 //!   within milliseconds. Readers see it when it is committed, as always.
 //! - More: `min.insync.replicas` above a majority. The entry is committed, and may be read, but an `acks=all` request
 //!   waits until as many voters have it on disk.
@@ -19,7 +19,7 @@ use crate::partition::ProduceTicket;
 /// Which copies a batch must have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Copies {
-    /// In memory of a majority.
+    /// In the page cache of a majority.
     Held,
     /// Durable on this many voters, more than a majority.
     Durable(usize),

@@ -197,7 +197,9 @@ impl Shard {
         // a part of them, perhaps
         let end = partition.log.end_offset();
         let headers = headers.iter().take_while(|batch| batch.last_offset() < end);
-        let freed = partition.state.borrow_mut().commit_stored(headers, end, self.clock_ms());
+        let now_ms = self.producer_bound.clock_ms();
+        let freed = partition.state.borrow_mut().commit_stored(headers, end, now_ms);
+        self.bound_copied_producers(partition);
         self.tail_shrank(freed);
         self.destage.owe_checkpoint();
         match stored {

@@ -70,6 +70,7 @@ pub use checkpointing::{CheckpointFailure, OwnerState, keep_newer, newest_logs};
 use copies::CopyWaiters;
 use destage::Destage;
 use patience::Patience;
+use producer_bound::ProducerBound;
 use refused::RefusedBatches;
 pub(crate) use refused::Unplaced;
 use retention::RetentionQueue;
@@ -185,8 +186,9 @@ pub struct Shard {
     watch_number: Cell<u64>,
     /// When the log last said that a segment cannot be read.
     pub(crate) unreadable_said: Seldom,
-    /// Since the last pass of `producer_bound`.
-    producers_added: Cell<usize>,
+    /// Rate-limits the log line about invalid Raft messages.
+    pub(crate) rejected_message_log: Seldom,
+    producer_bound: ProducerBound,
     tail_bytes: Cell<usize>,
     destage: Destage,
     /// Destage, checkpoints and retention take turns; a log guards its own compaction.
@@ -263,7 +265,8 @@ impl Shard {
             metadata_writer,
             watch_number: Cell::new(0),
             unreadable_said: Seldom::default(),
-            producers_added: Cell::new(0),
+            rejected_message_log: Seldom::default(),
+            producer_bound: ProducerBound::new(&node.config.limits),
             tail_bytes: Cell::new(0),
             destage: Destage::default(),
             maintenance: Semaphore::new(1),

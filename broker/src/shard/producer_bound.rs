@@ -1,61 +1,154 @@
-//! How many idempotent producers a shard remembers, over all its partitions (`millrace.producer.ids.max`).
+//! Applies the [`ProducerBudget`] to the partitions of a shard: admission, eviction and expiry.
 //!
-//! Lives on: every shard. A flood of producer ids must not take the node's memory. Nothing is counted on the way of a
-//! batch but producers that are new to their partition; when an eighth of the bound has come, one pass over all of them
-//! finds how many there are and forgets those that were silent for longest. So the bound holds up to that eighth, and a
-//! pass costs a few milliseconds per hundred thousand.
-//!
-//! A producer that is forgotten may go on at any sequence, as one whose state has expired (Kafka since 2.5).
+//! Lives on: every shard. Only a leader rejects a producer. A follower records every producer in
+//! the log, even above its own bound, because it may lead next; the leaders' bounds limit what it
+//! gets. A producer whose state was evicted or has expired may continue at any sequence, as in
+//! Kafka since 2.5.
 
-use super::Shard;
+use std::cell::RefCell;
+use std::time::Duration;
 
-/// New producers until the next pass, as a share of the bound.
-const PASS_SHARE: usize = 8;
+use config::Limits;
+use record::BatchHeader;
+use runtime::time::{Instant, wall_clock_ms};
 
-/// Until when producers must have been silent so that at most `keep` stay; `None` if they may all stay.
-fn cutoff(mut seen_ms: Vec<i64>, keep: usize) -> Option<i64> {
-    let surplus = seen_ms.len().checked_sub(keep).filter(|surplus| *surplus > 0)?;
-    let (_, last, _) = seen_ms.select_nth_unstable(surplus - 1);
-    Some(*last)
+use super::{AppendError, Partition, Shard};
+use crate::partition::ProducerBudget;
+use crate::seldom::Seldom;
+
+/// Shortest time between two log lines of one kind.
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
+/// Producers that a partition keeps at least while it is copied: the source may have a larger bound.
+const COPIED_PRODUCERS_MIN: usize = 50_000;
+
+/// A shard's budget, with the clock that ages its producer states.
+pub(super) struct ProducerBound {
+    budget: RefCell<ProducerBudget>,
+    /// The wall clock at the start, and the monotonic clock at the same moment.
+    started: (i64, Instant),
+    eviction_log: Seldom,
+    rejection_log: Seldom,
+}
+
+impl ProducerBound {
+    pub(super) fn new(limits: &Limits) -> ProducerBound {
+        let budget = ProducerBudget::new(limits.producer_ids_max, limits.producer_retry_window);
+        ProducerBound {
+            budget: RefCell::new(budget),
+            started: (wall_clock_ms(), Instant::now()),
+            eviction_log: Seldom::default(),
+            rejection_log: Seldom::default(),
+        }
+    }
+
+    /// Wall time that does not step, so that setting the clock cannot end a retry window.
+    pub(super) fn clock_ms(&self) -> i64 {
+        let (wall_ms, at) = self.started;
+        wall_ms + at.elapsed().as_millis() as i64
+    }
 }
 
 impl Shard {
-    /// A batch of a producer that its partition did not know was taken.
-    pub(super) fn producer_added(&self) {
-        self.producers_added.set(self.producers_added.get() + 1);
+    /// Rejects a batch that needs a new producer state while the shard has no room for one. No
+    /// partition may be borrowed.
+    pub(super) fn admit_producer(
+        &self,
+        partition: &Partition,
+        batch: &BatchHeader,
+    ) -> Result<(), AppendError> {
+        let has_room = || self.producer_bound.budget.borrow().has_room();
+        if has_room()
+            || !batch.has_producer_id()
+            || partition.state.borrow().producers.knows(batch.producer_id)
+        {
+            return Ok(());
+        }
+        self.audit_producers_if_due();
+        if has_room() {
+            return Ok(());
+        }
+        self.metrics.producer_state_rejections.add(1);
+        if self.producer_bound.rejection_log.is_due(LOG_INTERVAL) {
+            tracing::warn!(
+                states = self.producer_bound.budget.borrow().states(),
+                rejected_total = self.metrics.producer_state_rejections.get(),
+                "rejecting new idempotent producers: all producer state is within its retry window; \
+                 reuse producers or raise millrace.producer.ids.max"
+            );
+        }
+        Err(AppendError::TooManyProducers)
     }
 
-    /// Forgets the longest silent producers if there are too many. Nothing may be borrowed.
+    /// Records that a partition has one more producer.
+    pub(super) fn producer_added(&self) {
+        let mut budget = self.producer_bound.budget.borrow_mut();
+        budget.add();
+        self.metrics.producer_states.set(budget.states() as u64);
+    }
+
+    /// Evicts idle producers if new ones have brought the shard near its bound. No partition may be
+    /// borrowed.
     pub(super) fn bound_producers(&self) {
-        let bound = self.node.config.limits.producer_ids_max;
-        if self.producers_added.get() <= bound / PASS_SHARE {
+        if self.producer_bound.budget.borrow().has_grown() {
+            self.audit_producers_if_due();
+        }
+    }
+
+    /// Bounds the producers collected from copied batches, which may span a partition's whole
+    /// history. Those within the retry window are the latest, and at most as many as the bound.
+    pub(super) fn bound_copied_producers(&self, partition: &Partition) {
+        let keep = self.node.config.limits.producer_ids_max.max(COPIED_PRODUCERS_MIN);
+        let producers = &mut partition.state.borrow_mut().producers;
+        if producers.len() > keep + keep / 8 {
+            self.metrics.producer_state_evictions.add(producers.keep_latest(keep) as u64);
+            partition.log.lose_producers(self.clock_ms());
+        }
+    }
+
+    /// Removes the producers that were idle for `producer.id.expiration.ms`.
+    pub(super) fn expire_producers(&self, partition: &Partition) {
+        let idle_ms = self.settings().producer_id_expiration.as_millis();
+        let idle_ms = i64::try_from(idle_ms).unwrap_or(i64::MAX);
+        let before_ms = self.producer_bound.clock_ms().saturating_sub(idle_ms);
+        partition.state.borrow_mut().producers.expire(before_ms);
+        partition.log.forget_producers(self.clock_ms().saturating_sub(idle_ms));
+        self.audit_producers_if_due();
+    }
+
+    fn audit_producers_if_due(&self) {
+        let (now, mut budget) = (Instant::now(), self.producer_bound.budget.borrow_mut());
+        if !budget.is_audit_due(now) {
             return;
         }
-        self.producers_added.set(0);
         let partitions = self.owned();
-        let mut seen_ms = Vec::new();
-        for partition in &partitions {
-            seen_ms.extend(partition.state.borrow().producers.seen_ms());
-        }
-        if let Some(cutoff) = cutoff(seen_ms, bound) {
-            for partition in &partitions {
-                partition.state.borrow_mut().producers.expire(cutoff + 1);
-                // theirs goes by the time in batches, which clients choose
-                partition.log.lose_producers(self.clock_ms());
+        let states = partitions.iter().map(|p| p.state.borrow().producers.len()).sum();
+        let last_appends_ms = partitions
+            .iter()
+            .flat_map(|p| p.state.borrow().producers.seen_ms().collect::<Vec<i64>>());
+        let now_ms = self.producer_bound.clock_ms();
+        let mut evicted = 0;
+        if let Some(before_ms) = budget.evict_before_ms(states, last_appends_ms, now_ms) {
+            evicted = partitions.iter().map(|p| self.evict_producers(p, before_ms)).sum();
+            self.metrics.producer_state_evictions.add(evicted as u64);
+            if self.producer_bound.eviction_log.is_due(LOG_INTERVAL) {
+                tracing::info!(
+                    evicted,
+                    evicted_total = self.metrics.producer_state_evictions.get(),
+                    idle_ms_min = now_ms - before_ms,
+                    "evicted idle producer state to stay within millrace.producer.ids.max"
+                );
             }
         }
+        budget.audited(now, states - evicted);
+        self.metrics.producer_states.set(budget.states() as u64);
     }
-}
 
-#[cfg(test)]
-mod tests {
-    use super::cutoff;
-
-    #[test]
-    fn only_the_surplus_of_the_longest_silent_goes() {
-        assert_eq!(cutoff(vec![5, 3, 9, 1], 4), None);
-        assert_eq!(cutoff(vec![5, 3, 9, 1], 3), Some(1));
-        assert_eq!(cutoff(vec![5, 3, 9, 1], 1), Some(5));
-        assert_eq!(cutoff(vec![], 0), None);
+    fn evict_producers(&self, partition: &Partition, before_ms: i64) -> usize {
+        let evicted = partition.state.borrow_mut().producers.expire(before_ms);
+        if evicted > 0 {
+            // The log's own table, for Kafka's snapshot files, ages by client timestamps.
+            partition.log.lose_producers(self.clock_ms());
+        }
+        evicted
     }
 }

@@ -172,10 +172,7 @@ impl Shard {
             }
             Err(error) => warn_not_deleted(partition, &error),
         }
-        let expired = self.settings().producer_id_expiration.as_millis();
-        let before = now_ms.saturating_sub(i64::try_from(expired).unwrap_or(i64::MAX));
-        partition.state.borrow_mut().producers.expire(before);
-        partition.log.forget_producers(before);
+        self.expire_producers(partition);
         if waits || partition.log.is_dirty() {
             self.destage.owe_checkpoint();
         } else if !partition.queued.get()

@@ -23,7 +23,7 @@ pub(super) const KEYS: &[Key] = &[
     string("millrace.peer.listener")
         .applied("Address (host:port) where this node listens for other nodes of its cluster; unset: the controller listener, or the port of the first listener plus 1000."),
     string("millrace.durability").default("disk").valid(OneOf(&["disk", "memory"])).high().dynamic()
-        .applied("Durability of topics that do not set their own: disk acknowledges what is synced, memory acknowledges first and syncs milliseconds later, as Kafka's defaults promise."),
+        .applied("Durability of topics that do not set their own: disk acknowledges what is synced; memory acknowledges what is in the page cache, as Kafka does, and syncs milliseconds later."),
     string("millrace.wal.backend").default("commit_thread").valid(OneOf(&["commit_thread", "io_uring"]))
         .applied("Who writes the WAL: a thread per shard that blocks (or the shard itself while it has nothing else to do and the disk is fast), or the shard's io_uring, whose synced writes wait for a worker of the kernel on the core that the disk interrupts."),
     long("millrace.wal.file.bytes").default("134217728").valid(Between(1 << 20, 1 << 34))
@@ -56,8 +56,10 @@ pub(super) const KEYS: &[Key] = &[
         .applied("Memory per shard for requests in flight; above it sockets are not read."),
     int("millrace.request.partitions.max").default("200000").valid(AtLeast(1))
         .applied("Partitions that one Produce or Fetch request may name; one that names more closes its connection. Far above what clients need: a consumer names everything it reads from a node in its first request."),
-    int("millrace.producer.ids.max").default("100000").valid(AtLeast(1))
-        .applied("Idempotent producers whose state a shard keeps; the longest idle is forgotten first."),
+    int("millrace.producer.ids.max").default("250000").valid(AtLeast(1))
+        .applied("Idempotent producer states that a shard keeps, one per producer and partition. Near the bound the longest idle are evicted, but none within millrace.producer.retry.window.ms; if none is that idle, new producers get a retriable error."),
+    long("millrace.producer.retry.window.ms").default("600000").valid(AtLeast(1))
+        .applied("How long after its last batch a producer's state is safe from eviction. Keep it above the delivery.timeout.ms of all clients."),
     int("millrace.stop.timeout.ms").default("10000").valid(AtLeast(0))
         .applied("How long a stop waits for requests that were accepted."),
 ];
