@@ -24,7 +24,8 @@ fn find_coordinator(
 
 #[test]
 fn groups_wait_until_their_topic_can_have_all_its_replicas() {
-    let mut cluster = Cluster::start_first(2, |_| String::new());
+    let mut cluster =
+        Cluster::start_first(2, |_| "millrace.quorum.found.with.majority=true".to_owned());
     for node in [0, 1] {
         let told = find_coordinator(&cluster, node, "g").expect("an answer");
         assert_eq!(known(told.error_code), ErrorCode::CoordinatorNotAvailable);

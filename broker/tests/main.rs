@@ -13,6 +13,7 @@ mod consumer_groups;
 mod coordinators;
 mod durability;
 mod failing_disk;
+mod formation;
 mod full_disk;
 mod limits;
 mod log_start;

@@ -148,7 +148,7 @@ impl BrokerValues {
         self.value(name).map(|value| value.to_text())
     }
 
-    pub(crate) fn list(&self, name: &str) -> Vec<String> {
+    pub fn list(&self, name: &str) -> Vec<String> {
         match self.value(name) {
             Some(Value::List(parts)) => parts,
             _ => Vec::new(),

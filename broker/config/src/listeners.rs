@@ -83,8 +83,15 @@ pub(crate) fn resolve(values: &BrokerValues) -> Result<Vec<Listener>, ConfigErro
         let reason = format!("listeners has no {name}");
         return Err(ConfigError::BadListener { name: ADVERTISED, value, reason });
     }
-    if listeners.is_empty() {
-        let reason = "no listener is left for clients".to_owned();
+    if listeners.is_empty() == crate::quorum::is_broker(values) {
+        let reason = match listeners.is_empty() {
+            true => "no listener is left for clients; add one, or set process.roles=controller",
+            false => {
+                "a dedicated controller serves no clients; keep only the listener that \
+                 controller.listener.names names, or set process.roles=broker,controller"
+            }
+        };
+        let reason = reason.to_owned();
         let value = values.get(LISTENERS).unwrap_or_default().to_owned();
         return Err(ConfigError::BadListener { name: LISTENERS, value, reason });
     }

@@ -87,6 +87,8 @@ impl Limits {
 #[derive(Clone, Debug, PartialEq)]
 pub struct NodeConfig {
     pub node_id: i32,
+    /// False for `process.roles=controller`: the node only votes on metadata and has no `listeners`.
+    pub is_broker: bool,
     pub rack: Option<String>,
     /// Consumers are sent to a replica in their rack (`replica.selector.class`).
     pub rack_aware_reads: bool,
@@ -162,12 +164,13 @@ impl NodeConfig {
     /// Derives the typed fields. Errors if keys contradict each other or one is missing.
     pub fn with_values(mut values: BrokerValues) -> Result<NodeConfig, ConfigError> {
         let node_id = node_id(&mut values)?;
-        check_roles(&values)?;
+        let is_broker = quorum::is_broker(&values);
         let v = Reader(&values);
         let limits = limits(&v)?;
         let listeners = listeners::resolve(&values)?;
         let config = NodeConfig {
             node_id,
+            is_broker,
             rack: values.text("broker.rack").filter(|rack| !rack.is_empty()),
             rack_aware_reads: selects_by_rack(&values)?,
             quorum: quorum::resolve(&values, node_id, &listeners)?,
@@ -178,7 +181,8 @@ impl NodeConfig {
             prefer_leaders: values.boolean("auto.leader.rebalance.enable"),
             listeners,
             data_dir: data_dir(&values)?,
-            shards: v.size("millrace.shards"),
+            // The metadata group, which is all that a dedicated controller hosts, uses one shard.
+            shards: v.size("millrace.shards").max(usize::from(!is_broker)),
             pin_shards: values.boolean("millrace.shards.pin"),
             spin: Duration::from_micros(v.number("millrace.shards.spin.us")),
             cpu_latency: match v.integer("millrace.cpu.latency.us") {
@@ -291,19 +295,6 @@ fn node_id(values: &mut BrokerValues) -> Result<i32, ConfigError> {
         values.file.entry(name.to_owned()).or_insert_with(|| id.to_string());
     }
     Ok(id)
-}
-
-fn check_roles(values: &BrokerValues) -> Result<(), ConfigError> {
-    let roles = values.list("process.roles");
-    if roles.is_empty() || roles.iter().any(|role| role == "broker") {
-        return Ok(());
-    }
-    Err(ConfigError::Refused {
-        name: "process.roles".to_owned(),
-        value: roles.join(","),
-        reason: "a Millrace node is always broker and controller; write broker,controller"
-            .to_owned(),
-    })
 }
 
 /// Of Kafka's replica selectors there are the two that it comes with; others would be Java code.

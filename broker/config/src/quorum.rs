@@ -1,7 +1,8 @@
 //! `controller.quorum.voters`, `controller.quorum.bootstrap.servers` and the listener for other nodes: who decides about
 //! metadata, how a node finds them, and where nodes meet.
 //!
-//! A node whose file names neither, or itself as the only voter, is a cluster of one: it opens no socket for other nodes.
+//! A node whose file names neither is a cluster of one: it opens no socket for other nodes. So is the only voter, unless
+//! it has a controller listener, at which brokers can join it.
 //! A voter's address is where its peers connect, which in a combined-roles Kafka file is the controller listener. With
 //! bootstrap servers the voters are not in the file but in the cluster: it begins with one node, the one that is told so
 //! (`millrace.quorum.standalone`, whatever else its file says, or no server but itself), and others join it.
@@ -26,6 +27,8 @@ pub struct Quorum {
     pub bootstrap: Vec<Endpoint>,
     /// With an empty directory this node begins a cluster, as its only voter.
     pub standalone: bool,
+    /// An empty voter begins a cluster without waiting for all other voters.
+    pub founds_with_majority: bool,
     /// A node that does not vote on metadata takes itself among the voters (KIP-853).
     pub auto_join: bool,
     /// Where this node listens for others; absent in a cluster of one.
@@ -61,10 +64,11 @@ pub(crate) fn resolve(
     let advertised = me.map(|voter| voter.address.clone());
     let begins = values.boolean(STANDALONE);
     if bootstrap.is_empty() && voters.iter().all(|voter| voter.node_id == node_id) {
-        if !begins {
+        if begins {
+            voters.clear();
+        } else if !accepts_brokers(values, advertised.as_ref(), listeners) {
             return Ok(Quorum::default());
         }
-        voters.clear();
     }
     let advertised = match advertised {
         None => listeners::advertised_controller(values)?,
@@ -78,7 +82,15 @@ pub(crate) fn resolve(
         })?,
         None => match listeners::controller(values)? {
             Some(endpoint) => endpoint,
-            None => beside(&listeners[0].bind, advertised.as_ref()),
+            None => match listeners.first() {
+                Some(first) => beside(&first.bind, advertised.as_ref()),
+                None => {
+                    return Err(ConfigError::Missing {
+                        name: "listeners",
+                        example: "CONTROLLER://:9093",
+                    });
+                }
+            },
         },
     };
     if listener.port == 0 {
@@ -87,7 +99,7 @@ pub(crate) fn resolve(
         return Err(ConfigError::BadListener { name: "listeners", value, reason });
     }
     let advertised = advertised.unwrap_or_else(|| Endpoint {
-        host: match &listeners[0].advertised {
+        host: match listeners.first().and_then(|first| first.advertised.as_ref()) {
             Some(advertised) if listener.is_everywhere() => advertised.host.clone(),
             _ => listener.host.clone(),
         },
@@ -102,7 +114,30 @@ pub(crate) fn resolve(
     let roles = values.list(ROLES);
     let is_controller = roles.is_empty() || roles.iter().any(|role| role == "controller");
     let auto_join = values.boolean(AUTO_JOIN) && is_controller;
-    Ok(Quorum { voters, bootstrap, standalone, auto_join, peer_listener, peer_advertised })
+    let founds_with_majority = values.boolean("millrace.quorum.found.with.majority");
+    Ok(Quorum {
+        voters,
+        bootstrap,
+        standalone,
+        founds_with_majority,
+        auto_join,
+        peer_listener,
+        peer_advertised,
+    })
+}
+
+/// Whether a node that names no other node listens for brokers. `voter` is its own entry in the voters.
+fn accepts_brokers(values: &BrokerValues, voter: Option<&Endpoint>, clients: &[Listener]) -> bool {
+    // A single node whose controller listener cannot be served still starts, without it.
+    let controller = listeners::controller(values).ok().flatten().is_some_and(|it| it.port != 0);
+    let has_listener = controller || values.text(PEER_LISTENER).is_some_and(|it| !it.is_empty());
+    clients.is_empty() || (has_listener && voter.is_some_and(|address| address.port != 0))
+}
+
+/// Whether `process.roles` lets this node serve clients and host replicas.
+pub(crate) fn is_broker(values: &BrokerValues) -> bool {
+    let roles = values.list(ROLES);
+    roles.is_empty() || roles.iter().any(|role| role == "broker")
 }
 
 /// Whether a server is this node.
@@ -186,6 +221,24 @@ mod tests {
     fn a_node_that_votes_alone_is_a_cluster_of_one() {
         assert_eq!(quorum("").unwrap(), Quorum::default());
         assert_eq!(quorum("controller.quorum.voters=2@127.0.0.1:0").unwrap(), Quorum::default());
+    }
+
+    #[test]
+    fn the_only_voter_listens_for_brokers_if_it_has_a_controller_listener() {
+        let voter = "controller.quorum.voters=2@127.0.0.1:19092\n";
+        assert_eq!(quorum(voter).unwrap(), Quorum::default());
+        let listening = quorum(&format!("{LISTENERS}{voter}")).unwrap();
+        assert_eq!(listening.peer_listener.unwrap().to_string(), "127.0.0.1:19092");
+    }
+
+    #[test]
+    fn a_dedicated_controller_has_a_controller_listener_and_no_other() {
+        let file =
+            format!("process.roles=controller\ncontroller.quorum.voters=2@h:9093\n{LISTENERS}");
+        let message = quorum(&file).unwrap_err().to_string();
+        assert!(message.contains("process.roles=broker,controller"), "{message}");
+        let quorum = quorum(&format!("{file}listeners=CONTROLLER://:9093")).unwrap();
+        assert_eq!(quorum.peer_advertised.unwrap().to_string(), "h:9093");
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! How a cluster comes into being and stays one: its id, who votes, and nodes that only listen.
 //!
-//! The voters of `controller.quorum.voters` begin the metadata group alike. Without voters in the file, a node that is
+//! The voters of `controller.quorum.voters` begin the metadata group alike (`founding.rs`). Without voters in the file, a node that is
 //! `standalone` begins it alone, and any other one finds the cluster by `controller.quorum.bootstrap.servers` and begins
 //! with the voters with which the group's log begins. Its first leader commits an id: that of its directory if it has
 //! one, else a random one. Each node writes down the id that it learns from the log; one whose directory has another id
@@ -19,6 +19,7 @@ use runtime::task::{self, Class};
 use runtime::time::{Instant, sleep};
 
 use super::Cluster;
+use super::founding::{self, Beginning};
 use super::messages::{Join, Known, NOT_CONTROLLER, TURNED_AWAY, decode_extended};
 use crate::ids::{METADATA_GROUP, NodeId};
 use crate::metadata::{FormatVersion, Image, MetadataRecord};
@@ -37,15 +38,18 @@ impl Shard {
         let of = |voters: Vec<NodeId>| Membership::of_voters(voters.into_iter().map(replica_of));
         let formed = if !quorum.is_clustered() {
             return Ok(of(vec![me]));
-        } else if quorum.voters.is_empty() && !quorum.standalone {
+        } else if !quorum.voters.is_empty() {
+            match founding::find_or_found(self).await? {
+                Beginning::Join(formed) => formed,
+                Beginning::Found(voters) => return Ok(of(voters)),
+            }
+        } else if !quorum.standalone {
             self.find_first_voters().await?
         } else if let Some(formed) = self.find_formed_cluster().await? {
-            // An empty directory of a voter that was lost: it must not begin a second cluster, alone or with another such one.
+            // A node that lost its directory must not begin a second cluster.
             formed
-        } else if quorum.standalone {
-            return Ok(of(vec![me]));
         } else {
-            return Ok(of(quorum.voters.iter().map(|voter| NodeId(voter.node_id)).collect()));
+            return Ok(of(vec![me]));
         };
         if formed == [me] {
             let text = format!(

@@ -21,6 +21,7 @@ use runtime::time::{Instant, sleep};
 
 use super::Cluster;
 use super::formation::cluster_bytes;
+use super::founding::MetadataLog;
 use super::messages::{
     BEGIN_CHANGE, CHANGE_VOTERS, COMMIT_CHANGE, COMPLETE_COPIES, DESCRIBE_GROUP,
     DESCRIBE_PARTITION, FORMAT_SUPPORT, HAND_OVER, HEARTBEAT, Heartbeat, JOIN, LEADERS, LOG_START,
@@ -134,7 +135,7 @@ impl Handler for Receiver {
                 HAND_OVER => shard.take_hand_over(&body),
                 other if shard.id != METADATA_SHARD => Err(CallFailure::unknown_method(other)),
                 METADATA_SNAPSHOT => Ok(shard.snapshot_metadata()),
-                WHO_LEADS => Ok(vec![encode(&shard.who_leads())]),
+                WHO_LEADS => Ok(vec![encode(&(shard.who_leads(), MetadataLog::of(&shard)))]),
                 FORMAT_SUPPORT => Ok(vec![encode(&FormatSupport::of(&shard))]),
                 QUORUM => Ok(vec![encode(&shard.report_quorum())]),
                 CHANGE_VOTERS => shard.take_voter_change(body).await,
@@ -243,6 +244,7 @@ impl Shard {
         for voter in &node.config.quorum.voters {
             let (host, port) = (voter.address.host.clone(), voter.address.port);
             let directory = known.get(&NodeId(voter.node_id)).and_then(|node| node.directory);
+            peers.prefer_address(voter.node_id, &host, port);
             known.insert(NodeId(voter.node_id), NodeAddress { host, port, directory });
         }
         for (id, address) in known.into_iter().filter(|(id, _)| *id != me) {

@@ -16,7 +16,7 @@ pub const HEARTBEAT: u16 = 2;
 /// A list of [`crate::metadata::LedGroup`], to all.
 pub const LEADERS: u16 = 3;
 
-/// Who leads the metadata group? Answers with [`Known`].
+/// Who leads the metadata group? Answers with [`Known`], extended by `founding::MetadataLog`.
 pub const WHO_LEADS: u16 = 1;
 /// A node that does not vote asks the leader to be told about metadata: [`Join`], extended by the
 /// latest format version that it supports; nothing comes back.

@@ -5,6 +5,7 @@
 //!
 //! - `formation.rs`: the voters begin the metadata group; its first leader gives the cluster its id, each node writes it
 //!   down, and a node of another cluster ends;
+//! - `founding.rs`, `configured_voters.rs`: what `controller.quorum.voters` means at the first start, and later;
 //! - `registration.rs`: a node says who and where it is, and is refused if its id belongs to another directory;
 //! - `voters.rs`: who votes on metadata, changed while the cluster runs; `quorum.rs`: how far each of them is;
 //! - `upgrade.rs`: a format version is finalized once every node supports it;
@@ -23,8 +24,10 @@
 mod catch_up;
 mod change;
 mod cluster_state;
+pub(crate) mod configured_voters;
 mod copied;
 mod formation;
+mod founding;
 mod leader_log_start;
 mod leaders;
 mod left_over_groups;

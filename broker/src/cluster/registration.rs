@@ -16,6 +16,7 @@ use runtime::task::{self, Class};
 use runtime::time::{Instant, sleep};
 
 use super::messages::{JOIN, Join, Known, TURNED_AWAY, WHO_LEADS, decode_call, encode};
+use super::upgrade::{self, Trigger};
 use crate::ids::{METADATA_GROUP, NodeId};
 use crate::metadata::{BrokerRecord, FormatVersion, Image, MetadataRecord};
 use crate::node::BootError;
@@ -53,13 +54,22 @@ impl Shard {
         let record = self.broker_record(endpoints).await;
         self.refuse_foreign_servers().await?;
         task::spawn(Class::Latency, self.clone().tell_where_it_is()).detach();
-        let mut said = Instant::now();
+        let is_broker = self.node.config.is_broker;
+        let (mut said, mut blocked_by) = (Instant::now(), None);
         loop {
             if self.metadata_leader().is_none() {
                 self.look_for_leader().await?;
+            } else if !is_broker
+                && let Err(error) =
+                    upgrade::finalize(self.clone(), FormatVersion::V2, Trigger::Registration).await
+            {
+                if blocked_by.replace(error.clone()).as_ref() != Some(&error) {
+                    tracing::warn!(%error, "process.roles=controller needs format version 2; waiting");
+                }
+                self.look_for_leader().await?;
             } else {
                 let record = record.clone();
-                let register = move |image: &Image| decide(image, record);
+                let register = move |image: &Image| decide(image, record, is_broker);
                 match self.change_metadata(register).await {
                     Ok(Ok(())) => return Ok(()),
                     Ok(Err(refused)) => return Err(BootError::Metadata(refused)),
@@ -290,7 +300,10 @@ impl Shard {
         for server in &self.node.config.quorum.bootstrap {
             let (host, port) = (server.host.as_str(), server.port);
             let asked = cluster.peers.call_address(host, port, WHO_LEADS, Vec::new(), QUESTION_MAX);
-            let answer = asked.await.map(|(_, answer)| answer);
+            let answer = asked.await.map(|(peer, answer)| {
+                cluster.peers.prefer_address(peer.node, host, port);
+                answer
+            });
             match self.judge_answer(&server.to_string(), answer) {
                 Ok(Some(answer)) => {
                     if let Ok(known) = decode_call::<Known>(&answer) {
@@ -388,17 +401,33 @@ impl Shard {
 }
 
 /// Whether a node may register, as records.
-fn decide(image: &Image, record: BrokerRecord) -> Change<Result<(), String>> {
-    if let Err(refused) = image.check_directory(record.node, record.directory) {
-        return Change { records: Vec::new(), answer: Err(refused) };
+fn decide(image: &Image, record: BrokerRecord, is_broker: bool) -> Change<Result<(), String>> {
+    let reject = |reason| Change { records: Vec::new(), answer: Err(reason) };
+    if let Err(reason) = image.check_directory(record.node, record.directory) {
+        return reject(reason);
     }
     // Groups that another directory of this id had a replica of end here: an empty replica must not vote in them.
     let is_new = image.removed.get(&record.node).is_some_and(|removed| {
         removed.node.link.as_ref().is_some_and(|link| link.directory != record.directory)
     });
-    let unused = if is_new { image.unused_groups_of(record.node) } else { Vec::new() };
+    let unused =
+        if is_new || !is_broker { image.unused_groups_of(record.node) } else { Vec::new() };
+    let mut data_groups = image.groups.iter().filter(|(id, _)| **id != METADATA_GROUP);
+    if !is_broker
+        && data_groups.any(|(id, it)| it.voters.contains(&record.node) && !unused.contains(id))
+    {
+        return reject(format!(
+            "node {node} hosts replicas and cannot be a controller only; start it with \
+             process.roles=broker,controller and its client listeners, run `millrace cluster drain \
+             {node}`, then change its role",
+            node = record.node.0
+        ));
+    }
     let end = |group| MetadataRecord::ChangeRaftGroup { group, voters: Vec::new() };
     let mut records: Vec<MetadataRecord> = unused.into_iter().map(end).collect();
-    records.push(MetadataRecord::RegisterBroker(record));
+    records.push(match is_broker {
+        true => MetadataRecord::RegisterBroker(record),
+        false => MetadataRecord::RegisterController(record),
+    });
     Change { records, answer: Ok(()) }
 }

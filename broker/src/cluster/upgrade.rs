@@ -93,7 +93,10 @@ pub(crate) async fn finalize(
     nodes.dedup();
     let support = join_all(nodes.iter().map(|node| poll(&shard, *node))).await;
     for (node, support) in nodes.into_iter().zip(support) {
-        check(node, support, version, trigger)?;
+        // The node that needs the version does not hold it back itself.
+        if (node, trigger) != (image.node, Trigger::Registration) {
+            check(node, support, version, trigger)?;
+        }
     }
     if trigger == (Trigger::Request { validate_only: true }) {
         return Ok(());

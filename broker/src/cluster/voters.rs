@@ -137,7 +137,7 @@ impl Shard {
     fn is_better_without_vote(&self) -> Option<&'static str> {
         let voters = self.raft.status(METADATA_GROUP)?.membership.voters.len();
         match voters {
-            1 if self.image().live_nodes().count() < 3 => {
+            1 if self.image().nodes.values().filter(|node| !node.fenced).count() < 3 => {
                 Some("this node votes on metadata once there is a third node")
             }
             VOTERS_MAX.. => Some("this node votes on metadata once fewer than five others do"),

@@ -2,6 +2,7 @@
 
 mod args;
 mod check;
+mod data_directory;
 mod http;
 mod latency_buckets;
 mod log_queue;

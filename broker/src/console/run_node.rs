@@ -14,7 +14,7 @@ use runtime::shards;
 use rustix::process::{Signal, set_parent_process_death_signal};
 
 use super::args::{DevArgs, StartArgs};
-use super::{check, http, logs};
+use super::{check, data_directory, http, logs};
 use crate::node::{self, Descriptors, NodeContext};
 
 const STANDALONE: &str = "millrace.quorum.standalone=true";
@@ -102,8 +102,13 @@ pub(super) fn escape(path: &Path) -> String {
 pub(super) fn read_config(file: &Path, set: &[String]) -> Result<NodeConfig, String> {
     let text = fs::read_to_string(file);
     let text = text.map_err(|e| format!("cannot read {}: {e}", file.display()))?;
-    let parsed = NodeConfig::from_properties(&with_settings(&text, set));
-    parsed.map(|(config, _)| config).map_err(|e| e.to_string())
+    parse(&with_settings(&text, set)).map(|(config, _)| config)
+}
+
+fn parse(text: &str) -> Result<(NodeConfig, Vec<config::Warning>), String> {
+    let (mut config, warnings) = NodeConfig::from_properties(text).map_err(|e| e.to_string())?;
+    data_directory::select(&mut config)?;
+    Ok((config, warnings))
 }
 
 fn with_settings(text: &str, set: &[String]) -> String {
@@ -117,18 +122,18 @@ fn with_settings(text: &str, set: &[String]) -> String {
 
 fn run_text(text: &str, set: &[String], warn: bool) -> i32 {
     let text = with_settings(text, set);
-    let parsed = match NodeConfig::from_properties(&text) {
+    let parsed = match parse(&text) {
         // it goes on as it began, or nodes that have joined it would look for it in vain
         Ok((config, _))
             if !config.quorum.is_clustered() && node::is_clustered(&config.data_dir) =>
         {
-            NodeConfig::from_properties(&with_settings(&text, &[STANDALONE.to_owned()]))
+            parse(&with_settings(&text, &[STANDALONE.to_owned()]))
         }
         parsed => parsed,
     };
     let (config, warnings) = match parsed {
         Ok(parsed) => parsed,
-        Err(e) => return refuse(&e.to_string()),
+        Err(e) => return refuse(&e),
     };
     if let Err(e) = logs::install(config.log_format, &config.log_level) {
         return refuse(&e);

@@ -4,7 +4,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::ids::TopicId;
+use crate::ids::{NodeId, TopicId};
 use crate::metadata::{Image, MetadataRecord, PartitionPlacement, Topic, place_partitions};
 use crate::shard::{Change, ChangeError, Shard};
 
@@ -51,13 +51,16 @@ impl Shard {
         ];
         let topic = TopicId::random();
         let wanted = usize::try_from(config.offsets_topic_replication_factor).unwrap_or(1);
-        let voters = config.quorum.voters.len();
+        let voters: Vec<NodeId> =
+            config.quorum.voters.iter().map(|it| NodeId(it.node_id)).collect();
         let missing = self
             .change_metadata(move |image| {
                 if image.topic(OFFSETS_TOPIC).is_some() {
                     return Change { records: Vec::new(), answer: None };
                 }
-                let replicas = wanted.clamp(1, image.nodes.len().max(voters).max(1));
+                // A voter that has not registered yet may turn out to be a broker.
+                let expected = voters.iter().filter(|id| !image.nodes.contains_key(id)).count();
+                let replicas = wanted.clamp(1, (image.brokers().count() + expected).max(1));
                 let placed = place_partitions(image, partitions as usize, replicas);
                 let Some((mut records, partitions)) = placed else {
                     return Change { records: Vec::new(), answer: Some(replicas) };

@@ -237,7 +237,7 @@ fn lists(image: &Image, replicas: usize) -> Vec<Vec<NodeId>> {
 /// the lists of nodes in other racks.
 fn ring(image: &Image, fenced: bool) -> Vec<NodeId> {
     let mut racks: BTreeMap<Option<&str>, Vec<NodeId>> = BTreeMap::new();
-    for (id, node) in image.nodes.iter().filter(|(_, node)| node.fenced == fenced) {
+    for (id, node) in image.brokers().filter(|(_, node)| node.fenced == fenced) {
         racks.entry(node.rack.as_deref()).or_default().push(*id);
     }
     let mut ring = Vec::new();

@@ -29,7 +29,7 @@ use super::data_dir::Formation;
 use super::foreign_data::{self, ForeignData};
 use super::recovery::{self, RecoveredStream, StreamError};
 use super::{DataDirError, NodeContext, data_dir, lost_majority, serving, stream_count, takeover};
-use crate::cluster::upgrade;
+use crate::cluster::{configured_voters, upgrade};
 use crate::ids::{PartitionId, RaftGroupId};
 use crate::metadata::hosting_shard;
 use crate::shard::{
@@ -346,9 +346,7 @@ async fn lead_boot(
     shard.delete_moved_away(moved_away);
     if shard.cluster().is_some() {
         task::spawn(Class::Background, upgrade::run_auto_finalize_loop(shard.clone())).detach();
-    }
-    if shard.node.config.quorum.auto_join {
-        task::spawn(Class::Background, shard.clone().join_voters()).detach();
+        task::spawn(Class::Background, configured_voters::reconcile(shard.clone())).detach();
     }
     crate::shard::watch_disk(shard);
     Ok(())

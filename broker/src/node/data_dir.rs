@@ -104,6 +104,11 @@ pub fn checkpoint_path(dir: &Path, stream: u16) -> PathBuf {
     stream_dir(dir, stream).join("checkpoint")
 }
 
+/// Exists once the node has voted on metadata since `controller.quorum.voters` began to name it.
+pub fn voter_marker_path(dir: &Path) -> PathBuf {
+    dir.join(PRIVATE).join("configured-voter")
+}
+
 /// The WAL streams that exist in `dir`; those beyond the number of shards are left over from another one.
 ///
 /// # Errors

@@ -15,7 +15,9 @@ mod takeover;
 
 pub use boot::{BootError, BootMessage, shard_main};
 pub use context::NodeContext;
-pub use data_dir::{DataDirError, Identity, checkpoint_path, is_clustered, set_cluster_id};
+pub use data_dir::{
+    DataDirError, Identity, checkpoint_path, is_clustered, set_cluster_id, voter_marker_path,
+};
 pub use descriptors::Descriptors;
 pub use lost_majority::{Survey, give_up_others, survey};
 pub use serving::resolve_listeners;

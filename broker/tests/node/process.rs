@@ -76,6 +76,14 @@ impl Node {
         Starting(Some(command.spawn().expect("the binary runs")))
     }
 
+    /// The same, and its standard error.
+    pub fn spawn_listening(mut command: Command) -> (Starting, Said) {
+        command.stderr(Stdio::piped());
+        let mut starting = Node::spawn(command);
+        let stderr = starting.0.as_mut().and_then(|child| child.stderr.take());
+        (starting, Said::of(stderr.expect("it is piped")))
+    }
+
     /// Runs this command with the output that it names; the node will listen at `address`.
     pub fn unobserved(mut command: Command, address: String) -> Node {
         Node { child: command.spawn().expect("the binary runs"), address, line: String::new() }

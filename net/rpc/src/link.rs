@@ -135,15 +135,29 @@ impl Link {
 
     async fn connect(&self, shared: &Shared) -> Result<Connected, Ended> {
         let Some(node) = shared.node(self.peer.node) else { return Err(Ended::Closed) };
-        let limit = shared.options.connect_timeout;
-        let stream = dial(&node.address.host, node.address.port, limit).await?;
-        let hello = introduce(shared, stream, self.peer.node, self.peer.shard, false);
-        let connected = timeout(limit, hello).await;
-        let connected = connected.map_err(|_| Ended::ConnectTimeout)?;
+        let known = (node.address.host.clone(), node.address.port);
+        let preferred = shared.preferred.borrow().get(&self.peer.node).cloned();
+        let first = preferred.as_ref().unwrap_or(&known);
+        let mut connected = self.connect_to(shared, first).await;
+        if connected.is_err() && *first != known {
+            // A stale fallback may belong to another node by now, so its errors mean nothing.
+            connected = self.connect_to(shared, &known).await.or(connected);
+        }
         if let Err(Ended::Refused(refusal)) = &connected {
             node.refused.set(Some(*refusal));
         }
         connected
+    }
+
+    async fn connect_to(
+        &self,
+        shared: &Shared,
+        (host, port): &(String, u16),
+    ) -> Result<Connected, Ended> {
+        let limit = shared.options.connect_timeout;
+        let stream = dial(host, *port, limit).await?;
+        let hello = introduce(shared, stream, self.peer.node, self.peer.shard, false);
+        timeout(limit, hello).await.map_err(|_| Ended::ConnectTimeout)?
     }
 
     /// Writes and reads until the connection ends.

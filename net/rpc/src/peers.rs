@@ -114,6 +114,12 @@ impl Peers {
         });
     }
 
+    /// Names an address to dial before the one from [`Peers::set_node`], which stays the fallback.
+    /// Either may be stale: one comes from the configuration, the other from a registration.
+    pub fn prefer_address(&self, node: i32, host: &str, port: u16) {
+        self.shared.preferred.borrow_mut().insert(node, (host.to_owned(), port));
+    }
+
     /// Forgets a node and ends its connections.
     pub fn remove_node(&self, node: i32) {
         self.shared.nodes.borrow_mut().remove(&node);

@@ -17,6 +17,8 @@ pub(crate) struct Shared {
     pub handler: Rc<dyn Handler>,
     pub cluster: Cell<[u8; 16]>,
     pub nodes: RefCell<BTreeMap<i32, Rc<Node>>>,
+    /// Addresses that are dialled before those of `nodes`.
+    pub preferred: RefCell<BTreeMap<i32, (String, u16)>>,
     pub refusals: RefusalLog,
     /// Accepted connections whose peer is known.
     pub inbound: RefCell<BTreeMap<u64, Inbound>>,
@@ -49,6 +51,7 @@ impl Shared {
             handler,
             cluster: Cell::new(NO_CLUSTER),
             nodes: RefCell::default(),
+            preferred: RefCell::default(),
             refusals: RefusalLog::default(),
             inbound: RefCell::default(),
             greeting: RefCell::default(),

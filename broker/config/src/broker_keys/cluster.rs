@@ -24,7 +24,7 @@ pub(super) const KEYS: &[Key] = &[
     boolean("unstable.feature.versions.enable").default("false").high().internal()
         .no_effect(UNSTABLE),
     list("process.roles").required().valid(EachOneOf(&["broker", "controller"])).high()
-        .applied("Roles of this process. A Millrace node always holds both, so broker must be among them."),
+        .applied("Roles of this process. A node that is only a controller votes on metadata, serves no clients and hosts no replicas."),
     int("node.id").required().valid(AtLeast(0)).high()
         .applied("Identity of this node in the cluster; clients see it as the broker id."),
     int("initial.broker.registration.timeout.ms").default("60000")
@@ -34,7 +34,7 @@ pub(super) const KEYS: &[Key] = &[
     int("broker.session.timeout.ms").default("9000")
         .applied("A node whose heartbeats stay away for so long is fenced: clients are not told of it, and it gets no new replicas."),
     list("controller.listener.names").required().high()
-        .applied("Listeners that Kafka reserves for controllers. In a cluster the first of them is where the nodes meet; a single node opens no socket for them."),
+        .applied("Listeners that Kafka reserves for controllers. The first of them is where the nodes meet; a node whose file names no voters and no bootstrap servers opens no socket for them."),
     long("controller.performance.sample.period.ms").default("60000").valid(AtLeast(100)).internal()
         .no_effect(METADATA_GROUP),
     long("controller.performance.always.log.threshold.ms").default("2000").valid(AtLeast(0)).internal()

@@ -18,6 +18,8 @@ pub(super) const KEYS: &[Key] = &[
         .applied("How long CPUs of this host may take to wake up while the node runs (the kernel's PM QoS, /dev/cpu_dma_latency): 0 keeps idle CPUs polling, which shortens every synced write and costs power on the whole host. -1 does so only while at least 20 synced writes come in a second, and only if this user may write to the device; -2 leaves it to the host."),
     boolean("millrace.quorum.standalone").default("false")
         .applied("With an empty directory and controller.quorum.bootstrap.servers: begin a new cluster with this node as its only voter, as kafka-storage format --standalone does."),
+    boolean("millrace.quorum.found.with.majority").default("false")
+        .applied("With an empty directory: begin a new cluster with a majority of controller.quorum.voters instead of waiting for all of them. Safe only if the missing voters have never run."),
     boolean("millrace.format.auto.finalize").default("true")
         .applied("Whether a new format version is finalized as soon as every node supports it. False on any node keeps the current version, and with it the option to roll back, until kafka-features upgrades millrace.format.version."),
     string("millrace.peer.listener")

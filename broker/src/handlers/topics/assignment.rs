@@ -16,7 +16,7 @@ pub(super) fn place(
     replicas: usize,
 ) -> Result<PartitionRecord, Refusal> {
     placer.place(replicas).ok_or_else(|| {
-        let registered = image.nodes.len();
+        let registered = image.brokers().count();
         let reason = match registered < replicas {
             true => format!(
                 "{registered} broker(s) are registered or some brokers have all their log directories \
@@ -62,7 +62,7 @@ pub(super) fn check_replicas(
     }
     let mut seen = BTreeSet::new();
     for BrokerId(id) in list {
-        if !image.nodes.contains_key(&NodeId(*id)) {
+        if !image.nodes.get(&NodeId(*id)).is_some_and(|node| node.is_broker) {
             return refuse(format!("broker {id}, but no such broker is registered."));
         }
         if !seen.insert(id) {
