@@ -348,9 +348,7 @@ fn segments_that_became_small_are_merged_and_then_nothing_changes() {
         assert!(first.bytes_after < first.bytes_before / 4, "{first:?}");
         assert_eq!(log.dirty(NOW).await.unwrap().bytes, 0);
         let before = records(&log).await;
-        let second = log.compact(NOW, i64::MAX, MAP_BYTES).await.unwrap();
-        assert!(second.segments_after < second.segments_before / 2, "{second:?}");
-        // Merged segments lose the headers at their ends and may fit together again.
+        assert!(first.segments_after < first.segments_before / 2, "{first:?}");
         for _ in 0..5 {
             let again = log.compact(NOW, i64::MAX, MAP_BYTES).await.unwrap();
             assert_eq!(records(&log).await, before);

@@ -12,6 +12,7 @@ mod misread_length;
 mod model;
 mod repair;
 mod scratch;
+mod scrub;
 #[cfg(simulation)]
 mod simulated_disk;
 mod sync_together;

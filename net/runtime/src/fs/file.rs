@@ -85,6 +85,13 @@ impl File {
         self.0.len().await
     }
 
+    /// Advises the kernel to drop the cached pages within `len` bytes from `pos`. Only a hint.
+    pub fn drop_cached(&self, pos: u64, len: u64) {
+        if len > 0 {
+            self.0.drop_cached(pos, len);
+        }
+    }
+
     /// Whether the length is zero.
     pub async fn is_empty(&self) -> io::Result<bool> {
         Ok(self.len().await? == 0)

@@ -208,6 +208,12 @@ impl File {
         blocking(move || std::fs::File::from(fd).set_len(len)).await
     }
 
+    pub fn drop_cached(&self, pos: u64, len: u64) {
+        let (pos, len) = (pos as libc::off_t, len as libc::off_t);
+        // SAFETY: a plain call on a descriptor that is open. It is a hint, so its result does not matter.
+        unsafe { libc::posix_fadvise(self.fd.as_raw_fd(), pos, len, libc::POSIX_FADV_DONTNEED) };
+    }
+
     pub async fn len(&self) -> io::Result<u64> {
         file_len(&self.fd)
     }

@@ -178,6 +178,9 @@ impl File {
         Ok(())
     }
 
+    /// The simulated page cache holds only what is not durable yet.
+    pub fn drop_cached(&self, _pos: u64, _len: u64) {}
+
     pub async fn len(&self) -> io::Result<u64> {
         Ok(self.handle.data().borrow().len() as u64)
     }

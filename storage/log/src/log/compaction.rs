@@ -6,12 +6,15 @@
 //!
 //! What is damaged, and what is before it, is left alone (`soundness.rs`).
 //!
-//! The last batch of each group stays, if only as a header, so that the group ends at the offset
-//! where the next segment begins.
+//! A segment must end at the offset where the next one begins, or a missing segment could not be
+//! detected (`segment_check.rs`). So a group whose last batch is removed takes in the next segment.
+//! Only at the end of the pass, as in Kafka, or when the group has reached `segment.bytes`, does
+//! that batch stay as a header without records.
 
 use std::collections::BTreeMap;
 
-use record::{BatchError, BatchView, Decompressor};
+use bytes::Bytes;
+use record::{BatchError, BatchView, Decompressor, layout};
 
 use super::error::LogError;
 use super::file_names::FileKind;
@@ -22,6 +25,8 @@ use super::txn_index::AbortedTransaction;
 use crate::cleaner::{BatchFilter, Kept, OffsetMap};
 
 const READ_BYTES: usize = 1 << 20;
+/// Leaves room below the format's limit of 2 GiB for batches that grow when they are rewritten.
+const MERGED_BYTES_MAX: u64 = 7 << 28;
 
 /// What a compaction did.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -53,19 +58,48 @@ impl Log {
         if config.min_compaction_lag_ms > 0 || config.max_compaction_lag_ms < i64::MAX {
             self.largest_timestamps().await?;
         }
-        let _permit = self.lock().await?;
-        self.prepare().await?;
-        let inner = self.inner.borrow();
-        let cleaned = inner.state.cleaned_offset;
-        let mut found = Dirty { total: inner.state.closed_bytes, ..Dirty::default() };
-        // One that was compacted in part is dirty as a whole.
-        let dirty = inner.closed_and_ends().filter(|(_, end)| *end > cleaned);
-        for (segment, _) in dirty.take_while(|(segment, _)| inner.is_old_enough(segment, now_ms)) {
-            let age = now_ms.saturating_sub(segment.largest_ms(now_ms));
-            found.overdue |= age > config.max_compaction_lag_ms;
-            found.bytes += segment.bytes;
+        let (mut found, oldest) = {
+            let _permit = self.lock().await?;
+            self.prepare().await?;
+            self.inner.borrow().dirty_segments(now_ms)
+        };
+        if let Some(oldest) = oldest.filter(|_| config.max_compaction_lag_ms < i64::MAX) {
+            let first_ms = self.first_timestamp(&oldest).await.unwrap_or(now_ms);
+            found.overdue |= now_ms.saturating_sub(first_ms) > config.max_compaction_lag_ms;
         }
         Ok(found)
+    }
+
+    /// The timestamp of a segment's first batch. Corruption is left for the compaction to report.
+    async fn first_timestamp(&self, segment: &ClosedSegment) -> Option<i64> {
+        let file = self.open_segment(segment.base_offset).await.ok()?;
+        let path = self.path(segment.base_offset, FileKind::Log);
+        let mut scan = SegmentScan::new(file, path, 0, segment.bytes, layout::BATCH_OVERHEAD);
+        Some(scan.header().await.ok()??.max_timestamp).filter(|timestamp| *timestamp >= 0)
+    }
+
+    /// Since when the active segment holds records, by their timestamp; `None` if it is empty.
+    ///
+    /// The result is at most `backdated_ms_max` before the segment's creation. Otherwise a producer
+    /// that replays old records would force a roll and a compaction in every round of the cleaner.
+    pub fn active_since_ms(&self, backdated_ms_max: i64) -> Option<i64> {
+        let active = self.inner.borrow().state.active;
+        let earliest = active.created_ms.saturating_sub(backdated_ms_max);
+        (active.log_bytes > 0).then_some(active.first_timestamp.max(earliest))
+    }
+
+    /// Closes the active segment unless it is empty. It can be compacted after the next checkpoint.
+    pub async fn roll_active(&self, now_ms: i64) -> Result<(), LogError> {
+        let _permit = self.lock().await?;
+        self.prepare().await?;
+        let is_empty = self.inner.borrow().state.active.log_bytes == 0;
+        if is_empty { Ok(()) } else { self.roll(now_ms).await }
+    }
+
+    /// Whether a segment was closed since the last checkpoint, and so cannot be compacted yet.
+    pub fn has_rolled_since_checkpoint(&self) -> bool {
+        let inner = self.inner.borrow();
+        inner.checkpointed_base < inner.state.active.base_offset
     }
 
     /// Compacts the closed segments. `stable_offset`: nothing at or behind it is touched, since
@@ -115,19 +149,23 @@ impl Log {
             filter.keep_tombstones();
         }
         let mut compacted = Compacted { cleaned_offset: map.end_offset(), ..Compacted::default() };
-        let groups = self.inner.borrow().groups(&segments, map.end_offset());
-        for group in groups {
-            let cleaned = self.clean_group(&group, &mut filter, &producers, &aborted).await;
-            if !matches!(cleaned, Ok(Some(_))) {
-                self.drop_cleaned(group[0].base_offset).await;
+        let mut rest =
+            &segments[..segments.partition_point(|it| it.base_offset < map.end_offset())];
+        while let Some(first) = rest.first() {
+            let result = self.clean_group(rest, &mut filter, &producers, &aborted).await;
+            if !matches!(result, Ok((_, Some(_)))) {
+                self.drop_cleaned(first.base_offset).await;
             }
-            let Some(cleaned) = cleaned? else { continue };
+            let (count, cleaned) = result?;
+            let group;
+            (group, rest) = rest.split_at(count);
+            let Some(cleaned) = cleaned else { continue };
             compacted.segments_before += group.len();
             compacted.segments_after += 1;
             compacted.bytes_before += group.iter().map(|segment| segment.bytes).sum::<u64>();
             compacted.bytes_after += cleaned.bytes;
             let _permit = self.lock().await?;
-            self.swap_in(&group, cleaned).await?;
+            self.swap_in(group, cleaned).await?;
         }
         self.inner.borrow_mut().state.cleaned_offset = compacted.cleaned_offset;
         Ok(compacted)
@@ -138,8 +176,7 @@ impl Log {
         segment: &ClosedSegment,
     ) -> Result<SegmentScan, LogError> {
         let path = self.path(segment.base_offset, FileKind::Log);
-        let key = (self.id, segment.base_offset, FileKind::Log);
-        let file = self.store.files.open(key, &path, false).await?;
+        let file = self.open_segment(segment.base_offset).await?;
         Ok(SegmentScan::new(file, path, 0, segment.bytes, READ_BYTES))
     }
 
@@ -175,49 +212,72 @@ impl Log {
         Ok(map)
     }
 
-    /// Writes what stays of a group to `.cleaned` files, synced; `None` if all of it stays. Without a segment to swap in
-    /// the files are of no use ([`Log::drop_cleaned`]).
+    /// Cleans a group of segments from the start of `segments` into synced `.cleaned` files. Returns the size of the group
+    /// and its replacement, `None` if nothing changes: the files are of no use then ([`Log::drop_cleaned`]).
     async fn clean_group(
         &self,
-        group: &[ClosedSegment],
+        segments: &[ClosedSegment],
         filter: &mut BatchFilter<'_>,
         producers: &BTreeMap<i64, i64>,
         aborted: &[AbortedTransaction],
-    ) -> Result<Option<ClosedSegment>, LogError> {
-        let base = group[0].base_offset;
-        let end_offset = {
-            let inner = self.inner.borrow();
-            inner.segment_after(group[group.len() - 1].base_offset).unwrap_or(base)
-        };
+    ) -> Result<(usize, Option<ClosedSegment>), LogError> {
+        let base = segments[0].base_offset;
         let mut cleaned = Cleaned::create(self, base).await?;
         let interval = self.config().index_interval_bytes;
-        let mut changed = group.len() > 1;
-        for segment in group {
-            let mut scan = self.scan_closed(segment).await?;
+        let (mut count, mut changed) = (0, false);
+        let end_offset = loop {
+            let end_offset = self.inner.borrow().end_of(&segments[count]);
+            let mut scan = self.scan_closed(&segments[count]).await?;
+            let mut removed_last = None;
             while let Some((header, bytes)) = scan.next_sound().await? {
-                let keep_header = header.next_offset() >= end_offset
-                    || producers.get(&header.producer_id) == Some(&header.base_offset);
+                let keep_header = producers.get(&header.producer_id) == Some(&header.base_offset);
                 let kept = filter.apply(&bytes, keep_header);
                 match kept.map_err(|error| scan.corrupt(error.to_string()))? {
-                    Kept::All => cleaned.push(&bytes, interval).await?,
-                    Kept::Rewritten(bytes) => {
-                        changed = true;
-                        cleaned.push(&bytes, interval).await?;
+                    Kept::Nothing if header.next_offset() >= end_offset => {
+                        removed_last = Some(bytes)
                     }
-                    Kept::Nothing => changed = true,
+                    kept => changed |= push_kept(&mut cleaned, &bytes, kept, interval).await?,
                 }
                 runtime::task::yield_if_needed().await;
             }
-        }
-        if !changed {
-            return Ok(None);
+            count += 1;
+            let joins = |next| {
+                self.inner.borrow().joins(base, cleaned.bytes(), removed_last.is_some(), next)
+            };
+            if segments.get(count).is_some_and(joins) {
+                continue;
+            }
+            if let Some(bytes) = removed_last {
+                let kept = filter.apply(&bytes, true);
+                let kept = kept.map_err(|error| scan.corrupt(error.to_string()))?;
+                changed |= push_kept(&mut cleaned, &bytes, kept, interval).await?;
+            }
+            break end_offset;
+        };
+        if !changed && count == 1 {
+            return Ok((count, None));
         }
         for entry in aborted.iter().filter(|entry| (base..end_offset).contains(&entry.last_offset))
         {
             entry.push_to(&mut cleaned.indexes.txn_index);
         }
-        self.finish_cleaned(cleaned, base, group[0].written_ms).await.map(Some)
+        Ok((count, Some(self.finish_cleaned(cleaned, base, segments[0].written_ms).await?)))
     }
+}
+
+/// Writes what is kept of `batch`; returns whether that differs from the batch.
+async fn push_kept(
+    cleaned: &mut Cleaned,
+    batch: &Bytes,
+    kept: Kept,
+    index_interval_bytes: u32,
+) -> Result<bool, LogError> {
+    match &kept {
+        Kept::All => cleaned.push(batch, index_interval_bytes).await?,
+        Kept::Rewritten(batch) => cleaned.push(batch, index_interval_bytes).await?,
+        Kept::Nothing => {}
+    }
+    Ok(kept != Kept::All)
 }
 
 fn collect_keys(
@@ -259,21 +319,38 @@ impl Inner {
         lag <= 0 || segment.largest_ms(now_ms) <= now_ms.saturating_sub(lag)
     }
 
-    /// Neighbours that fit into one segment together; only those that begin before `end_offset`.
-    fn groups(&self, segments: &[ClosedSegment], end_offset: i64) -> Vec<Vec<ClosedSegment>> {
-        let mut groups: Vec<Vec<ClosedSegment>> = Vec::new();
-        for segment in segments.iter().filter(|segment| segment.base_offset < end_offset) {
-            let end = self.segment_after(segment.base_offset).unwrap_or(end_offset);
-            let joins = groups.last().is_some_and(|group| {
-                let bytes: u64 = group.iter().map(|member| member.bytes).sum();
-                bytes + segment.bytes <= u64::from(self.config.segment_bytes)
-                    && end - group[0].base_offset <= i64::from(i32::MAX)
-            });
-            match groups.last_mut() {
-                Some(group) if joins => group.push(*segment),
-                _ => groups.push(vec![*segment]),
-            }
+    /// The offset where the segment after `segment` begins.
+    pub(super) fn end_of(&self, segment: &ClosedSegment) -> i64 {
+        self.segment_after(segment.base_offset).unwrap_or(self.state.end_offset)
+    }
+
+    /// What there is to compact, judged by the largest timestamps, and the oldest such segment.
+    fn dirty_segments(&self, now_ms: i64) -> (Dirty, Option<ClosedSegment>) {
+        let mut found = Dirty { total: self.state.closed_bytes, ..Dirty::default() };
+        let mut oldest = None;
+        // One that was compacted in part is dirty as a whole.
+        let dirty = self.closed_and_ends().filter(|(_, end)| *end > self.state.cleaned_offset);
+        for (segment, _) in dirty.take_while(|(segment, _)| self.is_old_enough(segment, now_ms)) {
+            let age = now_ms.saturating_sub(segment.largest_ms(now_ms));
+            found.overdue |= age > self.config.max_compaction_lag_ms;
+            found.bytes += segment.bytes;
+            oldest.get_or_insert(*segment);
         }
-        groups
+        (found, oldest)
+    }
+
+    /// Whether `next` joins the group that begins at `base_offset` and has kept `kept_bytes`.
+    fn joins(
+        &self,
+        base_offset: i64,
+        kept_bytes: u64,
+        lacks_last_batch: bool,
+        next: &ClosedSegment,
+    ) -> bool {
+        let segment_bytes = u64::from(self.config.segment_bytes);
+        let bytes = kept_bytes + next.bytes;
+        (bytes <= segment_bytes || (lacks_last_batch && kept_bytes < segment_bytes))
+            && bytes <= MERGED_BYTES_MAX
+            && self.end_of(next) - base_offset <= i64::from(i32::MAX)
     }
 }

@@ -30,7 +30,7 @@ pub struct LogConfig {
     pub file_delete_delay_ms: u64,
     /// `producer.id.expiration.ms`: producers not heard of for this long leave the snapshots.
     pub producer_id_expiration_ms: i64,
-    /// Other nodes have the partition too: segments that are missing count as damage, not as deleted.
+    /// Other nodes have the partition too: retention looks for missing files even if the log is idle.
     pub has_replicas: bool,
 }
 

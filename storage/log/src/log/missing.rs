@@ -1,9 +1,14 @@
-//! Segments that are gone although the checkpoint knows of no deletion: a lost file, a removed directory.
+//! Placeholders: segments that stand for records which this log should have and does not.
 //!
-//! Behind a segment that is there they show as its damage, for it ends too early. Before the first one nothing would show
-//! them. The only copy of a partition then begins where its segments do, as in Kafka. A replica must not: when it leads,
-//! readers would skip what the others have. So it puts a *placeholder* there, a segment too short to hold a batch, which is
-//! damage like any other until it is repaired (`repair.rs`) or retention takes it.
+//! A placeholder is a `.log` file too short to hold a batch. Like any corrupt segment it fails
+//! reads until it is repaired (`repair.rs`) or the log start passes it. One is written
+//!
+//! - for segments missing before the first one, which nothing else would reveal. Kafka moves the
+//!   log start instead, so that consumers skip the records without an error;
+//! - for a range that a replica could not copy because the source is corrupt;
+//! - for the part of a long repair that is still to be copied.
+
+use std::ops::Range;
 
 use record::layout;
 use runtime::fs;
@@ -11,10 +16,11 @@ use runtime::fs;
 use super::error::LogError;
 use super::file_names::FileKind;
 use super::partition_log::{ClosedSegment, Inner, Log};
+use super::state::ActiveState;
 
 const PLACEHOLDER: &[u8] = b"to be copied from another replica\n";
 /// The log start may lie within a batch, and a segment must not begin behind its first batch: so far before it none begins.
-const BATCH_OFFSETS_MAX: i64 = 1 << 30;
+pub const BATCH_OFFSETS_MAX: i64 = 1 << 30;
 
 impl ClosedSegment {
     /// Also one that has lost all its batches.
@@ -28,30 +34,53 @@ impl Inner {
     pub(super) fn first_placeholder(&self) -> Option<i64> {
         let mut readable =
             self.closed_and_ends().filter(|(_, end)| *end > self.state.log_start_offset);
-        let (first, _) =
-            readable.find(|(it, _)| self.config.has_replicas && it.is_placeholder())?;
+        let (first, _) = readable.find(|(it, _)| it.is_placeholder())?;
         Some(first.base_offset)
     }
 }
 
 impl Log {
-    /// A placeholder for what a replica lacks before its first segment, which begins at `first`.
+    /// A placeholder for what the log lacks before its first segment, which begins at `first`.
     pub(super) async fn hold_place_before(
         &self,
         first: i64,
     ) -> Result<Option<ClosedSegment>, LogError> {
         let start = self.log_start_offset();
-        if start >= first
-            || !self.config().has_replicas
-            || runtime::mutant::is("missing-counts-as-deleted")
-        {
+        if start >= first || runtime::mutant::is("missing-counts-as-deleted") {
             return Ok(None);
         }
         tracing::error!(
             dir = %self.dir().display(), offsets = ?(start..first),
-            "segments are missing: they are copied from another replica"
+            "segments are missing: reads of these offsets fail unless another replica has them"
         );
         self.write_placeholder((start - BATCH_OFFSETS_MAX).max(0)).await.map(Some)
+    }
+
+    /// Appends a placeholder for `offsets`, whose records are not available; the log continues
+    /// after them. Like an append, it takes effect durably with the next checkpoint.
+    ///
+    /// # Errors
+    /// [`LogError::Gap`] unless `offsets` is a non-empty range at the end of the log.
+    pub async fn append_missing(&self, offsets: Range<i64>) -> Result<(), LogError> {
+        let _permit = self.lock().await?;
+        self.prepare().await?;
+        let now_ms = runtime::time::wall_clock_ms();
+        let state = self.inner.borrow().state;
+        if offsets.start != state.end_offset || offsets.is_empty() {
+            return Err(LogError::Gap { expected: state.end_offset, found: offsets.start });
+        }
+        if state.active.log_bytes > 0 {
+            self.roll(now_ms).await?;
+        }
+        let placeholder = self.write_placeholder(offsets.start).await?;
+        let mut inner = self.inner.borrow_mut();
+        inner.state.closed_bytes += placeholder.bytes;
+        inner.state.end_offset = offsets.end;
+        inner.state.active = ActiveState::new(offsets.end, now_ms);
+        if let Some(closed) = &mut inner.closed {
+            closed.push(placeholder);
+        }
+        Ok(())
     }
 
     /// Durable on return; the caller takes it into the list of segments.

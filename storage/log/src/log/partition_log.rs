@@ -155,6 +155,8 @@ pub(super) struct Inner {
     pub generation: u64,
     /// Base offset of the last segment that compaction or a start found damaged.
     pub damaged: Option<i64>,
+    /// Base offset of the segment that is being scrubbed; cleared when that segment is replaced.
+    pub scrubbed_segment: Option<i64>,
     /// Base offset of the active segment in the last durable checkpoint. A start may go back to
     /// it, so no segment from it on is deleted or rewritten.
     pub checkpointed_base: i64,
@@ -221,6 +223,7 @@ impl Log {
                 failed: None,
                 generation: 0,
                 damaged: None,
+                scrubbed_segment: None,
                 checkpointed_base: state.active.base_offset,
                 checkpointed_start: state.log_start_offset,
                 wanted_start: state.log_start_offset,
@@ -337,6 +340,11 @@ impl Log {
     /// may have removed files, or a sector that cannot be read is in the way.
     pub fn doubt_files(&self) {
         let Some(_maintenance) = self.maintenance.try_acquire(1) else { return };
+        self.forget_listing();
+    }
+
+    /// Makes the next `prepare` list the directory again. The caller holds `maintenance`.
+    pub(super) fn forget_listing(&self) {
         self.store.files.close_log(self.id);
         let mut inner = self.inner.borrow_mut();
         inner.pending = PendingIndexes::default();

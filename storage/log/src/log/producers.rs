@@ -138,11 +138,13 @@ impl Log {
             tracing::warn!(path = %path.display(), "a producer snapshot is damaged and ignored");
         }
         for (base, bytes) in segments[first..].iter().filter(|(_, bytes)| *bytes > 0) {
-            let path = self.path(*base, FileKind::Log);
-            let key = (self.id, *base, FileKind::Log);
-            let file = self.store.files.open(key, &path, false).await?;
-            let mut scan = SegmentScan::new(file, path, 0, *bytes, REBUILD_READ_BYTES);
-            match apply_batches(&mut scan, &mut producers).await {
+            let applied = async {
+                let (file, path) =
+                    (self.open_segment(*base).await?, self.path(*base, FileKind::Log));
+                let mut scan = SegmentScan::new(file, path, 0, *bytes, REBUILD_READ_BYTES);
+                apply_batches(&mut scan, &mut producers).await
+            };
+            match applied.await {
                 Err(error) if error.is_damage() => {
                     tracing::error!(%error, "producers are taken from the segments behind");
                 }

@@ -15,6 +15,7 @@ use super::file_names::FileKind;
 use super::index_search::position_for;
 use super::offset_index;
 use super::partition_log::{Hint, Inner, Log};
+use super::segment_check::missing_offsets;
 use super::segment_scan::SegmentScan;
 
 /// Most bytes of one read, unless a single batch is larger.
@@ -48,7 +49,7 @@ pub struct ReadBatches {
 pub(super) struct Place {
     pub base_offset: i64,
     /// Where the next segment begins, or the log ends.
-    end_offset: i64,
+    pub end_offset: i64,
     /// Bytes of batches that may be read.
     pub limit: u64,
     start: Start,
@@ -56,7 +57,7 @@ pub(super) struct Place {
 
 impl Place {
     /// Whether the offsets of a batch are this segment's.
-    fn holds(&self, header: &BatchHeader) -> bool {
+    pub fn holds(&self, header: &BatchHeader) -> bool {
         self.base_offset <= header.base_offset
             && (header.base_offset..self.end_offset).contains(&header.last_offset())
     }
@@ -95,14 +96,8 @@ impl Log {
             match read {
                 Ok(Some(batches)) => return Ok(batches),
                 // Every segment has a batch that ends where the next one begins, also after compaction.
-                Ok(None) => {
-                    return Err(LogError::Corrupt {
-                        file: self.path(place.base_offset, FileKind::Log),
-                        position: place.limit,
-                        reason: format!("it ends before offset {offset}"),
-                    });
-                }
-                Err(error) if error.is_not_found() => {
+                Ok(None) => return Err(self.ends_before(&place, offset)),
+                Err(error) if error.is_damage() => {
                     // The segment was deleted meanwhile, or its files are lost.
                     self.check_range(offset)?;
                     self.check()?;
@@ -112,6 +107,14 @@ impl Log {
                 }
                 Err(error) => return Err(error),
             }
+        }
+    }
+
+    pub(super) fn ends_before(&self, place: &Place, offset: i64) -> LogError {
+        LogError::Corrupt {
+            file: self.path(place.base_offset, FileKind::Log),
+            position: place.limit,
+            reason: missing_offsets(&(offset..place.end_offset)),
         }
     }
 
@@ -146,7 +149,7 @@ impl Log {
     ) -> Result<Option<(SegmentScan, BatchHeader)>, LogError> {
         let base = place.base_offset;
         let path = self.path(base, FileKind::Log);
-        let file = self.store.files.open((self.id, base, FileKind::Log), &path, false).await?;
+        let file = self.open_segment(base).await?;
         let scan_at = |position| {
             SegmentScan::new(file.clone(), path.clone(), position, place.limit, read_bytes)
         };
@@ -307,7 +310,7 @@ fn out_of_order(scan: &SegmentScan, header: &BatchHeader) -> LogError {
 
 impl Inner {
     /// The segment that holds `offset`; the closed ones are listed if it lies in one of them.
-    fn place_of(&self, offset: i64) -> Place {
+    pub(super) fn place_of(&self, offset: i64) -> Place {
         let hint = self.hints.iter().flatten().find(|hint| hint.offset == offset);
         let active = &self.state.active;
         let closed = self.closed.as_deref().unwrap_or_default();
@@ -350,7 +353,9 @@ impl Inner {
     }
 
     pub fn segment_after(&self, base_offset: i64) -> Option<i64> {
-        let closed = self.closed.iter().flatten().map(|segment| segment.base_offset);
-        closed.chain([self.state.active.base_offset]).find(|other| *other > base_offset)
+        let closed = self.closed.as_deref().unwrap_or_default();
+        let after = closed.partition_point(|segment| segment.base_offset <= base_offset);
+        let next = closed.get(after).map_or(self.state.active.base_offset, |it| it.base_offset);
+        (next > base_offset).then_some(next)
     }
 }

@@ -16,6 +16,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use record::BatchHeader;
+use runtime::fs;
 use runtime::sync::Permit;
 
 use super::error::LogError;
@@ -40,6 +41,10 @@ impl Log {
     pub async fn begin_repair(&self, base_offset: i64) -> Result<Option<Repair<'_>>, LogError> {
         let _maintenance = self.maintenance.acquire(1).await;
         let _permit = self.lock().await?;
+        let dir = self.dir();
+        if !fs::exists(&**dir).await.map_err(LogError::io("look for", &dir))? {
+            self.forget_listing();
+        }
         self.prepare().await?;
         let active = self.inner.borrow().state.active;
         if active.base_offset == base_offset && active.log_bytes > 0 {
@@ -48,7 +53,10 @@ impl Log {
         let mut inner = self.inner.borrow_mut();
         let mut segments: Vec<_> = inner.closed_and_ends().map(|(it, end)| (*it, end)).collect();
         segments.retain(|(_, end)| *end > inner.state.log_start_offset);
-        let Some(nth) = segments.iter().position(|(it, _)| it.base_offset == base_offset) else {
+        // A missing file drops out of a new listing: its predecessor covers its offsets then.
+        let covers =
+            |(it, end): &(ClosedSegment, i64)| (it.base_offset..*end).contains(&base_offset);
+        let Some(nth) = segments.iter().position(covers) else {
             return Ok(None);
         };
         let damaged = segments.remove(nth);

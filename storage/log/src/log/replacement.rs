@@ -204,6 +204,11 @@ impl Cleaned {
         })
     }
 
+    /// Bytes of the batches pushed so far.
+    pub fn bytes(&self) -> u64 {
+        self.active.log_bytes.into()
+    }
+
     /// Whether the format allows this batch too, and it is the first or all are within `bytes_max`.
     pub fn takes(&self, header: &record::BatchHeader, bytes_max: u64) -> bool {
         let bytes = u64::from(self.active.log_bytes) + header.size as u64;
@@ -242,6 +247,7 @@ impl Inner {
         let before: u64 = group.iter().map(|segment| segment.bytes).sum();
         self.state.closed_bytes = self.state.closed_bytes - before + cleaned.bytes;
         self.hints = Default::default();
+        self.scrubbed_segment.take_if(|base| bases.contains(base));
         self.dirty.retain(|(base, kind), _| {
             *kind == FileKind::Snapshot && *base == cleaned.base_offset || !bases.contains(base)
         });

@@ -182,7 +182,13 @@ impl Inner {
             is_active: true,
         });
         let mut end = self.state.end_offset;
-        for candidate in candidates.iter_mut().rev() {
+        let mut next_timestamp = i64::MAX;
+        for (nth, candidate) in candidates.iter_mut().enumerate().rev() {
+            // A placeholder is younger than the records it stands for, and would hold up the rest.
+            if closed.get(nth).is_some_and(|segment| segment.is_placeholder()) {
+                candidate.largest_timestamp = candidate.largest_timestamp.min(next_timestamp);
+            }
+            next_timestamp = candidate.largest_timestamp;
             candidate.end_offset = end;
             end = candidate.base_offset;
         }

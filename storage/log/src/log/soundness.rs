@@ -17,11 +17,13 @@ use record::{BatchHeader, BatchView, ControlType};
 use super::error::LogError;
 use super::file_names::FileKind;
 use super::partition_log::{ClosedSegment, Inner, Log};
+use super::segment_check::OffsetCheck;
 use super::txn_index::AbortedTransaction;
 
 impl Log {
     /// The last batch of each producer that was heard of since `active_since_ms`, whose header stays, for its sequence. That
-    /// records were aborted and `aborted` does not know it is damage.
+    /// records were aborted and `aborted` does not know it is damage. So is a segment that ends before the next one
+    /// begins: merging the two would hide the missing records for good.
     pub(super) async fn survey(
         &self,
         segments: &[ClosedSegment],
@@ -31,7 +33,10 @@ impl Log {
         let (mut last, mut open) = (BTreeMap::new(), BTreeSet::new());
         for segment in segments {
             let mut scan = self.scan_closed(segment).await?;
+            let end_offset = self.inner.borrow().end_of(segment);
+            let mut offsets = OffsetCheck::new(segment.base_offset..end_offset);
             while let Some(header) = scan.header().await? {
+                offsets.accept(&header).map_err(|reason| scan.corrupt(reason))?;
                 if header.is_control() {
                     let end = end_of_transaction(&scan.peek(header.size).await?);
                     // Who wrote nothing here has a marker and no entry.
@@ -57,6 +62,7 @@ impl Log {
                 scan.skip(&header);
                 runtime::task::yield_if_needed().await;
             }
+            offsets.finish().map_err(|reason| scan.corrupt(reason))?;
         }
         Ok(last)
     }
@@ -75,7 +81,7 @@ impl Log {
         };
         let is_news = inner.damaged.is_none_or(|known| known < base);
         if is_news {
-            tracing::error!(%error, "up to the end of this segment nothing is compacted");
+            tracing::error!(%error, "corrupt segment: compaction skips it and all earlier segments");
             inner.damaged = Some(base);
         }
         is_news

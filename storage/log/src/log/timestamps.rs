@@ -129,6 +129,10 @@ impl Log {
         timestamp: i64,
     ) -> Result<Option<TimestampHit>, LogError> {
         let indexed = self.time_index_offset(base, timestamp).await?;
+        if indexed == base {
+            // The first record that fits may have been in a segment that is missing.
+            self.check_predecessor(base).await?;
+        }
         let log_start_offset = self.log_start_offset();
         let from = indexed.max(log_start_offset).max(base);
         let late = |header: &BatchHeader| header.max_timestamp >= timestamp;

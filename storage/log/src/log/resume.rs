@@ -1,0 +1,125 @@
+//! Finds the first valid batch after corruption, so that a replica can copy the rest of the log.
+//!
+//! The search walks the batch headers, and restarts at each offset index entry because a corrupt
+//! header hides the batches after it. A batch counts only if an ordinary read returns it.
+
+use record::BatchHeader;
+
+use super::damage::read_small;
+use super::error::LogError;
+use super::file_names::FileKind;
+use super::offset_index;
+use super::partition_log::Log;
+use super::read::{Place, ReadRequest};
+use super::segment_scan::SegmentScan;
+
+/// Index entries that one search tries; the caller searches again from where it ended.
+const INDEX_ENTRIES_MAX: usize = 4096;
+const READ_BYTES: usize = 4096;
+
+/// Where reading continues after corruption.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ResumePoint {
+    /// The records from the searched offset up to this one cannot be read.
+    pub offset: i64,
+    /// The offset to read. The index leads to a batch by its last offset; a read of an earlier
+    /// one starts at the previous index entry and may run into the corruption again.
+    pub read_offset: i64,
+}
+
+impl ResumePoint {
+    fn at(offset: i64) -> ResumePoint {
+        ResumePoint { offset, read_offset: offset }
+    }
+}
+
+impl Log {
+    /// Where reading continues at or after `offset`; at most the end of that offset's segment.
+    ///
+    /// # Errors
+    /// Those of [`Log::read`], except corruption.
+    pub async fn resume_point(&self, offset: i64) -> Result<ResumePoint, LogError> {
+        loop {
+            let generation = self.generation().await?;
+            if offset >= self.end_offset() || self.first_header(offset).await?.is_some() {
+                return Ok(ResumePoint::at(offset));
+            }
+            let place = self.find(offset).await?;
+            let found = match self.search_valid_batch(&place, offset).await {
+                Err(error) if error.is_damage() => Ok(ResumePoint::at(place.end_offset)),
+                found => found,
+            };
+            if self.inner.borrow().generation == generation {
+                return found;
+            }
+        }
+    }
+
+    async fn search_valid_batch(
+        &self,
+        place: &Place,
+        offset: i64,
+    ) -> Result<ResumePoint, LogError> {
+        let base = place.base_offset;
+        let (file, path) = (self.open_segment(base).await?, self.path(base, FileKind::Log));
+        let mut entries = self.index_entries(base).await?;
+        let after = entries.partition_point(|(last_offset, _)| *last_offset <= offset);
+        let mut start = after.checked_sub(1).map_or(0, |nth| entries[nth].1);
+        entries.push((place.end_offset - 1, place.limit));
+        for (tried, (last_offset, next_start)) in entries[after..].iter().enumerate() {
+            let mut scan =
+                SegmentScan::new(file.clone(), path.clone(), start, place.limit, READ_BYTES);
+            while scan.position < *next_start
+                && let Some(header) = unless_corrupt(scan.header().await)?
+            {
+                if place.holds(&header)
+                    && header.last_offset() >= offset
+                    && self.first_header(header.last_offset()).await? == Some(header)
+                {
+                    let (first, read_offset) = (header.base_offset, header.last_offset());
+                    return Ok(ResumePoint { offset: first.max(offset), read_offset });
+                }
+                scan.skip(&header);
+            }
+            if tried >= INDEX_ENTRIES_MAX && (offset..place.end_offset).contains(last_offset) {
+                let valid = self.first_header(*last_offset).await?;
+                if valid.is_none() {
+                    return Ok(ResumePoint::at(last_offset + 1));
+                }
+            }
+            start = *next_start;
+            runtime::task::yield_if_needed().await;
+        }
+        Ok(ResumePoint::at(place.end_offset))
+    }
+
+    /// Last offset and position of each indexed batch of a segment.
+    async fn index_entries(&self, base: i64) -> Result<Vec<(i64, u64)>, LogError> {
+        let stored = read_small(&self.path(base, FileKind::Index)).await?;
+        let mut bytes = stored.unwrap_or_default().to_vec();
+        let inner = self.inner.borrow();
+        if base == inner.state.active.base_offset {
+            bytes.truncate(inner.state.active.index_bytes as usize - inner.pending.index.len());
+            bytes.extend_from_slice(&inner.pending.index);
+        }
+        let entries = bytes.chunks_exact(offset_index::ENTRY_BYTES).map(|entry| {
+            let (relative_offset, position) = offset_index::entry(entry, 0);
+            (base + i64::from(relative_offset), u64::from(position))
+        });
+        Ok(entries.collect())
+    }
+
+    /// The header of the batch that a read of `offset` returns; `None` if the read hits corruption.
+    async fn first_header(&self, offset: i64) -> Result<Option<BatchHeader>, LogError> {
+        let request =
+            ReadRequest { offset, bytes_max: 1, min_one_batch: true, offset_end: i64::MAX };
+        unless_corrupt(self.read(request).await.map(|read| BatchHeader::parse(&read.bytes).ok()))
+    }
+}
+
+fn unless_corrupt<T>(result: Result<Option<T>, LogError>) -> Result<Option<T>, LogError> {
+    match result {
+        Err(error) if error.is_damage() => Ok(None),
+        result => result,
+    }
+}

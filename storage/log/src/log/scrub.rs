@@ -1,0 +1,197 @@
+//! Verifies one segment in small steps: checksums, offsets, and the indexes of a closed segment.
+//!
+//! The caller sets the pace. A scrub holds no lock between steps, so appends, retention and
+//! compaction continue; it ends without a finding if its segment is replaced or deleted. It uses a
+//! descriptor of its own: a cached one would hide that the file was removed. One scrub at a time
+//! may run on a log.
+
+use std::ops::Range;
+use std::rc::Rc;
+
+use bytes::Bytes;
+use runtime::fs::{self, File, OpenOptions};
+
+use super::active_segment::PendingIndexes;
+use super::damage::read_small;
+use super::error::LogError;
+use super::file_names::FileKind;
+use super::index_check::IndexCheck;
+use super::partition_log::Log;
+use super::segment_check::{OffsetCheck, missing_file, missing_offsets};
+use super::segment_scan::SegmentScan;
+
+/// A step reads about this much, or one batch if that is larger.
+pub const SCRUB_STEP_BYTES: u64 = 128 << 10;
+
+/// The result of one step.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ScrubStep {
+    /// Bytes of batches that were verified.
+    pub bytes: u64,
+    /// The segment needs no further step.
+    pub is_done: bool,
+    /// The batches are valid but the indexes were not, and have been rebuilt.
+    pub rebuilt_indexes: bool,
+}
+
+/// The scrub of one segment, up to the size that it had when the scrub began.
+pub struct SegmentScrub<'a> {
+    log: &'a Log,
+    base_offset: i64,
+    /// From the log start, if that lies within the segment.
+    offsets: Range<i64>,
+    bytes: u64,
+    is_closed: bool,
+    /// Absent before the first step.
+    cursor: Option<Cursor>,
+}
+
+struct Cursor {
+    file: Rc<File>,
+    scan: SegmentScan,
+    offsets: OffsetCheck,
+    /// Present for a closed segment that is read from its first batch.
+    indexes: Option<IndexCheck>,
+}
+
+impl Log {
+    /// Begins the scrub of the segment that holds `offset`, or the log start if that is higher.
+    /// Returns `None` at the end of the log.
+    pub async fn scrub(&self, offset: i64) -> Result<Option<SegmentScrub<'_>>, LogError> {
+        if offset.max(self.log_start_offset()) >= self.end_offset() {
+            return Ok(None);
+        }
+        let _permit = self.lock().await?;
+        self.prepare().await?;
+        let mut inner = self.inner.borrow_mut();
+        let log_start_offset = inner.state.log_start_offset;
+        if log_start_offset >= inner.state.end_offset {
+            return Ok(None);
+        }
+        let place = inner.place_of(offset.max(log_start_offset));
+        inner.scrubbed_segment = Some(place.base_offset);
+        Ok(Some(SegmentScrub {
+            log: self,
+            base_offset: place.base_offset,
+            offsets: place.base_offset.max(log_start_offset)..place.end_offset,
+            bytes: place.limit,
+            is_closed: place.base_offset < inner.state.active.base_offset,
+            cursor: None,
+        }))
+    }
+}
+
+impl SegmentScrub<'_> {
+    /// The offset at which the scrub of the next segment begins.
+    pub fn end_offset(&self) -> i64 {
+        self.offsets.end
+    }
+
+    /// Verifies the next batches. No step may follow an error or the last step.
+    ///
+    /// # Errors
+    /// Corruption ([`LogError::damaged_segment`]), and other failures to read the files.
+    pub async fn step(&mut self) -> Result<ScrubStep, LogError> {
+        let step = self.verify_next().await;
+        self.log.check()?;
+        match self.is_current() {
+            true => step,
+            false => Ok(ScrubStep { is_done: true, ..ScrubStep::default() }),
+        }
+    }
+
+    /// Whether the segment was neither replaced nor deleted since the scrub began.
+    fn is_current(&self) -> bool {
+        let inner = self.log.inner.borrow();
+        inner.scrubbed_segment == Some(self.base_offset)
+            && inner.state.log_start_offset < self.offsets.end
+    }
+
+    async fn verify_next(&mut self) -> Result<ScrubStep, LogError> {
+        let mut cursor = match self.cursor.take() {
+            Some(cursor) => cursor,
+            None => self.open().await?,
+        };
+        let start = cursor.scan.position;
+        while cursor.scan.position - start < SCRUB_STEP_BYTES
+            && let Some(header) = cursor.scan.header().await?
+        {
+            cursor.offsets.accept(&header).map_err(|reason| cursor.scan.corrupt(reason))?;
+            match header.last_offset() < self.offsets.start {
+                true => cursor.scan.skip(&header),
+                false => cursor.scan.verify().await?,
+            }
+            if let Some(indexes) = &mut cursor.indexes {
+                indexes.accept(&header);
+            }
+            runtime::task::yield_if_needed().await;
+        }
+        let mut step = ScrubStep { bytes: cursor.scan.position - start, ..ScrubStep::default() };
+        if self.is_closed {
+            // Cold data must not displace what consumers read, and the next pass must read the
+            // disk. The range overlaps the previous one because only whole pages are dropped.
+            let from = start.saturating_sub(SCRUB_STEP_BYTES);
+            cursor.file.drop_cached(from, cursor.scan.position - from);
+        }
+        if cursor.scan.remaining() > 0 {
+            self.cursor = Some(cursor);
+            return Ok(step);
+        }
+        cursor.offsets.finish().map_err(|reason| cursor.scan.corrupt(reason))?;
+        if let Some(rebuilt) = cursor.indexes.and_then(IndexCheck::finish) {
+            step.rebuilt_indexes = self.replace_indexes(rebuilt).await?;
+        }
+        Ok(ScrubStep { is_done: true, ..step })
+    }
+
+    async fn open(&self) -> Result<Cursor, LogError> {
+        let (log, base) = (self.log, self.base_offset);
+        let path = log.path(base, FileKind::Log);
+        let file = File::open(&path, &OpenOptions::READ).await;
+        let file = file.map_err(LogError::io("open", &path)).map_err(missing_file(&path))?;
+        if self.bytes < record::layout::BATCH_OVERHEAD as u64 {
+            let reason = missing_offsets(&self.offsets);
+            return Err(LogError::Corrupt { file: path, position: 0, reason });
+        }
+        let (mut position, mut indexes) = (0, None);
+        if self.offsets.start > base {
+            position = log.index_position(base, None, self.offsets.start).await?;
+        } else if self.is_closed {
+            let (index, time_index) =
+                (self.read(FileKind::Index).await?, self.read(FileKind::TimeIndex).await?);
+            let interval_bytes = log.config().index_interval_bytes;
+            indexes = Some(IndexCheck::new(base, index, time_index, interval_bytes));
+        }
+        let file = Rc::new(file);
+        let read_bytes = SCRUB_STEP_BYTES as usize;
+        let scan = SegmentScan::new(file.clone(), path, position, self.bytes, read_bytes);
+        Ok(Cursor { file, scan, offsets: OffsetCheck::new(base..self.offsets.end), indexes })
+    }
+
+    async fn read(&self, kind: FileKind) -> Result<Bytes, LogError> {
+        Ok(read_small(&self.log.path(self.base_offset, kind)).await?.unwrap_or_default())
+    }
+
+    /// Returns false if the segment is busy or gone; the next pass checks it again.
+    async fn replace_indexes(&self, rebuilt: PendingIndexes) -> Result<bool, LogError> {
+        let (log, base) = (self.log, self.base_offset);
+        let Some(_maintenance) = log.maintenance.try_acquire(1) else { return Ok(false) };
+        let _permit = log.lock().await?;
+        // After a crash a segment that no checkpoint knows as closed is the active one again.
+        if !self.is_current() || base >= log.inner.borrow().checkpointed_base {
+            return Ok(false);
+        }
+        for (kind, bytes) in
+            [(FileKind::Index, rebuilt.index), (FileKind::TimeIndex, rebuilt.time_index)]
+        {
+            let path = log.path(base, kind);
+            fs::write_atomic(&path, &bytes).await.map_err(LogError::io("write", &path))?;
+        }
+        log.store.files.close_segment(log.id, base);
+        let mut inner = log.inner.borrow_mut();
+        if let Some(segment) = inner.closed.iter_mut().flatten().find(|it| it.base_offset == base) {
+            segment.max_timestamp = None;
+        }
+        Ok(true)
+    }
+}
