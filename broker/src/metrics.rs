@@ -160,6 +160,18 @@ shard_metrics! {
         segment_read_errors,
         /// Damaged segments written anew from another replica.
         segments_repaired,
+        /// Bytes of segments that the scrubber verified.
+        scrubbed_bytes,
+        /// Completed scrubber passes over the partitions of a shard.
+        scrub_passes,
+        /// Segments that the scrubber found corrupt or could not read.
+        scrub_errors,
+        /// Segments whose invalid indexes the scrubber rebuilt.
+        indexes_rebuilt,
+        /// Offsets that catch-up or reassignment skipped because no replica could supply them.
+        copy_skipped_offsets,
+        /// Bytes that catch-up copied unpaced because a Raft group needed it for a majority.
+        catch_up_urgent_bytes,
         /// Bytes that compaction freed.
         compacted_bytes ;
     gauges:
@@ -171,6 +183,8 @@ shard_metrics! {
         undestaged_bytes,
         /// Damaged segments that wait for their repair.
         segments_to_repair,
+        /// Corrupt segments found in the last scrubber pass, or in the current one if more.
+        scrub_corrupt_segments,
         /// Fetch sessions open.
         fetch_sessions,
         /// Idempotent producer states held, one per producer and partition.

@@ -8,9 +8,11 @@
 mod behaviours;
 mod broken_batches;
 mod cluster;
+mod compacted_topics;
 mod configs;
 mod consumer_groups;
 mod coordinators;
+mod corruption;
 mod durability;
 mod failing_disk;
 mod formation;

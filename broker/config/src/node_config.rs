@@ -123,6 +123,9 @@ pub struct NodeConfig {
     /// Unset: what the shards need.
     pub disk_reserve_bytes: Option<u64>,
     pub retention_check_interval: Duration,
+    /// Per node; 0 disables the scrubber.
+    pub scrub_bytes_per_second: u64,
+    pub scrub_interval: Duration,
     pub cleaner_enabled: bool,
     pub cleaner_backoff: Duration,
     /// Bytes per second of moving partitions that are throttled: from this node, and to it.
@@ -209,6 +212,8 @@ impl NodeConfig {
             checkpoint_together_from: v.size("millrace.checkpoint.syncfs.partitions"),
             disk_reserve_bytes: u64::try_from(v.integer("millrace.disk.reserve.bytes")).ok(),
             retention_check_interval: v.millis("log.retention.check.interval.ms"),
+            scrub_bytes_per_second: v.number("millrace.scrub.bytes.per.second"),
+            scrub_interval: v.millis("millrace.scrub.interval.ms"),
             cleaner_enabled: values.boolean("log.cleaner.enable"),
             cleaner_backoff: v.millis("log.cleaner.backoff.ms"),
             leader_copy_rate: v.number("leader.replication.throttled.rate"),

@@ -14,10 +14,13 @@
 //! Everything is in segments and in a checkpoint before Raft is told that its log begins behind it: a crash in between
 //! leaves a replica that knows more than its Raft log, which does no harm. One data group at a time is copied on a shard,
 //! in small pieces, and most of the time it pauses: producers go first. Where they are faster than that, later attempts
-//! pause less. A copy may need newer metadata, so these wait for no turn.
+//! pause less, and not at all while a group needs this replica for its majority (`catch_up/urgency.rs`). Records that are
+//! corrupt on every available replica are skipped (`corrupt_source.rs`). A copy may need newer metadata, so these wait for no turn.
 //!
 //! A copy can be overtaken: another leader has the entries after all, and this replica may lead before who offered the
 //! copy answers. Then it ends, and changes nothing of a partition that knows better.
+
+mod urgency;
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -29,10 +32,11 @@ use rpc::{CallError, CallFailure, PeerId};
 use runtime::task::{self, Class};
 use runtime::time::{Instant, sleep, timeout};
 use serde::{Deserialize, Serialize};
+use storage::log::BATCH_OFFSETS_MAX;
 
 use super::copied::Copied;
 use super::messages::{
-    DESCRIBE_GROUP, METADATA_SNAPSHOT, NOT_HERE, READ_BATCHES, decode_call, encode,
+    DAMAGED, DESCRIBE_GROUP, METADATA_SNAPSHOT, NOT_HERE, READ_BATCHES, decode_call, encode,
 };
 use super::moves::Side;
 use super::replica_reads::{CHUNK_BYTES, ReadBatches};
@@ -120,6 +124,11 @@ pub(crate) enum CopyError {
     Metadata(u64),
     #[error("{0}")]
     Damaged(String),
+    /// `is_confirmed`: every live replica has reported corruption.
+    #[error("no available replica has a valid batch at offset {offset}")]
+    Corrupt { offset: i64, is_confirmed: bool },
+    #[error("partition {name}: {source}")]
+    Partition { name: String, source: Box<CopyError> },
     #[error(transparent)]
     Log(#[from] storage::log::LogError),
     #[error(transparent)]
@@ -163,7 +172,7 @@ impl Shard {
             let copied = match self.copy_group(from, &offer, attempt).await {
                 Ok(copied) => copied,
                 Err(error) => {
-                    tracing::info!(%group, from = from.0, %error, "a copy stopped; it goes on later if it must");
+                    tracing::info!(%group, from = from.0, %error, "replica catch-up interrupted; will retry");
                     sleep(RETRY_AFTER).await;
                     continue;
                 }
@@ -251,11 +260,21 @@ impl Shard {
             if self.has_entries(offer) {
                 return Err(CopyError::NotNeeded);
             }
-            self.copy_partition(peer, copy, false, pause).await?;
+            let copied = self.copy_partition(peer, copy, false, pause).await;
+            copied.map_err(|error| self.name_partition(copy, error))?;
         }
-        self.destage_calmly().await?;
+        if !self.is_catch_up_urgent() {
+            self.destage_calmly().await?;
+        }
         self.clone().checkpoint_now().await?;
         Ok(RaftIndex(state.applied))
+    }
+
+    fn name_partition(&self, copy: &PartitionCopy, error: CopyError) -> CopyError {
+        match self.partition(PartitionId { topic: copy.topic, index: copy.index }) {
+            Some(it) => CopyError::Partition { name: it.name(), source: Box::new(error) },
+            None => error,
+        }
     }
 
     async fn copy_metadata(
@@ -349,7 +368,14 @@ impl Shard {
             // the first batch may begin before the log start, where nobody reads
             let offset = copied.end.max(copy.log_start);
             let ask = ReadBatches { topic, index, offset, bytes_max, can_wait, end: copy.end };
-            let bytes = self.take_piece(peer, &ask, copied).await?;
+            let bytes = match self.take_piece(peer, &ask, copied).await {
+                Err(CopyError::Corrupt { is_confirmed, .. })
+                    if self.may_skip_corruption(partition, is_confirmed) =>
+                {
+                    self.skip_corruption(peer, partition, ask, copied).await?
+                }
+                bytes => bytes?,
+            };
             self.has_copied(id, Side::Follower, bytes);
             if copied.is_enough() {
                 self.store_copied(partition, copied.drain()).await?;
@@ -357,7 +383,10 @@ impl Shard {
             while self.is_backlogged() {
                 self.room().await;
             }
-            sleep(began.elapsed() * pause).await;
+            match !can_wait && self.is_catch_up_urgent() {
+                true => self.metrics.catch_up_urgent_bytes.add(bytes as u64),
+                false => sleep(began.elapsed() * pause).await,
+            }
         }
         Ok(())
     }
@@ -369,7 +398,13 @@ impl Shard {
         }
         let PartitionCopy { topic, index, log_start: offset, end, .. } = *copy;
         let ask = ReadBatches { topic, index, offset, bytes_max: 1, can_wait: false, end };
-        let bytes = self.call_peer(peer, READ_BATCHES, encode(&ask)).await?;
+        let bytes = match self.call_peer(peer, READ_BATCHES, encode(&ask)).await {
+            Err(CallError::Failed(failure)) if failure.code == DAMAGED => {
+                // Another replica may supply that batch, now or later, and it must fit then.
+                return Ok((offset - BATCH_OFFSETS_MAX).max(0));
+            }
+            bytes => bytes?,
+        };
         match BatchHeader::parse(&bytes) {
             Ok(first) => Ok(first.base_offset.min(offset)),
             Err(_) if bytes.is_empty() => Ok(offset),

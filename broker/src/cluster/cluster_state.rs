@@ -9,6 +9,7 @@ use runtime::collections::HashMap;
 use runtime::sync::{Notify, Semaphore, oneshot};
 use runtime::time::Instant;
 
+use super::corrupt_source::SkipDelay;
 use super::moves::{Arrival, Debt, Side};
 use super::quorum::Heard;
 use crate::ids::{METADATA_GROUP, NodeId, PartitionId, RaftGroupId, TopicId};
@@ -56,6 +57,8 @@ pub struct Cluster {
     pub(super) damaged: RefCell<BTreeSet<(PartitionId, i64)>>,
     /// One more has come.
     pub(super) damage_found: Notify,
+    /// Incoming partitions whose reassignment has run into corruption.
+    pub(super) skip_delays: RefCell<BTreeMap<PartitionId, SkipDelay>>,
     /// By group that this shard leads.
     pub(super) caught_up: RefCell<BTreeMap<RaftGroupId, CaughtUp>>,
     /// What the shards of this node lead, until the other nodes are told; on the metadata shard.
@@ -95,6 +98,7 @@ impl Cluster {
             copying: Semaphore::new(1),
             damaged: RefCell::default(),
             damage_found: Notify::new(),
+            skip_delays: RefCell::default(),
             caught_up: RefCell::default(),
             led_here: RefCell::default(),
             rounds_in_sync: RefCell::default(),

@@ -8,7 +8,7 @@ use crate::partition::PartitionState;
 /// Bytes from which on they are written: such writes pass the page cache by, and use the same memory again and again.
 const ENOUGH_BYTES: usize = 256 << 10;
 /// Records that a batch without records may stand for.
-const GAP_MAX: i64 = i32::MAX as i64;
+pub(super) const GAP_MAX: i64 = i32::MAX as i64;
 
 /// See the module.
 pub(super) struct Copied {
@@ -73,6 +73,11 @@ impl Copied {
         self.epoch = header.partition_leader_epoch;
         self.bytes += batch.len();
         self.batches.push((header, batch));
+    }
+
+    /// Leader epoch of the last batch.
+    pub fn epoch(&self) -> i32 {
+        self.epoch
     }
 
     /// Whether it is worth a write.

@@ -25,8 +25,8 @@ use super::founding::MetadataLog;
 use super::messages::{
     BEGIN_CHANGE, CHANGE_VOTERS, COMMIT_CHANGE, COMPLETE_COPIES, DESCRIBE_GROUP,
     DESCRIBE_PARTITION, FORMAT_SUPPORT, HAND_OVER, HEARTBEAT, Heartbeat, JOIN, LEADERS, LOG_START,
-    METADATA_SNAPSHOT, MOVE_PROGRESS, QUORUM, RAFT, READ_BATCHES, SEAL_PARTITIONS, WHO_LEADS,
-    decode, encode,
+    METADATA_SNAPSHOT, MOVE_PROGRESS, QUORUM, RAFT, READ_BATCHES, RESUME_POINT, SEAL_PARTITIONS,
+    WHO_LEADS, decode, encode,
 };
 use super::upgrade::FormatSupport;
 use crate::ids::{METADATA_GROUP, NodeId, RaftGroupId};
@@ -129,6 +129,7 @@ impl Handler for Receiver {
                 DESCRIBE_GROUP => shard.describe_group(&body),
                 LOG_START => shard.tell_log_start(&body),
                 READ_BATCHES => shard.read_for_copy(body).await,
+                RESUME_POINT => shard.find_resume_point(body).await,
                 MOVE_PROGRESS | SEAL_PARTITIONS | COMPLETE_COPIES | DESCRIBE_PARTITION => {
                     shard.answer_move(method, body).await
                 }

@@ -33,6 +33,9 @@ pub const DESCRIBE_GROUP: u16 = 6;
 pub const READ_BATCHES: u16 = 7;
 /// Where a replica's log begins: topic id and partition index, answers with the offset (i64).
 pub const LOG_START: u16 = 8;
+/// Where a replica's log is readable again after corruption: topic id, partition index and offset;
+/// responds with the two offsets of a `storage::log::ResumePoint`.
+pub const RESUME_POINT: u16 = 9;
 /// The leader of a data group is to hand it over: [`HandOver`], nothing comes back.
 pub const HAND_OVER: u16 = 30;
 /// The metadata group as its leader sees it; `quorum.rs` has the type of the answer.

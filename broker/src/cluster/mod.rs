@@ -14,6 +14,7 @@
 //! - `leaders.rs`: who leads which group, told by each leader to all nodes, again and again;
 //! - `catch_up.rs`, `copied.rs`: a replica that is behind the Raft log gets what it lacks, durably, out of band;
 //! - `repair.rs`: a damaged segment is written anew; `replica_reads.rs`: batches that one replica asks of another;
+//! - `corrupt_source.rs`: a copy continues past records that no replica can supply;
 //! - `moves`: a partition changes its group, and with it the nodes that have it;
 //! - `left_over_groups.rs`: groups that carry nothing end;
 //! - `link.rs`: Raft's messages between the shards that host the replicas, and the listener for peers;
@@ -26,6 +27,7 @@ mod change;
 mod cluster_state;
 pub(crate) mod configured_voters;
 mod copied;
+mod corrupt_source;
 mod formation;
 mod founding;
 mod leader_log_start;

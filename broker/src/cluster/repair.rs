@@ -2,9 +2,10 @@
 //!
 //! Lives on: the shard that owns the partition, in one background task while there is something to repair; leaders and
 //! followers alike. Consumers are served from another replica meanwhile (`replica_reads.rs`). What is to be repaired is
-//! known in memory only: after a start the next reader finds it again. How files are replaced stands in
+//! known in memory only: after a start a reader or the scrubber finds it again. How files are replaced stands in
 //! `storage/log/src/log/repair.rs`.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
@@ -13,20 +14,31 @@ use bytes::Bytes;
 use rpc::PeerId;
 use runtime::task::{self, Class};
 use runtime::time::{Instant, sleep, timeout};
+use storage::log::ReadRequest;
 
 use super::Cluster;
 use super::catch_up::CopyError;
 use super::copied::Copied;
-use super::replica_reads::ReadBatches;
+use super::replica_reads::{CHUNK_BYTES, ReadBatches};
 use crate::ids::PartitionId;
 use crate::shard::{Partition, Shard};
 
 /// Segments of a shard that wait for their repair; others are found again later.
 const DAMAGED_MAX: usize = 1024;
 /// The pause behind a round in which something failed doubles from the first to the longest. New damage ends it.
-const RETRY_AFTER: Range<Duration> = Duration::from_secs(1)..Duration::from_secs(300);
+const RETRY_AFTER: Range<Duration> = Duration::from_secs(1)..Duration::from_secs(30);
 /// For how many times as long as a piece took a repair pauses behind it: producers go first.
 const PAUSE: u32 = 3;
+
+/// What the failed attempts to repair one segment leave for the next.
+#[derive(Default)]
+struct Attempts {
+    /// The offsets that could not be fetched. They are tried first: a repair writes whole segments,
+    /// which is wasted as long as no replica has these.
+    unavailable: Option<Range<i64>>,
+    /// The operator has been told that no replica has a valid copy.
+    is_reported: bool,
+}
 
 impl Shard {
     /// Has repaired what the log itself knows to be damaged.
@@ -58,8 +70,10 @@ impl Shard {
     /// Ends, without a wait in between, when the last one is struck off.
     async fn repair_all(self: Rc<Self>, cluster: Rc<Cluster>) {
         let mut pause = RETRY_AFTER.start;
+        let mut failed: BTreeMap<(PartitionId, i64), Attempts> = BTreeMap::new();
         for round in 0.. {
             let damaged = cluster.damaged.borrow().clone();
+            failed.retain(|segment, _| damaged.contains(segment));
             if damaged.is_empty() {
                 return;
             }
@@ -68,14 +82,24 @@ impl Shard {
                 if !cluster.damaged.borrow().contains(&(partition, base_offset)) {
                     continue;
                 }
-                match self.repair(partition, base_offset, round).await {
+                let attempts = failed.entry((partition, base_offset)).or_default();
+                match self.repair(partition, base_offset, round, attempts).await {
                     Ok(done) => {
+                        *attempts = Attempts::default();
                         let mut damaged = cluster.damaged.borrow_mut();
                         damaged.retain(|(id, base)| *id != partition || !done.contains(base));
                         self.metrics.segments_to_repair.set(damaged.len() as u64);
                     }
                     Err(error) => {
-                        tracing::warn!(?partition, base_offset, %error, "a damaged segment is repaired later");
+                        let partition = self.partition(partition).map(|it| it.name());
+                        if !matches!(error, CopyError::Corrupt { .. }) {
+                            tracing::warn!(partition, base_offset, %error, "failed to repair a segment; will retry");
+                        } else if !std::mem::replace(&mut attempts.is_reported, true) {
+                            tracing::error!(
+                                partition, base_offset, %error,
+                                "cannot repair a segment; start a replica with a valid copy, or delete the records"
+                            );
+                        }
                         has_failed = true;
                     }
                 }
@@ -94,6 +118,7 @@ impl Shard {
         id: PartitionId,
         base_offset: i64,
         round: usize,
+        attempts: &mut Attempts,
     ) -> Result<Range<i64>, CopyError> {
         let nothing_to_do = Ok(base_offset..base_offset + 1);
         let source = self.other_replicas(id).into_iter().cycle().nth(round);
@@ -108,8 +133,13 @@ impl Shard {
         }
         let began = Instant::now();
         // Records that all other replicas have deleted cannot be repaired.
-        if let Some(start) = self.log_start_elsewhere(id).await {
+        let start_elsewhere = self.log_start_elsewhere(id).await;
+        if let Some(start) = start_elsewhere {
             partition.log.want_start(start);
+        }
+        let start = partition.log.log_start_offset().max(start_elsewhere.unwrap_or(0));
+        if let Some(offsets) = attempts.unavailable.clone().filter(|it| it.start >= start) {
+            self.piece_of(&partition, offsets, source).await?;
         }
         let Some(repair) = partition.log.begin_repair(base_offset).await? else {
             return nothing_to_do;
@@ -119,8 +149,12 @@ impl Shard {
             return nothing_to_do;
         }
         let done = repair.offsets();
-        let bytes =
-            repair.run(async |offsets| self.piece_of(&partition, offsets, source).await).await?;
+        let fetch = async |offsets: Range<i64>| {
+            let piece = self.piece_of(&partition, offsets.clone(), source).await;
+            attempts.unavailable = piece.is_err().then_some(offsets);
+            piece
+        };
+        let bytes = repair.run(fetch).await?;
         self.metrics.segments_repaired.add(1);
         tracing::warn!(
             dir = %partition.log.dir().display(), base_offset, bytes, took = ?began.elapsed(),
@@ -144,11 +178,34 @@ impl Shard {
         let epoch = partition.state.borrow().epochs.epoch_of(offsets.start).unwrap_or(0);
         let mut copied = Copied::at(offsets.start, epoch);
         let ask = ReadBatches::at_once(partition.id, offsets.start, offsets.end);
-        if self.take_piece(source, &ask, &mut copied).await? == 0 {
+        let bytes = match self.take_piece(source, &ask, &mut copied).await {
+            Err(error @ CopyError::Corrupt { .. }) => {
+                take_local_piece(partition, &offsets, &mut copied).await.ok_or(error)?
+            }
+            bytes => bytes?,
+        };
+        if bytes == 0 {
             // What is sound here is not given up for nothing.
             return Err(CopyError::Damaged(format!("no batch came for offsets {offsets:?}")));
         }
         sleep(began.elapsed() * PAUSE).await;
         Ok(copied.drain().into_iter().map(|(_, batch)| batch).collect())
     }
+}
+
+/// Takes from this replica what is corrupt on the others: they may be corrupt in different places.
+/// Not for a compacted log, where a local record could outlive a tombstone that they have dropped.
+async fn take_local_piece(
+    partition: &Partition,
+    offsets: &Range<i64>,
+    copied: &mut Copied,
+) -> Option<usize> {
+    if partition.log.config().compact {
+        return None;
+    }
+    let (offset, offset_end) = (offsets.start, offsets.end);
+    let request = ReadRequest { offset, bytes_max: CHUNK_BYTES, min_one_batch: true, offset_end };
+    let read = partition.log.read(request).await.ok()?;
+    copied.take(&read.bytes, offset_end).ok()?;
+    (copied.end > offset).then_some(read.bytes.len())
 }

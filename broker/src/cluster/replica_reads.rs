@@ -134,6 +134,9 @@ impl Shard {
 
     /// Takes in what a replica sends, or the others if it cannot read that any more: its segment may be damaged. Returns how
     /// many bytes came; `copied` has got further.
+    ///
+    /// # Errors
+    /// [`CopyError::Corrupt`] if `peer` reports corruption and no other replica supplies the batches.
     pub(super) async fn take_piece(
         &self,
         peer: PeerId,
@@ -144,6 +147,7 @@ impl Shard {
         let mut failed: Option<CopyError> = None;
         let mut others = self.other_replicas(PartitionId { topic: ask.topic, index: ask.index });
         others.retain(|other| *other != peer);
+        let mut is_confirmed = true;
         for source in std::iter::once(peer).chain(others) {
             let error = match self.call_peer(source, READ_BATCHES, encode(ask)).await {
                 Ok(bytes) => match copied.take(&bytes, ask.end) {
@@ -155,16 +159,24 @@ impl Shard {
                     }
                     Err(error) => CopyError::Damaged(format!("a copied batch: {error}")),
                 },
-                Err(CallError::Failed(failure)) if [NOT_HERE, DAMAGED].contains(&failure.code) => {
+                Err(CallError::Failed(failure)) if failure.code == DAMAGED => {
+                    failed.get_or_insert(CopyError::Corrupt { offset: ask.offset, is_confirmed });
+                    continue;
+                }
+                Err(CallError::Failed(failure)) if failure.code == NOT_HERE => {
                     CallError::Failed(failure).into()
                 }
                 // it is asked again later
                 Err(error) if source == peer => return Err(error.into()),
                 Err(error) => error.into(),
             };
+            is_confirmed &= !self.image().is_live(NodeId(source.node));
             failed.get_or_insert(error);
         }
-        Err(failed.expect("somebody was asked"))
+        Err(match failed.expect("somebody was asked") {
+            CopyError::Corrupt { offset, .. } => CopyError::Corrupt { offset, is_confirmed },
+            error => error,
+        })
     }
 
     /// The shards of other nodes that have a partition, those of fenced nodes last.

@@ -9,6 +9,7 @@ mod read;
 mod session;
 mod session_move;
 mod session_partitions;
+mod stored;
 mod watch;
 
 pub use long_poll::{Fetched, Plan, fetch};

@@ -19,6 +19,7 @@ use runtime::mutant;
 use runtime::time::Instant;
 use storage::log::{LogError, ReadBatches, ReadRequest};
 
+use super::stored::StoredRead;
 use crate::ids::{NodeId, PartitionId};
 use crate::partition::{PartitionState, ReadStart};
 use crate::shard::{Partition, Shard};
@@ -202,22 +203,38 @@ impl Shard {
                 min_one_batch: first,
                 offset_end: limit,
             };
-            let stored = match self.read_segments(&partition, request).await {
+            let stored = self.read_stored(&partition, request).await?;
+            read.has_more = stored.has_more();
+            read.records = stored.finish();
+            read.bytes = read.records.iter().map(Bytes::len).sum();
+        }
+        Ok(read)
+    }
+
+    /// Reads for a consumer from the segments on, until it finds records.
+    async fn read_stored(
+        self: &Rc<Self>,
+        partition: &Rc<Partition>,
+        request: ReadRequest,
+    ) -> Result<StoredRead, ReadError> {
+        let mut stored = StoredRead::new(request);
+        while let Some(next) = stored.next_request() {
+            let cached = (next.offset > request.offset).then(|| read_cached(partition, &next));
+            let read = match cached.flatten() {
+                Some(read) => Ok(read),
+                None => self.read_segments(partition, next).await,
+            };
+            stored.accept(&match read {
                 Err(failed @ (ReadError::Corrupt | ReadError::Storage))
                     if !mutant::is("other-replicas-not-read") =>
                 {
                     // Boxed: the future of every fetch would be larger for it.
-                    Box::pin(self.read_around(part.partition, request, failed)).await?
+                    Box::pin(self.read_around(partition.id, next, failed)).await?
                 }
-                stored => stored?,
-            };
-            read.bytes = stored.bytes.len();
-            read.has_more = stored.next_offset < limit;
-            if !stored.bytes.is_empty() {
-                read.records.push(stored.bytes);
-            }
+                read => read?,
+            });
         }
-        Ok(read)
+        Ok(stored)
     }
 
     /// Committed batches of a partition from `offset` on, as this replica has them; also where this node does not lead.
@@ -260,7 +277,7 @@ impl Shard {
             }
             Err(error) => {
                 self.found_unreadable(partition, &error);
-                let corrupt = matches!(error, LogError::Corrupt { .. });
+                let corrupt = error.damaged_segment().is_some();
                 Err(if corrupt { ReadError::Corrupt } else { ReadError::Storage })
             }
         }
@@ -273,9 +290,19 @@ impl Shard {
             self.repair_soon(partition.id, base_offset);
         }
         if self.unreadable_said.is_due(BETWEEN_UNREADABLE) {
-            tracing::error!(partition = ?partition.id, %error, "a segment cannot be read");
+            tracing::error!(partition = partition.name(), %error, "a segment cannot be read");
         }
     }
+}
+
+/// Continues a read that has skipped empty batches up to the tail cache. It copies, which is rare.
+fn read_cached(partition: &Partition, request: &ReadRequest) -> Option<ReadBatches> {
+    let ReadRequest { offset, bytes_max, min_one_batch, offset_end } = *request;
+    let mut batches = Vec::new();
+    let state = partition.state.borrow();
+    state.tail.read(offset, offset_end, bytes_max, min_one_batch, &mut batches)?;
+    let next_offset = end_offset(&batches).unwrap_or(offset);
+    Some(ReadBatches { bytes: batches.concat().into(), next_offset })
 }
 
 /// Where the last of these batches ends.

@@ -4,14 +4,18 @@
 //! go on meanwhile. Only what is committed and closed is compacted; the rule when is Kafka's
 //! `min.cleanable.dirty.ratio`. It goes on while the disk is full: what it writes is given back if there is no space for
 //! all of it, and for a topic that is only compacted nothing else makes space.
+//!
+//! `max.compaction.lag.ms` counts from the oldest record that was not compacted, wherever it is. An overdue record is
+//! flushed, its segment closed and a checkpoint written in the same round, also if the partition gets no more writes.
 
 use std::rc::Rc;
 
+use record::BatchHeader;
 use runtime::task::{self, Class};
 use runtime::time;
 use storage::log::LogError;
 
-use super::{Partition, Shard};
+use super::{CheckpointFailure, Partition, Shard};
 
 /// Memory of the key map of one pass; a log with more keys is compacted in several passes.
 const MAP_BYTES_MAX: usize = 32 << 20;
@@ -26,6 +30,9 @@ impl Shard {
         let run = async move {
             loop {
                 time::sleep(shard.settings().cleaner_backoff).await;
+                if let Err(error) = shard.close_overdue_segments().await {
+                    tracing::warn!(%error, "failed to close segments for max.compaction.lag.ms");
+                }
                 for partition in shard.owned() {
                     if let Err(error) = shard.compact_if_due(&partition).await {
                         tracing::warn!(partition = ?partition.id, %error, "not compacted for now");
@@ -36,6 +43,58 @@ impl Shard {
             }
         };
         task::spawn(Class::Background, run).detach();
+    }
+
+    /// Makes overdue records compactible: in closed segments that a checkpoint knows. All partitions share one flush and
+    /// one checkpoint.
+    async fn close_overdue_segments(self: &Rc<Self>) -> Result<(), CheckpointFailure> {
+        let mut partitions = self.owned();
+        partitions.retain(|partition| lag_ms_max(partition).is_some());
+        if partitions.is_empty() || !self.is_settled() {
+            return Ok(());
+        }
+        let now_ms = self.clock_ms();
+        // A segment is created when its first batch is flushed, up to a checkpoint interval late.
+        let backdated_ms_max = (2 * self.node.config.checkpoint_interval.as_millis()).try_into();
+        let backdated_ms_max = backdated_ms_max.unwrap_or(i64::MAX);
+        let is_overdue = |partition: &Partition, since_ms: Option<i64>| {
+            let age_ms = since_ms.map(|since_ms| now_ms.saturating_sub(since_ms));
+            age_ms.zip(lag_ms_max(partition)).is_some_and(|(age_ms, lag_ms)| age_ms > lag_ms)
+        };
+        let is_active_overdue =
+            |it: &Partition| is_overdue(it, it.log.active_since_ms(backdated_ms_max));
+        if partitions
+            .iter()
+            .any(|it| is_overdue(it, unflushed_since_ms(it)) || is_active_overdue(it))
+        {
+            self.destage_calmly().await?;
+        }
+        let mut needs_checkpoint = false;
+        for partition in partitions.iter().filter(|it| self.still_has(it)) {
+            let log = &partition.log;
+            let close = async {
+                if is_active_overdue(partition) {
+                    log.roll_active(now_ms).await?;
+                    return Ok(true);
+                }
+                Ok::<_, LogError>(
+                    log.has_rolled_since_checkpoint() && log.dirty(now_ms).await?.overdue,
+                )
+            };
+            match close.await {
+                Ok(is_closed) => needs_checkpoint |= is_closed,
+                Err(error) => {
+                    tracing::warn!(partition = partition.name(), %error, "failed to close an overdue segment");
+                }
+            }
+            task::yield_if_needed().await;
+        }
+        if needs_checkpoint {
+            // Also has the flush task retry if this one fails.
+            self.destage.owe_checkpoint();
+            self.clone().checkpoint_now().await?;
+        }
+        Ok(())
     }
 
     pub(super) async fn compact_if_due(&self, partition: &Rc<Partition>) -> Result<(), LogError> {
@@ -65,4 +124,18 @@ impl Shard {
         }
         Ok(())
     }
+}
+
+/// `max.compaction.lag.ms`, if the partition is compacted and has such a limit.
+fn lag_ms_max(partition: &Partition) -> Option<i64> {
+    let state = partition.state.borrow();
+    let applies = state.config.cleanup_policy.compact && !partition.begins.get();
+    Some(state.config.max_compaction_lag_ms).filter(|lag_ms| applies && *lag_ms < i64::MAX)
+}
+
+/// The timestamp of the oldest batch that is not in a segment yet.
+fn unflushed_since_ms(partition: &Partition) -> Option<i64> {
+    let state = partition.state.borrow();
+    let oldest = state.tail.in_no_segment().next()?;
+    BatchHeader::parse_prefix(&oldest.bytes).ok().map(|header| header.max_timestamp)
 }

@@ -46,6 +46,7 @@ impl Shard {
         task::spawn(Class::Latency, commit).detach();
         self.run_retention();
         self.run_compaction();
+        super::scrubber::Scrubber::spawn(self);
     }
 
     /// Keeps groups found in a WAL until metadata says what is in them.

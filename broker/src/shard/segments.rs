@@ -175,6 +175,11 @@ impl Shard {
 }
 
 impl Partition {
+    /// `<topic>-<index>`, for log messages.
+    pub(crate) fn name(&self) -> String {
+        self.log.dir().file_name().unwrap_or_default().to_string_lossy().into_owned()
+    }
+
     /// The first record at or behind the log start with at least this timestamp, in segments or in the cache.
     ///
     /// The cache is searched first, here and below: what moves to the segments meanwhile is found in one or both.

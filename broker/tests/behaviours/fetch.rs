@@ -156,16 +156,16 @@ fn the_end_of_a_compacted_log_is_reached_from_each_of_its_offsets() {
         let produced = produce(&mut connection, "t", &keyed("always the same", 300_000));
         assert_eq!(produced.error_code, 0);
     }
-    // of the three batches in the first segment nothing stays but an end
+    // The closed segments hold three batches each, and are merged into one without the old values.
     let first = data.path().join("t-0/00000000000000000000.log");
-    let bytes = || std::fs::metadata(&first).map_or(0, |file| file.len());
-    eventually("old values go", || (1..1_000).contains(&bytes()).then_some(()));
+    eventually("old values go", || {
+        let bytes = std::fs::read(&first).ok()?;
+        (record::BatchHeader::parse(&bytes).ok()?.base_offset >= 2).then_some(())
+    });
     // what is read from memory has not gone
     node.kill();
-    // one more pass would merge that end into the segment behind it
     let node = Node::start(data.path(), 1, &["log.cleaner.enable=false"]);
     let mut connection = node.connect();
-    let mut has_met_one_without_records = false;
     for start in 0..BATCHES {
         let mut offset = start;
         while offset < BATCHES {
@@ -174,14 +174,13 @@ fn the_end_of_a_compacted_log_is_reached_from_each_of_its_offsets() {
             let records = answer.records.expect("a reader that gets none asks for ever");
             let batches = record::batches(&records).map(|batch| batch.expect("a good one").header);
             let batches: Vec<_> = batches.collect();
-            has_met_one_without_records |= batches.iter().any(|header| header.records_count == 0);
+            assert!(batches.iter().all(|header| header.records_count > 0), "{batches:?}");
             let next = batches.last().expect("a batch").next_offset();
             assert!(next > offset, "{next} after {offset}");
             offset = next;
         }
         assert_eq!(offset, BATCHES);
     }
-    assert!(has_met_one_without_records, "a closed segment of which nothing is left has an end");
 }
 
 #[test]

@@ -10,6 +10,7 @@ pub mod place;
 pub mod process;
 pub mod records;
 pub mod requests;
+pub mod segments;
 pub mod small_disk;
 pub mod thin_disk;
 

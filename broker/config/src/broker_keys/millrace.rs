@@ -38,6 +38,10 @@ pub(super) const KEYS: &[Key] = &[
         .applied("Changed partitions of a shard from which on a checkpoint or a stop syncs the file system of the data directory once instead of each file. It then waits for what other programs write there, too; where it is shared with such, a large number keeps to single syncs."),
     long("millrace.disk.reserve.bytes").default("-1").valid(AtLeast(-1)).high()
         .applied("Free space below which produce requests get a retriable error while everything else goes on; -1: 256 MiB, or one WAL file of the largest size for each shard if that is more."),
+    long("millrace.scrub.bytes.per.second").default("8388608").valid(AtLeast(0))
+        .applied("Rate at which this node reads its segments in the background to find corruption, shared equally by its shards; 0 disables the scrubber."),
+    long("millrace.scrub.interval.ms").default("3600000").valid(AtLeast(100))
+        .applied("Minimum time from the start of one scrubber pass to the start of the next. The first pass starts 10 seconds after the node at the latest."),
     string("millrace.metrics.listen").high()
         .applied("Address (host:port) of the HTTP port for Prometheus metrics and health; unset for none."),
     string("millrace.log.format").default("text").valid(OneOf(&["text", "json"])).low()

@@ -42,6 +42,7 @@ impl Shard {
                 image.move_of(*id).is_some_and(|moving| moving.id == arrival.id)
             };
             cluster.arrivals.borrow_mut().retain(|id, arrival| is_current(id, arrival));
+            cluster.skip_delays.borrow_mut().retain(|id, _| self.comes_here(&image, *id));
             if image.moves.is_empty() || !self.is_settled() {
                 continue;
             }

@@ -1,0 +1,122 @@
+//! Lets a copy continue past a range that is corrupt on its source and available nowhere else.
+//!
+//! Lives on: the shard that receives the copy; the source answers [`RESUME_POINT`]. The range is
+//! stored as missing (`shard/missing_range.rs`), never as a gap, and is queued for repair.
+//!
+//! Catch-up skips at once: its Raft group may have no majority without this replica, and no other
+//! copy is deleted. A reassignment ends with the deletion of the old replicas, so it first gives the
+//! disk and the other replicas time to produce the batches ([`SkipDelay`]).
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use record::BatchHeader;
+use rpc::{CallFailure, PeerId};
+use runtime::time::Instant;
+
+use super::catch_up::CopyError;
+use super::copied::{Copied, GAP_MAX, without_records};
+use super::messages::{NOT_HERE, RESUME_POINT, decode_call, encode};
+use super::replica_reads::ReadBatches;
+use crate::ids::PartitionId;
+use crate::shard::{Partition, Shard};
+
+/// How long a reassignment retries when every live replica reports corruption.
+const CONFIRMED_DELAY: Duration = Duration::from_secs(3);
+/// The same while a live replica has not answered; it may be starting or catching up.
+const UNCONFIRMED_DELAY: Duration = Duration::from_secs(30);
+
+/// Since when the reassignment of one partition has been blocked by corruption.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct SkipDelay {
+    since: Instant,
+}
+
+impl SkipDelay {
+    fn has_passed(self, is_confirmed: bool, now: Instant) -> bool {
+        let delay = if is_confirmed { CONFIRMED_DELAY } else { UNCONFIRMED_DELAY };
+        now.saturating_duration_since(self.since) >= delay
+    }
+}
+
+impl Shard {
+    /// Answers [`RESUME_POINT`].
+    pub(super) async fn find_resume_point(&self, body: Bytes) -> Result<Vec<Bytes>, CallFailure> {
+        let (topic, index, offset) = decode_call(&body)?;
+        let partition = self.partition(PartitionId { topic, index }).filter(|it| !it.begins.get());
+        let partition = partition.ok_or_else(|| CallFailure::new(NOT_HERE, "no such partition"))?;
+        let point = partition.log.resume_point(offset).await;
+        let point = point.map_err(|error| CallFailure::new(NOT_HERE, error.to_string()))?;
+        Ok(vec![encode(&(point.offset, point.read_offset))])
+    }
+
+    /// Whether the copy of `partition` may skip a corrupt range now.
+    pub(super) fn may_skip_corruption(&self, partition: &Partition, is_confirmed: bool) -> bool {
+        let Some(cluster) = self.cluster().filter(|_| partition.state.borrow().coming) else {
+            return true;
+        };
+        let now = Instant::now();
+        let mut delays = cluster.skip_delays.borrow_mut();
+        let delay = delays.entry(partition.id).or_insert_with(|| {
+            tracing::warn!(
+                partition = partition.name(),
+                "reassignment waits: the source is corrupt and no other replica has the records"
+            );
+            SkipDelay { since: now }
+        });
+        delay.has_passed(is_confirmed, now)
+    }
+
+    /// Advances `copied` past the corruption that `ask` ran into on `peer`. Returns the bytes copied.
+    pub(super) async fn skip_corruption(
+        self: &Rc<Self>,
+        peer: PeerId,
+        partition: &Rc<Partition>,
+        ask: ReadBatches,
+        copied: &mut Copied,
+    ) -> Result<usize, CopyError> {
+        let body = encode(&(ask.topic, ask.index, ask.offset));
+        let (resume, read_offset): (i64, i64) =
+            decode_call(&self.call_peer(peer, RESUME_POINT, body).await?)?;
+        if resume <= ask.offset {
+            // Nothing is lost here: the batch is valid, and the index leads to it by `read_offset`.
+            return self
+                .take_piece(peer, &ReadBatches { offset: read_offset, ..ask }, copied)
+                .await;
+        }
+        self.store_copied(partition, copied.drain()).await?;
+        let (start, count) = (copied.end, (resume.min(ask.end) - copied.end).min(GAP_MAX));
+        let gap = without_records(start, count, copied.epoch());
+        let gap = BatchHeader::parse(&gap).expect("a batch that was just built");
+        if !self.store_missing(partition, &gap).await? {
+            return Err(CopyError::NotNeeded);
+        }
+        *copied = Copied::at(gap.next_offset(), copied.epoch());
+        self.metrics.copy_skipped_offsets.add(count as u64);
+        tracing::error!(
+            partition = partition.name(),
+            source = peer.node,
+            first_offset = start,
+            last_offset = gap.last_offset(),
+            "copy skipped records that are corrupt on the source and on no other available replica; \
+             consumers get an error for them until a valid replica returns or they are deleted"
+        );
+        self.repair_soon(partition.id, start);
+        Ok(0)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_reassignment_waits_longer_while_a_live_replica_has_not_answered() {
+        let delay = SkipDelay { since: Instant::now() };
+        let passed = |after| [true, false].map(|it| delay.has_passed(it, delay.since + after));
+        assert_eq!(passed(Duration::ZERO), [false, false]);
+        assert_eq!(passed(CONFIRMED_DELAY), [true, false]);
+        assert_eq!(passed(UNCONFIRMED_DELAY), [true, true]);
+    }
+}

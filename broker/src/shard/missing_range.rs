@@ -1,0 +1,37 @@
+//! Records a range of committed offsets that a replica could not copy, so that its log continues.
+//!
+//! Lives on: the shard that owns the partition. The range becomes a placeholder segment: reads of it
+//! fail, unlike reads of a gap that compaction left, and `cluster/repair.rs` replaces it when a
+//! replica with valid batches is available.
+
+use std::rc::Rc;
+
+use record::BatchHeader;
+use storage::log::LogError;
+
+use super::pace::Pace;
+use super::{Partition, Shard};
+
+impl Shard {
+    /// Appends the offsets of `gap`, a batch without records, as missing. Returns false, and changes
+    /// nothing, if Raft entries have advanced the partition meanwhile.
+    pub(crate) async fn store_missing(
+        self: &Rc<Self>,
+        partition: &Rc<Partition>,
+        gap: &BatchHeader,
+    ) -> Result<bool, LogError> {
+        let _turn = self.maintenance.acquire(1).await;
+        if partition.state.borrow().tail.is_dirty() {
+            self.destage_all(Pace::Calm).await?;
+        }
+        if partition.state.borrow().high_watermark() != gap.base_offset {
+            return Ok(false);
+        }
+        partition.log.append_missing(gap.base_offset..gap.next_offset()).await?;
+        let now_ms = self.clock_ms();
+        let freed = partition.state.borrow_mut().commit_stored([gap], gap.next_offset(), now_ms);
+        self.tail_shrank(freed);
+        self.destage.owe_checkpoint();
+        Ok(true)
+    }
+}
