@@ -1,7 +1,6 @@
 //! A real write or a real sync that the kernel fails: the process ends at once and says why, nothing is acknowledged after
 //! it, and what was acknowledged is there when the disk is well again.
 
-use std::path::Path;
 use std::process::Command;
 
 use crate::node::load::Load;
@@ -39,17 +38,6 @@ fn assert_fail_stop(node: Node, said: &Said, words: &[&str]) {
     assert!(words.iter().any(|words| said.contains(words)), "{said}");
 }
 
-/// A node whose signal for too large files is ignored, so that its writes fail instead.
-fn start_with_failing_writes_to_come(data: &Path, settings: &[&str]) -> (Node, Said) {
-    let mut command = Command::new("sh");
-    command.args(["-c", "trap '' XFSZ && exec \"$@\"", "sh", env!("CARGO_BIN_EXE_millrace")]);
-    command.args(["dev", "--port", "0", "--shards", "2", "--data"]).arg(data);
-    for setting in settings {
-        command.args(["--set", setting]);
-    }
-    Node::run_listening(command)
-}
-
 #[test]
 fn a_write_that_fails_ends_the_node_and_nothing_after_it_is_acknowledged() {
     if !Command::new("prlimit").arg("--version").output().is_ok_and(|out| out.status.success()) {
@@ -57,8 +45,7 @@ fn a_write_that_fails_ends_the_node_and_nothing_after_it_is_acknowledged() {
     }
     for backend in BACKENDS {
         let data = tempfile::tempdir().unwrap();
-        let (node, said) =
-            with_topic(start_with_failing_writes_to_come(data.path(), &settings(backend)));
+        let (node, said) = with_topic(Node::start_listening(data.path(), 2, &settings(backend)));
         let load = Load::start(&node.address, 0);
         load.progress(500);
         let pid = node.id().to_string();

@@ -184,13 +184,11 @@ fn metrics_health_and_json_logs_are_where_they_were_asked_for() {
 
 #[test]
 fn a_host_that_refuses_what_a_node_needs_is_told_in_one_sentence_with_the_remedy() {
-    for (limit, remedy) in [("ulimit -n 64", "ulimit -n 1024"), ("ulimit -l 16", "ulimit -l")] {
-        let data = tempfile::tempdir().unwrap();
-        let mut sh = Command::new("sh");
-        sh.args(["-c", &format!("{limit} && exec \"$@\""), "sh", env!("CARGO_BIN_EXE_millrace")]);
-        let (ok, said) = output(sh.args(["dev", "--port", "0", "--data"]).arg(data.path()));
-        assert!(!ok && said.contains(remedy) && said.trim().lines().count() == 1, "{said}");
-    }
+    let data = tempfile::tempdir().unwrap();
+    let mut sh = Command::new("sh");
+    sh.args(["-c", "ulimit -n 64 && exec \"$@\"", "sh", env!("CARGO_BIN_EXE_millrace")]);
+    let (ok, said) = output(sh.args(["dev", "--port", "0", "--data"]).arg(data.path()));
+    assert!(!ok && said.contains("ulimit -n 1024") && said.trim().lines().count() == 1, "{said}");
 }
 
 #[test]

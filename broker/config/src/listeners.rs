@@ -5,11 +5,13 @@
 //! listener has a unique name and speaks PLAINTEXT, the only protocol of this release.
 
 use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv6Addr};
 
 use crate::broker_values::BrokerValues;
 use crate::error::ConfigError;
 
-/// Where a socket listens or what clients are told. An empty host means every interface.
+/// Where a socket listens or what clients are told. An empty host means every interface to
+/// listen on, and the host name to advertise.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Endpoint {
     pub host: String,
@@ -17,9 +19,24 @@ pub struct Endpoint {
 }
 
 impl Endpoint {
+    /// `host:port` in the forms that Kafka accepts: the host may be empty, and an IPv6 address may
+    /// have a zone and need not be in brackets.
+    pub fn parse(text: &str) -> Option<Endpoint> {
+        let (host, port) = text.rsplit_once(':')?;
+        let host = match host.strip_prefix('[') {
+            Some(inner) => inner.strip_suffix(']')?,
+            None => host,
+        };
+        let is_name = host.bytes().all(|b| b.is_ascii_alphanumeric() || b"-._%".contains(&b));
+        let is_ipv6 = host.split('%').next().is_some_and(|ip| ip.parse::<Ipv6Addr>().is_ok());
+        let is_valid = (is_name || is_ipv6) && port.bytes().all(|b| b.is_ascii_digit());
+        Some(Endpoint { host: host.to_owned(), port: port.parse().ok().filter(|_| is_valid)? })
+    }
+
     /// Whether it stands for every interface of a host, to which nobody can connect from elsewhere.
     pub fn is_everywhere(&self) -> bool {
-        matches!(self.host.as_str(), "" | "0.0.0.0" | "::")
+        let is_wildcard = |ip: IpAddr| ip.to_canonical().is_unspecified();
+        self.host.is_empty() || self.host.parse().is_ok_and(is_wildcard)
     }
 }
 
@@ -44,8 +61,10 @@ pub(crate) fn resolve(values: &BrokerValues) -> Result<Vec<Listener>, ConfigErro
         if controllers.contains(&name) {
             continue;
         }
-        if endpoint.is_everywhere() {
-            let reason = "clients cannot connect to the meta-address; name a host".to_owned();
+        if endpoint.is_everywhere() && !endpoint.host.is_empty() {
+            let reason = "clients cannot connect to the meta-address; name a host, or leave it \
+                          empty for the name of this one"
+                .to_owned();
             return Err(ConfigError::BadListener { name: ADVERTISED, value: text, reason });
         }
         advertised.insert(name, (endpoint, text));
@@ -125,7 +144,7 @@ pub(crate) fn advertised_controller(
     let told = parse_list(values, ADVERTISED)?.into_iter();
     let of_controller = told.filter(|(name, ..)| controllers.contains(name));
     let mut endpoints = of_controller.map(|(_, endpoint, _)| endpoint);
-    Ok(endpoints.find(|endpoint| !endpoint.host.is_empty() && endpoint.port != 0))
+    Ok(endpoints.find(|endpoint| endpoint.port != 0))
 }
 
 fn upper(names: Vec<String>) -> Vec<String> {
@@ -172,17 +191,9 @@ fn parse_list(values: &BrokerValues, key: &'static str) -> Result<Vec<Parsed>, C
 /// `NAME://host:port`, `NAME://:port`, `NAME://[v6]:port`.
 fn parse_endpoint(text: &str) -> Option<(String, Endpoint)> {
     let (name, rest) = text.split_once("://")?;
-    let (host, port) = rest.rsplit_once(':')?;
-    let host = match host.strip_prefix('[') {
-        Some(inner) => inner.strip_suffix(']')?,
-        None if host.contains([':', '[', ']']) => return None,
-        None => host,
-    };
-    let digits = !port.is_empty() && port.bytes().all(|b| b.is_ascii_digit());
     let valid_name =
         !name.is_empty() && name.bytes().all(|b| b.is_ascii_alphanumeric() || b"_.-".contains(&b));
-    let port = port.parse().ok().filter(|_| digits && valid_name)?;
-    Some((name.to_ascii_uppercase(), Endpoint { host: host.to_owned(), port }))
+    Some((name.to_ascii_uppercase(), Endpoint::parse(rest).filter(|_| valid_name)?))
 }
 
 impl std::fmt::Display for Endpoint {
@@ -209,7 +220,11 @@ mod tests {
         assert_eq!(ok("plaintext://:9092").unwrap(), "PLAINTEXT  9092");
         assert_eq!(ok("A_b.c-1://h:0").unwrap(), "A_B.C-1 h 0");
         assert_eq!(ok("P://[::1]:9").unwrap(), "P ::1 9");
-        for bad in ["", "P", "P://h", "P://h:", "P://h:+1", "P://h:65536", "://h:1", "P://::1:9"] {
+        assert_eq!(ok("P://::1:9").unwrap(), "P ::1 9");
+        assert_eq!(ok("P://[fe80::1%eth0]:9").unwrap(), "P fe80::1%eth0 9");
+        let bad_ports = ["", "P", "P://h", "P://h:", "P://h:+1", "P://h:65536", "://h:1"];
+        let bad_hosts = ["P://<ip>:1", "P://http://h:1", "P://h:1:2", "P://a b:1", "P://[::1:9"];
+        for bad in bad_ports.into_iter().chain(bad_hosts) {
             assert_eq!(ok(bad), None, "{bad}");
         }
     }
@@ -233,6 +248,12 @@ mod tests {
     }
 
     #[test]
+    fn an_advertised_host_may_be_empty() {
+        let found = listeners("advertised.listeners=PLAINTEXT://:19092").unwrap();
+        assert_eq!(found[0].advertised, Some(Endpoint { host: String::new(), port: 19092 }));
+    }
+
+    #[test]
     fn a_listener_that_asks_for_tls_or_sasl_is_refused() {
         let text = "listeners=OUTSIDE://:9092\nlistener.security.protocol.map=OUTSIDE:SASL_SSL";
         let message = listeners(text).unwrap_err().to_string();
@@ -247,7 +268,7 @@ mod tests {
         for text in [
             "advertised.listeners=OTHER://localhost:9092",
             "advertised.listeners=PLAINTEXT://0.0.0.0:9092",
-            "advertised.listeners=PLAINTEXT://:9092",
+            "advertised.listeners=PLAINTEXT://[0:0:0:0:0:0:0:0]:9092",
             "listeners=PLAINTEXT://:1,PLAINTEXT://:2",
             "listeners=CONTROLLER://:1\ncontroller.listener.names=CONTROLLER",
         ] {

@@ -107,7 +107,10 @@ pub struct NodeConfig {
     pub data_dir: PathBuf,
     /// 0: one per core that the process may use.
     pub shards: usize,
-    pub pin_shards: bool,
+    /// Unset: only if the shards fill the allowed CPU set.
+    pub pin_shards: Option<bool>,
+    /// `auto`, `io_uring` or `epoll`.
+    pub io_backend: String,
     pub spin: Duration,
     pub cpu_latency: CpuLatency,
     pub realtime: Realtime,
@@ -186,7 +189,10 @@ impl NodeConfig {
             data_dir: data_dir(&values)?,
             // The metadata group, which is all that a dedicated controller hosts, uses one shard.
             shards: v.size("millrace.shards").max(usize::from(!is_broker)),
-            pin_shards: values.boolean("millrace.shards.pin"),
+            pin_shards: values
+                .get("millrace.shards.pin")
+                .map(|_| values.boolean("millrace.shards.pin")),
+            io_backend: values.text("millrace.io.backend").unwrap_or_default(),
             spin: Duration::from_micros(v.number("millrace.shards.spin.us")),
             cpu_latency: match v.integer("millrace.cpu.latency.us") {
                 -1 => CpuLatency::WhileWriting,

@@ -5,7 +5,6 @@
 //! heartbeats and announcements all repeat themselves.
 
 use std::collections::BTreeMap;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
@@ -251,7 +250,7 @@ impl Shard {
         for (id, address) in known.into_iter().filter(|(id, _)| *id != me) {
             peers.set_node(id.0, address);
         }
-        let listener = self.peer_listener().await?;
+        let listener = self.peer_listener()?;
         self.set_cluster(Cluster::new(peers.clone()));
         let weak = Rc::downgrade(&self);
         let hand_over = move |to: ShardId, handed: rpc::HandedOver| {
@@ -306,26 +305,11 @@ impl Shard {
         nodes
     }
 
-    async fn peer_listener(&self) -> Result<TcpListener, String> {
-        let endpoint = self.node.config.quorum.peer_listener.as_ref();
-        let endpoint = endpoint.ok_or("a node of a cluster needs a listener for its peers")?;
-        let port = endpoint.port;
-        let addresses: Vec<IpAddr> = match &*endpoint.host {
-            "" => vec![Ipv6Addr::UNSPECIFIED.into(), Ipv4Addr::UNSPECIFIED.into()],
-            host => {
-                let found = runtime::net::resolve(host, port).await;
-                let found = found.map_err(|e| format!("{endpoint} for other nodes: {e}"))?;
-                found.into_iter().map(|address| address.ip()).collect()
-            }
-        };
-        let mut last = String::new();
-        for ip in addresses {
-            match TcpListener::bind(SocketAddr::new(ip, port), rpc::BACKLOG) {
-                Ok(listener) => return Ok(listener),
-                Err(error) => last = error.to_string(),
-            }
-        }
-        Err(format!("{endpoint} for other nodes: {last}; stop the process that uses the address"))
+    fn peer_listener(&self) -> Result<TcpListener, String> {
+        let listener = self.node.addresses.get().and_then(|addresses| addresses.peers.as_ref());
+        let address = listener.ok_or("a node of a cluster needs a listener for its peers")?.address;
+        TcpListener::bind(address, rpc::BACKLOG)
+            .map_err(|error| format!("cannot listen on {address} for other nodes: {error}"))
     }
 
     async fn tick_for_ever(self: Rc<Self>) {

@@ -20,7 +20,8 @@ use super::upgrade::{self, Trigger};
 use crate::ids::{METADATA_GROUP, NodeId};
 use crate::metadata::{BrokerRecord, FormatVersion, Image, MetadataRecord};
 use crate::node::BootError;
-use crate::shard::{Change, METADATA_SHARD, Shard, host_name, node_of};
+use crate::node::host_name;
+use crate::shard::{Change, METADATA_SHARD, Shard, node_of};
 
 /// Between attempts to find the cluster.
 const RETRY_AFTER: Duration = Duration::from_millis(100);

@@ -9,7 +9,7 @@ use super::{check, logs, recover, run_cluster, run_node};
 
 /// Millrace: an event-streaming broker that speaks the Apache Kafka protocol.
 #[derive(Parser)]
-#[command(name = "millrace", version, about, max_term_width = 100)]
+#[command(name = "millrace", version = check::version(), about, max_term_width = 100)]
 struct Args {
     #[command(subcommand)]
     command: Command,

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use runtime::shards::{CpuLatency, Options, Realtime, StartError};
+use runtime::shards::{CpuLatency, EXECUTOR, IS_GLOMMIO, IoBackend, Options, Realtime, StartError};
 use serde_json::json;
 
 /// How a finding bears on a broker here.
@@ -59,12 +59,18 @@ fn fatal(subject: &'static str, text: impl Into<String>) -> Finding {
     Finding { subject, level: Level::Fatal, text: text.into() }
 }
 
+/// What `--version` prints after the program's name.
+pub(super) fn version() -> &'static str {
+    static VERSION: OnceLock<String> = OnceLock::new();
+    VERSION.get_or_init(|| format!("{} (executor: {EXECUTOR})", env!("CARGO_PKG_VERSION")))
+}
+
 /// Looks at the host for a broker that keeps its data in `data`.
 pub fn inspect(data: &Path) -> Vec<Finding> {
     let trial = Trial::run(data);
-    let limits = [open_files(&trial), locked_memory(&trial)];
-    let mut findings = vec![kernel(), io_uring(&trial)];
-    findings.extend(limits);
+    let no_io_uring = refused(Options { io_backend: IoBackend::IoUring, ..Options::default() });
+    let mut findings = vec![kernel(), executor(&trial), io_uring(no_io_uring.as_ref())];
+    findings.extend([open_files(&trial), locked_memory()]);
     findings.extend([cpus(), directory(data), free_space(&trial)]);
     findings.extend(storage(&existing_parent(data)));
     findings.extend([swappiness(), fresh_memory(), realtime(), cpu_latency()]);
@@ -109,7 +115,11 @@ fn realtime() -> Finding {
                  `LimitRTPRIO=1` in the systemd unit or grant CAP_SYS_NICE"
             ),
         ),
-        _ => good("scheduling", "shards run in the real-time class while they sleep often"),
+        Some(StartError::NotOnGlommio { .. }) => {
+            good("scheduling", "glommio's shards run in the ordinary class")
+        }
+        Some(_) => advice("scheduling", "unknown until a shard starts"),
+        None => good("scheduling", "shards run in the real-time class while they sleep often"),
     }
 }
 
@@ -123,7 +133,8 @@ fn cpu_latency() -> Finding {
                  to /dev/cpu_dma_latency, and each write is some tens of microseconds faster"
             ),
         ),
-        _ => good("wake-up", "CPUs are kept awake while synced writes come in"),
+        Some(_) => advice("wake-up", "unknown until a shard starts"),
+        None => good("wake-up", "CPUs are kept awake while synced writes come in"),
     }
 }
 
@@ -155,28 +166,32 @@ fn kernel() -> Finding {
             good("kernel", format!("Linux {release}"))
         }
         (Some(_), Some(_)) => {
-            fatal("kernel", format!("Linux {release} is too old; run Linux 5.15 or newer"))
+            advice("kernel", format!("Linux {release} is not tested; run Linux 5.15 or newer"))
         }
         _ => advice("kernel", format!("the release `{release}` cannot be read")),
     }
 }
 
-fn io_uring(trial: &Trial) -> Finding {
-    if let Some(setting) = read("/proc/sys/kernel/io_uring_disabled").filter(|s| s != "0") {
-        return fatal(
-            "io_uring",
-            format!(
-                "switched off (kernel.io_uring_disabled = {setting}); run \
-                 `sysctl -w kernel.io_uring_disabled=0` as root"
-            ),
-        );
-    }
+fn executor(trial: &Trial) -> Finding {
     match &trial.refused {
-        None => good("io_uring", "a shard starts and stops"),
-        Some(StartError::NofileTooLow { .. } | StartError::MemlockTooLow { .. }) => {
-            advice("io_uring", "not tried: a limit is too low; raise it and check again")
+        None => good("executor", format!("{EXECUTOR}: a shard starts and stops")),
+        // These have findings of their own.
+        Some(StartError::NofileTooLow { .. } | StartError::GlommioNeedsIoUring(_)) => {
+            advice("executor", format!("{EXECUTOR}: cannot start, for the reason below"))
         }
-        Some(error) => fatal("io_uring", error.to_string()),
+        Some(error) => fatal("executor", format!("{EXECUTOR}: {error}")),
+    }
+}
+
+/// `refusal` is why a shard that requires io_uring did not start.
+fn io_uring(refusal: Option<&StartError>) -> Finding {
+    match refusal {
+        None => good("io_uring", "available"),
+        Some(StartError::IoUring(reason)) => {
+            advice("io_uring", format!("the broker falls back to epoll, because {reason}"))
+        }
+        Some(error @ StartError::GlommioNeedsIoUring(_)) => fatal("io_uring", error.to_string()),
+        Some(_) => advice("io_uring", "unknown until a shard starts"),
     }
 }
 
@@ -208,17 +223,19 @@ fn open_files(trial: &Trial) -> Finding {
     }
 }
 
-fn locked_memory(trial: &Trial) -> Finding {
-    const ENOUGH: u64 = 64 << 20;
-    if let Some(error @ StartError::MemlockTooLow { .. }) = &trial.refused {
-        return fatal("locked memory", error.to_string());
-    }
+/// Only io_uring's rings count as locked memory.
+fn locked_memory() -> Finding {
+    /// The rings of many shards and nodes, which share one limit per user.
+    const ENOUGH: u64 = if IS_GLOMMIO { 64 << 20 } else { 8 << 20 };
     match limit("Max locked memory") {
         Some((_, u64::MAX)) => good("locked memory", "unlimited"),
         Some((_, hard)) if hard >= ENOUGH => good("locked memory", format!("{hard} bytes")),
         Some((_, hard)) => advice(
             "locked memory",
-            format!("the hard limit is {hard} bytes; set `LimitMEMLOCK=infinity` in the unit"),
+            format!(
+                "the hard limit is {hard} bytes, and some kernels count io_uring's rings against \
+                 it; set `LimitMEMLOCK=infinity` in the unit"
+            ),
         ),
         None => advice("locked memory", "the limit cannot be read from /proc/self/limits"),
     }

@@ -20,15 +20,15 @@ use crate::metrics::NodeMetrics;
 use crate::node::NodeContext;
 
 const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
+const BACKLOG: i32 = 1024;
 const PLAIN_TEXT: &str = "text/plain; charset=utf-8";
 
 /// Serves until the process exits.
 ///
 /// # Errors
 /// One sentence that names the address and what to do.
-#[allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "runs before the shards")]
 pub(super) fn serve(address: SocketAddr, node: Arc<NodeContext>) -> Result<(), String> {
-    let listener = std::net::TcpListener::bind(address).map_err(|e| {
+    let listener = runtime::net::listen_exclusively(address, BACKLOG).map_err(|e| {
         format!("cannot listen on {address} for metrics ({e}); set millrace.metrics.listen to a free address")
     })?;
     http_server::serve(listener, Limits::default(), Routes { node })

@@ -3,6 +3,7 @@
 mod args;
 mod check;
 mod data_directory;
+mod free_ports;
 mod http;
 mod latency_buckets;
 mod log_queue;

@@ -46,8 +46,13 @@ fn recover(args: &RecoverArgs) -> Result<bool, String> {
 /// Reads the directory, and leaves the note if that is wanted and there is something to give up.
 fn look(config: &NodeConfig, give_up: bool) -> Result<Survey, String> {
     let found: Arc<Mutex<Option<Result<Survey, String>>>> = Arc::default();
-    let options =
-        runtime::shards::Options { count: 1, name: "recover".into(), ..Default::default() };
+    let io_backend = super::run_node::io_backend(config);
+    let options = runtime::shards::Options {
+        io_backend,
+        count: 1,
+        name: "recover".into(),
+        ..Default::default()
+    };
     let (config, put) = (config.clone(), found.clone());
     let main = move |_: runtime::shards::Context<()>| {
         let (config, put) = (config.clone(), put.clone());

@@ -1,7 +1,7 @@
 //! `millrace dev -n 3`: a cluster for development, one process per node on this host.
 //!
 //! This process starts the nodes, says where they are, says that the cluster is ready when all of them know each other,
-//! and waits for their end. Whoever ends it with SIGTERM or SIGINT ends all
+//! and waits for their end. Whoever ends it with SIGTERM, SIGINT or SIGHUP ends all
 //! nodes; a single node may be killed and started again by hand to see what the others do meanwhile.
 #![allow(
     clippy::disallowed_methods,
@@ -14,7 +14,8 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use signal_hook::consts::{SIGCHLD, SIGINT, SIGTERM};
+use rustix::process::{Pid, Signal, kill_process};
+use signal_hook::consts::{SIGCHLD, SIGHUP, SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
 
 use super::args::DevArgs;
@@ -55,7 +56,8 @@ fn run(args: DevArgs) -> Result<i32, String> {
         }
         None => (std::env::temp_dir().join(format!("millrace-dev-{}", std::process::id())), true),
     };
-    let mut signals = Signals::new([SIGINT, SIGTERM, SIGCHLD])
+    let hangup = (!runtime::signal::ignores_hangup()).then_some(SIGHUP);
+    let mut signals = Signals::new([SIGINT, SIGTERM, SIGCHLD].into_iter().chain(hangup))
         .map_err(|e| format!("signals cannot be received: {e}"))?;
     let mut running = Vec::new();
     for node in 1..=args.nodes {
@@ -205,8 +207,7 @@ fn setting_of(pair: &str, node: u16) -> String {
 
 fn stop(running: &[Running]) {
     for one in running {
-        let pid = one.process.id().to_string();
-        let _ = Command::new("kill").args(["-TERM", &pid]).status();
+        let _ = kill_process(Pid::from_child(&one.process), Signal::TERM);
     }
 }
 

@@ -5,7 +5,7 @@
 )]
 
 use std::fs;
-use std::net::{SocketAddr, ToSocketAddrs};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -14,13 +14,13 @@ use runtime::shards;
 use rustix::process::{Signal, set_parent_process_death_signal};
 
 use super::args::{DevArgs, StartArgs};
-use super::{check, data_directory, http, logs};
-use crate::node::{self, Descriptors, NodeContext};
+use super::{check, data_directory, free_ports, http, logs};
+use crate::node::{self, Addresses, Descriptors, NodeContext};
 
 const STANDALONE: &str = "millrace.quorum.standalone=true";
 
-/// What runs beside a person's other programs does not go before them.
-pub(super) const ORDINARY: &str = "millrace.shards.realtime.priority=0";
+/// A development broker takes no priority over other programs and changes nothing host-wide.
+pub(super) const ORDINARY: &str = "millrace.shards.realtime.priority=0\nmillrace.cpu.latency.us=-2";
 
 /// Whether a node was started with this directory as its own.
 pub(super) fn holds_one_node(dir: &Path) -> bool {
@@ -155,20 +155,24 @@ fn run(config: NodeConfig) -> Result<(), String> {
     let shards = if config.shards == 0 { cpus } else { config.shards };
     let options = shards::Options {
         count: shards,
-        pin: config.pin_shards,
+        io_backend: io_backend(&config),
+        pin: match config.pin_shards {
+            None => shards::Pinning::IfCpusFilled,
+            Some(true) => shards::Pinning::Always,
+            Some(false) => shards::Pinning::Never,
+        },
         spin: config.spin,
         cpu_latency: cpu_latency(config.cpu_latency),
         realtime: realtime(config.realtime),
         name: "shard".into(),
         ..Default::default()
     };
-    check_addresses(&config)?;
-    let metrics_listen = config.metrics_listen.clone();
+    let addresses = Addresses::resolve_blocking(&config).map_err(|e| e.to_string())?;
+    free_ports::wait_until_free(&addresses).map_err(|e| e.to_string())?;
     let context = NodeContext::new(config, shards, announce);
     share_descriptors(&context, &options);
-    if let Some(listen) = metrics_listen {
-        let address = resolve(&listen)?;
-        http::serve(address, context.clone())?;
+    if let Some(metrics) = &context.addresses.get_or_init(|| addresses).metrics {
+        http::serve(metrics.address, context.clone())?;
     }
     let shared = context.clone();
     shards::run(options, move |shard| node::shard_main(shard, shared.clone()))
@@ -177,6 +181,10 @@ fn run(config: NodeConfig) -> Result<(), String> {
         Some(reason) => Err(reason.clone()),
         None => Ok(()),
     }
+}
+
+pub(super) fn io_backend(config: &NodeConfig) -> shards::IoBackend {
+    shards::IoBackend::from_name(&config.io_backend).expect("the key's validator has these names")
 }
 
 fn cpu_latency(configured: CpuLatency) -> shards::CpuLatency {
@@ -207,51 +215,6 @@ fn share_descriptors(context: &NodeContext, options: &shards::Options) {
         tracing::warn!("{shortage}");
     }
     context.limit_descriptors(descriptors);
-}
-
-/// Shards share their addresses (SO_REUSEPORT), so the kernel would let a second broker share them too and hand it half
-/// of the clients. A plain bind finds that out first. It is tried for a while: the kernel takes an io_uring apart after
-/// its process is gone, and until then the sockets of a killed node listen on.
-fn check_addresses(config: &NodeConfig) -> Result<(), String> {
-    let (started, mut said) = (std::time::Instant::now(), false);
-    let mut listeners = node::resolve_listeners(config)?;
-    if let Some(peers) = &config.quorum.peer_listener {
-        let host = if peers.host.is_empty() { "::" } else { peers.host.as_str() };
-        let found = (host, peers.port).to_socket_addrs().ok().and_then(|mut found| found.next());
-        let unknown = || format!("{peers}, where other nodes are met, cannot be resolved");
-        let address = found.ok_or_else(unknown)?;
-        listeners.push(server::Listener { name: "for other nodes".to_owned(), address });
-    }
-    for listener in listeners {
-        let in_use = || {
-            std::net::TcpListener::bind(listener.address)
-                .is_err_and(|e| e.kind() == std::io::ErrorKind::AddrInUse)
-        };
-        while in_use() {
-            if started.elapsed() > LEFTOVER_SOCKETS_MAX {
-                return Err(format!(
-                    "{} of listener {} is in use; stop the process that uses it or change the port",
-                    listener.address, listener.name
-                ));
-            }
-            if !said && started.elapsed() > LEFTOVER_SOCKETS_MAX / 10 {
-                said = true;
-                logs::print_message(&format!("{} is in use; waiting for it", listener.address));
-            }
-            std::thread::sleep(std::time::Duration::from_millis(5));
-        }
-    }
-    Ok(())
-}
-
-/// How long sockets of a process that is gone are waited for.
-const LEFTOVER_SOCKETS_MAX: std::time::Duration = std::time::Duration::from_secs(5);
-
-fn resolve(listen: &str) -> Result<SocketAddr, String> {
-    let resolved = listen.to_socket_addrs().ok().and_then(|mut a| a.next());
-    resolved.ok_or_else(|| {
-        format!("millrace.metrics.listen={listen} is not an address; write it as 127.0.0.1:9644")
-    })
 }
 
 /// Whether this process has ever served.

@@ -27,6 +27,8 @@ mod scatter;
 mod service;
 mod topics;
 mod unregister_broker;
+mod unsupported;
 mod update_features;
 
 pub use service::{Call, KafkaService};
+pub(crate) use unsupported::UnsupportedLog;

@@ -11,7 +11,7 @@ use super::{
     api_versions, configs, delete_records, describe_cluster, describe_log_dirs, describe_producers,
     describe_quorum, describe_topic_partitions, elect_leaders, fetch, groups, init_producer_id,
     list_offsets, metadata, offset_for_leader_epoch, produce, raft_voters, topics,
-    unregister_broker, update_features,
+    unregister_broker, unsupported, update_features,
 };
 use crate::shard::Shard;
 
@@ -59,10 +59,10 @@ impl Service for KafkaService {
         let Request { header, body, received, charge } = request;
         self.shard.metrics.requests.add(1);
         if !protocol::is_served(header.api_key, header.api_version) {
-            return refuse(&header);
+            return refuse(&self.shard, &connection, &header);
         }
         let Ok(api) = ApiKey::try_from(header.api_key) else {
-            return refuse(&header);
+            return refuse(&self.shard, &connection, &header);
         };
         let call = Call { shard: self.shard.clone(), connection, header, received };
         let body = (body, charge);
@@ -114,18 +114,19 @@ impl Service for KafkaService {
             }
             ApiKey::AlterConfigs => answer(call, body, configs::alter_configs::replace).await,
             ApiKey::InitProducerId => answer(call, body, init_producer_id::handle).await,
-            _ => refuse(&call.header),
+            _ => refuse(&call.shard, &call.connection, &call.header),
         }
     }
 }
 
 /// An API or version that is not served: Kafka closes the connection, except for ApiVersions.
-fn refuse(header: &RequestHeader) -> Reply {
+fn refuse(shard: &Rc<Shard>, connection: &ConnectionInfo, header: &RequestHeader) -> Reply {
     if header.api_key == ApiKey::ApiVersions as i16
         && let Ok(frame) = protocol::api_versions::unsupported_version(header)
     {
         return Reply::frame(frame);
     }
+    unsupported::report(shard, connection.peer, header);
     Reply::close(format!("API {} version {} is not served", header.api_key, header.api_version))
 }
 

@@ -295,14 +295,14 @@ async fn lead_boot(
     left_over: Vec<(u16, RaftGroupId)>,
 ) -> Result<(), BootError> {
     if shard.node.config.quorum.is_clustered() {
+        let _claim = serving::claim_peer_port(&shard.node).await.map_err(BootError::Listen)?;
         let started = shard.shards().map(|to| shard.on(to, Shard::start_cluster));
         for result in join_all(started).await {
             result.map_err(BootError::Listen)?;
         }
     }
     let is_new = shard.bring_up_metadata().await?;
-    let listeners = serving::resolve_listeners(&shard.node.config).map_err(BootError::Listen)?;
-    let bound = shard.bind(listeners).map_err(BootError::Listen)?;
+    let bound = shard.bind_first().await.map_err(BootError::Listen)?;
     let _ = shard
         .node
         .bound

@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 use config::NodeConfig;
 use server::ConnectionLimits;
 
-use super::{Descriptors, Identity};
+use super::{Addresses, Descriptors, Identity};
 use crate::ids::NodeId;
 use crate::metrics::NodeMetrics;
 
@@ -23,6 +23,8 @@ pub struct NodeContext {
     pub identity: OnceLock<Identity>,
     /// The id that the nodes of a new cluster agreed on in this life.
     pub cluster_id: OnceLock<String>,
+    /// Where the node listens; resolved once, before any socket is opened.
+    pub addresses: OnceLock<Addresses>,
     /// Host and port of each listener as bound, in configuration order; known once shard 0 listens.
     pub bound: OnceLock<Vec<(String, std::net::SocketAddr)>>,
     /// The node goes on without all others, see `node/lost_majority.rs`; known once shard 0 has opened the directory.
@@ -53,6 +55,7 @@ impl NodeContext {
             ready: Arc::default(),
             identity: OnceLock::new(),
             cluster_id: OnceLock::new(),
+            addresses: OnceLock::new(),
             bound: OnceLock::new(),
             goes_on_alone: AtomicBool::new(false),
             failure: OnceLock::new(),

@@ -2,6 +2,7 @@
 //!
 //! [`shard_main`] is the whole life of one shard; the binary runs it on a thread per core, the simulator in virtual time.
 
+mod addresses;
 mod boot;
 mod context;
 mod data_dir;
@@ -13,6 +14,7 @@ mod serving;
 mod stream_count;
 mod takeover;
 
+pub use addresses::{Addresses, ListenError};
 pub use boot::{BootError, BootMessage, shard_main};
 pub use context::NodeContext;
 pub use data_dir::{
@@ -20,4 +22,4 @@ pub use data_dir::{
 };
 pub use descriptors::Descriptors;
 pub use lost_majority::{Survey, give_up_others, survey};
-pub use serving::resolve_listeners;
+pub(crate) use serving::host_name;

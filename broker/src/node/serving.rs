@@ -1,53 +1,42 @@
 //! Listeners of a shard, and the orderly stop of a node.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs};
 use std::rc::Rc;
+use std::time::Duration;
 
 use config::NodeConfig;
 use futures_util::future::join_all;
+use runtime::net::PortClaim;
 use runtime::task::{self, Class};
 use server::{Listener, Options, Server};
 
-use super::takeover;
+use super::addresses::{self, Addresses};
+use super::{NodeContext, takeover};
 use crate::handlers::KafkaService;
 use crate::shard::Shard;
 
-/// Bind addresses of the configured listeners.
-///
-/// # Errors
-/// One sentence that names the host which cannot be resolved.
-pub fn resolve_listeners(config: &NodeConfig) -> Result<Vec<Listener>, String> {
-    let resolve = |listener: &config::Listener| {
-        let (host, port) = (listener.bind.host.as_str(), listener.bind.port);
-        let address = match host.parse::<IpAddr>() {
-            Ok(ip) => SocketAddr::new(ip, port),
-            Err(_) if host.is_empty() => SocketAddr::new(Ipv6Addr::UNSPECIFIED.into(), port),
-            Err(_) => {
-                (host, port).to_socket_addrs().ok().and_then(|mut found| found.next()).ok_or_else(
-                    || {
-                        format!(
-                            "listener {} names host {host}, which cannot be resolved",
-                            listener.name
-                        )
-                    },
-                )?
-            }
-        };
-        Ok(Listener { name: listener.name.clone(), address })
-    };
-    config.listeners.iter().map(resolve).collect()
+/// How long the start waits for name servers to say which domain this host is in.
+const DOMAIN_LOOKUP_MAX: Duration = Duration::from_secs(10);
+
+/// The name that the node advertises by default: the host name, with its domain if it has one.
+pub(crate) async fn host_name() -> String {
+    let Some(name) = runtime::net::host_name() else { return "localhost".to_owned() };
+    let lookup = runtime::time::timeout(DOMAIN_LOOKUP_MAX, runtime::net::canonical_name(&name));
+    // A hosts file may make the name an alias of `localhost`, which is useless to other hosts.
+    let qualifies = |full: &String| full.starts_with(&format!("{name}."));
+    lookup.await.ok().flatten().filter(qualifies).unwrap_or(name)
 }
 
-/// The same listeners on IPv4 where the host has no IPv6.
-fn without_ipv6(listeners: &[Listener]) -> Vec<Listener> {
-    let narrow = |l: &Listener| match l.address.ip() {
-        IpAddr::V6(ip) if ip.is_unspecified() => Listener {
-            name: l.name.clone(),
-            address: SocketAddr::new(Ipv4Addr::UNSPECIFIED.into(), l.address.port()),
-        },
-        _ => l.clone(),
-    };
-    listeners.iter().map(narrow).collect()
+async fn resolved(node: &NodeContext) -> Result<&Addresses, String> {
+    if let Some(addresses) = node.addresses.get() {
+        return Ok(addresses);
+    }
+    let addresses = Addresses::resolve(&node.config).await.map_err(|e| e.to_string())?;
+    Ok(node.addresses.get_or_init(|| addresses))
+}
+
+/// Claims the port for peers; hold the result until the shards have bound it.
+pub(super) async fn claim_peer_port(node: &NodeContext) -> Result<PortClaim, String> {
+    addresses::claim(resolved(node).await?.peers.as_slice()).await.map_err(|e| e.to_string())
 }
 
 fn options(config: &NodeConfig) -> Options {
@@ -73,17 +62,17 @@ fn options(config: &NodeConfig) -> Options {
 }
 
 impl Shard {
-    /// Opens the listening sockets; clients wait until [`Shard::open_listeners`].
-    pub(super) fn bind(&self, listeners: Vec<Listener>) -> Result<Vec<Listener>, String> {
+    /// Opens the first sockets of the node, unless another process has the ports. Clients
+    /// wait until [`Shard::open_listeners`].
+    pub(super) async fn bind_first(&self) -> Result<Vec<Listener>, String> {
+        let listeners = &resolved(&self.node).await?.clients;
+        let _claim = addresses::claim(listeners).await.map_err(|e| e.to_string())?;
+        self.bind(listeners)
+    }
+
+    fn bind(&self, listeners: &[Listener]) -> Result<Vec<Listener>, String> {
         let limits = self.node.connections.clone();
-        let options = options(&self.settings());
-        let server = match Server::bind(options.clone(), limits.clone(), &listeners) {
-            Err(e) if listeners != without_ipv6(&listeners) => {
-                tracing::debug!("no IPv6 here: {e}");
-                Server::bind(options, limits, &without_ipv6(&listeners))
-            }
-            other => other,
-        };
+        let server = Server::bind(options(&self.settings()), limits, listeners);
         let server = server.map_err(|e| {
             format!("{e}; stop the process that uses the address or change `listeners`")
         })?;
@@ -95,7 +84,7 @@ impl Shard {
     /// Begins to accept on `bound`, the addresses that shard 0 got.
     pub(super) fn open_listeners(self: Rc<Self>, bound: Vec<Listener>) -> Result<(), String> {
         if self.bound_server.borrow().is_none() {
-            self.bind(bound)?;
+            self.bind(&bound)?;
         }
         let server = self.bound_server.take();
         if let Some(server) = server {
@@ -125,7 +114,7 @@ async fn leave(shard: &Rc<Shard>) {
     }
 }
 
-/// Waits for SIGTERM or SIGINT, which do not end the process by themselves from this call on.
+/// Waits for SIGTERM, SIGINT or SIGHUP, which do not end the process by themselves from this call on.
 pub fn stop_requested() -> impl Future<Output = ()> {
     let requested = runtime::signal::stop_requested();
     async move {

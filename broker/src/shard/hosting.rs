@@ -4,7 +4,6 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use bytes::Bytes;
 use raft_group::{
     EntryKind, GroupError, Leadership, Membership, RaftIndex, RecoveredGroup, ReplicaId,
 };
@@ -19,7 +18,7 @@ use crate::ids::{METADATA_GROUP, NodeId, RaftGroupId};
 use crate::metadata::{
     FormatVersion, Image, LedGroup, MetadataRecord, RaftGroupView, decode_records,
 };
-use crate::node::BootError;
+use crate::node::{BootError, host_name};
 
 /// How often, and how far apart, a new group's preferred leader asks for votes before it leaves that to time.
 const ATTEMPTS_TO_BEGIN: u32 = 20;
@@ -251,6 +250,7 @@ impl Shard {
             let port =
                 advertised.map(|a| a.port).filter(|p| *p != 0).unwrap_or(bound.address.port());
             let host = match advertised {
+                Some(endpoint) if endpoint.host.is_empty() => host_name().await,
                 Some(endpoint) => endpoint.host.clone(),
                 None if listener.bind.host.is_empty() || bound.address.ip().is_unspecified() => {
                     host_name().await
@@ -261,14 +261,6 @@ impl Shard {
         }
         endpoints
     }
-}
-
-/// What this host calls itself.
-pub(crate) async fn host_name() -> String {
-    let name =
-        runtime::fs::read("/proc/sys/kernel/hostname").await.unwrap_or_else(|_| Bytes::new());
-    let name = String::from_utf8_lossy(&name).trim().to_owned();
-    if name.is_empty() { "localhost".to_owned() } else { name }
 }
 
 #[cfg(test)]

@@ -59,7 +59,7 @@ pub use admin::Admin;
 pub use append::{AppendAnswer, AppendError, AppendPart, Appended, Origin, Refused};
 pub use apply::Applier;
 pub(crate) use disk_monitor::start as watch_disk;
-pub(crate) use hosting::{host_name, replica_of};
+pub(crate) use hosting::replica_of;
 pub(crate) use leadership::node_of;
 pub use log_start::DeleteRecordsError;
 pub use lookups::{FoundOffset, LookupError, timestamp};
@@ -160,6 +160,8 @@ pub struct Shard {
     pub(crate) answers_read: Cell<usize>,
     /// What fetches wait for here.
     pub(crate) watches: RefCell<HashMap<WatchId, Watch>>,
+    /// On shard 0: rate-limits the log of unsupported requests.
+    pub(crate) unsupported: RefCell<crate::handlers::UnsupportedLog>,
     pub(crate) bound_server: RefCell<Option<Server>>,
     pub(crate) running_server: RefCell<Option<RunningServer>>,
     /// Partitions with news of the entry that is being applied; empty between entries.
@@ -249,6 +251,7 @@ impl Shard {
             scratch: RefCell::new(Scratch::new(DECOMPRESSED_BYTES_MAX)),
             answers_read: Cell::new(0),
             watches: RefCell::default(),
+            unsupported: RefCell::default(),
             bound_server: RefCell::new(None),
             running_server: RefCell::new(None),
             touched: RefCell::default(),

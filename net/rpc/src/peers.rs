@@ -237,7 +237,7 @@ impl Peers {
                     welcome(&self.shared, stream, address, Rc::clone(&hand_over));
                 }
                 Err(error) => {
-                    tracing::debug!(%error, "accepting a peer failed");
+                    self.shared.refusals.note("any", &format_args!("accept failed: {error}"));
                     sleep(ACCEPT_PAUSE).await;
                 }
             }

@@ -33,7 +33,7 @@ mod measure {
             for burst in [1, 64] {
                 let opts = Options {
                     count: 2,
-                    pin: true,
+                    pin: runtime::shards::Pinning::Always,
                     spin: Duration::from_micros(spin),
                     ..Options::default()
                 };

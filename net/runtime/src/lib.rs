@@ -6,8 +6,8 @@
 //!
 //! Two implementations stand behind one API and are chosen at compile time:
 //!
-//! * by default **Linux**: an executor of our own on one io_uring ring per shard (`src/linux`; with
-//!   the feature `glommio` the same API on glommio, to measure against);
+//! * by default **Linux**: the built-in executor on one io_uring ring per shard, or on epoll and I/O
+//!   threads where the host has no io_uring (`src/linux`; with the feature `glommio`, on glommio);
 //! * with `--cfg simulation` a **simulated world**: a seeded single-thread executor in virtual time
 //!   with faulty disks and a faulty network, for any number of nodes with all their shards in one
 //!   process (`src/sim`, public as `runtime::sim`).
@@ -30,6 +30,8 @@ pub mod signal;
 pub mod sync;
 pub mod task;
 pub mod time;
+
+mod start_options;
 
 #[cfg(simulation)]
 pub mod sim;

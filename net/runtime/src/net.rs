@@ -16,7 +16,7 @@ pub use std::net::Shutdown;
 pub const READ_RESERVE: usize = 16 * 1024;
 
 /// A listening socket of one shard. Shards that bind the same address share it (`SO_REUSEPORT`),
-/// and the kernel spreads connections over them.
+/// and the kernel spreads connections over them. Hold a [`PortClaim`] while the first one binds.
 pub struct TcpListener(world::net::TcpListener);
 
 impl TcpListener {
@@ -37,6 +37,76 @@ impl TcpListener {
         let (stream, peer) = self.0.accept().await?;
         Ok((TcpStream(stream), peer))
     }
+}
+
+/// Keeps other nodes on this host from listening on some ports. Drop it once they are bound.
+#[must_use]
+pub struct PortClaim {
+    #[cfg(not(simulation))]
+    _claim: world::port_claim::PortClaim,
+}
+
+/// An address that this process cannot listen on.
+#[derive(Debug, thiserror::Error)]
+#[error("cannot listen on {address}: {source}")]
+pub struct ClaimError {
+    pub address: SocketAddr,
+    pub source: io::Error,
+}
+
+impl PortClaim {
+    /// Fails if a socket already listens on one of `addresses`. Of several processes that claim an
+    /// address at the same time and then bind it, exactly one succeeds.
+    #[cfg_attr(simulation, expect(unused_variables, reason = "a simulated host has one node"))]
+    pub async fn take(addresses: &[SocketAddr]) -> Result<PortClaim, ClaimError> {
+        Ok(PortClaim {
+            #[cfg(not(simulation))]
+            _claim: world::port_claim::claim(addresses).await?,
+        })
+    }
+}
+
+/// Fails if this process could not listen on `address` alone. Needs no shard.
+pub fn check_free(address: SocketAddr) -> io::Result<()> {
+    #[cfg(not(simulation))]
+    return world::port_claim::check_free(address);
+    #[cfg(simulation)]
+    return std::net::TcpListener::bind(address).map(drop);
+}
+
+/// A non-blocking listener that shares its port with no other, for a server outside the shards.
+/// As with [`TcpListener`], `[::]` accepts both address families.
+#[cfg_attr(simulation, expect(unused_variables, reason = "only the binary calls it"))]
+pub fn listen_exclusively(address: SocketAddr, backlog: i32) -> io::Result<std::net::TcpListener> {
+    #[cfg(not(simulation))]
+    return world::port_claim::listen_exclusively(address, backlog);
+    #[cfg(simulation)]
+    return std::net::TcpListener::bind(address);
+}
+
+/// Whether this host can listen on `[::]`.
+pub fn has_ipv6() -> bool {
+    #[cfg(not(simulation))]
+    return world::socket::has_ipv6();
+    #[cfg(simulation)]
+    return true;
+}
+
+/// The name of this host, as `hostname` prints it.
+pub fn host_name() -> Option<String> {
+    #[cfg(not(simulation))]
+    return world::socket::host_name();
+    #[cfg(simulation)]
+    return None;
+}
+
+/// The canonical name of `host`, as `hostname --fqdn` finds it.
+#[cfg_attr(simulation, expect(unused_variables, reason = "simulated hosts have one name"))]
+pub async fn canonical_name(host: &str) -> Option<String> {
+    #[cfg(not(simulation))]
+    return world::socket::canonical_name(host).await;
+    #[cfg(simulation)]
+    return None;
 }
 
 /// A connection. One task may read while another writes, through an `Rc`; two readers or two

@@ -9,6 +9,7 @@ use std::fmt;
 use std::future::Future;
 use std::time::Duration;
 
+pub use crate::start_options::{EXECUTOR, IS_GLOMMIO, IoBackend, IoUringUnavailable, Pinning};
 use crate::world;
 
 /// Number of a shard on its node, `0..count`.
@@ -54,9 +55,10 @@ pub enum Realtime {
 pub struct Options {
     /// Number of shards, at least 1.
     pub count: usize,
-    /// Bind each shard to a CPU of its own out of those the process may use; ignored when there
-    /// are fewer CPUs than shards.
-    pub pin: bool,
+    /// How shards perform I/O.
+    pub io_backend: IoBackend,
+    /// Whether each shard is bound to one of the CPUs that the process may use.
+    pub pin: Pinning,
     /// How long an idle shard polls before it parks. Zero unless the cores are dedicated: at 50 us
     /// the round trip between two idle shards fell from 32 us to 2 us (measured).
     pub spin: Duration,
@@ -79,7 +81,8 @@ impl Default for Options {
     fn default() -> Self {
         Options {
             count: 1,
-            pin: false,
+            io_backend: IoBackend::Auto,
+            pin: Pinning::Never,
             spin: Duration::ZERO,
             cpu_latency: CpuLatency::OfHost,
             realtime: Realtime::Never,
@@ -93,28 +96,21 @@ impl Default for Options {
 /// Why the shards could not be started; each message is one sentence with the remedy.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// `kernel.io_uring_disabled` is set.
+    /// `IoBackend::IoUring` on a host that does not allow it.
+    #[error("{0}, or set millrace.io.backend=auto")]
+    IoUring(#[from] IoUringUnavailable),
+    /// glommio has no fallback.
+    #[error("{0}, or use a build without `--features glommio`, which can run on epoll")]
+    GlommioNeedsIoUring(IoUringUnavailable),
+    /// An option that only the built-in executor has.
     #[error(
-        "io_uring is switched off on this host (kernel.io_uring_disabled = {setting}); \
-         run `sysctl -w kernel.io_uring_disabled=0` as root"
+        "the glommio executor does not support {feature}; remove that setting or use a build \
+         without `--features glommio`"
     )]
-    IoUringDisabled { setting: u8 },
-    /// A seccomp profile (Docker's and containerd's default) or another security module refuses.
-    #[error(
-        "io_uring is refused by a security profile ({source}); in a container run with \
-         `--security-opt seccomp=unconfined` or a profile that allows io_uring_setup, \
-         io_uring_enter and io_uring_register"
-    )]
-    IoUringRefused { source: std::io::Error },
-    /// The kernel has no io_uring, or one that is too old.
-    #[error("this kernel has no usable io_uring ({source}); run Linux 5.15 or newer")]
-    IoUringMissing { source: std::io::Error },
-    /// RLIMIT_MEMLOCK.
-    #[error(
-        "the limit of locked memory is {limit} bytes but {shards} shards need {needed}; set \
-         `LimitMEMLOCK=infinity` in the systemd unit or run `ulimit -l unlimited`"
-    )]
-    MemlockTooLow { limit: u64, needed: u64, shards: usize },
+    NotOnGlommio { feature: &'static str },
+    /// The environment names an unknown backend.
+    #[error("{variable}={name} is not an I/O backend; use auto, io_uring or epoll")]
+    BadBackend { variable: &'static str, name: String },
     /// RLIMIT_NOFILE.
     #[error(
         "the hard limit of open files is {limit} but {needed} are needed; set \
@@ -135,7 +131,10 @@ pub enum StartError {
     )]
     Realtime { priority: u8, source: std::io::Error },
     /// The operating system refused a thread or an executor.
-    #[error("shard {shard} could not be started: {reason}; free memory or start fewer shards")]
+    #[error(
+        "shard {shard} could not be started: {reason}; raise the limit of threads (TasksMax, \
+         `ulimit -u`), free memory, or lower millrace.shards"
+    )]
     Shard { shard: u16, reason: String },
     /// A count of zero, or more than 65 535.
     #[error("{count} shards cannot be started; choose a number from 1 to 65535")]

@@ -9,9 +9,19 @@ pub enum StopSignal {
     Terminate,
     /// SIGINT: Ctrl-C.
     Interrupt,
+    /// SIGHUP: the terminal was closed.
+    Hangup,
 }
 
-/// Waits for SIGTERM or SIGINT, which from this call on, also before its future is polled, no
+/// Whether the process was started with SIGHUP ignored, as by `nohup`. It then stays ignored.
+pub fn ignores_hangup() -> bool {
+    #[cfg(not(simulation))]
+    return world::signal::ignores_hangup();
+    #[cfg(simulation)]
+    return false;
+}
+
+/// Waits for a [`StopSignal`]. These signals from this call on, also before the future is polled, no
 /// longer end the process by themselves.
 ///
 /// One caller per process: the shard that starts the orderly stop and tells the others. In the

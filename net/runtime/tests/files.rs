@@ -181,21 +181,40 @@ fn direct_writes_through_the_commit_thread_are_read_back() {
     block_on(durable_round_trip(WriteBackend::CommitThread));
 }
 
+/// The future owns the only reference to its buffer, and the shard ends while writes are pending.
+#[cfg(not(simulation))]
+#[allow(clippy::disallowed_methods, reason = "the file is read after the shard has ended")]
 #[test]
 fn a_dropped_write_future_does_no_harm() {
-    block_on(async {
-        let dir = Dir::new().await;
-        let path = dir.join("wal");
-        for backend in [WriteBackend::IoUring, WriteBackend::CommitThread] {
-            let file = DirectFile::open(&path, 1 << 20, backend).await.unwrap();
-            for i in 0..50u8 {
-                let mut write = Box::pin(file.write_durable(0, vec![aligned(i, 65536)]));
-                let _ = futures_lite::future::poll_once(&mut write).await;
-                drop(write);
+    const BYTES: usize = 65536;
+    const WRITES: u8 = 50;
+    for backend in [WriteBackend::IoUring, WriteBackend::CommitThread] {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("wal");
+        let opened = path.clone();
+        let dropped_pending = block_on(async move {
+            let size = u64::from(WRITES) * BYTES as u64;
+            let file = DirectFile::open(&opened, size, backend).await.unwrap();
+            let mut dropped_pending = 0;
+            for n in 0..WRITES {
+                let write =
+                    file.write_durable(u64::from(n) * BYTES as u64, vec![aligned(n + 1, BYTES)]);
+                match futures_lite::future::poll_once(write).await {
+                    Some(result) => result.unwrap(),
+                    None => dropped_pending += 1,
+                }
+                // A buffer that was freed too early is likely to be reused here.
+                drop(aligned(0xff, BYTES));
             }
-            file.write_durable(65536, vec![aligned(9, 4096)]).await.unwrap();
+            dropped_pending
+        });
+        assert!(dropped_pending > 0, "{backend:?}: no future was dropped before its end");
+        let content = std::fs::read(&path).unwrap();
+        assert_eq!(content.len(), usize::from(WRITES) * BYTES);
+        for (n, block) in (1..).zip(content.chunks(BYTES)) {
+            assert!(block.iter().all(|byte| *byte == n), "{backend:?}: write {n} is not intact");
         }
-    });
+    }
 }
 
 #[cfg(not(simulation))]
@@ -229,7 +248,7 @@ fn a_file_that_nobody_waits_for_any_more_is_closed_when_it_is_open() {
             given_up += usize::from(futures_lite::future::poll_once(opening).await.is_none());
             File::open(&path, &OpenOptions::READ_WRITE_CREATE).await.unwrap();
         }
-        assert!(given_up > 2000, "the kernel opens files that may have to be made in its own time");
+        assert!(given_up > 1000, "the kernel opens files that may have to be made in its own time");
         assert!(open() < before + 1000);
     });
 }

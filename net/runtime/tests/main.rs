@@ -9,6 +9,8 @@ mod hand_over;
 #[cfg(not(simulation))]
 mod shards;
 #[cfg(not(simulation))]
+mod sockets;
+#[cfg(not(simulation))]
 mod start_refused;
 mod support;
 mod tasks;

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use runtime::shards::{self, Context, Options, ShardId};
+use runtime::shards::{self, Context, Options, Pinning, ShardId};
 use runtime::task::{Class, spawn};
 
 fn options(count: usize) -> Options {
@@ -132,13 +132,53 @@ fn zero_shards_are_refused() {
     assert!(refused.to_string().contains("0 shards"));
 }
 
+/// The CPUs that this thread may run on.
+fn affinity() -> Vec<usize> {
+    // SAFETY: an all-zero set is valid, the call writes at most its size, and indexes are in range.
+    unsafe {
+        let mut set: libc::cpu_set_t = std::mem::zeroed();
+        assert_eq!(libc::sched_getaffinity(0, size_of_val(&set), &mut set), 0);
+        (0..libc::CPU_SETSIZE as usize).filter(|cpu| libc::CPU_ISSET(*cpu, &set)).collect()
+    }
+}
+
+/// How often this thread has gone to sleep. Being preempted does not count.
+fn sleeps() -> i64 {
+    // SAFETY: an all-zero rusage is valid, and valid for writing.
+    unsafe {
+        let mut usage: libc::rusage = std::mem::zeroed();
+        assert_eq!(libc::getrusage(libc::RUSAGE_THREAD, &mut usage), 0);
+        usage.ru_nvcsw
+    }
+}
+
 #[test]
 fn pinned_spinning_shards_start_and_stop() {
-    let opts = Options { pin: true, spin: Duration::from_micros(50), ..options(2) };
-    shards::run(opts, |_: Context<()>| async {
-        runtime::time::sleep(Duration::from_millis(2)).await;
+    const TIMERS: i64 = 40;
+    let allowed = affinity();
+    let count = allowed.len().min(2);
+    let seen = Arc::new(Mutex::new(Vec::new()));
+    let report = Arc::clone(&seen);
+    let opts = Options { pin: Pinning::Always, spin: Duration::from_secs(3600), ..options(count) };
+    shards::run(opts, move |cx: Context<()>| {
+        let report = Arc::clone(&report);
+        async move {
+            let before = sleeps();
+            for _ in 0..TIMERS {
+                runtime::time::sleep(Duration::from_millis(1)).await;
+            }
+            let slept = sleeps() - before;
+            report.lock().unwrap().push((cx.id.index(), affinity(), slept));
+        }
     })
     .unwrap();
+    let seen = seen.lock().unwrap();
+    assert_eq!(seen.len(), count, "every shard ran to its end");
+    for (shard, cpus, slept) in seen.iter() {
+        assert_eq!(cpus, &[allowed[*shard]], "shard {shard} has a CPU of its own");
+        // A shard that parks sleeps once per timer; a page fault may add a few.
+        assert!(*slept < TIMERS / 2, "shard {shard} slept {slept} times instead of spinning");
+    }
 }
 
 #[test]
@@ -147,7 +187,7 @@ fn a_shard_that_polls_for_long_sees_at_once_what_a_socket_brings() {
     use runtime::net::{TcpListener, TcpStream};
     const ROUNDS: usize = 200;
     // Only one who sees each arrival ends before the hour is over.
-    let opts = Options { pin: true, spin: Duration::from_secs(3600), ..options(1) };
+    let opts = Options { pin: Pinning::Always, spin: Duration::from_secs(3600), ..options(1) };
     shards::run(opts, |_: Context<()>| async {
         let listener = TcpListener::bind("127.0.0.1:0".parse().unwrap(), 8).unwrap();
         let address = listener.local_addr().unwrap();

@@ -1,11 +1,12 @@
-//! A host that refuses what a shard needs is named in one sentence with the remedy.
+//! A host that refuses something is worked around, or named in one sentence with the remedy.
 //!
 //! Each case runs this test binary again as a child that first takes the thing away from itself.
 #![allow(clippy::disallowed_methods, reason = "the test takes limits from a child process")]
 
 use std::process::Command;
 
-use runtime::shards::{self, Context, Options};
+use runtime::fs::{DirectFile, File, OpenOptions, WriteBackend};
+use runtime::shards::{self, Context, IoBackend, Options};
 
 const CASE: &str = "RUNTIME_TEST_REFUSED_CASE";
 
@@ -15,18 +16,55 @@ fn child() {
     let Ok(case) = std::env::var(CASE) else {
         return;
     };
+    let mut opts = Options { descriptors_min: 1000, count: 2, ..Options::default() };
     match case.as_str() {
         "nofile" => limit(libc::RLIMIT_NOFILE, 64),
-        "memlock" => limit(libc::RLIMIT_MEMLOCK, 16 * 1024),
-        "seccomp" => refuse_io_uring(libc::EPERM as u32),
-        "old kernel" => refuse_io_uring(libc::ENOSYS as u32),
+        "memlock" | "no memlock" => {
+            drop_privileges();
+            limit(libc::RLIMIT_MEMLOCK, if case == "memlock" { 64 * 1024 } else { 0 });
+        }
+        "seccomp" => {
+            opts.io_backend = IoBackend::IoUring;
+            refuse_io_uring(libc::EPERM as u32);
+        }
+        "no threads" => {
+            drop_privileges();
+            limit(libc::RLIMIT_NPROC, 0);
+        }
+        "no more threads" => drop_privileges(),
         _ => {}
     }
-    let opts = Options { descriptors_min: 1000, count: 2, ..Options::default() };
-    match shards::run(opts, |_: Context<()>| async {}) {
+    let main = move |_: Context<()>| {
+        if case == "no more threads" {
+            limit(libc::RLIMIT_NPROC, 0);
+        }
+        use_files()
+    };
+    match shards::run(opts, main) {
         Ok(()) => println!("SAID: started"),
         Err(e) => println!("SAID: {e}"),
     }
+}
+
+/// Uses each kind of thread that a shard has for files, and the kernel's workers for the ring.
+async fn use_files() {
+    let dir = tempfile::tempdir().unwrap();
+    let file = File::open(dir.path().join("log"), &OpenOptions::READ_WRITE_CREATE).await.unwrap();
+    let write = |pos| file.write_all_at(pos, vec![7; 1 << 20].into());
+    let (first, second) = futures_lite::future::zip(write(0), write(1 << 20)).await;
+    first.and(second).unwrap();
+    file.sync_data().await.unwrap();
+    assert!(file.read_at(0, 4 << 20).await.unwrap() == vec![7; 2 << 20]);
+    let wal = DirectFile::open(dir.path().join("wal"), 4096, WriteBackend::CommitThread).await;
+    let block = runtime::fs::AlignedBuf::zeroed(4096).freeze();
+    wal.unwrap().write_durable(0, vec![block]).await.unwrap();
+}
+
+/// Limits of threads and locked memory do not apply to root.
+fn drop_privileges() {
+    const NOBODY: libc::uid_t = 65534;
+    // SAFETY: plain system calls, in a child that does nothing else.
+    assert!(unsafe { libc::geteuid() != 0 || libc::setuid(NOBODY) == 0 });
 }
 
 fn said(case: &str) -> String {
@@ -51,22 +89,37 @@ fn too_few_descriptors_are_named_with_the_remedy() {
     assert!(said.contains("open files is 64 but 1000") && said.contains("ulimit -n"), "{said}");
 }
 
+#[cfg(not(feature = "glommio"))]
 #[test]
-fn too_little_locked_memory_is_named_with_the_remedy() {
-    let said = said("memlock");
-    assert!(said.contains("locked memory is 16384") && said.contains("LimitMEMLOCK"), "{said}");
+fn shards_start_with_little_or_no_locked_memory() {
+    assert_eq!(said("memlock"), "started");
+    assert_eq!(said("no memlock"), "started");
 }
 
 #[test]
-fn a_seccomp_profile_without_io_uring_is_named_with_the_remedy() {
+fn a_seccomp_profile_without_io_uring_is_named_with_the_remedy_when_io_uring_is_required() {
     let said = said("seccomp");
-    assert!(said.contains("security profile") && said.contains("seccomp=unconfined"), "{said}");
+    assert!(said.contains("security profile") && said.contains("--security-opt"), "{said}");
 }
 
 #[test]
-fn a_kernel_without_io_uring_is_named_with_the_remedy() {
-    let said = said("old kernel");
-    assert!(said.contains("no usable io_uring") && said.contains("5.15"), "{said}");
+fn a_thread_limit_fails_the_start_with_the_remedy_and_never_running_shards() {
+    let refused = said("no threads");
+    assert!(refused.contains("TasksMax"), "{refused}");
+    assert_eq!(said("no more threads"), "started");
+}
+
+/// The whole workspace runs on epoll only in the full CI tier.
+#[cfg(not(feature = "glommio"))]
+#[test]
+fn files_sockets_and_tasks_pass_their_tests_on_epoll() {
+    let child = Command::new(std::env::current_exe().unwrap())
+        .args(["files::", "hand_over::", "shards::", "sockets::", "tasks::"])
+        .env("MILLRACE_TEST_IO_BACKEND", "epoll")
+        .output()
+        .unwrap();
+    let out = String::from_utf8_lossy(&child.stdout);
+    assert!(child.status.success() && out.contains("sockets::"), "{out}");
 }
 
 fn limit(resource: libc::__rlimit_resource_t, to: u64) {

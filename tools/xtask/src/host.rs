@@ -1,12 +1,11 @@
 //! What the build and the tests need from the machine, and how it gets there.
 //!
-//! Rust and a C compiler are the reader's; the rest (make for liburing, a locked-memory limit for io_uring) is looked
+//! Rust and a C compiler are the reader's; the rest (make for liburing, a limit of open files) is looked
 //! for. As root on a machine with a known package manager a missing program is installed; otherwise one sentence says
 //! what to run. Limits are never changed behind the reader's back, only explained.
 
 use crate::step;
 use anyhow::{Result, bail};
-use std::path::Path;
 use std::process::Stdio;
 
 /// A program that has to be on the PATH and the package that brings it.
@@ -31,20 +30,18 @@ const MANAGERS: [(&str, &[&str]); 5] = [
     ("zypper", &["--non-interactive", "install"]),
 ];
 
-const MEMLOCK_KIB_MIN: u64 = 512;
 const NOFILE_MIN: u64 = 1024;
 
 /// Makes the machine fit to build and test, or says in one sentence what is in the way.
 pub fn prepare() -> Result<()> {
     if !cfg!(target_os = "linux") {
-        bail!("Millrace runs on Linux only (io_uring); use a Linux machine, container or VM");
+        bail!("Millrace runs on Linux only; use a Linux machine, container or VM");
     }
     for need in &NEEDS {
         if !need.programs.iter().any(|program| on_path(program)) {
             install(need)?;
         }
     }
-    check_io_uring()?;
     check_limits()
 }
 
@@ -73,29 +70,8 @@ pub fn is_root() -> Result<bool> {
     Ok(step::output(step::command("id").arg("-u"))?.trim() == "0")
 }
 
-fn check_io_uring() -> Result<()> {
-    let switch = Path::new("/proc/sys/kernel/io_uring_disabled");
-    match std::fs::read_to_string(switch).as_deref().map(str::trim) {
-        Ok("2") => {
-            bail!("the kernel refuses io_uring; run: sudo sysctl kernel.io_uring_disabled=0")
-        }
-        Ok("1") if !is_root()? => {
-            bail!(
-                "the kernel refuses io_uring to users; run: sudo sysctl kernel.io_uring_disabled=0"
-            )
-        }
-        _ => Ok(()),
-    }
-}
-
 /// The limits of a shell that we start are those that the tests inherit.
 fn check_limits() -> Result<()> {
-    let memlock = limit("-l")?;
-    if memlock.is_some_and(|kib| kib < MEMLOCK_KIB_MIN) {
-        bail!(
-            "the limit of locked memory is below {MEMLOCK_KIB_MIN} KiB; run: ulimit -l {MEMLOCK_KIB_MIN}"
-        );
-    }
     let nofile = limit("-n")?;
     if nofile.is_some_and(|files| files < NOFILE_MIN) {
         bail!("the limit of open files is below {NOFILE_MIN}; run: ulimit -n {NOFILE_MIN}");

@@ -8,8 +8,10 @@ use crate::validator::Validator::{AtLeast, Between, OneOf};
 pub(super) const KEYS: &[Key] = &[
     int("millrace.shards").default("0").valid(Between(0, 1024)).high()
         .applied("Shards of this node, each a thread on a core of its own; 0 takes every core the process may use."),
-    boolean("millrace.shards.pin").default("true")
-        .applied("Whether each shard is pinned to one core."),
+    boolean("millrace.shards.pin")
+        .applied("Whether each shard is pinned to one CPU; unset: only if there are as many shards as CPUs that the process may use."),
+    string("millrace.io.backend").default("auto").valid(OneOf(&["auto", "io_uring", "epoll"]))
+        .applied("How shards perform I/O: io_uring, or epoll with blocking I/O threads, with the same guarantees; auto uses io_uring where the host allows it and epoll, with a warning, elsewhere."),
     int("millrace.shards.spin.us").default("0").valid(Between(0, 1_000_000))
         .applied("How long an idle shard polls before it sleeps. It takes the whole core, so it is worth setting on dedicated ones only."),
     int("millrace.shards.realtime.priority").default("-1").valid(Between(-1, 99))

@@ -13,7 +13,8 @@ use crate::world;
 pub enum WriteBackend {
     /// The shard's own io_uring ring (`writev` with `RWF_DSYNC`). No extra thread of ours, but the
     /// kernel syncs an asynchronous direct write on a worker of the CPU that the disk interrupts:
-    /// where that CPU is busy, each write waits for its next tick (4 ms).
+    /// where that CPU is busy, each write waits for its next tick (4 ms). On the epoll backend
+    /// an I/O thread makes the same write.
     IoUring,
     /// A thread per shard that blocks in `pwritev2` with `RWF_DSYNC`, or the shard itself
     /// ([`DirectFile::write_durable_alone`]). As fast on idle cores, and not slower on busy ones.

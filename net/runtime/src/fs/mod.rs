@@ -1,7 +1,7 @@
 //! Files of a shard.
 //!
 //! Nothing here blocks the shard: what the page cache has is read by one system call, everything
-//! else goes through io_uring or a helper thread. [`File`] is buffered by the page cache; what must
+//! else goes through io_uring or a thread beside the shard. [`File`] is buffered by the page cache; what must
 //! survive a power cut needs `sync_data` and, for a new or renamed name, [`sync_dir`]; or, for many
 //! files at once, [`FileSystem::sync`].
 //! [`DirectFile`] bypasses the page cache, and its writes are on stable storage when they return.

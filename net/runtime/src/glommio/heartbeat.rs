@@ -46,25 +46,31 @@ struct Pulse {
     ended: AtomicBool,
 }
 
-/// Beats for as long as the shard lives. Panics if the host grants no thread.
-pub(super) async fn beat(activity: Rc<Activity>) {
-    let pulse = Arc::new(Pulse::default());
-    let thread = Arc::clone(&pulse);
-    std::thread::Builder::new()
-        .name("heartbeat".to_owned())
-        .spawn(move || thread.run())
-        .expect("the host grants a thread per shard");
-    let _end = EndOnDrop(Arc::clone(&pulse));
-    let mut before = 0;
-    poll_fn(|cx| {
-        let now = activity.0.get();
-        pulse.busy.store(now != before, Ordering::Relaxed);
-        before = now;
-        pulse.answered.store(true, Ordering::Relaxed);
-        *pulse.waker.lock().expect("no panic while locked") = Some(cx.waker().clone());
-        Poll::<()>::Pending
-    })
-    .await
+/// The thread; it ends when this is dropped.
+pub(super) struct Heartbeat(Arc<Pulse>);
+
+impl Heartbeat {
+    pub fn start() -> std::io::Result<Heartbeat> {
+        let pulse = Arc::new(Pulse::default());
+        let thread = Arc::clone(&pulse);
+        std::thread::Builder::new().name("heartbeat".to_owned()).spawn(move || thread.run())?;
+        Ok(Heartbeat(pulse))
+    }
+
+    /// The task that the thread wakes, for as long as the shard lives.
+    pub async fn beat(self, activity: Rc<Activity>) {
+        let pulse = &self.0;
+        let mut before = 0;
+        poll_fn(|cx| {
+            let now = activity.0.get();
+            pulse.busy.store(now != before, Ordering::Relaxed);
+            before = now;
+            pulse.answered.store(true, Ordering::Relaxed);
+            *pulse.waker.lock().expect("no panic while locked") = Some(cx.waker().clone());
+            Poll::<()>::Pending
+        })
+        .await
+    }
 }
 
 impl Pulse {
@@ -84,9 +90,7 @@ impl Pulse {
     }
 }
 
-struct EndOnDrop(Arc<Pulse>);
-
-impl Drop for EndOnDrop {
+impl Drop for Heartbeat {
     fn drop(&mut self) {
         self.0.ended.store(true, Ordering::Relaxed);
         // The waker must not outlive the executor.

@@ -1,4 +1,4 @@
-//! The real world through glommio, as feature `glommio`: the reference to measure against.
+//! The real world through glommio, as feature `glommio`.
 //!
 //! It is not the default for two reasons, both measured on an oversubscribed two-core machine.
 //! glommio 0.9 (and glommio-ng 0.12) lose wake-ups (see `heartbeat`), and a request on an idle
@@ -9,34 +9,53 @@
 
 #[path = "../linux/answer.rs"]
 mod answer;
+#[path = "../linux/blocking.rs"]
+mod blocking;
 #[path = "../linux/commit_thread.rs"]
 mod commit_thread;
 #[path = "../linux/cpu_latency.rs"]
 mod cpu_latency;
+#[path = "../linux/descriptors.rs"]
+mod descriptors;
 #[path = "../linux/direct_file.rs"]
 pub mod direct_file;
 #[path = "../linux/file.rs"]
 pub mod file;
+#[path = "../linux/file_io.rs"]
+mod file_io;
 #[path = "../linux/file_system.rs"]
 pub mod file_system;
+#[path = "../linux/io_threads.rs"]
+mod io_threads;
+#[path = "../linux/io_uring_probe.rs"]
+mod io_uring_probe;
+#[path = "../linux/launch.rs"]
+mod launch;
 #[path = "../linux/limits.rs"]
 mod limits;
 #[path = "../linux/mailbox.rs"]
 pub mod mailbox;
 #[path = "../linux/names.rs"]
 pub mod names;
+#[path = "../linux/port_claim.rs"]
+pub mod port_claim;
 #[path = "../linux/queue.rs"]
 mod queue;
 #[path = "../linux/random.rs"]
 pub mod random;
 #[path = "../linux/realtime.rs"]
-#[expect(dead_code, reason = "glommio's shards stay in the ordinary class")]
+#[allow(dead_code, reason = "glommio's shards stay in the ordinary class")]
 mod realtime;
 #[path = "../linux/ring.rs"]
 mod ring;
+#[path = "../linux/signal.rs"]
+pub mod signal;
+#[path = "../linux/socket.rs"]
+pub mod socket;
+#[path = "../linux/syscalls.rs"]
+mod syscalls;
 
 pub mod net;
-pub mod signal;
 pub mod start;
 pub mod task;
 pub mod time;

@@ -1,30 +1,30 @@
 //! What belongs to the shard that runs on this thread, found through a thread-local.
 
-use std::cell::{Cell, OnceCell, RefCell};
-use std::io;
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::task::Waker;
 use std::time::Duration;
 
 use glommio::{Latency, Shares, TaskQueueHandle};
 
+use super::blocking::Threads;
 use super::commit_thread::CommitThread;
 use super::cpu_latency::SyncedWrites;
+use super::file_io::FileIo;
 use super::heartbeat::Activity;
-use super::ring::Ring;
 
 /// Shares of the CPU while both classes have ready tasks.
 const SHARES_LATENCY: usize = 1000;
 const SHARES_BACKGROUND: usize = 100;
 
 pub(super) struct Shard {
-    pub ring: Rc<Ring>,
+    pub files: FileIo,
+    pub threads: Threads,
     pub latency: TaskQueueHandle,
     pub background: TaskQueueHandle,
     pub live: LiveTasks,
     pub activity: Rc<Activity>,
     pub writes: SyncedWrites,
-    commit_thread: OnceCell<CommitThread>,
 }
 
 thread_local! {
@@ -33,10 +33,16 @@ thread_local! {
 
 impl Shard {
     /// Makes the shard of this thread; called on its executor.
-    pub fn enter(ring: Rc<Ring>, writes: SyncedWrites, slice: Duration) -> Rc<Shard> {
+    pub fn enter(
+        files: FileIo,
+        threads: Threads,
+        writes: SyncedWrites,
+        slice: Duration,
+    ) -> Rc<Shard> {
         let executor = glommio::executor();
         let shard = Rc::new(Shard {
-            ring,
+            files,
+            threads,
             latency: executor.create_task_queue(
                 Shares::Static(SHARES_LATENCY),
                 Latency::Matters(slice),
@@ -50,7 +56,6 @@ impl Shard {
             live: LiveTasks::default(),
             activity: Rc::default(),
             writes,
-            commit_thread: OnceCell::new(),
         });
         CURRENT.with_borrow_mut(|current| *current = Some(Rc::clone(&shard)));
         shard
@@ -76,12 +81,8 @@ impl Shard {
         false
     }
 
-    /// The commit thread of this shard, started on first use.
-    pub fn commit_thread(&self) -> io::Result<&CommitThread> {
-        if self.commit_thread.get().is_none() {
-            let _ = self.commit_thread.set(CommitThread::start()?);
-        }
-        Ok(self.commit_thread.get().expect("set just now"))
+    pub fn commit_thread(&self) -> &CommitThread {
+        &self.threads.commit
     }
 }
 

@@ -26,7 +26,6 @@ pub(super) fn ask<T>() -> (Asked<T>, Answer<T>) {
 
 impl<T> Asked<T> {
     /// Whether somebody still waits for the value.
-    #[cfg_attr(feature = "glommio", expect(dead_code, reason = "only our own threads ask"))]
     pub fn is_awaited(&self) -> bool {
         Arc::strong_count(&self.0) > 1
     }
@@ -41,6 +40,14 @@ impl<T> Asked<T> {
         if let Some(waker) = waker {
             waker.wake();
         }
+    }
+}
+
+impl<T> Drop for Answer<T> {
+    /// A waker of glommio must not outlive its executor, as it could on a thread that still works.
+    fn drop(&mut self) {
+        let waker = self.0.lock().expect("no panic while locked").waker.take();
+        drop(waker);
     }
 }
 

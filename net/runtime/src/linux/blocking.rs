@@ -3,13 +3,42 @@
 //! Names have a thread of their own because a name server that does not answer holds a lookup for seconds, and files would
 //! wait behind it: the WAL's next one too.
 
+use std::cell::OnceCell;
 use std::io;
 
 use super::answer::ask;
+use super::commit_thread::CommitThread;
 use super::queue::{Receiver, Sender, start_worker};
 use super::shard::Shard;
 
 type Job = Box<dyn FnOnce() + Send>;
+
+/// The threads beside one shard. Those it cannot work without start with it, so that a thread
+/// limit fails the start and never a running node.
+pub(super) struct Threads {
+    pub commit: CommitThread,
+    helper: HelperThread,
+    resolver: OnceCell<HelperThread>,
+}
+
+impl Threads {
+    pub fn start() -> io::Result<Threads> {
+        let (commit, helper) = (CommitThread::start()?, HelperThread::start("helper")?);
+        Ok(Threads { commit, helper, resolver: OnceCell::new() })
+    }
+
+    /// Blocks until writes whose futures were dropped have ended, at the end of the shard.
+    pub fn drain(&self) {
+        self.commit.drain();
+    }
+
+    fn resolver(&self) -> io::Result<&HelperThread> {
+        if self.resolver.get().is_none() {
+            let _ = self.resolver.set(HelperThread::start("resolver")?);
+        }
+        Ok(self.resolver.get().expect("set just now"))
+    }
+}
 
 /// A thread that runs one job after the other.
 pub(super) struct HelperThread(Sender<Job>);
@@ -20,15 +49,22 @@ impl HelperThread {
         Ok(HelperThread(start_worker(name, run)?))
     }
 
-    fn queue(&self, job: impl FnOnce() + Send + 'static) {
+    pub fn queue(&self, job: impl FnOnce() + Send + 'static) {
         self.0.send(Box::new(job)).expect("the thread ends with its shard");
+    }
+
+    /// Blocks until the jobs queued so far have run.
+    pub fn drain(&self) {
+        let (asked, answer) = ask();
+        self.queue(move || asked.answer(()));
+        futures_lite::future::block_on(answer);
     }
 }
 
 /// Runs `f` on the helper thread. If the future is dropped, `f` still runs.
 pub(super) async fn run<R: Send + 'static>(f: impl FnOnce() -> R + Send + 'static) -> R {
     let (asked, answer) = ask();
-    Shard::current().helper().queue(move || asked.answer(f()));
+    Shard::current().threads.helper.queue(move || asked.answer(f()));
     answer.await
 }
 
@@ -38,7 +74,7 @@ pub(super) async fn look_up<R: Send + 'static>(
     f: impl FnOnce() -> R + Send + 'static,
 ) -> io::Result<R> {
     let (asked, answer) = ask();
-    Shard::current().resolver()?.queue(move || {
+    Shard::current().threads.resolver()?.queue(move || {
         if asked.is_awaited() {
             asked.answer(f());
         }
@@ -46,13 +82,13 @@ pub(super) async fn look_up<R: Send + 'static>(
     Ok(answer.await)
 }
 
-/// Runs `f` on a thread made for it. If the future is dropped, `f` still runs.
-pub(super) async fn run_apart<R: Send + 'static>(
-    f: impl FnOnce() -> R + Send + 'static,
-) -> io::Result<R> {
+/// Runs `f`, which may take seconds, on a thread of its own, or on the helper thread if the host
+/// refuses one. If the future is dropped, `f` still runs.
+pub(super) async fn run_apart<R: Send + 'static>(f: impl FnOnce() -> R + Send + 'static) -> R {
+    let Ok(thread) = HelperThread::start("helper") else { return run(f).await };
     let (asked, answer) = ask();
-    std::thread::Builder::new().name("helper".to_owned()).spawn(move || asked.answer(f()))?;
-    Ok(answer.await)
+    thread.queue(move || asked.answer(f()));
+    answer.await
 }
 
 #[cfg(test)]

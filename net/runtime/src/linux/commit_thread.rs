@@ -13,7 +13,7 @@
 
 use std::cell::Cell;
 use std::io;
-use std::os::fd::{AsRawFd, OwnedFd};
+use std::os::fd::OwnedFd;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -21,11 +21,9 @@ use bytes::Bytes;
 use super::answer::{Asked, ask};
 use super::queue::{Receiver, Sender, start_worker};
 use super::realtime;
-use super::ring::advance;
+use super::syscalls;
 use super::time::now_ns;
 
-/// The most buffers in one vectored write (the kernel's UIO_MAXIOV).
-const BUFFERS_MAX: usize = 1024;
 /// Larger writes than this always go to the thread.
 const HERE_BYTES_MAX: usize = 64 << 10;
 /// A shard waits for its own writes only while they take less than this, on average.
@@ -42,7 +40,8 @@ pub(super) struct CommitThread {
 }
 
 struct Request {
-    fd: Arc<OwnedFd>,
+    /// Without one, the request only marks a position in the queue.
+    fd: Option<Arc<OwnedFd>>,
     pos: u64,
     bufs: Vec<Bytes>,
     priority: u8,
@@ -74,7 +73,7 @@ impl CommitThread {
     pub async fn write(&self, fd: Arc<OwnedFd>, pos: u64, bufs: Vec<Bytes>) -> io::Result<()> {
         let small = bytes_of(&bufs) <= HERE_BYTES_MAX;
         let (asked, answer) = ask();
-        let request = Request { fd, pos, bufs, priority: self.priority.get(), asked };
+        let request = Request { fd: Some(fd), pos, bufs, priority: self.priority.get(), asked };
         let _busy = Busy::new(&self.in_flight);
         self.requests.send(request).map_err(|_| io::Error::other("the commit thread has ended"))?;
         let (result, took_ns) = answer.await;
@@ -82,6 +81,15 @@ impl CommitThread {
             self.note_pace(took_ns);
         }
         result
+    }
+
+    /// Blocks until the writes queued so far have ended.
+    pub fn drain(&self) {
+        let (asked, answer) = ask();
+        let marker = Request { fd: None, pos: 0, bufs: Vec::new(), priority: 0, asked };
+        if self.requests.send(marker).is_ok() {
+            drop(futures_lite::future::block_on(answer));
+        }
     }
 
     /// Whether the shard may wait for this write on its own thread.
@@ -139,53 +147,13 @@ fn serve(requests: Receiver<Request>) {
             let _ = realtime::set_class(priority);
         }
         let begin = now_ns();
-        let result = write_all(&fd, pos, bufs);
+        let result = fd.map_or(Ok(()), |fd| write_all(&fd, pos, bufs));
         asked.answer((result, now_ns() - begin));
     }
 }
 
 fn write_all(fd: &OwnedFd, pos: u64, bufs: Vec<Bytes>) -> io::Result<()> {
-    write_all_with(fd, pos, bufs, libc::RWF_DSYNC)
-}
-
-/// Blocks in `pwritev2` with these flags until all of `bufs` is written.
-pub(super) fn write_all_with(
-    fd: &OwnedFd,
-    mut pos: u64,
-    mut bufs: Vec<Bytes>,
-    flags: i32,
-) -> io::Result<()> {
-    while !bufs.is_empty() {
-        let iov: Vec<libc::iovec> = bufs
-            .iter()
-            .take(BUFFERS_MAX)
-            .map(|b| libc::iovec { iov_base: b.as_ptr().cast_mut().cast(), iov_len: b.len() })
-            .collect();
-        // SAFETY: the vectors point to bytes that `bufs` keeps.
-        let n = unsafe {
-            libc::pwritev2(
-                fd.as_raw_fd(),
-                iov.as_ptr(),
-                iov.len() as i32,
-                pos as libc::off_t,
-                flags,
-            )
-        };
-        match n {
-            0 => return Err(io::ErrorKind::WriteZero.into()),
-            n if n > 0 => {
-                pos += n as u64;
-                advance(&mut bufs, n as usize);
-            }
-            _ => {
-                let e = io::Error::last_os_error();
-                if e.raw_os_error() != Some(libc::EINTR) {
-                    return Err(e);
-                }
-            }
-        }
-    }
-    Ok(())
+    syscalls::write_all(fd, pos, bufs, libc::RWF_DSYNC)
 }
 
 #[cfg(test)]

@@ -17,8 +17,8 @@ use std::sync::atomic::{AtomicBool, Ordering, fence};
 use std::task::{Context, Poll, Wake, Waker};
 
 use super::queue::Queue;
+use super::reactor::{Poller, Reactor};
 use super::realtime::Realtime;
-use super::ring::Ring;
 use super::shard::Shard;
 use super::time::now_ns;
 use crate::shards::{self, Options};
@@ -26,7 +26,7 @@ use crate::task::Class;
 
 /// Latency tasks polled for each background task while both are ready.
 const LATENCY_POLLS_PER_BACKGROUND: u32 = 16;
-/// Tasks polled before the ring, the timers and other threads are looked at.
+/// Tasks polled before the reactor, the timers and other threads are looked at.
 const POLLS_PER_TURN: u32 = 64;
 /// The longest sleep without a timer.
 const SLEEP_MAX_NS: u64 = 3600 * 1_000_000_000;
@@ -39,6 +39,8 @@ pub(super) struct Executor {
     timers: RefCell<BTreeMap<(u64, u64), Waker>>,
     timer_number: Cell<u64>,
     remote: Arc<Remote>,
+    /// The watch on the eventfd of `remote`.
+    wakeups: RefCell<Poller>,
     slice_ns: u64,
     spin_ns: u64,
     realtime: Realtime,
@@ -112,7 +114,7 @@ impl Header {
 
 impl Executor {
     /// An executor for this thread.
-    pub fn new(opts: &Options, realtime_priority: u8) -> io::Result<Executor> {
+    pub fn new(opts: &Options, realtime_priority: u8, reactor: &Reactor) -> io::Result<Executor> {
         let is_required = matches!(opts.realtime, shards::Realtime::Priority(_));
         // SAFETY: plain system call; the descriptor is ours.
         let eventfd = unsafe { libc::eventfd(0, libc::EFD_CLOEXEC | libc::EFD_NONBLOCK) };
@@ -128,6 +130,7 @@ impl Executor {
             cancelled: RefCell::default(),
             timers: RefCell::default(),
             timer_number: Cell::new(0),
+            wakeups: RefCell::new(reactor.watch(eventfd.as_raw_fd())?),
             remote: Arc::new(Remote {
                 woken: Queue::new(),
                 parked: AtomicBool::new(false),
@@ -189,37 +192,30 @@ impl Executor {
     }
 
     /// Whether the running task should let others run: its slice is over, or news has come.
-    pub fn wants_the_thread(&self, ring: &Ring) -> bool {
-        ring.has_news()
+    pub fn wants_the_thread(&self, reactor: &Reactor) -> bool {
+        reactor.has_events()
             || !self.remote.woken.is_empty()
             || now_ns().saturating_sub(self.polled_since.get()) > self.slice_ns
     }
 
     /// Runs until `done`.
-    pub fn run(&self, ring: &Ring, done: impl Fn() -> bool) {
-        let mut wakeups = ring.watch(self.remote.eventfd.as_raw_fd());
+    pub fn run(&self, reactor: &Reactor, done: impl Fn() -> bool) {
         while !done() {
             self.run_tasks();
             self.fire_timers();
             self.take_remote();
-            ring.collect();
+            reactor.collect();
             if done() {
                 break;
             }
             if self.has_ready() {
                 self.realtime.ran(self.polled_since.get());
-                if ring.has_entries() || ring.has_news() {
-                    ring.turn(0);
-                }
+                reactor.poll();
             } else {
-                if wakeups.watch.ended.get() {
-                    // The kernel stops a repeated poll when the completion queue overflows.
-                    wakeups = ring.watch(self.remote.eventfd.as_raw_fd());
-                }
-                self.park(ring);
+                self.park(reactor);
             }
         }
-        ring.unwatch(&wakeups);
+        reactor.unwatch(&self.wakeups.borrow());
     }
 
     /// The priority of this shard's threads in the real-time class, 0 for the ordinary one.
@@ -228,8 +224,8 @@ impl Executor {
     }
 
     /// Whether no other task is ready and nothing has come in.
-    pub fn has_nothing_else(&self, ring: &Ring) -> bool {
-        !self.has_ready() && self.remote.woken.is_empty() && !ring.has_news()
+    pub fn has_nothing_else(&self, reactor: &Reactor) -> bool {
+        !self.has_ready() && self.remote.woken.is_empty() && !reactor.has_events()
     }
 
     fn has_ready(&self) -> bool {
@@ -321,8 +317,13 @@ impl Executor {
     }
 
     /// Sleeps until something happens.
-    fn park(&self, ring: &Ring) {
-        if self.spin_ns > 0 && self.spin(ring) {
+    fn park(&self, reactor: &Reactor) {
+        // io_uring ends a repeated poll when the completion queue overflows.
+        if self.wakeups.borrow().watch.ended.get() {
+            let renewed = reactor.watch(self.remote.eventfd.as_raw_fd());
+            self.wakeups.replace(renewed.expect("only the ring ends watches, and it cannot fail"));
+        }
+        if self.spin_ns > 0 && self.spin(reactor) {
             return;
         }
         self.remote.parked.store(true, Ordering::Release);
@@ -331,7 +332,7 @@ impl Executor {
             let next = self.timers.borrow().keys().next().map(|key| key.0);
             let now = now_ns();
             let wait = next.map_or(SLEEP_MAX_NS, |at| at.saturating_sub(now));
-            ring.turn(wait.clamp(1, SLEEP_MAX_NS));
+            reactor.wait(wait.clamp(1, SLEEP_MAX_NS));
             self.realtime.parked(now, now_ns());
         }
         self.remote.parked.store(false, Ordering::Relaxed);
@@ -339,23 +340,15 @@ impl Executor {
 
     /// Polls until something happens (true), or in vain. A thread of this shard that commits may
     /// need the very CPU, so there is no polling meanwhile.
-    fn spin(&self, ring: &Ring) -> bool {
-        if Shard::with(|shard| shard.is_some_and(|shard| shard.is_committing())) {
+    fn spin(&self, reactor: &Reactor) -> bool {
+        if Shard::with(|shard| shard.is_some_and(|shard| shard.threads.commit.is_busy())) {
             return false;
-        }
-        if ring.has_entries() {
-            ring.turn(0);
         }
         let begin = now_ns();
         let next = self.timers.borrow().keys().next().map_or(u64::MAX, |key| key.0);
         let end = next.min(begin + self.spin_ns);
         while now_ns() < end {
-            if ring.has_news() {
-                // Some completions are only made when the kernel is entered.
-                ring.turn(0);
-                return true;
-            }
-            if !self.has_nothing_else(ring) {
+            if reactor.poll() || !self.has_nothing_else(reactor) {
                 return true;
             }
             std::hint::spin_loop();

@@ -1,4 +1,4 @@
-//! Buffered files: reads from the page cache inline, the rest through the ring.
+//! Buffered files: reads from the page cache inline, the rest through `file_io.rs`.
 //!
 //! Bulk writes pass the page cache by: filling fresh pages costs several times what the write itself
 //! does, and who wants such data again soon has them in a cache of the shard. Whole blocks go to the
@@ -12,13 +12,14 @@ use std::io;
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
-use std::rc::Rc;
+use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::names::blocking;
+use super::blocking;
 use super::ring::is_transient;
 use super::shard::Shard;
+use super::syscalls;
 use crate::fs::{ALIGNMENT, AlignedBuf, OpenOptions, SLAB_BYTES};
 
 /// From this size on a write is bulk, and its pages leave the page cache as soon as they are on disk.
@@ -36,7 +37,7 @@ thread_local! {
 }
 
 pub struct File {
-    fd: Rc<OwnedFd>,
+    fd: Arc<OwnedFd>,
     /// The file system (or a kernel before 6.14) does not know `RWF_DONTCACHE`.
     keeps_pages: Cell<bool>,
     /// The same file past the page cache, opened by the first large write.
@@ -47,7 +48,7 @@ pub struct File {
 enum Direct {
     #[default]
     Unknown,
-    Open(Rc<OwnedFd>),
+    Open(Arc<OwnedFd>),
     /// The file system refuses.
     Refused,
 }
@@ -67,30 +68,30 @@ impl File {
         if options.truncate {
             flags |= libc::O_TRUNC;
         }
-        let ring = Rc::clone(&Shard::current().ring);
+        let shard = Shard::current();
         // A read that notes its time may wait for the file system's journal, also one from the page cache.
         let quiet = if options.read { libc::O_NOATIME } else { 0 };
-        let fd = match ring.open(c_path(path)?, flags | quiet, 0o644).await {
+        let fd = match shard.files.open(c_path(path)?, flags | quiet, 0o644).await {
             // only the owner may ask for it
             Err(error) if error.raw_os_error() == Some(libc::EPERM) && quiet != 0 => {
-                ring.open(c_path(path)?, flags, 0o644).await?
+                shard.files.open(c_path(path)?, flags, 0o644).await?
             }
             opened => opened?,
         };
         if options.read {
             read_no_further(&fd);
         }
-        Ok(File { fd: Rc::new(fd), keeps_pages: Cell::new(false), direct: RefCell::default() })
+        Ok(File { fd: Arc::new(fd), keeps_pages: Cell::new(false), direct: RefCell::default() })
     }
 
     pub async fn read_at(&self, pos: u64, len: usize) -> io::Result<Bytes> {
         let mut into = Vec::with_capacity(len);
         let mut at_end = read_cached(&self.fd, pos, &mut into, len)?;
         if into.len() < len && !at_end {
-            let ring = Rc::clone(&Shard::current().ring);
+            let shard = Shard::current();
             while into.len() < len && !at_end {
                 let (from, left) = (pos + into.len() as u64, len - into.len());
-                let (result, back) = ring.read(&self.fd, from, into, left).await;
+                let (result, back) = shard.files.read(&self.fd, from, into, left).await;
                 into = back;
                 match result {
                     Ok(n) => at_end = n == 0,
@@ -116,24 +117,24 @@ impl File {
     }
 
     pub fn write_cached(&self, pos: u64, bufs: Vec<Bytes>) -> io::Result<()> {
-        super::commit_thread::write_all_with(&self.fd, pos, bufs, 0)
+        syscalls::write_all(&self.fd, pos, bufs, 0)
     }
 
     async fn write_buffered(&self, pos: u64, bufs: Vec<Bytes>, is_bulk: bool) -> io::Result<()> {
-        let ring = Rc::clone(&Shard::current().ring);
+        let shard = Shard::current();
         if is_bulk && !self.keeps_pages.get() {
-            match ring.write(&self.fd, pos, bufs.clone(), libc::RWF_DONTCACHE).await {
+            match shard.files.write(&self.fd, pos, bufs.clone(), libc::RWF_DONTCACHE).await {
                 Err(e) if is_refusal(&e) => self.keeps_pages.set(true),
                 done => return done,
             }
         }
-        ring.write(&self.fd, pos, bufs, 0).await
+        shard.files.write(&self.fd, pos, bufs, 0).await
     }
 
     /// Whole blocks directly, the ends through the page cache.
     async fn write_large(
         &self,
-        direct: &Rc<OwnedFd>,
+        direct: &Arc<OwnedFd>,
         pos: u64,
         bufs: Vec<Bytes>,
         len: usize,
@@ -150,8 +151,8 @@ impl File {
             for piece in pieces.take(part) {
                 gathered.extend_from_slice(&piece);
             }
-            let ring = Rc::clone(&Shard::current().ring);
-            let (written, gathered) = ring.write_aligned(direct, at, gathered).await;
+            let shard = Shard::current();
+            let (written, gathered) = shard.files.write_aligned(direct, at, gathered).await;
             match written {
                 Err(e) if is_refusal(&e) => {
                     self.direct.replace(Direct::Refused);
@@ -177,20 +178,20 @@ impl File {
 
     /// The descriptor for direct writes. The file may have been renamed or deleted since it was
     /// opened, so it is found through the descriptor that is there.
-    async fn direct(&self) -> Option<Rc<OwnedFd>> {
+    async fn direct(&self) -> Option<Arc<OwnedFd>> {
         match &*self.direct.borrow() {
             Direct::Unknown => {}
-            Direct::Open(fd) => return Some(Rc::clone(fd)),
+            Direct::Open(fd) => return Some(Arc::clone(fd)),
             Direct::Refused => return None,
         }
         let path = CString::new(format!("/proc/self/fd/{}", self.fd.as_raw_fd()));
         let path = path.expect("digits and slashes");
-        let ring = Rc::clone(&Shard::current().ring);
-        let opened = ring.open(path, libc::O_WRONLY | libc::O_DIRECT, 0).await;
+        let shard = Shard::current();
+        let opened = shard.files.try_open(path, libc::O_WRONLY | libc::O_DIRECT, 0).await;
         let (state, fd) = match opened {
             Ok(fd) => {
-                let fd = Rc::new(fd);
-                (Direct::Open(Rc::clone(&fd)), Some(fd))
+                let fd = Arc::new(fd);
+                (Direct::Open(Arc::clone(&fd)), Some(fd))
             }
             Err(_) => (Direct::Refused, None),
         };
@@ -199,13 +200,13 @@ impl File {
     }
 
     pub async fn sync_data(&self) -> io::Result<()> {
-        let ring = Rc::clone(&Shard::current().ring);
-        ring.sync_data(&self.fd).await
+        let shard = Shard::current();
+        shard.files.sync_data(&self.fd).await
     }
 
     pub async fn set_len(&self, len: u64) -> io::Result<()> {
-        let fd = self.fd.try_clone()?;
-        blocking(move || std::fs::File::from(fd).set_len(len)).await
+        let fd = Arc::clone(&self.fd);
+        blocking::run(move || syscalls::set_len(&fd, len)).await
     }
 
     pub fn drop_cached(&self, pos: u64, len: u64) {
@@ -261,7 +262,7 @@ impl Pieces {
 
 /// Whether the file system does not know this way of writing; nothing was written.
 fn is_refusal(e: &io::Error) -> bool {
-    matches!(e.raw_os_error(), Some(libc::EOPNOTSUPP | libc::EINVAL))
+    matches!(e.raw_os_error(), Some(libc::EOPNOTSUPP | libc::ENOSYS | libc::EINVAL))
 }
 
 /// `fstat` of an open file reads memory only.
@@ -287,7 +288,7 @@ fn read_cached(fd: &OwnedFd, pos: u64, into: &mut Vec<u8>, len: usize) -> io::Re
         let e = io::Error::last_os_error();
         return match e.raw_os_error() {
             // Not in the page cache, or a file system that cannot tell.
-            Some(libc::EAGAIN | libc::EOPNOTSUPP | libc::EINTR) => Ok(false),
+            Some(libc::EAGAIN | libc::EOPNOTSUPP | libc::ENOSYS | libc::EINTR) => Ok(false),
             _ => Err(e),
         };
     }

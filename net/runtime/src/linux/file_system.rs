@@ -9,7 +9,7 @@ use std::os::fd::{AsRawFd, OwnedFd};
 use std::path::Path;
 use std::sync::Arc;
 
-use super::names::{blocking, blocking_apart};
+use super::blocking;
 
 pub struct FileSystem {
     dir: Arc<OwnedFd>,
@@ -18,22 +18,33 @@ pub struct FileSystem {
 impl FileSystem {
     pub async fn open(dir: &Path) -> io::Result<Option<FileSystem>> {
         let dir = dir.to_owned();
-        let dir: OwnedFd = blocking(move || std::fs::File::open(dir)).await?.into();
-        let dependable = is_dependable(&dir)?;
+        let dir: OwnedFd = blocking::run(move || std::fs::File::open(dir)).await?.into();
+        let dependable = kernel_reports_errors() && is_dependable(&dir)?;
         Ok(dependable.then(|| FileSystem { dir: Arc::new(dir) }))
     }
 
     pub async fn sync(&self) -> io::Result<()> {
         let dir = Arc::clone(&self.dir);
-        blocking_apart(move || {
+        blocking::run_apart(move || {
             // SAFETY: the descriptor is open.
             match unsafe { libc::syncfs(dir.as_raw_fd()) } {
                 0 => Ok(()),
                 _ => Err(io::Error::last_os_error()),
             }
         })
-        .await?
+        .await
     }
+}
+
+fn kernel_reports_errors() -> bool {
+    let release = std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
+    reports_errors(&release)
+}
+
+/// Before Linux 5.8 `syncfs` succeeds even if write-back has failed.
+fn reports_errors(release: &str) -> bool {
+    let mut numbers = release.trim().split(['.', '-']).map_while(|n| n.parse::<u32>().ok());
+    numbers.next().zip(numbers.next()).is_some_and(|version| version >= (5, 8))
 }
 
 /// On these `syncfs` writes all data, commits the journal and flushes the device's cache. FUSE does not
@@ -47,4 +58,16 @@ fn is_dependable(dir: &OwnedFd) -> io::Result<bool> {
     }
     let known = [libc::EXT4_SUPER_MAGIC, libc::XFS_SUPER_MAGIC, libc::BTRFS_SUPER_MAGIC];
     Ok(known.contains(&stat.f_type))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::reports_errors;
+
+    #[test]
+    fn syncfs_is_used_only_on_kernels_that_report_its_errors() {
+        assert!(reports_errors("5.8.0\n") && reports_errors("6.1.0-18-amd64"));
+        assert!(!reports_errors("5.4.0-150-generic") && !reports_errors("4.18.0-553.el8"));
+        assert!(!reports_errors(""));
+    }
 }

@@ -1,75 +1,36 @@
-//! What the host must grant before a shard can run, and the sentence when it does not.
+//! Resource limits and CPU affinity of the process.
 
 use std::io;
 
 use crate::shards::StartError;
 
-/// What a shard's rings may need on kernels that count them as locked memory.
-const MEMLOCK_FLOOR: u64 = 512 * 1024;
-
-/// Checks io_uring and the limits, and raises the soft limit of descriptors.
-pub(super) fn check(shards: usize, descriptors_min: u64) -> Result<(), StartError> {
-    raise_nofile(descriptors_min)?;
-    check_memlock(shards)?;
-    check_io_uring()
+/// Raises the soft limits of descriptors and locked memory to the hard ones, and makes a write
+/// beyond `RLIMIT_FSIZE` fail with `EFBIG` instead of killing the process.
+pub(super) fn prepare(descriptors_min: u64) -> Result<(), StartError> {
+    // SAFETY: ignoring a signal installs no code.
+    unsafe { libc::signal(libc::SIGXFSZ, libc::SIG_IGN) };
+    raise(libc::RLIMIT_MEMLOCK);
+    raise(libc::RLIMIT_NOFILE);
+    match get_limit(libc::RLIMIT_NOFILE).rlim_cur {
+        limit if limit < descriptors_min => {
+            Err(StartError::NofileTooLow { limit, needed: descriptors_min })
+        }
+        _ => Ok(()),
+    }
 }
 
-fn raise_nofile(needed: u64) -> Result<(), StartError> {
-    let mut limit = get_limit(libc::RLIMIT_NOFILE);
-    if limit.rlim_max < needed {
-        return Err(StartError::NofileTooLow { limit: limit.rlim_max, needed });
-    }
+/// The limit of locked memory, against which some kernels count io_uring rings.
+pub(super) fn memlock_bytes() -> u64 {
+    get_limit(libc::RLIMIT_MEMLOCK).rlim_cur
+}
+
+fn raise(resource: libc::__rlimit_resource_t) {
+    let mut limit = get_limit(resource);
     if limit.rlim_cur < limit.rlim_max {
         limit.rlim_cur = limit.rlim_max;
-        // SAFETY: `limit` is a valid rlimit. Failure leaves the old limit, checked below.
-        unsafe { libc::setrlimit(libc::RLIMIT_NOFILE, &limit) };
+        // SAFETY: `limit` is a valid rlimit. Failure leaves the old limit.
+        unsafe { libc::setrlimit(resource, &limit) };
     }
-    let limit = get_limit(libc::RLIMIT_NOFILE).rlim_cur;
-    if limit < needed {
-        return Err(StartError::NofileTooLow { limit, needed });
-    }
-    Ok(())
-}
-
-fn check_memlock(shards: usize) -> Result<(), StartError> {
-    let mut limit = get_limit(libc::RLIMIT_MEMLOCK);
-    if limit.rlim_cur < MEMLOCK_FLOOR && limit.rlim_max > limit.rlim_cur {
-        limit.rlim_cur = limit.rlim_max;
-        // SAFETY: `limit` is a valid rlimit; failure leaves the old limit, checked below.
-        unsafe { libc::setrlimit(libc::RLIMIT_MEMLOCK, &limit) };
-    }
-    let limit = get_limit(libc::RLIMIT_MEMLOCK).rlim_cur;
-    if limit < MEMLOCK_FLOOR {
-        return Err(StartError::MemlockTooLow { limit, needed: MEMLOCK_FLOOR, shards });
-    }
-    Ok(())
-}
-
-/// Makes and drops one ring, to learn what the kernel says.
-fn check_io_uring() -> Result<(), StartError> {
-    let source = match io_uring::IoUring::new(8) {
-        Ok(_) => return Ok(()),
-        Err(e) => e,
-    };
-    Err(match source.raw_os_error() {
-        Some(libc::ENOMEM) => StartError::MemlockTooLow {
-            limit: get_limit(libc::RLIMIT_MEMLOCK).rlim_cur,
-            needed: MEMLOCK_FLOOR,
-            shards: 1,
-        },
-        Some(libc::EPERM | libc::EACCES) => match io_uring_disabled() {
-            0 => StartError::IoUringRefused { source },
-            setting => StartError::IoUringDisabled { setting },
-        },
-        _ => StartError::IoUringMissing { source },
-    })
-}
-
-fn io_uring_disabled() -> u8 {
-    std::fs::read_to_string("/proc/sys/kernel/io_uring_disabled")
-        .ok()
-        .and_then(|s| s.trim().parse().ok())
-        .unwrap_or(0)
 }
 
 fn get_limit(resource: libc::__rlimit_resource_t) -> libc::rlimit {

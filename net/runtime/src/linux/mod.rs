@@ -1,8 +1,9 @@
-//! The real world: Linux, an executor of our own on the shard's one io_uring ring.
+//! The real world: Linux and the built-in executor.
 //!
-//! One ring carries the readiness of sockets, files, the waiting for timers and the wake-ups of other
-//! threads: a turn of the executor costs one system call, or none while there is work. Why not
-//! glommio, which is kept as a second implementation for comparison, stands in `src/glommio`.
+//! With io_uring, one ring per shard carries socket readiness, files, timers and wake-ups from
+//! other threads: a turn of the executor costs one system call, or none while there is work.
+//! Without it, epoll does the waiting (`reactor.rs`) and threads do the file operations
+//! (`file_io.rs`). `src/glommio` shares everything but the executor.
 
 pub mod direct_file;
 pub mod file;
@@ -10,8 +11,10 @@ pub mod file_system;
 pub mod mailbox;
 pub mod names;
 pub mod net;
+pub mod port_claim;
 pub mod random;
 pub mod signal;
+pub mod socket;
 pub mod start;
 pub mod task;
 pub mod time;
@@ -20,10 +23,19 @@ mod answer;
 mod blocking;
 mod commit_thread;
 mod cpu_latency;
+mod descriptors;
+mod epoll;
 mod executor;
+mod file_io;
+mod io_threads;
+mod io_uring_probe;
+mod launch;
 mod limits;
 mod queue;
+mod reactor;
 mod readiness;
 mod realtime;
 mod ring;
 mod shard;
+mod syscalls;
+mod watch;

@@ -5,32 +5,21 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
+use super::blocking;
+use super::descriptors::wait_for_descriptor;
 use crate::fs::{DirEntry, DiskSpace};
-
-/// Runs `f` on the shard's helper thread. If the future is dropped, `f` still runs.
-pub(super) async fn blocking<R: Send + 'static>(f: impl FnOnce() -> R + Send + 'static) -> R {
-    #[cfg(feature = "glommio")]
-    return glommio::executor().spawn_blocking(f).await;
-    #[cfg(not(feature = "glommio"))]
-    return super::blocking::run(f).await;
-}
-
-/// Runs `f`, which may take seconds, on a thread of its own: nothing waits behind it.
-pub(super) async fn blocking_apart<R: Send + 'static>(
-    f: impl FnOnce() -> R + Send + 'static,
-) -> io::Result<R> {
-    #[cfg(feature = "glommio")]
-    return Ok(glommio::executor().spawn_blocking(f).await);
-    #[cfg(not(feature = "glommio"))]
-    return super::blocking::run_apart(f).await;
-}
 
 async fn with_path<R: Send + 'static>(
     path: &Path,
     f: impl FnOnce(PathBuf) -> io::Result<R> + Send + 'static,
 ) -> io::Result<R> {
     let path = path.to_owned();
-    blocking(move || f(path)).await
+    blocking::run(move || f(path)).await
+}
+
+/// As [`with_path`], for an operation that opens descriptors and may be repeated.
+async fn opening<R: Send + 'static>(path: &Path, f: fn(PathBuf) -> io::Result<R>) -> io::Result<R> {
+    wait_for_descriptor(|| with_path(path, f)).await
 }
 
 pub async fn create_dir_all(path: &Path) -> io::Result<()> {
@@ -42,7 +31,7 @@ pub async fn remove_file(path: &Path) -> io::Result<()> {
 }
 
 pub async fn remove_dir_all(path: &Path) -> io::Result<()> {
-    with_path(path, std::fs::remove_dir_all).await
+    opening(path, std::fs::remove_dir_all).await
 }
 
 pub async fn rename(from: &Path, to: &Path) -> io::Result<()> {
@@ -79,7 +68,7 @@ fn there<T>(done: io::Result<T>) -> io::Result<Option<T>> {
 }
 
 pub async fn sync_dir(path: &Path) -> io::Result<()> {
-    with_path(path, |path| std::fs::File::open(path)?.sync_all()).await
+    opening(path, |path| std::fs::File::open(path)?.sync_all()).await
 }
 
 pub async fn exists(path: &Path) -> io::Result<bool> {
@@ -87,7 +76,7 @@ pub async fn exists(path: &Path) -> io::Result<bool> {
 }
 
 pub async fn read_dir(path: &Path) -> io::Result<Vec<DirEntry>> {
-    with_path(path, |path| {
+    opening(path, |path| {
         let mut entries = Vec::new();
         for entry in std::fs::read_dir(path)? {
             let entry = entry?;

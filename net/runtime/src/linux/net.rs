@@ -1,4 +1,4 @@
-//! TCP on raw descriptors, with readiness from the shard's ring.
+//! TCP on raw descriptors, with readiness from the shard's reactor.
 //!
 //! The kernel polls a connection for as long as it lives and notes each arrival; a read that left
 //! room has taken all there was, so the next one waits for a note without asking `recv` in vain.
@@ -6,59 +6,23 @@
 use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
 use std::io;
-use std::net::{Shutdown, SocketAddr};
-use std::os::fd::{AsFd, AsRawFd, FromRawFd, OwnedFd, RawFd};
-use std::rc::Rc;
+use std::net::SocketAddr;
+use std::os::fd::{AsRawFd, RawFd};
 use std::task::Poll;
 
 use bytes::{BufMut, Bytes};
 
-use super::readiness::readable;
-use super::ring::{Poller, advance};
+use super::reactor::Poller;
 use super::shard::Shard;
-
-/// Buffers handed to one `sendmsg`; more than this is written in several.
-const BUFFERS_MAX: usize = 64;
-
-pub struct TcpListener {
-    socket: std::net::TcpListener,
-}
-
-impl TcpListener {
-    pub fn bind(addr: SocketAddr, backlog: i32) -> io::Result<TcpListener> {
-        let fd = open_socket(addr)?;
-        set_option(fd.as_raw_fd(), libc::SOL_SOCKET, libc::SO_REUSEADDR, 1)?;
-        set_option(fd.as_raw_fd(), libc::SOL_SOCKET, libc::SO_REUSEPORT, 1)?;
-        let (storage, len) = to_sockaddr(addr);
-        // SAFETY: `storage` holds `len` bytes of an address.
-        cvt(unsafe { libc::bind(fd.as_raw_fd(), (&raw const storage).cast(), len) })?;
-        // SAFETY: plain system call.
-        cvt(unsafe { libc::listen(fd.as_raw_fd(), backlog) })?;
-        Ok(TcpListener { socket: std::net::TcpListener::from(fd) })
-    }
-
-    pub fn local_addr(&self) -> io::Result<SocketAddr> {
-        self.socket.local_addr()
-    }
-
-    pub async fn accept(&self) -> io::Result<(TcpStream, SocketAddr)> {
-        loop {
-            match self.socket.accept() {
-                Ok((stream, peer)) => return Ok((TcpStream::new(stream), peer)),
-                Err(e) if e.kind() == io::ErrorKind::WouldBlock => {}
-                Err(e) if e.kind() == io::ErrorKind::Interrupted => continue,
-                Err(e) => return Err(e),
-            }
-            readable(self.socket.as_fd()).await?;
-        }
-    }
-}
+pub use super::socket::{TcpListener, resolve};
+use super::socket::{cvt, open_socket, to_sockaddr};
+use super::syscalls::advance;
 
 pub struct TcpStream {
     /// Dropped before the socket.
     poller: Armed,
     socket: std::net::TcpStream,
-    fd: RawFd,
+    pub(super) fd: RawFd,
     /// The last read may have left something.
     try_first: Cell<bool>,
 }
@@ -67,11 +31,11 @@ pub struct TcpStream {
 #[derive(Default)]
 struct Armed(RefCell<Option<Poller>>);
 
-/// A connection that is on no shard's ring.
+/// A connection that is on no shard.
 pub struct DetachedStream(std::net::TcpStream);
 
 impl TcpStream {
-    fn new(socket: std::net::TcpStream) -> TcpStream {
+    pub(super) fn new(socket: std::net::TcpStream) -> TcpStream {
         let fd = socket.as_raw_fd();
         TcpStream { poller: Armed::default(), socket, fd, try_first: Cell::new(true) }
     }
@@ -94,33 +58,13 @@ impl TcpStream {
             if e.raw_os_error() != Some(libc::EINPROGRESS) {
                 return Err(e);
             }
-            let ring = Rc::clone(&Shard::current().ring);
-            ring.poll_once(fd.as_raw_fd(), libc::POLLOUT).await?;
+            Shard::current().reactor.poll_once(fd.as_raw_fd(), libc::POLLOUT).await?;
         }
         let socket = std::net::TcpStream::from(fd);
         match socket.take_error()? {
             Some(e) => Err(e),
             None => Ok(TcpStream::new(socket)),
         }
-    }
-
-    pub fn set_nodelay(&self, on: bool) -> io::Result<()> {
-        set_option(self.fd, libc::IPPROTO_TCP, libc::TCP_NODELAY, on.into())
-    }
-
-    pub fn set_keepalive(&self, on: bool) -> io::Result<()> {
-        set_option(self.fd, libc::SOL_SOCKET, libc::SO_KEEPALIVE, on.into())
-    }
-
-    pub fn set_buffer_sizes(&self, send: Option<usize>, receive: Option<usize>) -> io::Result<()> {
-        let clamp = |n: usize| i32::try_from(n).unwrap_or(i32::MAX);
-        if let Some(n) = send {
-            set_option(self.fd, libc::SOL_SOCKET, libc::SO_SNDBUF, clamp(n))?;
-        }
-        if let Some(n) = receive {
-            set_option(self.fd, libc::SOL_SOCKET, libc::SO_RCVBUF, clamp(n))?;
-        }
-        Ok(())
     }
 
     pub fn peer_addr(&self) -> io::Result<SocketAddr> {
@@ -153,7 +97,7 @@ impl TcpStream {
                     _ => return Err(e),
                 }
             }
-            poll_fn(|cx| self.poll_ready(cx)).await;
+            poll_fn(|cx| self.poll_ready(cx)).await?;
         }
     }
 
@@ -167,22 +111,13 @@ impl TcpStream {
         noted || self.try_first.get()
     }
 
-    fn poll_ready(&self, cx: &mut std::task::Context<'_>) -> Poll<()> {
+    fn poll_ready(&self, cx: &mut std::task::Context<'_>) -> Poll<io::Result<()>> {
         let mut poller = self.poller.0.borrow_mut();
         if poller.as_ref().is_none_or(|p| p.watch.ended.get()) {
             // What arrived before the kernel polls is noted at once.
-            *poller = Some(Shard::current().ring.watch(self.fd));
+            *poller = Some(Shard::current().reactor.watch(self.fd)?);
         }
-        let watch = &poller.as_ref().expect("made just now").watch;
-        if watch.ready.get() || watch.hung_up.get() {
-            return Poll::Ready(());
-        }
-        let mut waker = watch.waker.borrow_mut();
-        match &mut *waker {
-            Some(known) => known.clone_from(cx.waker()),
-            none => *none = Some(cx.waker().clone()),
-        }
-        Poll::Pending
+        poller.as_ref().expect("made just now").watch.poll_ready(cx).map(Ok)
     }
 
     pub async fn write_all(&self, bufs: &mut Vec<Bytes>) -> io::Result<()> {
@@ -191,39 +126,12 @@ impl TcpStream {
                 Ok(n) => advance(bufs, n),
                 Err(e) if e.kind() == io::ErrorKind::Interrupted => {}
                 Err(e) if e.kind() == io::ErrorKind::WouldBlock => {
-                    let ring = Rc::clone(&Shard::current().ring);
-                    ring.poll_once(self.fd, libc::POLLOUT).await?;
+                    Shard::current().reactor.poll_once(self.fd, libc::POLLOUT).await?;
                 }
                 Err(e) => return Err(e),
             }
         }
         Ok(())
-    }
-
-    fn send(&self, bufs: &[Bytes]) -> io::Result<usize> {
-        let mut iov = [libc::iovec { iov_base: std::ptr::null_mut(), iov_len: 0 }; BUFFERS_MAX];
-        let count = bufs.len().min(BUFFERS_MAX);
-        for (slot, buf) in iov.iter_mut().zip(bufs) {
-            *slot = libc::iovec { iov_base: buf.as_ptr().cast_mut().cast(), iov_len: buf.len() };
-        }
-        // SAFETY: an all-zero msghdr is valid.
-        let mut message: libc::msghdr = unsafe { std::mem::zeroed() };
-        message.msg_iov = iov.as_mut_ptr();
-        message.msg_iovlen = count;
-        // SAFETY: the vectors point to `bufs`, which outlive the call.
-        let n =
-            unsafe { libc::sendmsg(self.fd, &message, libc::MSG_DONTWAIT | libc::MSG_NOSIGNAL) };
-        if n < 0 { Err(io::Error::last_os_error()) } else { Ok(n as usize) }
-    }
-
-    pub fn shutdown(&self, how: Shutdown) -> io::Result<()> {
-        let how = match how {
-            Shutdown::Read => libc::SHUT_RD,
-            Shutdown::Write => libc::SHUT_WR,
-            Shutdown::Both => libc::SHUT_RDWR,
-        };
-        // SAFETY: plain system call on an open descriptor.
-        cvt(unsafe { libc::shutdown(self.fd, how) }).map(drop)
     }
 }
 
@@ -232,67 +140,8 @@ impl Drop for Armed {
         let Some(poller) = self.0.borrow_mut().take() else { return };
         Shard::with(|shard| {
             if let Some(shard) = shard {
-                shard.ring.unwatch(&poller);
+                shard.reactor.unwatch(&poller);
             }
         });
     }
-}
-
-pub async fn resolve(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
-    let host = host.to_owned();
-    super::blocking::look_up(move || {
-        use std::net::ToSocketAddrs;
-        Ok((host.as_str(), port).to_socket_addrs()?.collect())
-    })
-    .await?
-}
-
-fn open_socket(addr: SocketAddr) -> io::Result<OwnedFd> {
-    let domain = if addr.is_ipv6() { libc::AF_INET6 } else { libc::AF_INET };
-    let kind = libc::SOCK_STREAM | libc::SOCK_NONBLOCK | libc::SOCK_CLOEXEC;
-    // SAFETY: plain system call.
-    let fd = cvt(unsafe { libc::socket(domain, kind, 0) })?;
-    // SAFETY: just opened, owned by nobody else.
-    Ok(unsafe { OwnedFd::from_raw_fd(fd) })
-}
-
-fn set_option(fd: RawFd, level: i32, name: i32, value: i32) -> io::Result<()> {
-    let len = size_of_val(&value) as libc::socklen_t;
-    // SAFETY: `value` is valid for reading `len` bytes.
-    cvt(unsafe { libc::setsockopt(fd, level, name, (&raw const value).cast(), len) }).map(drop)
-}
-
-fn cvt(result: i32) -> io::Result<i32> {
-    if result < 0 { Err(io::Error::last_os_error()) } else { Ok(result) }
-}
-
-fn to_sockaddr(addr: SocketAddr) -> (libc::sockaddr_storage, libc::socklen_t) {
-    // SAFETY: an all-zero sockaddr_storage is valid.
-    let mut storage: libc::sockaddr_storage = unsafe { std::mem::zeroed() };
-    let len = match addr {
-        SocketAddr::V4(v4) => {
-            let sin = libc::sockaddr_in {
-                sin_family: libc::AF_INET as u16,
-                sin_port: v4.port().to_be(),
-                sin_addr: libc::in_addr { s_addr: u32::from_ne_bytes(v4.ip().octets()) },
-                sin_zero: [0; 8],
-            };
-            // SAFETY: sockaddr_storage is large and aligned enough for every address family.
-            unsafe { (&raw mut storage).cast::<libc::sockaddr_in>().write(sin) };
-            size_of::<libc::sockaddr_in>()
-        }
-        SocketAddr::V6(v6) => {
-            let sin6 = libc::sockaddr_in6 {
-                sin6_family: libc::AF_INET6 as u16,
-                sin6_port: v6.port().to_be(),
-                sin6_flowinfo: v6.flowinfo(),
-                sin6_addr: libc::in6_addr { s6_addr: v6.ip().octets() },
-                sin6_scope_id: v6.scope_id(),
-            };
-            // SAFETY: see above.
-            unsafe { (&raw mut storage).cast::<libc::sockaddr_in6>().write(sin6) };
-            size_of::<libc::sockaddr_in6>()
-        }
-    };
-    (storage, len as libc::socklen_t)
 }

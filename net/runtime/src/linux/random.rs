@@ -25,9 +25,13 @@ pub fn next_u64() -> u64 {
 fn seed() -> [u64; 4] {
     let mut seed = [0u64; 4];
     let len = size_of_val(&seed);
-    // SAFETY: `seed` is valid for writing `len` bytes. Requests of up to 256 bytes are answered
-    // whole once the kernel's generator is up.
-    let got = unsafe { libc::getrandom(seed.as_mut_ptr().cast(), len, 0) };
-    assert_eq!(got, len as isize, "the kernel gave no randomness");
-    seed
+    loop {
+        // SAFETY: `seed` is valid for writing `len` bytes. Requests of up to 256 bytes are answered
+        // whole once the kernel's generator is up; until then a signal can interrupt the wait.
+        if unsafe { libc::getrandom(seed.as_mut_ptr().cast(), len, 0) } == len as isize {
+            return seed;
+        }
+        let error = std::io::Error::last_os_error();
+        assert_eq!(error.kind(), std::io::ErrorKind::Interrupted, "getrandom failed: {error}");
+    }
 }

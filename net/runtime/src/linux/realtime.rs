@@ -144,7 +144,7 @@ const LOWEST: u8 = 1;
 /// `StartError::Realtime`: it does not grant the one that was required.
 pub(super) fn granted(wanted: shards::Realtime) -> Result<u8, StartError> {
     let ask = |priority| {
-        let asked = std::thread::spawn(move || set_class(priority)).join();
+        let asked = std::thread::Builder::new().spawn(move || set_class(priority))?.join();
         asked.expect("it cannot panic").map(|()| priority)
     };
     match wanted {

@@ -14,39 +14,31 @@ use std::io;
 use std::os::fd::{AsFd, AsRawFd, FromRawFd, OwnedFd, RawFd};
 use std::pin::Pin;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
+use std::time::Duration;
 
 use bytes::Bytes;
 use io_uring::{IoUring, opcode, squeue, types};
 
 use super::readiness::readable;
+use super::syscalls::{BUFFERS_MAX, advance, iovec};
+#[cfg(not(feature = "glommio"))]
+use super::watch::Watch;
 use crate::fs::AlignedBuf;
 
 /// Submission entries; each operation is submitted at once, so the queue is nearly always empty.
 const SUBMISSIONS: u32 = 64;
 /// Completions that fit before the kernel buffers them itself.
 const COMPLETIONS: u32 = 512;
-/// The most buffers in one vectored write (the kernel's UIO_MAXIOV).
-const BUFFERS_MAX: usize = 1024;
+/// Pause before entering the kernel again after it had no memory for a request.
+const SHORTAGE_PAUSE: Duration = Duration::from_millis(1);
 
 pub(super) struct Ring {
     uring: RefCell<IoUring>,
     eventfd: Option<OwnedFd>,
     slots: RefCell<Slots>,
     in_flight: Cell<usize>,
-}
-
-/// What a repeated poll of a descriptor has seen; the executor's own sockets wait on these.
-#[cfg(not(feature = "glommio"))]
-#[derive(Default)]
-pub(super) struct Watch {
-    /// Readable since the last look.
-    pub ready: Cell<bool>,
-    /// The peer has ended or an error is waiting: always worth a look.
-    pub hung_up: Cell<bool>,
-    /// The kernel has stopped polling; whoever waits must ask again.
-    pub ended: Cell<bool>,
-    pub waker: RefCell<Option<Waker>>,
 }
 
 #[derive(Default)]
@@ -97,20 +89,20 @@ enum Slot {
 /// through the addresses it was given.
 pub(super) enum Kept {
     Write {
-        _file: Rc<OwnedFd>,
+        _file: Arc<OwnedFd>,
         _bufs: Vec<Bytes>,
         _iov: Box<[libc::iovec]>,
     },
     Read {
-        _file: Rc<OwnedFd>,
+        _file: Arc<OwnedFd>,
         into: Vec<u8>,
     },
     Aligned {
-        _file: Rc<OwnedFd>,
+        _file: Arc<OwnedFd>,
         buf: AlignedBuf,
     },
     File {
-        _file: Rc<OwnedFd>,
+        _file: Arc<OwnedFd>,
     },
     #[cfg(not(feature = "glommio"))]
     Nothing,
@@ -172,7 +164,7 @@ impl Ring {
     /// Writes all of `bufs` from `pos`; `flags` such as `RWF_DSYNC` hold for each part.
     pub async fn write(
         self: &Rc<Self>,
-        file: &Rc<OwnedFd>,
+        file: &Arc<OwnedFd>,
         mut pos: u64,
         mut bufs: Vec<Bytes>,
         flags: i32,
@@ -186,7 +178,7 @@ impl Ring {
                     .offset(pos)
                     .rw_flags(flags)
                     .build();
-            let kept = Kept::Write { _file: Rc::clone(file), _bufs: parts, _iov: iov };
+            let kept = Kept::Write { _file: Arc::clone(file), _bufs: parts, _iov: iov };
             // SAFETY: the vector and what it points to are kept; `Bytes` do not move theirs.
             let (result, kept) = unsafe { self.start(entry, kept) }.await;
             drop(kept);
@@ -205,7 +197,7 @@ impl Ring {
     /// One read of up to `len` bytes after the content of `into`; 0 at the end of the file.
     pub async fn read(
         self: &Rc<Self>,
-        file: &Rc<OwnedFd>,
+        file: &Arc<OwnedFd>,
         pos: u64,
         mut into: Vec<u8>,
         len: usize,
@@ -216,7 +208,7 @@ impl Ring {
             opcode::Read::new(types::Fd(file.as_raw_fd()), at, clamp(len)).offset(pos).build();
         // SAFETY: `at` has room for `len` bytes on the heap, kept with `into`.
         let (result, kept) =
-            unsafe { self.start(entry, Kept::Read { _file: Rc::clone(file), into }) }.await;
+            unsafe { self.start(entry, Kept::Read { _file: Arc::clone(file), into }) }.await;
         let Kept::Read { mut into, .. } = kept else { unreachable!("kept as a read") };
         let result = check(result);
         if let Ok(n) = result {
@@ -229,7 +221,7 @@ impl Ring {
     /// One read of up to `len` bytes to offset `filled` of `into`, all aligned.
     pub async fn read_aligned(
         self: &Rc<Self>,
-        file: &Rc<OwnedFd>,
+        file: &Arc<OwnedFd>,
         pos: u64,
         mut into: AlignedBuf,
         len: usize,
@@ -242,7 +234,8 @@ impl Ring {
             opcode::Read::new(types::Fd(file.as_raw_fd()), at, clamp(len)).offset(pos).build();
         // SAFETY: `at` has room for `len` bytes on the heap, kept with `into`.
         let (result, kept) =
-            unsafe { self.start(entry, Kept::Aligned { _file: Rc::clone(file), buf: into }) }.await;
+            unsafe { self.start(entry, Kept::Aligned { _file: Arc::clone(file), buf: into }) }
+                .await;
         let Kept::Aligned { buf: mut into, .. } = kept else { unreachable!("kept as such") };
         let result = check(result);
         if let Ok(n) = result {
@@ -255,7 +248,7 @@ impl Ring {
     /// Writes all of `from`, aligned, from `pos`; it comes back, for the next one.
     pub async fn write_aligned(
         self: &Rc<Self>,
-        file: &Rc<OwnedFd>,
+        file: &Arc<OwnedFd>,
         pos: u64,
         mut from: AlignedBuf,
     ) -> (io::Result<()>, AlignedBuf) {
@@ -266,7 +259,7 @@ impl Ring {
                 opcode::Write::new(types::Fd(file.as_raw_fd()), at, clamp(from.len() - written))
                     .offset(pos + written as u64)
                     .build();
-            let kept = Kept::Aligned { _file: Rc::clone(file), buf: from };
+            let kept = Kept::Aligned { _file: Arc::clone(file), buf: from };
             // SAFETY: what lies behind `at` is on the heap, kept with `from` and not written to meanwhile.
             let (result, kept) = unsafe { self.start(entry, kept) }.await;
             let Kept::Aligned { buf, .. } = kept else { unreachable!("kept as such") };
@@ -282,12 +275,12 @@ impl Ring {
     }
 
     /// `fdatasync`.
-    pub async fn sync_data(self: &Rc<Self>, file: &Rc<OwnedFd>) -> io::Result<()> {
+    pub async fn sync_data(self: &Rc<Self>, file: &Arc<OwnedFd>) -> io::Result<()> {
         let entry = opcode::Fsync::new(types::Fd(file.as_raw_fd()))
             .flags(types::FsyncFlags::DATASYNC)
             .build();
         // SAFETY: points to no memory; the descriptor is kept open.
-        let operation = unsafe { self.start(entry, Kept::File { _file: Rc::clone(file) }) };
+        let operation = unsafe { self.start(entry, Kept::File { _file: Arc::clone(file) }) };
         check(operation.await.0).map(drop)
     }
 
@@ -332,13 +325,10 @@ impl Ring {
             let submitted = self.uring.borrow().submit();
             match submitted {
                 Ok(_) => return,
-                Err(e) if e.raw_os_error() == Some(libc::EINTR) => {}
-                // The completion queue is full: make room, then the kernel takes more.
-                Err(e) if matches!(e.raw_os_error(), Some(libc::EBUSY | libc::EAGAIN)) => {
-                    self.collect();
-                }
-                Err(e) => panic!("io_uring_enter failed: {e}"),
+                Err(e) => ride_out(&e),
             }
+            // If the completion queue is full, the kernel takes more once there is room.
+            self.collect();
         }
     }
 
@@ -380,8 +370,7 @@ impl Ring {
         loop {
             if readable(eventfd.as_fd()).await.is_err() {
                 // No descriptor is free for the moment; the count of the eventfd is kept.
-                crate::time::sleep(std::time::Duration::from_millis(1)).await;
-                continue;
+                crate::time::sleep(SHORTAGE_PAUSE).await;
             }
             let mut count = [0u8; 8];
             // SAFETY: `count` is valid for writing eight bytes. An empty eventfd says EAGAIN.
@@ -395,10 +384,8 @@ impl Ring {
         self.submit();
         while self.in_flight.get() > 0 {
             let waited = self.uring.borrow().submit_and_wait(1);
-            if let Err(e) = waited
-                && e.raw_os_error() != Some(libc::EINTR)
-            {
-                return;
+            if let Err(e) = waited {
+                ride_out(&e);
             }
             self.collect();
         }
@@ -408,8 +395,6 @@ impl Ring {
 #[cfg(not(feature = "glommio"))]
 #[path = "ring_polls.rs"]
 mod polls;
-#[cfg(not(feature = "glommio"))]
-pub(super) use polls::Poller;
 
 impl Drop for Ring {
     fn drop(&mut self) {
@@ -467,8 +452,17 @@ impl Drop for Operation {
     }
 }
 
-fn iovec(buf: &Bytes) -> libc::iovec {
-    libc::iovec { iov_base: buf.as_ptr().cast_mut().cast(), iov_len: buf.len() }
+/// Returns when it is worth entering the kernel again after `error`.
+///
+/// # Panics
+/// If the ring is unusable.
+fn ride_out(error: &io::Error) {
+    match error.raw_os_error() {
+        Some(libc::ETIME | libc::EINTR | libc::EBUSY) => {}
+        // The entries stay queued. Without the pause a real-time shard would starve memory reclaim.
+        Some(libc::EAGAIN | libc::ENOMEM) => std::thread::sleep(SHORTAGE_PAUSE),
+        _ => panic!("io_uring_enter failed: {error}"),
+    }
 }
 
 /// The kernel transfers at most 2 GiB at a time.
@@ -483,18 +477,4 @@ fn check(result: i32) -> io::Result<usize> {
 /// Whether nothing has happened and the same request may be made again.
 pub(super) fn is_transient(e: &io::Error) -> bool {
     matches!(e.raw_os_error(), Some(libc::EINTR | libc::EAGAIN))
-}
-
-/// Removes the first `written` bytes.
-pub(super) fn advance(bufs: &mut Vec<Bytes>, mut written: usize) {
-    let mut whole = 0;
-    for buf in bufs.iter_mut() {
-        if written < buf.len() {
-            bytes::Buf::advance(buf, written);
-            break;
-        }
-        written -= buf.len();
-        whole += 1;
-    }
-    bufs.drain(..whole);
 }

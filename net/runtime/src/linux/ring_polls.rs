@@ -18,21 +18,29 @@ pub(super) const UNOBSERVED: u64 = u64::MAX;
 const READABLE: u32 = (libc::POLLIN | libc::POLLRDHUP) as u32;
 const HUNG_UP: i32 = (libc::POLLRDHUP | libc::POLLHUP | libc::POLLERR) as i32;
 
+fn build(completions: u32) -> io::Result<IoUring> {
+    let deferring = IoUring::builder()
+        .setup_cqsize(completions)
+        .setup_single_issuer()
+        .setup_defer_taskrun()
+        .setup_taskrun_flag()
+        .build(SUBMISSIONS);
+    match deferring {
+        // Kernels before 6.1 do not defer completions.
+        Err(e) if e.raw_os_error() == Some(libc::EINVAL) => {
+            IoUring::builder().setup_cqsize(completions).build(SUBMISSIONS)
+        }
+        built => built,
+    }
+}
+
 impl Ring {
     /// A ring that its executor waits on.
     pub fn for_executor() -> io::Result<Ring> {
-        let uring = match IoUring::builder()
-            .setup_cqsize(COMPLETIONS * 8)
-            .setup_single_issuer()
-            .setup_defer_taskrun()
-            .setup_taskrun_flag()
-            .build(SUBMISSIONS)
-        {
-            // Kernels before 6.1 do not defer completions.
-            Err(e) if e.raw_os_error() == Some(libc::EINVAL) => {
-                IoUring::builder().setup_cqsize(COMPLETIONS * 8).build(SUBMISSIONS)?
-            }
-            made => made?,
+        let uring = match build(COMPLETIONS * 8) {
+            // Some kernels count rings as locked memory. A small queue only overflows sooner.
+            Err(e) if e.raw_os_error() == Some(libc::ENOMEM) => build(COMPLETIONS)?,
+            built => built?,
         };
         Ok(Ring {
             uring: RefCell::new(uring),
@@ -73,29 +81,26 @@ impl Ring {
             }
         };
         if let Err(e) = turned {
-            match e.raw_os_error() {
-                Some(libc::ETIME | libc::EINTR | libc::EBUSY | libc::EAGAIN) => {}
-                _ => panic!("io_uring_enter failed: {e}"),
-            }
+            super::ride_out(&e);
         }
         drop(uring);
         self.collect();
     }
 
-    /// Polls a descriptor for readability until told to stop.
-    pub fn watch(&self, fd: RawFd) -> Poller {
+    /// Polls a descriptor for readability until [`Ring::unwatch`]; returns the watch and its slot.
+    pub fn watch(&self, fd: RawFd) -> (Rc<Watch>, usize) {
         let watch = Rc::new(Watch::default());
         let entry = opcode::PollAdd::new(types::Fd(fd), READABLE).multi(true).build();
         let slot = self.slots.borrow_mut().insert(Slot::Watched(Rc::clone(&watch)));
         // SAFETY: points to no memory. The kernel holds the file while it polls.
         unsafe { self.push(&entry.user_data(slot as u64)) };
-        Poller { watch, slot }
+        (watch, slot)
     }
 
     /// Ends a watch. The kernel lets the file go when it has seen this.
-    pub fn unwatch(&self, poller: &Poller) {
-        if !poller.watch.ended.get() {
-            self.stop_watch(Rc::clone(&poller.watch), poller.slot);
+    pub fn unwatch(&self, watch: &Rc<Watch>, slot: usize) {
+        if !watch.ended.get() {
+            self.stop_watch(Rc::clone(watch), slot);
         }
     }
 
@@ -151,25 +156,12 @@ impl Ring {
             watch.ended.set(true);
         }
         drop(slots);
-        watch.ready.set(true);
-        if entry.result() < 0 || entry.result() & HUNG_UP != 0 {
-            watch.hung_up.set(true);
-        }
-        let waker = watch.waker.borrow_mut().take();
-        if let Some(waker) = waker {
-            waker.wake();
-        }
+        watch.notify(entry.result() < 0 || entry.result() & HUNG_UP != 0);
         true
     }
 }
 
 const ENTER_GETEVENTS: u32 = 1;
-
-/// A watch and where it is kept.
-pub(in super::super) struct Poller {
-    pub watch: Rc<Watch>,
-    slot: usize,
-}
 
 /// A poll that is taken back when nobody waits for it any more.
 struct PollOnce(Operation);

@@ -1,22 +1,22 @@
 //! What belongs to the shard that runs on this thread, found through a thread-local.
 
-use std::cell::{OnceCell, RefCell};
+use std::cell::RefCell;
 use std::io;
 use std::rc::Rc;
 
-use super::blocking::HelperThread;
+use super::blocking::Threads;
 use super::commit_thread::CommitThread;
 use super::cpu_latency::SyncedWrites;
 use super::executor::Executor;
-use super::ring::Ring;
+use super::file_io::FileIo;
+use super::reactor::Reactor;
 
 pub(super) struct Shard {
-    pub ring: Rc<Ring>,
+    pub reactor: Reactor,
+    pub files: FileIo,
     pub executor: Executor,
+    pub threads: Threads,
     pub writes: SyncedWrites,
-    commit_thread: OnceCell<CommitThread>,
-    helper: OnceCell<HelperThread>,
-    resolver: OnceCell<HelperThread>,
 }
 
 thread_local! {
@@ -24,15 +24,14 @@ thread_local! {
 }
 
 impl Shard {
-    pub fn new(ring: Rc<Ring>, executor: Executor, writes: SyncedWrites) -> Rc<Shard> {
-        Rc::new(Shard {
-            ring,
-            executor,
-            writes,
-            commit_thread: OnceCell::new(),
-            helper: OnceCell::new(),
-            resolver: OnceCell::new(),
-        })
+    /// Starts the threads that the shard cannot work without.
+    pub fn new(
+        reactor: Reactor,
+        executor: Executor,
+        writes: SyncedWrites,
+    ) -> io::Result<Rc<Shard>> {
+        let (files, threads) = (FileIo::start(reactor.ring())?, Threads::start()?);
+        Ok(Rc::new(Shard { reactor, files, executor, threads, writes }))
     }
 
     /// Makes this the shard of this thread.
@@ -66,39 +65,14 @@ impl Shard {
         CURRENT.with_borrow(|current| f(current.as_ref()))
     }
 
-    /// The commit thread of this shard, started on first use, and in its class.
-    pub fn commit_thread(&self) -> io::Result<&CommitThread> {
-        if self.commit_thread.get().is_none() {
-            let _ = self.commit_thread.set(CommitThread::start()?);
-        }
-        let thread = self.commit_thread.get().expect("set just now");
-        thread.set_priority(self.executor.realtime_priority());
-        Ok(thread)
+    /// The commit thread of this shard, in the shard's scheduling class.
+    pub fn commit_thread(&self) -> &CommitThread {
+        self.threads.commit.set_priority(self.executor.realtime_priority());
+        &self.threads.commit
     }
 
     /// Whether the running task is the only one with something to do.
     pub fn has_nothing_else(&self) -> bool {
-        self.executor.has_nothing_else(&self.ring)
-    }
-
-    /// Whether a thread of this shard, which may share its CPU, is writing the WAL.
-    pub fn is_committing(&self) -> bool {
-        self.commit_thread.get().is_some_and(CommitThread::is_busy)
-    }
-
-    /// The helper thread of this shard, started on first use.
-    ///
-    /// # Panics
-    /// If the host refuses a thread.
-    pub fn helper(&self) -> &HelperThread {
-        self.helper.get_or_init(|| HelperThread::start("helper").expect("the host grants a thread"))
-    }
-
-    /// The thread of this shard that looks names up, started on first use.
-    pub fn resolver(&self) -> io::Result<&HelperThread> {
-        if self.resolver.get().is_none() {
-            let _ = self.resolver.set(HelperThread::start("resolver")?);
-        }
-        Ok(self.resolver.get().expect("set just now"))
+        self.executor.has_nothing_else(&self.reactor)
     }
 }

@@ -1,32 +1,57 @@
-//! SIGTERM and SIGINT through socket pairs that a signal handler writes to.
+//! Stop signals: a handler records which one arrived and writes to a socket pair.
 
-use std::future::poll_fn;
 use std::io;
 use std::os::fd::AsFd;
 use std::os::unix::net::UnixStream;
-use std::pin::pin;
-use std::task::Poll;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use super::readiness::readable;
 use crate::signal::StopSignal;
 
+const SIGNALS: [(i32, StopSignal); 3] = [
+    (libc::SIGTERM, StopSignal::Terminate),
+    (libc::SIGINT, StopSignal::Interrupt),
+    (libc::SIGHUP, StopSignal::Hangup),
+];
+/// How often the flag is checked while the socket cannot be polled.
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+
 pub fn stop_requested() -> impl Future<Output = io::Result<StopSignal>> {
-    let terminate = arrival(signal_hook::consts::SIGTERM);
-    let interrupt = arrival(signal_hook::consts::SIGINT);
+    let arrived = Arc::new(AtomicUsize::new(SIGNALS.len()));
+    let socket = register(&arrived);
     async move {
-        let (mut terminate, mut interrupt) = (pin!(terminate?), pin!(interrupt?));
-        poll_fn(|cx| {
-            if terminate.as_mut().poll(cx).is_ready() {
-                return Poll::Ready(Ok(StopSignal::Terminate));
+        let socket = socket?;
+        loop {
+            if let Some((_, signal)) = SIGNALS.get(arrived.load(Ordering::SeqCst)) {
+                return Ok(*signal);
             }
-            interrupt.as_mut().poll(cx).map(|_| Ok(StopSignal::Interrupt))
-        })
-        .await
+            // A poll that fails for lack of memory or descriptors is not a request to stop.
+            if readable(socket.as_fd()).await.is_err() {
+                crate::time::sleep(RETRY_INTERVAL).await;
+            }
+        }
     }
 }
 
-fn arrival(signal: i32) -> io::Result<impl Future<Output = io::Result<()>>> {
+/// A signal stores its index in `arrived` and then makes the returned socket readable.
+fn register(arrived: &Arc<AtomicUsize>) -> io::Result<UnixStream> {
     let (ours, handlers) = UnixStream::pair()?;
-    signal_hook::low_level::pipe::register(signal, handlers)?;
-    Ok(async move { readable(ours.as_fd()).await })
+    for (index, (number, signal)) in SIGNALS.into_iter().enumerate() {
+        if signal != StopSignal::Hangup || !ignores_hangup() {
+            signal_hook::flag::register_usize(number, Arc::clone(arrived), index)?;
+            signal_hook::low_level::pipe::register(number, handlers.try_clone()?)?;
+        }
+    }
+    Ok(ours)
+}
+
+pub fn ignores_hangup() -> bool {
+    // SAFETY: an all-zero sigaction is valid, and without a new action the call only reads.
+    unsafe {
+        let mut current: libc::sigaction = std::mem::zeroed();
+        libc::sigaction(libc::SIGHUP, std::ptr::null(), &mut current) == 0
+            && current.sa_sigaction == libc::SIG_IGN
+    }
 }

@@ -1,18 +1,18 @@
-//! Starting executors: all of a node's shards, or one for a test.
+//! Starts the built-in executor, on io_uring where the host allows it and on epoll elsewhere.
 
 use std::cell::RefCell;
 use std::future::Future;
 use std::rc::Rc;
-use std::sync::mpsc;
 
-use super::cpu_latency::{Bound, SyncedWrites};
+use super::epoll::Epoll;
 use super::executor::Executor;
-use super::limits;
-use super::mailbox::Mailbox;
-use super::realtime;
+pub use super::launch::fail_stop;
+use super::launch::{Prepared, Setup, launch, refused, requested_backend};
+use super::reactor::Reactor;
 use super::ring::Ring;
 use super::shard::Shard;
-use crate::shards::{self, Context, Options, ShardId, StartError};
+use super::{io_uring_probe, limits, realtime};
+use crate::shards::{Context, IoBackend, Options, StartError};
 
 pub fn run<M, F, Fut>(opts: Options, main: F) -> Result<(), StartError>
 where
@@ -20,85 +20,83 @@ where
     F: Fn(Context<M>) -> Fut + Clone + Send + 'static,
     Fut: Future<Output = ()> + 'static,
 {
-    limits::check(opts.count, opts.descriptors_min)?;
+    limits::prepare(opts.descriptors_min)?;
     let priority = realtime::granted(opts.realtime)?;
-    let mut cpu_latency = Bound::new(&opts)?;
-    let cpus = placements(&opts);
-    let (report, reports) = mpsc::channel();
-    let mut threads = Vec::with_capacity(opts.count);
-    for (index, mailbox) in Mailbox::mesh(opts.count).into_iter().enumerate() {
-        let id = ShardId(index as u16);
-        let (go, wait) = mpsc::channel::<()>();
-        let (opts, main, cpu, report) = (opts.clone(), main.clone(), cpus[index], report.clone());
-        let writes = cpu_latency.writes_of(index);
-        let thread = std::thread::Builder::new()
-            .name(format!("{}-{index}", opts.name))
-            .spawn(move || {
-                let _abort = AbortOnPanic;
-                let shard = match make_shard(&opts, cpu, priority, writes) {
-                    Ok(made) => made,
-                    Err(reason) => {
-                        let _ = report.send(Err(StartError::Shard { shard: id.0, reason }));
-                        return;
-                    }
-                };
-                let _ = report.send(Ok(()));
-                // An error means that another shard failed and nobody starts.
-                if wait.recv().is_ok() {
-                    let context =
-                        Context { id, count: opts.count, mailbox: shards::Mailbox(mailbox) };
-                    run_shard(&shard, async move { main(context).await });
-                }
-            })
-            .map_err(|e| StartError::Shard { shard: id.0, reason: e.to_string() })?;
-        threads.push((thread, go));
-    }
-    drop(report);
-    for _ in 0..opts.count {
-        reports.recv().expect("every thread reports")?;
-    }
-    for (_, go) in &threads {
-        let _ = go.send(());
-    }
-    cpu_latency.follow_until_ended(&reports);
-    for (thread, _) in threads {
-        thread.join().expect("a panic on a shard has ended the process");
-    }
-    Ok(())
+    with_fallback(&opts, |backend| {
+        let prepare = move |opts: &Options, setup| prepare(opts, setup, backend, priority);
+        let on_start = || tracing::info!(shards = opts.count, "I/O backend: {backend}");
+        launch(&opts, prepare, on_start, main.clone())
+    })
 }
 
 pub fn block_on<T: 'static>(f: impl Future<Output = T> + 'static) -> T {
     let opts = Options::default();
-    if let Err(e) = limits::check(1, 0) {
-        panic!("{e}");
-    }
-    let shard =
-        make_shard(&opts, None, 0, SyncedWrites::default()).expect("the host grants one executor");
-    run_shard(&shard, f)
-}
-
-/// The exit code of a fail-stop, EX_IOERR of sysexits.h.
-const EXIT_FAIL_STOP: i32 = 74;
-
-pub fn fail_stop(reason: &str) -> ! {
-    eprintln!("fatal: {reason}");
-    std::process::exit(EXIT_FAIL_STOP)
-}
-
-fn run_shard<T: 'static>(shard: &Rc<Shard>, f: impl Future<Output = T> + 'static) -> T {
-    shard.enter();
-    // Leaves also when a task panics; then its tasks are dropped with the shard.
-    let leave = Leave(shard);
-    let output = Rc::new(RefCell::new(None));
-    let slot = Rc::clone(&output);
-    let main = crate::task::spawn(crate::task::Class::Latency, async move {
-        *slot.borrow_mut() = Some(f.await);
+    let shard = limits::prepare(0).and_then(|()| {
+        with_fallback(&opts, |backend| prepare(&opts, Setup::default(), backend, 0))
     });
-    shard.executor.run(&shard.ring, || output.borrow().is_some());
-    drop(main);
-    drop(leave);
-    let output = output.borrow_mut().take();
-    output.expect("run until it was there")
+    shard.unwrap_or_else(|error| panic!("{error}")).run(f)
+}
+
+/// Calls `start` with the backend to use, and again with epoll if io_uring was only preferred and
+/// turns out to be unavailable. The probe alone cannot tell: each shard's ring counts against the
+/// user's limit of locked memory.
+fn with_fallback<T>(
+    opts: &Options,
+    start: impl Fn(IoBackend) -> Result<T, StartError>,
+) -> Result<T, StartError> {
+    let requested = requested_backend(opts)?;
+    if requested == IoBackend::Epoll {
+        return start(IoBackend::Epoll);
+    }
+    let probed = io_uring_probe::probe().map_err(StartError::IoUring);
+    match probed.and_then(|()| start(IoBackend::IoUring)) {
+        Err(StartError::IoUring(reason)) if requested == IoBackend::Auto => {
+            tracing::warn!(
+                "using epoll and I/O threads, which give the same guarantees with more system \
+                 calls, because {reason}, or set millrace.io.backend=epoll to silence this warning"
+            );
+            start(IoBackend::Epoll)
+        }
+        started => started,
+    }
+}
+
+fn prepare(
+    opts: &Options,
+    setup: Setup,
+    backend: IoBackend,
+    priority: u8,
+) -> Result<Rc<Shard>, StartError> {
+    let id = setup.id;
+    // The CPU set may have changed since it was read.
+    if let Some(cpu) = setup.cpu
+        && let Err(error) = limits::pin(cpu)
+    {
+        tracing::warn!(%error, "failed to pin shard {id} to CPU {cpu}; it runs unpinned");
+    }
+    let reactor = match backend {
+        IoBackend::Epoll => Reactor::Epoll(Epoll::new().map_err(|e| refused(id, e))?),
+        _ => Reactor::IoUring(Rc::new(Ring::for_executor().map_err(io_uring_probe::explain)?)),
+    };
+    let executor = Executor::new(opts, priority, &reactor).map_err(|e| refused(id, e))?;
+    Shard::new(reactor, executor, setup.writes).map_err(|e| refused(id, e))
+}
+
+impl Prepared for Rc<Shard> {
+    fn run<T: 'static>(self, main: impl Future<Output = T> + 'static) -> T {
+        self.enter();
+        // Also leaves when a task panics; the tasks are then dropped with the shard.
+        let leave = Leave(&self);
+        let output = Rc::new(RefCell::new(None));
+        let slot = Rc::clone(&output);
+        let main = crate::task::spawn(crate::task::Class::Latency, async move {
+            *slot.borrow_mut() = Some(main.await);
+        });
+        self.executor.run(&self.reactor, || output.borrow().is_some());
+        drop(main);
+        drop(leave);
+        output.take().expect("the executor ran until it was set")
+    }
 }
 
 struct Leave<'a>(&'a Rc<Shard>);
@@ -106,41 +104,8 @@ struct Leave<'a>(&'a Rc<Shard>);
 impl Drop for Leave<'_> {
     fn drop(&mut self) {
         self.0.executor.clear();
-        self.0.ring.drain();
+        self.0.files.drain();
+        self.0.threads.drain();
         Shard::leave();
-    }
-}
-
-fn make_shard(
-    opts: &Options,
-    cpu: Option<usize>,
-    priority: u8,
-    writes: SyncedWrites,
-) -> Result<Rc<Shard>, String> {
-    if let Some(cpu) = cpu {
-        limits::pin(cpu).map_err(|e| e.to_string())?;
-    }
-    let executor = Executor::new(opts, priority).map_err(|e| e.to_string())?;
-    let ring = Ring::for_executor().map_err(|e| e.to_string())?;
-    Ok(Shard::new(Rc::new(ring), executor, writes))
-}
-
-/// A CPU per shard, or none for all of them.
-fn placements(opts: &Options) -> Vec<Option<usize>> {
-    let cpus = if opts.pin { limits::allowed_cpus().unwrap_or_default() } else { Vec::new() };
-    if cpus.len() < opts.count {
-        return vec![None; opts.count];
-    }
-    cpus.into_iter().take(opts.count).map(Some).collect()
-}
-
-/// Ends the process when a shard's thread unwinds: its state is gone and its peers wait for it.
-struct AbortOnPanic;
-
-impl Drop for AbortOnPanic {
-    fn drop(&mut self) {
-        if std::thread::panicking() {
-            std::process::abort();
-        }
     }
 }

@@ -1,0 +1,127 @@
+//! Starts one thread per shard, for either executor.
+//!
+//! Every shard is set up before the first `main` runs, so a start happens wholly or not at all.
+
+use std::future::Future;
+use std::io::Write;
+use std::sync::mpsc;
+
+use super::cpu_latency::{Bound, SyncedWrites};
+use super::limits;
+use super::mailbox::Mailbox;
+use crate::shards::{self, Context, IoBackend, Options, ShardId, StartError};
+
+/// Overrides `IoBackend::Auto`, so that one test suite runs on each backend, child processes too.
+const TEST_BACKEND: &str = "MILLRACE_TEST_IO_BACKEND";
+/// The exit code of a fail-stop, EX_IOERR of sysexits.h.
+const EXIT_FAIL_STOP: i32 = 74;
+
+/// A shard that is set up on the current thread.
+pub(super) trait Prepared {
+    /// Runs `main` to its end, then drops all other tasks and waits for pending file operations.
+    fn run<T: 'static>(self, main: impl Future<Output = T> + 'static) -> T;
+}
+
+/// What a shard's thread is given to set itself up.
+#[derive(Default)]
+pub(super) struct Setup {
+    pub id: u16,
+    /// The CPU to pin the shard to.
+    pub cpu: Option<usize>,
+    pub writes: SyncedWrites,
+}
+
+/// Blocks until `main` has returned on every shard. After an error it has not run on any.
+/// `on_start` is called when all shards are set up.
+pub(super) fn launch<M, F, Fut, P: Prepared>(
+    opts: &Options,
+    prepare: impl Fn(&Options, Setup) -> Result<P, StartError> + Clone + Send + 'static,
+    on_start: impl FnOnce(),
+    main: F,
+) -> Result<(), StartError>
+where
+    M: Send + 'static,
+    F: Fn(Context<M>) -> Fut + Clone + Send + 'static,
+    Fut: Future<Output = ()> + 'static,
+{
+    let mut cpu_latency = Bound::new(opts)?;
+    let cpus = opts.pin.cpus(opts.count, &limits::allowed_cpus().unwrap_or_default());
+    let (report, reports) = mpsc::channel();
+    let (mut threads, mut signals) = (Vec::new(), Vec::new());
+    let mut started = Ok(());
+    for (index, mailbox) in Mailbox::mesh(opts.count).into_iter().enumerate() {
+        let id = index as u16;
+        let setup =
+            Setup { id, cpu: cpus.get(index).copied(), writes: cpu_latency.writes_of(index) };
+        let (go, wait) = mpsc::channel::<()>();
+        let builder = std::thread::Builder::new().name(format!("{}-{index}", opts.name));
+        let (opts, prepare) = (opts.clone(), prepare.clone());
+        let (main, report) = (main.clone(), report.clone());
+        let spawned = builder.spawn(move || {
+            let _abort = AbortOnPanic;
+            let shard = match prepare(&opts, setup) {
+                Ok(shard) => shard,
+                Err(error) => return drop(report.send(Err(error))),
+            };
+            let _ = report.send(Ok(()));
+            // An error means that another shard failed.
+            if wait.recv().is_ok() {
+                let mailbox = shards::Mailbox(mailbox);
+                let context = Context { id: ShardId(id), count: opts.count, mailbox };
+                shard.run(async move { main(context).await });
+            }
+        });
+        started = spawned.map(|thread| threads.push(thread)).map_err(|e| refused(id, e));
+        if started.is_err() {
+            break;
+        }
+        signals.push(go);
+    }
+    drop(report);
+    let started = started.and_then(|()| reports.iter().take(opts.count).collect());
+    if started.is_ok() {
+        on_start();
+        signals.iter().for_each(|go| go.send(()).expect("the shard waits for it"));
+        cpu_latency.follow_until_ended(&reports);
+    }
+    drop(signals);
+    for thread in threads {
+        thread.join().expect("a panic on a shard has ended the process");
+    }
+    started
+}
+
+/// The operating system refused a shard a thread, a descriptor or memory.
+pub(super) fn refused(shard: u16, error: impl ToString) -> StartError {
+    StartError::Shard { shard, reason: error.to_string() }
+}
+
+/// The configured backend, or for `Auto` the one that the environment names.
+pub(super) fn requested_backend(opts: &Options) -> Result<IoBackend, StartError> {
+    match std::env::var(TEST_BACKEND) {
+        Ok(name) if opts.io_backend == IoBackend::Auto && !name.is_empty() => {
+            IoBackend::from_name(&name)
+                .ok_or(StartError::BadBackend { variable: TEST_BACKEND, name })
+        }
+        _ => Ok(opts.io_backend),
+    }
+}
+
+pub fn fail_stop(reason: &str) -> ! {
+    // A node has logged the reason, and a direct write could block on an unread standard error.
+    if !tracing::enabled!(tracing::Level::ERROR) {
+        let _ = writeln!(std::io::stderr(), "fatal: {reason}");
+    }
+    std::process::exit(EXIT_FAIL_STOP)
+}
+
+/// Ends the process when a shard's thread unwinds: its state is gone and its peers wait for it.
+struct AbortOnPanic;
+
+impl Drop for AbortOnPanic {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            std::process::abort();
+        }
+    }
+}

@@ -1,0 +1,121 @@
+//! Blocking file system calls, for the threads beside a shard.
+//!
+//! Each function retries on `EINTR`. Kernels and sandboxes without per-write flags get `pwritev`
+//! followed by `fdatasync`, which gives the same durability.
+
+use std::ffi::CStr;
+use std::io;
+use std::os::fd::{AsRawFd, FromRawFd, OwnedFd};
+
+use bytes::Bytes;
+
+/// The most buffers in one vectored write (the kernel's UIO_MAXIOV).
+pub(super) const BUFFERS_MAX: usize = 1024;
+
+/// Repeats a system call while a signal interrupts it.
+fn retry(mut call: impl FnMut() -> isize) -> io::Result<usize> {
+    loop {
+        match usize::try_from(call()).map_err(|_| io::Error::last_os_error()) {
+            Err(e) if e.kind() == io::ErrorKind::Interrupted => {}
+            result => return result,
+        }
+    }
+}
+
+/// Opens a path; child processes do not inherit the descriptor.
+pub(super) fn open(path: &CStr, flags: i32, mode: libc::mode_t) -> io::Result<OwnedFd> {
+    // SAFETY: `path` is a C string.
+    let fd =
+        retry(|| unsafe { libc::open(path.as_ptr(), flags | libc::O_CLOEXEC, mode) } as isize)?;
+    // SAFETY: just opened, with no other owner.
+    Ok(unsafe { OwnedFd::from_raw_fd(fd as i32) })
+}
+
+/// One read of up to `len` bytes; 0 at the end of the file.
+///
+/// # Safety
+/// `into` is valid for writing `len` bytes.
+pub(super) unsafe fn read(fd: &OwnedFd, pos: u64, into: *mut u8, len: usize) -> io::Result<usize> {
+    // SAFETY: by the contract of this function.
+    retry(|| unsafe { libc::pread(fd.as_raw_fd(), into.cast(), len, pos as libc::off_t) })
+}
+
+/// Writes all of `bufs` from `pos`, with the flags of `pwritev2`.
+pub(super) fn write_all(
+    fd: &OwnedFd,
+    mut pos: u64,
+    mut bufs: Vec<Bytes>,
+    flags: i32,
+) -> io::Result<()> {
+    bufs.retain(|buf| !buf.is_empty());
+    while !bufs.is_empty() {
+        let iov: Vec<libc::iovec> = bufs.iter().take(BUFFERS_MAX).map(iovec).collect();
+        let (raw, count, at) = (fd.as_raw_fd(), iov.len() as i32, pos as libc::off_t);
+        // SAFETY: the vectors point to bytes that `bufs` keeps alive.
+        let written = retry(|| unsafe {
+            match flags {
+                0 => libc::pwritev(raw, iov.as_ptr(), count, at),
+                _ => libc::pwritev2(raw, iov.as_ptr(), count, at, flags),
+            }
+        });
+        match written {
+            Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
+            Ok(n) => {
+                pos += n as u64;
+                advance(&mut bufs, n);
+            }
+            Err(e) if flags == libc::RWF_DSYNC && e.kind() == io::ErrorKind::Unsupported => {
+                return write_all(fd, pos, bufs, 0).and_then(|()| sync_data(fd));
+            }
+            Err(e) => return Err(e),
+        }
+    }
+    Ok(())
+}
+
+/// Writes all of `bytes` from `pos`.
+pub(super) fn write_slice(fd: &OwnedFd, pos: u64, bytes: &[u8]) -> io::Result<()> {
+    let mut done = 0;
+    while done < bytes.len() {
+        let (rest, at) = (&bytes[done..], (pos + done as u64) as libc::off_t);
+        // SAFETY: `rest` is valid for reading its length.
+        match retry(|| unsafe {
+            libc::pwrite(fd.as_raw_fd(), rest.as_ptr().cast(), rest.len(), at)
+        })? {
+            0 => return Err(io::ErrorKind::WriteZero.into()),
+            n => done += n,
+        }
+    }
+    Ok(())
+}
+
+/// `fdatasync`.
+pub(super) fn sync_data(fd: &OwnedFd) -> io::Result<()> {
+    // SAFETY: the descriptor is open.
+    retry(|| unsafe { libc::fdatasync(fd.as_raw_fd()) } as isize).map(drop)
+}
+
+/// `ftruncate`.
+pub(super) fn set_len(fd: &OwnedFd, len: u64) -> io::Result<()> {
+    let len = libc::off_t::try_from(len).map_err(|_| io::ErrorKind::InvalidInput)?;
+    // SAFETY: the descriptor is open.
+    retry(|| unsafe { libc::ftruncate(fd.as_raw_fd(), len) } as isize).map(drop)
+}
+
+pub(super) fn iovec(buf: &Bytes) -> libc::iovec {
+    libc::iovec { iov_base: buf.as_ptr().cast_mut().cast(), iov_len: buf.len() }
+}
+
+/// Removes the first `written` bytes.
+pub(super) fn advance(bufs: &mut Vec<Bytes>, mut written: usize) {
+    let mut whole = 0;
+    for buf in bufs.iter_mut() {
+        if written < buf.len() {
+            bytes::Buf::advance(buf, written);
+            break;
+        }
+        written -= buf.len();
+        whole += 1;
+    }
+    bufs.drain(..whole);
+}

@@ -1,0 +1,61 @@
+//! Sockets on a real kernel: readiness in both directions, and ports that only one node gets.
+
+use std::sync::{Arc, Barrier, Mutex};
+
+use bytes::{Bytes, BytesMut};
+use futures_lite::future::zip;
+use runtime::block_on;
+use runtime::net::{PortClaim, TcpListener, TcpStream};
+use runtime::shards::{self, Context, Options};
+
+#[test]
+fn a_stream_reads_and_writes_at_once_with_full_buffers_in_both_directions() {
+    const BYTES: usize = 16 << 20;
+    async fn exchange(stream: &TcpStream, sent: u8) -> BytesMut {
+        let mut received = BytesMut::with_capacity(BYTES);
+        let read = async {
+            while received.len() < BYTES {
+                assert_ne!(stream.read(&mut received).await.unwrap(), 0);
+            }
+        };
+        zip(stream.write_all(&mut vec![Bytes::from(vec![sent; BYTES])]), read).await.0.unwrap();
+        received
+    }
+    block_on(async {
+        let listener = TcpListener::bind("127.0.0.1:0".parse().unwrap(), 1).unwrap();
+        let client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let (server, _) = listener.accept().await.unwrap();
+        let (at_client, at_server) = zip(exchange(&client, 1), exchange(&server, 2)).await;
+        assert!(at_client == vec![2; BYTES] && at_server == vec![1; BYTES]);
+    });
+}
+
+/// Shards stand in for nodes: the kernel does not tell threads from processes here.
+#[test]
+fn of_several_that_claim_one_port_at_the_same_moment_exactly_one_listens() {
+    const ROUNDS: u16 = 30;
+    const NODES: usize = 3;
+    let [_, _, high, low] = std::process::id().to_be_bytes();
+    let barrier = Arc::new(Barrier::new(NODES));
+    let won = Arc::new(Mutex::new(Vec::new()));
+    let report = Arc::clone(&won);
+    shards::run(Options { count: NODES, ..Options::default() }, move |_: Context<()>| {
+        let (barrier, report) = (Arc::clone(&barrier), Arc::clone(&report));
+        async move {
+            let mut listeners = Vec::new();
+            for round in 0..ROUNDS {
+                let address = ([127, high, low, 2], 19_200 + round).into();
+                barrier.wait();
+                if let Ok(_claim) = PortClaim::take(&[address]).await {
+                    // Gives the others time to pass the check too, if nothing held them back.
+                    std::thread::yield_now();
+                    listeners.push(TcpListener::bind(address, 1).unwrap());
+                    report.lock().unwrap().push(round);
+                }
+            }
+            barrier.wait();
+        }
+    })
+    .unwrap();
+    assert_eq!(*won.lock().unwrap(), Vec::from_iter(0..ROUNDS));
+}
