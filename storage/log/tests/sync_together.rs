@@ -94,6 +94,19 @@ fn logs_that_are_synced_together_are_as_each_by_its_own_sync() {
 }
 
 #[test]
+fn a_log_may_prepare_its_directory_while_the_directories_of_many_are_made() {
+    runtime::block_on(async {
+        let scratch = Scratch::new();
+        runtime::fs::create_dir_all(&scratch.path()).await.expect("it is made");
+        let store = store(&scratch.path(), 1).await;
+        let logs = open(&store, &scratch.path(), &nothing());
+        let (made, ()) = futures_util::future::join(store.make_dirs(&logs), append(&logs, 1)).await;
+        made.expect("they are made");
+        assert_eq!(sync(&store, &logs, Leave::Open).await[2].end_offset, 10);
+    });
+}
+
+#[test]
 fn a_deleted_log_has_no_state_and_does_not_disturb_the_others() {
     runtime::block_on(async {
         let scratch = Scratch::new();

@@ -167,6 +167,10 @@ impl Log {
     async fn finish_dir(&self) -> Result<(), LogError> {
         let _permit = self.lock().await?;
         let (path, _) = self.owner_file();
+        // Retention or the cleaner may have prepared the directory since `begin_dir`.
+        if fs::exists(&path).await.map_err(LogError::io("look for", &path))? {
+            return Ok(());
+        }
         let beside = fs::beside(&path);
         fs::rename(&beside, &path).await.map_err(LogError::io("rename", &beside))
     }
