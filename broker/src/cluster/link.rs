@@ -272,6 +272,8 @@ impl Shard {
             task::spawn(Class::Latency, self.clone().beat_for_ever()).detach();
             task::spawn(Class::Latency, self.clone().drive_moves_for_ever()).detach();
             task::spawn(Class::Background, self.clone().end_groups_for_ever()).detach();
+            let raise = crate::groups::run_offsets_replication_loop(self.clone());
+            task::spawn(Class::Background, raise).detach();
         }
         Ok(())
     }

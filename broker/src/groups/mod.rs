@@ -8,11 +8,13 @@
 
 mod commit_patience;
 mod load;
+mod offsets_replication;
 mod offsets_topic;
 mod outbox;
 mod registry;
 mod replay;
 mod seat;
 
+pub(crate) use offsets_replication::run_offsets_replication_loop;
 pub use offsets_topic::OFFSETS_TOPIC;
 pub use registry::Groups;
