@@ -9,6 +9,8 @@ mod behaviours;
 mod broken_batches;
 mod cluster;
 mod compacted_topics;
+mod config_extremes;
+mod config_files;
 mod configs;
 mod consumer_groups;
 mod coordinators;

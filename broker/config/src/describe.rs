@@ -10,7 +10,7 @@ use crate::broker_keys::{broker_key, broker_keys};
 use crate::broker_values::BrokerValues;
 use crate::group_config::GroupOverrides;
 use crate::group_keys::{broker_key_of_group, group_keys};
-use crate::key::{Key, KeyType};
+use crate::key::{Key, KeyType, Meaning};
 use crate::topic_config::TopicConfig;
 use crate::topic_keys::{broker_key_of_topic, topic_keys};
 use crate::topic_overrides::TopicOverrides;
@@ -61,10 +61,10 @@ impl ConfigEntry {
 }
 
 impl BrokerValues {
-    /// Every key that is not internal, and every other name of the file, sorted by name.
+    /// Every key that is not internal, and every other name that is set, sorted by name.
     pub fn describe(&self) -> Vec<ConfigEntry> {
         let known = broker_keys().filter(|key| !key.internal).map(|key| key.name);
-        let mut names: Vec<&str> = known.chain(self.file_names()).collect();
+        let mut names: Vec<&str> = known.chain(self.set_names()).collect();
         names.sort_unstable();
         names.dedup();
         names.into_iter().map(|name| self.describe_key(name)).collect()
@@ -85,7 +85,10 @@ impl BrokerValues {
     fn describe_key(&self, name: &str) -> ConfigEntry {
         let base = name.strip_prefix("listener.name.").and_then(|rest| rest.split_once('.'));
         let key = broker_key(name).or_else(|| broker_key(base?.1));
-        let sensitive = key.is_none_or(Key::is_sensitive);
+        // The node has no use for such a value, so it can only be somebody else's secret.
+        let is_unused = |key: &Key| key.meaning != Meaning::Applied || key.name != name;
+        let is_provided = self.placeholder(name).is_some();
+        let sensitive = key.is_none_or(|key| key.is_sensitive() || is_provided && is_unused(key));
         let value = self.get(name).map(|text| match key.map(|key| Value::parse(key, text)) {
             Some(Ok(value)) => value.to_text(),
             _ => text.to_owned(),
@@ -165,7 +168,7 @@ impl TopicOverrides {
             }
             entry_of(key, value, synonyms)
         };
-        sorted(topic_keys().filter(|key| !key.internal).map(entry))
+        sorted(topic_keys().filter(|key| !key.internal || self.get(key.name).is_some()).map(entry))
     }
 }
 
@@ -194,7 +197,7 @@ impl GroupOverrides {
             }
             entry_of(key, value, synonyms)
         };
-        sorted(group_keys().map(entry))
+        sorted(group_keys().filter(|key| !key.internal || self.get(key.name).is_some()).map(entry))
     }
 }
 

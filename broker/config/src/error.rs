@@ -4,6 +4,8 @@
 use thiserror::Error;
 
 use crate::properties::PropertiesError;
+use crate::providers::PlaceholderError;
+use crate::unknown_key::UnknownKey;
 
 /// A config that is refused; the messages are Kafka's, and belong to `INVALID_CONFIG` except
 /// where [`InvalidConfig::is_request_error`] says `INVALID_REQUEST`.
@@ -25,8 +27,6 @@ pub enum InvalidConfig {
     NullValue { names: Vec<String> },
     #[error("Cannot update these configs dynamically: [{name}]")]
     NotDynamic { name: String },
-    #[error("{name} cannot be altered while the node runs: {reason}")]
-    NotAlterable { name: String, reason: &'static str },
     #[error("Unknown config name: {name}")]
     UnknownBrokerConfig { name: String },
     #[error("Error due to duplicate config keys")]
@@ -42,7 +42,6 @@ impl InvalidConfig {
             self,
             Self::NullValue { .. }
                 | Self::NotDynamic { .. }
-                | Self::NotAlterable { .. }
                 | Self::DuplicateKeys
                 | Self::UnknownOperation { .. }
         )
@@ -54,13 +53,19 @@ impl InvalidConfig {
 pub enum ConfigError {
     #[error("server.properties, {0}")]
     Syntax(#[from] PropertiesError),
-    #[error("unknown key \"{name}\"{}", nearest.as_ref().map_or(String::new(), |n| format!("; did you mean \"{n}\"?")))]
-    UnknownKey { name: String, nearest: Option<String> },
-    #[error("unknown key \"{name}\": {reason}")]
-    RemovedKey { name: String, reason: &'static str },
+    #[error("{}", .0.error_message())]
+    UnknownKey(UnknownKey),
+    #[error(
+        "{name} defines a cluster through ZooKeeper, which Millrace does not use; remove `{name}`, \
+         and if there are several nodes, list them all on each node, as in \
+         controller.quorum.voters=1@host-a:9093,2@host-b:9093,3@host-c:9093"
+    )]
+    ZooKeeper { name: &'static str },
+    #[error("{name}: {error}")]
+    Placeholder { name: String, error: PlaceholderError },
     #[error("{0}")]
     Invalid(#[from] InvalidConfig),
-    #[error("{name} is required; for a single node write {name}={example}")]
+    #[error("{name} is required; for a single node set `{name}={example}`")]
     Missing { name: &'static str, example: &'static str },
     #[error("{name}={value}: {reason}")]
     Refused { name: String, value: String, reason: String },
@@ -69,6 +74,17 @@ pub enum ConfigError {
     /// More than one line is wrong.
     #[error("{} lines are wrong:{}", .0.len(), lines(.0))]
     Several(Vec<ConfigError>),
+}
+
+impl ConfigError {
+    /// Fails with all of these errors, if there are any.
+    pub(crate) fn all(mut errors: Vec<ConfigError>) -> Result<(), ConfigError> {
+        match errors.len() {
+            0 => Ok(()),
+            1 => Err(errors.remove(0)),
+            _ => Err(ConfigError::Several(errors)),
+        }
+    }
 }
 
 fn lines(errors: &[ConfigError]) -> String {

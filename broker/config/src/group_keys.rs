@@ -1,7 +1,7 @@
-//! The dynamic group keys of Kafka 4.3.1 (class `GroupConfig`, resource type 32) and the broker
+//! The dynamic group keys of Kafka 4.3 and 4.4 (class `GroupConfig`, resource type 32) and the broker
 //! key that each inherits from.
 
-use crate::key::{Key, boolean, int, string};
+use crate::key::{Key, boolean, int, list, long, string};
 use crate::validator::Validator::{AtLeast, OneOf, ShareOffsetReset};
 
 const CONSUMER: &str = "This release serves the classic group protocol only.";
@@ -27,6 +27,16 @@ const KEYS: &[Key] = &[
     int("streams.num.standby.replicas").default("0").valid(AtLeast(0)).no_effect(STREAMS),
     int("streams.initial.rebalance.delay.ms").default("3000").valid(AtLeast(0)).no_effect(STREAMS),
     int("streams.assignment.interval.ms").default("1000").valid(AtLeast(0)).no_effect(STREAMS),
+    boolean("consumer.assignor.offload.enable").default("true").since_kafka_4_4().no_effect(CONSUMER),
+    boolean("errors.deadletterqueue.copy.record.enable").default("false").since_kafka_4_4().no_effect(SHARE),
+    string("errors.deadletterqueue.topic.name").default("").since_kafka_4_4().no_effect(SHARE),
+    boolean("share.assignor.offload.enable").default("true").since_kafka_4_4().no_effect(SHARE),
+    long("streams.acceptable.recovery.lag").default("10000").valid(AtLeast(0)).since_kafka_4_4().no_effect(STREAMS),
+    string("streams.assignor.name").since_kafka_4_4().no_effect(STREAMS),
+    boolean("streams.assignor.offload.enable").default("true").since_kafka_4_4().no_effect(STREAMS),
+    int("streams.num.warmup.replicas").default("2").valid(AtLeast(0)).since_kafka_4_4().no_effect(STREAMS),
+    list("streams.rack.aware.assignment.tags").default("").low().since_kafka_4_4().no_effect(STREAMS),
+    int("streams.task.offset.interval.ms").default("60000").valid(AtLeast(1)).since_kafka_4_4().no_effect(STREAMS),
 ];
 
 #[rustfmt::skip]
@@ -45,6 +55,8 @@ const INHERITED: &[(&str, &str)] = &[
     ("streams.num.standby.replicas", "group.streams.num.standby.replicas"),
     ("streams.initial.rebalance.delay.ms", "group.streams.initial.rebalance.delay.ms"),
     ("streams.assignment.interval.ms", "group.streams.assignment.interval.ms"),
+    ("streams.num.warmup.replicas", "group.streams.num.warmup.replicas"),
+    ("streams.task.offset.interval.ms", "group.streams.task.offset.interval.ms"),
 ];
 
 pub fn group_keys() -> impl Iterator<Item = &'static Key> {

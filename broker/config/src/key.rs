@@ -70,8 +70,10 @@ pub struct Key {
     pub importance: Importance,
     /// Alterable while the node runs (Kafka's per-broker or cluster-wide dynamic configs).
     pub dynamic: bool,
-    /// Not shown by `DescribeConfigs`.
+    /// Shown by `DescribeConfigs` only where it is set.
     pub internal: bool,
+    /// Added by Kafka 4.4. Nodes of the first metadata format do not know the key.
+    pub since_kafka_4_4: bool,
     pub meaning: Meaning,
     /// One or two sentences; for keys without effect the reason.
     pub doc: &'static str,
@@ -88,6 +90,7 @@ impl Key {
             importance: Importance::Medium,
             dynamic: false,
             internal: false,
+            since_kafka_4_4: false,
             meaning: Meaning::Applied,
             doc: "",
         }
@@ -126,6 +129,12 @@ impl Key {
     pub const fn internal(mut self) -> Key {
         self.internal = true;
         self
+    }
+
+    /// Also internal, because clients see a Kafka 4.3 broker.
+    pub const fn since_kafka_4_4(mut self) -> Key {
+        self.since_kafka_4_4 = true;
+        self.internal()
     }
 
     pub const fn applied(mut self, doc: &'static str) -> Key {

@@ -1,9 +1,10 @@
 //! Configuration of a node, its topics and its consumer groups.
 //!
 //! A pure crate: it reads text and maps, and returns values or errors. Every key of Apache Kafka
-//! 4.3 is known here, with its type, default, validator and what it means to Millrace; keys of our
+//! 4.3 and 4.4 is known here, with its type, default, validator and what it means to Millrace; keys of our
 //! own begin with `millrace.`.
 //!
+//! - [`Loader`] reads a `server.properties`: providers, unknown keys, rules across keys.
 //! - [`NodeConfig`] is what the broker is started with: typed fields, plus the text of every key
 //!   for `DescribeConfigs`.
 //! - [`TopicConfig`] is the typed view of one topic: its overrides on top of the broker's values.
@@ -14,37 +15,51 @@
 mod alter;
 mod broker_keys;
 mod broker_values;
+mod connection_overrides;
 mod describe;
+mod dynamic;
 mod error;
 mod group_config;
 mod group_keys;
 mod key;
 mod listeners;
+mod loader;
 mod node_config;
 mod properties;
+mod providers;
 mod quorum;
+mod rules;
 mod throttled_replicas;
 mod topic_config;
 mod topic_keys;
 mod topic_overrides;
+mod unknown_key;
 mod validator;
 mod value;
+mod warning;
+mod working_range;
 
 pub use alter::{AlterOp, Alteration, check_lists, check_shape};
 pub use broker_keys::{broker_key, broker_keys};
-pub use broker_values::{BrokerValues, Warning};
+pub use broker_values::BrokerValues;
+pub use connection_overrides::ConnectionOverrides;
 pub use describe::{ConfigEntry, ConfigSource, Synonym};
+pub use dynamic::DynamicScope;
 pub use error::{ConfigError, InvalidConfig};
 pub use group_config::{GroupConfig, GroupOverrides};
 pub use group_keys::{group_key, group_keys};
 pub use key::{Importance, Key, KeyType, Meaning};
 pub use listeners::{Endpoint, Listener};
+pub use loader::Loader;
 pub use node_config::{CpuLatency, Limits, LogFormat, NodeConfig, Realtime, WalBackend};
-pub use properties::{PropertiesError, Property, parse_properties};
+pub use properties::{PropertiesError, Property, decode_properties, parse_properties};
+pub use providers::{PlaceholderError, ProviderSource};
 pub use quorum::{Quorum, Voter};
 pub use throttled_replicas::ThrottledReplicas;
 pub use topic_config::{CleanupPolicy, CompressionType, Durability, TimestampType, TopicConfig};
 pub use topic_keys::{topic_key, topic_keys};
 pub use topic_overrides::TopicOverrides;
+pub use unknown_key::UnknownKey;
 pub use validator::Validator;
 pub use value::Value;
+pub use warning::Warning;

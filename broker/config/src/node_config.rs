@@ -4,17 +4,19 @@
 //! is derived again from [`NodeConfig::values`] after a dynamic layer changed
 //! ([`NodeConfig::with_values`]).
 
-use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use crate::broker_keys::broker_key;
-use crate::broker_values::{BrokerValues, Warning};
+use crate::broker_values::BrokerValues;
+use crate::connection_overrides::{ConnectionOverrides, IP_OVERRIDES};
 use crate::error::ConfigError;
 use crate::listeners::{self, Listener};
+use crate::loader::Loader;
 use crate::quorum::{self, Quorum};
 use crate::topic_config::Durability;
+use crate::warning::Warning;
+use crate::working_range;
 
 /// Place of the shards in the system's real-time class.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,7 +57,7 @@ pub struct Limits {
     pub backlog: i32,
     pub connections_max: usize,
     pub connections_per_ip_max: usize,
-    pub connections_per_ip_overrides: BTreeMap<IpAddr, usize>,
+    pub connections_per_ip_overrides: ConnectionOverrides,
     /// New connections per second and shard.
     pub connection_rate_max: u32,
     pub connection_requests_max: usize,
@@ -78,9 +80,10 @@ pub struct Limits {
 }
 
 impl Limits {
-    /// `max.connections.per.ip.overrides`.
+    /// The entries of `max.connections.per.ip.overrides` that need no name resolution.
     pub fn address_overrides(&self) -> impl Iterator<Item = (IpAddr, usize)> + '_ {
-        self.connections_per_ip_overrides.iter().map(|(address, count)| (*address, *count))
+        let addresses = self.connections_per_ip_overrides.addresses.iter();
+        addresses.map(|(address, count)| (*address, *count))
     }
 }
 
@@ -161,10 +164,9 @@ pub struct NodeConfig {
 }
 
 impl NodeConfig {
-    /// Reads a `server.properties`; warnings name keys that are accepted and have no effect.
+    /// Reads a `server.properties` with the default [`Loader`].
     pub fn from_properties(text: &str) -> Result<(NodeConfig, Vec<Warning>), ConfigError> {
-        let (values, warnings) = BrokerValues::from_properties(text)?;
-        Ok((Self::with_values(values)?, warnings))
+        Loader::default().load(text)
     }
 
     /// Derives the typed fields. Errors if keys contradict each other or one is missing.
@@ -172,7 +174,7 @@ impl NodeConfig {
         let node_id = node_id(&mut values)?;
         let is_broker = quorum::is_broker(&values);
         let v = Reader(&values);
-        let limits = limits(&v)?;
+        let limits = limits(&v);
         let listeners = listeners::resolve(&values)?;
         let config = NodeConfig {
             node_id,
@@ -259,7 +261,8 @@ struct Reader<'a>(&'a BrokerValues);
 impl Reader<'_> {
     fn integer(&self, name: &str) -> i64 {
         let value = self.0.integer(name);
-        value.unwrap_or_else(|| panic!("{name} is a number and has a default"))
+        let value = value.unwrap_or_else(|| panic!("{name} is a number and has a default"));
+        working_range::clamp(name, value)
     }
 
     /// Negative values, which some of Kafka's validators let through, count as 0.
@@ -292,10 +295,20 @@ fn node_id(values: &mut BrokerValues) -> Result<i32, ConfigError> {
     let id = match (node, broker) {
         (Some(id), None) => id,
         (None, Some(id)) if id >= 0 => id,
-        (None, Some(id)) => return refused("broker.id", id, "it cannot be negative".to_owned()),
+        (None, Some(id)) => {
+            return refused(
+                "broker.id",
+                id,
+                "ids are not generated; for a single node set `broker.id=1`".to_owned(),
+            );
+        }
         (Some(id), Some(other)) if id == other => id,
         (Some(id), Some(other)) => {
-            return refused("broker.id", other, format!("node.id={id} says otherwise"));
+            return refused(
+                "broker.id",
+                other,
+                format!("node.id={id} says otherwise; remove `broker.id`"),
+            );
         }
         (None, None) => {
             return Err(ConfigError::Missing { name: "node.id", example: "1" });
@@ -319,7 +332,10 @@ fn selects_by_rack(values: &BrokerValues) -> Result<bool, ConfigError> {
         _ => Err(ConfigError::Refused {
             name: "replica.selector.class".to_owned(),
             value: class,
-            reason: format!("write {PACKAGE}RackAwareReplicaSelector, or leave it out"),
+            reason: format!(
+                "Millrace does not load Java classes; to let consumers read from their own rack, \
+                 set `replica.selector.class={PACKAGE}RackAwareReplicaSelector`"
+            ),
         }),
     }
 }
@@ -332,9 +348,10 @@ fn data_dir(values: &BrokerValues) -> Result<PathBuf, ConfigError> {
     }
 }
 
-fn limits(v: &Reader<'_>) -> Result<Limits, ConfigError> {
+fn limits(v: &Reader<'_>) -> Limits {
     let buffer = |name: &str| usize::try_from(v.integer(name)).ok().filter(|&size| size > 0);
-    Ok(Limits {
+    let overrides = v.0.get(IP_OVERRIDES).and_then(ConnectionOverrides::parse);
+    Limits {
         frame_bytes_max: v.size("socket.request.max.bytes"),
         frame_timeout: v.millis("millrace.frame.timeout.ms"),
         idle_timeout: match v.integer("connections.max.idle.ms") {
@@ -345,7 +362,7 @@ fn limits(v: &Reader<'_>) -> Result<Limits, ConfigError> {
         backlog: v.int("socket.listen.backlog.size"),
         connections_max: v.size("max.connections"),
         connections_per_ip_max: v.size("max.connections.per.ip"),
-        connections_per_ip_overrides: ip_overrides(v)?,
+        connections_per_ip_overrides: overrides.unwrap_or_default(),
         connection_rate_max: v.int("max.connection.creation.rate") as u32,
         connection_requests_max: v.size("millrace.connection.requests.max"),
         connection_unsent_bytes_max: v.size("millrace.connection.unsent.bytes"),
@@ -358,29 +375,5 @@ fn limits(v: &Reader<'_>) -> Result<Limits, ConfigError> {
         receive_buffer_bytes: buffer("socket.receive.buffer.bytes"),
         producer_ids_max: v.size("millrace.producer.ids.max"),
         producer_retry_window: v.millis("millrace.producer.retry.window.ms"),
-    })
-}
-
-fn ip_overrides(v: &Reader<'_>) -> Result<BTreeMap<IpAddr, usize>, ConfigError> {
-    debug_assert!(broker_key(IP_OVERRIDES).is_some());
-    let text = v.0.get(IP_OVERRIDES).unwrap_or_default();
-    parse_ip_overrides(text).map_err(|reason| ConfigError::Refused {
-        name: IP_OVERRIDES.to_owned(),
-        value: text.to_owned(),
-        reason,
-    })
-}
-
-pub(crate) const IP_OVERRIDES: &str = "max.connections.per.ip.overrides";
-
-/// `address:count,address:count`. Names, which Kafka resolves once when it reads them, are refused.
-pub(crate) fn parse_ip_overrides(text: &str) -> Result<BTreeMap<IpAddr, usize>, String> {
-    let parse = |pair: &str| {
-        let (address, count) = pair.rsplit_once(':')?;
-        let address = address.trim().trim_matches(['[', ']']);
-        Some((address.parse().ok()?, count.trim().parse().ok()?))
-    };
-    let pairs = text.split(',').map(str::trim).filter(|pair| !pair.is_empty());
-    let refused = |pair: &str| format!("{pair} is not address:count, as in 10.0.0.7:2000");
-    pairs.map(|pair| parse(pair).ok_or_else(|| refused(pair))).collect()
+    }
 }

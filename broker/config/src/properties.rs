@@ -20,8 +20,26 @@ pub struct Property {
 pub enum PropertiesError {
     #[error("line {line}: \\u must be followed by four hexadecimal digits")]
     BadUnicodeEscape { line: usize },
-    #[error("line {line}: a value without a key")]
-    NoKey { line: usize },
+}
+
+/// Decodes a file as editors save it. Java reads ISO 8859-1, so any bytes are text; a line that is
+/// valid UTF-8 is taken as that. UTF-16 is recognized by its byte order mark.
+pub fn decode_properties(bytes: &[u8]) -> String {
+    let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
+        let units: Vec<u16> = bytes.as_chunks().0.iter().copied().map(unit).collect();
+        String::from_utf16_lossy(&units)
+    };
+    let line = |line: &[u8]| match str::from_utf8(line) {
+        Ok(text) => text.to_owned(),
+        Err(_) => line.iter().copied().map(char::from).collect(),
+    };
+    match bytes {
+        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
+        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
+        [0xef, 0xbb, 0xbf, rest @ ..] | rest => {
+            rest.split_inclusive(|byte| matches!(byte, b'\n' | b'\r')).map(line).collect()
+        }
+    }
 }
 
 /// Parses a whole file. Errors name the line; nothing is interpreted beyond the syntax.
@@ -31,9 +49,6 @@ pub fn parse_properties(text: &str) -> Result<Vec<Property>, PropertiesError> {
         let (key, value) = split_key(&logical);
         let key = unescape(key, line)?;
         let value = unescape(value, line)?;
-        if key.is_empty() {
-            return Err(PropertiesError::NoKey { line });
-        }
         properties.push(Property { key, value, line });
     }
     Ok(properties)
@@ -45,11 +60,12 @@ fn is_blank(c: char) -> bool {
 
 /// Joins continued lines and drops comments and blank lines.
 fn logical_lines(text: &str) -> Vec<(usize, String)> {
-    let text = text.strip_prefix('\u{feff}').unwrap_or(text).replace("\r\n", "\n");
+    let text = text.replace("\r\n", "\n");
     let mut lines = Vec::new();
     let mut open: Option<(usize, String)> = None;
     for (index, natural) in text.split(['\n', '\r']).enumerate() {
-        let content = natural.trim_start_matches(is_blank);
+        // A byte order mark also begins each part of a file that was concatenated.
+        let content = natural.trim_start_matches('\u{feff}').trim_start_matches(is_blank);
         let (start, mut joined) = match open.take() {
             Some(begun) => begun,
             None if content.is_empty() || content.starts_with(['#', '!']) => continue,
@@ -160,7 +176,7 @@ mod tests {
     fn comments_and_blank_lines_are_skipped_and_trailing_blanks_are_kept() {
         let text = "# one\n  ! two\n\n \t\na=b  \r\nc=#d\r";
         assert_eq!(pairs(text), [("a".into(), "b  ".into()), ("c".into(), "#d".into())]);
-        assert_eq!(parse_properties("x=1\n\n=2"), Err(PropertiesError::NoKey { line: 3 }));
+        assert_eq!(pairs("=2"), [(String::new(), "2".into())]);
     }
 
     #[test]

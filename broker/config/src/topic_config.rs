@@ -140,11 +140,8 @@ struct View<'a> {
 impl View<'_> {
     fn value(&self, name: &str) -> Option<Value> {
         let key = topic_key(name).unwrap_or_else(|| panic!("no topic key is named {name}"));
-        if let Some(text) = self.overrides.get(name) {
-            let value = Value::parse(key, text);
-            return Some(value.unwrap_or_else(|e| panic!("{name} was validated: {e}")));
-        }
-        self.inherited(name).or_else(|| key.default.and_then(|text| Value::parse(key, text).ok()))
+        let default = || key.default.and_then(|text| Value::parse(key, text).ok());
+        self.overrides.value(name).or_else(|| self.inherited(name)).or_else(default)
     }
 
     /// The broker's value, with the keys that come in several units and their priorities.

@@ -1,6 +1,7 @@
-//! The 33 topic keys of Kafka 4.3.1 (class `LogConfig`), its one internal key, and our own
-//! `millrace.durability`; with the broker key that each inherits from.
+//! The 33 topic keys of Kafka 4.3.1 (class `LogConfig`), its one internal key, those that
+//! 4.4 adds, and our own `millrace.durability`; with the broker key that each inherits from.
 
+use crate::broker_keys::reasons::{DECOMPRESSED, ONE_LEVEL, SHARE};
 use crate::key::{Key, boolean, double, int, list, long, string};
 use crate::validator::Validator::{
     AtLeast, Between, BetweenDouble, EachOneOf, GzipLevel, OneOf, ThrottledReplicas,
@@ -54,7 +55,7 @@ const KEYS: &[Key] = &[
     int("compression.gzip.level").default("-1").valid(GzipLevel)
         .applied("Level used when the node itself compresses with gzip."),
     int("compression.lz4.level").default("9").valid(Between(1, 17))
-        .applied("Accepted, without effect: the LZ4 library has one level."),
+        .no_effect(ONE_LEVEL),
     int("compression.zstd.level").default("3").valid(Between(-131_072, 22))
         .applied("Level used when the node itself compresses with zstd."),
     boolean("preallocate").default("false")
@@ -81,6 +82,14 @@ const KEYS: &[Key] = &[
         .no_effect(TIERED),
     int("internal.segment.bytes").internal()
         .applied("Segment size below the smallest segment.bytes, for tests."),
+    boolean("errors.deadletterqueue.group.enable").default("false").since_kafka_4_4()
+        .no_effect(SHARE),
+    int("max.decompressed.message.bytes").default("2147483639").valid(Between(1, 2_147_483_639)).since_kafka_4_4()
+        .no_effect(DECOMPRESSED),
+    long("remote.copy.lag.bytes").default("-1").valid(AtLeast(-1)).since_kafka_4_4()
+        .no_effect(TIERED),
+    long("remote.copy.lag.ms").default("0").valid(AtLeast(-1)).since_kafka_4_4()
+        .no_effect(TIERED),
     string("millrace.durability").default("disk").valid(OneOf(&["disk", "memory"]))
         .applied("disk acknowledges what is synced; memory acknowledges what is in the page cache and syncs milliseconds later."),
 ];
@@ -117,6 +126,9 @@ const INHERITED: &[(&str, &str)] = &[
     ("message.timestamp.after.max.ms", "log.message.timestamp.after.max.ms"),
     ("local.retention.ms", "log.local.retention.ms"),
     ("local.retention.bytes", "log.local.retention.bytes"),
+    ("remote.copy.lag.ms", "log.remote.copy.lag.ms"),
+    ("remote.copy.lag.bytes", "log.remote.copy.lag.bytes"),
+    ("max.decompressed.message.bytes", "max.decompressed.message.bytes"),
     ("millrace.durability", "millrace.durability"),
 ];
 

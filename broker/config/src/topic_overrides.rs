@@ -1,14 +1,21 @@
 //! What a topic sets for itself: validated text by key, as stored in the metadata log.
 //!
-//! Invariant: every key is a topic key and every value passed Kafka's validation, so resolving
-//! cannot fail. Source: `LogConfig.validate`, `ControllerConfigurationValidator`.
+//! A request is validated before it is proposed. Stored overrides are never validated again:
+//! another release may have accepted them. Source: `LogConfig.validate`,
+//! `ControllerConfigurationValidator`.
 
 use std::collections::BTreeMap;
 
 use crate::alter::{Alteration, apply};
+use crate::broker_values::BrokerValues;
 use crate::error::InvalidConfig;
 use crate::topic_keys::topic_key;
 use crate::value::Value;
+use crate::warning::Warning;
+
+const LAG_MIN: &str = "min.compaction.lag.ms";
+const LAG_MAX: &str = "max.compaction.lag.ms";
+const TIERED: &str = "remote.storage.enable";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TopicOverrides(BTreeMap<String, String>);
@@ -30,27 +37,73 @@ impl TopicOverrides {
         if !null.is_empty() {
             return Err(InvalidConfig::NullTopicConfig { names: null });
         }
-        Self::from_map(map)
+        let overrides = TopicOverrides(map);
+        overrides.validate(|_| true)?;
+        Ok(overrides)
     }
 
-    /// Validates a stored or complete map.
-    pub fn from_map(map: BTreeMap<String, String>) -> Result<TopicOverrides, InvalidConfig> {
-        // Kafka looks at all names before any value
-        if let Some(name) = map.keys().find(|name| topic_key(name).is_none()) {
-            return Err(InvalidConfig::UnknownTopicConfig { name: name.clone() });
-        }
-        let mut parsed = BTreeMap::new();
-        for (name, text) in &map {
-            let Some(key) = topic_key(name) else { continue };
-            parsed.insert(key.name, Value::parse(key, text)?);
-        }
-        check_rules(&parsed)?;
-        Ok(TopicOverrides(map))
+    /// The overrides of a metadata record. A key or value that this release does not know is kept
+    /// and has no effect.
+    pub fn from_stored(map: BTreeMap<String, String>) -> TopicOverrides {
+        TopicOverrides(map)
     }
 
-    /// IncrementalAlterConfigs: all alterations or an error, and then nothing changed.
+    /// IncrementalAlterConfigs: all alterations or an error. Only the altered keys are validated.
     pub fn altered(&self, alterations: &[Alteration]) -> Result<TopicOverrides, InvalidConfig> {
-        Self::from_map(apply(&self.0, alterations, topic_key)?)
+        let altered = TopicOverrides(apply(&self.0, alterations, topic_key)?);
+        altered.validate(|name| alterations.iter().any(|altered| altered.name == name))?;
+        Ok(altered)
+    }
+
+    /// Checks the rules across keys with the values that the topic inherits from `broker`.
+    pub fn check_inherited(&self, broker: &BrokerValues) -> Result<(), InvalidConfig> {
+        match (self.integer(LAG_MIN), self.integer(LAG_MAX)) {
+            (None, None) => Ok(()),
+            (min, max) => check_lags(
+                min.or_else(|| broker.integer("log.cleaner.min.compaction.lag.ms")),
+                max.or_else(|| broker.integer("log.cleaner.max.compaction.lag.ms")),
+            ),
+        }
+    }
+
+    /// Warnings about the overrides that are new or changed since `before`.
+    pub fn warnings(&self, before: &TopicOverrides) -> Vec<Warning> {
+        let changed = self.iter().filter(|(name, text)| before.get(name) != Some(text));
+        changed.filter_map(|(name, text)| Warning::for_override(topic_key(name)?, text)).collect()
+    }
+
+    fn validate(&self, is_new: impl Fn(&str) -> bool) -> Result<(), InvalidConfig> {
+        // Kafka looks at all names before any value
+        let mut known = Vec::new();
+        for (name, text) in self.iter().filter(|(name, _)| is_new(name)) {
+            let unknown = || InvalidConfig::UnknownTopicConfig { name: name.to_owned() };
+            known.push((topic_key(name).ok_or_else(unknown)?, text));
+        }
+        known.into_iter().try_for_each(|(key, text)| Value::parse(key, text).map(drop))?;
+        if is_new(LAG_MIN) || is_new(LAG_MAX) {
+            check_lags(self.integer(LAG_MIN), self.integer(LAG_MAX))?;
+        }
+        if is_new(TIERED) && self.value(TIERED) == Some(Value::Boolean(true)) {
+            return Err(InvalidConfig::Rule(
+                "Tiered Storage functionality is disabled in the broker. \
+                 Topic cannot be configured with remote log storage."
+                    .to_owned(),
+            ));
+        }
+        Ok(())
+    }
+
+    /// The override of a key, if there is one that this release can parse.
+    pub(crate) fn value(&self, name: &str) -> Option<Value> {
+        let text = self.get(name)?;
+        Value::parse(topic_key(name)?, text).ok()
+    }
+
+    fn integer(&self, name: &str) -> Option<i64> {
+        match self.value(name)? {
+            Value::Integer(value) => Some(value),
+            _ => None,
+        }
     }
 
     /// The text as it was given.
@@ -71,26 +124,11 @@ impl TopicOverrides {
     }
 }
 
-/// Rules across keys.
-fn check_rules(parsed: &BTreeMap<&str, Value>) -> Result<(), InvalidConfig> {
-    let integer = |name: &str, default: i64| match parsed.get(name) {
-        Some(Value::Integer(value)) => *value,
-        _ => default,
-    };
-    let min = integer("min.compaction.lag.ms", 0);
-    let max = integer("max.compaction.lag.ms", i64::MAX);
-    if min > max {
-        return Err(InvalidConfig::Rule(format!(
-            "conflict topic config setting min.compaction.lag.ms ({min}) > \
-             max.compaction.lag.ms ({max})"
-        )));
+fn check_lags(min: Option<i64>, max: Option<i64>) -> Result<(), InvalidConfig> {
+    match (min, max) {
+        (Some(min), Some(max)) if min > max => Err(InvalidConfig::Rule(format!(
+            "conflict topic config setting {LAG_MIN} ({min}) > {LAG_MAX} ({max})"
+        ))),
+        _ => Ok(()),
     }
-    if parsed.get("remote.storage.enable") == Some(&Value::Boolean(true)) {
-        return Err(InvalidConfig::Rule(
-            "Tiered Storage functionality is disabled in the broker. \
-             Topic cannot be configured with remote log storage."
-                .to_owned(),
-        ));
-    }
-    Ok(())
 }

@@ -1,5 +1,6 @@
 //! Validators with the very messages of Kafka's `ConfigDef`, so that clients read what they know.
 
+use crate::connection_overrides::ConnectionOverrides;
 use crate::error::InvalidConfig;
 use crate::value::Value;
 
@@ -22,6 +23,8 @@ pub enum Validator {
     ThrottledReplicas,
     /// `latest`, `earliest` or `by_duration:` with an ISO-8601 duration.
     ShareOffsetReset,
+    /// `host:count` pairs. Kafka checks them outside its `ConfigDef`.
+    HostCounts,
 }
 
 impl Validator {
@@ -73,6 +76,10 @@ impl Validator {
             }
             (Self::ThrottledReplicas, Value::List(parts)) => throttled_replicas(name, parts),
             (Self::ShareOffsetReset, Value::Text(v)) => share_offset_reset(v),
+            (Self::HostCounts, Value::Text(v)) if ConnectionOverrides::parse(v).is_none() => {
+                let form = "Entries must be address:count or host:count, as in 10.0.0.7:2000";
+                Some(Complaint::Value(form.to_owned()))
+            }
             _ => None,
         }
     }
@@ -114,7 +121,7 @@ fn throttled_replicas(name: &str, parts: &[String]) -> Option<Complaint> {
         })
     };
     let everything = matches!(parts, [only] if only == "*");
-    (!everything && !parts.iter().all(is_pair)).then(|| {
+    (!everything && !parts.iter().filter(|part| !part.is_empty()).all(is_pair)).then(|| {
         Complaint::Value(format!(
             "{name} must be the literal '*' or a list of replicas in the following format: \
              [partitionId]:[brokerId],[partitionId]:[brokerId],..."

@@ -27,7 +27,8 @@ impl Value {
         Ok(value)
     }
 
-    fn parse_type(key: &Key, text: &str) -> Result<Value, InvalidConfig> {
+    /// Parses `text` as the type of `key`, without its validator.
+    pub(crate) fn parse_type(key: &Key, text: &str) -> Result<Value, InvalidConfig> {
         let trimmed = text.trim_matches(|c: char| c <= ' ');
         let invalid = |reason: String| InvalidConfig::Value {
             name: key.name.to_owned(),

@@ -26,7 +26,7 @@ const AT_START: [&str; 2] = ["listeners", "listener.security.protocol.map"];
 fn validator_text(key: &Key) -> String {
     let list = |names: &[&str]| format!("[{}]", names.join(", "));
     match key.validator {
-        None => String::new(),
+        None | Some(Validator::HostCounts) => String::new(),
         Some(Validator::AtLeast(min)) => format!("[{min},...]"),
         Some(Validator::Between(min, max)) => format!("[{min},...,{max}]"),
         Some(Validator::BetweenDouble(min, max)) => format!("[{min},...,{max}]"),
@@ -67,6 +67,7 @@ fn kafka_rows(table: &str) -> BTreeSet<String> {
 fn every_broker_key_has_kafkas_type_default_validator_and_importance() {
     let quota = |key: &&Key| key.internal && key.dynamic || key.name.contains("_");
     let ours = broker_keys().filter(|k| !k.name.starts_with("millrace.") && !quota(k));
+    let ours = ours.filter(|key| !key.since_kafka_4_4);
     let ours: BTreeSet<String> = ours.map(|key| row("broker", key)).collect();
     let kafka = kafka_rows("broker");
     let own = |row: &&String| OWN_DEFAULTS.iter().any(|n| row.starts_with(&format!("broker|{n}|")));
@@ -77,10 +78,29 @@ fn every_broker_key_has_kafkas_type_default_validator_and_importance() {
 
 #[test]
 fn every_topic_and_group_key_is_kafkas() {
-    let ours = topic_keys().filter(|k| k.name != "millrace.durability").map(|k| row("topic", k));
+    let ours = topic_keys()
+        .filter(|k| k.name != "millrace.durability" && !k.since_kafka_4_4)
+        .map(|k| row("topic", k));
     assert_eq!(ours.collect::<BTreeSet<_>>(), kafka_rows("topic"));
-    let ours: BTreeSet<_> = group_keys().map(|k| row("group", k)).collect();
+    let ours: BTreeSet<_> =
+        group_keys().filter(|k| !k.since_kafka_4_4).map(|k| row("group", k)).collect();
     assert_eq!(ours, kafka_rows("group"));
+}
+
+#[test]
+fn the_keys_that_kafka_4_4_adds_are_known() {
+    // Whether Kafka describes a key is left out: none of them is described here unless it is set.
+    let without_visibility = |row: &str| row.replace("|true$", "").replace("|false$", "");
+    let broker = broker_keys().map(|key| ("broker", key));
+    let topic = topic_keys().map(|key| ("topic", key));
+    let all = broker.chain(topic).chain(group_keys().map(|key| ("group", key)));
+    let mut ours = BTreeSet::new();
+    for (table, key) in all.filter(|(_, key)| key.since_kafka_4_4) {
+        ours.insert(without_visibility(&format!("{}$", row(table, key))));
+        ours.extend(key.dynamic.then(|| format!("dynamic|{}$", key.name)));
+    }
+    let kafka = include_str!("kafka_4_4/added_keys.txt").lines();
+    assert_eq!(ours, kafka.map(|row| without_visibility(&format!("{row}$"))).collect());
 }
 
 #[test]

@@ -1,4 +1,8 @@
 //! Integration tests of `config`, in one binary: each further binary costs a link step.
 
+mod advice;
+mod files;
 mod kafka_tables;
+mod kafka_verdicts;
+mod providers;
 mod start_up;

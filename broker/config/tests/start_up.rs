@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use config::{
-    AlterOp, Alteration, BrokerValues, ConfigSource, CpuLatency, Durability, InvalidConfig,
-    NodeConfig, Realtime, TopicConfig, TopicOverrides,
+    AlterOp, Alteration, BrokerValues, ConfigSource, CpuLatency, Durability, DynamicScope,
+    InvalidConfig, NodeConfig, Realtime, TopicConfig, TopicOverrides,
 };
 
 const COMBINED: &str = include_str!("kafka_4_3/combined.properties");
@@ -98,27 +98,10 @@ fn what_the_host_grants_for_latency_is_taken_unless_the_file_says_otherwise() {
 }
 
 #[test]
-fn an_unknown_key_names_the_nearest_known_one() {
-    let message = error("node.id=1\nlog.retention.hour=5");
-    assert_eq!(message, r#"unknown key "log.retention.hour"; did you mean "log.retention.hours"?"#);
-    let message = error("node.id=1\nmillrace.shard=2");
-    assert_eq!(message, r#"unknown key "millrace.shard"; did you mean "millrace.shards"?"#);
-    assert_eq!(error("node.id=1\nwibble=2"), r#"unknown key "wibble""#);
-    let all = "3 lines are wrong:\n  unknown key \"wibble\"\n  unknown key \"log.dir.\"; did you mean \"log.dir\"?";
-    let message = error("node.id=1\nwibble=2\nlog.dir.=/x\nnum.io.threads=many");
-    assert!(message.starts_with(all), "{message}");
-    assert!(
-        message.contains("\n  Invalid value many for configuration num.io.threads"),
-        "{message}"
-    );
-    assert!(error("zookeeper.connect=localhost:2181").contains("ZooKeeper is gone"));
-}
-
-#[test]
 fn plugin_and_listener_prefixes_are_known() {
     let file = "node.id=1\nlistener.name.internal.ssl.keystore.location=/k\n\
                 listener.name.internal.scram-sha-256.sasl.jaas.config=secret\n\
-                rsm.config.anything=1\nconfig.providers.file.class=X\n\
+                rsm.config.anything=1\nconfig.providers.unused.class=X\n\
                 super.users=User:admin\nallow.everyone.if.no.acl.found=true";
     let (node, warnings) = NodeConfig::from_properties(file).unwrap();
     assert_eq!(warnings.iter().map(|w| w.keys.len()).sum::<usize>(), 6);
@@ -129,7 +112,7 @@ fn plugin_and_listener_prefixes_are_known() {
 
 #[test]
 fn one_warning_is_given_per_reason() {
-    let file = "node.id=1\nnum.io.threads=8\nnum.network.threads=3\nnum.io.threads=9";
+    let file = "node.id=1\nnum.io.threads=8\nnum.network.threads=3\nnum.io.threads=8";
     let (_, warnings) = NodeConfig::from_properties(file).unwrap();
     assert_eq!(warnings.len(), 1);
     assert_eq!(warnings[0].keys, ["num.io.threads", "num.network.threads"]);
@@ -147,6 +130,16 @@ fn what_is_set_and_has_no_effect_is_said() {
     assert!(one_listener.starts_with("listener.name.plaintext.max.connections has no effect"));
     let directories = said("log.dirs=/a,/b");
     assert!(directories.starts_with("log.dirs beyond its first directory has no effect"));
+    for (line, warning) in [
+        ("log.cleaner.backoff.ms=0", "is below the smallest supported value; using 10"),
+        ("offsets.topic.segment.bytes=1024", "using 1048576"),
+        ("message.max.bytes=104857600", "batches above 32 MiB are rejected"),
+        ("offsets.topic.replication.factor=3", "__consumer_offsets has one replica"),
+        ("num.partitions=x\nnum.partitions=3", "on line 2 has no effect: line 3 overrides it"),
+        ("max.decompressed.message.bytes=5", "has no effect"),
+    ] {
+        assert!(said(line).contains(warning), "{line}: {}", said(line));
+    }
     assert_eq!(said("max.connections=5\nlog.dirs=/a"), "");
 }
 
@@ -171,7 +164,7 @@ fn a_negative_idle_time_lets_connections_be_silent_for_ever() {
         NodeConfig::from_properties(&file).unwrap().0.limits.idle_timeout
     };
     assert_eq!(idle(-1), Duration::MAX);
-    assert_eq!(idle(5), Duration::from_millis(5));
+    assert_eq!(idle(500), Duration::from_millis(500));
 }
 
 #[test]
@@ -184,7 +177,7 @@ fn bad_values_missing_ids_and_contradictions_are_refused() {
     assert!(error("node.id=1\nmillrace.durability=fast").contains("must be one of: disk, memory"));
     assert!(error("node.id=1\nmax.connections.per.ip.overrides=a").contains("address:count"));
     assert!(error("node.id=1\nlog.dirs=,").contains("log.dirs"));
-    assert!(error("node.id=1\nlog.dirs=").contains("log.dirs is required"));
+    assert!(error("node.id=1\nlog.dirs=").contains("log.dirs must not be empty"));
 }
 
 #[test]
@@ -239,7 +232,9 @@ fn a_dynamic_broker_value_reaches_topics_and_is_shown_with_its_source() {
         value: Some(value.to_owned()),
     };
     let none = Default::default();
-    let layer = BrokerValues::alter_dynamic(&none, &[set("message.max.bytes", "3000")]).unwrap();
+    let file = broker.clone();
+    let alter = |name, value| file.alter_dynamic(DynamicScope::Node, &none, &[set(name, value)]);
+    let layer = alter("message.max.bytes", "3000").unwrap();
     assert!(broker.set_dynamic(&none, &layer).is_empty());
     let config = TopicConfig::resolve(&TopicOverrides::default(), &broker);
     assert_eq!(config.max_message_bytes, 3000);
@@ -247,18 +242,13 @@ fn a_dynamic_broker_value_reaches_topics_and_is_shown_with_its_source() {
     let entry = entries.iter().find(|e| e.name == "max.message.bytes").unwrap();
     assert_eq!(entry.source, ConfigSource::DynamicBroker);
     assert_eq!(entry.synonyms.len(), 3);
-    let refused = BrokerValues::alter_dynamic(&none, &[set("process.roles", "broker")]);
+    let refused = alter("process.roles", "broker");
     let message = "Cannot update these configs dynamically: [process.roles]";
     assert_eq!(refused.unwrap_err().to_string(), message);
-    let idle = BrokerValues::alter_dynamic(&none, &[set("num.io.threads", "16")]).unwrap_err();
-    assert!(idle.is_request_error());
-    let begins = "num.io.threads cannot be altered while the node runs: a Millrace node runs one";
-    assert!(idle.to_string().starts_with(begins), "{idle}");
-    assert!(BrokerValues::alter_dynamic(&none, &[set("num.io.threads", "8")]).is_ok());
-    let once = BrokerValues::alter_dynamic(&none, &[set("listeners", "PLAINTEXT://:9")]);
+    let once = alter("listeners", "PLAINTEXT://:9");
     assert!(matches!(once, Err(InvalidConfig::NotDynamic { .. })), "read at the start only");
-    let unknown = [("gone.key".to_owned(), "1".to_owned())].into();
-    assert_eq!(broker.set_dynamic(&unknown, &none), ["gone.key"]);
+    let invalid = [("message.max.bytes".to_owned(), "many".to_owned())].into();
+    assert_eq!(broker.set_dynamic(&invalid, &none), ["message.max.bytes"]);
 }
 
 #[test]

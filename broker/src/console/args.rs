@@ -47,6 +47,9 @@ pub(super) struct DevArgs {
     /// Set any key of server.properties, as in `--set log.retention.ms=60000`; repeatable.
     #[arg(long = "set", value_name = "KEY=VALUE")]
     pub set: Vec<String>,
+    /// Refuse to start if any key is unknown, instead of logging a warning.
+    #[arg(long)]
+    pub strict: bool,
 }
 
 #[derive(clap::Args)]
@@ -57,6 +60,9 @@ pub(super) struct StartArgs {
     /// Override a key of the file; repeatable.
     #[arg(long = "set", value_name = "KEY=VALUE")]
     pub set: Vec<String>,
+    /// Refuse to start if any key is unknown, instead of logging a warning.
+    #[arg(long)]
+    pub strict: bool,
     /// If the data directory is empty, begin a new cluster with this node as its only voter; others join it by
     /// controller.quorum.bootstrap.servers.
     #[arg(long)]

@@ -2,6 +2,7 @@
 
 mod args;
 mod check;
+mod config_file;
 mod data_directory;
 mod free_ports;
 mod http;

@@ -162,6 +162,7 @@ fn start(args: &DevArgs, dir: &Path, node: u16, ports: &[u16]) -> Result<Running
     let mut command = Command::new(program);
     // One node's word that it is ready says nothing of the others.
     command.arg("start").arg("--config").arg(&file).arg("--with-parent");
+    command.args(args.strict.then_some("--strict"));
     command.stdin(Stdio::null()).stdout(Stdio::null());
     let process = command.spawn().map_err(|e| format!("node {node} cannot be started: {e}"))?;
     Ok(Running { node, file, process })

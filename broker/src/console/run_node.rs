@@ -9,12 +9,12 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use config::{CpuLatency, NodeConfig, Realtime};
+use config::{CpuLatency, NodeConfig, Realtime, Warning};
 use runtime::shards;
 use rustix::process::{Signal, set_parent_process_death_signal};
 
 use super::args::{DevArgs, StartArgs};
-use super::{check, data_directory, free_ports, http, logs};
+use super::{check, config_file, free_ports, http, logs};
 use crate::node::{self, Addresses, Descriptors, NodeContext};
 
 const STANDALONE: &str = "millrace.quorum.standalone=true";
@@ -64,7 +64,14 @@ pub fn dev(args: DevArgs) -> i32 {
     if let Some(shards) = args.shards {
         text.push_str(&format!("millrace.shards={shards}\n"));
     }
-    let code = run_text(&text, &args.set, false);
+    // The lines above are not the user's, so only `--set` is warned about.
+    let is_set = |key: &String| args.set.iter().any(|pair| pair.contains(key.as_str()));
+    let warn = |config: &NodeConfig, warnings: Vec<Warning>| {
+        let generated = |key: &String| config.values.set_value(key).is_some() && !is_set(key);
+        let warnings = warnings.into_iter().filter(|w| !w.keys.iter().all(generated));
+        warnings.for_each(|warning| tracing::warn!("{warning}"));
+    };
+    let code = run_text(&text, &args.set, args.strict, warn);
     // What a failure left of a node that served is kept, to be looked at.
     if temporary && (code == 0 || !WAS_READY.load(Ordering::Relaxed)) {
         let _ = fs::remove_dir_all(&dir);
@@ -82,9 +89,18 @@ pub fn start(mut args: StartArgs) -> i32 {
     if args.standalone {
         args.set.push(STANDALONE.to_owned());
     }
-    match fs::read_to_string(&args.config) {
-        Ok(text) => run_text(&text, &args.set, true),
-        Err(e) => refuse(&format!("cannot read {}: {e}", args.config.display())),
+    let warn = |config: &NodeConfig, warnings: Vec<Warning>| {
+        warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+        // The nodes of `millrace dev` are temporary on purpose.
+        if !args.with_parent
+            && let Some(warning) = config_file::temporary_directory_warning(&config.data_dir)
+        {
+            tracing::warn!("{warning}");
+        }
+    };
+    match config_file::read(&args.config) {
+        Ok(text) => run_text(&text, &args.set, args.strict, warn),
+        Err(sentence) => refuse(&sentence),
     }
 }
 
@@ -100,49 +116,33 @@ pub(super) fn escape(path: &Path) -> String {
 
 /// The configuration of a file, with what is set over it.
 pub(super) fn read_config(file: &Path, set: &[String]) -> Result<NodeConfig, String> {
-    let text = fs::read_to_string(file);
-    let text = text.map_err(|e| format!("cannot read {}: {e}", file.display()))?;
-    parse(&with_settings(&text, set)).map(|(config, _)| config)
+    config_file::load(&config_file::read(file)?, set, false).map(|(config, _)| config)
 }
 
-fn parse(text: &str) -> Result<(NodeConfig, Vec<config::Warning>), String> {
-    let (mut config, warnings) = NodeConfig::from_properties(text).map_err(|e| e.to_string())?;
-    data_directory::select(&mut config)?;
-    Ok((config, warnings))
-}
-
-fn with_settings(text: &str, set: &[String]) -> String {
-    let mut text = text.to_owned();
-    for pair in set {
-        text.push('\n');
-        text.push_str(pair);
-    }
-    text
-}
-
-fn run_text(text: &str, set: &[String], warn: bool) -> i32 {
-    let text = with_settings(text, set);
-    let parsed = match parse(&text) {
+/// `warn` is called once logging is set up.
+fn run_text(
+    text: &str,
+    set: &[String],
+    strict: bool,
+    warn: impl FnOnce(&NodeConfig, Vec<Warning>),
+) -> i32 {
+    let parsed = match config_file::load(text, set, strict) {
         // it goes on as it began, or nodes that have joined it would look for it in vain
         Ok((config, _))
             if !config.quorum.is_clustered() && node::is_clustered(&config.data_dir) =>
         {
-            parse(&with_settings(&text, &[STANDALONE.to_owned()]))
+            config_file::load(text, &[set, &[STANDALONE.to_owned()]].concat(), strict)
         }
         parsed => parsed,
     };
     let (config, warnings) = match parsed {
         Ok(parsed) => parsed,
-        Err(e) => return refuse(&e),
+        Err(sentence) => return refuse(&sentence),
     };
     if let Err(e) = logs::install(config.log_format, &config.log_level) {
         return refuse(&e);
     }
-    if warn {
-        for warning in warnings {
-            tracing::warn!("{warning}");
-        }
-    }
+    warn(&config, warnings);
     match run(config) {
         Ok(()) => 0,
         Err(sentence) => refuse(&sentence),

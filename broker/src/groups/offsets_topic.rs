@@ -11,10 +11,6 @@ use crate::shard::{Change, ChangeError, Shard};
 /// Where groups and committed offsets are kept.
 pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
 
-/// What a topic may have at least. The broker's key allows less, as in Kafka, where no group can then be used; here the
-/// topic gets this instead.
-const SEGMENT_BYTES_MIN: i32 = 1 << 20;
-
 /// How often the log says that nodes are missing, while clients ask again and again.
 const BETWEEN_MISSING: Duration = Duration::from_secs(60);
 
@@ -31,9 +27,9 @@ pub(super) fn coordinator_of(image: &Image, group_id: &str) -> Option<PartitionP
 impl Shard {
     /// Creates the topic if it is not there yet; afterwards every shard knows it.
     ///
-    /// It gets `offsets.topic.replication.factor` replicas, or one on each node where the cluster has fewer. While nodes
-    /// that the file names as voters have never been there, it does not come into being: it would keep too few replicas
-    /// for good.
+    /// It gets `offsets.topic.replication.factor` replicas, or one on each node if the cluster has
+    /// fewer; `offsets_replication.rs` then warns, and adds the rest later. Creation waits for the
+    /// voters that the file names, since those are known to be coming.
     ///
     /// # Errors
     /// [`ChangeError`].
@@ -42,8 +38,8 @@ impl Shard {
             return Ok(());
         }
         let config = &self.node.config;
-        let partitions = config.offsets_topic_partitions.max(1);
-        let segment_bytes = config.offsets_topic_segment_bytes.max(SEGMENT_BYTES_MIN);
+        let partitions = config.offsets_topic_partitions;
+        let segment_bytes = config.offsets_topic_segment_bytes;
         let configs = vec![
             ("cleanup.policy".to_owned(), "compact".to_owned()),
             ("compression.type".to_owned(), "producer".to_owned()),

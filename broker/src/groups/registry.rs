@@ -227,7 +227,8 @@ impl Shard {
                     let wait = Duration::from_millis((at - now) as u64);
                     let _ = runtime::time::timeout(wait, earlier).await;
                 }
-                Some(_) => {}
+                // A sweep that takes longer than its period must not keep the shard to itself.
+                Some(_) => task::yield_now().await,
             }
             let now = clock().monotonic_ms;
             for seat in self.groups.all() {

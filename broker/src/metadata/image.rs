@@ -325,8 +325,7 @@ impl Image {
                 }
                 self.check_groups(partitions).map_err(misfit)?;
                 let overrides = configs.iter().cloned().collect();
-                let overrides = TopicOverrides::from_map(overrides)
-                    .map_err(|e| misfit(format!("configs of topic {name}: {e}")))?;
+                let overrides = TopicOverrides::from_stored(overrides);
                 self.insert(Topic {
                     id: *topic,
                     name: name.as_str().into(),
@@ -393,10 +392,7 @@ impl Image {
             let old = self.known(*id)?.clone();
             let mut overrides = old.overrides.as_map().clone();
             apply_changes(&mut overrides, changes);
-            let overrides = TopicOverrides::from_map(overrides).map_err(|e| ImageError {
-                version: self.version,
-                problem: format!("configs of topic {}: {e}", old.name),
-            })?;
+            let overrides = TopicOverrides::from_stored(overrides);
             let config = self.resolve(&overrides);
             self.insert(Topic { overrides, config, ..(*old).clone() });
             return Ok(());
@@ -420,7 +416,7 @@ impl Image {
         let mut defaults = (*self.defaults).clone();
         let refused = defaults.set_dynamic(layer(None), layer(Some(self.node)));
         if !refused.is_empty() {
-            tracing::warn!("stored broker configs are not known here and ignored: {refused:?}");
+            tracing::warn!("ignoring stored broker configs with invalid values: {refused:?}");
         }
         // Of other nodes' configs there are many, and each topic's is resolved again.
         if defaults != *self.defaults {

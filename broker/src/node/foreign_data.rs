@@ -32,11 +32,13 @@ pub enum ForeignData {
     },
     /// Directories of several nodes.
     #[error(
-        "{path} holds the nodes of a cluster that `millrace dev -n` began; go on with -n, or choose another directory"
+        "{path} holds the nodes of a cluster that `millrace dev -n` began; go on with -n {nodes}, or choose another directory"
     )]
     Cluster {
         /// The directory.
         path: PathBuf,
+        /// How many nodes it holds.
+        nodes: usize,
     },
 }
 
@@ -55,12 +57,13 @@ pub async fn refuse(dir: &Path, ours: &str) -> Result<(), ForeignData> {
         return Ok(());
     }
     let entries = fs::read_dir(dir).await.map_err(failed)?;
+    let nodes = entries.iter().filter(|entry| entry.name.starts_with("node-")).count();
     let foreign = entries.into_iter().find(|entry| entry.is_dir && is_partition(&entry.name));
     match foreign {
         Some(entry)
             if fs::exists(&dir.join(&entry.name).join(NODE_FILE)).await.map_err(failed)? =>
         {
-            Err(ForeignData::Cluster { path: dir.to_owned() })
+            Err(ForeignData::Cluster { path: dir.to_owned(), nodes })
         }
         Some(entry) => Err(ForeignData::Kafka { path: dir.to_owned(), example: entry.name }),
         None => Ok(()),

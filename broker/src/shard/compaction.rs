@@ -12,7 +12,6 @@ use std::rc::Rc;
 
 use record::BatchHeader;
 use runtime::task::{self, Class};
-use runtime::time;
 use storage::log::LogError;
 
 use super::{CheckpointFailure, Partition, Shard};
@@ -29,7 +28,7 @@ impl Shard {
         let shard = self.clone();
         let run = async move {
             loop {
-                time::sleep(shard.settings().cleaner_backoff).await;
+                shard.sleep_for_setting(|settings| settings.cleaner_backoff).await;
                 if let Err(error) = shard.close_overdue_segments().await {
                     tracing::warn!(%error, "failed to close segments for max.compaction.lag.ms");
                 }

@@ -46,6 +46,7 @@ impl Shard {
         self.run_retention();
         self.run_compaction();
         super::scrubber::Scrubber::spawn(self);
+        self.resolve_connection_overrides();
     }
 
     /// Keeps groups found in a WAL until metadata says what is in them.

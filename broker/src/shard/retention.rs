@@ -56,7 +56,7 @@ impl Shard {
     async fn run_retention_loop(self: Rc<Self>) {
         let mut last_check = Instant::now();
         loop {
-            let mut interval = self.node.config.retention_check_interval;
+            let mut interval = self.pause_between_passes(self.node.config.retention_check_interval);
             if self.disk_full.get() {
                 interval = interval.min(FULL_DISK_INTERVAL);
             }

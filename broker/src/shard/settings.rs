@@ -6,11 +6,18 @@
 
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 use config::NodeConfig;
+use runtime::task::{self, Class};
+use runtime::time::{Instant, timeout};
 
 use super::{METADATA_SHARD, Shard};
 use crate::metadata::Image;
+
+/// The least pause between two passes over a shard's partitions, per partition. It keeps a short
+/// period from occupying the core, and reaches the default periods only above 150,000 partitions.
+const PAUSE_PER_PARTITION: Duration = Duration::from_micros(100);
 
 impl Shard {
     /// The settings in force. What is not dynamic stands in `node.config` too.
@@ -18,8 +25,26 @@ impl Shard {
         self.settings.borrow().clone()
     }
 
+    /// The pause between two passes over this shard's partitions, for a configured `period`.
+    pub(super) fn pause_between_passes(&self, period: Duration) -> Duration {
+        let partitions = u32::try_from(self.partitions.borrow().len()).unwrap_or(u32::MAX);
+        period.max(PAUSE_PER_PARTITION * partitions)
+    }
+
+    /// Pauses between two passes for a dynamic period. A new value applies to the pause in progress.
+    pub(super) async fn sleep_for_setting(&self, period: impl Fn(&NodeConfig) -> Duration) {
+        let started = Instant::now();
+        loop {
+            let pause = self.pause_between_passes(period(&self.settings()));
+            let remaining = pause.saturating_sub(started.elapsed());
+            if timeout(remaining, self.installed.notified()).await.is_err() {
+                return;
+            }
+        }
+    }
+
     /// Takes over broker configs that `image` has and `before` had not.
-    pub(super) fn follow_settings(&self, before: &Image, image: &Image) {
+    pub(super) fn follow_settings(self: &Rc<Self>, before: &Image, image: &Image) {
         if Arc::ptr_eq(before.defaults(), image.defaults()) {
             return;
         }
@@ -30,6 +55,9 @@ impl Shard {
             }
         };
         if self.id == METADATA_SHARD {
+            for warning in image.defaults().dynamic_warnings(before.defaults()) {
+                tracing::warn!("dynamic broker config {warning}");
+            }
             let limits = &settings.limits;
             let overrides = limits.address_overrides();
             self.node.connections.set(
@@ -42,5 +70,36 @@ impl Shard {
             server.set_accepts_per_second(settings.limits.connection_rate_max);
         }
         self.settings.replace(Rc::new(settings));
+        self.resolve_connection_overrides();
+    }
+
+    /// Adds the host names of `max.connections.per.ip.overrides` to the limits, in the background.
+    pub(super) fn resolve_connection_overrides(self: &Rc<Self>) {
+        let (shard, settings) = (self.clone(), self.settings());
+        if self.id != METADATA_SHARD
+            || settings.limits.connections_per_ip_overrides.hosts.is_empty()
+        {
+            return;
+        }
+        let resolve = async move {
+            let limits = &settings.limits;
+            let mut overrides = Vec::new();
+            for (host, count) in &limits.connections_per_ip_overrides.hosts {
+                match runtime::net::resolve(host, 0).await {
+                    Ok(found) => overrides.extend(found.iter().map(|at| (at.ip(), *count))),
+                    Err(error) => tracing::warn!(
+                        host, %error,
+                        "ignoring a host of max.connections.per.ip.overrides that does not resolve"
+                    ),
+                }
+            }
+            overrides.extend(limits.address_overrides());
+            // Newer settings have started a task of their own.
+            if Rc::ptr_eq(&settings, &shard.settings()) {
+                let connections = &shard.node.connections;
+                connections.set(limits.connections_max, limits.connections_per_ip_max, overrides);
+            }
+        };
+        task::spawn(Class::Background, resolve).detach();
     }
 }

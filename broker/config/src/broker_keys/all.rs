@@ -3,12 +3,12 @@
 use std::sync::LazyLock;
 
 use super::{
-    cluster, groups, log, metrics, millrace, network, quotas, replication, security, tiered,
-    transactions,
+    cluster, groups, kafka_4_4, log, metrics, millrace, network, quotas, replication, security,
+    tiered, transactions,
 };
 use crate::key::Key;
 
-const TABLES: [&[Key]; 11] = [
+const TABLES: [&[Key]; 12] = [
     cluster::KEYS,
     network::KEYS,
     log::KEYS,
@@ -19,6 +19,7 @@ const TABLES: [&[Key]; 11] = [
     metrics::KEYS,
     quotas::KEYS,
     tiered::KEYS,
+    kafka_4_4::KEYS,
     millrace::KEYS,
 ];
 

@@ -1,9 +1,7 @@
 //! Identity, roles, metadata quorum, topic creation and feature switches.
 //! Names, types, defaults and validators are those of Kafka 4.3.1 (class `KafkaConfig`).
 
-use super::reasons::{
-    JAVA_CLASS, JOINING, LINKS, METADATA_GROUP, OPEN_WHEN_READY, PROVIDERS, QUOTAS, UNSTABLE,
-};
+use super::reasons::{JOINING, LINKS, METADATA_GROUP, OPEN_WHEN_READY, POLICY, QUOTAS, UNSTABLE};
 use crate::key::{Key, boolean, class, int, list, long, string};
 use crate::validator::Validator::{AtLeast, EachOneOf};
 
@@ -12,7 +10,7 @@ pub(super) const KEYS: &[Key] = &[
     int("broker.id").default("-1").high()
         .applied("Older name of node.id; if both are set they must agree."),
     list("config.providers").default("").low().dynamic()
-        .no_effect(PROVIDERS),
+        .applied("Aliases of the config providers (env, file, directory) that resolve placeholders in server.properties."),
     list("early.start.listeners").high()
         .no_effect(OPEN_WHEN_READY),
     string("broker.rack")
@@ -72,9 +70,9 @@ pub(super) const KEYS: &[Key] = &[
     boolean("auto.create.topics.enable").default("true").high()
         .applied("Whether asking for the metadata of an unknown topic may create it."),
     class("create.topic.policy.class.name").low()
-        .no_effect(JAVA_CLASS),
+        .refused(POLICY),
     class("alter.config.policy.class.name").low()
-        .no_effect(JAVA_CLASS),
+        .refused(POLICY),
     list("controller.quorum.voters").default("").high()
         .applied("The nodes that vote on metadata, as id@host:port pairs, the same on every node. Without it, or with this node alone, the node is a cluster of one."),
     list("controller.quorum.bootstrap.servers").default("").high()

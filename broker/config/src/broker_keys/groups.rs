@@ -22,7 +22,7 @@ pub(super) const KEYS: &[Key] = &[
     int("offsets.load.buffer.size").default("5242880").valid(AtLeast(1)).high()
         .no_effect(COORDINATOR_LOG),
     short("offsets.topic.replication.factor").default("3").valid(AtLeast(1)).high()
-        .applied("Replicas of __consumer_offsets, capped by the number of nodes."),
+        .applied("Replicas of __consumer_offsets. With too few nodes it starts with fewer, and is reassigned once enough nodes have joined."),
     int("offsets.topic.num.partitions").default("50").valid(AtLeast(1)).high()
         .applied("Partitions of __consumer_offsets."),
     int("offsets.topic.segment.bytes").default("104857600").valid(AtLeast(1)).high()

@@ -1,8 +1,9 @@
-//! Every broker key of Kafka 4.3.1 and every key of our own, in tables by subject.
+//! Every broker key of Kafka 4.3 and 4.4 and every key of our own, in tables by subject.
 
 mod all;
 mod cluster;
 mod groups;
+mod kafka_4_4;
 mod log;
 mod metrics;
 mod millrace;

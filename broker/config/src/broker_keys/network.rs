@@ -3,7 +3,7 @@
 
 use super::reasons::{LINKS, PURGATORY, REQUEST_BUDGET, THREADS};
 use crate::key::{Key, int, list, long, string};
-use crate::validator::Validator::AtLeast;
+use crate::validator::Validator::{AtLeast, HostCounts};
 
 #[rustfmt::skip]
 pub(super) const KEYS: &[Key] = &[
@@ -39,8 +39,8 @@ pub(super) const KEYS: &[Key] = &[
         .applied("Length of the queue of connections not yet accepted, per listener and shard; 1024 when unset."),
     int("max.connections.per.ip").default("1000").valid(AtLeast(0)).dynamic()
         .applied("Connections from one address at once. Kafka sets no limit unless asked; Millrace does."),
-    string("max.connections.per.ip.overrides").default("").dynamic()
-        .applied("Limits for named addresses, as address:count pairs."),
+    string("max.connections.per.ip.overrides").default("").valid(HostCounts).dynamic()
+        .applied("Limits for single addresses or host names, as host:count pairs."),
     int("max.connections").default("10000").valid(AtLeast(0)).dynamic()
         .applied("Connections that a node serves at once. Kafka sets no limit unless asked; Millrace does."),
     int("max.connection.creation.rate").default("500").valid(AtLeast(0)).dynamic()

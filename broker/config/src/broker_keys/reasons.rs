@@ -13,9 +13,8 @@ pub const JITTER: &str = "segments are closed one after the other by the one tas
                           so there is no rush to spread";
 pub const TLS: &str = "TLS is not part of this release; a listener that asks for it is refused";
 pub const TOKENS: &str = "delegation tokens are not part of this release";
-pub const AUTHORIZER: &str = "this release has no authorizer, and a node that was asked to check \
-                              access does not start without checking; remove the key to run \
-                              without access control";
+pub const AUTHORIZER: &str = "this release has no authorizer, so access would not be checked";
+pub const POLICY: &str = "Millrace does not load Java classes, so the policy would not be enforced";
 pub const TRANSACTIONS: &str = "transactions are not part of this release";
 pub const CONSUMER_PROTOCOL: &str = "this release serves the classic group protocol only";
 pub const SHARE: &str = "share groups are not part of this release";
@@ -29,8 +28,6 @@ pub const PREALLOCATE: &str = "segments are written in large pieces from the WAL
                                preallocation";
 pub const ONE_DIRECTORY: &str = "a node keeps its data in one directory";
 pub const ONE_LEVEL: &str = "the LZ4 library has one level";
-pub const OF_TOPICS: &str = "it is a key of single topics; the one for all of them has another name \
-                             (log.retention.ms for retention.ms)";
 pub const PACED: &str = "background work is paced by its shard";
 pub const METADATA_GROUP: &str = "metadata are kept in Millrace's own Raft group, whose files, \
                                   snapshots and timing are its own";
@@ -41,8 +38,7 @@ pub const LINKS: &str = "nodes talk over Millrace's own links, whose deadlines a
                          their own";
 pub const MEETING: &str = "nodes meet at the controller listener, or where millrace.peer.listener \
                            says";
-pub const PEERS_IN_THE_CLEAR: &str = "nodes talk to each other in the clear in this release, and \
-                                      one that was asked to protect that does not start without";
+pub const PEERS_IN_THE_CLEAR: &str = "nodes talk to each other in the clear in this release";
 pub const SENT_AT_ONCE: &str = "a leader sends its replicas what they lack as soon as it is \
                                 there; they do not fetch";
 pub const COMMIT_INDEX: &str = "how far a partition is committed stands in the WAL and its \
@@ -62,7 +58,12 @@ pub const QUOTAS: &str = "quotas are not part of this release";
 pub const METRICS: &str = "metrics are offered to Prometheus (millrace.metrics.listen), not to \
                            reporter classes";
 pub const TELEMETRY: &str = "client telemetry is not part of this release";
-pub const JAVA_CLASS: &str = "Millrace does not load Java classes";
-pub const PROVIDERS: &str = "configuration providers are Java classes, which Millrace does not \
-                             load";
+pub const PLUGIN: &str = "it belongs to a Java class, and Millrace does not load Java classes";
+pub const UNKNOWN: &str = "it is not a known broker key";
+pub const PROVIDERS_IN_FILE: &str = "config providers apply to server.properties only";
+pub const DECOMPRESSED: &str = "a batch may decompress to 256 MiB, and that limit is fixed";
+pub const LARGEST_BATCH: &str = "is above the largest supported value; batches above 32 MiB are \
+                                 rejected";
+pub const SINGLE_NODE: &str = "cannot be honored: this node is not part of a cluster, so \
+                               __consumer_offsets has one replica";
 pub const UNSTABLE: &str = "Millrace offers stable versions only";

@@ -7,7 +7,9 @@
 
 use std::collections::BTreeMap;
 
-use config::{AlterOp, Alteration, BrokerValues, GroupOverrides, InvalidConfig, TopicOverrides};
+use config::{
+    AlterOp, Alteration, DynamicScope, GroupOverrides, InvalidConfig, TopicOverrides, Warning,
+};
 use protocol::messages::incremental_alter_configs_request::AlterableConfig;
 use protocol::messages::{
     AlterConfigsRequest, AlterConfigsResponse, IncrementalAlterConfigsRequest,
@@ -17,7 +19,7 @@ use protocol::messages::{alter_configs_response, incremental_alter_configs_respo
 use protocol::{ErrorCode, StrBytes};
 
 use super::refusal::Refusal;
-use super::{client_metrics, resource};
+use super::{client_metrics, overrides, resource};
 use crate::error_codes::KafkaCode;
 use crate::handlers::Call;
 use crate::metadata::{ConfigChange, ConfigResource, Image, MetadataRecord};
@@ -196,14 +198,18 @@ pub(super) fn decide(image: &Image, asked: &[Asked], validate_only: bool) -> Cha
         *times.entry((asked.kind, &asked.name)).or_default() += 1;
     }
     for asked in asked {
+        let mut warnings = Vec::new();
         let outcome = match times.remove(&(asked.kind, &*asked.name)) {
             None => continue,
-            Some(1) => altered(image, asked, &mut stored),
+            Some(1) => altered(image, asked, &mut stored, &mut warnings),
             Some(_) => Err(Refusal::invalid_request("Each resource must appear at most once.")),
         };
         let refusal = match outcome {
             Ok(record) => {
-                records.extend(record.filter(|_| !validate_only));
+                if !validate_only {
+                    records.extend(record);
+                    overrides::log_warnings(&asked.name, &warnings);
+                }
                 None
             }
             Err(refusal) => Some(refusal),
@@ -218,6 +224,7 @@ fn altered(
     image: &Image,
     asked: &Asked,
     stored: &mut Stored,
+    warnings: &mut Vec<Warning>,
 ) -> Result<Option<MetadataRecord>, Refusal> {
     let alterations = asked.alterations.as_ref().map_err(|error| match asked.kind {
         // the broker itself looks at its own, and names what it does not know
@@ -246,12 +253,23 @@ fn altered(
     let from = if asked.replaces { &none } else { before };
     let after = match &target {
         ConfigResource::Topic(_) => {
-            TopicOverrides::from_map(from.clone())?.altered(alterations)?.as_map().clone()
+            let after = TopicOverrides::from_stored(from.clone()).altered(alterations)?;
+            let before = TopicOverrides::from_stored(before.clone());
+            overrides::check_topic(image, &before, &after)?;
+            warnings.extend(after.warnings(&before));
+            after.as_map().clone()
         }
         ConfigResource::Group(_) => {
-            GroupOverrides::from_map(from.clone())?.altered(alterations)?.as_map().clone()
+            let from = GroupOverrides::from_stored(from.clone());
+            let after = from.altered(alterations, image.defaults())?;
+            overrides::check_format(image, after.as_map(), config::group_key)?;
+            warnings.extend(after.warnings(&from));
+            after.as_map().clone()
         }
-        ConfigResource::Broker(_) => alter_broker(from, alterations, asked.replaces)?,
+        ConfigResource::Broker(node) => {
+            let scope = node.map_or(DynamicScope::Cluster, |_| DynamicScope::Node);
+            alter_broker(image, scope, from, alterations, asked.replaces)?
+        }
         ConfigResource::ClientMetrics(_) => client_metrics::altered(from, alterations)?,
     };
     if after.len() > OVERRIDES_MAX {
@@ -264,27 +282,20 @@ fn altered(
     Ok(difference(target, before, after))
 }
 
-/// Keys that no table knows are kept as they are, for plug-ins as Kafka says, but the old API knows none; the others are
-/// validated.
+/// Keys that no table knows are stored for plug-ins, as in Kafka, but not through the old API.
 fn alter_broker(
+    image: &Image,
+    scope: DynamicScope,
     from: &BTreeMap<String, String>,
     alterations: &[Alteration],
     replaces: bool,
 ) -> Result<BTreeMap<String, String>, Refusal> {
-    let (known, unknown): (Vec<_>, Vec<_>) =
-        alterations.iter().cloned().partition(|a| config::broker_key(&a.name).is_some());
-    if let Some(Alteration { name, .. }) = unknown.first().filter(|_| replaces) {
+    let unknown = alterations.iter().find(|altered| config::broker_key(&altered.name).is_none());
+    if let Some(Alteration { name, .. }) = unknown.filter(|_| replaces) {
         return Err(InvalidConfig::UnknownBrokerConfig { name: name.clone() }.into());
     }
-    let altered = BrokerValues::alter_dynamic(from, &known);
-    let mut altered = altered.map_err(|e| Refusal::invalid_request(e.to_string()))?;
-    for Alteration { name, op, value } in unknown {
-        match value.filter(|_| op != AlterOp::Delete) {
-            Some(value) => altered.insert(name, value),
-            None => altered.remove(&name),
-        };
-    }
-    Ok(altered)
+    let altered = image.defaults().alter_dynamic(scope, from, alterations);
+    altered.map_err(|error| Refusal::invalid_request(error.to_string()))
 }
 
 /// The difference between two maps of overrides, as one record.

@@ -86,7 +86,7 @@ fn entries(image: &Image, asked: &DescribeConfigsResource) -> Result<Vec<ConfigE
         }
         resource::GROUP => {
             let stored = image.configs.get(&ConfigResource::Group(name.to_owned()));
-            let overrides = GroupOverrides::from_map(stored.cloned().unwrap_or_default())?;
+            let overrides = GroupOverrides::from_stored(stored.cloned().unwrap_or_default());
             Ok(overrides.describe(image.defaults()))
         }
         resource::BROKER_LOGGER if name.is_empty() => {

@@ -6,6 +6,7 @@
 pub mod alter_configs;
 mod client_metrics;
 pub mod describe_configs;
+pub(super) mod overrides;
 mod refusal;
 mod resource;
 #[cfg(test)]

@@ -14,7 +14,9 @@ use super::alter_configs::{Answered, decide, incremental};
 use super::describe_configs::describe;
 use super::resource::{BROKER, CLIENT_METRICS, GROUP, TOPIC};
 use crate::ids::{NodeId, RaftGroupId, TopicId};
-use crate::metadata::{Image, MetadataRecord, PartitionRecord};
+use crate::metadata::{
+    ConfigChange, ConfigResource, FormatVersion, Image, MetadataRecord, PartitionRecord,
+};
 
 const SET: i8 = 0;
 const DELETE: i8 = 1;
@@ -180,10 +182,59 @@ fn an_operation_that_a_key_does_not_allow_is_told_before_anything_about_the_reso
 }
 
 #[test]
-fn a_broker_config_that_would_change_nothing_is_refused_with_a_reason() {
+fn stored_values_that_a_request_could_not_set_load_and_block_no_other_change() {
     let mut image = image();
-    let idle = [("num.io.threads", SET, "16")];
-    assert_eq!(alter(&mut image, vec![resource(BROKER, "", &idle)]), [42]);
+    let change =
+        |key: &str, value: &str| ConfigChange { key: key.into(), value: Some(value.into()) };
+    let topic = ConfigResource::Topic(TopicId([7; 16]));
+    let of_topic = vec![
+        change("key.of.a.later.release", "1"),
+        change("segment.bytes", "5"),
+        change("min.compaction.lag.ms", "10"),
+        change("max.compaction.lag.ms", "9"),
+    ];
+    let of_broker = vec![change("log.roll.ms", "0"), change("max.connections.per.ip", "0")];
+    let records = vec![
+        MetadataRecord::AlterConfig { resource: topic, changes: of_topic },
+        MetadataRecord::AlterConfig { resource: ConfigResource::Broker(None), changes: of_broker },
+    ];
+    apply(&mut image, records);
+    let mut restored = Image::empty("cluster", NodeId(1), 1, Arc::new(file()));
+    apply(&mut restored, image.to_records());
+    let config = &restored.topic("t").expect("there").config;
+    assert_eq!((config.segment_ms, config.segment_bytes), (0, 1 << 30));
+    assert!(NodeConfig::with_values((**restored.defaults()).clone()).is_ok());
+    let others = vec![
+        resource(TOPIC, "t", &[("retention.ms", SET, "5")]),
+        resource(BROKER, "", &[("log.retention.ms", SET, "5"), ("log.roll.ms", DELETE, "")]),
+    ];
+    assert_eq!(alter(&mut restored, others), [0, 0]);
+    let again = [("log.roll.ms", SET, "0")];
+    assert_eq!(alter(&mut restored, vec![resource(BROKER, "", &again)]), [42]);
+}
+
+#[test]
+fn topic_and_group_keys_of_kafka_4_4_wait_for_the_second_format() {
+    let mut image = image();
+    let asked = vec![
+        resource(TOPIC, "t", &[("remote.copy.lag.ms", SET, "5")]),
+        resource(GROUP, "g", &[("errors.deadletterqueue.topic.name", SET, "dlq.g")]),
+    ];
+    assert_eq!(alter(&mut image, asked.clone()), [40, 40]);
+    apply(&mut image, vec![MetadataRecord::FinalizeFormat { version: FormatVersion::V2 }]);
+    assert_eq!(alter(&mut image, asked), [0, 0]);
+    let key = Some(&["remote.copy.lag.ms"][..]);
+    assert_eq!(described(&image, &[(TOPIC, "t")], key, usize::MAX), [(0, 1)]);
+}
+
+#[test]
+fn a_dynamic_broker_config_without_effect_is_stored_and_described() {
+    let mut image = image();
+    let idle = [("num.io.threads", SET, "16"), ("plugin.key", SET, "x")];
+    assert_eq!(alter(&mut image, vec![resource(BROKER, "", &idle)]), [0]);
+    let keys = Some(&["num.io.threads", "plugin.key"][..]);
+    assert_eq!(described(&image, &[(BROKER, ""), (BROKER, "1")], keys, usize::MAX), [(0, 2); 2]);
+    assert_eq!(image.defaults().get("num.io.threads"), Some("16"));
     let once = [("listeners", SET, "PLAINTEXT://:9")];
     assert_eq!(alter(&mut image, vec![resource(BROKER, "1", &once)]), [42]);
     let contradiction = [("max.connections.per.ip.overrides", SET, "nonsense")];

@@ -16,6 +16,7 @@ use super::name::{check_collision, check_name};
 use super::{NEW_PARTITIONS_MAX, Refusal, leader_patience};
 use crate::error_codes::KafkaCode;
 use crate::handlers::Call;
+use crate::handlers::configs::overrides::{check_topic, log_warnings};
 use crate::ids::TopicId;
 use crate::metadata::{Image, MetadataRecord, PartitionRecord, Placer};
 use crate::shard::Change;
@@ -77,6 +78,7 @@ pub(super) fn decide(
             Ok(plan) => {
                 answer.push(plan.describe(image, result));
                 if !request.validate_only {
+                    log_warnings(&topic.name, &plan.overrides.warnings(&TopicOverrides::default()));
                     records.push(plan.into_record(&topic.name));
                 }
             }
@@ -126,6 +128,7 @@ fn plan(
     let pairs = topic.configs.iter();
     let pairs = pairs.map(|c| (&*c.name, c.value.as_deref()));
     let overrides = TopicOverrides::from_request(pairs)
+        .and_then(|new| check_topic(image, &TopicOverrides::default(), &new).map(|()| new))
         .map_err(|e| Refusal::new(ErrorCode::InvalidConfig, e.to_string()))?;
     placer.begin_topic(None);
     let (partitions, replicas) = match topic.assignments.is_empty() {

@@ -1,0 +1,105 @@
+//! Dynamic broker configs: which changes are accepted, and which stored values have no effect.
+//!
+//! A key that Kafka accepts is stored even if it does nothing here: tools such as Terraform set it
+//! and expect to read it back. Source: Kafka's `DynamicBrokerConfig`.
+
+use std::collections::BTreeMap;
+
+use crate::alter::{AlterOp, Alteration, apply};
+use crate::broker_keys::{broker_key, reasons};
+use crate::broker_values::{BrokerValues, key_behind_prefix};
+use crate::error::InvalidConfig;
+use crate::key::{Key, Meaning};
+use crate::value::Value;
+use crate::warning::Warning;
+use crate::{rules, working_range};
+
+/// The dynamic layer that a request changes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DynamicScope {
+    /// The default of all nodes.
+    Cluster,
+    Node,
+}
+
+impl BrokerValues {
+    /// Applies alterations to one stored dynamic layer and returns the layer to store. Only the
+    /// altered keys are validated, so a value that an earlier release stored blocks nothing else.
+    pub fn alter_dynamic(
+        &self,
+        scope: DynamicScope,
+        layer: &BTreeMap<String, String>,
+        alterations: &[Alteration],
+    ) -> Result<BTreeMap<String, String>, InvalidConfig> {
+        let altered = apply(layer, alterations, key_behind_prefix)?;
+        for Alteration { name, op, .. } in alterations {
+            // Any other name belongs to a plug-in, as far as Kafka knows.
+            let Some(key) = key_behind_prefix(name) else { continue };
+            if name == key.name && !key.dynamic {
+                return Err(InvalidConfig::NotDynamic { name: name.clone() });
+            }
+            if *op != AlterOp::Delete {
+                check_scope(scope, name, key)?;
+                Value::parse(key, &altered[name])?;
+            }
+        }
+        let mut values = self.clone();
+        // The cluster's default must be valid on nodes without overrides of their own too.
+        match scope {
+            DynamicScope::Cluster => values.set_dynamic(&altered, &BTreeMap::new()),
+            DynamicScope::Node => values.set_dynamic(&self.dynamic_default, &altered),
+        };
+        let is_altered = |name: &&str| alterations.iter().any(|altered| altered.name == *name);
+        let mut violations = rules::check_broker(&values).into_iter();
+        match violations.find(|violation| violation.keys.iter().any(is_altered)) {
+            Some(violation) => Err(violation.into()),
+            None => Ok(altered),
+        }
+    }
+
+    /// Warnings about the dynamic values that are new or changed since `before`.
+    pub fn dynamic_warnings(&self, before: &BrokerValues) -> Vec<Warning> {
+        let layers = [
+            (&self.dynamic_default, &before.dynamic_default),
+            (&self.dynamic_node, &before.dynamic_node),
+        ];
+        let changed = layers.into_iter().flat_map(|(layer, before)| {
+            layer.iter().filter(move |(name, text)| before.get(*name) != Some(*text))
+        });
+        changed.filter_map(|(name, text)| warning(name, text)).collect()
+    }
+}
+
+fn warning(name: &str, text: &str) -> Option<Warning> {
+    let reason = match key_behind_prefix(name) {
+        None => reasons::UNKNOWN,
+        Some(Key { meaning: Meaning::NoEffect(reason) | Meaning::Refused(reason), .. }) => reason,
+        Some(_) if broker_key(name).is_none() => reasons::PER_LISTENER,
+        Some(_) if name == "config.providers" => reasons::PROVIDERS_IN_FILE,
+        Some(key) => return working_range::warning(name, &Value::parse(key, text).ok()?),
+    };
+    Some(Warning::no_effect(vec![name.to_owned()], reason))
+}
+
+/// Kafka takes key stores only per listener, and security settings only per broker.
+fn check_scope(scope: DynamicScope, name: &str, key: &Key) -> Result<(), InvalidConfig> {
+    let starts = |prefixes: &[&str]| prefixes.iter().any(|prefix| key.name.starts_with(prefix));
+    let has_prefix = name != key.name;
+    if !has_prefix && starts(&["ssl.keystore.", "ssl.truststore.", "ssl.key."]) {
+        return Err(InvalidConfig::Rule(format!(
+            "These security configs can be dynamically updated only per-listener using the \
+             listener prefix: [{name}]"
+        )));
+    }
+    let is_per_broker = match has_prefix {
+        true => !starts(&["max.connection", "num.network.threads"]),
+        false => starts(&["ssl.", "sasl.", "principal.builder.class", "cordoned.log.dirs"]),
+    };
+    if is_per_broker && scope == DynamicScope::Cluster {
+        return Err(InvalidConfig::Rule(format!(
+            "Cannot update these configs at default cluster level, broker id must be specified: \
+             [{name}]"
+        )));
+    }
+    Ok(())
+}
