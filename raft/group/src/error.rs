@@ -42,8 +42,8 @@ pub enum ProposeError {
     /// The change would let in more members than a group may have.
     #[error("Raft group {raft_group} has {count} members, at most {count_max} are possible")]
     TooManyMembers { raft_group: RaftGroupId, count: usize, count_max: usize },
-    /// The WAL is behind: wait for [`crate::RaftShard::window_closed`].
-    #[error("{queued_bytes} bytes wait for the WAL, the limit is {queued_bytes_max}")]
+    /// The WAL or an in-sync follower is behind: wait for [`crate::RaftShard::window_closed`].
+    #[error("{queued_bytes} bytes wait to be written, the limit is {queued_bytes_max}")]
     Backlog { queued_bytes: usize, queued_bytes_max: usize },
     /// Larger than an entry can be.
     #[error("an entry of {bytes} bytes is above the limit of {bytes_max}")]

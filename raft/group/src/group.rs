@@ -30,6 +30,7 @@ use crate::group_snapshot::Installing;
 use crate::group_state::{HardState, LogStart, Membership, Origin};
 use crate::lost_entries::LostEntries;
 use crate::options::RaftOptions;
+use crate::replica_lag::LagLimit;
 use crate::window::{Window, WindowLimits, WindowTicket};
 use crate::{
     EntryKind, FrameLog, GroupCheckpoint, GroupError, RaftGroupId, RaftIndex, ReplicaId, Term,
@@ -106,6 +107,8 @@ pub(crate) struct Group {
     pub(crate) copies: CopiesWanted,
     /// Who asks whether this replica leads.
     pub(crate) confirmation: Confirmation,
+    /// Back-pressure from in-sync followers, while this replica leads.
+    pub(crate) lag_limit: Option<LagLimit>,
     #[cfg(simulation)]
     pub(crate) commit_seen: u64,
 }
@@ -172,6 +175,7 @@ impl Group {
             lost: None,
             copies: CopiesWanted::default(),
             confirmation: Confirmation::default(),
+            lag_limit: None,
             #[cfg(simulation)]
             commit_seen: 0,
         };
@@ -328,6 +332,7 @@ impl Group {
             return Ok(());
         }
         self.raft.tick();
+        self.forget_silent_leader();
         if self.is_leader() {
             self.renew_offers();
         }

@@ -23,6 +23,7 @@ impl Group {
         next_sequence: &mut u64,
     ) -> Result<&mut Window, ProposeError> {
         self.check_can_propose()?;
+        self.check_lag()?;
         if self.window.is_none() {
             let ticket = self.next_ticket(next_sequence);
             self.window = Some(Window::new(ticket, self.limits, self.window_capacity));

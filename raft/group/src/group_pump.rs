@@ -54,6 +54,7 @@ impl Group {
         self.note_leadership(out);
         self.note_lost_entries_restored();
         self.tell_copies(out);
+        self.update_lag();
         self.pin_election_timeout();
         #[cfg(simulation)]
         self.show_commit_index();

@@ -46,11 +46,12 @@ impl Group {
     }
 
     /// Lets go of entries up to `index`, which a durable checkpoint covers. Of those that a member may need, up to
-    /// `peer_log_bytes_max` stay.
+    /// `peer_log_bytes_max` stay, and all that an in-sync follower lacks.
     pub(crate) fn truncate_prefix(&mut self, index: RaftIndex, peer_log_bytes_max: usize) {
         let within = self.raft.raft_log.store.index_within(peer_log_bytes_max);
         let slowest = self.slowest(|at| at.matched.max(at.pending_snapshot));
-        let index = self.applied_up_to(index).min(slowest.max(within));
+        let index =
+            self.applied_up_to(index).min(slowest.max(within)).min(self.unneeded_by_in_sync());
         while self.memberships.get(1).is_some_and(|(at, _)| *at <= index) {
             self.memberships.pop_front();
         }

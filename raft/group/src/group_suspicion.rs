@@ -36,6 +36,14 @@ impl Group {
         Ok(())
     }
 
+    /// A learner never campaigns, so `raft` would let it follow a leader that stepped down long ago.
+    pub(crate) fn forget_silent_leader(&mut self) {
+        let is_silent = self.raft.election_elapsed >= 2 * self.raft.election_timeout();
+        if is_silent && !self.raft.promotable() && self.leader().is_some() {
+            self.raft.become_follower(self.raft.term, raft::INVALID_ID);
+        }
+    }
+
     /// How many voters ask before this one when `leader` is gone; each group begins with another one.
     fn turn_after(&self, leader: ReplicaId) -> Option<usize> {
         let voters = self.membership().voters.iter().filter(|voter| **voter != leader);

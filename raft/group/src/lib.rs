@@ -41,6 +41,7 @@ mod options;
 mod progress;
 mod raft_logger;
 mod replay;
+mod replica_lag;
 mod shard;
 mod shard_report;
 mod shard_state;
@@ -70,6 +71,7 @@ pub use progress::{GroupProgress, MemberProgress, Replication};
 /// Message of the consensus core to another replica.
 pub use raft::eraftpb::Message;
 pub use replay::{NewestGroups, RecoveredGroup, StreamReplay, newest_of};
+pub use replica_lag::{FollowerLag, GroupLag};
 pub use shard::RaftShard;
 pub use shard_report::{GroupStatus, ShardCheckpoint, ShardStats};
 pub use window::{Durability, Window, WindowTicket};

@@ -9,6 +9,7 @@ mod promises;
 mod refused_messages;
 mod rehoming;
 mod replaced_tail;
+mod replica_lag;
 mod single_voter;
 mod slow_disk;
 mod staging;

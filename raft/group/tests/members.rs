@@ -112,3 +112,22 @@ fn a_replica_that_has_a_second_change_of_members_knows_the_first_whatever_was_to
         assert!(!voters.contains(&ReplicaId(5)), "{voters:?}");
     }
 }
+
+#[test]
+fn a_learner_forgets_a_leader_that_has_gone_silent() {
+    let mut cluster = Cluster::new(2, 1);
+    cluster.elect(1);
+    let demotion = ConfChange { changes: vec![MemberChange::AddLearner(ReplicaId(2))] };
+    cluster.at(1).shard.propose_conf_change(GROUP, &demotion).unwrap();
+    let mut leader_after_30_ticks = |is_cut| {
+        cluster.cut[0] = is_cut;
+        for _ in 0..30 {
+            cluster.tick();
+            cluster.settle();
+        }
+        cluster.at(2).shard.status(GROUP).unwrap().leadership.leadership
+    };
+    assert_eq!(leader_after_30_ticks(false), Leadership::Following(Some(ReplicaId(1))));
+    assert_eq!(leader_after_30_ticks(true), Leadership::Following(None));
+    assert_eq!(leader_after_30_ticks(false), Leadership::Following(Some(ReplicaId(1))));
+}
