@@ -1,7 +1,8 @@
-//! `millrace cluster nodes|drain|balance|remove`, and carrying out plans for replicas with a view of their progress.
+//! `millrace cluster nodes|health|drain|balance|remove`, and carrying out plans for replicas with a view of their progress.
 
 use crate::balance::balance;
 use crate::command::{Connect, Output};
+use crate::health;
 use crate::nodes;
 use crate::output::{done, json, list, table};
 use crate::plan::{self, NoPlan, Step};
@@ -26,6 +27,11 @@ pub enum Command {
         #[command(flatten)]
         connect: Connect,
     },
+    /// Check the cluster; exit with 1 and list the problems if it is not healthy
+    ///
+    /// Problems are: no metadata majority, fenced or unreachable nodes, offline or under-replicated partitions, and
+    /// offline replicas.
+    Health(health::Args),
     /// Move everything away from a node, which may be alive or dead
     ///
     /// New topics may come to it until it is stopped; `cluster remove` lets a node go for good.
@@ -69,6 +75,7 @@ pub struct How {
 pub fn run(command: Command) -> Result<()> {
     match command {
         Command::Nodes { connect } => nodes::run(&connect),
+        Command::Health(args) => health::run(&args),
         Command::Drain { node, how, connect } => {
             let mut client = connect.client()?;
             if drain(&mut client, node, how, connect.output)? {

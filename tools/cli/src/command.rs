@@ -18,7 +18,7 @@ pub enum Command {
     /// List and describe consumer groups
     #[command(subcommand)]
     Group(group::Command),
-    /// Change where data lives
+    /// Check the cluster, and change where data lives
     #[command(subcommand)]
     Cluster(cluster::Command),
 }
@@ -102,6 +102,7 @@ mod tests {
             "millrace topic describe t",
             "millrace topic delete t",
             "millrace topic alter t --replication 3 --dry-run",
+            "millrace cluster health --wait 60 -o json",
             "millrace cluster drain 3 --dry-run",
             "millrace cluster balance --dry-run -o json",
             "millrace cluster remove 3 --dry-run",

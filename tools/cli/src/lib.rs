@@ -11,6 +11,7 @@ mod cluster;
 mod command;
 mod consume;
 mod group;
+mod health;
 mod lines;
 mod nodes;
 mod output;

@@ -8,7 +8,8 @@ use serde_json::{Value, json};
 
 struct Row {
     id: i32,
-    alive: bool,
+    /// Unknown without a majority of the voters: nobody fences nodes then.
+    alive: Option<bool>,
     /// Nobody knows without a majority of the voters.
     votes: Option<bool>,
     leads: usize,
@@ -17,9 +18,19 @@ struct Row {
     rack: Option<String>,
 }
 
+impl Row {
+    fn state(&self) -> &'static str {
+        match self.alive {
+            Some(true) => "alive",
+            Some(false) => "away",
+            None => "unknown",
+        }
+    }
+}
+
 pub fn run(connect: &Connect) -> Result<()> {
     let mut client = connect.client()?;
-    let registered = client.registered_nodes()?;
+    let mut registered = client.registered_nodes()?;
     let voters = match client.voters() {
         Err(error) if error.code() == Some(ErrorCode::NotLeaderOrFollower) => {
             note(
@@ -29,12 +40,15 @@ pub fn run(connect: &Connect) -> Result<()> {
         }
         voters => Some(voters?),
     };
+    if voters.is_some() {
+        registered.extend(client.dedicated_controllers()?);
+    }
     let (live, assigned) = (client.live_nodes()?, client.assignments()?);
     let row = |id: i32| {
         let node = live.iter().find(|node| node.id == id);
         Row {
             id,
-            alive: registered.iter().any(|node| node.id == id && node.alive),
+            alive: voters.is_some().then(|| registered.iter().any(|it| it.id == id && it.alive)),
             votes: voters.as_ref().map(|voters| voters.iter().any(|voter| voter.id == id)),
             leads: assigned
                 .iter()
@@ -55,6 +69,7 @@ pub fn run(connect: &Connect) -> Result<()> {
             json!({
                 "node": row.id,
                 "alive": row.alive,
+                "state": row.state(),
                 "votes": row.votes,
                 "preferredLeader": row.leads,
                 "replicas": row.replicas,
@@ -70,7 +85,7 @@ pub fn run(connect: &Connect) -> Result<()> {
     let cells = |row: &Row| {
         vec![
             row.id.to_string(),
-            if row.alive { "alive" } else { "away" }.to_owned(),
+            row.state().to_owned(),
             match row.votes {
                 Some(true) => "votes".to_owned(),
                 Some(false) => "follows".to_owned(),

@@ -41,7 +41,7 @@ pub fn run(args: &Args) -> Result<()> {
             format!("node {node} is not part of the cluster; its nodes are {}", list(&known));
         return done(output, &sentence, &json!({ "removed": node }));
     }
-    check_votes(node, &nodes, &voters)?;
+    check_votes(node, &[nodes, client.dedicated_controllers()?].concat(), &voters)?;
     if args.how.dry_run {
         let steps = plan::drain(&client.live_nodes()?, &client.assignments()?, node);
         carry_out(&mut client, &steps.map_err(sentence)?, args.how, output)?;

@@ -24,7 +24,7 @@ pub use connection::Connection;
 pub use error::ClientError;
 pub use groups::{CommittedOffset, Group, GroupDescription, GroupMember};
 pub use membership::{Registered, Voter};
-pub use placement::{Assigned, Node, Reassigned};
+pub use placement::{Assigned, Node, PartitionStatus, Reassigned};
 pub use protocol::ErrorCode;
 pub use reading::{ReadRecord, Reader, Start};
 pub use record::Codec;

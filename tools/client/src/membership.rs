@@ -14,6 +14,8 @@ const METADATA_TOPIC: &str = "__cluster_metadata";
 const BROKERS: i8 = 1;
 const PREFERRED: i8 = 0;
 const TIMEOUT_MS: i32 = 20_000;
+/// A controller that has not responded to the metadata leader for this long is not alive.
+const CONTROLLER_SILENCE_MS_MAX: i64 = 3_000;
 
 /// A node that is registered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,10 +63,26 @@ impl Client {
         self.replicas_of_metadata(|quorum| &quorum.observers)
     }
 
+    /// The voters that are not brokers (`process.roles=controller`), by id. Only the metadata quorum
+    /// lists them; one is alive if it has responded to the quorum's leader recently.
+    pub fn dedicated_controllers(&mut self) -> Result<Vec<Registered>, ClientError> {
+        let voters = self.replica_states(|quorum| &quorum.current_voters)?;
+        Ok(controllers_among(&voters, &self.registered_nodes()?))
+    }
+
     fn replicas_of_metadata(
         &mut self,
         which: impl Fn(&Quorum) -> &Vec<ReplicaState>,
     ) -> Result<Vec<Voter>, ClientError> {
+        let voter =
+            |it: &ReplicaState| Voter { id: it.replica_id.0, directory: it.replica_directory_id };
+        Ok(self.replica_states(which)?.iter().map(voter).collect())
+    }
+
+    fn replica_states(
+        &mut self,
+        which: impl Fn(&Quorum) -> &Vec<ReplicaState>,
+    ) -> Result<Vec<ReplicaState>, ClientError> {
         let partition = PartitionData::default().with_partition_index(0);
         let topic = TopicData::default()
             .with_topic_name(name(METADATA_TOPIC))
@@ -76,12 +94,9 @@ impl Client {
         let mut replicas = Vec::new();
         for partition in answer.topics.iter().flat_map(|topic| &topic.partitions) {
             ClientError::check(what, partition.error_code, partition.error_message.as_deref())?;
-            replicas.extend(which(partition).iter().map(|replica| Voter {
-                id: replica.replica_id.0,
-                directory: replica.replica_directory_id,
-            }));
+            replicas.extend(which(partition).iter().cloned());
         }
-        replicas.sort_by_key(|replica| replica.id);
+        replicas.sort_by_key(|replica| replica.replica_id.0);
         Ok(replicas)
     }
 
@@ -144,5 +159,32 @@ fn unless(done: Result<(), ClientError>, fine: ErrorCode) -> Result<(), ClientEr
     match done {
         Err(error) if error.code() == Some(fine) => Ok(()),
         done => done,
+    }
+}
+
+fn controllers_among(voters: &[ReplicaState], brokers: &[Registered]) -> Vec<Registered> {
+    // The leader reports its current time for itself, so this host's clock does not matter.
+    let now = voters.iter().map(|voter| voter.last_fetch_timestamp).max().unwrap_or_default();
+    let controller = |voter: &ReplicaState| Registered {
+        id: voter.replica_id.0,
+        alive: now.saturating_sub(voter.last_fetch_timestamp) <= CONTROLLER_SILENCE_MS_MAX,
+    };
+    let all = voters.iter().map(controller);
+    all.filter(|voter| brokers.iter().all(|broker| broker.id != voter.id)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_voter_that_is_no_broker_is_alive_if_it_responded_recently() {
+        let voter = |(id, ms)| {
+            ReplicaState::default().with_replica_id(BrokerId(id)).with_last_fetch_timestamp(ms)
+        };
+        let voters = [(1, 100_000), (2, 99_900), (3, 90_000), (4, -1)].map(voter);
+        let found = controllers_among(&voters, &[Registered { id: 1, alive: true }]);
+        let expected = [(2, true), (3, false), (4, false)];
+        assert_eq!(found, expected.map(|(id, alive)| Registered { id, alive }));
     }
 }

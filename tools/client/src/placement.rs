@@ -29,6 +29,17 @@ pub struct Assigned {
     pub replicas: Vec<i32>,
 }
 
+/// The leader of one partition and the state of its replicas.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PartitionStatus {
+    pub topic: String,
+    pub partition: i32,
+    pub leader: Option<i32>,
+    pub replicas: Vec<i32>,
+    pub in_sync: Vec<i32>,
+    pub offline: Vec<i32>,
+}
+
 /// A partition on its way.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reassigned {
@@ -67,6 +78,25 @@ impl Client {
                     replicas: partition.replica_nodes.iter().map(|node| node.0).collect(),
                 });
             }
+        }
+        all.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
+        Ok(all)
+    }
+
+    /// The status of every partition, internal topics included, sorted by topic and partition.
+    pub fn partition_statuses(&mut self) -> Result<Vec<PartitionStatus>, ClientError> {
+        let ids = |nodes: &[BrokerId]| nodes.iter().map(|node| node.0).collect();
+        let mut all = Vec::new();
+        for topic in self.metadata()?.topics {
+            let name = topic.name.map(|name| name.to_string()).unwrap_or_default();
+            all.extend(topic.partitions.iter().map(|partition| PartitionStatus {
+                topic: name.clone(),
+                partition: partition.partition_index,
+                leader: Some(partition.leader_id.0).filter(|leader| *leader >= 0),
+                replicas: ids(&partition.replica_nodes),
+                in_sync: ids(&partition.isr_nodes),
+                offline: ids(&partition.offline_replicas),
+            }));
         }
         all.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
         Ok(all)

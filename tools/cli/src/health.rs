@@ -1,0 +1,227 @@
+//! `millrace cluster health`: reports the problems of a cluster, and fails if there are any.
+//!
+//! Uses the Kafka protocol only. One node's metadata can be stale, so the command also confirms the
+//! metadata majority and connects to every node that is listed as alive.
+
+use crate::cluster::LOOK_AGAIN;
+use crate::command::{Connect, Output};
+use crate::output::{json, lines};
+use anyhow::{Result, bail};
+use client::{Client, ClientError, Connection, ErrorCode, Node, PartitionStatus, Registered};
+use serde_json::{Value, json};
+use std::thread;
+use std::time::{Duration, Instant};
+
+/// Nodes or partitions that a line of text names; JSON lists all of them.
+const EXAMPLES_MAX: usize = 10;
+
+#[derive(Debug, clap::Args)]
+pub struct Args {
+    /// Keep checking for up to this many seconds until the cluster is healthy
+    #[arg(long, value_name = "SECONDS", default_value_t = 0)]
+    wait: u64,
+    #[command(flatten)]
+    connect: Connect,
+}
+
+/// What the cluster reported.
+#[derive(Debug, Default)]
+struct Observation {
+    has_majority: bool,
+    nodes: usize,
+    fenced: Vec<i32>,
+    /// Brokers that are listed as alive and do not respond, and silent dedicated controllers.
+    unreachable: Vec<i32>,
+    partitions: Vec<PartitionStatus>,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+struct Problem {
+    /// A stable name for scripts.
+    kind: &'static str,
+    message: String,
+    /// The nodes, partitions or replicas concerned.
+    affected: Vec<String>,
+}
+
+pub fn run(args: &Args) -> Result<()> {
+    let began = Instant::now();
+    let (seen, problems) = loop {
+        let (seen, problems) = match observe(&args.connect.bootstrap) {
+            Ok(seen) => {
+                let problems = problems_in(&seen);
+                (seen, problems)
+            }
+            Err(error @ ClientError::Address { .. }) => return Err(error.into()),
+            Err(error) => {
+                let (kind, message) = ("unreachable-bootstrap", error.to_string());
+                (Observation::default(), vec![Problem { kind, message, affected: Vec::new() }])
+            }
+        };
+        if problems.is_empty() || began.elapsed() >= Duration::from_secs(args.wait) {
+            break (seen, problems);
+        }
+        thread::sleep(LOOK_AGAIN);
+    };
+    let printed = print(&seen, &problems, args.connect.output);
+    // Before the output's own error: a closed pipe counts as success.
+    if !problems.is_empty() {
+        bail!("the cluster is not healthy");
+    }
+    printed
+}
+
+fn observe(bootstrap: &str) -> Result<Observation, ClientError> {
+    let mut client = Client::connect(bootstrap)?;
+    let (has_majority, controllers) = match client.dedicated_controllers() {
+        Err(error) if error.code() == Some(ErrorCode::NotLeaderOrFollower) => (false, Vec::new()),
+        controllers => (true, controllers?),
+    };
+    let registered = client.registered_nodes()?;
+    let mut partitions = client.partition_statuses()?;
+    // As in Kafka, a replica that a reassignment is still adding makes no partition under-replicated.
+    for moving in if has_majority { client.reassignments()? } else { Vec::new() } {
+        let key = (&moving.topic, moving.partition);
+        if let Ok(at) = partitions.binary_search_by(|it| (&it.topic, it.partition).cmp(&key)) {
+            partitions[at].replicas.retain(|node| !moving.adding.contains(node));
+        }
+    }
+    Ok(Observation {
+        has_majority,
+        nodes: registered.len() + controllers.len(),
+        fenced: not_alive(&registered),
+        unreachable: [unreachable(&client.live_nodes()?), not_alive(&controllers)].concat(),
+        partitions,
+    })
+}
+
+fn not_alive(nodes: &[Registered]) -> Vec<i32> {
+    nodes.iter().filter(|node| !node.alive).map(|node| node.id).collect()
+}
+
+/// Connects to all nodes in parallel, since each one that hangs costs a timeout.
+fn unreachable(nodes: &[Node]) -> Vec<i32> {
+    thread::scope(|scope| {
+        let probe = |node| scope.spawn(move || responds(node));
+        let probes: Vec<_> = nodes.iter().map(probe).collect();
+        let responded = probes.into_iter().map(|probe| probe.join().unwrap_or(false));
+        nodes.iter().zip(responded).filter(|(_, ok)| !ok).map(|(node, _)| node.id).collect()
+    })
+}
+
+fn responds(node: &Node) -> bool {
+    Connection::open(&node.address).is_ok()
+}
+
+fn problems_in(seen: &Observation) -> Vec<Problem> {
+    let mut problems = Vec::new();
+    if !seen.has_majority {
+        let message = "no majority of the metadata voters responds; other findings may be stale";
+        let (kind, message) = ("no-metadata-majority", message.to_owned());
+        problems.push(Problem { kind, message, affected: Vec::new() });
+    }
+    let ids = |nodes: &[i32]| nodes.iter().map(i32::to_string).collect::<Vec<_>>();
+    let name = |it: &PartitionStatus| format!("{}-{}", it.topic, it.partition);
+    let is_up = |node: &i32| !seen.unreachable.contains(node);
+    // A leader that has just lost its majority has not stepped down yet, but commits nothing.
+    let (online, offline): (Vec<_>, Vec<_>) = seen.partitions.iter().partition(|it| {
+        let up = it.replicas.iter().filter(|node| is_up(node)).count();
+        it.leader.as_ref().is_some_and(is_up) && 2 * up > it.replicas.len()
+    });
+    let under_replicated = online
+        .into_iter()
+        .filter(|it| it.in_sync.iter().filter(|node| is_up(node)).count() < it.replicas.len());
+    let offline_replicas = seen
+        .partitions
+        .iter()
+        .flat_map(|it| it.offline.iter().map(move |node| format!("{} on node {node}", name(it))));
+    for (kind, what, affected) in [
+        ("fenced-nodes", "fenced nodes", ids(&seen.fenced)),
+        ("unreachable-nodes", "nodes that do not respond", ids(&seen.unreachable)),
+        (
+            "offline-partitions",
+            "partitions without a working leader",
+            offline.into_iter().map(name).collect(),
+        ),
+        (
+            "under-replicated-partitions",
+            "under-replicated partitions",
+            under_replicated.map(name).collect(),
+        ),
+        ("offline-replicas", "offline replicas", offline_replicas.collect()),
+    ] {
+        if !affected.is_empty() {
+            let examples = affected[..affected.len().min(EXAMPLES_MAX)].join(", ");
+            let more = if affected.len() > EXAMPLES_MAX { ", ..." } else { "" };
+            let message = format!("{what} ({}): {examples}{more}", affected.len());
+            problems.push(Problem { kind, message, affected });
+        }
+    }
+    problems
+}
+
+fn print(seen: &Observation, problems: &[Problem], output: Output) -> Result<()> {
+    if output == Output::Json {
+        let problem =
+            |it: &Problem| json!({"kind": it.kind, "message": it.message, "affected": it.affected});
+        let problems: Vec<Value> = problems.iter().map(problem).collect();
+        return json(&json!({ "healthy": problems.is_empty(), "problems": problems }));
+    }
+    if problems.is_empty() {
+        let (nodes, partitions) = (seen.nodes, seen.partitions.len());
+        return lines([format!("healthy (nodes: {nodes}, partitions: {partitions})")]);
+    }
+    lines(problems.iter().map(|problem| &problem.message))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Three nodes, and partitions that each of them leads in turn.
+    fn healthy(partitions: i32) -> Observation {
+        let status = |partition| PartitionStatus {
+            topic: "t".to_owned(),
+            partition,
+            leader: Some(1 + partition % 3),
+            replicas: vec![1, 2, 3],
+            in_sync: vec![1, 2, 3],
+            offline: Vec::new(),
+        };
+        let partitions = (0..partitions).map(status).collect();
+        Observation { has_majority: true, nodes: 3, partitions, ..Observation::default() }
+    }
+
+    fn messages(seen: &Observation) -> Vec<String> {
+        problems_in(seen).into_iter().map(|problem| problem.message).collect()
+    }
+
+    #[test]
+    fn a_node_that_is_down_counts_before_it_is_fenced() {
+        let mut seen = healthy(3);
+        assert_eq!(problems_in(&seen), []);
+        seen.unreachable.push(2);
+        let expected = [
+            "nodes that do not respond (1): 2",
+            "partitions without a working leader (1): t-1",
+            "under-replicated partitions (2): t-0, t-2",
+        ];
+        assert_eq!(messages(&seen), expected);
+    }
+
+    #[test]
+    fn an_offline_replica_on_a_live_node_is_a_problem() {
+        let mut seen = healthy(1);
+        seen.partitions[0].offline.push(3);
+        assert_eq!(messages(&seen), ["offline replicas (1): t-0 on node 3"]);
+    }
+
+    #[test]
+    fn a_message_names_a_few_partitions_and_the_problem_lists_all() {
+        let mut seen = healthy(100);
+        seen.partitions.iter_mut().for_each(|partition| partition.leader = None);
+        let [problem] = &problems_in(&seen)[..] else { panic!("one problem") };
+        assert!(problem.message.ends_with("t-8, t-9, ..."), "{}", problem.message);
+        assert_eq!(problem.affected.len(), 100);
+    }
+}
