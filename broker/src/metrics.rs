@@ -152,6 +152,12 @@ shard_metrics! {
         raft_messages_rejected,
         /// Bytes moved from the WAL to segments.
         destaged_bytes,
+        /// Followers removed from the ISR of a Raft group led here.
+        isr_shrinks,
+        /// Followers added to the ISR of a Raft group led here.
+        isr_expands,
+        /// Times that producers had to wait for a lagging in-sync replica.
+        replica_backpressure_waits,
         /// Checkpoints written.
         checkpoints,
         /// Segments removed by retention.
@@ -185,6 +191,10 @@ shard_metrics! {
         segments_to_repair,
         /// Corrupt segments found in the last scrubber pass, or in the current one if more.
         scrub_corrupt_segments,
+        /// Committed bytes that the slowest in-sync follower lacks, summed over the Raft groups led here.
+        isr_lag_bytes,
+        /// Raft groups that copy data which is no longer in their leader's log.
+        raft_groups_catching_up,
         /// Fetch sessions open.
         fetch_sessions,
         /// Idempotent producer states held, one per producer and partition.

@@ -69,6 +69,10 @@ fn dedicated_controllers_vote_and_get_neither_clients_nor_replicas() {
         client.create_topic(&one).ok().or_else(|| client.describe_topic("u").ok().map(drop))
     });
     assert_eq!(read(&others[0], "t"), (0..3).collect());
+    eventually("only the killed controller is reported as down", || {
+        let states = client.dedicated_controllers().ok()?.into_iter().map(|it| (it.id, it.alive));
+        states.eq([(1, true), (2, false), (3, true)]).then_some(())
+    });
 }
 
 #[test]

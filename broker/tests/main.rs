@@ -19,6 +19,7 @@ mod durability;
 mod failing_disk;
 mod formation;
 mod full_disk;
+mod health;
 mod hosts;
 mod limits;
 mod listeners;

@@ -105,6 +105,8 @@ pub struct NodeConfig {
     pub session_timeout: Duration,
     /// A replica that has not had everything committed for longer is out of sync.
     pub replica_lag_max: Duration,
+    /// Producers wait while an in-sync replica lacks more committed bytes of a Raft group.
+    pub replica_lag_bytes_max: usize,
     /// Whether preferred leaders get their groups back.
     pub prefer_leaders: bool,
     pub data_dir: PathBuf,
@@ -186,6 +188,7 @@ impl NodeConfig {
             heartbeat_interval: v.millis("broker.heartbeat.interval.ms"),
             session_timeout: v.millis("broker.session.timeout.ms"),
             replica_lag_max: v.millis("replica.lag.time.max.ms"),
+            replica_lag_bytes_max: v.size("millrace.replica.lag.max.bytes"),
             prefer_leaders: values.boolean("auto.leader.rebalance.enable"),
             listeners,
             data_dir: data_dir(&values)?,

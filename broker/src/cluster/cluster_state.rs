@@ -10,6 +10,8 @@ use runtime::sync::{Notify, Semaphore, oneshot};
 use runtime::time::Instant;
 
 use super::corrupt_source::SkipDelay;
+use super::isr_monitor::IsrMonitor;
+use super::leader_silence::LeaderSilence;
 use super::moves::{Arrival, Debt, Side};
 use super::quorum::Heard;
 use crate::ids::{METADATA_GROUP, NodeId, PartitionId, RaftGroupId, TopicId};
@@ -20,20 +22,17 @@ use crate::shard::ChangeError;
 pub(super) type LentTurn =
     oneshot::Sender<(Vec<MetadataRecord>, oneshot::Sender<Result<u64, ChangeError>>)>;
 
-/// When the replicas of a group last had everything that was committed.
+/// How the replicas of a group keep up with its commits, for the choice of a leader.
 pub(super) struct CaughtUp {
     pub(super) term: u64,
     /// At the last look.
     pub(super) committed: u64,
-    pub(super) looked: Instant,
     pub(super) replicas: BTreeMap<ReplicaId, Pace>,
 }
 
 /// How a replica keeps up with what is committed.
 #[derive(Default)]
 pub(super) struct Pace {
-    /// When it last had everything.
-    pub(super) caught_up: Option<Instant>,
     /// Looks in a row at which it lacked what had been committed at the one before.
     pub(super) rounds_behind: u32,
 }
@@ -61,6 +60,10 @@ pub struct Cluster {
     pub(super) skip_delays: RefCell<BTreeMap<PartitionId, SkipDelay>>,
     /// By group that this shard leads.
     pub(super) caught_up: RefCell<BTreeMap<RaftGroupId, CaughtUp>>,
+    /// The ISRs of the groups that this shard leads.
+    pub(super) isr: RefCell<IsrMonitor>,
+    /// How long ago other nodes announced their groups; on the metadata shard.
+    pub(super) leader_silence: RefCell<LeaderSilence>,
     /// What the shards of this node lead, until the other nodes are told; on the metadata shard.
     pub(super) led_here: RefCell<BTreeMap<RaftGroupId, LedGroup>>,
     /// For how many rounds the preferred leader of a group that this shard leads has been in sync.
@@ -100,6 +103,8 @@ impl Cluster {
             damage_found: Notify::new(),
             skip_delays: RefCell::default(),
             caught_up: RefCell::default(),
+            isr: RefCell::default(),
+            leader_silence: RefCell::default(),
             led_here: RefCell::default(),
             rounds_in_sync: RefCell::default(),
             rounds_fenced: RefCell::default(),

@@ -90,7 +90,10 @@ impl Shard {
                 if group == METADATA_GROUP || !is_told {
                     continue;
                 }
-                led.push(self.led_group(&image, status));
+                if let Some(cluster) = self.cluster() {
+                    cluster.note_pace(status);
+                }
+                led.push(self.led_group(&image, group, status.term.0));
             }
             rounds_outrun = if self.is_outrun(&image, &statuses) { rounds_outrun + 1 } else { 0 };
             if rounds_outrun == ROUNDS_OUTRUN {
@@ -113,6 +116,7 @@ impl Shard {
                 let gathered: Vec<LedGroup> =
                     gathered.into_iter().flatten().map(|it| it.1).collect();
                 self.spread_leaders(&gathered);
+                self.note_silent_leaders();
             }
         }
     }
@@ -126,14 +130,36 @@ impl Shard {
         self.note_leaders(led).await;
     }
 
-    /// Who leads the groups that this shard hosts, where its replicas know more of it than the metadata.
+    /// Announces changed ISRs at once, to all nodes; on the metadata shard.
+    pub(super) async fn announce_isr_changes(self: Rc<Self>, led: Vec<LedGroup>) {
+        self.spread_leaders(&led);
+        self.gather_leaders(led).await;
+    }
+
+    /// Puts the groups whose leader has stopped announcing itself into the image; once per round.
+    fn note_silent_leaders(self: &Rc<Self>) {
+        let Some(cluster) = self.cluster() else { return };
+        let writer = self.metadata_writer();
+        let silent = cluster.leader_silence.borrow_mut().end_round(&writer.latest());
+        if silent != writer.latest().silent_leaders {
+            writer.annotate(|image| {
+                image.silent_leaders = silent;
+                true
+            });
+            self.publish_soon();
+        }
+    }
+
+    /// Who leads the groups that this shard hosts, where its replicas know more of it than the metadata. Until the
+    /// leader announces the ISR, only the leader is known to be in it.
     pub(crate) fn leaders_in_logs(&self) -> Vec<LedGroup> {
         let known = |status: GroupStatus| {
             let leader = match status.leadership.leadership {
                 Leadership::Following(leader) => leader.and_then(node_of),
                 _ => None,
             };
-            LedGroup { group: status.raft_group.0, leader, term: status.term.0, isr: None }
+            let isr = (status.membership.voters.len() > 1).then(|| leader.into_iter().collect());
+            LedGroup { group: status.raft_group.0, leader, term: status.term.0, isr }
         };
         let image = self.image();
         let is_news = |status: &GroupStatus| {
@@ -142,19 +168,6 @@ impl Shard {
                 && told.is_some_and(|told| told.term < status.term.0)
         };
         self.raft.statuses().into_iter().filter(is_news).map(known).collect()
-    }
-
-    fn led_group(&self, image: &Image, status: &GroupStatus) -> LedGroup {
-        let group = status.raft_group;
-        let lag_max = self.node.config.replica_lag_max;
-        let late = self.cluster().map(|cluster| cluster.late(status, lag_max)).unwrap_or_default();
-        let voters = image.groups.get(&group).map(|view| view.voters.clone()).unwrap_or_default();
-        let is_in_sync = |node: &NodeId| {
-            *node == image.node || !late.contains(&replica_of(*node)) && image.is_live(*node)
-        };
-        let in_sync: Vec<NodeId> = voters.iter().copied().filter(is_in_sync).collect();
-        let isr = (in_sync.len() < voters.len()).then_some(in_sync);
-        LedGroup { group: group.0, leader: Some(image.node), term: status.term.0, isr }
     }
 
     /// Gives groups back to their preferred leaders, once those have been in sync for a while.
@@ -302,38 +315,20 @@ impl Shard {
 }
 
 impl Cluster {
-    /// Replicas that have not had everything committed for longer than `lag_max`. Kafka counts alike: who has now what
-    /// was committed at the last look was caught up then.
-    fn late(&self, status: &GroupStatus, lag_max: Duration) -> Vec<ReplicaId> {
-        let now = Instant::now();
+    /// Counts one round for each replica that lacks what was committed at the previous one.
+    fn note_pace(&self, status: &GroupStatus) {
         let mut seen = self.caught_up.borrow_mut();
-        let of_group = seen.entry(status.raft_group).or_insert_with(|| CaughtUp {
-            term: status.term.0,
-            committed: status.committed.0,
-            looked: now,
-            replicas: BTreeMap::new(),
-        });
-        if of_group.term != status.term.0 {
-            of_group.term = status.term.0;
-            of_group.replicas.clear();
+        let (term, committed) = (status.term.0, status.committed.0);
+        let new = || CaughtUp { term, committed, replicas: BTreeMap::new() };
+        let of_group = seen.entry(status.raft_group).or_insert_with(new);
+        if of_group.term != term {
+            *of_group = new();
         }
-        let (before, looked) = (of_group.committed, of_group.looked);
-        of_group.committed = status.committed.0;
-        of_group.looked = now;
-        let mut late = Vec::new();
+        let before = std::mem::replace(&mut of_group.committed, committed);
         for (replica, matched) in &status.matched {
             let pace = of_group.replicas.entry(*replica).or_default();
-            pace.rounds_behind += 1;
-            if matched.0 >= before {
-                let has_all = matched.0 >= status.committed.0;
-                pace.caught_up = Some(if has_all { now } else { looked });
-                pace.rounds_behind = 0;
-            }
-            if pace.caught_up.is_none_or(|at| at.elapsed() > lag_max) {
-                late.push(*replica);
-            }
+            pace.rounds_behind = if matched.0 >= before { 0 } else { pace.rounds_behind + 1 };
         }
-        late
     }
 
     /// For how many rounds a replica has lacked what was committed a round before, in a group that this shard leads.

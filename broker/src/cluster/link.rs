@@ -107,6 +107,9 @@ impl Handler for Receiver {
             LEADERS if shard.id == METADATA_SHARD => {
                 let mut told: Vec<LedGroup> = decode(&body)?;
                 told.retain(|led| led.leader == Some(NodeId(from.node)));
+                if let Some(cluster) = shard.cluster() {
+                    cluster.leader_silence.borrow_mut().note_announced(&told);
+                }
                 task::spawn(Class::Latency, shard.note_leaders(told)).detach();
                 Ok(())
             }
@@ -137,7 +140,7 @@ impl Handler for Receiver {
                 METADATA_SNAPSHOT => Ok(shard.snapshot_metadata()),
                 WHO_LEADS => Ok(vec![encode(&(shard.who_leads(), MetadataLog::of(&shard)))]),
                 FORMAT_SUPPORT => Ok(vec![encode(&FormatSupport::of(&shard))]),
-                QUORUM => Ok(vec![encode(&shard.report_quorum())]),
+                QUORUM => Ok(vec![encode(&shard.confirmed_quorum().await)]),
                 CHANGE_VOTERS => shard.take_voter_change(body).await,
                 JOIN => shard.take_in(&body),
                 BEGIN_CHANGE => shard.lend_turn().await,
@@ -150,6 +153,9 @@ impl Handler for Receiver {
     fn unreachable(&self, to: PeerId) {
         if let Some(shard) = self.shard.upgrade() {
             shard.raft.report_unreachable(replica_of(NodeId(to.node)));
+            if let Some(cluster) = shard.cluster() {
+                cluster.isr.borrow_mut().note_disconnected(to);
+            }
             shard.suspect(to);
         }
     }
@@ -266,6 +272,7 @@ impl Shard {
         task::spawn(Class::Latency, accept).detach();
         task::spawn(Class::Latency, self.clone().tick_for_ever()).detach();
         task::spawn(Class::Latency, self.clone().tell_leaders_for_ever()).detach();
+        task::spawn(Class::Latency, self.clone().run_isr_loop()).detach();
         task::spawn(Class::Background, self.clone().copy_arrivals_for_ever()).detach();
         if self.id == METADATA_SHARD {
             task::spawn(Class::Latency, self.clone().publish_for_ever()).detach();

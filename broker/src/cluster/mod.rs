@@ -12,6 +12,7 @@
 //! - `liveness.rs`: heartbeats; who is silent for `broker.session.timeout.ms` is fenced, and unfenced when it is back;
 //! - `change.rs`: how a node that does not lead the metadata group changes metadata;
 //! - `leaders.rs`: who leads which group, told by each leader to all nodes, again and again;
+//! - `isr.rs`, `isr_monitor.rs`: which replicas are in sync; `leader_silence.rs`: leaders that stopped announcing;
 //! - `catch_up.rs`, `copied.rs`: a replica that is behind the Raft log gets what it lacks, durably, out of band;
 //! - `repair.rs`: a damaged segment is written anew; `replica_reads.rs`: batches that one replica asks of another;
 //! - `corrupt_source.rs`: a copy continues past records that no replica can supply;
@@ -30,7 +31,10 @@ mod copied;
 mod corrupt_source;
 mod formation;
 mod founding;
+mod isr;
+mod isr_monitor;
 mod leader_log_start;
+mod leader_silence;
 mod leaders;
 mod left_over_groups;
 mod link;

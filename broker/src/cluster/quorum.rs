@@ -63,7 +63,7 @@ impl Shard {
     pub(crate) async fn describe_quorum(self: Rc<Self>) -> Option<QuorumReport> {
         let give_up = Instant::now() + PATIENCE;
         loop {
-            if let Some(report) = self.report_quorum() {
+            if let Some(report) = self.confirmed_quorum().await {
                 return Some(report);
             }
             if let Some(leader) = self.metadata_leader()
@@ -80,8 +80,13 @@ impl Shard {
         }
     }
 
-    /// The same from here, if this node leads.
-    pub(super) fn report_quorum(&self) -> Option<QuorumReport> {
+    /// The same from here, if a majority confirms that this node leads: a leader that has lost its
+    /// majority takes up to a second to step down.
+    pub(super) async fn confirmed_quorum(&self) -> Option<QuorumReport> {
+        self.raft.leads_now(METADATA_GROUP).await.then(|| self.report_quorum()).flatten()
+    }
+
+    fn report_quorum(&self) -> Option<QuorumReport> {
         if !self.leads_metadata() {
             return None;
         }

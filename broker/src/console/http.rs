@@ -1,5 +1,5 @@
 //! The HTTP routes of a node: `/metrics` (OpenMetrics text), `/health` (the process responds) and
-//! `/ready` (the node serves).
+//! `/ready` (the node serves and has caught up).
 //!
 //! Runs on the side thread of `http_server`, never on a shard. It only reads what the shards publish.
 
@@ -15,6 +15,7 @@ use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::{Registry, Unit};
 
 use super::latency_buckets::LatencyBuckets;
+use super::readiness;
 use super::replica_health::ReplicaHealth;
 use crate::metrics::NodeMetrics;
 use crate::node::NodeContext;
@@ -42,11 +43,17 @@ struct Routes {
 impl Handler for Routes {
     async fn respond(&self, request: Request) -> Response {
         let text = |status, body: &str| response(status, PLAIN_TEXT, body.to_owned());
+        let not_ready = || readiness::reasons(self.node.is_ready(), &self.node.metrics);
         match request.uri().path() {
-            "/metrics" => response(StatusCode::OK, OPEN_METRICS, render(&self.node.metrics)),
+            "/metrics" => {
+                let all = render(&self.node.metrics, not_ready().is_empty());
+                response(StatusCode::OK, OPEN_METRICS, all)
+            }
             "/health" => text(StatusCode::OK, "ok\n"),
-            "/ready" if self.node.is_ready() => text(StatusCode::OK, "ready\n"),
-            "/ready" => text(StatusCode::SERVICE_UNAVAILABLE, "starting or stopping\n"),
+            "/ready" => match &not_ready()[..] {
+                [] => text(StatusCode::OK, "ready\n"),
+                reasons => text(StatusCode::SERVICE_UNAVAILABLE, &readiness::explain(reasons)),
+            },
             _ => text(StatusCode::NOT_FOUND, "try /metrics, /health or /ready\n"),
         }
     }
@@ -60,7 +67,7 @@ fn response(status: StatusCode, content_type: &'static str, body: String) -> Res
 }
 
 /// All metrics as OpenMetrics text: counters, gauges and latencies summed over all shards, and the health of replicas.
-fn render(metrics: &NodeMetrics) -> String {
+fn render(metrics: &NodeMetrics, is_ready: bool) -> String {
     let mut registry = Registry::with_prefix("millrace");
     let Some(first) = metrics.shards.first() else {
         return String::new();
@@ -77,6 +84,7 @@ fn render(metrics: &NodeMetrics) -> String {
     for (name, help, count) in health.gauges() {
         registry.register(name, help, ConstGauge::new(count as i64));
     }
+    registry.register("ready", "1 while /ready responds 200", ConstGauge::new(i64::from(is_ready)));
     for (at, metric) in first.latencies().into_iter().enumerate() {
         let mut all = Histogram::<u32>::new_with_bounds(1, 60_000_000, 2).expect("valid bounds");
         for shard in metrics.shards.iter() {
@@ -99,7 +107,7 @@ mod tests {
         let metrics = NodeMetrics::new(2);
         metrics.shards[0].produce_requests.add(3);
         metrics.shards[1].produce_requests.add(4);
-        let text = render(&metrics);
+        let text = render(&metrics, true);
         assert!(text.contains("millrace_produce_requests_total 7"), "{text}");
         assert!(text.ends_with("# EOF\n"));
     }

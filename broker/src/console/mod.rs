@@ -9,6 +9,7 @@ mod http;
 mod latency_buckets;
 mod log_queue;
 mod logs;
+mod readiness;
 mod recover;
 mod replica_health;
 mod run_cluster;

@@ -5,6 +5,7 @@
 //! Source: Kafka's `UnderReplicatedPartitions`, `UnderMinIsrPartitionCount`, `OfflinePartitionsCount`, `LeaderCount`,
 //! `FencedBrokerCount`, `ActiveControllerCount` and `current-leader` of its `raft-metrics`.
 
+use super::readiness::{lacks_metadata_leader, out_of_sync};
 use crate::metadata::Image;
 
 /// Counted over all partitions.
@@ -18,6 +19,8 @@ pub struct ReplicaHealth {
     pub under_min_in_sync: u64,
     /// Partitions of the whole cluster that nobody leads.
     pub without_leader: u64,
+    /// Replicas on this node that have to catch up.
+    pub out_of_sync: u64,
     /// Nodes that are not heard of.
     pub nodes_fenced: u64,
     /// 1 if this node leads the metadata.
@@ -34,13 +37,19 @@ impl ReplicaHealth {
         let mut health = ReplicaHealth {
             nodes_fenced: fenced as u64,
             metadata_leader: u64::from(is_alone || image.controller == Some(image.node)),
-            metadata_unreachable: u64::from(!is_alone && image.controller.is_none()),
+            metadata_unreachable: u64::from(lacks_metadata_leader(image)),
+            out_of_sync: out_of_sync(image).count() as u64,
             ..ReplicaHealth::default()
         };
         for topic in image.topics() {
             let least = usize::try_from(topic.config.min_insync_replicas).unwrap_or(1);
-            for group in topic.partitions.iter().filter_map(|p| image.groups.get(&p.group)) {
-                let Some(leader) = group.leader.filter(|leader| image.is_live(*leader)) else {
+            for id in topic.partitions.iter().map(|partition| partition.group) {
+                let Some(group) = image.groups.get(&id) else { continue };
+                // Without a metadata majority nobody fences a dead leader.
+                let is_lost = image.silent_leaders.contains(&id)
+                    || health.metadata_unreachable > 0 && image.doubted.contains_key(&id);
+                let works = |node: &_| image.is_live(*node) && (*node == image.node || !is_lost);
+                let Some(leader) = group.leader.filter(works) else {
                     health.without_leader += 1;
                     continue;
                 };
@@ -57,7 +66,7 @@ impl ReplicaHealth {
     }
 
     /// With the names under which they are exported, and what they say.
-    pub fn gauges(&self) -> [(&'static str, &'static str, u64); 7] {
+    pub fn gauges(&self) -> [(&'static str, &'static str, u64); 8] {
         [
             ("partitions_led", "Partitions that this node leads", self.led),
             (
@@ -75,6 +84,11 @@ impl ReplicaHealth {
                 "Partitions of the whole cluster that nobody can write to, as far as this node knows",
                 self.without_leader,
             ),
+            (
+                "replicas_out_of_sync",
+                "Replicas on this node that have to catch up before the node is ready",
+                self.out_of_sync,
+            ),
             ("nodes_fenced", "Nodes of the cluster that are not heard of", self.nodes_fenced),
             ("metadata_leader", "1 on the node that leads the metadata", self.metadata_leader),
             (
@@ -87,7 +101,7 @@ impl ReplicaHealth {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use std::sync::Arc;
 
     use config::NodeConfig;
@@ -110,7 +124,7 @@ mod tests {
     }
 
     /// Node 1 of three, with a topic whose first partition it leads, whose second node 2 leads, and whose third nobody.
-    fn image() -> Image {
+    pub(in crate::console) fn image() -> Image {
         let (config, _) = NodeConfig::from_properties("node.id=1\nlog.dirs=/x").unwrap();
         let mut image = Image::empty("c", NodeId(1), 1, Arc::new(config.values));
         let groups = [1, 2, 3].map(RaftGroupId);
@@ -149,6 +163,13 @@ mod tests {
             ..Default::default()
         };
         assert_eq!(ReplicaHealth::of(&image), ill);
+    }
+
+    #[test]
+    fn a_partition_whose_leader_is_silent_has_no_leader() {
+        let mut image = image();
+        image.silent_leaders.insert(RaftGroupId(2));
+        assert_eq!(ReplicaHealth::of(&image).without_leader, 2);
     }
 
     #[test]

@@ -7,7 +7,7 @@
 //! Invariants: `version` only grows; a topic name maps to at most one live incarnation; partitions of a topic are
 //! contiguous from 0; every partition's group exists.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use config::{BrokerValues, TopicConfig, TopicOverrides};
@@ -45,6 +45,8 @@ pub struct Image {
     pub groups: BTreeMap<RaftGroupId, RaftGroupView>,
     /// Groups whose leader may be gone, and since when; see `led_groups.rs`.
     pub doubted: BTreeMap<RaftGroupId, Instant>,
+    /// Groups for which no leader has announced itself lately; see `cluster/leader_silence.rs`.
+    pub silent_leaders: BTreeSet<RaftGroupId>,
     /// Dynamic configs of brokers and consumer groups.
     pub configs: Arc<BTreeMap<ConfigResource, BTreeMap<String, String>>>,
     /// First producer id not yet handed to a node.
@@ -128,6 +130,7 @@ impl Image {
             controller: None,
             groups: BTreeMap::new(),
             doubted: BTreeMap::new(),
+            silent_leaders: BTreeSet::new(),
             configs: Arc::default(),
             next_producer_id: 0,
             moves: Arc::default(),

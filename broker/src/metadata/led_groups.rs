@@ -43,13 +43,6 @@ pub struct LedGroup {
 }
 
 impl RaftGroupView {
-    /// The voters that are heard of, if that is not all of them: what a new leader can say of who is in sync.
-    pub fn unfenced(&self, image: &Image) -> Option<Vec<NodeId>> {
-        let live: Vec<NodeId> =
-            self.voters.iter().copied().filter(|node| !image.is_fenced(*node)).collect();
-        (live.len() < self.voters.len()).then_some(live)
-    }
-
     /// Voters that have what is committed.
     pub fn in_sync(&self) -> &Arc<[NodeId]> {
         self.isr.as_ref().unwrap_or(&self.voters)
@@ -90,6 +83,13 @@ impl Image {
         })
     }
 
+    /// This node gave up leading a group without a new term, as when it loses its majority. Returns
+    /// whether the image still named it.
+    pub fn note_step_down(&mut self, group: RaftGroupId, term: u64) -> bool {
+        let view = self.groups.get_mut(&group).filter(|view| view.term == term);
+        view.and_then(|view| view.leader.take_if(|leader| *leader == self.node)).is_some()
+    }
+
     /// Takes in who leads a group, unless something newer is known; returns whether that is news. Only a voter can lead, and
     /// no elections lead to a term far ahead: who says so is damaged, or lies, and nobody would be listened to after it.
     ///
@@ -102,7 +102,11 @@ impl Image {
         if !is_voter || told.term > group.term.saturating_add(raft_group::TERMS_AHEAD_MAX) {
             return false;
         }
-        let isr: Option<Arc<[NodeId]>> = told.isr.map(Arc::from);
+        let isr: Option<Arc<[NodeId]>> = match (told.leader, told.isr) {
+            // The end of a leadership brings no replica into sync; the next leader inherits the ISR.
+            (None, None) => group.isr.clone(),
+            (_, isr) => isr.map(Arc::from),
+        };
         let has_other = group.leader.is_some() && told.leader != group.leader;
         let is_old = told.term < group.term || told.term == group.term && has_other;
         let was_doubted = !is_old && self.doubted.remove(&RaftGroupId(told.group)).is_some();
@@ -159,6 +163,14 @@ mod tests {
         assert!(!image.note_leader(told(1, 2, 2)), "a deposed leader with the term of the next");
         assert_eq!(image.groups[&RaftGroupId(1)].leader, Some(NodeId(1)));
         assert!(image.note_leader(told(1, 2, 3)));
+    }
+
+    #[test]
+    fn the_isr_outlasts_its_leader() {
+        let (mut image, isr) = (image(), vec![NodeId(1)]);
+        assert!(image.note_leader(LedGroup { isr: Some(isr.clone()), ..told(1, 1, 2) }));
+        assert!(image.note_leader(LedGroup { leader: None, ..told(1, 1, 3) }));
+        assert_eq!(**image.groups[&RaftGroupId(1)].in_sync(), *isr);
     }
 
     #[test]

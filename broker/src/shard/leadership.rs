@@ -226,15 +226,13 @@ impl Shard {
         if let Some(cluster) = self.cluster() {
             cluster.bind_metadata(group, 0);
         }
+        self.begin_isr(group);
         let shard = self.clone();
         let announce = async move {
-            let image = shard.image();
-            let isr = image.groups.get(&group).and_then(|view| view.unfenced(&image));
-            let told = LedGroup { group: group.0, leader: Some(image.node), term, isr };
             // Here first: whoever hears of it elsewhere may come at once.
-            shard.announce_leader(told.clone()).await;
+            shard.announce_leader(shard.led_group(&shard.image(), group, term)).await;
             if shard.leads_in(group, term) {
-                shard.spread_leader(told);
+                shard.spread_leader(shard.led_group(&shard.image(), group, term));
             }
         };
         task::spawn(Class::Latency, announce).detach();
@@ -257,6 +255,9 @@ impl Shard {
         self.copies.borrow_mut().forget(group);
         let told = LedGroup { group: group.0, leader: None, term, isr: None };
         let note = move |there: &Rc<Shard>| {
+            if there.metadata_writer().annotate(|image| image.note_step_down(group, term)) {
+                there.publish_soon();
+            }
             task::spawn(Class::Latency, there.clone().note_leaders(vec![told])).detach();
         };
         self.tell(METADATA_SHARD, note);

@@ -1,7 +1,7 @@
 //! Three nodes of one cluster as child processes on this host.
 
-use std::io::{BufRead, BufReader};
-use std::net::Ipv4Addr;
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::{Ipv4Addr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
@@ -68,7 +68,8 @@ impl Cluster {
              controller.listener.names=CONTROLLER\nlog.dirs={data}\nmillrace.shards=2\n\
              broker.session.timeout.ms=2000\nmillrace.wal.file.bytes=4194304\n\
              offsets.topic.replication.factor=3\noffsets.topic.num.partitions=3\n\
-             millrace.checkpoint.interval.ms=200\nmillrace.log.level=warn\n{more}",
+             millrace.checkpoint.interval.ms=200\nmillrace.log.level=warn\n\
+             millrace.metrics.listen={host}:9644\n{more}",
             more = (self.settings)(index),
             id = index + 1,
             voters = voters.join(","),
@@ -123,6 +124,26 @@ impl Cluster {
     /// A connection to one node.
     pub fn connect(&self, index: usize) -> Connection {
         Connection::open(&self.address(index)).expect("the node accepts")
+    }
+
+    /// Status code and body of an HTTP GET on one node.
+    pub fn http(&self, index: usize, path: &str) -> (u16, String) {
+        let mut stream = TcpStream::connect((self.hosts[index], 9644)).expect("the node accepts");
+        let request = format!("GET {path} HTTP/1.0\r\n\r\n");
+        stream.write_all(request.as_bytes()).expect("the request is sent");
+        let mut response = String::new();
+        stream.read_to_string(&mut response).expect("a response");
+        let (head, body) = response.split_once("\r\n\r\n").expect("a header and a body");
+        let status = head.split(' ').nth(1).and_then(|status| status.parse().ok());
+        (status.expect("a status code"), body.to_owned())
+    }
+
+    /// A counter or gauge of one node, named without the `millrace_` prefix.
+    pub fn metric(&self, index: usize, name: &str) -> u64 {
+        let (_, all) = self.http(index, "/metrics");
+        let prefix = format!("millrace_{name} ");
+        let value = all.lines().find_map(|line| line.strip_prefix(&prefix)?.parse().ok());
+        value.unwrap_or_else(|| panic!("no metric {name}"))
     }
 
     /// `kill -9`.

@@ -34,6 +34,8 @@ pub(super) const KEYS: &[Key] = &[
         .applied("Largest size of a WAL file; the first has 4 MiB, each new one twice as much as the one before. Files are zeroed once, then written in place and recycled. A batch fits into one file, and has 32 MiB at most, whatever max.message.bytes says."),
     long("millrace.tail.cache.bytes").default("134217728").valid(AtLeast(1 << 20))
         .applied("Recent batches that each shard keeps in memory for readers and for destaging."),
+    long("millrace.replica.lag.max.bytes").default("16777216").valid(Between(1 << 10, 1 << 32))
+        .applied("Committed bytes of one Raft group that an in-sync replica may lack before producers wait for it. A replica that stalls or is much slower than the others leaves the ISR instead."),
     long("millrace.checkpoint.interval.ms").default("10000").valid(AtLeast(100))
         .applied("How often each shard syncs its segments and lets WAL files go."),
     int("millrace.checkpoint.syncfs.partitions").default("256").valid(AtLeast(1))
