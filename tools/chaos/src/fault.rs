@@ -26,7 +26,7 @@ pub enum Fault {
     Pause {
         node: usize,
     },
-    /// Others take over what this node leads, which gets it back when it is there again.
+    /// SIGSTOP, so that others take over what this node leads; a preferred leader election afterwards.
     Lead {
         node: usize,
     },
@@ -162,7 +162,9 @@ impl fmt::Display for Fault {
                 write!(f, "power cut of all nodes at once, {}", spared(what))
             }
             Fault::Pause { node } => write!(f, "pause of node {node}"),
-            Fault::Lead { node } => write!(f, "others lead for node {node}, then it does again"),
+            Fault::Lead { node } => {
+                write!(f, "pause of node {node}, then preferred leader election")
+            }
             Fault::Isolate { node } => write!(f, "node {node} cut off from all and everybody"),
             Fault::Split { side } => write!(f, "nodes {side:?} cut off from the others"),
             Fault::OneWay { node, from } => {
