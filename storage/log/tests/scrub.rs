@@ -148,6 +148,22 @@ fn a_scrub_rebuilds_indexes_that_are_missing_or_corrupt() {
 }
 
 #[test]
+fn a_flipped_bit_in_an_offset_index_neither_fails_a_read_nor_skips_a_batch() {
+    runtime::block_on(async {
+        let written = Written::new().await;
+        let name = written.name(1, "index");
+        // The offset and the position of the second entry.
+        for (byte, bit) in [(8, 128), (11, 8), (11, 16), (12, 1), (14, 1), (15, 1)] {
+            let log = written.open(|it| it.get_mut(&name).unwrap()[byte] ^= bit).await;
+            for offset in (written.bases[1]..written.bases[2]).rev() {
+                let read = log.read(everything(offset)).await.unwrap();
+                assert!(written.model.from(offset).starts_with(&read.bytes), "{byte} {offset}");
+            }
+        }
+    });
+}
+
+#[test]
 fn a_scrub_reports_nothing_for_a_segment_that_compaction_replaces_meanwhile() {
     runtime::block_on(async {
         let written = Written::new().await;

@@ -12,18 +12,18 @@ use super::{offset_index, time_index};
 /// The last stretch of a search is read at once.
 const BLOCK_ENTRIES: usize = 256;
 
-/// Position for `relative_offset` from the first `index_bytes` of an offset index: of the last
-/// entry at or before it, or 0.
-pub(crate) async fn position_for(
+/// The last entry at or before `relative_offset` in the first `index_bytes` of an offset index:
+/// relative offset and position.
+pub(crate) async fn offset_entry_for(
     file: &File,
     path: &Path,
     index_bytes: u64,
     relative_offset: i64,
-) -> Result<u64, LogError> {
+) -> Result<Option<(i32, u32)>, LogError> {
     let before = |entry: &[u8]| i64::from(offset_index::entry(entry, 0).0) <= relative_offset;
     let found = last_entry(file, path, index_bytes, offset_index::ENTRY_BYTES, before).await;
     let found = unless_damaged(found)?;
-    Ok(found.map_or(0, |entry| u64::from(offset_index::entry(&entry, 0).1)))
+    Ok(found.map(|entry| offset_index::entry(&entry, 0)))
 }
 
 /// The last entry of a time index at or before `timestamp`: timestamp and relative offset.

@@ -12,7 +12,7 @@ use record::{BatchHeader, BatchView, layout};
 
 use super::error::LogError;
 use super::file_names::FileKind;
-use super::index_search::position_for;
+use super::index_search::offset_entry_for;
 use super::offset_index;
 use super::partition_log::{Hint, Inner, Log};
 use super::segment_check::missing_offsets;
@@ -22,6 +22,9 @@ use super::segment_scan::SegmentScan;
 pub const READ_BYTES_MAX: usize = 16 << 20;
 /// Read while the place is searched.
 pub(super) const SEARCH_BYTES: usize = 64 << 10;
+
+/// Index entries that a lookup tries, from the best one backwards, until one matches its batch.
+const INDEX_ENTRIES_TRIED_MAX: usize = 4;
 
 /// What to read.
 #[derive(Clone, Copy, Debug)]
@@ -185,6 +188,9 @@ impl Log {
     }
 
     /// Where to begin the search for an offset, from the index file.
+    ///
+    /// The index has no checksum, and a wrong entry could skip batches without an error. So an entry counts only if the
+    /// batch that it points to has its offset.
     pub(super) async fn index_position(
         &self,
         base: i64,
@@ -202,7 +208,26 @@ impl Log {
             Some(bytes) => bytes,
             None => file.len().await.map_err(LogError::io("stat", &path))?,
         };
-        position_for(&file, &path, index_bytes, offset - base).await
+        let segment = self.open_segment(base).await?;
+        let (mut wanted, mut fallback) = (offset - base, 0);
+        for _ in 0..INDEX_ENTRIES_TRIED_MAX {
+            let entry = offset_entry_for(&file, &path, index_bytes, wanted).await?;
+            let Some((relative, position)) = entry else { return Ok(0) };
+            let (relative, position) = (i64::from(relative), u64::from(position));
+            let Ok(bytes) = segment.read_at(position, layout::BATCH_OVERHEAD).await else {
+                // The caller's own read reports the error.
+                return Ok(position);
+            };
+            fallback = match BatchHeader::parse_prefix(&bytes) {
+                Ok(header) if header.last_offset() == base + relative => return Ok(position),
+                _ if runtime::mutant::is("index-points-too-far") => return Ok(position),
+                // The segment is probably what is corrupt: fail there instead of walking all of it.
+                Err(_) if bytes.len() == layout::BATCH_OVERHEAD => position,
+                _ => 0,
+            };
+            wanted = relative - 1;
+        }
+        Ok(fallback)
     }
 
     async fn read_at(
