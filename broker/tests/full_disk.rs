@@ -145,8 +145,8 @@ fn delete_records(connection: &mut Connection) {
 }
 
 #[test]
-fn a_node_on_a_full_disk_stops_when_told_and_starts_when_there_is_space() {
-    let name = "a_node_on_a_full_disk_stops_when_told_and_starts_when_there_is_space";
+fn a_node_on_a_full_disk_stops_when_told_and_starts_again() {
+    let name = "a_node_on_a_full_disk_stops_when_told_and_starts_again";
     small_disk::with(name, 64, |disk| {
         let data = disk.join("data");
         let settings = settings("millrace.disk.reserve.bytes=0");
@@ -161,8 +161,8 @@ fn a_node_on_a_full_disk_stops_when_told_and_starts_when_there_is_space() {
         // The node may have given space back, and a start would by removing the mark of a clean stop.
         let _ = std::fs::remove_file(data.join(".kafka_cleanshutdown"));
         let rest = Foreign::fill(disk, "rest");
-        assert!(Node::refusal(&data, 1, &settings).contains("space"));
+        let node = Node::start(&data, 1, &settings);
+        assert_all_there(&node, &acknowledged);
         drop((foreign, rest));
-        assert_all_there(&Node::start(&data, 1, &settings), &acknowledged);
     });
 }

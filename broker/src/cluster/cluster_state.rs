@@ -58,6 +58,8 @@ pub struct Cluster {
     pub(super) damage_found: Notify,
     /// Incoming partitions whose reassignment has run into corruption.
     pub(super) skip_delays: RefCell<BTreeMap<PartitionId, SkipDelay>>,
+    /// Recent reports on the disks of other nodes.
+    pub(super) peer_disks: RefCell<super::peer_disks::PeerDisks>,
     /// By group that this shard leads.
     pub(super) caught_up: RefCell<BTreeMap<RaftGroupId, CaughtUp>>,
     /// The ISRs of the groups that this shard leads.
@@ -100,6 +102,7 @@ impl Cluster {
             offers: RefCell::default(),
             copying: Semaphore::new(1),
             damaged: RefCell::default(),
+            peer_disks: RefCell::default(),
             damage_found: Notify::new(),
             skip_delays: RefCell::default(),
             caught_up: RefCell::default(),

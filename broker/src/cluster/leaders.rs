@@ -28,8 +28,7 @@ use crate::shard::{METADATA_SHARD, Shard, node_of, replica_of};
 const AGAIN: Duration = Duration::from_millis(500);
 /// Rounds for which a preferred leader must have been in sync before it gets its group back.
 const ROUNDS_IN_SYNC: u32 = 20;
-/// A leader that refuses produce, because its disk is full, hands its groups over every so many rounds: a preferred one
-/// gets them back, and where all disks are full nobody is better.
+/// Rounds between the attempts of a node with a full disk to transfer leadership to one that has space.
 const ROUNDS_FULL: u32 = 4;
 /// Rounds for which a leader must have lacked on its disk what others had on theirs before it hands over. Nobody waits for
 /// that disk meanwhile, but what it has not written fills the memory.
@@ -71,13 +70,13 @@ impl Shard {
             sleep(AGAIN).await;
             let (image, statuses) = (self.image(), self.raft.statuses());
             let has_data = |status: &GroupStatus| status.raft_group != METADATA_GROUP;
-            if self.disk_full.get() {
-                if rounds_full % ROUNDS_FULL == 0 {
-                    self.give_away(&image, &statuses, |status, _| has_data(status));
-                }
-                rounds_full += 1;
-            } else {
+            let has_space = |heir| node_of(heir).is_some_and(|node| self.has_space_to_lead(node));
+            if !self.disk_full.get() {
                 rounds_full = 0;
+            } else if rounds_full % ROUNDS_FULL != 0
+                || self.give_away(&image, &statuses, |it, heir| has_data(it) && has_space(heir)) > 0
+            {
+                rounds_full += 1;
             }
             self.succeed_fenced(&image, &statuses);
             // Nobody is served before the metadata come that a group waits for here, however content Raft is.
@@ -100,7 +99,9 @@ impl Shard {
                 // and only then again: nothing can be written while a group is handed over
                 rounds_outrun = 0;
                 let keeps_up = |status: &GroupStatus, heir| self.rounds_behind(status, heir) == 0;
-                let may = |status: &GroupStatus, heir| has_data(status) && keeps_up(status, heir);
+                let may = |status: &GroupStatus, heir| {
+                    has_data(status) && keeps_up(status, heir) && has_space(heir)
+                };
                 let groups = self.give_away(&image, &statuses, may);
                 tracing::info!(
                     groups,
@@ -185,7 +186,11 @@ impl Shard {
             let replica = replica_of(preferred);
             let keeps_up =
                 in_sync && cluster.rounds_behind(group, told.term, replica) < ROUNDS_OUTRUN / 2;
-            if preferred == image.node || !keeps_up || !image.is_live(preferred) {
+            if preferred == image.node
+                || !keeps_up
+                || !image.is_live(preferred)
+                || !self.has_space_to_lead(preferred)
+            {
                 rounds.remove(&group);
                 continue;
             }
@@ -265,7 +270,7 @@ impl Shard {
     ) -> usize {
         let mut asked = 0;
         for status in statuses.iter().filter(|status| is_led(status)) {
-            if let Some(heir) = heir(status, image).filter(|heir| may(status, *heir)) {
+            if let Some(heir) = heir(status, image, |heir| may(status, heir)) {
                 asked += 1;
                 self.transfer(status.raft_group, heir);
             }
@@ -343,13 +348,17 @@ fn is_led(status: &GroupStatus) -> bool {
     matches!(status.leadership.leadership, Leadership::Ready | Leadership::Elected)
 }
 
-/// The voter that lacks least.
-fn heir(status: &GroupStatus, image: &Image) -> Option<ReplicaId> {
+/// The eligible voter with the longest log.
+fn heir(
+    status: &GroupStatus,
+    image: &Image,
+    is_eligible: impl Fn(ReplicaId) -> bool,
+) -> Option<ReplicaId> {
     let me = replica_of(image.node);
     let others = status.matched.iter().filter(|(replica, _)| *replica != me);
     let able = others.filter(|(replica, _)| {
         let live = node_of(*replica).is_some_and(|node| image.is_live(node));
-        live && status.membership.voters.contains(replica)
+        live && status.membership.voters.contains(replica) && is_eligible(*replica)
     });
     able.max_by_key(|(_, matched)| *matched).map(|(replica, _)| *replica)
 }

@@ -23,9 +23,9 @@ use super::formation::cluster_bytes;
 use super::founding::MetadataLog;
 use super::messages::{
     BEGIN_CHANGE, CHANGE_VOTERS, COMMIT_CHANGE, COMPLETE_COPIES, DESCRIBE_GROUP,
-    DESCRIBE_PARTITION, FORMAT_SUPPORT, HAND_OVER, HEARTBEAT, Heartbeat, JOIN, LEADERS, LOG_START,
-    METADATA_SNAPSHOT, MOVE_PROGRESS, QUORUM, RAFT, READ_BATCHES, RESUME_POINT, SEAL_PARTITIONS,
-    WHO_LEADS, decode, encode,
+    DESCRIBE_PARTITION, DISK_REPORT, FORMAT_SUPPORT, HAND_OVER, HEARTBEAT, Heartbeat, JOIN,
+    LEADERS, LOG_START, METADATA_SNAPSHOT, MOVE_PROGRESS, QUORUM, RAFT, READ_BATCHES, RESUME_POINT,
+    SEAL_PARTITIONS, WHO_LEADS, decode, encode,
 };
 use super::upgrade::FormatSupport;
 use crate::ids::{METADATA_GROUP, NodeId, RaftGroupId};
@@ -34,9 +34,6 @@ use crate::shard::{METADATA_SHARD, Shard, node_of, replica_of};
 
 /// One tick of Raft's clock; an election begins after 10 to 20 without a leader.
 const TICK: Duration = Duration::from_millis(50);
-
-/// Largest entry that a replica takes while its disk is nearly full.
-const SMALL_BYTES_MAX: usize = 1 << 10;
 
 /// Shortest time between two log lines about invalid Raft messages.
 const REJECTION_LOG_INTERVAL: Duration = Duration::from_secs(10);
@@ -119,7 +116,7 @@ impl Handler for Receiver {
 
     fn call(
         &self,
-        _from: PeerId,
+        from: PeerId,
         method: u16,
         body: Bytes,
     ) -> HandlerFuture<Result<Vec<Bytes>, CallFailure>> {
@@ -142,6 +139,7 @@ impl Handler for Receiver {
                 FORMAT_SUPPORT => Ok(vec![encode(&FormatSupport::of(&shard))]),
                 QUORUM => Ok(vec![encode(&shard.confirmed_quorum().await)]),
                 CHANGE_VOTERS => shard.take_voter_change(body).await,
+                DISK_REPORT => shard.take_disk_report(NodeId(from.node), body).await,
                 JOIN => shard.take_in(&body),
                 BEGIN_CHANGE => shard.lend_turn().await,
                 COMMIT_CHANGE => shard.take_change(body).await,
@@ -204,13 +202,7 @@ impl Shard {
             if !message.entries.is_empty() && self.holds_enough(group) {
                 continue;
             }
-            if (self.lacks_space() || self.is_far_backlogged()) && group != METADATA_GROUP {
-                // The leader sends them again; what is in no segment stays in memory and in the WAL. With what is small
-                // leaders begin to lead, groups commit offsets, and records are deleted.
-                let sizes = message.entries.iter().map(|entry| entry.data.len());
-                let small = sizes.take_while(|bytes| *bytes <= SMALL_BYTES_MAX).count();
-                message.entries.truncate(small);
-            }
+            self.admit_entries(group, &mut message);
             match self.raft.step(group, message) {
                 Ok(()) | Err(StepError::NotMember { .. } | StepError::Stopped) => {}
                 // the group is not here yet, or not any more

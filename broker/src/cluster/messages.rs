@@ -36,6 +36,8 @@ pub const LOG_START: u16 = 8;
 /// Where a replica's log is readable again after corruption: topic id, partition index and offset;
 /// responds with the two offsets of a `storage::log::ResumePoint`.
 pub const RESUME_POINT: u16 = 9;
+/// A node whose disk is full, or no longer is, sends its `DiskReport` and gets the receiver's.
+pub const DISK_REPORT: u16 = 45;
 /// The leader of a data group is to hand it over: [`HandOver`], nothing comes back.
 pub const HAND_OVER: u16 = 30;
 /// The metadata group as its leader sees it; `quorum.rs` has the type of the answer.

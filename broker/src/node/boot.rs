@@ -128,7 +128,8 @@ async fn live(
     let streams = boot.open().await?;
     let (start, found) = boot.recover(&streams).await?;
     let hosted = boot.exchange(found).await?;
-    let wal = Wal::start(start.reader, recovery::wal_options(&boot.node.config)).await?;
+    let wal_options = boot.node.space().fit_wal(recovery::wal_options(&boot.node.config));
+    let wal = Wal::start(start.reader, wal_options).await?;
     wal.protect_last_write();
     let shard = Shard::new(id, count, boot.node.clone(), boot.mailbox.clone(), wal);
     shard.open_file_system().await;
@@ -211,6 +212,8 @@ impl Boot {
         let _ = self.node.identity.set(identity);
         let alone = lost_majority::is_asked_for(&config.data_dir).await?;
         self.node.goes_on_alone.store(alone, Ordering::Relaxed);
+        let volume = runtime::fs::disk_space(&config.data_dir).await;
+        self.node.plan_space(volume.map_or(0, |volume| volume.total));
         takeover::begin(&config.data_dir).await.map_err(StreamError::from)?;
         let streams = Arc::new(data_dir::streams(&config.data_dir).await?);
         for to in self.others() {
@@ -227,10 +230,13 @@ impl Boot {
         let own = recovery::read_stream(&config.data_dir, self.id.0, config).await?;
         let RecoveredStream { mut groups, mut logs, metadata, mut reader } = own;
         reader.make_durable().await?;
+        let wal_file_bytes = self.node.space().fit_wal(recovery::wal_options(config)).file_bytes;
+        reader.shrink_files(wal_file_bytes).await?;
         for stream in left_over_streams(streams, self.count) {
             if usize::from(stream) % self.count == self.id.index() {
                 let mut other = recovery::read_stream(&config.data_dir, stream, config).await?;
                 other.reader.make_durable().await?;
+                other.reader.shrink_files(wal_file_bytes).await?;
                 groups.extend(other.groups);
                 for (name, log) in other.logs {
                     keep_newer(&mut logs, name, log);

@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 use config::NodeConfig;
 use server::ConnectionLimits;
 
-use super::{Addresses, Descriptors, Identity};
+use super::{Addresses, Descriptors, Identity, SpacePlan};
 use crate::ids::NodeId;
 use crate::metrics::NodeMetrics;
 
@@ -35,6 +35,8 @@ pub struct NodeContext {
     pub connections: Arc<ConnectionLimits>,
     /// What the process may have open; set before the shards start, plenty where nothing says otherwise.
     pub descriptors: OnceLock<Descriptors>,
+    /// Known once shard 0 has opened the data directory.
+    space: OnceLock<SpacePlan>,
     /// Called once, on shard 0, when the node is ready.
     pub on_ready: fn(&NodeContext),
 }
@@ -60,6 +62,7 @@ impl NodeContext {
             goes_on_alone: AtomicBool::new(false),
             failure: OnceLock::new(),
             descriptors: OnceLock::new(),
+            space: OnceLock::new(),
             on_ready,
         })
     }
@@ -68,6 +71,17 @@ impl NodeContext {
     pub fn limit_descriptors(&self, descriptors: Descriptors) {
         self.connections.leave_room(descriptors.connections);
         let _ = self.descriptors.set(descriptors);
+    }
+
+    /// Sizes the WAL and the reserve for a data volume of `volume_bytes`. The first call decides.
+    pub fn plan_space(&self, volume_bytes: u64) -> &SpacePlan {
+        let shards = self.metrics.shards.len();
+        self.space.get_or_init(|| SpacePlan::new(&self.config, shards, volume_bytes))
+    }
+
+    /// The sizes of the WAL and the reserve.
+    pub fn space(&self) -> &SpacePlan {
+        self.plan_space(0)
     }
 
     /// `node.id`.

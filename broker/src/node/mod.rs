@@ -11,6 +11,7 @@ mod foreign_data;
 mod lost_majority;
 pub(crate) mod recovery;
 mod serving;
+mod space_plan;
 mod stream_count;
 mod takeover;
 
@@ -23,3 +24,4 @@ pub use data_dir::{
 pub use descriptors::Descriptors;
 pub use lost_majority::{Survey, give_up_others, survey};
 pub(crate) use serving::host_name;
+pub use space_plan::SpacePlan;

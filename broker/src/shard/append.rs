@@ -313,7 +313,7 @@ impl Shard {
         if !partition.state.borrow().takes_batches() {
             return Err(AppendError::NotLeader);
         }
-        if (self.disk_full.get() || self.wal.lacks_space()) && origin != Origin::Coordinator {
+        if origin != Origin::Coordinator && self.lacks_space_for_produce(&partition) {
             return Err(AppendError::DiskFull);
         }
         let config = partition.state.borrow().config.clone();

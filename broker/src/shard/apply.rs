@@ -121,6 +121,7 @@ pub(super) fn apply_entry(shard: &Rc<Shard>, committed: &Committed) {
     shard.copies.borrow_mut().reached(group, Copies::Held, index.0);
     shard.destage.entry_applied(group, index, bytes);
     shard.destage_if_due();
+    shard.count_written(bytes);
     shard.bound_producers();
 }
 

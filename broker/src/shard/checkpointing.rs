@@ -101,9 +101,13 @@ impl Shard {
         if !self.settled.get() {
             return false;
         }
-        let limit = WAL_FILES_MAX * self.node.config.wal_file_bytes;
         let interval = self.node.config.checkpoint_interval;
-        self.wal.live_bytes() > limit || self.last_checkpoint.get().elapsed() >= interval
+        self.wal_exceeds_limit() || self.last_checkpoint.get().elapsed() >= interval
+    }
+
+    /// Whether the WAL holds enough files to call for a checkpoint.
+    pub(super) fn wal_exceeds_limit(&self) -> bool {
+        self.wal.live_bytes() > WAL_FILES_MAX * self.node.space().wal_file_bytes
     }
 
     /// Writes a checkpoint of everything applied so far. The caller holds the maintenance turn.

@@ -225,18 +225,18 @@ impl Shard {
     }
 
     pub(super) fn destage_threshold(&self) -> usize {
-        self.node.config.tail_cache_bytes / 4
+        self.node.space().backlog_bytes_max / 4
     }
 
     /// True while produce must wait for destage.
     pub(crate) fn is_backlogged(&self) -> bool {
-        self.destage.pinned.get() > self.node.config.tail_cache_bytes
+        self.destage.pinned.get() > self.node.space().backlog_bytes_max
     }
 
     /// True while this node's replicas take small entries only. Later than producers wait: a leader that is ahead in its
     /// own destage would send what is refused here.
     pub(crate) fn is_far_backlogged(&self) -> bool {
-        self.destage.pinned.get() / 2 > self.node.config.tail_cache_bytes
+        self.destage.pinned.get() / 2 > self.node.space().backlog_bytes_max
     }
 
     /// Waits until destage has made room.

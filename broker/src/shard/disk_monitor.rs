@@ -1,139 +1,265 @@
-//! Watches the free space of the data directory: below the reserve, or once a write has found no space, produce is
-//! refused with a retriable error; everything else goes on, and produce heals when space returns. When most of the reserve
-//! is gone, too, the node takes only small entries for its replicas: what is left is for the checkpoint without which retention
-//! could free nothing.
+//! Watches the free space of the data volume and switches the node between three states.
 //!
-//! Lives on: shard 0, which tells the others. A shard whose write failed for want of space tells shard 0 at once
-//! ([`Shard::found_disk_full`]): another program may take the whole reserve between two looks.
-//! Source: nothing in Kafka does this; a Kafka broker ends when its disk is
-//! full. The reserve keeps room for the WAL's next files, checkpoints and the destage of what was acknowledged.
+//! | state | free space | effect |
+//! |---|---|---|
+//! | normal | at least the reserve | |
+//! | full | below the reserve | produce gets a retriable error; deleted files are removed at once |
+//! | scarce | below a quarter of it | followers also drop produced batches (`cluster/entry_admission.rs`) |
+//!
+//! Batches that still wait to be flushed to segments count as used space. A write that fails with
+//! ENOSPC makes the disk scarce at once: another program may take the reserve between two checks.
+//!
+//! Lives on: shard 0, which notifies the others. It checks once a second, and whenever a shard has
+//! written a part of the reserve. Kafka has no counterpart: its broker exits on a full disk.
 
+use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use config::NodeConfig;
+use runtime::fs;
+use runtime::sync::Notify;
 use runtime::task::{self, Class};
-use runtime::{fs, time};
+use runtime::time::{self, Instant};
+use storage::wal::FRAME_ALIGNMENT;
 
-use super::{METADATA_SHARD, Shard};
+use super::{METADATA_SHARD, Partition, Shard};
+use crate::cluster::DiskReport;
+use crate::seldom::Seldom;
 
-/// How often the free space is read.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// Space must exceed the reserve by this share of it before produce is accepted again.
-const HEAL_SHARE: u64 = 8;
-/// Below this share of the reserve replicas stay behind.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// All shards together write at most this fraction of the reserve between two checks.
+const UNCHECKED_SHARE: u64 = 8;
+const UNCHECKED_BYTES_MIN: u64 = 256 << 10;
+/// Free space must exceed a threshold by this fraction of it before the state is left.
+const HYSTERESIS_SHARE: u64 = 8;
+/// Space is scarce below this fraction of the reserve.
 const SCARCE_SHARE: u64 = 4;
-/// The least reserve, whatever is configured: with less, the next checkpoint may not be written.
-const RESERVE_BYTES_MIN: u64 = 1 << 20;
+/// With less, the next checkpoint may not fit.
+const SCARCE_BYTES_MIN: u64 = 1 << 20;
 
-/// The reserve of a node that is not told another one, at least.
-const RESERVE_BYTES: u64 = 256 << 20;
-
-/// Free space that is kept for what goes on when the disk is full: each shard may need another file of its WAL.
-fn reserve(config: &NodeConfig, shards: usize) -> u64 {
-    let needed = config.wal_file_bytes.saturating_mul(shards as u64);
-    config.disk_reserve_bytes.unwrap_or(needed.max(RESERVE_BYTES))
+/// A shard's part of the monitor.
+#[derive(Default)]
+pub(super) struct DiskMonitor {
+    /// Bytes applied since this shard last requested a check.
+    unchecked_bytes: Cell<u64>,
+    /// Rate-limits the reports that this shard's WAL has no next file.
+    wal_full_reports: Seldom,
+    /// On shard 0: a write has failed with ENOSPC since the last periodic check.
+    write_failed: Cell<bool>,
+    /// On shard 0.
+    check_requested: Notify,
 }
 
-/// Whether the disk counts as full: it becomes so below `reserve` and stays so until clearly above.
-pub fn is_full(was_full: bool, available: u64, reserve: u64) -> bool {
-    let reserve = reserve.max(RESERVE_BYTES_MIN);
-    let threshold = if was_full { reserve + reserve / HEAL_SHARE } else { reserve };
-    available < threshold
+/// Whether `available` is below `threshold`; a state that holds is left only clearly above it.
+fn is_below(was_below: bool, available: u64, threshold: u64) -> bool {
+    let margin = if was_below { threshold / HYSTERESIS_SHARE } else { 0 };
+    available < threshold.saturating_add(margin)
 }
 
-/// Starts the watch; once per node.
+/// Starts the monitor; once per node.
 pub fn start(shard: &Rc<Shard>) {
-    let shard = Rc::downgrade(shard);
-    let watch = async move {
-        loop {
-            let Some(strong) = shard.upgrade() else { return };
-            look(&strong).await;
-            drop(strong);
-            time::sleep(LOOK_EVERY).await;
-        }
-    };
-    task::spawn(Class::Background, watch).detach();
+    let plan = shard.node.space();
+    tracing::debug!(plan.wal_file_bytes, plan.reserve_bytes, "sized for the data volume");
+    // Under load the background class would let producers use up the reserve unchecked.
+    task::spawn(Class::Latency, run_monitor_loop(shard.clone())).detach();
 }
 
-async fn look(shard: &Rc<Shard>) {
-    let config = &shard.node.config;
-    let space = match fs::disk_space(&config.data_dir).await {
-        Ok(space) => space,
-        Err(error) => {
-            return tracing::warn!(%error, "the free space of the data directory is unknown");
+async fn run_monitor_loop(shard: Rc<Shard>) {
+    loop {
+        let was_full = shard.disk_full.get();
+        check(&shard, shard.disk_monitor.write_failed.take()).await;
+        if was_full || shard.disk_full.get() {
+            report_to_peers(&shard);
         }
-    };
-    shard.metrics.disk_available_bytes.set(space.available);
-    let was_full = shard.disk_full.get();
-    let refused = shard.space_refused.take();
-    let reserve = reserve(config, shard.count);
-    let full = refused || is_full(was_full, space.available, reserve);
-    let was_scarce = shard.disk_scarce.get();
-    let scarce = refused || is_full(was_scarce, space.available, reserve / SCARCE_SHARE);
+        let began = Instant::now();
+        while let Some(left) = CHECK_INTERVAL.checked_sub(began.elapsed())
+            && time::timeout(left, shard.disk_monitor.check_requested.notified()).await.is_ok()
+        {
+            if let Some(available) = available_bytes(&shard).await {
+                worsen(&shard, available);
+            }
+        }
+    }
+}
+
+/// Free bytes of the volume that flushing the committed batches will leave.
+async fn available_bytes(shard: &Shard) -> Option<u64> {
+    let shards = shard.node.metrics.shards.iter();
+    let unflushed: u64 = shards.map(|metrics| metrics.undestaged_bytes.get()).sum();
+    match fs::disk_space(&shard.node.config.data_dir).await {
+        Ok(space) => {
+            shard.metrics.disk_available_bytes.set(space.available);
+            Some(space.available.saturating_sub(unflushed))
+        }
+        Err(error) => {
+            tracing::warn!(%error, "failed to read the free space of the data directory");
+            None
+        }
+    }
+}
+
+/// Whether the disk is full, and whether space is scarce.
+fn state_at(shard: &Shard, available: u64) -> (bool, bool) {
+    let reserve = shard.node.space().reserve_bytes;
+    let scarce_below = (reserve / SCARCE_SHARE).max(SCARCE_BYTES_MIN);
+    let full = is_below(shard.disk_full.get(), available, reserve);
+    (full, is_below(shard.disk_scarce.get(), available, scarce_below))
+}
+
+/// The periodic check, and the only one that ends a state.
+async fn check(shard: &Rc<Shard>, write_failed: bool) {
+    let Some(available) = available_bytes(shard).await else { return };
+    worsen(shard, available);
+    if write_failed || shard.disk_monitor.write_failed.get() {
+        return;
+    }
+    let (full, scarce) = state_at(shard, available);
+    if shard.disk_full.get() && !full {
+        let dir = shard.node.config.data_dir.display();
+        tracing::warn!("{dir} has space again: produce is accepted");
+    }
+    set_state(shard, full, scarce);
+}
+
+/// Enters the states that `available` calls for, and leaves none.
+fn worsen(shard: &Rc<Shard>, available: u64) {
+    let (was_full, was_scarce) = (shard.disk_full.get(), shard.disk_scarce.get());
+    let (full, scarce) = state_at(shard, available);
+    if full && !was_full {
+        tracing::error!(
+            "{} has {available} bytes free, less than the reserve of {} (millrace.disk.reserve.bytes): produce is \
+             rejected until data is deleted or the volume grows",
+            shard.node.config.data_dir.display(),
+            shard.node.space().reserve_bytes
+        );
+    }
+    set_state(shard, full || was_full, scarce || was_scarce);
+}
+
+/// On shard 0, which alone sets the metric: the node's metrics are sums over its shards.
+fn set_state(shard: &Rc<Shard>, full: bool, scarce: bool) {
+    let (was_full, was_scarce) = (shard.disk_full.replace(full), shard.disk_scarce.replace(scarce));
     if (full, scarce) == (was_full, was_scarce) {
         return;
     }
-    if full == was_full {
+    if scarce != was_scarce && shard.cluster().is_some() {
+        let verb = if scarce { "stop" } else { "resume" };
         tracing::info!(
-            scarce,
-            "this node's replicas take small entries only while space is scarce"
+            "free space changed: followers on this node {verb} replicating produced batches"
         );
-    } else if full {
-        tracing::error!(
-            "{} has {} bytes free, less than the reserve of {} (millrace.disk.reserve.bytes): produce is refused until \
-             space returns",
-            config.data_dir.display(),
-            space.available,
-            reserve
-        );
-    } else {
-        tracing::warn!("{} has space again: produce is accepted", config.data_dir.display());
     }
-    tell_all(shard, full, scarce);
-}
-
-/// On shard 0, which alone counts it: the node's metrics are sums over its shards.
-fn tell_all(shard: &Rc<Shard>, full: bool, scarce: bool) {
-    shard.metrics.disk_full.set(full as u64);
+    shard.metrics.disk_full.set(u64::from(full));
     for to in shard.shards() {
         shard.tell(to, move |there| {
-            there.disk_full.set(full);
-            there.disk_scarce.set(scarce);
+            if there.id != METADATA_SHARD {
+                there.disk_full.set(full);
+                there.disk_scarce.set(scarce);
+            }
+            there.log_store.remove_files_at_once(full);
             if full {
                 there.destage_is_stuck();
                 there.retention.check_now();
             }
         });
     }
+    if full && !was_full {
+        report_to_peers(shard);
+    }
+}
+
+fn report_to_peers(shard: &Rc<Shard>) {
+    if shard.cluster().is_some() {
+        let shard = shard.clone();
+        let exchange = async move {
+            let report = shard.disk_report().await;
+            shard.exchange_disk_reports(report).await;
+        };
+        task::spawn(Class::Latency, exchange).detach();
+    }
 }
 
 impl Shard {
-    /// Whether replicas take small entries only.
+    /// Whether followers drop produced batches.
     pub(crate) fn lacks_space(&self) -> bool {
         self.disk_scarce.get() || self.wal.lacks_space()
     }
 
-    /// The WAL has no file to go on with: that is found again and again for as long as it lasts, or the next look would find
-    /// the disk healed.
+    /// Whether produce to `partition` is rejected.
+    pub(super) fn lacks_space_for_produce(&self, partition: &Partition) -> bool {
+        self.disk_full.get()
+            || self.wal.lacks_space()
+            || self.majority_lacks_space(partition.state.borrow().group)
+    }
+
+    /// Bytes that can be written without the risk of stalling the WAL, and every group on it.
+    pub(crate) fn wal_bytes_to_spare(&self) -> u64 {
+        if self.wal.lacks_space() { self.wal.bytes_left_in_file() / 2 } else { u64::MAX }
+    }
+
+    /// The state of the volume right now; on shard 0.
+    pub(crate) async fn disk_report(&self) -> DiskReport {
+        if self.disk_full.get() {
+            return DiskReport::Full;
+        }
+        match available_bytes(self).await {
+            Some(available) if is_below(true, available, self.node.space().reserve_bytes) => {
+                DiskReport::NearlyFull
+            }
+            _ => DiskReport::Free,
+        }
+    }
+
+    /// Counts an applied entry, and requests a check once enough has been written.
+    pub(super) fn count_written(self: &Rc<Self>, bytes: usize) {
+        let unchecked = &self.disk_monitor.unchecked_bytes;
+        unchecked.set(unchecked.get() + bytes.max(FRAME_ALIGNMENT) as u64);
+        if unchecked.get() < UNCHECKED_BYTES_MIN {
+            return;
+        }
+        let all_shards = unchecked.get().saturating_mul(self.count as u64);
+        if all_shards >= self.node.space().reserve_bytes / UNCHECKED_SHARE {
+            unchecked.set(0);
+            self.tell(METADATA_SHARD, |there| there.disk_monitor.check_requested.notify_one());
+        }
+    }
+
+    /// On a full disk, releases the WAL files that a checkpoint makes unnecessary.
+    ///
+    /// Files kept for reuse are deleted only if they are what fills the disk. Otherwise produce would
+    /// resume, the WAL would grow back, and the state would flap.
+    pub(super) async fn release_wal_space(self: &Rc<Self>) {
+        if !self.disk_full.get() || !self.is_settled() {
+            return;
+        }
+        if self.wal_exceeds_limit()
+            && let Err(error) = self.clone().checkpoint_now().await
+        {
+            tracing::debug!(%error, "failed to release WAL files on a full disk");
+        }
+        let segment_bytes: u64 = self.owned().iter().map(|partition| partition.log.bytes()).sum();
+        if self.wal.spare_bytes() > segment_bytes {
+            self.wal.give_back_spares();
+        }
+    }
+
+    /// Reports a WAL without a next file for as long as that lasts, or the next check would end the state.
     pub(super) fn tell_if_wal_is_full(self: &Rc<Self>) {
-        if self.wal.lacks_space() && self.wal_full_told.is_due(LOOK_EVERY / 2) {
+        if self.wal.lacks_space() && self.disk_monitor.wal_full_reports.is_due(CHECK_INTERVAL / 2) {
             self.found_disk_full();
         }
     }
 
-    /// A write found no space: produce is refused from now on and not only after the next look. It stays so until a
-    /// look finds space and no write was refused since the one before.
+    /// A write failed with ENOSPC: rejects produce until a whole check interval passes without another.
     pub(super) fn found_disk_full(self: &Rc<Self>) {
         self.tell(METADATA_SHARD, |there| {
-            there.space_refused.set(true);
+            there.disk_monitor.write_failed.set(true);
             if !there.disk_full.get() {
                 tracing::error!(
-                    "a write into {} found no space: produce is refused until there is some",
+                    "a write to {} found no space: produce is rejected until data is deleted or the volume grows",
                     there.node.config.data_dir.display()
                 );
-                tell_all(there, true, true);
             }
+            set_state(there, true, true);
         });
     }
 }
@@ -143,29 +269,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_full_disk_heals_only_clearly_above_the_reserve() {
-        let mib = |n: u64| n << 20;
-        assert!(!is_full(false, mib(800), mib(800)));
-        assert!(is_full(false, mib(799), mib(800)));
-        assert!(is_full(true, mib(899), mib(800)));
-        assert!(!is_full(true, mib(900), mib(800)));
-    }
-
-    #[test]
-    fn the_reserve_has_room_for_a_file_of_each_wal_unless_another_one_is_asked_for() {
-        let of = |more: &str, shards| {
-            let text = format!("node.id=1\nlog.dirs=/x\n{more}");
-            reserve(&NodeConfig::from_properties(&text).unwrap().0, shards)
-        };
-        assert_eq!(of("", 1), 256 << 20);
-        assert_eq!(of("", 16), 2 << 30);
-        assert_eq!(of("millrace.disk.reserve.bytes=0", 16), 0);
-        assert_eq!(of("millrace.disk.reserve.bytes=7", 16), 7);
-    }
-
-    #[test]
-    fn without_a_reserve_a_disk_is_still_full_when_nothing_is_left() {
-        assert!(is_full(false, 0, 0));
-        assert!(!is_full(false, RESERVE_BYTES_MIN, 0));
+    fn a_full_disk_recovers_only_clearly_above_the_reserve() {
+        assert!(!is_below(false, 800, 800));
+        assert!(is_below(false, 799, 800));
+        assert!(is_below(true, 899, 800));
+        assert!(!is_below(true, 900, 800));
+        assert!(is_below(true, 900, u64::MAX));
     }
 }

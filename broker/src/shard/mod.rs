@@ -71,6 +71,7 @@ pub(crate) use strays::MovedAway;
 pub use checkpointing::{CheckpointFailure, OwnerState, keep_newer, newest_logs};
 use copies::CopyWaiters;
 use destage::Destage;
+use disk_monitor::DiskMonitor;
 use patience::Patience;
 use producer_bound::ProducerBound;
 use refused::RefusedBatches;
@@ -137,14 +138,11 @@ pub struct Shard {
     pub admin: Admin,
     /// Produce is refused while this is set.
     pub disk_full: Cell<bool>,
-    /// Replicas take small entries only while this is set.
+    /// Followers drop produced batches while this is set.
     pub disk_scarce: Cell<bool>,
     /// Work for the retention task.
     retention: RetentionQueue,
-    /// Shard 0 was told that the WAL here has no space.
-    wal_full_told: Seldom,
-    /// On shard 0: a write has found no space since the last look at it.
-    space_refused: Cell<bool>,
+    disk_monitor: DiskMonitor,
     /// Group coordinators of the partitions owned here.
     pub groups: Groups,
     pub(crate) router: Router,
@@ -234,14 +232,16 @@ impl Shard {
             id,
             count,
             metrics: node.metrics.shards[id.index()].clone(),
-            raft: RaftShard::new(within_wal_files(options, &node.config), wal.clone()),
+            raft: RaftShard::new(
+                node.space().fit_raft(within_wal_files(options, &node.config)),
+                wal.clone(),
+            ),
             sessions: RefCell::new(FetchSessions::new(slots)),
             admin: Admin::default(),
             disk_full: Cell::new(false),
             disk_scarce: Cell::new(false),
             retention: RetentionQueue::default(),
-            wal_full_told: Seldom::default(),
-            space_refused: Cell::new(false),
+            disk_monitor: DiskMonitor::default(),
             groups: Groups::default(),
             router: Router::new(id, mailbox),
             patience: Patience::default(),

@@ -27,7 +27,8 @@ pub(super) enum Pace {
 impl Shard {
     /// Whether there is time to move batches slowly.
     pub(super) fn is_calm(&self, pace: Pace) -> bool {
-        pace != Pace::Hurried && self.destage.pinned.get() <= self.node.config.tail_cache_bytes / 2
+        pace != Pace::Hurried
+            && self.destage.pinned.get() <= self.node.space().backlog_bytes_max / 2
     }
 
     /// Whether there is time to be slower still.

@@ -66,6 +66,7 @@ impl Shard {
             let moved = self.retention.moved.take();
             let requested = self.retention.check_requested.take();
             if timed_out || requested || last_check.elapsed() >= interval {
+                self.release_wal_space().await;
                 self.advance_log_starts().await;
                 self.trim_logs(self.owned()).await;
                 last_check = Instant::now();

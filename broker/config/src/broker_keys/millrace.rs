@@ -31,7 +31,7 @@ pub(super) const KEYS: &[Key] = &[
     string("millrace.wal.backend").default("commit_thread").valid(OneOf(&["commit_thread", "io_uring"]))
         .applied("Who writes the WAL: a thread per shard that blocks (or the shard itself while it has nothing else to do and the disk is fast), or the shard's io_uring, whose synced writes wait for a worker of the kernel on the core that the disk interrupts."),
     long("millrace.wal.file.bytes").default("134217728").valid(Between(1 << 20, 1 << 34))
-        .applied("Largest size of a WAL file; the first has 4 MiB, each new one twice as much as the one before. Files are zeroed once, then written in place and recycled. A batch fits into one file, and has 32 MiB at most, whatever max.message.bytes says."),
+        .applied("Largest size of a WAL file; if unset, a 64th of the data volume per shard where that is less, and at least 2 MiB. The first has 4 MiB, each new one twice as much as the one before. Files are zeroed once, then written in place and recycled. A batch fits into a file of the size set here, and has 32 MiB at most, whatever max.message.bytes says."),
     long("millrace.tail.cache.bytes").default("134217728").valid(AtLeast(1 << 20))
         .applied("Recent batches that each shard keeps in memory for readers and for destaging."),
     long("millrace.replica.lag.max.bytes").default("16777216").valid(Between(1 << 10, 1 << 32))
@@ -41,7 +41,7 @@ pub(super) const KEYS: &[Key] = &[
     int("millrace.checkpoint.syncfs.partitions").default("256").valid(AtLeast(1))
         .applied("Changed partitions of a shard from which on a checkpoint or a stop syncs the file system of the data directory once instead of each file. It then waits for what other programs write there, too; where it is shared with such, a large number keeps to single syncs."),
     long("millrace.disk.reserve.bytes").default("-1").valid(AtLeast(-1)).high()
-        .applied("Free space below which produce requests get a retriable error while everything else goes on; -1: 256 MiB, or one WAL file of the largest size for each shard if that is more."),
+        .applied("Free space below which produce requests get a retriable error while everything else goes on; -1: an eighth of the data volume up to 256 MiB, or one WAL file for each shard if that is more."),
     long("millrace.scrub.bytes.per.second").default("8388608").valid(AtLeast(0))
         .applied("Rate at which this node reads its segments in the background to find corruption, shared equally by its shards; 0 disables the scrubber."),
     long("millrace.scrub.interval.ms").default("3600000").valid(AtLeast(100))

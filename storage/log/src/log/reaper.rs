@@ -3,6 +3,7 @@
 //!
 //! One background task per shard. A file waits for the delay first (readers may still use it), is
 //! cut down in steps, and removed. Whatever is left at a stop is found again by its suffix.
+//! While the disk is full, there is neither a delay nor a pause.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -31,6 +32,7 @@ pub(crate) struct Reaper {
     queue: RefCell<BTreeMap<(Instant, u64), Doomed>>,
     number: Cell<u64>,
     added: Rc<Notify>,
+    is_urgent: Rc<Cell<bool>>,
     /// Ends with this value.
     task: RefCell<Option<task::Task<()>>>,
 }
@@ -39,7 +41,7 @@ impl Reaper {
     pub fn start() -> Rc<Reaper> {
         let added = Rc::new(Notify::new());
         let reaper = Rc::new(Reaper { added: Rc::clone(&added), ..Reaper::default() });
-        let run = run(Rc::downgrade(&reaper), added);
+        let run = run(Rc::downgrade(&reaper), added, Rc::clone(&reaper.is_urgent));
         *reaper.task.borrow_mut() = Some(task::spawn(Class::Background, run));
         reaper
     }
@@ -50,6 +52,11 @@ impl Reaper {
 
     pub fn add_dir(&self, path: PathBuf, delay: Duration) {
         self.add(Doomed { path, is_dir: true }, delay);
+    }
+
+    pub fn set_urgent(&self, is_urgent: bool) {
+        self.is_urgent.set(is_urgent);
+        self.added.notify_one();
     }
 
     pub fn waiting(&self) -> usize {
@@ -63,7 +70,7 @@ impl Reaper {
     }
 }
 
-async fn run(reaper: Weak<Reaper>, added: Rc<Notify>) {
+async fn run(reaper: Weak<Reaper>, added: Rc<Notify>, is_urgent: Rc<Cell<bool>>) {
     loop {
         let Some(strong) = reaper.upgrade() else { return };
         let next = strong.queue.borrow().first_key_value().map(|((due, _), _)| *due);
@@ -73,7 +80,7 @@ async fn run(reaper: Weak<Reaper>, added: Rc<Notify>) {
             continue;
         };
         let wait = due.saturating_duration_since(Instant::now());
-        if !wait.is_zero() {
+        if !wait.is_zero() && !is_urgent.get() {
             // What was added meanwhile may be due before.
             let _ = timeout(wait, added.notified()).await;
             continue;
@@ -82,37 +89,42 @@ async fn run(reaper: Weak<Reaper>, added: Rc<Notify>) {
         let doomed = strong.queue.borrow_mut().pop_first();
         drop(strong);
         if let Some((_, Doomed { path, is_dir })) = doomed {
-            let removed = if is_dir { remove_dir(&path).await } else { remove_file(&path).await };
+            let removed = match is_dir {
+                true => remove_dir(&path, &is_urgent).await,
+                false => remove_file(&path, &is_urgent).await,
+            };
             if let Err(error) = removed {
-                tracing::warn!(path = %path.display(), %error, "a deleted file stays");
+                tracing::warn!(path = %path.display(), %error, "failed to remove deleted file");
             }
         }
     }
 }
 
-async fn remove_dir(dir: &Path) -> std::io::Result<()> {
+async fn remove_dir(dir: &Path, is_urgent: &Cell<bool>) -> std::io::Result<()> {
     for entry in fs::read_dir(dir).await? {
         if !entry.is_dir {
-            remove_file(&dir.join(&entry.name)).await?;
+            remove_file(&dir.join(&entry.name), is_urgent).await?;
         }
     }
     fs::remove_dir_all(dir).await
 }
 
-async fn remove_file(path: &Path) -> std::io::Result<()> {
+async fn remove_file(path: &Path, is_urgent: &Cell<bool>) -> std::io::Result<()> {
     let options = OpenOptions { write: true, ..OpenOptions::default() };
     let file = match File::open(path, &options).await {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(()),
         file => file?,
     };
     let mut left = file.len().await?;
-    while left > STEP_BYTES {
+    while left > STEP_BYTES && !is_urgent.get() {
         left -= STEP_BYTES;
         file.set_len(left).await?;
         time::sleep(STEP_PAUSE).await;
     }
     drop(file);
     fs::remove_file(path).await?;
-    time::sleep(STEP_PAUSE).await;
+    if !is_urgent.get() {
+        time::sleep(STEP_PAUSE).await;
+    }
     Ok(())
 }

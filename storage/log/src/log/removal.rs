@@ -35,6 +35,11 @@ pub enum Aside {
 }
 
 impl LogStore {
+    /// While this is set, deleted files are removed without `file.delete.delay.ms` and without pauses.
+    pub fn remove_files_at_once(&self, at_once: bool) {
+        self.reaper.set_urgent(at_once);
+    }
+
     /// Deletes logs: their directories vanish at once, also for a later start, and their files in the background. Of
     /// several errors the first is returned; what could be deleted is.
     pub async fn delete_all(&self, logs: &[Rc<Log>]) -> Result<(), LogError> {

@@ -122,7 +122,8 @@ impl FilePool {
     /// The first planned file that does not exist, with a released file if one is large enough.
     pub fn next_preparation(&mut self) -> Option<Preparation> {
         let (&number, &bytes) = self.planned.iter().find(|(n, _)| !self.open.contains_key(n))?;
-        let fits = |file: &WalFile| file.handle.is_some() && file.bytes >= bytes;
+        let sizes = bytes..=bytes.max(self.options.file_bytes);
+        let fits = |file: &WalFile| file.handle.is_some() && sizes.contains(&file.bytes);
         let fit = self.released.iter().position(fits);
         let recycled = fit.map(|at| self.released.swap_remove(at));
         let due_bytes = if number > self.number { self.due_of_next(bytes) } else { bytes };
@@ -166,9 +167,10 @@ impl FilePool {
         self.planned = self.planned.split_off(&number);
     }
 
-    /// Takes out a released file that is not worth keeping: one that was cut, is small, or is one too many.
+    /// Takes out a released file that is not worth keeping: one that was cut, has another size, or is one too many.
     pub fn next_surplus(&mut self) -> Option<WalFile> {
-        let worth = |file: &WalFile| (file.handle.is_some(), file.bytes);
+        let bytes_max = self.options.file_bytes;
+        let worth = |file: &WalFile| (file.handle.is_some() && file.bytes <= bytes_max, file.bytes);
         let (least, at) = self.released.iter().map(worth).zip(0..).min()?;
         let are_too_many = self.released.len() > self.options.spare_files_max;
         (are_too_many || least < (true, self.options.file_bytes))
@@ -202,6 +204,16 @@ impl FilePool {
     /// The next file to delete.
     pub fn next_doomed(&mut self) -> Option<WalFile> {
         self.doomed.pop()
+    }
+
+    /// Bytes that frames can still take in the file in use.
+    pub fn bytes_left_in_file(&self) -> u64 {
+        self.open.get(&self.number).map_or(0, |file| file.bytes.saturating_sub(self.offset))
+    }
+
+    /// Bytes of the released files.
+    pub fn spare_bytes(&self) -> u64 {
+        self.released.iter().map(|file| file.bytes).sum()
     }
 
     /// Bytes of all files that hold frames still needed.

@@ -26,6 +26,9 @@ const STEP_PAUSE: Duration = Duration::from_millis(16);
 /// What is cut off a surplus file in one step.
 const CUT_BYTES: u64 = 512 << 10;
 
+/// Name of the file that is being zeroed; recovery ignores it.
+pub(super) const UNFINISHED_FILE: &str = "new.tmp";
+
 /// How much of a new file is zeroed.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Zeroing {
@@ -129,6 +132,16 @@ impl Wal {
         self.supply.lacks_space.get()
     }
 
+    /// Bytes that can be written before the next file is needed.
+    pub fn bytes_left_in_file(&self) -> u64 {
+        self.state.borrow().pool.bytes_left_in_file()
+    }
+
+    /// Bytes of the files that are kept for reuse or wait to be deleted.
+    pub fn spare_bytes(&self) -> u64 {
+        self.state.borrow().pool.spare_bytes()
+    }
+
     /// Deletes what is doomed and works on the first planned file that is missing, or else on one that is too many; `false`
     /// if there is neither.
     pub(super) async fn prepare_next(&self, zeroing: Zeroing) -> Result<bool, WalError> {
@@ -190,9 +203,8 @@ impl Wal {
         true
     }
 
-    /// A name that recovery ignores.
     fn unfinished_path(&self) -> PathBuf {
-        self.dir.join("new.tmp")
+        self.dir.join(UNFINISHED_FILE)
     }
 
     /// The new file, with more zeroes than it had.

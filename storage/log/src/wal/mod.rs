@@ -21,6 +21,7 @@ mod frame_builder;
 mod options;
 mod position;
 mod reader;
+mod shrink;
 mod staged_frames;
 mod staging;
 mod stream;
