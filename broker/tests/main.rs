@@ -30,6 +30,7 @@ mod many_partitions;
 mod moving;
 mod node;
 mod process_crash;
+mod produce_command;
 mod producer_bound;
 mod quorum;
 mod removal;

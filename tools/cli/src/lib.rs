@@ -19,6 +19,7 @@ mod place;
 mod plan;
 mod produce;
 mod remove;
+mod text_line;
 mod topic;
 mod wait;
 

@@ -5,6 +5,7 @@
 use crate::command::{Connect, Output};
 use crate::lines::{Input, Lines};
 use crate::output::{done, note};
+use crate::text_line::text_of;
 use crate::topic::pair;
 use anyhow::{Result, anyhow, bail};
 use clap::ValueEnum;
@@ -24,6 +25,9 @@ pub struct Args {
     /// A key or value that is this text is null; a null value deletes its key from a compacted topic
     #[arg(long, value_name = "TEXT")]
     null: Option<String>,
+    /// Keep a leading byte order mark and the carriage returns of Windows line ends
+    #[arg(long)]
+    raw: bool,
     /// Write all records to this partition
     #[arg(short, long, value_parser = clap::value_parser!(i32).range(0..))]
     partition: Option<i32>,
@@ -101,7 +105,8 @@ fn copy(
             Err(error) => break Err(error),
         };
         number += 1;
-        match record(&line, args) {
+        let text = if args.raw { Ok(&line[..]) } else { text_of(&line, number) };
+        match text.and_then(|text| record(text, args)) {
             Ok(record) => writer.write(&record)?,
             Err(reason) => break Err(anyhow!("line {number} {reason}")),
         }
