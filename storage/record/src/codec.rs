@@ -4,11 +4,13 @@
 //! that is reused, so a steady load allocates nothing for zstd, gzip output or the buffer itself.
 //! Decompression never reserves by a size that the bytes declare without proof, and stops at
 //! `bytes_max`. Framing is Kafka's: gzip members, xerial-framed snappy (raw snappy is read too),
-//! LZ4 frames, zstd frames.
+//! LZ4 frames, zstd frames. Produced batches must be readable by every client; stored ones may be
+//! in framings that earlier releases accepted.
 
 use std::io::{Read, Write};
 
 use crate::layout;
+use crate::lz4_frame::Lz4Decoder;
 
 /// Attribute bits 0 to 2 of a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, PartialOrd, Ord, Hash)]
@@ -77,10 +79,17 @@ const XERIAL_BLOCK_BYTES: usize = 32 * 1024;
 /// A snappy copy element of three bytes gives at most 64.
 const SNAPPY_RATIO_MAX: usize = 22;
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Source {
+    Producer,
+    Log,
+}
+
 /// Decompresses into a buffer of its own.
 pub struct Decompressor {
     bytes_max: usize,
     out: Vec<u8>,
+    lz4: Lz4Decoder,
     zstd: Option<zstd::zstd_safe::DCtx<'static>>,
 }
 
@@ -93,14 +102,28 @@ impl Default for Decompressor {
 impl Decompressor {
     /// Output of one call never exceeds `bytes_max`.
     pub fn new(bytes_max: usize) -> Self {
-        Self { bytes_max, out: Vec::new(), zstd: None }
+        Self { bytes_max, out: Vec::new(), lz4: Lz4Decoder::default(), zstd: None }
     }
 
     /// The plain bytes of `input`; valid until the next call. `Codec::None` copies.
     ///
     /// Errors: `Corrupt`, `TooLarge`. Cost: time linear in the output, no allocation once the
-    /// buffer has grown (LZ4 and gzip allocate their window).
+    /// buffer has grown (gzip allocates its window).
     pub fn decompress(&mut self, codec: Codec, input: &[u8]) -> Result<&[u8], CodecError> {
+        self.decompress_from(Source::Log, codec, input)
+    }
+
+    /// As [`Decompressor::decompress`], but rejects framings that Kafka's clients cannot read.
+    pub fn decompress_produced(&mut self, codec: Codec, input: &[u8]) -> Result<&[u8], CodecError> {
+        self.decompress_from(Source::Producer, codec, input)
+    }
+
+    fn decompress_from(
+        &mut self,
+        source: Source,
+        codec: Codec,
+        input: &[u8],
+    ) -> Result<&[u8], CodecError> {
         if self.out.capacity() > BUFFER_BYTES_KEPT {
             self.out = Vec::new();
         }
@@ -121,13 +144,16 @@ impl Decompressor {
                 self.out.extend_from_slice(input);
             }
             Codec::Gzip => self.gzip(input)?,
-            Codec::Lz4 => {
-                if !lz4_frame_is_whole(input) {
-                    return Err(corrupt(codec, "frame is cut"));
+            Codec::Lz4 => match self.lz4.decode(input, &mut self.out, self.bytes_max) {
+                Err(CodecError::Corrupt { .. })
+                    if source == Source::Log && lz4_frame_is_whole(input) =>
+                {
+                    self.out.clear();
+                    self.read_all(codec, lz4_flex::frame::FrameDecoder::new(input))?;
                 }
-                self.read_all(codec, lz4_flex::frame::FrameDecoder::new(input))?;
-            }
-            Codec::Snappy => self.snappy(input)?,
+                decoded => decoded?,
+            },
+            Codec::Snappy => self.snappy(input, source)?,
             Codec::Zstd => self.zstd(input)?,
         }
         Ok(&self.out)
@@ -154,7 +180,7 @@ impl Decompressor {
     }
 
     /// Fewer than four bytes behind a block are ignored, as Java's reader does.
-    fn snappy(&mut self, input: &[u8]) -> Result<(), CodecError> {
+    fn snappy(&mut self, input: &[u8], source: Source) -> Result<(), CodecError> {
         if !input.starts_with(&XERIAL_MAGIC) {
             return self.snappy_block(input);
         }
@@ -163,6 +189,12 @@ impl Decompressor {
             if rest.starts_with(&XERIAL_MAGIC) {
                 if rest.len() < XERIAL_HEADER_BYTES {
                     return Err(corrupt(Codec::Snappy, "header is cut"));
+                }
+                // Java's reader checks the version of every header but the first.
+                let is_first = rest.len() == input.len();
+                let version = layout::i32_at(rest, XERIAL_MAGIC.len());
+                if source == Source::Producer && !is_first && version < 1 {
+                    return Err(corrupt(Codec::Snappy, "unsupported stream version"));
                 }
                 rest = &rest[XERIAL_HEADER_BYTES..];
                 continue;

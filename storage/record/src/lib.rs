@@ -18,6 +18,7 @@ pub mod varint;
 
 mod checksum;
 mod error;
+mod lz4_frame;
 mod sequence;
 
 pub use append::{

@@ -1,4 +1,4 @@
-//! What Apache Kafka 4.3.1 answered to 488 good and broken batches, and what it stored, beside what
+//! What Apache Kafka 4.3.1 answered to good and broken batches, and what it stored, beside what
 //! this crate says.
 //!
 //! `data/kafka-4.3-produce.tsv` was captured from a running broker: name, topic (a name for its
@@ -22,6 +22,18 @@ const MEANT: &[(&str, &str)] = &[
     // Kafka rewrites these when it recompresses.
     ("raw to gzip header key not utf8", "header keys are copied as they are"),
     ("raw to gzip header value negative", "a null stays written as it was"),
+];
+
+/// Compressed framings that Kafka stores but the reference libraries of other clients cannot read.
+const UNREADABLE: &[&str] = &[
+    "framing wrong content size lz4",
+    "framing wrong content checksum lz4",
+    "framing end mark with the stored bit lz4",
+    "framing reserved flag gzip",
+    "framing cut second header gzip",
+    "framing cut second frame zstd",
+    // Kafka rejects this one too, with INVALID_RECORD.
+    "framing empty stored block first lz4",
 ];
 
 fn is_meant(name: &str) -> bool {
@@ -94,6 +106,10 @@ fn every_batch_gets_the_judgement_and_the_stored_form_that_kafka_gave_it() {
             rules.now_ms = BatchView::parse(&stored).unwrap().header.max_timestamp;
         }
         let got = validate_for_append(&sent, &rules, &mut scratch);
+        if UNREADABLE.contains(&name) {
+            assert!(matches!(got, Err(record::BatchRefusal::Undecodable(_))), "{name}");
+            continue;
+        }
         let mut complain = |what: String| wrong.push(format!("{name} @{topic} v{version}: {what}"));
         match got {
             Err(refusal) => {

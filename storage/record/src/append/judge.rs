@@ -42,9 +42,11 @@ pub fn validate_for_append(
     let plain = match source {
         Codec::None => view.records_bytes(),
         codec => {
-            scratch.decompressor.decompress(codec, view.records_bytes()).map_err(|e| match e {
-                CodecError::TooLarge { max } => BatchRefusal::Bomb { max },
-                e => BatchRefusal::Undecodable(e),
+            scratch.decompressor.decompress_produced(codec, view.records_bytes()).map_err(|e| {
+                match e {
+                    CodecError::TooLarge { max } => BatchRefusal::Bomb { max },
+                    e => BatchRefusal::Undecodable(e),
+                }
             })?
         }
     };

@@ -2,12 +2,25 @@
 // plugged in. Its makers' plugins for lz4 and zstd are native modules that a current Node.js does not build; these are not.
 const { Kafka, CompressionTypes, CompressionCodecs, logLevel } = require('kafkajs');
 const lz4 = require('lz4js');
+const xxh32 = require('lz4js/xxh32');
 const zstd = require('@bokuweb/zstd-wasm');
+
+/**
+ * lz4js marks its frames as having linked blocks, which Kafka and Millrace reject. Up to 4 MiB a frame has a single
+ * block, so it can be marked as independent.
+ * @param {Buffer} frame
+ * @returns {Buffer}
+ */
+function withIndependentBlocks(frame) {
+  frame[4] |= 0x20;
+  frame[6] = (xxh32.hash(0, frame, 4, 2) >> 8) & 0xff;
+  return frame;
+}
 
 const zstdIsReady = zstd.init();
 CompressionCodecs[CompressionTypes.Snappy] = require('kafkajs-snappy');
 CompressionCodecs[CompressionTypes.LZ4] = () => ({
-  compress: async ({ buffer }) => Buffer.from(lz4.compress(buffer)),
+  compress: async ({ buffer }) => withIndependentBlocks(Buffer.from(lz4.compress(buffer))),
   decompress: async (buffer) => Buffer.from(lz4.decompress(buffer)),
 });
 CompressionCodecs[CompressionTypes.ZSTD] = () => ({
