@@ -161,6 +161,7 @@ fn a_node_on_a_full_disk_stops_when_told_and_starts_again() {
         // The node may have given space back, and a start would by removing the mark of a clean stop.
         let _ = std::fs::remove_file(data.join(".kafka_cleanshutdown"));
         let rest = Foreign::fill(disk, "rest");
+        assert!(Node::refusal(&disk.join("new"), 1, &settings).contains("space"));
         let node = Node::start(&data, 1, &settings);
         assert_all_there(&node, &acknowledged);
         drop((foreign, rest));
