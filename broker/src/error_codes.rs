@@ -28,7 +28,7 @@ impl KafkaCode for AppendError {
             AppendError::NotEnoughReplicasAfterAppend => ErrorCode::NotEnoughReplicasAfterAppend,
             // Kafka has no code for this. Every client retries this one and knows that nothing was stored.
             AppendError::TooManyProducers => ErrorCode::NotEnoughReplicas,
-            AppendError::DiskFull => ErrorCode::KafkaStorageError,
+            AppendError::DiskFull | AppendError::Offline => ErrorCode::KafkaStorageError,
             AppendError::Batch(refusal) => refusal.kind().code(),
             AppendError::Sequence(e) => e.code(),
             AppendError::TooLarge { .. } => ErrorCode::RecordListTooLarge,

@@ -178,6 +178,10 @@ shard_metrics! {
         copy_skipped_offsets,
         /// Bytes that catch-up copied unpaced because a Raft group needed it for a majority.
         catch_up_urgent_bytes,
+        /// Times that a replica went offline.
+        replica_failures,
+        /// Offline replicas that were rebuilt.
+        replicas_rebuilt,
         /// Bytes that compaction freed.
         compacted_bytes ;
     gauges:
@@ -195,6 +199,10 @@ shard_metrics! {
         isr_lag_bytes,
         /// Raft groups that copy data which is no longer in their leader's log.
         raft_groups_catching_up,
+        /// Replicas on this node that are offline.
+        replicas_offline,
+        /// Bytes in the spill logs of offline replicas.
+        spill_bytes,
         /// Fetch sessions open.
         fetch_sessions,
         /// Idempotent producer states held, one per producer and partition.

@@ -51,7 +51,7 @@ fn a_write_that_fails_ends_the_node_and_nothing_after_it_is_acknowledged() {
         let pid = node.id().to_string();
         let limited = Command::new("prlimit").args(["--pid", &pid, "--fsize=0"]).status();
         assert!(limited.expect("prlimit runs").success());
-        assert_fail_stop(node, &said, &[WAL_FAILED]);
+        assert_fail_stop(node, &said, &[WAL_FAILED, SEGMENTS_FAILED]);
         let acknowledged = load.cut_off();
         assert_all_there(&Node::start(data.path(), 1, &BUSY), &acknowledged);
     }

@@ -29,6 +29,7 @@ mod many_connections;
 mod many_partitions;
 mod moving;
 mod node;
+mod offline_replicas;
 mod process_crash;
 mod produce_command;
 mod producer_bound;

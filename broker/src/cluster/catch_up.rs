@@ -39,6 +39,7 @@ use super::messages::{
     DAMAGED, DESCRIBE_GROUP, METADATA_SNAPSHOT, NOT_HERE, READ_BATCHES, decode_call, encode,
 };
 use super::moves::Side;
+use super::offline_peers::skip_unavailable;
 use super::replica_reads::{CHUNK_BYTES, ReadBatches};
 use crate::ids::{METADATA_GROUP, NodeId, PartitionId, RaftGroupId, TopicId};
 use crate::metadata::encode_records;
@@ -260,7 +261,13 @@ impl Shard {
             if self.has_entries(offer) {
                 return Err(CopyError::NotNeeded);
             }
-            let copied = self.copy_partition(peer, copy, false, pause).await;
+            let mut copied = self.copy_partition(peer, copy, false, pause).await;
+            let id = PartitionId { topic: copy.topic, index: copy.index };
+            if let Err(error) = &copied
+                && skip_unavailable(self, from, id, copy.end, error).await?
+            {
+                copied = self.copy_partition(peer, copy, false, pause).await;
+            }
             copied.map_err(|error| self.name_partition(copy, error))?;
         }
         if !self.is_catch_up_urgent() {

@@ -11,7 +11,7 @@ const ENOUGH_BYTES: usize = 256 << 10;
 pub(super) const GAP_MAX: i64 = i32::MAX as i64;
 
 /// See the module.
-pub(super) struct Copied {
+pub(crate) struct Copied {
     /// Offset behind the last batch.
     pub end: i64,
     /// Offset behind the last batch that was drained.

@@ -186,8 +186,11 @@ impl Shard {
             let replica = replica_of(preferred);
             let keeps_up =
                 in_sync && cluster.rounds_behind(group, told.term, replica) < ROUNDS_OUTRUN / 2;
+            let offline = |node| image.offline.count(group, node);
+            let is_worse = offline(preferred) > offline(image.node);
             if preferred == image.node
                 || !keeps_up
+                || is_worse
                 || !image.is_live(preferred)
                 || !self.has_space_to_lead(preferred)
             {
@@ -348,7 +351,7 @@ fn is_led(status: &GroupStatus) -> bool {
     matches!(status.leadership.leadership, Leadership::Ready | Leadership::Elected)
 }
 
-/// The eligible voter with the longest log.
+/// Of the eligible voters with the fewest offline replicas in the group, the one with the longest log.
 fn heir(
     status: &GroupStatus,
     image: &Image,
@@ -360,5 +363,8 @@ fn heir(
         let live = node_of(*replica).is_some_and(|node| image.is_live(node));
         live && status.membership.voters.contains(replica) && is_eligible(*replica)
     });
-    able.max_by_key(|(_, matched)| *matched).map(|(replica, _)| *replica)
+    let offline = |replica| node_of(replica).map(|it| image.offline.count(status.raft_group, it));
+    let best =
+        able.max_by_key(|(replica, matched)| (std::cmp::Reverse(offline(*replica)), *matched));
+    best.map(|(replica, _)| *replica)
 }

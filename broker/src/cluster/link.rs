@@ -18,16 +18,16 @@ use runtime::shards::ShardId;
 use runtime::task::{self, Class};
 use runtime::time::{Instant, sleep};
 
-use super::Cluster;
 use super::formation::cluster_bytes;
 use super::founding::MetadataLog;
 use super::messages::{
-    BEGIN_CHANGE, CHANGE_VOTERS, COMMIT_CHANGE, COMPLETE_COPIES, DESCRIBE_GROUP,
+    BEGIN_CHANGE, CHANGE_VOTERS, CHECKPOINTED_ENDS, COMMIT_CHANGE, COMPLETE_COPIES, DESCRIBE_GROUP,
     DESCRIBE_PARTITION, DISK_REPORT, FORMAT_SUPPORT, HAND_OVER, HEARTBEAT, Heartbeat, JOIN,
-    LEADERS, LOG_START, METADATA_SNAPSHOT, MOVE_PROGRESS, QUORUM, RAFT, READ_BATCHES, RESUME_POINT,
-    SEAL_PARTITIONS, WHO_LEADS, decode, encode,
+    LEADERS, LOG_START, METADATA_SNAPSHOT, MOVE_PROGRESS, OFFLINE_REPLICAS, QUORUM, RAFT,
+    READ_BATCHES, RESUME_POINT, SEAL_PARTITIONS, WHO_LEADS, decode, encode,
 };
 use super::upgrade::FormatSupport;
+use super::{Cluster, offline_announcer, offline_peers};
 use crate::ids::{METADATA_GROUP, NodeId, RaftGroupId};
 use crate::metadata::{Image, LedGroup, MetadataRecord, NodeLink, hosting_shard};
 use crate::shard::{METADATA_SHARD, Shard, node_of, replica_of};
@@ -132,9 +132,11 @@ impl Handler for Receiver {
                 MOVE_PROGRESS | SEAL_PARTITIONS | COMPLETE_COPIES | DESCRIBE_PARTITION => {
                     shard.answer_move(method, body).await
                 }
+                CHECKPOINTED_ENDS => offline_peers::checkpointed_ends(&shard, &body),
                 HAND_OVER => shard.take_hand_over(&body),
                 other if shard.id != METADATA_SHARD => Err(CallFailure::unknown_method(other)),
                 METADATA_SNAPSHOT => Ok(shard.snapshot_metadata()),
+                OFFLINE_REPLICAS => offline_announcer::receive(&shard, from, &body),
                 WHO_LEADS => Ok(vec![encode(&(shard.who_leads(), MetadataLog::of(&shard)))]),
                 FORMAT_SUPPORT => Ok(vec![encode(&FormatSupport::of(&shard))]),
                 QUORUM => Ok(vec![encode(&shard.confirmed_quorum().await)]),
@@ -269,6 +271,8 @@ impl Shard {
         if self.id == METADATA_SHARD {
             task::spawn(Class::Latency, self.clone().publish_for_ever()).detach();
             task::spawn(Class::Latency, self.clone().beat_for_ever()).detach();
+            let announce = offline_announcer::run_announcer_loop(self.clone());
+            task::spawn(Class::Latency, announce).detach();
             task::spawn(Class::Latency, self.clone().drive_moves_for_ever()).detach();
             task::spawn(Class::Background, self.clone().end_groups_for_ever()).detach();
             let raise = crate::groups::run_offsets_replication_loop(self.clone());

@@ -57,6 +57,11 @@ pub const COMPLETE_COPIES: u16 = 22;
 /// What a leader has of one partition.
 pub const DESCRIBE_PARTITION: u16 = 23;
 
+/// The caller's offline replicas (`offline_announcer.rs`); nothing comes back.
+pub const OFFLINE_REPLICAS: u16 = 50;
+/// Where the checkpointed segments of these partitions end (`offline_peers.rs`).
+pub const CHECKPOINTED_ENDS: u16 = 51;
+
 /// This node is not the one to ask.
 pub const NOT_CONTROLLER: u16 = 1;
 /// The node cannot be part of this cluster; the reason is a sentence.

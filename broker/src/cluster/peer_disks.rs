@@ -61,7 +61,7 @@ impl Shard {
 
     /// Whether leadership may move to `node` as far as disk space is concerned. A full node needs a
     /// report: where all disks are full, a transfer only interrupts reads and commits.
-    pub(super) fn has_space_to_lead(&self, node: NodeId) -> bool {
+    pub(crate) fn has_space_to_lead(&self, node: NodeId) -> bool {
         match self.disk_of(node) {
             Some(report) => report == DiskReport::Free,
             None => !self.disk_full.get(),

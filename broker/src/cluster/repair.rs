@@ -125,7 +125,7 @@ impl Shard {
         let (Some(partition), Some(source)) = (self.partition(id), source) else {
             return nothing_to_do;
         };
-        if partition.begins.get() {
+        if partition.begins.get() || partition.is_offline() {
             return nothing_to_do;
         }
         if !self.is_settled() {

@@ -86,7 +86,7 @@ impl Shard {
     }
 
     /// The lowest log start among the other replicas that answer.
-    pub(super) async fn log_start_elsewhere(&self, id: PartitionId) -> Option<i64> {
+    pub(crate) async fn log_start_elsewhere(&self, id: PartitionId) -> Option<i64> {
         let mut starts: Vec<i64> = Vec::new();
         for replica in self.other_replicas(id) {
             let ask = self.call_peer(replica, LOG_START, encode(&(id.topic, id.index)));

@@ -43,23 +43,24 @@ impl ReplicaHealth {
         };
         for topic in image.topics() {
             let least = usize::try_from(topic.config.min_insync_replicas).unwrap_or(1);
-            for id in topic.partitions.iter().map(|partition| partition.group) {
-                let Some(group) = image.groups.get(&id) else { continue };
+            let indexes = 0..topic.partitions.len() as i32;
+            for placement in indexes.filter_map(|index| image.placement(topic, index)) {
+                let id = placement.group;
                 // Without a metadata majority nobody fences a dead leader.
                 let is_lost = image.silent_leaders.contains(&id)
                     || health.metadata_unreachable > 0 && image.doubted.contains_key(&id);
-                let works = |node: &_| image.is_live(*node) && (*node == image.node || !is_lost);
-                let Some(leader) = group.leader.filter(works) else {
+                let works = |node: &_| *node == image.node || !is_lost;
+                let Some(leader) = image.serving_leader(&placement).filter(works) else {
                     health.without_leader += 1;
                     continue;
                 };
                 if leader != image.node {
                     continue;
                 }
-                let in_sync = group.in_sync().iter().filter(|node| image.is_live(**node)).count();
+                let (in_sync, replicas) = (placement.in_sync.len(), placement.replicas.len());
                 health.led += 1;
-                health.under_replicated += u64::from(in_sync < group.voters.len());
-                health.under_min_in_sync += u64::from(in_sync < least.min(group.voters.len()));
+                health.under_replicated += u64::from(in_sync < replicas);
+                health.under_min_in_sync += u64::from(in_sync < least.min(replicas));
             }
         }
         health

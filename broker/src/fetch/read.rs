@@ -153,6 +153,9 @@ impl Shard {
                 false => ReadError::UnknownPartition,
             }
         })?;
+        if self.rejects_as_offline(&partition) {
+            return Err(ReadError::Storage);
+        }
         let bytes_max = part.bytes_max.unwrap_or(0).min(left);
         let (mut read, limit) = {
             let state = partition.state.borrow();
@@ -269,7 +272,13 @@ impl Shard {
         request: ReadRequest,
     ) -> Result<ReadBatches, ReadError> {
         self.metrics.segment_reads.add(1);
+        if partition.is_offline() {
+            // Boxed to keep the future of every fetch small.
+            return Box::pin(partition.read_offline(request)).await;
+        }
         match partition.log.read(request).await {
+            // It went offline during the read, and may have been truncated.
+            _ if partition.is_offline() => Err(ReadError::Storage),
             Ok(read) => Ok(read),
             Err(LogError::OutOfRange { .. }) => {
                 self.follow_log_start(partition);
@@ -286,6 +295,7 @@ impl Shard {
     /// Has damage repaired. Says so once a second and shard at most: a consumer may ask for the same record again and again.
     pub(crate) fn found_unreadable(self: &Rc<Self>, partition: &Partition, error: &LogError) {
         self.metrics.segment_read_errors.add(1);
+        self.suspect_files(partition, error);
         if let Some(base_offset) = error.damaged_segment() {
             self.repair_soon(partition.id, base_offset);
         }

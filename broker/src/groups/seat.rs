@@ -375,6 +375,7 @@ fn as_failure(error: &AppendError) -> AppendFailure {
         AppendError::Batch(_)
         | AppendError::Sequence(_)
         | AppendError::DiskFull
+        | AppendError::Offline
         | AppendError::NotEnoughReplicas
         | AppendError::NotEnoughReplicasAfterAppend
         | AppendError::TooEarly

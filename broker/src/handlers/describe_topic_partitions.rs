@@ -105,9 +105,8 @@ fn describe(
         let ids =
             |nodes: &[NodeId]| -> Vec<BrokerId> { nodes.iter().map(|n| BrokerId(n.0)).collect() };
         let replicas = image.shown_replicas(placement.id, &placement.replicas);
-        let offline: Vec<NodeId> =
-            replicas.iter().copied().filter(|n| image.is_fenced(*n)).collect();
-        let leader = placement.leader.filter(|n| !offline.contains(n));
+        let offline = image.offline_replicas(&placement);
+        let leader = image.serving_leader(&placement);
         let error = match leader {
             Some(_) => ErrorCode::None,
             None => ErrorCode::LeaderNotAvailable,

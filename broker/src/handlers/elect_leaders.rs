@@ -121,6 +121,11 @@ fn judge(image: &Image, id: RaftGroupId, group: &RaftGroupView, kind: i8) -> Ver
         (UNCLEAN, None) if can_elect => Verdict::Await(id),
         (UNCLEAN, None) => Verdict::Done(ErrorCode::EligibleLeadersNotAvailable),
         (_, Some(leader)) if leader == preferred => Verdict::Done(ErrorCode::ElectionNotNeeded),
+        (_, Some(leader))
+            if image.offline.count(id, preferred) > image.offline.count(id, leader) =>
+        {
+            Verdict::Done(ErrorCode::PreferredLeaderNotAvailable)
+        }
         (_, Some(_)) if image.is_live(preferred) && group.in_sync().contains(&preferred) => {
             Verdict::HandOver(id)
         }

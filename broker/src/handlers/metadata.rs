@@ -215,9 +215,8 @@ impl View<'_> {
         let ids =
             |nodes: &[NodeId]| -> Vec<BrokerId> { nodes.iter().map(|n| BrokerId(n.0)).collect() };
         let replicas = self.image.shown_replicas(placement.id, &placement.replicas);
-        let offline: Vec<NodeId> =
-            replicas.iter().copied().filter(|n| self.image.is_fenced(*n)).collect();
-        let (error, leader) = match placement.leader.filter(|n| !offline.contains(n)) {
+        let offline = self.image.offline_replicas(&placement);
+        let (error, leader) = match self.image.serving_leader(&placement) {
             Some(leader) if self.is_reachable(leader) => (ErrorCode::None, leader.0),
             Some(_) if self.version >= LISTENER_NOT_FOUND_FROM => (ErrorCode::ListenerNotFound, -1),
             _ => (ErrorCode::LeaderNotAvailable, -1),

@@ -47,6 +47,8 @@ pub struct Image {
     pub doubted: BTreeMap<RaftGroupId, Instant>,
     /// Groups for which no leader has announced itself lately; see `cluster/leader_silence.rs`.
     pub silent_leaders: BTreeSet<RaftGroupId>,
+    /// Replicas whose files have failed, as their nodes announce them.
+    pub offline: super::OfflineReplicas,
     /// Dynamic configs of brokers and consumer groups.
     pub configs: Arc<BTreeMap<ConfigResource, BTreeMap<String, String>>>,
     /// First producer id not yet handed to a node.
@@ -93,7 +95,7 @@ pub struct PartitionPlacement {
     pub leader_epoch: i32,
     /// Replica list.
     pub replicas: Arc<[NodeId]>,
-    /// Those that have what is committed and are not fenced.
+    /// Those that have what is committed and are neither fenced nor offline.
     pub in_sync: Arc<[NodeId]>,
 }
 
@@ -131,6 +133,7 @@ impl Image {
             groups: BTreeMap::new(),
             doubted: BTreeMap::new(),
             silent_leaders: BTreeSet::new(),
+            offline: Default::default(),
             configs: Arc::default(),
             next_producer_id: 0,
             moves: Arc::default(),
@@ -177,14 +180,15 @@ impl Image {
     pub fn placement(&self, topic: &Topic, index: i32) -> Option<PartitionPlacement> {
         let record = topic.partitions.get(usize::try_from(index).ok()?)?;
         let group = self.groups.get(&record.group)?;
+        let id = PartitionId { topic: topic.id, index };
         Some(PartitionPlacement {
-            id: PartitionId { topic: topic.id, index },
+            id,
             group: record.group,
             shard: group.shard,
             leader: group.leader,
             leader_epoch: leader_epoch(record, group.term),
             replicas: group.voters.clone(),
-            in_sync: self.live_of(group.in_sync()),
+            in_sync: self.offline.exclude(id, self.live_of(group.in_sync())),
         })
     }
 

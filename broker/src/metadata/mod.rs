@@ -7,6 +7,7 @@ mod image;
 mod led_groups;
 mod moves;
 mod nodes;
+mod offline_replicas;
 mod placement;
 mod record;
 mod snapshot;
@@ -16,6 +17,7 @@ pub use image::{INTERNAL_TOPICS, Image, ImageError, PartitionPlacement, Topic, h
 pub use led_groups::{LedGroup, RaftGroupView};
 pub use moves::{Move, Moves, Reassignment};
 pub use nodes::{NodeLink, RegisteredNode, RemovedNode};
+pub use offline_replicas::{OfflineReplicas, OfflineSet};
 pub use placement::{Placer, left_over_groups, place_partitions};
 pub use record::{
     BrokerRecord, ConfigChange, ConfigResource, MetadataRecord, PartitionRecord, decode_records,

@@ -99,6 +99,11 @@ pub fn stream_dir(dir: &Path, stream: u16) -> PathBuf {
     dir.join(PRIVATE).join(format!("wal-{stream}"))
 }
 
+/// The directory of the files that only Millrace reads.
+pub fn private_dir(dir: &Path) -> PathBuf {
+    dir.join(PRIVATE)
+}
+
 /// The checkpoint of the stream of shard number `stream`.
 pub fn checkpoint_path(dir: &Path, stream: u16) -> PathBuf {
     stream_dir(dir, stream).join("checkpoint")

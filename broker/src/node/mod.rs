@@ -21,6 +21,7 @@ pub use context::NodeContext;
 pub use data_dir::{
     DataDirError, Identity, checkpoint_path, is_clustered, set_cluster_id, voter_marker_path,
 };
+pub(crate) use data_dir::{private_dir, stream_dir};
 pub use descriptors::Descriptors;
 pub use lost_majority::{Survey, give_up_others, survey};
 pub(crate) use serving::host_name;

@@ -299,6 +299,27 @@ impl PartitionState {
         }
     }
 
+    /// Moves a follower forward to `end` without the batches in between. Returns the bytes that
+    /// the tail cache held, or `None` if this replica leads or has reached `end` already.
+    pub fn skip_to(&mut self, end: i64) -> Option<usize> {
+        if self.leads || self.log_end_offset >= end {
+            return None;
+        }
+        (self.high_watermark, self.log_end_offset, self.destaged_end) = (end, end, end);
+        Some(self.tail.clear())
+    }
+
+    /// Adds the leader epochs of batches that were skipped ([`PartitionState::skip_to`]).
+    pub fn merge_epochs(&mut self, stored: &LeaderEpochs) {
+        let mut starts = [self.epochs.entries(), stored.entries()].concat();
+        starts.sort_by_key(|start| (start.epoch, start.start_offset));
+        self.epochs = LeaderEpochs::default();
+        for start in starts {
+            self.epochs.assign(start.epoch, start.start_offset);
+        }
+        self.epochs.truncate_from_start(self.log_start_offset);
+    }
+
     /// Whether batches are taken here and now.
     pub fn takes_batches(&self) -> bool {
         self.leads && (!self.sealed || runtime::mutant::is("sealed-takes-batches"))

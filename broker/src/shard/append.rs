@@ -22,7 +22,7 @@ use record::{BatchRefusal, Validated};
 use runtime::mutant;
 use runtime::sync::Semaphore;
 use runtime::task::yield_if_needed;
-use runtime::time::Instant;
+use runtime::time::{Instant, timeout};
 
 use super::acknowledgement::Proposal;
 use super::append_rules::is_judged_by_the_log;
@@ -35,6 +35,10 @@ use crate::partition::{AppendOutcome, MissingBatch, ProduceJoin, ProduceTicket, 
 
 /// A request that takes longer to be judged, because it has many large batches, lets others have their turns.
 const TURN_MAX: Duration = Duration::from_millis(2);
+
+/// How long a batch waits for room when its request has no timeout (`acks=0`), and at least.
+const ROOM_WAIT_DEFAULT: Duration = Duration::from_secs(30);
+const ROOM_WAIT_MIN: Duration = Duration::from_secs(1);
 
 /// One batch for one partition.
 #[derive(Clone, Debug)]
@@ -95,6 +99,9 @@ pub enum AppendError {
     /// The disk is nearly full; retriable.
     #[error("the data directory's file system is nearly full")]
     DiskFull,
+    /// This node's replica is offline; retriable.
+    #[error("the replica on this node is offline")]
+    Offline,
     /// The bytes are not acceptable.
     #[error(transparent)]
     Batch(#[from] BatchRefusal),
@@ -159,7 +166,7 @@ impl Shard {
         self: &Rc<Self>,
         parts: Vec<AppendPart>,
         origin: Origin,
-        patience: Option<Duration>,
+        mut patience: Option<Duration>,
     ) -> Vec<AppendAnswer> {
         let join = ProduceJoin::new();
         let (now_ms, producer_clock_ms) = (self.clock_ms(), self.producer_bound.clock_ms());
@@ -180,10 +187,20 @@ impl Shard {
             // polled in order: each takes its place in the queue of its partition before anybody else runs
             let one_at_a_time = is_late.then(|| Semaphore::new(1));
             let pace = one_at_a_time.as_ref();
-            let late = waiting.iter().map(|at| self.append_in_turn(&parts[*at], &request, pace));
+            let (queued, limit) = (Instant::now(), patience.unwrap_or(ROOM_WAIT_DEFAULT));
+            let late = waiting.iter().map(|at| async {
+                let part = &parts[*at];
+                let append = self.append_in_turn(part, &request, pace);
+                timeout(limit.max(ROOM_WAIT_MIN), append).await.unwrap_or_else(|_| {
+                    // It is not in the log, so later batches of its producer must not overtake it.
+                    self.note_refused(part);
+                    Err(AppendError::TimedOut.into())
+                })
+            });
             for (at, answer) in waiting.iter().zip(join_all(late).await) {
                 answers[*at].1 = answer;
             }
+            patience = patience.map(|patience| patience.saturating_sub(queued.elapsed()));
         }
         self.bound_producers();
         // While one part waited for room, what was appended before may have been lost with the lead: nothing is open then.
@@ -310,9 +327,13 @@ impl Shard {
             self.refused.borrow_mut().note(part.partition, missing, Instant::now());
         }
         let partition = partition.ok_or_else(|| self.not_here(part.partition))?;
+        if self.rejects_as_offline(&partition) {
+            return Err(AppendError::Offline);
+        }
         if !partition.state.borrow().takes_batches() {
             return Err(AppendError::NotLeader);
         }
+        self.check_online_replicas(&partition, origin)?;
         if origin != Origin::Coordinator && self.lacks_space_for_produce(&partition) {
             return Err(AppendError::DiskFull);
         }
@@ -421,6 +442,7 @@ fn will_come_again(error: &AppendError) -> bool {
         | AppendError::NotLeader
         | AppendError::NotEnoughReplicas
         | AppendError::TooManyProducers
+        | AppendError::Offline
         | AppendError::DiskFull => true,
         // the one before it is noted
         AppendError::TooEarly

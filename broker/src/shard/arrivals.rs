@@ -148,6 +148,12 @@ impl Shard {
         if partition.state.borrow().high_watermark() >= start {
             return Ok(partition.clone());
         }
+        if partition.is_offline() {
+            self.skip_spill_to(partition, start);
+            partition.state.borrow_mut().advance_log_start(start);
+            partition.log.delete_before(start);
+            return Ok(partition.clone());
+        }
         let anew = self.empty_from(partition, start);
         {
             let mut partitions = self.partitions.borrow_mut();

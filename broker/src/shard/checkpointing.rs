@@ -8,7 +8,7 @@
 //! states of one log the one that ends later is right, since logs only grow.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::io::ErrorKind;
 use std::rc::Rc;
 
 use bytes::Bytes;
@@ -17,8 +17,9 @@ use runtime::mutant;
 use runtime::time::Instant;
 use serde::{Deserialize, Serialize};
 use storage::checkpoint::{Checkpoint, CheckpointError, LogCheckpoint, OwnerCheckpoint};
-use storage::log::{Leave, LogError, LogState, PARTITION_METADATA, topic_id_from_text};
+use storage::log::{Leave, LogError, LogState, topic_id_from_text};
 
+use super::offline::OfflineCheckpoint;
 use super::pace::Pace;
 use super::segments::PartitionExtra;
 use super::{METADATA_SHARD, Partition, RecoveredLog, Shard};
@@ -43,24 +44,21 @@ pub enum CheckpointFailure {
     /// The file.
     #[error(transparent)]
     File(#[from] CheckpointError),
-    /// The disk has changed whose directory it is, or somebody else has. A checkpoint without its log would let go of the WAL
-    /// that has its newest batches, and the next start would take the directory for that of a deleted topic.
-    #[error("{} names another topic; write `topic_id: {topic}` into it", file.display())]
-    Renamed {
-        /// `partition.metadata`.
-        file: PathBuf,
-        /// Whose it is.
-        topic: TopicId,
-    },
 }
 
 impl CheckpointFailure {
-    /// A failed sync: the kernel may have dropped the pages, so the node must end.
+    /// Whether the node must stop. Failures of one partition's files never get here, so this is a
+    /// spill log or the whole file system. Errors that may pass, such as a lack of file
+    /// descriptors, are retried.
     pub fn is_fatal(&self) -> bool {
-        matches!(
-            self,
-            CheckpointFailure::Log(LogError::Failed { .. }) | CheckpointFailure::Renamed { .. }
-        )
+        use ErrorKind::{FileTooLarge, PermissionDenied, ReadOnlyFilesystem};
+        match self {
+            CheckpointFailure::Log(LogError::Io { kind, .. }) => {
+                matches!(kind, FileTooLarge | PermissionDenied | ReadOnlyFilesystem)
+            }
+            CheckpointFailure::Log(error) => error.is_failed_sync(),
+            CheckpointFailure::Group(_) | CheckpointFailure::File(_) => false,
+        }
     }
 
     /// Whether there was no space.
@@ -68,7 +66,7 @@ impl CheckpointFailure {
         match self {
             CheckpointFailure::Log(error) => error.is_disk_full(),
             CheckpointFailure::File(error) => error.is_disk_full(),
-            CheckpointFailure::Group(_) | CheckpointFailure::Renamed { .. } => false,
+            CheckpointFailure::Group(_) => false,
         }
     }
 }
@@ -160,15 +158,22 @@ impl Shard {
     ) -> Result<(), CheckpointFailure> {
         self.last_checkpoint.set(Instant::now());
         let settled = self.settled.get();
-        let snapshot = self.metadata_snapshot();
-        let mut applied = self.destage_all(pace).await?;
+        let (snapshot, retired) = (self.metadata_snapshot(), self.offline.retired_count());
+        // The unsynced batches of a replica that goes offline here must reach its spill log first.
+        let (mut applied, logs) = loop {
+            let applied = self.destage_all(pace).await?;
+            let failures = self.offline.failures();
+            self.sync_one_by_one(pace).await?;
+            let logs = self.sync_logs(leave).await?;
+            if failures == self.offline.failures() {
+                break (applied, logs);
+            }
+        };
         if let Some((index, _)) = &snapshot {
             // after a snapshot the image may be ahead of what Raft has handed out
             let delivered = self.raft.status(METADATA_GROUP).map_or(0, |s| s.delivered.0);
             applied.insert(METADATA_GROUP, RaftIndex((*index).min(delivered)));
         }
-        self.sync_one_by_one(pace).await?;
-        let logs = self.sync_logs(leave).await?;
         if mutant::is("checkpoint-claims-too-much") {
             applied.extend(self.destage.applied());
         }
@@ -182,7 +187,7 @@ impl Shard {
         checkpoint.store(&checkpoint_path(&self.node.config.data_dir, self.id.0)).await?;
         for partition in self.owned() {
             if let Some(log) = checkpoint.logs.get(&log_name(partition.id)) {
-                partition.log.mark_checkpointed(&log.state);
+                partition.flush_log().mark_checkpointed(&log.state);
                 self.follow_log_start(&partition);
             }
         }
@@ -191,6 +196,7 @@ impl Shard {
         self.destage.checkpointed();
         self.forgot.set(settled);
         self.metrics.checkpoints.add(1);
+        self.delete_retired_spills(retired).await;
         Ok(())
     }
 
@@ -202,7 +208,9 @@ impl Shard {
         let Some(mut checkpoint) = Checkpoint::load(&path).await? else { return Ok(()) };
         let mut amended = Vec::new();
         for partition in self.owned().into_iter().filter(|partition| !partition.begins.get()) {
-            if let Some(log) = checkpoint.logs.get_mut(&log_name(partition.id)) {
+            if let Some(log) = checkpoint.logs.get_mut(&log_name(partition.id))
+                && !OfflineCheckpoint::matches(&log.blob)
+            {
                 let state = partition.log.with_log_start(&log.state);
                 if state != log.state {
                     log.state = state;
@@ -224,7 +232,7 @@ impl Shard {
     /// Syncs logs ahead of a checkpoint while there is time: requests would wait behind all that are synced side by side.
     async fn sync_one_by_one(&self, pace: Pace) -> Result<(), LogError> {
         let mut dirty = self.owned();
-        dirty.retain(|partition| partition.log.is_dirty());
+        dirty.retain(|partition| !partition.is_offline() && partition.log.is_dirty());
         if dirty.len() >= self.node.config.checkpoint_together_from {
             return Ok(());
         }
@@ -234,7 +242,11 @@ impl Shard {
             if began >= until || !self.has_leisure(pace) {
                 break;
             }
-            self.log_store.sync_all(std::slice::from_ref(&partition.log), Leave::Open).await?;
+            let synced =
+                self.log_store.sync_each(std::slice::from_ref(&partition.log), Leave::Open);
+            if let Some(Err(error)) = synced.await?.pop() {
+                self.contain_failure(&partition, error)?;
+            }
             self.pause_behind(began.elapsed(), pace).await;
         }
         Ok(())
@@ -247,19 +259,16 @@ impl Shard {
         let mut logs = self.carried_logs.borrow().clone();
         let held = |p: &Rc<Partition>| !p.state.borrow().is_untouched();
         let partitions: Vec<_> = self.owned().into_iter().filter(held).collect();
-        let of_partitions: Vec<_> = partitions.iter().map(|p| p.log.clone()).collect();
-        let states = self.log_store.sync_all(&of_partitions, leave).await?;
-        for (partition, state) in partitions.iter().zip(states) {
+        let of_partitions: Vec<_> = partitions.iter().map(|p| p.flush_log()).collect();
+        let states = self.log_store.sync_each(&of_partitions, leave).await?;
+        for ((partition, log), state) in partitions.iter().zip(&of_partitions).zip(states) {
             match state {
-                Some(state) => {
+                // The state of a spill log is meaningless without the spill log.
+                Ok(_) if !Rc::ptr_eq(log, &partition.flush_log()) => {}
+                Ok(state) => {
                     logs.insert(log_name(partition.id), log_checkpoint(partition, state));
                 }
-                // A topic that is deleted is let go first.
-                None if self.still_has(partition) => {
-                    let file = partition.log.dir().join(PARTITION_METADATA);
-                    return Err(CheckpointFailure::Renamed { file, topic: partition.id.topic });
-                }
-                None => {}
+                Err(error) => self.contain_failure(partition, error)?,
             }
         }
         Ok(logs)
@@ -331,7 +340,12 @@ fn within_segments(state: LogState) -> LogState {
 
 fn log_checkpoint(partition: &Rc<Partition>, state: LogState) -> LogCheckpoint {
     let state = within_segments(state);
-    let extra = PartitionExtra::of(&partition.state.borrow(), state.end_offset);
+    let mut extra = PartitionExtra::of(&partition.state.borrow(), state.end_offset);
+    if let Some(spill) = &*partition.spill.borrow() {
+        let segments = within_segments(partition.log.synced_state());
+        let start = partition.state.borrow().log_start_offset().min(state.end_offset);
+        extra = OfflineCheckpoint::new(spill.id, segments, start, extra).encode();
+    }
     LogCheckpoint { state, blob: Bytes::from(extra) }
 }
 

@@ -35,6 +35,7 @@ impl Shard {
                 for partition in shard.owned() {
                     if let Err(error) = shard.compact_if_due(&partition).await {
                         tracing::warn!(partition = ?partition.id, %error, "not compacted for now");
+                        shard.suspect_files(&partition, &error);
                     }
                     shard.repair_if_damaged(&partition);
                     task::yield_if_needed().await;
@@ -102,6 +103,7 @@ impl Shard {
             if !state.config.cleanup_policy.compact
                 || state.is_untouched()
                 || partition.begins.get()
+                || partition.is_offline()
             {
                 return Ok(());
             }
@@ -128,7 +130,8 @@ impl Shard {
 /// `max.compaction.lag.ms`, if the partition is compacted and has such a limit.
 fn lag_ms_max(partition: &Partition) -> Option<i64> {
     let state = partition.state.borrow();
-    let applies = state.config.cleanup_policy.compact && !partition.begins.get();
+    let applies =
+        state.config.cleanup_policy.compact && !partition.begins.get() && !partition.is_offline();
     Some(state.config.max_compaction_lag_ms).filter(|lag_ms| applies && *lag_ms < i64::MAX)
 }
 

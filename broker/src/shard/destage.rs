@@ -22,6 +22,7 @@ use runtime::task::{self, Class};
 use runtime::time::{self, Instant};
 use storage::log::LogError;
 
+use super::offline::backfill_spills;
 use super::pace::Pace;
 use super::{CheckpointFailure, Partition, Shard};
 
@@ -189,13 +190,14 @@ impl Shard {
             return Ok(());
         }
         let _turn = self.maintenance.acquire(1).await;
-        if partition.state.borrow().tail.is_dirty() {
+        if partition.state.borrow().tail.is_dirty() || partition.is_offline() {
             self.destage_all(Pace::Calm).await?;
         }
         let (headers, batches): (Vec<BatchHeader>, Vec<Bytes>) = batches.into_iter().unzip();
-        let stored = partition.log.append(&batches, &[]).await;
+        let log = partition.flush_log();
+        let stored = log.append(&batches, &[]).await;
         // a part of them, perhaps
-        let end = partition.log.end_offset();
+        let end = log.end_offset();
         let headers = headers.iter().take_while(|batch| batch.last_offset() < end);
         let now_ms = self.producer_bound.clock_ms();
         let freed = partition.state.borrow_mut().commit_stored(headers, end, now_ms);
@@ -210,6 +212,8 @@ impl Shard {
             Err(error) => {
                 if error.is_disk_full() {
                     self.found_disk_full();
+                } else if error.is_file_failure() {
+                    self.take_offline(partition, &error);
                 }
                 Err(error)
             }
@@ -333,13 +337,18 @@ impl Shard {
     ) -> Result<BTreeMap<RaftGroupId, RaftIndex>, LogError> {
         let applied = self.destage.applied();
         let pinned = self.destage.pinned.get();
-        let logs: Vec<_> = self.destage.dirty.borrow().iter().map(|p| p.log.clone()).collect();
-        self.log_store.make_dirs(&logs).await?;
-        let mut work = InWork::take(&self.destage);
-        while !work.left.is_empty() {
-            let together = &work.left[..how_many_together(&work.left)];
-            let moved = join_all(together.iter().map(|p| self.destage_partition(p, pace))).await;
-            work.done(moved)?;
+        // A replica that goes offline in one pass is flushed to its spill log in the next.
+        let mut failures = None;
+        while failures.replace(self.offline.failures()) != Some(self.offline.failures()) {
+            backfill_spills(self).await?;
+            let logs: Vec<_> = self.destage.dirty.borrow().iter().map(|p| p.flush_log()).collect();
+            self.log_store.make_dirs(&logs).await?;
+            let mut work = InWork::take(&self.destage);
+            while !work.left.is_empty() {
+                let together = &work.left[..how_many_together(&work.left)];
+                let moved = together.iter().map(|p| self.destage_partition(p, pace));
+                work.done(join_all(moved).await)?;
+            }
         }
         if pinned > 0 {
             self.destage.owed.set(true);
@@ -367,6 +376,7 @@ impl Shard {
     ) -> Result<(), LogError> {
         // what comes behind it has its own turn, or a steady stream would let none end
         let until = partition.state.borrow().high_watermark();
+        let log = partition.flush_log();
         while partition.state.borrow().destaged_end() < until {
             let is_calm = self.is_calm(pace);
             let bytes_max = if is_calm { CALM_WRITE_BYTES } else { WRITE_BYTES };
@@ -382,17 +392,10 @@ impl Shard {
                 otherwise[layout::PARTITION_LEADER_EPOCH] ^= 1;
                 batches[0] = otherwise.into();
             }
-            match partition.log.append(&batches, &[]).await {
-                Ok(_) => {}
-                Err(LogError::Deleted { .. }) => return Ok(()),
-                Err(error) => {
-                    if !error.is_disk_full() && !error.is_failed_sync() {
-                        partition.log.doubt_files();
-                    }
-                    return Err(error);
-                }
+            if let Err(error) = log.append(&batches, &[]).await {
+                return self.contain_failure(partition, error);
             }
-            partition.state.borrow_mut().mark_destaged(partition.log.end_offset());
+            partition.state.borrow_mut().mark_destaged(log.end_offset());
             self.metrics.destaged_bytes.add(bytes as u64);
             self.destage.cached.borrow_mut().push_back((partition.clone(), bytes));
             // What is small goes side by side, and needs no pause.

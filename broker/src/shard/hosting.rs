@@ -161,6 +161,7 @@ impl Shard {
         }
         self.forget_ended().await;
         self.run_destage();
+        super::offline::start(&self);
     }
 
     /// Marks groups as gone that ended while this node was away: they are in its WAL and nobody hosts them. A checkpoint

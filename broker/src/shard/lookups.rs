@@ -98,6 +98,9 @@ impl Shard {
             timestamp::MAX => partition.offset_of_max_timestamp().await,
             _ => partition.offset_for_timestamp(timestamp).await,
         };
+        if partition.is_offline() {
+            return Err(LookupError::Storage);
+        }
         // what came while the segments were searched may have been found there
         let limit = limit(&partition.state.borrow());
         let found = found.map_err(|error| {
@@ -146,10 +149,12 @@ impl Shard {
     }
 
     pub(super) fn known(&self, id: PartitionId) -> Result<Rc<Partition>, LookupError> {
-        self.partition(id).ok_or_else(|| match self.is_elsewhere(id) {
-            true => LookupError::NotLeader,
-            false => LookupError::UnknownPartition,
-        })
+        match self.partition(id) {
+            Some(partition) if self.rejects_as_offline(&partition) => Err(LookupError::Storage),
+            Some(partition) => Ok(partition),
+            None if self.is_elsewhere(id) => Err(LookupError::NotLeader),
+            None => Err(LookupError::UnknownPartition),
+        }
     }
 }
 

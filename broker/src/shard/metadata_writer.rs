@@ -125,6 +125,7 @@ impl MetadataWriter {
         }
         self.note_early(&mut image);
         image.controller = before.controller;
+        image.offline = before.offline.clone();
         image.version = before.version + 1;
         self.latest.replace(Arc::new(image));
         self.passed(index, 0);

@@ -27,6 +27,10 @@ impl Shard {
         if partition.state.borrow().high_watermark() != gap.base_offset {
             return Ok(false);
         }
+        if partition.is_offline() {
+            self.skip_spill_to(partition, gap.next_offset());
+            return Ok(true);
+        }
         partition.log.append_missing(gap.base_offset..gap.next_offset()).await?;
         let now_ms = self.clock_ms();
         let freed = partition.state.borrow_mut().commit_stored([gap], gap.next_offset(), now_ms);

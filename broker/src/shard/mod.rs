@@ -24,6 +24,7 @@ mod log_start;
 mod lookups;
 mod metadata_writer;
 mod missing_range;
+mod offline;
 mod pace;
 mod partitions;
 mod patience;
@@ -110,6 +111,8 @@ pub struct Partition {
     pub log: Rc<Log>,
     /// Tells it from those of the same id that this shard had before: they left, or were replaced.
     incarnation: u64,
+    /// Takes the place of `log` for new batches while the replica is offline.
+    spill: RefCell<Option<offline::Spill>>,
     /// It waits for destage.
     queued: Cell<bool>,
     /// Its directory still has the files of the one that it replaces: nobody is to look at them ([`Shard::begin_anew`]).
@@ -193,6 +196,7 @@ pub struct Shard {
     producer_bound: ProducerBound,
     tail_bytes: Cell<usize>,
     destage: Destage,
+    pub(crate) offline: offline::OfflineState,
     /// Destage, checkpoints and retention take turns; a log guards its own compaction.
     maintenance: Semaphore,
     log_store: Rc<LogStore>,
@@ -274,6 +278,7 @@ impl Shard {
             producer_bound: ProducerBound::new(&node.config.limits),
             tail_bytes: Cell::new(0),
             destage: Destage::default(),
+            offline: offline::OfflineState::default(),
             maintenance: Semaphore::new(1),
             log_store: segments::log_store(&node),
             wal,

@@ -160,6 +160,7 @@ impl Shard {
     pub(super) fn forget(&self, partitions: &[Rc<Partition>]) {
         self.destage.forget(partitions);
         for partition in partitions {
+            self.detach_spill(partition);
             let held = {
                 let mut state = partition.state.borrow_mut();
                 state.waiters.close();

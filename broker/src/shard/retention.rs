@@ -97,7 +97,7 @@ impl Shard {
 
     /// The log start offset that retention calls for, if a segment has expired.
     async fn retention_start(&self, partition: &Partition) -> Option<i64> {
-        if partition.begins.get() {
+        if partition.begins.get() || partition.is_offline() {
             return None;
         }
         let start = partition.log.retention_start(self.clock_ms()).await;
@@ -142,6 +142,9 @@ impl Shard {
     /// Adopts the start offset of the partition's log, which a checkpoint or missing files may have
     /// advanced, and drops the cached batches before it.
     pub(crate) fn follow_log_start(&self, partition: &Partition) {
+        if partition.is_offline() {
+            return;
+        }
         let start = partition.log.log_start_offset();
         let mut state = partition.state.borrow_mut();
         if start > state.log_start_offset() {
@@ -157,7 +160,7 @@ impl Shard {
     /// Deletes the segments before a partition's log start offset and expires its producers. Returns
     /// whether more segments can be deleted after the next checkpoint.
     pub(super) async fn retain(self: &Rc<Self>, partition: &Rc<Partition>) -> bool {
-        if partition.begins.get() {
+        if partition.begins.get() || partition.is_offline() {
             return false;
         }
         let now_ms = self.clock_ms();
@@ -171,7 +174,10 @@ impl Shard {
                 self.follow_log_start(partition);
                 waits = retained.waits_for_checkpoint;
             }
-            Err(error) => warn_not_deleted(partition, &error),
+            Err(error) => {
+                warn_not_deleted(partition, &error);
+                self.suspect_files(partition, &error);
+            }
         }
         self.expire_producers(partition);
         if waits || partition.log.is_dirty() {
@@ -186,7 +192,7 @@ impl Shard {
 }
 
 fn warn_not_deleted(partition: &Partition, error: &LogError) {
-    if !matches!(error, LogError::Deleted { .. }) {
+    if !matches!(error, LogError::Deleted { .. } | LogError::Offline { .. }) {
         tracing::warn!(partition = ?partition.id, %error, "failed to delete old segments; will retry");
     }
 }

@@ -128,7 +128,7 @@ impl Scrubber {
     }
 
     fn may_scrub(&self, partition: &Rc<Partition>) -> bool {
-        self.shard.still_has(partition) && !partition.begins.get()
+        self.shard.still_has(partition) && !partition.begins.get() && !partition.is_offline()
     }
 
     fn report(&mut self, partition: &Rc<Partition>, error: &LogError) {
@@ -139,6 +139,7 @@ impl Scrubber {
         metrics.scrub_errors.add(1);
         let Some(base_offset) = error.damaged_segment() else {
             tracing::warn!(partition = partition.name(), %error, "failed to scrub a segment");
+            self.shard.suspect_files(partition, error);
             return;
         };
         self.corrupt_segments += 1;

@@ -20,6 +20,7 @@ use storage::log::{
 };
 
 use super::lookups::FoundOffset;
+use super::offline::OfflineCheckpoint;
 use super::{Partition, Shard};
 use crate::ids::PartitionId;
 use crate::metadata::{PartitionPlacement, Topic};
@@ -81,8 +82,12 @@ impl Shard {
     ) -> Rc<Partition> {
         let now_ms = self.clock_ms();
         let recovered = self.recovered_logs.borrow().get(&placement.id).cloned();
-        let (log_state, extra) = match recovered {
-            Some(log) => (log.state, postcard::from_bytes(&log.extra).unwrap_or_default()),
+        let offline = recovered.as_ref().and_then(|log| OfflineCheckpoint::decode(&log.extra));
+        let (log_state, extra) = match &recovered {
+            Some(log) => {
+                let extra = offline.as_ref().map_or(&log.extra, |offline| &offline.extra);
+                (log.state, postcard::from_bytes(extra).unwrap_or_default())
+            }
             None => (LogState::new(0, now_ms), PartitionExtra::default()),
         };
         let mut epochs = LeaderEpochs::default();
@@ -95,7 +100,9 @@ impl Shard {
         });
         let stored = StoredLog {
             leader_epoch: log_state.latest_epoch.max(0),
-            log_start_offset: log_state.log_start_offset,
+            log_start_offset: offline
+                .as_ref()
+                .map_or(log_state.log_start_offset, |it| it.log_start_offset),
             end: log_state.end_offset,
             epochs,
             producers,
@@ -109,8 +116,13 @@ impl Shard {
         }
         let dir = self.node.config.data_dir.join(format!("{}-{}", topic.name, placement.id.index));
         let config = self.log_config(&topic.config, placement.replicas.len() > 1);
-        let log = Log::open(&self.log_store, dir, topic.id.0, config, log_state);
-        self.new_partition(state, log, self.image().index)
+        let segments = offline.as_ref().map_or(log_state, OfflineCheckpoint::segments);
+        let log = Log::open(&self.log_store, dir, topic.id.0, config, segments);
+        let partition = self.new_partition(state, log, self.image().index);
+        if let Some(offline) = &offline {
+            self.resume_offline(&partition, offline, log_state);
+        }
+        partition
     }
 
     /// The next incarnation of a partition that metadata has from the index `created_at` on.
@@ -125,6 +137,7 @@ impl Shard {
             state: RefCell::new(state),
             log,
             incarnation: self.incarnations.replace(self.incarnations.get() + 1),
+            spill: RefCell::new(None),
             queued: Cell::new(false),
             begins: Cell::new(false),
             created_at: Cell::new(created_at),

@@ -97,6 +97,9 @@ impl Shard {
         let arrivals = self.cluster().map(|cluster| cluster.arrivals.borrow());
         let is_near = |asked: &Moving| {
             let id = asked.partition();
+            if self.partition(id).is_some_and(|partition| partition.is_offline()) {
+                return false;
+            }
             if !image.is_coming(id, image.node) {
                 // it is in both groups, and has to be at the end of the old one soon
                 return self.partition(id).is_some() && !self.is_far_behind(&image, id);

@@ -80,6 +80,9 @@ impl Shard {
                 self.open_arrival(&image, id);
             }
         }
+        if self.partition(id).is_some_and(|partition| partition.is_offline()) {
+            return Err(CopyError::Paused);
+        }
         let began = Instant::now();
         let leader = image.placement_by_id(id).and_then(|placement| placement.leader);
         let leader = leader.ok_or(CopyError::UnknownNode)?;
@@ -124,6 +127,10 @@ impl Shard {
         {
             tracing::warn!(%error, "moved partitions are not durable yet");
             complete.fill(false);
+        }
+        // An offline replica may rely on the replicas that the reassignment removes.
+        for (moving, complete) in moves.iter().zip(&mut complete) {
+            *complete &= self.partition(moving.partition()).is_some_and(|it| !it.is_offline());
         }
         complete
     }

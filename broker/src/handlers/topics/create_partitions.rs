@@ -8,6 +8,7 @@ use protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
 use protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse};
 
 use super::assignment::{check_replicas, place, place_on};
+use super::name::partitions_max;
 use super::{NEW_PARTITIONS_MAX, Refusal, leader_patience};
 use crate::error_codes::KafkaCode;
 use crate::groups::OFFSETS_TOPIC;
@@ -142,6 +143,12 @@ fn check_count(topic: &Topic, count: i32) -> Result<usize, Refusal> {
         Ok(count) if count > now && *topic.name == *OFFSETS_TOPIC => format!(
             "The topic {OFFSETS_TOPIC} keeps its {now} partition(s): groups are spread over them, and \
              committed offsets would not be found among more."
+        ),
+        Ok(count) if count > now && count > partitions_max(&topic.name) => format!(
+            "The name of topic {} is too long for more than {} partition(s): the name of a \
+             partition's directory is limited to 255 characters.",
+            topic.name,
+            partitions_max(&topic.name)
         ),
         Ok(count) if count > now => return Ok(count - now),
         Ok(count) if count == now => format!("Topic already has {now} partition(s)."),

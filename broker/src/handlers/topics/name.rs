@@ -6,6 +6,16 @@ use protocol::ErrorCode;
 
 const NAME_LENGTH_MAX: usize = 249;
 
+/// The limit of Linux file systems.
+const FILE_NAME_BYTES_MAX: usize = 255;
+
+/// How many partitions a topic can have: each needs a directory named `<topic>-<index>`. Any valid
+/// name allows 100,000, which is more than one request can create.
+pub(super) fn partitions_max(name: &str) -> usize {
+    let digits = FILE_NAME_BYTES_MAX.saturating_sub(name.len() + 1);
+    10_usize.saturating_pow(digits as u32)
+}
+
 /// Whether a topic may have this name.
 pub fn is_valid_name(name: &str) -> bool {
     check_name(name).is_ok()

@@ -73,6 +73,18 @@ fn grow(image: &mut Image, text: &str, count: i32) -> i16 {
 }
 
 #[test]
+fn a_topic_cannot_grow_to_partitions_whose_directory_names_would_be_too_long() {
+    let mut image = image();
+    let longest = "n".repeat(249);
+    assert_eq!(create(&mut image, vec![topic(&longest, 10_000)]), [0]);
+    for count in (20_000..=100_000).step_by(10_000) {
+        assert_eq!(grow(&mut image, &longest, count), 0);
+    }
+    assert_eq!(format!("{longest}-99999").len(), 255);
+    assert_eq!(grow(&mut image, &longest, 100_001), ErrorCode::InvalidPartitions.code());
+}
+
+#[test]
 fn partitions_fill_the_groups_evenly_over_topics_of_all_sizes() {
     let mut image = image();
     create(&mut image, vec![topic("a", 5), topic("b", 1), topic("c", -1)]);

@@ -45,7 +45,7 @@ impl ActiveState {
     /// Milliseconds between the first batch of the segment and this one.
     fn waited_ms(&self, timestamp: i64, now_ms: i64) -> i64 {
         if self.first_timestamp >= 0 {
-            timestamp - self.first_timestamp
+            timestamp.saturating_sub(self.first_timestamp)
         } else {
             now_ms - self.created_ms
         }

@@ -37,9 +37,13 @@ pub enum LogError {
     #[error("{file} has {found} bytes, the checkpoint vouches for {expected}")]
     Truncated { file: PathBuf, expected: u64, found: u64 },
 
-    /// A sync failed; what is on the disk is unknown. The node stops.
-    #[error("sync of {file} failed, the log is closed for ever: {message}")]
+    /// A sync failed, so the content of the files is unknown beyond the previous sync.
+    #[error("sync of {file} failed: {message}")]
     Failed { file: PathBuf, message: String },
+
+    /// The log is offline ([`Log::take_offline`](super::Log::take_offline)).
+    #[error("log {dir} is offline")]
+    Offline { dir: PathBuf },
 
     /// The log was deleted.
     #[error("log {dir} is deleted")]
@@ -78,7 +82,12 @@ impl LogError {
         }
     }
 
-    /// Whether what was written may be lost: the process must end.
+    /// Whether a file operation failed for a reason other than a full disk.
+    pub fn is_file_failure(&self) -> bool {
+        matches!(self, LogError::Io { .. } | LogError::Failed { .. }) && !self.is_disk_full()
+    }
+
+    /// Whether what was written since the previous sync may be lost.
     pub fn is_failed_sync(&self) -> bool {
         matches!(self, LogError::Failed { .. })
     }

@@ -20,6 +20,7 @@ mod index_check;
 mod index_search;
 mod leader_epochs;
 mod missing;
+mod offline;
 mod offset_index;
 mod open_files;
 mod partition_log;
@@ -52,6 +53,7 @@ pub use error::LogError;
 pub use file_names::PARTITION_METADATA;
 pub use leader_epochs::{EpochStart, LeaderEpochs};
 pub use missing::BATCH_OFFSETS_MAX;
+pub use offline::Probe;
 pub use partition_log::{Log, LogStore, LogStoreOptions};
 pub use partition_metadata::{
     DirOwner, TopicId, owner_of_dir, topic_id_from_file, topic_id_from_text,

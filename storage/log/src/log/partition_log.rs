@@ -164,6 +164,10 @@ pub(super) struct Inner {
     pub checkpointed_start: i64,
     /// Log start that retention wants. The next checkpoint says so, and then it is so.
     pub wanted_start: i64,
+    /// End offset in the last durable checkpoint.
+    pub checkpointed_end: i64,
+    /// The newest state that is durable in the files; an offline log reopens at it.
+    pub synced: LogState,
 }
 
 /// One partition's log.
@@ -173,7 +177,7 @@ pub struct Log {
     dir: RefCell<Rc<PathBuf>>,
     topic_id: TopicId,
     pub(super) inner: RefCell<Inner>,
-    mutation: Semaphore,
+    pub(super) mutation: Semaphore,
     /// Held by what removes or replaces closed segments.
     pub(super) maintenance: Semaphore,
 }
@@ -227,6 +231,8 @@ impl Log {
                 checkpointed_base: state.active.base_offset,
                 checkpointed_start: state.log_start_offset,
                 wanted_start: state.log_start_offset,
+                checkpointed_end: state.end_offset,
+                synced: state,
             }),
             mutation: Semaphore::new(1),
             maintenance: Semaphore::new(1),
@@ -283,6 +289,7 @@ impl Log {
             let mut inner = self.inner.borrow_mut();
             inner.checkpointed_base = state.active.base_offset;
             inner.checkpointed_start = state.log_start_offset;
+            inner.checkpointed_end = state.end_offset;
         }
         self.delete_before(state.log_start_offset);
     }

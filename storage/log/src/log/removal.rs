@@ -99,7 +99,10 @@ impl Log {
     ///
     /// A new topic of the same name may have put it aside already, and have one of its own in its place.
     async fn put_dir_aside(&self, aside: Aside) -> Result<Option<PathBuf>, LogError> {
-        let _permit = self.lock().await?;
+        let _permit = self.mutation.acquire(1).await;
+        if !self.is_offline() {
+            self.check()?;
+        }
         let (dir, own) = (self.dir(), self.topic_id());
         let began = self.inner.borrow().began_dir;
         self.inner.borrow_mut().failed = Some(LogError::Deleted { dir: dir.to_path_buf() });

@@ -37,14 +37,15 @@ impl Log {
     /// Makes everything appended so far durable; returns the state to put into the checkpoint.
     ///
     /// Appends may go on meanwhile; they are not part of the state. A log that was not written
-    /// since its last sync costs nothing. When a sync fails the log is closed for ever
-    /// ([`LogError::Failed`]) and the node stops.
+    /// since its last sync costs nothing. After a failed sync ([`LogError::Failed`]) the log
+    /// accepts nothing until it is taken offline and reopened.
     pub async fn sync(&self) -> Result<LogState, LogError> {
         let unsynced = {
             let _permit = self.lock().await?;
             if !self.is_dirty() && !self.inner.borrow().dir_dirty {
-                return Ok(self.inner.borrow().state_to_keep());
+                return Ok(Unsynced::of(self).made_durable());
             }
+            self.verify_active_segment().await?;
             self.flush_indexes().await?;
             self.write_epochs().await?;
             Unsynced::of(self)
@@ -62,6 +63,7 @@ impl Log {
     /// The first step of [`Log::sync`] or [`Log::close`] where one sync of the file system does the rest.
     pub(super) async fn write_out(&self, closes: bool) -> Result<Unsynced<'_>, LogError> {
         let _permit = self.lock().await?;
+        self.verify_active_segment().await?;
         if closes {
             self.write_last_files().await?;
         }
@@ -203,6 +205,9 @@ impl<'a> Unsynced<'a> {
             if inner.dirty.get(file) == Some(written) {
                 inner.dirty.remove(file);
             }
+        }
+        if inner.failed.is_none() {
+            inner.synced = self.state;
         }
         drop(inner);
         self.names = false;

@@ -58,33 +58,45 @@ impl LogStore {
         logs: &[Rc<Log>],
         leave: Leave,
     ) -> Result<Vec<Option<LogState>>, LogError> {
+        self.sync_each(logs, leave).await?.into_iter().map(if_there).collect()
+    }
+
+    /// As [`LogStore::sync_all`], with one result per log: a log that fails does not keep the others
+    /// from becoming durable. The outer error is a failed sync of the file system.
+    pub async fn sync_each(
+        &self,
+        logs: &[Rc<Log>],
+        leave: Leave,
+    ) -> Result<Vec<Result<LogState, LogError>>, LogError> {
         self.check()?;
         let closes = leave == Leave::Closed;
         let owing = |log: &&Rc<Log>| log.owes_sync() || (closes && log.has_last_files());
         if self.are_many(logs.iter().filter(owing).count()) {
             return self.sync_together(logs, closes).await;
         }
-        match leave {
+        Ok(match leave {
             Leave::Open => side_by_side(logs, Log::sync).await,
             Leave::Closed => side_by_side(logs, Log::close).await,
-        }
+        })
     }
 
     async fn sync_together(
         &self,
         logs: &[Rc<Log>],
         closes: bool,
-    ) -> Result<Vec<Option<LogState>>, LogError> {
-        let mut written = side_by_side(logs, |log| log.write_out(closes)).await?;
+    ) -> Result<Vec<Result<LogState, LogError>>, LogError> {
+        let mut written = side_by_side(logs, |log| log.write_out(closes)).await;
         if !runtime::mutant::is("written-out-not-synced") {
             self.sync_file_system().await?;
         }
-        let placed = join_all(written.iter_mut().flatten().map(Unsynced::place_epochs)).await;
-        let mut has_names = false;
-        for placed in placed {
-            has_names |= if_there(placed)?.unwrap_or(false);
-        }
-        if has_names {
+        let placed = written.iter_mut().map(|written| async move {
+            let Ok(unsynced) = written else { return false };
+            unsynced.place_epochs().await.unwrap_or_else(|error| {
+                *written = Err(error);
+                false
+            })
+        });
+        if join_all(placed).await.contains(&true) {
             self.sync_file_system().await?;
         }
         if closes {
@@ -94,23 +106,26 @@ impl LogStore {
     }
 
     /// Makes the directories of logs that were never written to, if those are many: what
-    /// [`Log::append`] does with several syncs each. Leaves alone what is there.
+    /// [`Log::append`] does with several syncs each. Leaves alone what is there. A
+    /// directory that cannot be made is skipped: the log's first append reports the error.
     pub async fn make_dirs(&self, logs: &[Rc<Log>]) -> Result<(), LogError> {
         let new: Vec<Rc<Log>> = logs.iter().filter(|log| log.is_new()).cloned().collect();
         if !self.are_many(new.len()) {
             return Ok(());
         }
         self.check()?;
-        let begun = side_by_side(&new, Log::begin_dir).await?;
-        let made = begun.into_iter().zip(new).filter(|(begun, _)| *begun == Some(true));
+        let begun = side_by_side(&new, Log::begin_dir).await;
+        let made = begun.into_iter().zip(new).filter(|(begun, _)| matches!(begun, Ok(true)));
         let made: Vec<Rc<Log>> = made.map(|(_, log)| log).collect();
         if made.is_empty() {
             return Ok(());
         }
         self.sync_file_system().await?;
-        side_by_side(&made, Log::finish_dir).await?;
+        let finished = side_by_side(&made, Log::finish_dir).await;
         self.sync_file_system().await?;
-        made.iter().for_each(|log| log.inner.borrow_mut().made_dir = true);
+        for (log, finished) in made.iter().zip(finished) {
+            log.inner.borrow_mut().made_dir = finished.is_ok();
+        }
         Ok(())
     }
 
@@ -176,19 +191,17 @@ impl Log {
     }
 }
 
-/// Does something with all logs, some side by side; `None` for a log that was deleted.
+/// Does something with all logs, some side by side.
 async fn side_by_side<'a, T, F: Future<Output = Result<T, LogError>>>(
     logs: &'a [Rc<Log>],
     work: impl Fn(&'a Log) -> F,
-) -> Result<Vec<Option<T>>, LogError> {
+) -> Vec<Result<T, LogError>> {
     let mut done = Vec::with_capacity(logs.len());
     for together in logs.chunks(SIDE_BY_SIDE) {
-        for outcome in join_all(together.iter().map(|log| work(log))).await {
-            done.push(if_there(outcome)?);
-        }
+        done.extend(join_all(together.iter().map(|log| work(log))).await);
         runtime::task::yield_if_needed().await;
     }
-    Ok(done)
+    done
 }
 
 fn if_there<T>(outcome: Result<T, LogError>) -> Result<Option<T>, LogError> {

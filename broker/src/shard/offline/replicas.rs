@@ -1,0 +1,230 @@
+//! The offline replicas of a shard, and the transitions between online and offline.
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
+use std::rc::Rc;
+
+use runtime::shards::ShardId;
+use runtime::sync::Notify;
+use runtime::task::{self, Class};
+use storage::log::{Log, LogError, LogState, PARTITION_METADATA};
+
+use super::spill::{OfflineCheckpoint, Spill};
+use crate::ids::{NodeId, PartitionId};
+use crate::metadata::{Image, OfflineSet};
+use crate::shard::pace::Pace;
+use crate::shard::{CheckpointFailure, Partition, Shard};
+
+/// What a shard tracks about offline replicas.
+#[derive(Default)]
+pub(crate) struct OfflineState {
+    ids: RefCell<BTreeSet<PartitionId>>,
+    /// How often a replica has gone offline.
+    failures: Cell<u64>,
+    /// Online replicas whose files are being probed after an error.
+    probing: RefCell<BTreeSet<PartitionId>>,
+    /// Spill logs that are no longer used but that the last checkpoint may still refer to.
+    pub(super) retired: RefCell<Vec<Rc<Log>>>,
+    /// Wakes the monitor when a replica goes offline or online.
+    pub(super) changed: Notify,
+    /// Wakes the rebuild loop when a replica goes offline.
+    pub(super) added: Notify,
+    /// On the metadata shard: the last report of each shard.
+    pub(super) reports: RefCell<BTreeMap<ShardId, OfflineSet>>,
+    /// On the metadata shard: wakes the announcer.
+    pub(crate) announce: Notify,
+}
+
+impl OfflineState {
+    /// Increases whenever a replica goes offline.
+    pub(in crate::shard) fn failures(&self) -> u64 {
+        self.failures.get()
+    }
+
+    /// The number of spill logs that a checkpoint taken now would make obsolete.
+    pub(in crate::shard) fn retired_count(&self) -> usize {
+        self.retired.borrow().len()
+    }
+}
+
+impl Partition {
+    /// Whether this replica is offline. Its `log` must then be left alone: it is closed, or it is
+    /// being rebuilt.
+    pub fn is_offline(&self) -> bool {
+        self.spill.borrow().is_some()
+    }
+
+    /// The log that committed batches are flushed to.
+    pub(in crate::shard) fn flush_log(&self) -> Rc<Log> {
+        self.spill.borrow().as_ref().map_or(&self.log, |spill| &spill.log).clone()
+    }
+}
+
+impl Shard {
+    pub(super) fn offline_partitions(&self) -> Vec<Rc<Partition>> {
+        self.offline.ids.borrow().iter().filter_map(|id| self.partition(*id)).collect()
+    }
+
+    /// Handles a failed write or sync of [`Partition::flush_log`] by taking the replica offline.
+    /// Returns the error if it concerns the whole node: a full disk, or a failing spill log. The
+    /// caller holds the maintenance lock.
+    pub(in crate::shard) fn contain_failure(
+        &self,
+        partition: &Rc<Partition>,
+        error: LogError,
+    ) -> Result<(), LogError> {
+        match error {
+            _ if !self.still_has(partition) => {}
+            _ if error.is_disk_full() => return Err(error),
+            _ if partition.is_offline() => {
+                if !error.is_failed_sync() {
+                    partition.flush_log().doubt_files();
+                }
+                return Err(error);
+            }
+            LogError::Deleted { .. } => {
+                let topic = partition.id.topic;
+                let cause = format!("{PARTITION_METADATA} must name `topic_id: {topic}`");
+                self.take_offline(partition, &cause);
+            }
+            _ => self.take_offline(partition, &error),
+        }
+        Ok(())
+    }
+
+    /// Takes an online replica offline. The caller holds the maintenance lock.
+    pub(in crate::shard) fn take_offline(&self, partition: &Rc<Partition>, cause: &dyn Display) {
+        if partition.is_offline() || !self.still_has(partition) {
+            return;
+        }
+        tracing::error!(
+            dir = %partition.log.dir().display(), %cause,
+            "replica is offline; it is rebuilt automatically once its files work again"
+        );
+        let spill = Spill::create(self, partition, partition.log.synced_state().end_offset);
+        self.attach_spill(partition, spill);
+        self.offline.failures.set(self.offline.failures.get() + 1);
+        self.metrics.replica_failures.add(1);
+        self.destage.mark_dirty(partition);
+        partition.state.borrow_mut().waiters.news();
+    }
+
+    /// Restores the offline state from a checkpoint; `spilled` is the state of the spill log.
+    pub(in crate::shard) fn resume_offline(
+        &self,
+        partition: &Partition,
+        checkpoint: &OfflineCheckpoint,
+        spilled: LogState,
+    ) {
+        tracing::error!(
+            dir = %partition.log.dir().display(),
+            "replica is offline since before the restart; it is rebuilt once its files work again"
+        );
+        partition.log.delete_before(checkpoint.log_start_offset);
+        let config = partition.log.config();
+        let spill = Spill::open(self, partition.id, &config, checkpoint.spill_id, spilled);
+        self.attach_spill(partition, spill);
+    }
+
+    fn attach_spill(&self, partition: &Partition, spill: Spill) {
+        partition.log.take_offline();
+        partition.spill.replace(Some(spill));
+        self.offline.ids.borrow_mut().insert(partition.id);
+        self.offline.changed.notify_one();
+        self.offline.added.notify_one();
+    }
+
+    /// Ends the offline state of a replica that was rebuilt or that this shard no longer owns.
+    pub(in crate::shard) fn detach_spill(&self, partition: &Partition) {
+        if let Some(spill) = partition.spill.take() {
+            self.offline.ids.borrow_mut().remove(&partition.id);
+            self.offline.changed.notify_one();
+            self.retire(spill);
+        }
+    }
+
+    /// Replaces the spill log by an empty one at `offset`. Batches below it must be deleted or
+    /// stored on another replica. The caller holds the maintenance lock.
+    pub(super) fn restart_spill(&self, partition: &Partition, offset: i64) {
+        let mut spill = partition.spill.borrow_mut();
+        if let Some(spill) = spill.as_mut() {
+            self.retire(std::mem::replace(spill, Spill::create(self, partition, offset)));
+        }
+    }
+
+    fn retire(&self, spill: Spill) {
+        self.offline.retired.borrow_mut().push(spill.log);
+        self.destage.owe_checkpoint();
+    }
+
+    /// Deletes the `count` oldest retired spill logs, after a checkpoint that omits them.
+    pub(in crate::shard) async fn delete_retired_spills(&self, count: usize) {
+        let logs: Vec<_> = self.offline.retired.borrow_mut().drain(..count).collect();
+        if let Err(error) = self.log_store.delete_all(&logs).await {
+            tracing::warn!(%error, "failed to delete a spill log; will retry at the next start");
+        }
+    }
+
+    /// Moves an offline follower forward to `offset` without the batches in between; the rebuild
+    /// fetches those that still exist. The caller holds the maintenance lock.
+    pub(in crate::shard) fn skip_spill_to(&self, partition: &Partition, offset: i64) {
+        let skipped = partition.state.borrow_mut().skip_to(offset);
+        if let Some(freed) = skipped {
+            self.tail_shrank(freed);
+            self.restart_spill(partition, offset);
+        }
+    }
+
+    /// Takes a follower offline whose batches below `offset` no replica can provide right now.
+    pub(crate) async fn skip_offline(
+        self: &Rc<Self>,
+        partition: &Rc<Partition>,
+        offset: i64,
+    ) -> Result<(), CheckpointFailure> {
+        let _lock = self.maintenance.acquire(1).await;
+        // Secures what this replica already has.
+        self.checkpoint(Pace::Hurried).await?;
+        if self.still_has(partition) && partition.state.borrow().high_watermark() < offset {
+            self.take_offline(partition, &"it lags, and the replicas that are ahead are offline");
+            self.skip_spill_to(partition, offset);
+        }
+        Ok(())
+    }
+
+    /// Handles an error outside the write path: takes the replica offline if a probe of its files
+    /// fails too. Without the probe, a race with a deletion could cause a failover.
+    pub(crate) fn suspect_files(self: &Rc<Self>, partition: &Partition, error: &LogError) {
+        let Some(partition) = self.partition(partition.id) else { return };
+        if !error.is_file_failure()
+            || partition.is_offline()
+            || !self.offline.probing.borrow_mut().insert(partition.id)
+        {
+            return;
+        }
+        let shard = self.clone();
+        let probe = async move {
+            if let Err(error) = partition.log.probe().await
+                && error.is_file_failure()
+            {
+                let _lock = shard.maintenance.acquire(1).await;
+                shard.take_offline(&partition, &error);
+            }
+            shard.offline.probing.borrow_mut().remove(&partition.id);
+        };
+        task::spawn(Class::Background, probe).detach();
+    }
+
+    /// Puts the offline replicas of `node` into the image of every shard; on the metadata shard.
+    pub(crate) fn publish_offline(self: &Rc<Self>, node: NodeId, offline: OfflineSet) {
+        if *self.metadata_writer().latest().offline.of(node) == offline {
+            return;
+        }
+        self.metadata_writer().annotate(|image: &mut Image| {
+            image.offline.set(node, offline);
+            true
+        });
+        let shard = self.clone();
+        task::spawn(Class::Latency, async move { shard.publish_metadata().await }).detach();
+    }
+}
