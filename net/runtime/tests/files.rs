@@ -238,18 +238,31 @@ fn thousands_of_files_can_be_opened_and_closed_without_leaking_descriptors() {
 #[cfg(not(simulation))]
 #[test]
 fn a_file_that_nobody_waits_for_any_more_is_closed_when_it_is_open() {
+    use std::time::Duration;
     block_on(async {
         let dir = Dir::new().await;
-        let path = dir.join("f");
-        let open = || std::fs::read_dir("/proc/self/fd").unwrap().count();
-        let (before, mut given_up) = (open(), 0);
-        for _ in 0..3000 {
-            let opening = Box::pin(File::open(&path, &OpenOptions::READ_WRITE_CREATE));
-            given_up += usize::from(futures_lite::future::poll_once(opening).await.is_none());
-            File::open(&path, &OpenOptions::READ_WRITE_CREATE).await.unwrap();
-        }
-        assert!(given_up > 1000, "the kernel opens files that may have to be made in its own time");
-        assert!(open() < before + 1000);
+        let path = dir.path().canonicalize().unwrap().join("f");
+        // An open that finishes within its first poll is not abandoned, so try until enough were.
+        let abandon = async {
+            let mut abandoned = 0;
+            while abandoned < 20 {
+                let opening = File::open(&path, &OpenOptions::READ_WRITE_CREATE);
+                abandoned += usize::from(futures_lite::future::poll_once(opening).await.is_none());
+                File::open(&path, &OpenOptions::READ_WRITE_CREATE).await.unwrap();
+                runtime::task::yield_now().await;
+            }
+        };
+        let is_open = || {
+            let mut descriptors = std::fs::read_dir("/proc/self/fd").unwrap().flatten();
+            descriptors.any(|fd| std::fs::read_link(fd.path()).is_ok_and(|target| target == path))
+        };
+        let all_closed = async {
+            abandon.await;
+            while is_open() {
+                runtime::time::sleep(Duration::from_millis(5)).await;
+            }
+        };
+        runtime::time::timeout(Duration::from_secs(60), all_closed).await.expect("none leaks");
     });
 }
 
