@@ -1,8 +1,8 @@
-//! Appends that are on their way, and what hangs on them.
+//! In-flight appends, and the responses and state changes that depend on them.
 //!
-//! Kafka's `CoordinatorRuntime` in small: offsets change at once in memory, and every answer that may
-//! show such a change waits until the records are committed. If they never will be, the changes are
-//! undone, newest first, and whoever waited gets an error.
+//! A small version of Kafka's `CoordinatorRuntime`: offsets change in memory immediately, and any
+//! response that could expose such a change is deferred until the records are committed. If an
+//! append fails, its changes are rolled back, newest first, and the deferred requests get an error.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -12,16 +12,16 @@ use bytes::Bytes;
 use crate::group::Group;
 use crate::{Append, CommittedOffset, Effects, Protocol, Record, RequestToken, Response, Ticket};
 
-/// What follows when an append is committed, or when it fails.
+/// The action to run when an append commits or fails.
 #[derive(Debug)]
 pub(crate) enum Completion {
     Nothing,
-    /// The leader's assignment: hand it to the members, unless the group has moved on.
+    /// Send the leader's assignment to the members, unless another rebalance has started.
     Assignment {
         group: Arc<str>,
         assignments: BTreeMap<Arc<str>, Bytes>,
     },
-    /// A static member that took over without a rebalance: answer its join.
+    /// Respond to the JoinGroup of a static member that was replaced without a rebalance.
     StaticMember(Box<StaticMemberStored>),
 }
 
@@ -40,7 +40,7 @@ pub(crate) struct StaticMemberStored {
     pub(crate) supports_skip_assignment: bool,
 }
 
-/// How to take back what was changed in memory.
+/// Describes how to roll back one in-memory change.
 #[derive(Debug)]
 pub(crate) enum Undo {
     Offset { group: Arc<str>, topic: Arc<str>, partition: i32, previous: Option<CommittedOffset> },
@@ -52,11 +52,11 @@ pub(crate) struct PendingAppend {
     pub(crate) ticket: Ticket,
     pub(crate) completion: Completion,
     pub(crate) undo: Vec<Undo>,
-    /// Answers that may show what is not committed yet.
-    pub(crate) held: Vec<(RequestToken, Response)>,
+    /// Responses that could expose uncommitted state, deferred until this append commits.
+    pub(crate) deferred: Vec<(RequestToken, Response)>,
 }
 
-/// In order of tickets. Bounded by the shell: it admits only so many requests at a time.
+/// Pending appends in ticket order. The runtime bounds them by limiting in-flight requests.
 #[derive(Debug, Default)]
 pub(crate) struct Appends {
     issued: u64,
@@ -77,12 +77,12 @@ impl Appends {
     ) -> Ticket {
         self.issued += 1;
         let ticket = Ticket(self.issued);
-        self.pending.push_back(PendingAppend { ticket, completion, undo, held: Vec::new() });
+        self.pending.push_back(PendingAppend { ticket, completion, undo, deferred: Vec::new() });
         effects.appends.push(Append { ticket, records });
         ticket
     }
 
-    /// Answers now if nothing is on its way, else when all of it is committed.
+    /// Responds now if no append is pending, otherwise once all pending appends are committed.
     pub(crate) fn respond(
         &mut self,
         token: RequestToken,
@@ -90,23 +90,23 @@ impl Appends {
         effects: &mut Effects,
     ) {
         match self.pending.back_mut() {
-            Some(append) => append.held.push((token, response)),
+            Some(append) => append.deferred.push((token, response)),
             None => effects.respond(token, response),
         }
     }
 
     pub(crate) fn keep_answers(&mut self, is_waited_for: impl Fn(RequestToken) -> bool) {
         for append in &mut self.pending {
-            append.held.retain(|(token, _)| is_waited_for(*token));
+            append.deferred.retain(|(token, _)| is_waited_for(*token));
         }
     }
 
-    /// The oldest append, if it is covered by the ticket.
+    /// Removes the oldest append if its ticket is at most `ticket`.
     pub(crate) fn pop_committed(&mut self, ticket: Ticket) -> Option<PendingAppend> {
         self.pending.pop_front_if(|append| append.ticket <= ticket)
     }
 
-    /// The newest append, if it is the ticket or later.
+    /// Removes the newest append if its ticket is at least `ticket`.
     pub(crate) fn pop_failed(&mut self, ticket: Ticket) -> Option<PendingAppend> {
         self.pending.pop_back_if(|append| append.ticket >= ticket)
     }

@@ -1,4 +1,4 @@
-//! OffsetCommit: the busiest request of a coordinator.
+//! OffsetCommit, the coordinator's most frequent request.
 
 use crate::appends::{Completion, Undo};
 use crate::group::Group;
@@ -10,10 +10,10 @@ use crate::{
     OffsetCommitRequest, RequestToken, Response, TopicResult,
 };
 
-/// Offsets in one request: they are stored in one batch, which takes no more of them anywhere.
+/// Maximum offsets per request. They are stored in one batch, and no batch holds more.
 const OFFSETS_MAX: usize = 50_000;
 
-/// Metadata in records of version 1 are bound by an `i16`, whatever the configuration allows.
+/// Version 1 records store the metadata length as an `i16`, whatever the configuration allows.
 const METADATA_BYTES_MAX: usize = i16::MAX as usize;
 
 impl GroupCoordinator {
@@ -27,7 +27,7 @@ impl GroupCoordinator {
             return self.respond(token, Response::OffsetCommit(all_failed(request, error)));
         }
         self.with_group(&request.group_id, |group, cx| {
-            // a commit is a sign of life
+            // A commit counts as a heartbeat.
             let classic = &mut group.classic;
             if matches!(classic.state, GroupState::Stable | GroupState::PreparingRebalance) {
                 classic.refresh_session(&request.member_id, cx);
@@ -78,7 +78,7 @@ impl GroupCoordinator {
         self.respond_committed(token, Response::OffsetCommit(results));
     }
 
-    /// Members of the current generation may commit; outsiders may while the group is empty.
+    /// Members of the current generation may commit; non-members only while the group is empty.
     fn validate_commit(&self, request: &OffsetCommitRequest) -> Result<(), GroupError> {
         match self.groups.get(&request.group_id) {
             _ if is_too_long(&request.group_id) => Err(GroupError::InvalidGroupId),
@@ -89,7 +89,8 @@ impl GroupCoordinator {
         }
     }
 
-    /// An offset that is there already may always move if it does not grow; Kafka has no such bound.
+    /// Checks the limits on offsets, which Kafka does not have. An existing offset can always be
+    /// updated as long as its metadata does not grow.
     fn has_room_for_offset(
         &self,
         group: &str,
@@ -113,7 +114,7 @@ impl GroupCoordinator {
             return false;
         };
         let max = self.settings.offset_metadata_max;
-        // bytes are at least as many as UTF-16 units: the count is rarely needed
+        // A string has no more UTF-16 units than bytes, so counting units is rarely needed.
         metadata.len() > METADATA_BYTES_MAX
             || (metadata.len() > max && metadata.encode_utf16().count() > max)
     }
@@ -122,12 +123,12 @@ impl GroupCoordinator {
 impl Group {
     fn validate_commit(&self, request: &OffsetCommitRequest) -> Result<(), GroupError> {
         let classic = &self.classic;
-        let is_outsider =
+        let is_non_member =
             request.generation < 0 && request.member_id.is_empty() && request.instance_id.is_none();
         if classic.state == GroupState::Empty && request.generation < 0 {
             return Ok(());
         }
-        if is_outsider {
+        if is_non_member {
             return Err(GroupError::UnknownMemberId);
         }
         classic.validate_member(&request.member_id, request.instance_id.as_deref())?;
@@ -135,7 +136,7 @@ impl Group {
             return Err(GroupError::IllegalGeneration);
         }
         match classic.state {
-            // it knows its generation but not its assignment yet
+            // The member knows its generation but has no assignment yet.
             GroupState::CompletingRebalance => Err(GroupError::RebalanceInProgress),
             _ => Ok(()),
         }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::appends::{Appends, Completion, Undo};
-use crate::deadlines::{Alarm, Deadlines};
+use crate::deadlines::{Deadlines, Timer};
 use crate::group::{Context, Group};
 use crate::load::offset_bytes;
 use crate::{
@@ -18,21 +18,21 @@ pub struct GroupCoordinator {
     pub(crate) settings: Arc<Settings>,
     pub(crate) groups: BTreeMap<Arc<str>, Group>,
     pub(crate) offsets_count: usize,
-    /// As [`Settings::offsets_bytes_max`] counts it.
+    /// Memory used by offsets, as counted against [`Settings::offsets_bytes_max`].
     pub(crate) offsets_bytes: usize,
-    /// Of all groups; known once it is loaded.
+    /// Memory used by the members of all groups; valid once loading has finished.
     pub(crate) members_bytes: usize,
-    /// Of the other coordinators of the shard.
+    /// Memory used by members of the shard's other coordinators.
     pub(crate) members_bytes_elsewhere: usize,
     pub(crate) deadlines: Deadlines,
     pub(crate) appends: Appends,
-    /// The event being handled; meaningless between events.
+    /// The time of the event being handled; meaningless between events.
     pub(crate) clock: Clock,
     pub(crate) effects: Effects,
     pub(crate) loaded: bool,
 }
 
-/// How much a coordinator holds, for metrics and limits.
+/// Counts of a coordinator's state, for metrics and limits.
 #[derive(Copy, Clone, Debug, Default, PartialEq, Eq)]
 pub struct Stats {
     pub groups_empty: usize,
@@ -47,7 +47,7 @@ pub struct Stats {
 }
 
 impl GroupCoordinator {
-    /// An unloaded coordinator: give it the partition's records with [`Self::replay`], then call
+    /// Creates an unloaded coordinator. Pass the partition's records to [`Self::replay`], then call
     /// [`Self::finish_load`].
     pub fn new(settings: Arc<Settings>) -> Self {
         GroupCoordinator {
@@ -67,11 +67,11 @@ impl GroupCoordinator {
 
     /// Handles one event. Panics if loading has not been finished.
     pub fn handle(&mut self, event: Event, clock: Clock) -> Effects {
-        assert!(self.loaded, "an event came before the coordinator was loaded");
+        assert!(self.loaded, "event received before the coordinator was loaded");
         self.clock = clock;
         match event {
             Event::Request(token, request) => self.handle_request(token, request),
-            Event::Tick => self.ring_alarms(),
+            Event::Tick => self.fire_timers(),
             Event::Appended(ticket) => self.committed(ticket),
             Event::AppendFailed(ticket, failure) => self.failed(ticket, failure),
             Event::TopicsDeleted(topics) => self.delete_topics(&topics),
@@ -79,21 +79,22 @@ impl GroupCoordinator {
         std::mem::take(&mut self.effects)
     }
 
-    /// When to hand in the next [`Event::Tick`], on the monotonic clock.
+    /// The monotonic time at which the next [`Event::Tick`] is due.
     pub fn next_deadline(&self) -> Option<i64> {
         self.deadlines.next()
     }
 
-    /// Changes the settings (dynamic configuration); running timers keep their moment.
+    /// Applies a dynamic configuration change. Running timers keep their deadlines.
     pub fn configure(&mut self, settings: Arc<Settings>) {
         self.settings = settings;
     }
 
-    /// Ends this coordinator because the partition moves away: everybody who waits is sent on.
+    /// Unloads the coordinator when partition leadership moves. Every pending request fails with
+    /// `NotCoordinator`.
     pub fn unload(mut self) -> Effects {
         let error = GroupError::NotCoordinator;
         while let Some(append) = self.appends.pop_failed(Ticket(0)) {
-            for (token, response) in append.held {
+            for (token, response) in append.deferred {
                 self.effects.respond(token, response.into_failure(error));
             }
         }
@@ -101,34 +102,35 @@ impl GroupCoordinator {
             let classic = &mut group.classic;
             for id in classic.members.keys().cloned().collect::<Vec<_>>() {
                 let failed = || JoinGroupResponse::failed(id.clone(), error);
-                classic.answer_join(&id, &mut self.effects, failed);
-                classic.answer_sync(&id, &mut self.effects, SyncGroupResponse::failed(error));
+                classic.respond_to_join(&id, &mut self.effects, failed);
+                classic.respond_to_sync(&id, &mut self.effects, SyncGroupResponse::failed(error));
             }
         }
         self.effects
     }
 
-    /// Memory of the members of all groups, as [`Settings::shard_members_bytes_max`] counts it.
+    /// Memory used by all members, as counted against [`Settings::shard_members_bytes_max`].
     pub fn members_bytes(&self) -> usize {
         self.members_bytes
     }
 
-    /// Tells what [`Self::members_bytes`] of the other coordinators of the shard add up to, before a JoinGroup is handed in.
+    /// Sets the sum of [`Self::members_bytes`] over the shard's other coordinators. Call this
+    /// before submitting a JoinGroup.
     pub fn set_members_bytes_elsewhere(&mut self, bytes: usize) {
         self.members_bytes_elsewhere = bytes;
     }
 
-    /// Forgets answers that wait for the log and that nobody waits for any more.
+    /// Drops the deferred responses whose requests are no longer awaited.
     pub fn keep_answers(&mut self, is_waited_for: impl Fn(RequestToken) -> bool) {
         self.appends.keep_answers(is_waited_for);
     }
 
-    /// Groups, whatever their state.
+    /// The number of groups, in any state.
     pub fn groups(&self) -> usize {
         self.groups.len()
     }
 
-    /// Walks all groups.
+    /// Collects statistics. Iterates over all groups.
     pub fn stats(&self) -> Stats {
         let mut stats = Stats {
             offsets: self.offsets_count,
@@ -144,13 +146,15 @@ impl GroupCoordinator {
                 GroupState::PreparingRebalance => stats.groups_preparing_rebalance += 1,
                 GroupState::CompletingRebalance => stats.groups_completing_rebalance += 1,
                 GroupState::Stable => stats.groups_stable += 1,
-                GroupState::Dead | GroupState::Unknown => unreachable!("no group is stored dead"),
+                GroupState::Dead | GroupState::Unknown => {
+                    unreachable!("dead groups are never stored")
+                }
             }
         }
         stats
     }
 
-    /// For tests and the simulator: panics if the state contradicts itself. Walks everything.
+    /// Panics if the state is inconsistent. Scans everything; meant for tests and the simulator.
     pub fn assert_invariants(&self) {
         let (mut offsets, mut offsets_bytes, mut members_bytes) = (0, 0, 0);
         for (id, group) in &self.groups {
@@ -167,10 +171,10 @@ impl GroupCoordinator {
         assert_eq!(offsets, self.offsets_count, "counted offsets");
         assert_eq!(members_bytes, self.members_bytes, "memory of the members of all groups");
         let stats = self.stats();
-        let alarms_max = stats.members + stats.pending_members + 2 * self.groups.len() + 1;
+        let timers_max = stats.members + stats.pending_members + 2 * self.groups.len() + 1;
         assert!(
-            stats.deadlines <= alarms_max,
-            "{} deadlines, {alarms_max} at most",
+            stats.deadlines <= timers_max,
+            "{} deadlines, {timers_max} at most",
             stats.deadlines
         );
     }
@@ -190,21 +194,21 @@ impl GroupCoordinator {
         }
     }
 
-    fn ring_alarms(&mut self) {
-        while let Some(alarm) = self.deadlines.pop_due(self.clock.monotonic_ms) {
-            match alarm {
-                Alarm::Join(group) => {
-                    self.with_group(&group, |group, cx| group.classic.join_time_is_over(cx));
+    fn fire_timers(&mut self) {
+        while let Some(timer) = self.deadlines.pop_due(self.clock.monotonic_ms) {
+            match timer {
+                Timer::Join(group) => {
+                    self.with_group(&group, |group, cx| group.classic.on_join_timeout(cx));
                 }
-                Alarm::Sync(group) => {
-                    self.with_group(&group, |group, cx| group.classic.sync_time_is_over(cx));
+                Timer::Sync(group) => {
+                    self.with_group(&group, |group, cx| group.classic.on_sync_timeout(cx));
                 }
-                Alarm::Session { group, member } => {
+                Timer::Session { group, member } => {
                     self.with_group(&group, |group, cx| {
-                        group.classic.session_may_be_over(&member, cx);
+                        group.classic.on_session_timer(&member, cx);
                     });
                 }
-                Alarm::Retention => self.expire_offsets(),
+                Timer::Retention => self.expire_offsets(),
             }
         }
     }
@@ -224,7 +228,7 @@ impl GroupCoordinator {
                     });
                 }
             }
-            self.effects.responses.extend(append.held);
+            self.effects.responses.extend(append.deferred);
         }
     }
 
@@ -232,7 +236,7 @@ impl GroupCoordinator {
         while let Some(append) = self.appends.pop_failed(ticket) {
             let error = match append.ticket == ticket || failure == AppendFailure::NotLeader {
                 true => failure.as_group_error(),
-                // it failed with the one before it, not for what it holds: worth another try
+                // Failed only because an earlier append did, so the client should retry.
                 false => GroupError::CoordinatorNotAvailable,
             };
             for undo in append.undo.into_iter().rev() {
@@ -251,7 +255,7 @@ impl GroupCoordinator {
                     });
                 }
             }
-            for (token, response) in append.held {
+            for (token, response) in append.deferred {
                 self.effects.respond(token, response.into_failure(error));
             }
         }
@@ -268,13 +272,13 @@ impl GroupCoordinator {
                 }
             },
             Undo::GroupRemoved(removed) => {
-                // somebody may have made the group again meanwhile: then that one stays
+                // If the group has been recreated in the meantime, keep the new one.
                 self.groups.entry(removed.classic.id.clone()).or_insert(*removed);
             }
         }
     }
 
-    /// Runs `f` on a group with everything else it needs, if the group exists.
+    /// Runs `f` on a group and its [`Context`], if the group exists.
     pub(crate) fn with_group<R>(
         &mut self,
         id: &str,
@@ -289,17 +293,17 @@ impl GroupCoordinator {
             effects: &mut self.effects,
         };
         let before = group.classic.members_bytes;
-        let answer = f(group, &mut cx);
+        let result = f(group, &mut cx);
         self.members_bytes = self.members_bytes - before + group.classic.members_bytes;
-        Some(answer)
+        Some(result)
     }
 
-    /// Answers now.
+    /// Responds immediately.
     pub(crate) fn respond(&mut self, token: RequestToken, response: Response) {
         self.effects.respond(token, response);
     }
 
-    /// Answers when everything that is on its way is committed.
+    /// Responds once all pending appends are committed.
     pub(crate) fn respond_committed(&mut self, token: RequestToken, response: Response) {
         self.appends.respond(token, response, &mut self.effects);
     }

@@ -1,25 +1,26 @@
-//! The deadlines of one coordinator in one ordered set, so that the shell needs a single timer.
+//! All deadlines of one coordinator in one ordered set, so that the runtime needs a single timer.
 //!
-//! Sessions move with every heartbeat; moving them in the set each time would cost two tree walks.
-//! So a session is kept in the set at or before its true moment, and when it comes up early it is put
-//! back. Invariant: `queued <= at`, and `(queued, alarm)` is in the set unless `queued` is `NEVER`.
+//! Every heartbeat extends a session, and moving its entry each time would cost two tree
+//! traversals. Instead the entry stays at or before the real deadline and is re-queued if it fires
+//! early. Invariant: `queued <= at`, and `(queued, timer)` is in the set unless `queued` is
+//! `NEVER`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// No moment at all.
+/// Marks a deadline that is not set.
 pub(crate) const NEVER: i64 = i64::MAX;
 
-/// What is due. Ordered, so that alarms of the same moment ring in a fixed order.
+/// Identifies a timer. Ordered, so that timers with the same deadline fire deterministically.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Alarm {
-    /// The join phase of a group is over.
+pub(crate) enum Timer {
+    /// A group's join phase has timed out.
     Join(Arc<str>),
-    /// Members had their time to sync.
+    /// A group's sync phase has timed out.
     Sync(Arc<str>),
-    /// A member or pending member may have gone silent.
+    /// The session of a member or pending member may have expired.
     Session { group: Arc<str>, member: Arc<str> },
-    /// Look for expired offsets.
+    /// The periodic check for expired offsets is due.
     Retention,
 }
 
@@ -38,7 +39,7 @@ impl Default for Session {
 
 #[derive(Debug, Default)]
 pub(crate) struct Deadlines {
-    queue: BTreeSet<(i64, Alarm)>,
+    queue: BTreeSet<(i64, Timer)>,
 }
 
 impl Deadlines {
@@ -50,23 +51,23 @@ impl Deadlines {
         self.queue.len()
     }
 
-    pub(crate) fn pop_due(&mut self, now: i64) -> Option<Alarm> {
+    pub(crate) fn pop_due(&mut self, now: i64) -> Option<Timer> {
         if self.next()? > now {
             return None;
         }
-        self.queue.pop_first().map(|(_, alarm)| alarm)
+        self.queue.pop_first().map(|(_, timer)| timer)
     }
 
-    pub(crate) fn arm(&mut self, at: i64, alarm: Alarm) {
-        self.queue.insert((at, alarm));
+    pub(crate) fn arm(&mut self, at: i64, timer: Timer) {
+        self.queue.insert((at, timer));
     }
 
-    pub(crate) fn disarm(&mut self, at: i64, alarm: Alarm) {
-        let removed = self.queue.remove(&(at, alarm));
-        debug_assert!(removed, "an alarm was disarmed that was not set");
+    pub(crate) fn disarm(&mut self, at: i64, timer: Timer) {
+        let removed = self.queue.remove(&(at, timer));
+        debug_assert!(removed, "cancelled a timer that was not set");
     }
 
-    /// Sets the moment of a session, usually without touching the set.
+    /// Sets a session's deadline, usually without modifying the set.
     pub(crate) fn arm_session(
         &mut self,
         group: &Arc<str>,
@@ -80,7 +81,7 @@ impl Deadlines {
         }
         self.unqueue(group, member, session);
         session.queued = at;
-        self.arm(at, Alarm::Session { group: group.clone(), member: member.clone() });
+        self.arm(at, Timer::Session { group: group.clone(), member: member.clone() });
     }
 
     pub(crate) fn disarm_session(
@@ -93,8 +94,9 @@ impl Deadlines {
         session.at = NEVER;
     }
 
-    /// After the alarm of a session rang: true if it is really over, else it is put back.
-    pub(crate) fn session_is_over(
+    /// Called when a session's timer fires. Returns true if the session has expired; otherwise
+    /// re-queues the timer.
+    pub(crate) fn expire_or_requeue(
         &mut self,
         group: &Arc<str>,
         member: &Arc<str>,
@@ -114,8 +116,8 @@ impl Deadlines {
 
     fn unqueue(&mut self, group: &Arc<str>, member: &Arc<str>, session: &mut Session) {
         if session.queued != NEVER {
-            let alarm = Alarm::Session { group: group.clone(), member: member.clone() };
-            self.disarm(session.queued, alarm);
+            let timer = Timer::Session { group: group.clone(), member: member.clone() };
+            self.disarm(session.queued, timer);
             session.queued = NEVER;
         }
     }
@@ -126,7 +128,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_session_that_was_prolonged_comes_up_early_and_is_put_back() {
+    fn an_extended_session_fires_early_and_is_requeued() {
         let (group, member): (Arc<str>, Arc<str>) = ("g".into(), "m".into());
         let mut deadlines = Deadlines::default();
         let mut session = Session::default();
@@ -135,10 +137,10 @@ mod tests {
         assert_eq!(deadlines.next(), Some(10));
         assert!(deadlines.pop_due(9).is_none());
         assert!(deadlines.pop_due(10).is_some());
-        assert!(!deadlines.session_is_over(&group, &member, &mut session, 10));
+        assert!(!deadlines.expire_or_requeue(&group, &member, &mut session, 10));
         assert_eq!(deadlines.next(), Some(25));
         assert!(deadlines.pop_due(25).is_some());
-        assert!(deadlines.session_is_over(&group, &member, &mut session, 25));
+        assert!(deadlines.expire_or_requeue(&group, &member, &mut session, 25));
         assert_eq!(deadlines.next(), None);
     }
 

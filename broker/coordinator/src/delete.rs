@@ -1,4 +1,4 @@
-//! DeleteGroups, OffsetDelete, and what goes with a deleted topic.
+//! DeleteGroups, OffsetDelete, and the removal of a deleted topic's offsets.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,11 +11,11 @@ use crate::{
     OffsetDeleteResponse, Record, RequestToken, Response, TopicResult,
 };
 
-/// From so many bytes of keys on, an append has enough: each has to fit a batch of its topic, however small these may be,
-/// and the shell writes many appends as one batch.
+/// An append is sealed once its keys reach this size. Each append must fit in one batch, however
+/// small the topic's batch limit is; the runtime combines many appends into a batch.
 const TOMBSTONES_BYTES: usize = 512;
 
-/// The tombstones and undos of a sweep over many groups, in small appends.
+/// The tombstones and undo entries of a sweep over many groups, split into small appends.
 #[derive(Default)]
 pub(crate) struct Tombstones {
     writer: RecordWriter,
@@ -73,7 +73,7 @@ impl GroupCoordinator {
 
     pub(crate) fn delete_offsets(&mut self, token: RequestToken, request: OffsetDeleteRequest) {
         let id = &request.group_id;
-        let refusal = match self.groups.get(id) {
+        let rejection = match self.groups.get(id) {
             _ if id.is_empty() => Some(GroupError::InvalidGroupId),
             None => Some(GroupError::GroupIdNotFound),
             Some(Group { classic, .. }) => {
@@ -82,8 +82,8 @@ impl GroupCoordinator {
                     .then_some(GroupError::NonEmptyGroup)
             }
         };
-        if refusal.is_some() {
-            let failed = OffsetDeleteResponse { error: refusal, topics: Vec::new() };
+        if rejection.is_some() {
+            let failed = OffsetDeleteResponse { error: rejection, topics: Vec::new() };
             return self.respond(token, Response::OffsetDelete(failed));
         }
         let mut tombstones = Tombstones::default();
@@ -112,19 +112,20 @@ impl GroupCoordinator {
         for (topic, topic_id) in topics {
             deleted.entry(topic).or_default().push(topic_id);
         }
-        let mut gone = Vec::new();
+        let mut deleted_offsets = Vec::new();
         for (id, group) in &self.groups {
             for (topic, committed) in group.offsets.topics() {
                 let Some(topic_ids) = deleted.get(&**topic) else { continue };
-                let is_gone = |offset: &CommittedOffset| {
+                let is_deleted = |offset: &CommittedOffset| {
                     topic_ids.iter().any(|topic_id| offset.is_of_topic(topic_id))
                 };
-                let partitions = committed.iter().filter(|(_, offset)| is_gone(offset));
-                gone.extend(partitions.map(|(index, _)| (id.clone(), topic.clone(), *index)));
+                let partitions = committed.iter().filter(|(_, offset)| is_deleted(offset));
+                deleted_offsets
+                    .extend(partitions.map(|(index, _)| (id.clone(), topic.clone(), *index)));
             }
         }
         let mut tombstones = Tombstones::default();
-        for (id, topic, partition) in gone {
+        for (id, topic, partition) in deleted_offsets {
             if let Some(undo) = self.take_offset(&id, &topic, partition) {
                 tombstones.offset(&id, &topic, partition, undo);
             }
@@ -147,7 +148,7 @@ impl GroupCoordinator {
                 tombstones.offset(id, &topic, partition, undo);
             }
         }
-        self.with_group(id, |group, cx| group.classic.clear_alarms(cx.deadlines));
+        self.with_group(id, |group, cx| group.classic.clear_timers(cx.deadlines));
         if let Some(group) = self.groups.remove(id) {
             tombstones.group(group);
         }

@@ -10,16 +10,16 @@ use crate::{
 
 impl GroupCoordinator {
     pub(crate) fn list_groups(&mut self, token: RequestToken, request: &ListGroupsRequest) {
-        let is_asked_for = |classic: &ClassicGroup| {
+        let matches_filter = |classic: &ClassicGroup| {
             let name = classic.state.name();
             request.states.is_empty()
-                || request.states.iter().any(|asked| asked.trim().eq_ignore_ascii_case(name))
+                || request.states.iter().any(|filter| filter.trim().eq_ignore_ascii_case(name))
         };
         let groups = self
             .groups
             .values()
             .map(|group| &group.classic)
-            .filter(|classic| is_asked_for(classic))
+            .filter(|classic| matches_filter(classic))
             .map(|classic| ListedGroup {
                 group_id: classic.id.clone(),
                 protocol_type: protocol_type(classic),
@@ -40,7 +40,7 @@ impl GroupCoordinator {
     }
 }
 
-/// Only a stable group has agreed on a protocol, so only then is it shown, and the members' metadata.
+/// Only a stable group has agreed on a protocol, so other states omit it and the member metadata.
 fn describe(classic: &ClassicGroup) -> DescribedGroup {
     let protocol_name = match classic.state {
         GroupState::Stable => classic.protocol_name.clone(),

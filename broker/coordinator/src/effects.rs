@@ -1,4 +1,4 @@
-//! What goes into a coordinator and what comes out.
+//! The inputs and outputs of a coordinator.
 
 use std::sync::Arc;
 
@@ -6,32 +6,33 @@ use bytes::Bytes;
 
 use crate::{GroupError, Request, Response};
 
-/// Names a waiting request for the shell; opaque here.
+/// Identifies a pending request to the runtime; opaque to the coordinator.
 #[derive(Copy, Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct RequestToken(pub u64);
 
-/// Names an append; tickets of one coordinator rise by one.
+/// Identifies an append. A coordinator issues consecutive tickets.
 #[derive(Copy, Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Ticket(pub u64);
 
-/// One thing that happens to a coordinator.
+/// An input to the coordinator.
 #[derive(Clone, Debug)]
 pub enum Event {
     Request(RequestToken, Request),
-    /// The deadline has passed (or may have: a tick that comes early does nothing).
+    /// The next deadline may have passed. An early tick has no effect.
     Tick,
     /// Every append up to and including this ticket is committed.
     Appended(Ticket),
     /// This append and all later ones will never be committed.
     AppendFailed(Ticket, AppendFailure),
-    /// The topics are gone, by name and id; their offsets go too, and not those of new topics of the same names.
+    /// These topics (name and id) were deleted. Their offsets are removed; offsets of new topics
+    /// with the same names are kept.
     TopicsDeleted(Vec<(Arc<str>, [u8; 16])>),
 }
 
 /// Why an append will not be committed.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub enum AppendFailure {
-    /// Full disk, too few replicas, a timeout: it may work later.
+    /// A retriable failure: full disk, too few replicas or a timeout.
     NotAvailable,
     /// This node or shard no longer leads the partition.
     NotLeader,
@@ -49,7 +50,7 @@ impl AppendFailure {
     }
 }
 
-/// One record for the partition; no value is a tombstone.
+/// One record for the partition. A record without a value is a tombstone.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
     pub key: Bytes,
@@ -63,10 +64,10 @@ pub struct Append {
     pub records: Vec<Record>,
 }
 
-/// What the shell has to do; empty vectors allocate nothing.
+/// The actions that the runtime must perform. Empty vectors do not allocate.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Effects {
-    /// In this order.
+    /// Must be written in this order.
     pub appends: Vec<Append>,
     pub responses: Vec<(RequestToken, Response)>,
 }

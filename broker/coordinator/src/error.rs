@@ -1,56 +1,56 @@
-//! What can go wrong: answers to clients, and records that cannot be read.
+//! Errors returned to clients, and errors from decoding records.
 
 use thiserror::Error;
 
-/// The error codes a coordinator answers with; the broker maps each to Kafka's number.
+/// The errors that a coordinator responds with; the broker maps each to its Kafka error code.
 #[derive(Copy, Clone, Debug, PartialEq, Eq, Hash, Error)]
 pub enum GroupError {
-    #[error("the append failed for a reason the client cannot change")]
+    #[error("the append failed with a non-retriable error")]
     UnknownServerError,
     #[error("committed metadata is too long")]
     OffsetMetadataTooLarge,
     #[error("the coordinator is loading its partition")]
     CoordinatorLoadInProgress,
-    #[error("the coordinator cannot write for the moment")]
+    #[error("the coordinator is temporarily unable to write")]
     CoordinatorNotAvailable,
     #[error("another shard or node is the coordinator")]
     NotCoordinator,
     #[error("the generation is not the group's current one")]
     IllegalGeneration,
-    #[error("protocol type or protocols do not fit those of the group")]
+    #[error("the protocol type or protocols are incompatible with the group's")]
     InconsistentGroupProtocol,
     #[error("the group id is empty")]
     InvalidGroupId,
-    #[error("the group does not know the member")]
+    #[error("the member is not in the group")]
     UnknownMemberId,
     #[error("the session timeout is out of bounds")]
     InvalidSessionTimeout,
-    #[error("the group is rebalancing; join again")]
+    #[error("the group is rebalancing; rejoin")]
     RebalanceInProgress,
     #[error("the group still has members")]
     NonEmptyGroup,
     #[error("the group does not exist")]
     GroupIdNotFound,
-    #[error("join again with the member id given")]
+    #[error("rejoin with the assigned member id")]
     MemberIdRequired,
-    #[error("the group has its maximum of members")]
+    #[error("the group has reached its maximum size")]
     GroupMaxSizeReached,
     #[error("another member took over the instance id")]
     FencedInstanceId,
-    #[error("the coordinator holds its maximum of groups or offsets")]
+    #[error("the coordinator has reached its limit on groups or offsets")]
     InvalidCommitOffsetSize,
     #[error("a member subscribes to the topic")]
     GroupSubscribedToTopic,
 }
 
-/// A record of `__consumer_offsets` that cannot be read.
+/// A `__consumer_offsets` record that cannot be decoded.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum RecordError {
-    #[error("{what} ends after {present} bytes, {needed} more are needed")]
+    #[error("{what} is truncated: a field needs {needed} bytes, {present} remain")]
     Truncated { what: &'static str, needed: usize, present: usize },
     #[error("{what} has version {version}, the highest known is {highest}")]
     UnknownVersion { what: &'static str, version: i16, highest: i16 },
-    #[error("{what} holds length {length}")]
+    #[error("{what} has invalid length {length}")]
     BadLength { what: &'static str, length: i64 },
     #[error("{what} is not UTF-8")]
     NotUtf8 { what: &'static str },

@@ -1,30 +1,33 @@
-//! Offsets that nobody needs any more (KIP-211), and groups that are left with nothing.
+//! Expiration of offsets (KIP-211) and removal of groups with no members or offsets left.
 //!
-//! An offset expires `offsets.retention.minutes` after its group became empty; in a stable consumer
-//! group, after its commit if no member subscribes to the topic; in a group that only stores offsets,
-//! after its commit. A retention that the client asked for counts from the commit.
+//! An offset expires `offsets.retention.minutes` after:
+//! - its group became empty;
+//! - its commit, in a stable consumer group where no member subscribes to the topic;
+//! - its commit, in a group that only stores offsets.
+//!
+//! A retention time set by the client counts from the commit.
 
 use std::sync::Arc;
 
-use crate::deadlines::Alarm;
+use crate::deadlines::Timer;
 use crate::delete::Tombstones;
 use crate::group::{ClassicGroup, Group};
 use crate::{CommittedOffset, GroupCoordinator, GroupState};
 
-/// From when an offset's retention counts.
+/// The start of an offset's retention period.
 #[derive(Copy, Clone)]
 enum Base {
     Commit,
-    /// The moment the group became empty.
+    /// The time at which the group became empty.
     At(i64),
 }
 
 impl GroupCoordinator {
-    /// One sweep over all groups; the next comes after `offsets.retention.check.interval.ms`.
+    /// Sweeps all groups and schedules the next sweep after `offsets.retention.check.interval.ms`.
     pub(crate) fn expire_offsets(&mut self) {
         let interval_ms = self.settings.offsets_retention_check_interval_ms.max(1);
         let next = self.clock.monotonic_ms.saturating_add(interval_ms);
-        self.deadlines.arm(next, Alarm::Retention);
+        self.deadlines.arm(next, Timer::Retention);
         let mut tombstones = Tombstones::default();
         for id in self.groups.keys().cloned().collect::<Vec<_>>() {
             for (topic, partition) in self.expired_offsets(&id) {
@@ -32,7 +35,7 @@ impl GroupCoordinator {
                     tombstones.offset(&id, &topic, partition, undo);
                 }
             }
-            if self.groups.get(&id).is_some_and(is_left_with_nothing) {
+            if self.groups.get(&id).is_some_and(is_removable) {
                 self.remove_group(&id, &mut tombstones);
             }
         }
@@ -65,7 +68,7 @@ impl GroupCoordinator {
     }
 }
 
-/// `None` if nothing expires while the group is as it is.
+/// Returns `None` if no offset can expire in the group's current state.
 fn retention_base(classic: &ClassicGroup) -> Option<Base> {
     if classic.protocol_type.is_none() {
         return Some(Base::Commit);
@@ -81,7 +84,7 @@ fn retention_base(classic: &ClassicGroup) -> Option<Base> {
     }
 }
 
-fn is_left_with_nothing(group: &Group) -> bool {
+fn is_removable(group: &Group) -> bool {
     group.offsets.is_empty()
         && group.classic.state == GroupState::Empty
         && group.classic.pending_joins.is_empty()

@@ -1,7 +1,7 @@
 //! OffsetFetch.
 //!
-//! An answer waits until everything it shows is committed, so whether the client asked for stable
-//! offsets makes no difference here.
+//! The response is deferred until everything in it is committed, so the request's `require_stable`
+//! flag makes no difference here.
 
 use crate::group::Group;
 use crate::{

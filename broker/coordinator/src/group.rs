@@ -1,14 +1,15 @@
 //! A group: its members and generation (classic protocol) and its committed offsets.
 //!
-//! Owned by the [`crate::GroupCoordinator`] of its partition. This file holds the state and what keeps
-//! it consistent; the phases of a rebalance are in `join`, `rebalance`, `sync` and `membership`.
+//! Owned by the [`crate::GroupCoordinator`] of its partition. This file holds the state and the
+//! operations that keep it consistent; the rebalance phases are in `join`, `rebalance`, `sync` and
+//! `membership`.
 //!
 //! Invariants:
-//! - `awaiting_join` is the number of members with a parked join; `votes[name]` the number of members
-//!   that support the protocol.
+//! - `awaiting_join` is the number of members with a parked JoinGroup; `votes[name]` is the number
+//!   of members that support the protocol.
 //! - A static member's instance id maps to its current member id, and to no other.
 //! - `Empty` has no members; `Stable` and `CompletingRebalance` have a leader and a protocol.
-//! - An id is a member or pending, never both.
+//! - An id belongs to a member or to a pending member, never both.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -17,7 +18,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::appends::Appends;
-use crate::deadlines::{Alarm, Deadlines, Session};
+use crate::deadlines::{Deadlines, Session, Timer};
 use crate::member::{Member, distinct_names, pending_bytes};
 use crate::offsets::Offsets;
 use crate::record::{GroupValue, RecordWriter};
@@ -29,21 +30,21 @@ use crate::{
 /// The state of a classic group.
 #[derive(Copy, Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum GroupState {
-    /// No members; offsets may be there.
+    /// The group has no members but may have offsets.
     Empty,
     /// Waiting for members to join.
     PreparingRebalance,
     /// Waiting for the leader's assignment.
     CompletingRebalance,
     Stable,
-    /// No such group.
+    /// The group does not exist.
     Dead,
-    /// The coordinator could not say.
+    /// The coordinator could not determine the state.
     Unknown,
 }
 
 impl GroupState {
-    /// As Kafka spells it.
+    /// The state's name in Kafka.
     pub fn name(self) -> &'static str {
         match self {
             GroupState::Empty => "Empty",
@@ -62,16 +63,16 @@ impl fmt::Display for GroupState {
     }
 }
 
-/// Why the alarm of the join phase is set.
+/// The purpose of the join phase's timer.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
-pub(crate) enum JoinAlarm {
-    /// The group was empty: time for more members to come, prolonged while they do.
+pub(crate) enum JoinTimer {
+    /// The initial rebalance delay of a previously empty group, extended while members arrive.
     Initial { delay_ms: i32, remaining_ms: i32 },
-    /// Members that do not come back in time are left out.
+    /// The rebalance timeout: dynamic members that have not rejoined by then are removed.
     Rebalance,
 }
 
-/// What the operations on one group need besides the group.
+/// The coordinator state that operations on a single group need.
 pub(crate) struct Context<'a> {
     pub(crate) settings: &'a Settings,
     pub(crate) clock: Clock,
@@ -91,7 +92,7 @@ pub(crate) struct ClassicGroup {
     pub(crate) id: Arc<str>,
     pub(crate) state: GroupState,
     pub(crate) previous_state: GroupState,
-    /// Wall clock; `None` if read from a record that does not tell.
+    /// Wall-clock time of the last state change; `None` if the loaded record has none.
     pub(crate) state_timestamp_ms: Option<i64>,
     /// `None` for a group that only stores offsets.
     pub(crate) protocol_type: Option<Arc<str>>,
@@ -100,21 +101,21 @@ pub(crate) struct ClassicGroup {
     pub(crate) leader: Option<Arc<str>>,
     pub(crate) members: BTreeMap<Arc<str>, Member>,
     pub(crate) static_members: BTreeMap<Arc<str>, Arc<str>>,
-    /// Dynamic members that were told their id and have not used it yet (KIP-394).
+    /// Dynamic members that were assigned an id and have not joined with it yet (KIP-394).
     pub(crate) pending_joins: BTreeMap<Arc<str>, Session>,
-    /// Members whose sync of this generation has not come.
+    /// Members that have not sent SyncGroup in this generation.
     pub(crate) pending_syncs: BTreeSet<Arc<str>>,
     pub(crate) awaiting_join: usize,
     /// Sum of [`Member::memory_bytes`] and, for pending joins, [`pending_bytes`].
     pub(crate) members_bytes: usize,
     pub(crate) votes: BTreeMap<Arc<str>, usize>,
-    /// `None` if the members' metadata do not tell.
+    /// `None` if the topics cannot be determined from the members' metadata.
     pub(crate) subscribed_topics: Option<BTreeSet<Arc<str>>>,
-    /// A member came during the initial rebalance delay.
+    /// Whether a member joined during the initial rebalance delay.
     pub(crate) new_member_added: bool,
-    pub(crate) join_alarm: Option<(i64, JoinAlarm)>,
-    pub(crate) sync_alarm: Option<i64>,
-    /// The append that has the leader's assignment of this generation on its way to the log.
+    pub(crate) join_timer: Option<(i64, JoinTimer)>,
+    pub(crate) sync_timer: Option<i64>,
+    /// The in-flight append that holds the leader's assignment for this generation.
     pub(crate) storing_assignment: Option<Ticket>,
 }
 
@@ -139,8 +140,8 @@ impl Group {
                 votes: BTreeMap::new(),
                 subscribed_topics: None,
                 new_member_added: false,
-                join_alarm: None,
-                sync_alarm: None,
+                join_timer: None,
+                sync_timer: None,
                 storing_assignment: None,
             },
             offsets: Offsets::default(),
@@ -176,7 +177,7 @@ impl ClassicGroup {
         self.state_timestamp_ms = Some(clock.wall_ms);
     }
 
-    /// Checks a member id, and an instance id against the member that holds it.
+    /// Validates a member id and, if given, that this member owns the instance id.
     pub(crate) fn validate_member(
         &self,
         member_id: &str,
@@ -197,7 +198,8 @@ impl ClassicGroup {
         }
     }
 
-    /// Adds a member; the caller has checked that its protocols fit and that its id is free.
+    /// Adds a member. The caller has checked that its protocols are compatible and its id is
+    /// unused.
     pub(crate) fn add(&mut self, member: Member, protocol_type: &Arc<str>) {
         if self.members.is_empty() {
             self.protocol_type = Some(protocol_type.clone());
@@ -215,7 +217,8 @@ impl ClassicGroup {
         assert!(replaced.is_none(), "a member joined group {} twice", self.id);
     }
 
-    /// Takes a member out, and the leadership from it. Its parked requests must be answered before.
+    /// Removes a member, choosing a new leader if needed. The caller must first respond to the
+    /// member's parked requests.
     pub(crate) fn remove(&mut self, member_id: &str, deadlines: &mut Deadlines) -> Option<Member> {
         self.remove_pending_join(member_id, deadlines);
         self.pending_syncs.remove(member_id);
@@ -237,10 +240,10 @@ impl ClassicGroup {
     pub(crate) fn add_pending_join(&mut self, member_id: Arc<str>, session: Session) {
         self.members_bytes += pending_bytes(&member_id);
         let replaced = self.pending_joins.insert(member_id, session);
-        assert!(replaced.is_none(), "an id of group {} was given out twice", self.id);
+        assert!(replaced.is_none(), "a member id of group {} was assigned twice", self.id);
     }
 
-    /// True if the id was pending.
+    /// Removes a pending member. Returns true if the id was pending.
     pub(crate) fn remove_pending_join(
         &mut self,
         member_id: &str,
@@ -256,7 +259,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Takes over what a rejoining member brings, and parks its request.
+    /// Updates a rejoining member's protocols and timeouts, and parks its request.
     pub(crate) fn update_member(
         &mut self,
         member_id: &str,
@@ -286,8 +289,8 @@ impl ClassicGroup {
         }
     }
 
-    /// Answers a parked join; does nothing if none is parked.
-    pub(crate) fn answer_join(
+    /// Responds to the member's parked JoinGroup, if there is one.
+    pub(crate) fn respond_to_join(
         &mut self,
         member_id: &str,
         effects: &mut Effects,
@@ -300,8 +303,8 @@ impl ClassicGroup {
         }
     }
 
-    /// Answers a parked sync; true if one was parked.
-    pub(crate) fn answer_sync(
+    /// Responds to the member's parked SyncGroup. Returns true if there was one.
+    pub(crate) fn respond_to_sync(
         &mut self,
         member_id: &str,
         effects: &mut Effects,
@@ -314,7 +317,7 @@ impl ClassicGroup {
         parked.is_some()
     }
 
-    /// The successful answer to a join, for the current generation.
+    /// Builds the successful JoinGroup response for the current generation.
     pub(crate) fn joined(&self, member_id: &Arc<str>) -> JoinGroupResponse {
         let members = match self.is_leader(member_id) {
             true => self.joined_members(),
@@ -337,7 +340,7 @@ impl ClassicGroup {
         self.members.values().map(|member| member.to_joined(protocol_name)).collect()
     }
 
-    /// Starts (or starts anew) the session of a member.
+    /// Starts or restarts a member's session timer.
     pub(crate) fn arm_session(&mut self, member_id: &str, timeout_ms: i32, cx: &mut Context<'_>) {
         let at = cx.clock.after(timeout_ms);
         if let Some(member) = self.members.get_mut(member_id) {
@@ -345,43 +348,43 @@ impl ClassicGroup {
         }
     }
 
-    /// Starts the member's session anew with its own timeout: what a sign of life does.
+    /// Restarts the member's session timer with its own session timeout, as a heartbeat does.
     pub(crate) fn refresh_session(&mut self, member_id: &str, cx: &mut Context<'_>) {
         if let Some(timeout_ms) = self.members.get(member_id).map(|m| m.session_timeout_ms) {
             self.arm_session(member_id, timeout_ms, cx);
         }
     }
 
-    pub(crate) fn set_join_alarm(&mut self, delay_ms: i32, why: JoinAlarm, cx: &mut Context<'_>) {
-        self.clear_join_alarm(cx.deadlines);
+    pub(crate) fn set_join_timer(&mut self, delay_ms: i32, kind: JoinTimer, cx: &mut Context<'_>) {
+        self.clear_join_timer(cx.deadlines);
         let at = cx.clock.after(delay_ms);
-        cx.deadlines.arm(at, Alarm::Join(self.id.clone()));
-        self.join_alarm = Some((at, why));
+        cx.deadlines.arm(at, Timer::Join(self.id.clone()));
+        self.join_timer = Some((at, kind));
     }
 
-    pub(crate) fn clear_join_alarm(&mut self, deadlines: &mut Deadlines) {
-        if let Some((at, _)) = self.join_alarm.take() {
-            deadlines.disarm(at, Alarm::Join(self.id.clone()));
+    pub(crate) fn clear_join_timer(&mut self, deadlines: &mut Deadlines) {
+        if let Some((at, _)) = self.join_timer.take() {
+            deadlines.disarm(at, Timer::Join(self.id.clone()));
         }
     }
 
-    pub(crate) fn set_sync_alarm(&mut self, cx: &mut Context<'_>) {
-        self.clear_sync_alarm(cx.deadlines);
+    pub(crate) fn set_sync_timer(&mut self, cx: &mut Context<'_>) {
+        self.clear_sync_timer(cx.deadlines);
         let at = cx.clock.after(self.rebalance_timeout_ms());
-        cx.deadlines.arm(at, Alarm::Sync(self.id.clone()));
-        self.sync_alarm = Some(at);
+        cx.deadlines.arm(at, Timer::Sync(self.id.clone()));
+        self.sync_timer = Some(at);
     }
 
-    pub(crate) fn clear_sync_alarm(&mut self, deadlines: &mut Deadlines) {
-        if let Some(at) = self.sync_alarm.take() {
-            deadlines.disarm(at, Alarm::Sync(self.id.clone()));
+    pub(crate) fn clear_sync_timer(&mut self, deadlines: &mut Deadlines) {
+        if let Some(at) = self.sync_timer.take() {
+            deadlines.disarm(at, Timer::Sync(self.id.clone()));
         }
     }
 
-    /// Disarms everything: the group is about to go.
-    pub(crate) fn clear_alarms(&mut self, deadlines: &mut Deadlines) {
-        self.clear_join_alarm(deadlines);
-        self.clear_sync_alarm(deadlines);
+    /// Cancels all timers before the group is removed.
+    pub(crate) fn clear_timers(&mut self, deadlines: &mut Deadlines) {
+        self.clear_join_timer(deadlines);
+        self.clear_sync_timer(deadlines);
         for id in self.pending_joins.keys().cloned().collect::<Vec<_>>() {
             self.remove_pending_join(&id, deadlines);
         }
@@ -390,7 +393,7 @@ impl ClassicGroup {
         }
     }
 
-    /// The invariants at the top of this file.
+    /// Asserts the invariants listed at the top of this file.
     pub(crate) fn assert_invariants(&self) {
         let id = &self.id;
         let parked = self.members.values().filter(|m| m.awaiting_join.is_some()).count();
@@ -422,13 +425,13 @@ impl ClassicGroup {
                 assert!(self.protocol_name.is_some() && self.leader.is_some(), "state of {id}");
             }
             GroupState::PreparingRebalance => {
-                assert!(self.join_alarm.is_some(), "{id} prepares without an end");
+                assert!(self.join_timer.is_some(), "{id} is rebalancing without a join timer");
             }
-            GroupState::Dead | GroupState::Unknown => panic!("{id} is stored dead"),
+            GroupState::Dead | GroupState::Unknown => panic!("dead group {id} is still stored"),
         }
     }
 
-    /// The group's record, each member with the assignment that `assignment` gives it.
+    /// Builds the group's record value, taking each member's assignment from `assignment`.
     pub(crate) fn to_value(&self, assignment: impl Fn(&Member) -> Bytes) -> GroupValue {
         let protocol_name = self.protocol_name.as_deref();
         GroupValue {

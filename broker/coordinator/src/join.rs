@@ -1,8 +1,9 @@
-//! JoinGroup: how a member comes into a group, or comes back.
+//! JoinGroup: how a member joins or rejoins a group.
 //!
-//! Source: KIP-62, KIP-345 (static members), KIP-394 (member id required); `classicGroupJoin*` of
-//! Kafka's `GroupMetadataManager`. A join is answered at once only with an error, with a member id to
-//! use, or with the generation the member is in already; else it is parked on the member.
+//! Source: KIP-62, KIP-345 (static members), KIP-394 (member id required); `classicGroupJoin*` in
+//! Kafka's `GroupMetadataManager`. An immediate response carries an error, a member id to rejoin
+//! with, or the generation that the member already belongs to. Any other request is parked on the
+//! member until the join phase completes.
 
 use std::sync::Arc;
 
@@ -23,9 +24,9 @@ impl GroupCoordinator {
         let is_new_group = !self.groups.contains_key(&request.group_id);
         let settings = &self.settings;
         let session_timeouts = settings.session_timeout_ms_min..=settings.session_timeout_ms_max;
-        let refusal = if request.group_id.is_empty() || is_too_long(&request.group_id) {
+        let rejection = if request.group_id.is_empty() || is_too_long(&request.group_id) {
             Some(GroupError::InvalidGroupId)
-        } else if request.has_too_long_text() {
+        } else if request.has_oversized_string() {
             Some(GroupError::UnknownServerError)
         } else if !session_timeouts.contains(&request.session_timeout_ms) {
             Some(GroupError::InvalidSessionTimeout)
@@ -36,7 +37,7 @@ impl GroupCoordinator {
         } else {
             None
         };
-        if let Some(error) = refusal {
+        if let Some(error) = rejection {
             let failed = JoinGroupResponse::failed(request.member_id, error);
             return self.respond(token, Response::JoinGroup(failed));
         }
@@ -51,17 +52,17 @@ impl GroupCoordinator {
             if !classic.has_room_for(&request.member_id, cx.settings.group_size_max)
                 || !classic.has_memory_for(&request, shard_members_bytes, cx.settings)
             {
-                classic.turn_away(token, &request.member_id, cx);
+                classic.reject_over_limit(token, &request.member_id, cx);
                 return false;
             }
-            own_metadata(&mut request.protocols);
+            copy_metadata(&mut request.protocols);
             match is_unknown_member {
                 true => classic.join_new_member(token, request, cx),
                 false => classic.join_known_member(token, request, cx),
             }
             if is_new_group {
-                // the first generation is stored by the leader's sync; until then this record
-                // keeps the group alive
+                // The first generation is not stored until the leader's SyncGroup. Until then, this
+                // record persists the group.
                 classic.append_as_empty(cx);
             }
             true
@@ -72,15 +73,15 @@ impl GroupCoordinator {
     }
 }
 
-/// Slices of a request would keep the whole of it in memory for as long as the member lives.
-fn own_metadata(protocols: &mut [Protocol]) {
+/// Copies the metadata: a slice would pin the whole request buffer for the member's lifetime.
+fn copy_metadata(protocols: &mut [Protocol]) {
     for protocol in protocols {
         protocol.metadata = Bytes::copy_from_slice(&protocol.metadata);
     }
 }
 
 impl Context<'_> {
-    pub(crate) fn refuse_join(
+    pub(crate) fn reject_join(
         &mut self,
         token: RequestToken,
         member_id: Arc<str>,
@@ -92,19 +93,20 @@ impl Context<'_> {
 }
 
 impl ClassicGroup {
-    /// There is no room for the member. If it was there it is out, and the others go on without it.
-    fn turn_away(&mut self, token: RequestToken, member_id: &str, cx: &mut Context<'_>) {
-        let is_missed =
+    /// Rejects a member that exceeds a limit. An existing member is removed, and the group
+    /// rebalances without it.
+    fn reject_over_limit(&mut self, token: RequestToken, member_id: &str, cx: &mut Context<'_>) {
+        let affects_rebalance =
             self.state == GroupState::PreparingRebalance || self.members.contains_key(member_id);
         self.evict(member_id, cx);
-        if is_missed {
-            self.go_on_without(cx);
+        if affects_rebalance {
+            self.rebalance_after_removal(cx);
         }
-        cx.refuse_join(token, Arc::from(""), GroupError::GroupMaxSizeReached);
+        cx.reject_join(token, Arc::from(""), GroupError::GroupMaxSizeReached);
     }
 
-    /// `group.max.size`: while preparing, those that have joined count, so that the last to come
-    /// back are left out when the limit was lowered; later, the members.
+    /// Enforces `group.max.size`. In `PreparingRebalance` only members that have rejoined count, so
+    /// the last to rejoin are removed if the limit was lowered. In later states all members count.
     fn has_room_for(&self, member_id: &str, group_size_max: usize) -> bool {
         let member = self.members.get(member_id);
         match self.state {
@@ -119,8 +121,9 @@ impl ClassicGroup {
         }
     }
 
-    /// Kafka has no such bounds; they keep clients that only ever ask for ids, bring ever more metadata, or make ever more
-    /// groups from taking the node's memory. Who comes back with no more than it had always has room.
+    /// Enforces memory limits that Kafka does not have. They stop clients from exhausting the
+    /// node's memory by requesting ids they never use, growing their metadata or creating groups. A
+    /// member that rejoins without growing is always accepted.
     fn has_memory_for(
         &self,
         request: &JoinGroupRequest,
@@ -145,7 +148,7 @@ impl ClassicGroup {
     ) {
         if !self.supports(&request.protocol_type, &request.protocols) {
             let error = GroupError::InconsistentGroupProtocol;
-            return cx.refuse_join(token, Arc::from(""), error);
+            return cx.reject_join(token, Arc::from(""), error);
         }
         let prefix = request.instance_id.as_ref().unwrap_or(&request.client_id);
         let new_member_id: Arc<str> = Arc::from(format!("{prefix}-{}", request.uuid));
@@ -159,7 +162,7 @@ impl ClassicGroup {
                 let at = cx.clock.after(request.session_timeout_ms);
                 cx.deadlines.arm_session(&self.id, &new_member_id, &mut session, at);
                 self.add_pending_join(new_member_id.clone(), session);
-                cx.refuse_join(token, new_member_id, GroupError::MemberIdRequired);
+                cx.reject_join(token, new_member_id, GroupError::MemberIdRequired);
             }
             None => self.add_member(token, request, new_member_id, cx),
         }
@@ -173,28 +176,28 @@ impl ClassicGroup {
     ) {
         let member_id = request.member_id.clone();
         if !self.supports(&request.protocol_type, &request.protocols) {
-            return cx.refuse_join(token, member_id, GroupError::InconsistentGroupProtocol);
+            return cx.reject_join(token, member_id, GroupError::InconsistentGroupProtocol);
         }
         if self.pending_joins.contains_key(&member_id) {
             if request.instance_id.is_some() {
-                // ids are only given out to dynamic members; Kafka fails here too
-                return cx.refuse_join(token, member_id, GroupError::UnknownServerError);
+                // Only dynamic members can be pending; Kafka fails here too.
+                return cx.reject_join(token, member_id, GroupError::UnknownServerError);
             }
             return self.add_member(token, request, member_id, cx);
         }
         if let Err(error) = self.validate_member(&member_id, request.instance_id.as_deref()) {
-            return cx.refuse_join(token, member_id, error);
+            return cx.reject_join(token, member_id, error);
         }
         let is_unchanged = self.members[&member_id].protocols == request.protocols;
         match self.state {
-            // it did not get the answer to its first join, or has nothing new to say
+            // The member missed the previous response, or its metadata is unchanged.
             GroupState::CompletingRebalance if is_unchanged => {
                 cx.effects.respond(token, Response::JoinGroup(self.joined(&member_id)));
             }
             GroupState::Stable if is_unchanged && !self.is_leader(&member_id) => {
                 cx.effects.respond(token, Response::JoinGroup(self.joined(&member_id)));
             }
-            // a leader may know of changes that its metadata do not show, such as new partitions
+            // A leader may know of changes that its metadata does not show, such as new partitions.
             GroupState::PreparingRebalance
             | GroupState::CompletingRebalance
             | GroupState::Stable => {
@@ -209,7 +212,7 @@ impl ClassicGroup {
                 self.rebalance_or_complete_join(cx);
             }
             GroupState::Empty | GroupState::Dead | GroupState::Unknown => {
-                cx.refuse_join(token, member_id, GroupError::UnknownMemberId);
+                cx.reject_join(token, member_id, GroupError::UnknownMemberId);
             }
         }
     }
@@ -241,7 +244,7 @@ impl ClassicGroup {
             session: Session::default(),
         };
         self.add(member, &request.protocol_type);
-        // its session timeout does not count yet: it cannot send heartbeats without an id
+        // The session timeout does not apply yet: the member cannot heartbeat without an id.
         self.arm_session(&member_id, cx.settings.new_member_join_timeout_ms, cx);
         self.rebalance_or_complete_join(cx);
     }

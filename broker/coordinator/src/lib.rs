@@ -1,21 +1,22 @@
 //! The classic consumer group coordinator and its committed offsets, as a pure state machine.
 //!
-//! One [`GroupCoordinator`] stands beside each `__consumer_offsets` partition and lives on the shard
-//! that leads that partition. It performs no I/O, reads no clock and draws no random number: the
-//! shell passes [`Event`]s with a [`Clock`] in, and carries out the [`Effects`] that come back.
+//! There is one [`GroupCoordinator`] per `__consumer_offsets` partition, on the shard that leads
+//! the partition. It performs no I/O and uses no clock or random numbers: the runtime (the broker
+//! code that drives it) passes in [`Event`]s with a [`Clock`] and executes the returned
+//! [`Effects`].
 //!
-//! Contract with the shell:
-//! - [`Effects::appends`] are written to the partition in order. `Appended(ticket)` reports that all
-//!   appends up to the ticket are committed; `AppendFailed` reports that the ticket and every later
-//!   one never will be. A refused append is reported before the next event is handed in.
-//! - [`Effects::responses`] go out at once. A response that depends on records which are not yet
-//!   committed is not among them: it is kept here and released by `Appended`.
-//! - [`GroupCoordinator::next_deadline`] is the only timer. When it has passed, hand in `Event::Tick`.
-//! - At load every record of the partition is given to [`GroupCoordinator::replay`] in log order,
-//!   then [`GroupCoordinator::finish_load`] arms the session timers.
+//! Contract with the runtime:
+//! - [`Effects::appends`] are written to the partition in order. `Appended(ticket)` reports that
+//!   all appends up to the ticket are committed; `AppendFailed` reports that the ticket and every
+//!   later one never will be. A rejected append is reported before the next event is submitted.
+//! - [`Effects::responses`] are sent immediately. A response that depends on uncommitted records is
+//!   deferred inside the coordinator and released by `Appended`.
+//! - [`GroupCoordinator::next_deadline`] is the only timer. When it passes, submit `Event::Tick`.
+//! - To load, pass every record of the partition to [`GroupCoordinator::replay`] in log order, then
+//!   call [`GroupCoordinator::finish_load`], which starts the session timers.
 //!
-//! Semantics and record bytes follow Apache Kafka 4.3 (`GroupMetadataManager`'s classic part,
-//! `ClassicGroup`, `OffsetMetadataManager`; KIP-62, 211, 345, 394, 814).
+//! Semantics and record formats follow Apache Kafka 4.3 (the classic part of
+//! `GroupMetadataManager`, `ClassicGroup`, `OffsetMetadataManager`; KIP-62, 211, 345, 394, 814).
 
 mod appends;
 mod clock;

@@ -1,17 +1,17 @@
-//! Building the state from the partition's records.
+//! Rebuilds the coordinator's state from the partition's records.
 
 use std::sync::Arc;
 
 use crate::appends::Undo;
-use crate::deadlines::Alarm;
+use crate::deadlines::Timer;
 use crate::group::Group;
 use crate::member::Member;
 use crate::record::{GroupValue, OffsetValue, RecordKey};
 use crate::{Clock, CommittedOffset, Effects, GroupCoordinator, GroupState, RecordError};
 
 impl GroupCoordinator {
-    /// Applies one record, in log order. `Ok(false)` if it is of a kind this coordinator does not
-    /// know. An error leaves the state unchanged.
+    /// Applies one record, in log order. Returns `Ok(false)` for an unknown record type. An error
+    /// leaves the state unchanged.
     pub fn replay(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<bool, RecordError> {
         assert!(!self.loaded, "a record was replayed after loading");
         match RecordKey::read(key)? {
@@ -34,13 +34,13 @@ impl GroupCoordinator {
         Ok(true)
     }
 
-    /// Ends loading: members get their sessions anew, so that a restart evicts nobody.
+    /// Finishes loading. Every member gets a fresh session, so a restart evicts no one.
     pub fn finish_load(&mut self, clock: Clock) -> Effects {
         self.loaded = true;
         self.clock = clock;
         self.members_bytes = self.groups.values().map(|group| group.classic.members_bytes).sum();
         let interval_ms = self.settings.offsets_retention_check_interval_ms.max(1);
-        self.deadlines.arm(clock.monotonic_ms.saturating_add(interval_ms), Alarm::Retention);
+        self.deadlines.arm(clock.monotonic_ms.saturating_add(interval_ms), Timer::Retention);
         let with_members =
             self.groups.iter().filter(|(_, group)| !group.classic.members.is_empty());
         for id in with_members.map(|(id, _)| id.clone()).collect::<Vec<_>>() {
@@ -88,7 +88,7 @@ impl GroupCoordinator {
         group.classic = fresh.classic;
     }
 
-    /// The members go; offsets have tombstones of their own.
+    /// Removes the group's members. Its offsets have their own tombstones.
     fn replay_group_tombstone(&mut self, id: &str) {
         if let Some(group) = self.groups.get_mut(id) {
             let keeps_offsets = !group.offsets.is_empty();
@@ -100,7 +100,8 @@ impl GroupCoordinator {
         }
     }
 
-    /// A group that only ever stored offsets has no record of its own and ends with the last of them.
+    /// A group that only ever stored offsets has no group record and is removed with its last
+    /// offset.
     fn drop_if_unbacked(&mut self, id: &str) {
         let is_unbacked = |group: &Group| {
             group.offsets.is_empty()
@@ -112,7 +113,7 @@ impl GroupCoordinator {
         }
     }
 
-    /// Stores an offset, making a group for it if there is none, and tells how to undo that.
+    /// Stores an offset, creating the group if needed. Returns the previous offset for rollback.
     pub(crate) fn put_offset(
         &mut self,
         group: &str,
@@ -144,7 +145,7 @@ impl GroupCoordinator {
         removed
     }
 
-    /// Removes an offset for good: how to undo it, if there was one.
+    /// Removes an offset and returns the undo entry, if the offset existed.
     pub(crate) fn take_offset(
         &mut self,
         group: &Arc<str>,
@@ -161,7 +162,8 @@ impl GroupCoordinator {
     }
 }
 
-/// What clients decide of the memory of an offset. The group's id counts with each: it has one at least.
+/// The client-controlled part of an offset's memory. The group id is counted with each offset,
+/// because a group may have only one.
 pub(crate) fn offset_bytes(group: &str, offset: &CommittedOffset) -> usize {
     group.len() + offset.metadata.as_ref().map_or(0, |metadata| metadata.len())
 }

@@ -9,11 +9,11 @@ use crate::deadlines::Session;
 use crate::record::MemberValue;
 use crate::{DescribedMember, JoinGroupRequest, JoinedMember, Protocol, RequestToken, Settings};
 
-/// Owner: its [`crate::group::ClassicGroup`], keyed by `id`.
+/// Owned by its [`crate::group::ClassicGroup`], keyed by `id`.
 #[derive(Debug)]
 pub(crate) struct Member {
     pub(crate) id: Arc<str>,
-    /// A static member; fixed for its life.
+    /// Set for a static member; never changes.
     pub(crate) instance_id: Option<Arc<str>>,
     pub(crate) client_id: Arc<str>,
     pub(crate) client_host: Arc<str>,
@@ -21,13 +21,13 @@ pub(crate) struct Member {
     pub(crate) session_timeout_ms: i32,
     /// In the member's order of preference.
     pub(crate) protocols: Vec<Protocol>,
-    /// Empty until the leader's sync is stored; reset when a sync fails.
+    /// Empty until the leader's assignment is stored; reset when a sync fails.
     pub(crate) assignment: Bytes,
     /// The parked JoinGroup. Set and cleared only by the group, which counts these.
     pub(crate) awaiting_join: Option<RequestToken>,
     /// The parked SyncGroup.
     pub(crate) awaiting_sync: Option<RequestToken>,
-    /// From its first join to the end of that join phase: such a member does not know its id yet.
+    /// True until the member's first join phase completes; until then it does not know its id.
     pub(crate) is_new: bool,
     pub(crate) session: Session,
 }
@@ -77,7 +77,7 @@ impl Member {
         }
     }
 
-    /// With metadata only if a protocol is named.
+    /// Describes the member. Metadata is included only if `protocol_name` is given.
     pub(crate) fn to_described(&self, protocol_name: Option<&str>) -> DescribedMember {
         DescribedMember {
             member_id: self.id.clone(),
@@ -89,13 +89,14 @@ impl Member {
         }
     }
 
-    /// What [`Settings::members_bytes_max`] counts.
+    /// The member's memory, as counted against [`Settings::members_bytes_max`].
     pub(crate) fn memory_bytes(&self) -> usize {
-        let brought = bytes_brought(&self.client_id, self.instance_id.as_deref(), &self.protocols);
-        brought + self.assignment.len()
+        let base_bytes =
+            member_bytes(&self.client_id, self.instance_id.as_deref(), &self.protocols);
+        base_bytes + self.assignment.len()
     }
 
-    /// Empty if the member does not support the protocol.
+    /// The member's metadata for a protocol; empty if it does not support the protocol.
     pub(crate) fn metadata(&self, protocol_name: Option<&str>) -> Bytes {
         self.protocols
             .iter()
@@ -104,27 +105,27 @@ impl Member {
             .unwrap_or_default()
     }
 
-    /// A member that waits for the group need not send heartbeats; a new one is timed nevertheless,
-    /// because nobody would notice if its client had given up.
-    pub(crate) fn is_excused_from_heartbeat(&self) -> bool {
+    /// A member with a parked request need not heartbeat. A new member still times out, because the
+    /// coordinator would otherwise never notice that its client has given up.
+    pub(crate) fn is_exempt_from_heartbeat(&self) -> bool {
         !self.is_new && (self.awaiting_join.is_some() || self.awaiting_sync.is_some())
     }
 }
 
 impl JoinGroupRequest {
-    /// What a member takes that joins with this, before it has an assignment.
+    /// The memory of a member that joins with this request, before it has an assignment.
     pub(crate) fn memory_bytes(&self) -> usize {
-        bytes_brought(&self.client_id, self.instance_id.as_deref(), &self.protocols)
+        member_bytes(&self.client_id, self.instance_id.as_deref(), &self.protocols)
     }
 }
 
-/// What an id takes that was given out and not used yet.
+/// The memory of a pending member: an id that was assigned but not used yet.
 pub(crate) fn pending_bytes(member_id: &str) -> usize {
     Settings::MEMBER_BYTES + member_id.len()
 }
 
-fn bytes_brought(client_id: &str, instance_id: Option<&str>, protocols: &[Protocol]) -> usize {
-    // the member id begins with one of them
+fn member_bytes(client_id: &str, instance_id: Option<&str>, protocols: &[Protocol]) -> usize {
+    // Counted twice, because the member id is prefixed with one of them.
     let texts = 2 * (client_id.len() + instance_id.map_or(0, str::len));
     let bytes_of = |protocol: &Protocol| {
         Settings::PROTOCOL_BYTES + protocol.name.len() + protocol.metadata.len()
@@ -132,7 +133,7 @@ fn bytes_brought(client_id: &str, instance_id: Option<&str>, protocols: &[Protoc
     Settings::MEMBER_BYTES + texts + protocols.iter().map(bytes_of).sum::<usize>()
 }
 
-/// Each protocol name once, however many a client sends.
+/// The protocol names, without any duplicates that the client sent.
 pub(crate) fn distinct_names(protocols: &[Protocol]) -> BTreeSet<&Arc<str>> {
     protocols.iter().map(|protocol| &protocol.name).collect()
 }

@@ -1,4 +1,4 @@
-//! Heartbeat, LeaveGroup and the end of sessions: how a member stays, and how it goes.
+//! Heartbeat, LeaveGroup and session expiration.
 
 use crate::group::{ClassicGroup, Context};
 use crate::{
@@ -54,7 +54,7 @@ impl ClassicGroup {
         if request.generation != self.generation {
             return Err(GroupError::IllegalGeneration);
         }
-        // the member is alive also while the group rebalances
+        // A heartbeat extends the session even during a rebalance.
         self.refresh_session(&request.member_id, cx);
         match self.state {
             GroupState::PreparingRebalance => Err(GroupError::RebalanceInProgress),
@@ -66,13 +66,14 @@ impl ClassicGroup {
         let outcomes: Vec<LeftMember> =
             members.iter().map(|member| left(member, self.leave_one(member, cx).err())).collect();
         if outcomes.iter().any(|outcome| outcome.error.is_none()) {
-            self.go_on_without(cx);
+            self.rebalance_after_removal(cx);
         }
         outcomes
     }
 
-    /// Members have gone: what they had is for others, and nobody waits for them any more.
-    pub(crate) fn go_on_without(&mut self, cx: &mut Context<'_>) {
+    /// Called after members were removed: starts a rebalance to reassign their partitions, or
+    /// completes a join phase that was waiting only for them.
+    pub(crate) fn rebalance_after_removal(&mut self, cx: &mut Context<'_>) {
         match self.state {
             GroupState::Stable | GroupState::CompletingRebalance => self.prepare_rebalance(cx),
             GroupState::PreparingRebalance => self.maybe_complete_join(cx),
@@ -87,7 +88,7 @@ impl ClassicGroup {
     ) -> Result<(), GroupError> {
         let instance_id = member.instance_id.as_deref();
         if member.member_id.is_empty() {
-            // an administrator removes a static member
+            // An administrator is removing a static member by its instance id.
             let holder = instance_id.and_then(|id| self.static_members.get(id)).cloned();
             self.evict(&holder.ok_or(GroupError::UnknownMemberId)?, cx);
         } else if !self.remove_pending_join(&member.member_id, cx.deadlines) {
@@ -97,24 +98,24 @@ impl ClassicGroup {
         Ok(())
     }
 
-    /// Removes a member; whatever it has parked is told to begin again.
+    /// Removes a member and fails its parked requests with `UnknownMemberId`.
     pub(crate) fn evict(&mut self, member_id: &str, cx: &mut Context<'_>) {
-        self.answer_join(member_id, cx.effects, || {
+        self.respond_to_join(member_id, cx.effects, || {
             JoinGroupResponse::failed("".into(), GroupError::UnknownMemberId)
         });
         let failed = crate::SyncGroupResponse::failed(GroupError::UnknownMemberId);
-        self.answer_sync(member_id, cx.effects, failed);
+        self.respond_to_sync(member_id, cx.effects, failed);
         self.remove(member_id, cx.deadlines);
     }
 
-    /// The alarm of a session rang.
-    pub(crate) fn session_may_be_over(&mut self, member_id: &str, cx: &mut Context<'_>) {
+    /// Handles a session timer: removes the member or pending member if its session has expired.
+    pub(crate) fn on_session_timer(&mut self, member_id: &str, cx: &mut Context<'_>) {
         let now = cx.clock.monotonic_ms;
         if let Some((id, session)) = self.pending_joins.get_key_value(member_id) {
             let (id, mut session) = (id.clone(), *session);
-            let is_over = cx.deadlines.session_is_over(&self.id, &id, &mut session, now);
+            let is_expired = cx.deadlines.expire_or_requeue(&self.id, &id, &mut session, now);
             self.pending_joins.insert(id, session);
-            if is_over {
+            if is_expired {
                 self.remove_pending_join(member_id, cx.deadlines);
                 if self.state == GroupState::PreparingRebalance && self.has_all_members_joined() {
                     self.complete_join(cx);
@@ -125,8 +126,9 @@ impl ClassicGroup {
         let Some(member) = self.members.get_mut(member_id) else {
             return;
         };
-        let is_over = cx.deadlines.session_is_over(&self.id, &member.id, &mut member.session, now);
-        if !is_over || member.is_excused_from_heartbeat() {
+        let is_expired =
+            cx.deadlines.expire_or_requeue(&self.id, &member.id, &mut member.session, now);
+        if !is_expired || member.is_exempt_from_heartbeat() {
             return;
         }
         self.evict(member_id, cx);

@@ -7,26 +7,26 @@ use std::sync::Arc;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CommittedOffset {
     pub offset: i64,
-    /// -1 if the client named none.
+    /// -1 if the client sent none.
     pub leader_epoch: i32,
-    /// `None` is the empty text.
+    /// `None` stands for the empty string.
     pub metadata: Option<Arc<str>>,
     pub commit_timestamp_ms: i64,
-    /// Set only by clients that ask for a retention of their own.
+    /// Set only if the client requested its own retention time.
     pub expire_timestamp_ms: Option<i64>,
-    /// All zero if it was unknown at the commit.
+    /// All zeros if the topic id was unknown at commit time.
     pub topic_id: [u8; 16],
 }
 
 impl CommittedOffset {
-    /// False if this was committed for a topic of the same name that has been deleted since.
+    /// False if the offset was committed for an earlier, deleted topic of the same name.
     pub(crate) fn is_of_topic(&self, topic_id: &[u8; 16]) -> bool {
         const UNKNOWN: [u8; 16] = [0; 16];
         self.topic_id == *topic_id || self.topic_id == UNKNOWN || *topic_id == UNKNOWN
     }
 }
 
-/// By topic and partition. Invariant: no topic without partitions.
+/// Offsets by topic and partition. Invariant: every topic has at least one partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Offsets {
     topics: BTreeMap<Arc<str>, BTreeMap<i32, CommittedOffset>>,
@@ -47,7 +47,7 @@ impl Offsets {
         self.topics.iter()
     }
 
-    /// Returns what was there before.
+    /// Stores an offset and returns the previous one.
     pub(crate) fn put(
         &mut self,
         topic: &str,

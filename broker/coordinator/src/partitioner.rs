@@ -1,9 +1,9 @@
 //! Which `__consumer_offsets` partition a group belongs to.
 
-/// `abs(hashCode(group_id)) % partitions` as Kafka computes it: Java's `String.hashCode` over UTF-16
-/// units, and an `abs` that maps `i32::MIN` to 0. `partitions` must be above 0.
+/// `abs(hashCode(group_id)) % partitions` as Kafka computes it: Java's `String.hashCode` over
+/// UTF-16 units, and an `abs` that maps `i32::MIN` to 0. `partitions` must be above 0.
 pub fn partition_of(group_id: &str, partitions: i32) -> i32 {
-    assert!(partitions > 0, "a topic has {partitions} partitions");
+    assert!(partitions > 0, "invalid partition count {partitions}");
     let hash = group_id
         .encode_utf16()
         .fold(0i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(i32::from(unit)));
@@ -16,7 +16,7 @@ mod tests {
 
     #[test]
     fn groups_fall_on_the_partitions_that_kafka_chose() {
-        // observed as directories `__consumer_offsets-N` written by Apache Kafka 4.3.1
+        // Observed from the `__consumer_offsets-N` directories that Apache Kafka 4.3.1 wrote.
         assert_eq!(partition_of("golden", 50), 43);
         assert_eq!(partition_of("", 50), 0);
         // "polygenelubricants" hashes to i32::MIN in Java

@@ -1,4 +1,4 @@
-//! The protocols of a group: which one its members agree on, and what a consumer's metadata say.
+//! Protocol selection, and the topics that a consumer group subscribes to.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,8 +10,8 @@ use crate::{GroupState, Protocol};
 
 /// The protocol type of Kafka consumers, whose metadata names topics.
 const CONSUMER: &str = "consumer";
-/// Names that all members of a group may subscribe to together before it counts as subscribed to everything: reading them
-/// holds up the shard, and they stay in memory.
+/// A group whose members list more topic names than this in total counts as subscribed to every
+/// topic: parsing the names blocks the shard, and they stay in memory.
 const SUBSCRIBED_NAMES_MAX: i32 = 10_000;
 
 impl ClassicGroup {
@@ -19,7 +19,7 @@ impl ClassicGroup {
         self.protocol_type.as_deref() == Some(CONSUMER)
     }
 
-    /// Where the subscription cannot be read, a consumer group counts as subscribed to everything.
+    /// A consumer group whose subscriptions cannot be parsed counts as subscribed to every topic.
     pub(crate) fn is_subscribed_to(&self, topic: &str) -> bool {
         match &self.subscribed_topics {
             Some(topics) => topics.contains(topic),
@@ -27,21 +27,23 @@ impl ClassicGroup {
         }
     }
 
-    /// Whether a member with these protocols can be in this group.
+    /// Whether a member with these protocols is compatible with the group.
     pub(crate) fn supports(&self, protocol_type: &str, protocols: &[Protocol]) -> bool {
         if self.state == GroupState::Empty {
             return !protocol_type.is_empty() && !protocols.is_empty();
         }
-        let everybody = self.members.len();
+        let member_count = self.members.len();
         self.protocol_type.as_deref() == Some(protocol_type)
-            && protocols.iter().any(|p| self.votes.get(&p.name).copied().unwrap_or(0) == everybody)
+            && protocols
+                .iter()
+                .any(|p| self.votes.get(&p.name).copied().unwrap_or(0) == member_count)
     }
 
     /// The protocol that most members prefer among those that all support; on a tie the leader's
     /// preference decides.
     pub(crate) fn select_protocol(&self) -> Option<Arc<str>> {
-        let everybody = self.members.len();
-        let is_candidate = |name: &Arc<str>| self.votes.get(name) == Some(&everybody);
+        let member_count = self.members.len();
+        let is_candidate = |name: &Arc<str>| self.votes.get(name) == Some(&member_count);
         let mut ballots: BTreeMap<&Arc<str>, usize> = BTreeMap::new();
         for member in self.members.values() {
             let mut names = member.protocols.iter().map(|protocol| &protocol.name);
@@ -77,7 +79,8 @@ impl ClassicGroup {
         }
     }
 
-    /// The topics of all members' subscriptions, if this is a consumer group that can be read and does not name too many.
+    /// The union of all members' subscribed topics. Returns `None` if this is not a consumer group,
+    /// a subscription cannot be parsed, or there are too many names.
     pub(crate) fn read_subscribed_topics(&self) -> Option<BTreeSet<Arc<str>>> {
         if !self.uses_consumer_protocol() {
             return None;

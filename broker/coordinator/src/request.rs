@@ -1,5 +1,5 @@
-//! Requests as plain values. The shell has already decoded and authorised them, resolved topic ids to
-//! names, and refused topics and partitions that do not exist. All of them may cross shards.
+//! Requests as plain values that can be sent between shards. The runtime has already decoded and
+//! authorized them, resolved topic ids to names, and rejected unknown topics and partitions.
 
 use std::sync::Arc;
 
@@ -20,7 +20,8 @@ pub enum Request {
     DeleteGroups(Vec<Arc<str>>),
 }
 
-/// Longest text that is stored: what fits a record's `i16` length, less the tail of a member id.
+/// The longest string that can be stored: a record's `i16` length, minus room for the suffix of a
+/// member id.
 const TEXT_BYTES_MAX: usize = i16::MAX as usize - 64;
 
 pub(crate) fn is_too_long(text: &str) -> bool {
@@ -28,8 +29,8 @@ pub(crate) fn is_too_long(text: &str) -> bool {
 }
 
 impl JoinGroupRequest {
-    /// Flexible versions can carry texts that records cannot.
-    pub(crate) fn has_too_long_text(&self) -> bool {
+    /// Flexible request versions can carry strings that are too long for a record.
+    pub(crate) fn has_oversized_string(&self) -> bool {
         is_too_long(&self.client_id)
             || is_too_long(&self.protocol_type)
             || self.instance_id.as_deref().is_some_and(is_too_long)
@@ -37,7 +38,7 @@ impl JoinGroupRequest {
     }
 }
 
-/// One of the protocols (assignors) a member supports; the order is its preference.
+/// A protocol (assignor) that a member supports. Members list them in order of preference.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Protocol {
     pub name: Arc<str>,
@@ -51,18 +52,18 @@ pub struct JoinGroupRequest {
     pub member_id: Arc<str>,
     pub instance_id: Option<Arc<str>>,
     pub client_id: Arc<str>,
-    /// As Kafka prints an address: `/127.0.0.1`.
+    /// The client's address in Kafka's format: `/127.0.0.1`.
     pub client_host: Arc<str>,
     pub session_timeout_ms: i32,
-    /// Version 0 has none: the shell passes the session timeout.
+    /// Version 0 lacks this field; the runtime passes the session timeout instead.
     pub rebalance_timeout_ms: i32,
     pub protocol_type: Arc<str>,
     pub protocols: Vec<Protocol>,
-    /// From version 4 a dynamic member must come back with the id it is given (KIP-394).
+    /// From version 4, a dynamic member must rejoin with the id it is assigned (KIP-394).
     pub requires_known_member_id: bool,
-    /// From version 9 a static leader may be told to skip the assignment (KIP-814).
+    /// From version 9, a static leader can be instructed to skip the assignment (KIP-814).
     pub supports_skip_assignment: bool,
-    /// A fresh random uuid, the tail of the member id should one be made.
+    /// A fresh random UUID, used as the suffix if a member id is generated.
     pub uuid: Arc<str>,
 }
 
@@ -106,9 +107,9 @@ pub struct OffsetCommitRequest {
     pub generation: i32,
     pub member_id: Arc<str>,
     pub instance_id: Option<Arc<str>>,
-    /// Versions 2 to 4 may carry a retention; `None` means the broker's.
+    /// Versions 2 to 4 may carry a retention time; `None` means the broker's default.
     pub retention_time_ms: Option<i64>,
-    /// From version 9 a missing group is named as such, before it is an illegal generation.
+    /// From version 9, an unknown group yields `GroupIdNotFound` instead of `IllegalGeneration`.
     pub names_missing_group: bool,
     pub topics: Vec<OffsetCommitTopic>,
 }
@@ -141,7 +142,7 @@ pub struct OffsetFetchRequest {
 #[derive(Clone, Debug)]
 pub struct OffsetFetchTopic {
     pub name: Arc<str>,
-    /// All zero if unknown; an offset committed for another incarnation of the topic is not shown.
+    /// All zeros if unknown. Offsets committed for another incarnation of the topic are omitted.
     pub topic_id: [u8; 16],
     pub partitions: Vec<i32>,
 }
@@ -154,6 +155,6 @@ pub struct OffsetDeleteRequest {
 
 #[derive(Clone, Debug, Default)]
 pub struct ListGroupsRequest {
-    /// Names of states in any case; empty means all, unknown names match nothing.
+    /// State names, case-insensitive. Empty matches all states; unknown names match none.
     pub states: Vec<Arc<str>>,
 }

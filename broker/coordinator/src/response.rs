@@ -1,4 +1,4 @@
-//! Answers as plain values; `error: None` is Kafka's NONE.
+//! Responses as plain values; `error: None` is Kafka's NONE.
 
 use std::sync::Arc;
 
@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use crate::{CommittedOffset, GroupError, GroupState};
 
-/// The answer to a request of the same name.
+/// The response to the request of the same name.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Response {
     JoinGroup(JoinGroupResponse),
@@ -24,11 +24,11 @@ pub enum Response {
 #[derive(Clone, Debug, PartialEq)]
 pub struct JoinGroupResponse {
     pub error: Option<GroupError>,
-    /// -1 with an error.
+    /// -1 on error.
     pub generation: i32,
     pub protocol_type: Option<Arc<str>>,
     pub protocol_name: Option<Arc<str>>,
-    /// Empty with an error.
+    /// Empty on error.
     pub leader: Arc<str>,
     pub skip_assignment: bool,
     pub member_id: Arc<str>,
@@ -106,7 +106,7 @@ pub struct ListedGroup {
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct DescribedGroup {
-    /// `GroupIdNotFound` with state `Dead` for an unknown group; shown from version 6 only.
+    /// `GroupIdNotFound`, with state `Dead`, for an unknown group; sent only from version 6.
     pub error: Option<GroupError>,
     pub group_id: Arc<str>,
     pub state: GroupState,
@@ -162,8 +162,8 @@ impl DescribedGroup {
 }
 
 impl Response {
-    /// The same answer turned into a failure throughout: what a client gets when the append its
-    /// answer waited for did not happen.
+    /// Converts the whole response into an error response. Used when the append that the response
+    /// was deferred for has failed.
     pub fn into_failure(self, error: GroupError) -> Response {
         match self {
             Response::JoinGroup(response) => {

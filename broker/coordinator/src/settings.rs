@@ -1,14 +1,15 @@
-//! What a coordinator needs of the broker's configuration; defaults are Kafka's.
+//! The broker configuration that a coordinator uses; defaults are Kafka's.
 //!
-//! Kafka bounds a coordinator by memory alone. Here whatever a client can make grow has a number of its own, far above
-//! what healthy clients need; what is in the log already is always loaded, however much it is.
+//! Kafka limits a coordinator only by available memory. Here everything that a client can grow has
+//! an explicit limit, far above what healthy clients need. State that is already in the log is
+//! always loaded, even if it exceeds the limits.
 
-/// The `group.*` and `offsets.*` keys that shape classic groups.
+/// The `group.*` and `offsets.*` keys that apply to classic groups.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Settings {
     /// `group.initial.rebalance.delay.ms`
     pub initial_rebalance_delay_ms: i32,
-    /// How long a member that does not know its id yet may be parked in a join; not configurable.
+    /// How long the JoinGroup of a member without an id may stay parked; not configurable.
     pub new_member_join_timeout_ms: i32,
     /// `group.max.size`
     pub group_size_max: usize,
@@ -16,17 +17,17 @@ pub struct Settings {
     pub session_timeout_ms_min: i32,
     /// `group.max.session.timeout.ms`
     pub session_timeout_ms_max: i32,
-    /// Ids that were given out and not used yet, per group; not configurable.
+    /// Maximum pending members (id assigned, not yet used) per group; not configurable.
     pub pending_joins_max: usize,
-    /// Memory of the members of a group, those included that have only been given an id; not configurable.
+    /// Maximum memory of one group's members, including pending members; not configurable.
     pub members_bytes_max: usize,
-    /// The same of all groups of a shard; not configurable.
+    /// Maximum memory of the members of all groups on a shard; not configurable.
     pub shard_members_bytes_max: usize,
-    /// Groups of one coordinator; not configurable.
+    /// Maximum groups per coordinator; not configurable.
     pub groups_max: usize,
-    /// Committed offsets of one coordinator; not configurable.
+    /// Maximum committed offsets per coordinator; not configurable.
     pub offsets_max: usize,
-    /// Memory of their metadata and of the ids of their groups; not configurable.
+    /// Maximum memory of offset metadata and group ids per coordinator; not configurable.
     pub offsets_bytes_max: usize,
     /// `offset.metadata.max.bytes`, counted in UTF-16 units as Kafka does
     pub offset_metadata_max: usize,
@@ -37,9 +38,9 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// What a member takes in memory beside what it brings, about.
+    /// Approximate memory overhead per member, excluding client-supplied data.
     pub const MEMBER_BYTES: usize = 512;
-    /// What a protocol of a member takes beside its name and metadata, about.
+    /// Approximate memory overhead per protocol of a member, excluding its name and metadata.
     pub const PROTOCOL_BYTES: usize = 128;
 }
 

@@ -1,7 +1,7 @@
-//! A static member that comes back under a new member id (KIP-345).
+//! A static member that rejoins under a new member id (KIP-345).
 //!
-//! In a stable group this does not rebalance as long as the choice of protocol stays: only the
-//! group's record is written again. The old member id is fenced at once.
+//! A stable group does not rebalance as long as the selected protocol stays the same; only the
+//! group's record is rewritten. The old member id is fenced immediately.
 
 use std::sync::Arc;
 
@@ -12,7 +12,8 @@ use crate::{
 };
 
 impl ClassicGroup {
-    /// A static member joins without a member id while its instance id is held by `old_member_id`.
+    /// Handles a static member that joins without a member id while `old_member_id` owns its
+    /// instance id.
     pub(crate) fn replace_static_member(
         &mut self,
         token: RequestToken,
@@ -56,14 +57,13 @@ impl ClassicGroup {
                 let completion = Completion::StaticMember(Box::new(stored));
                 cx.appends.push(records, completion, Vec::new(), cx.effects);
             }
-            // the leader may be assigning to the old member id this moment
+            // The leader may be computing an assignment for the old member id right now.
             GroupState::Stable | GroupState::CompletingRebalance => self.prepare_rebalance(cx),
             _ => self.maybe_complete_join(cx),
         }
     }
 
-    /// Gives the member another id, with a session of its own, and fences whoever waits under the
-    /// old one.
+    /// Gives the member a new id and session, and fences requests parked under the old id.
     fn rename_static_member(
         &mut self,
         instance_id: &Arc<str>,
@@ -73,14 +73,14 @@ impl ClassicGroup {
     ) {
         let error = GroupError::FencedInstanceId;
         let failed = || JoinGroupResponse::failed(old_member_id.clone(), error);
-        self.answer_join(old_member_id, cx.effects, failed);
-        self.answer_sync(old_member_id, cx.effects, SyncGroupResponse::failed(error));
+        self.respond_to_join(old_member_id, cx.effects, failed);
+        self.respond_to_sync(old_member_id, cx.effects, SyncGroupResponse::failed(error));
         let Some(mut member) = self.members.remove(old_member_id) else {
             return;
         };
         cx.deadlines.disarm_session(&self.id, &member.id, &mut member.session);
         member.id = new_member_id.clone();
-        // like a member that is made anew: it has an id, so its session counts
+        // The member has an id, so its normal session timeout applies.
         member.is_new = false;
         self.members.insert(new_member_id.clone(), member);
         if self.pending_syncs.remove(old_member_id) {
@@ -93,7 +93,8 @@ impl ClassicGroup {
         self.refresh_session(new_member_id, cx);
     }
 
-    /// The new member id is committed. If a rebalance has begun meanwhile, that answers the join.
+    /// Called when the new member id is committed. If a rebalance has started in the meantime, that
+    /// rebalance responds to the JoinGroup instead.
     pub(crate) fn static_member_stored(
         &mut self,
         stored: &StaticMemberStored,
@@ -107,12 +108,13 @@ impl ClassicGroup {
         if stored.supports_skip_assignment {
             response.skip_assignment = is_leader;
         } else {
-            // an older leader that saw its own id here would assign without a rebalance to tell of
+            // An older client that saw itself as leader would compute an assignment that a stable
+            // group never distributes.
             response.members = Vec::new();
             response.leader = stored.old_leader.clone().unwrap_or_else(|| Arc::from(""));
         }
-        self.answer_join(&stored.new_member_id, cx.effects, || response);
-        // while it waited its session may have run out unnoticed
+        self.respond_to_join(&stored.new_member_id, cx.effects, || response);
+        // The session timer may have fired and been ignored while the request was parked.
         self.refresh_session(&stored.new_member_id, cx);
     }
 
@@ -127,7 +129,7 @@ impl ClassicGroup {
             return;
         }
         let failed = || JoinGroupResponse::failed(Arc::from(""), error);
-        self.answer_join(&stored.new_member_id, cx.effects, failed);
+        self.respond_to_join(&stored.new_member_id, cx.effects, failed);
         self.update_member(
             &stored.new_member_id,
             stored.old_protocols.clone(),

@@ -1,7 +1,8 @@
-//! SyncGroup: the leader brings the assignment, it is stored, and every member gets its part.
+//! SyncGroup: the leader sends the assignment, it is stored, and each member receives its part.
 //!
-//! A generation becomes stable only when its record is committed, so a coordinator that takes over
-//! knows every generation that a member has worked in. Source: `classicGroupSync*` in Kafka.
+//! A generation becomes stable only when its record is committed, so after a failover the new
+//! coordinator knows every generation that a member has been active in.
+//! Source: `classicGroupSync*` in Kafka.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -38,7 +39,7 @@ impl ClassicGroup {
         }
         self.pending_syncs.remove(&request.member_id);
         if self.pending_syncs.is_empty() {
-            self.clear_sync_alarm(cx.deadlines);
+            self.clear_sync_timer(cx.deadlines);
         }
         if self.state == GroupState::Stable {
             let assignment = self.members[&request.member_id].assignment.clone();
@@ -53,7 +54,7 @@ impl ClassicGroup {
             let failed = SyncGroupResponse::failed(GroupError::RebalanceInProgress);
             cx.effects.respond(superseded, Response::SyncGroup(failed));
         }
-        // one assignment per generation: what the log holds is what the members get
+        // Store one assignment per generation, so that members get exactly what is in the log.
         if self.is_leader(&request.member_id) && self.storing_assignment.is_none() {
             self.store_assignment(request.assignments, cx);
         }
@@ -78,7 +79,7 @@ impl ClassicGroup {
     }
 
     fn store_assignment(&mut self, given: Vec<(Arc<str>, Bytes)>, cx: &mut Context<'_>) {
-        // who is not named gets nothing; who is not a member is left out
+        // Members that the leader omits get an empty assignment; unknown member ids are ignored.
         let mut assignments: BTreeMap<Arc<str>, Bytes> =
             self.members.keys().map(|id| (id.clone(), Bytes::new())).collect();
         for (member_id, assignment) in given {
@@ -93,7 +94,8 @@ impl ClassicGroup {
             Some(cx.appends.push(records, completion, Vec::new(), cx.effects));
     }
 
-    /// The assignment is committed: the group is stable, unless it has moved on meanwhile.
+    /// Called when the assignment is committed. The group becomes stable unless another rebalance
+    /// has started.
     pub(crate) fn assignment_stored(
         &mut self,
         ticket: Ticket,
@@ -112,14 +114,14 @@ impl ClassicGroup {
         self.transition_to(GroupState::Stable, cx.clock);
         for id in self.members.keys().cloned().collect::<Vec<_>>() {
             let synced = self.synced(self.members[&id].assignment.clone());
-            if self.answer_sync(&id, cx.effects, synced) {
-                // while it waited its session may have run out unnoticed
+            if self.respond_to_sync(&id, cx.effects, synced) {
+                // The session timer may have fired and been ignored while the request was parked.
                 self.refresh_session(&id, cx);
             }
         }
     }
 
-    /// False also for a group that was deleted and made again meanwhile.
+    /// Whether `ticket` holds this generation's assignment. False if the group has been recreated.
     fn is_storing(&self, ticket: Ticket) -> bool {
         self.state == GroupState::CompletingRebalance && self.storing_assignment == Some(ticket)
     }
@@ -137,22 +139,22 @@ impl ClassicGroup {
         }
     }
 
-    /// Takes all assignments back and fails the syncs that wait for one.
+    /// Clears all assignments and fails the parked SyncGroup requests.
     pub(crate) fn reset_assignments(&mut self, error: GroupError, cx: &mut Context<'_>) {
         for id in self.members.keys().cloned().collect::<Vec<_>>() {
             if let Some(member) = self.members.get_mut(&id) {
                 self.members_bytes -= member.assignment.len();
                 member.assignment = Bytes::new();
             }
-            if self.answer_sync(&id, cx.effects, SyncGroupResponse::failed(error)) {
+            if self.respond_to_sync(&id, cx.effects, SyncGroupResponse::failed(error)) {
                 self.refresh_session(&id, cx);
             }
         }
     }
 
-    /// The alarm of the sync phase rang: whoever has not synced is out.
-    pub(crate) fn sync_time_is_over(&mut self, cx: &mut Context<'_>) {
-        self.sync_alarm = None;
+    /// Handles the sync timer: removes members that have not sent SyncGroup, and rebalances.
+    pub(crate) fn on_sync_timeout(&mut self, cx: &mut Context<'_>) {
+        self.sync_timer = None;
         let late = std::mem::take(&mut self.pending_syncs);
         let is_syncing = matches!(self.state, GroupState::CompletingRebalance | GroupState::Stable);
         if late.is_empty() || !is_syncing {

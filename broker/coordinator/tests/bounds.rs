@@ -1,4 +1,4 @@
-//! What clients can make grow has a bound, and what is refused at the bound leaves nothing behind.
+//! All state that clients can grow is limited, and a request rejected at a limit leaves no state.
 
 use std::sync::Arc;
 
@@ -12,44 +12,44 @@ fn joined(world: &mut World, group: &str, client: &str, member_id: &str) -> Join
     let uuid = world.uuid();
     let token = world.request(Request::JoinGroup(join(group, client, member_id, uuid)));
     world.wait(3_000);
-    answer(world, token)
+    join_response(world, token)
 }
 
-fn answer(world: &mut World, token: RequestToken) -> JoinGroupResponse {
-    let at = world.answers.iter().position(|(answered, _)| *answered == token);
-    match world.answers.remove(at.expect("the join is answered")).1 {
+fn join_response(world: &mut World, token: RequestToken) -> JoinGroupResponse {
+    let at = world.responses.iter().position(|(responded, _)| *responded == token);
+    match world.responses.remove(at.expect("the join has a response")).1 {
         Response::JoinGroup(response) => response,
-        other => panic!("a join was answered with {other:?}"),
+        other => panic!("unexpected JoinGroup response: {other:?}"),
     }
 }
 
 fn committed(world: &mut World, request: OffsetCommitRequest) -> Option<GroupError> {
     match world.ask(Request::OffsetCommit(request)) {
         Response::OffsetCommit(topics) => topics[0].partitions[0].1,
-        other => panic!("a commit was answered with {other:?}"),
+        other => panic!("unexpected OffsetCommit response: {other:?}"),
     }
 }
 
 #[test]
-fn ids_that_are_asked_for_and_never_used_are_bounded_and_run_out() {
+fn pending_members_are_limited_and_expire() {
     let mut world = World::new(Settings { pending_joins_max: 3, ..Settings::default() });
     for _ in 0..3 {
         let uuid = world.uuid();
         let token = world.request(Request::JoinGroup(join("g", "c", "", uuid)));
-        assert_eq!(answer(&mut world, token).error, Some(GroupError::MemberIdRequired));
+        assert_eq!(join_response(&mut world, token).error, Some(GroupError::MemberIdRequired));
     }
     let uuid = world.uuid();
     let token = world.request(Request::JoinGroup(join("g", "c", "", uuid)));
-    assert_eq!(answer(&mut world, token).error, Some(GroupError::GroupMaxSizeReached));
+    assert_eq!(join_response(&mut world, token).error, Some(GroupError::GroupMaxSizeReached));
     assert_eq!(world.coordinator.stats().pending_members, 3);
     world.wait(10_000);
-    assert_eq!(world.coordinator.stats().pending_members, 0, "their sessions are over");
+    assert_eq!(world.coordinator.stats().pending_members, 0, "their sessions have expired");
     let required = joined(&mut world, "g", "c", "");
     assert_eq!(required.error, Some(GroupError::MemberIdRequired));
 }
 
 #[test]
-fn members_that_bring_more_than_the_group_may_hold_are_refused_and_the_others_stay() {
+fn a_member_over_the_group_memory_limit_is_rejected_and_the_others_stay() {
     let room = 2 * Settings::MEMBER_BYTES + 3_000;
     let mut world = World::new(Settings { members_bytes_max: room, ..Settings::default() });
     let id = joined(&mut world, "g", "a", "").member_id;
@@ -59,18 +59,18 @@ fn members_that_bring_more_than_the_group_may_hold_are_refused_and_the_others_st
     large.requires_known_member_id = false;
     large.protocols[0].metadata = Bytes::from(vec![0; 5_000]);
     let token = world.request(Request::JoinGroup(large.clone()));
-    assert_eq!(answer(&mut world, token).error, Some(GroupError::GroupMaxSizeReached));
+    assert_eq!(join_response(&mut world, token).error, Some(GroupError::GroupMaxSizeReached));
     assert_eq!(world.coordinator.stats().members, 1);
     world.coordinator.assert_invariants();
     large.protocols[0].metadata = world::subscription(&["t"]);
     let token = world.request(Request::JoinGroup(large));
     joined(&mut world, "g", "a", &id);
-    assert_eq!(answer(&mut world, token).error, None);
+    assert_eq!(join_response(&mut world, token).error, None);
     world.coordinator.assert_invariants();
 }
 
 #[test]
-fn members_of_all_groups_of_a_shard_share_a_bound_and_who_is_there_may_come_back() {
+fn groups_share_the_shard_memory_limit_and_existing_members_can_rejoin() {
     let mut world = World::new(Settings { shard_members_bytes_max: 8_000, ..Settings::default() });
     let id = joined(&mut world, "g1", "a", "").member_id;
     assert_eq!(joined(&mut world, "g1", "a", &id).error, None);
@@ -78,8 +78,8 @@ fn members_of_all_groups_of_a_shard_share_a_bound_and_who_is_there_may_come_back
     let mut large = join("g2", "b", "", uuid);
     large.protocols[0].metadata = Bytes::from(vec![0; 7_500]);
     let token = world.request(Request::JoinGroup(large));
-    assert_eq!(answer(&mut world, token).error, Some(GroupError::GroupMaxSizeReached));
-    assert_eq!(world.coordinator.groups(), 1, "a group that nobody got into is not made");
+    assert_eq!(join_response(&mut world, token).error, Some(GroupError::GroupMaxSizeReached));
+    assert_eq!(world.coordinator.groups(), 1, "a rejected join creates no group");
     world.coordinator.set_members_bytes_elsewhere(8_000);
     assert_eq!(joined(&mut world, "g2", "b", "").error, Some(GroupError::GroupMaxSizeReached));
     assert_eq!(joined(&mut world, "g1", "a", &id).error, None);
@@ -91,7 +91,7 @@ fn members_of_all_groups_of_a_shard_share_a_bound_and_who_is_there_may_come_back
 }
 
 #[test]
-fn who_is_refused_leaves_what_it_had_to_the_others_and_at_last_an_empty_group() {
+fn rejecting_a_member_rebalances_the_group_and_rejecting_the_last_empties_it() {
     let mut world = World::new(Settings { members_bytes_max: 4_000, ..Settings::default() });
     let mut members = ["a", "b"].map(|client| {
         let mut request = join("g", client, "", world.uuid());
@@ -101,13 +101,13 @@ fn who_is_refused_leaves_what_it_had_to_the_others_and_at_last_an_empty_group() 
     let tokens = members.clone().map(|request| world.request(Request::JoinGroup(request)));
     world.wait(6_000);
     for (member, token) in members.iter_mut().zip(tokens) {
-        member.member_id = answer(&mut world, token).member_id;
+        member.member_id = join_response(&mut world, token).member_id;
         member.protocols[0].metadata = Bytes::from(vec![0; 5_000]);
     }
     let [a, b] = members;
-    for (comes_back, left) in [(b, 1), (a, 0)] {
-        let token = world.request(Request::JoinGroup(comes_back));
-        assert_eq!(answer(&mut world, token).error, Some(GroupError::GroupMaxSizeReached));
+    for (rejoining, left) in [(b, 1), (a, 0)] {
+        let token = world.request(Request::JoinGroup(rejoining));
+        assert_eq!(join_response(&mut world, token).error, Some(GroupError::GroupMaxSizeReached));
         let stats = world.coordinator.stats();
         assert_eq!((stats.members, stats.groups_preparing_rebalance), (left, left));
         world.coordinator.assert_invariants();
@@ -118,7 +118,7 @@ fn who_is_refused_leaves_what_it_had_to_the_others_and_at_last_an_empty_group() 
 
 #[test]
 fn a_member_may_name_as_many_protocols_as_a_request_carries() {
-    // if each name were compared with all others, this would not end within a minute
+    // With quadratic name comparisons this test would take more than a minute.
     const PROTOCOLS: usize = 100_000;
     let mut world = World::new(Settings::default());
     let id = joined(&mut world, "g", "c", "").member_id;
@@ -128,7 +128,7 @@ fn a_member_may_name_as_many_protocols_as_a_request_carries() {
     request.protocols = (0..PROTOCOLS).map(protocol).collect();
     let token = world.request(Request::JoinGroup(request));
     world.wait(3_000);
-    assert_eq!(answer(&mut world, token).protocol_name.as_deref(), Some("00000000"));
+    assert_eq!(join_response(&mut world, token).protocol_name.as_deref(), Some("00000000"));
     world.coordinator.assert_invariants();
     let identity = MemberIdentity { member_id: id, instance_id: None };
     let leave = LeaveGroupRequest { group_id: "g".into(), members: vec![identity] };
@@ -157,13 +157,13 @@ fn tombstones_are_written_in_appends_that_fit_small_batches() {
 }
 
 #[test]
-fn a_coordinator_full_of_groups_makes_no_new_one_and_serves_those_it_has() {
+fn at_the_group_limit_new_groups_are_rejected_and_existing_ones_are_served() {
     let mut world = World::new(Settings { groups_max: 2, ..Settings::default() });
     assert_eq!(joined(&mut world, "g1", "c", "").error, Some(GroupError::MemberIdRequired));
     assert_eq!(committed(&mut world, commit("g2", "", -1, 5)), None);
     assert_eq!(joined(&mut world, "g3", "c", "").error, Some(GroupError::GroupMaxSizeReached));
-    let refused = committed(&mut world, commit("g3", "", -1, 5));
-    assert_eq!(refused, Some(GroupError::InvalidCommitOffsetSize));
+    let rejected = committed(&mut world, commit("g3", "", -1, 5));
+    assert_eq!(rejected, Some(GroupError::InvalidCommitOffsetSize));
     assert_eq!(world.coordinator.groups(), 2);
     assert_eq!(committed(&mut world, commit("g2", "", -1, 6)), None);
     world.restart();
@@ -172,7 +172,7 @@ fn a_coordinator_full_of_groups_makes_no_new_one_and_serves_those_it_has() {
 }
 
 #[test]
-fn a_coordinator_full_of_offsets_still_moves_those_it_has() {
+fn at_the_offset_limit_existing_offsets_can_still_be_updated() {
     let mut world = World::new(Settings { offsets_max: 1, ..Settings::default() });
     assert_eq!(committed(&mut world, commit("g", "", -1, 5)), None);
     let mut other = commit("g", "", -1, 5);
@@ -180,5 +180,5 @@ fn a_coordinator_full_of_offsets_still_moves_those_it_has() {
     assert_eq!(committed(&mut world, other), Some(GroupError::InvalidCommitOffsetSize));
     assert_eq!(committed(&mut world, commit("g", "", -1, 6)), None);
     assert_eq!(offsets_of(&mut world, "g").into_values().collect::<Vec<_>>(), [6]);
-    assert_eq!(world.log.len(), 2, "what was refused was not written");
+    assert_eq!(world.log.len(), 2, "the rejected commit was not written");
 }

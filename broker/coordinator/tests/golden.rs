@@ -1,4 +1,4 @@
-//! Bytes that Apache Kafka 4.3.1 wrote to its `__consumer_offsets`, read and written again.
+//! Decodes and re-encodes bytes that Apache Kafka 4.3.1 wrote to its `__consumer_offsets`.
 
 use coordinator::record::{GroupValue, OffsetValue, RecordKey};
 use coordinator::*;
@@ -138,7 +138,7 @@ fn a_group_is_stored_as_kafka_stores_it_and_loads_from_kafkas_bytes() {
         let value = GroupValue::read(&hex(bytes)).unwrap();
         let theirs = &value.members[0];
         assert_eq!(theirs.instance_id.as_deref(), instance_id);
-        // the same member joins and syncs here, at the same moment
+        // Join and sync the same member here, at the same timestamp.
         let mut world =
             World::new(Settings { initial_rebalance_delay_ms: 0, ..Settings::default() });
         world.now_ms = value.state_timestamp_ms - world::EPOCH_MS;
@@ -178,25 +178,28 @@ fn a_group_is_stored_as_kafka_stores_it_and_loads_from_kafkas_bytes() {
 }
 
 #[test]
-fn cut_or_foreign_records_are_errors_or_skipped_and_never_panic() {
+fn truncated_or_unknown_records_are_errors_or_skipped_and_never_panic() {
     let values = [OFFSET_WITH_TOPIC_ID, OFFSET_WITH_RETENTION, GROUP_STABLE, GROUP_STATIC];
     for bytes in values {
         let bytes = hex(bytes);
         for cut in 0..bytes.len() {
             let _ = OffsetValue::read(&bytes[..cut]);
-            assert!(GroupValue::read(&bytes[..cut]).is_err() || bytes[1] == 4, "cut at {cut}");
+            assert!(
+                GroupValue::read(&bytes[..cut]).is_err() || bytes[1] == 4,
+                "truncated at {cut}"
+            );
         }
     }
     for cut in 0..hex(OFFSET_KEY).len() {
-        assert!(RecordKey::read(&hex(OFFSET_KEY)[..cut]).is_err(), "cut at {cut}");
+        assert!(RecordKey::read(&hex(OFFSET_KEY)[..cut]).is_err(), "truncated at {cut}");
     }
     let mut coordinator = GroupCoordinator::new(Arc::default());
     assert_eq!(coordinator.replay(&hex("0003 0001 67"), None), Ok(false));
 }
 
 #[test]
-fn a_record_with_a_text_that_cannot_be_written_again_is_damaged() {
-    // version 4 has lengths of its own; whoever may write to `__consumer_offsets` can make them any
+fn a_record_with_a_string_too_long_to_rewrite_is_corrupt() {
+    // Version 4 uses varint lengths, which any writer to `__consumer_offsets` can set freely.
     let stored = |length: u16| {
         let varint = [(length + 1) as u8 | 0x80, ((length + 1) >> 7) as u8 | 0x80, 2];
         let long = vec![b'a'; usize::from(length)];

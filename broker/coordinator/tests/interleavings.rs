@@ -1,10 +1,10 @@
-//! Members that come, work, stall and go in any order, with appends that take their time, fail, or
-//! are lost in a restart. Whatever happens:
+//! Members join, commit, stall and leave in any order, while appends are delayed, fail, or are lost
+//! in a restart. These properties always hold:
 //!
-//! - a generation of a group has one leader, and all its members hear of the same one;
-//! - what a member is assigned stands in the log;
-//! - the log alone gives back every offset, and every group that is stable or empty;
-//! - each request is answered exactly once.
+//! - each generation has one leader, and all its members see the same one;
+//! - every assignment that a member receives is in the log;
+//! - replaying the log restores every offset and every stable or empty group;
+//! - each request gets exactly one response.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use crate::world::World;
 
 const GROUPS: [&str; 2] = ["g", "h"];
 const CLIENTS: usize = 5;
-/// The clients from here on are static members; two of them share an instance id.
+/// Clients from this index on are static members; two of them share an instance id.
 const FIRST_STATIC: usize = 3;
 
 #[derive(Clone, Debug)]
@@ -70,17 +70,17 @@ fn step() -> impl Strategy<Value = Step> {
 struct Client {
     member_id: String,
     generation: i32,
-    /// Whom it would assign, if it leads.
+    /// The members to assign, if this client is the leader.
     members: Vec<Arc<str>>,
 }
 
-struct Play {
+struct Scenario {
     world: World,
     clients: Vec<Client>,
-    /// The client behind a request, and the member id and generation of a sync.
-    asked: BTreeMap<RequestToken, (Option<usize>, String)>,
+    /// The client and member id of each pending request.
+    pending: BTreeMap<RequestToken, (Option<usize>, String)>,
     leaders: BTreeMap<(String, i32), String>,
-    /// From here on memory may know generations that the log does not.
+    /// An append has failed, so memory may hold generations that are not in the log.
     failed: bool,
     seen_of_log: usize,
 }
@@ -93,12 +93,12 @@ fn instance_of(client: usize) -> Option<Arc<str>> {
     (client >= FIRST_STATIC).then(|| Arc::from("i"))
 }
 
-/// Static members change their ids; what stays is the instance.
+/// A static member's id changes, so it is identified by its instance id.
 fn identity(member_id: &str) -> &str {
     if member_id.starts_with("i-") { "i" } else { member_id }
 }
 
-impl Play {
+impl Scenario {
     fn new() -> Self {
         let settings = Settings {
             initial_rebalance_delay_ms: 1_000,
@@ -107,10 +107,10 @@ impl Play {
             group_size_max: 4,
             ..Settings::default()
         };
-        Play {
+        Scenario {
             world: World::new(settings),
             clients: vec![Client::default(); CLIENTS],
-            asked: BTreeMap::new(),
+            pending: BTreeMap::new(),
             leaders: BTreeMap::new(),
             failed: false,
             seen_of_log: 0,
@@ -119,8 +119,8 @@ impl Play {
 
     fn ask(&mut self, client: Option<usize>, member_id: &str, request: Request) {
         let token = self.world.request(request);
-        let asked = self.asked.insert(token, (client, member_id.to_string()));
-        assert!(asked.is_none());
+        let pending = self.pending.insert(token, (client, member_id.to_string()));
+        assert!(pending.is_none());
     }
 
     fn take(&mut self, step: Step) {
@@ -215,21 +215,21 @@ impl Play {
             let fresh = GroupCoordinator::new(self.world.settings.clone());
             std::mem::replace(&mut self.world.coordinator, fresh).unload()
         };
-        self.world.answers.extend(unloaded.responses);
-        self.judge();
-        assert!(self.asked.is_empty(), "unanswered after unloading: {:?}", self.asked);
+        self.world.responses.extend(unloaded.responses);
+        self.check_responses();
+        assert!(self.pending.is_empty(), "still pending after unloading: {:?}", self.pending);
         self.world.restart();
         self.failed = false;
-        // generations that only memory knew may come again
+        // Generation numbers that never reached the log may be reused.
         let logged = logged_groups(&self.world.log);
         self.leaders.retain(|(group, generation), _| {
             logged.get(group).is_some_and(|value| *generation <= value.generation)
         });
     }
 
-    /// Looks at every answer since the last time.
-    fn judge(&mut self) {
-        // a group that is deleted begins again at generation 1, committed or not
+    /// Checks every response received since the last call.
+    fn check_responses(&mut self) {
+        // A deleted group restarts at generation 1, whether or not its tombstone is committed.
         let in_flight = self.world.in_flight.iter().flat_map(|append| &append.records);
         for record in self.world.log[self.seen_of_log..].iter().chain(in_flight) {
             if let (Ok(RecordKey::Group { group }), None) =
@@ -239,10 +239,11 @@ impl Play {
             }
         }
         self.seen_of_log = self.world.log.len();
-        for (token, response) in std::mem::take(&mut self.world.answers) {
-            let (client, member_id) = self.asked.remove(&token).expect("answered once");
+        for (token, response) in std::mem::take(&mut self.world.responses) {
+            let (client, member_id) =
+                self.pending.remove(&token).expect("one response per request");
             match (response, client) {
-                (Response::JoinGroup(joined), Some(client)) => self.judge_join(client, joined),
+                (Response::JoinGroup(joined), Some(client)) => self.check_join(client, joined),
                 (Response::SyncGroup(synced), Some(client)) if synced.error.is_none() => {
                     let logged = logged_groups(&self.world.log);
                     let group = logged.get(group_of(client)).expect("a stable group is logged");
@@ -255,7 +256,7 @@ impl Play {
         }
     }
 
-    fn judge_join(&mut self, client: usize, joined: JoinGroupResponse) {
+    fn check_join(&mut self, client: usize, joined: JoinGroupResponse) {
         match joined.error {
             None => {
                 let key = (group_of(client).to_string(), joined.generation);
@@ -282,12 +283,12 @@ impl Play {
         }
     }
 
-    /// With nothing in flight, memory and log tell the same.
+    /// With no append in flight, the in-memory state must match a replay of the log.
     fn compare_with_log(&mut self) {
         if !self.world.in_flight.is_empty() {
             return;
         }
-        // a group above its limit would rebalance at load
+        // Lift the size limit: an oversized group would rebalance on load.
         let settings = (*self.world.settings).clone();
         let settings = Settings { group_size_max: usize::MAX, ..settings };
         let mut replayed = World::new(settings);
@@ -315,7 +316,7 @@ impl Play {
                 && !self.failed
             {
                 let theirs = replayed.ask(heartbeat(client, &it));
-                assert_eq!(self.world.ask(heartbeat(client, &it)), theirs, "beat of {client}");
+                assert_eq!(self.world.ask(heartbeat(client, &it)), theirs, "heartbeat of {client}");
             }
         }
     }
@@ -359,38 +360,43 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 512, failure_persistence: None, ..Default::default() })]
 
     #[test]
-    fn any_interleaving_keeps_one_leader_per_generation_and_the_log_tells_all(
+    fn any_interleaving_keeps_one_leader_per_generation_and_replays_from_the_log(
         steps in prop::collection::vec(step(), 1..120)
     ) {
-        let mut play = Play::new();
+        let mut scenario = Scenario::new();
         for step in steps {
-            play.take(step);
-            play.judge();
-            play.world.coordinator.assert_invariants();
-            play.compare_with_log();
+            scenario.take(step);
+            scenario.check_responses();
+            scenario.world.coordinator.assert_invariants();
+            scenario.compare_with_log();
         }
-        play.restart();
+        scenario.restart();
     }
 }
 
 #[test]
-fn a_group_that_is_left_alone_settles() {
-    // everybody joins, the leader syncs, nothing is forgotten: the group must become stable
-    let mut play = Play::new();
+fn a_group_without_faults_becomes_stable() {
+    // All members join and sync without faults, so the group must become stable.
+    let mut scenario = Scenario::new();
     for client in [0, 1, 3] {
         for _ in 0..2 {
-            play.take(Step::Join { client, protocols: 0, early_version: false, forgets: false });
-            play.judge();
+            scenario.take(Step::Join {
+                client,
+                protocols: 0,
+                early_version: false,
+                forgets: false,
+            });
+            scenario.check_responses();
         }
     }
-    play.take(Step::Wait { ms: 9_000 });
-    play.judge();
+    scenario.take(Step::Wait { ms: 9_000 });
+    scenario.check_responses();
     for client in [0, 1, 3] {
-        play.take(Step::Sync { client });
-        play.judge();
+        scenario.take(Step::Sync { client });
+        scenario.check_responses();
     }
-    let described = describe(&mut play.world, "g");
+    let described = describe(&mut scenario.world, "g");
     assert_eq!(described.state, GroupState::Stable);
     let assigned: BTreeSet<_> = described.members.iter().map(|m| m.assignment.clone()).collect();
-    assert_eq!(assigned.len(), 3, "each its own");
+    assert_eq!(assigned.len(), 3, "each member has a distinct assignment");
 }

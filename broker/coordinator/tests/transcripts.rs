@@ -1,12 +1,13 @@
-//! Whole conversations with a coordinator, one file each: what is asked, and what comes of it.
+//! Transcript tests: each file lists requests to a coordinator and their results.
 //!
-//! A line `> command` is carried out; the lines beneath it are what happened. Commands:
-//! `join C [instance=I] [metadata=T] [protocols=a,b] [v3] [v8] [session=MS] [rebalance=MS] [as=ID]`,
+//! A line `> command` is executed; the lines below it are the output. Commands:
+//! `join C [instance=I] [metadata=T] [protocols=a,b] [v3] [v8] [session=MS] [rebalance=MS]
+//! [as=ID]`,
 //! `sync C [C=TEXT ...] [generation=N]`, `beat C [generation=N]`, `leave C...`, `leave instance=I`,
-//! `commit C OFFSET [generation=N]`, `commit - OFFSET` (an outsider), `offsets`, `describe`, `list`,
-//! `delete group`, `delete offsets`, `delete topic`, `wait MS`, `hold` (appends stay in flight),
-//! `release`, `fail`, `restart`, `set KEY VALUE`. `C` is a client; it remembers its member id,
-//! generation and instance id. Run with `UPDATE_TRANSCRIPTS=1` to write what comes out.
+//! `commit C OFFSET [generation=N]`, `commit - OFFSET` (a non-member), `offsets`, `describe`,
+//! `list`, `delete group`, `delete offsets`, `delete topic`, `wait MS`, `hold` (appends stay in
+//! flight), `release`, `fail`, `restart`, `set KEY VALUE`. `C` is a client, which remembers its
+//! member id, generation and instance id. Run with `UPDATE_TRANSCRIPTS=1` to update the files.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -30,7 +31,7 @@ struct Client {
 struct Script {
     world: World,
     clients: BTreeMap<String, Client>,
-    /// Who waits for what.
+    /// The name to print for each pending request.
     waiting: BTreeMap<RequestToken, String>,
     written: usize,
 }
@@ -209,9 +210,9 @@ impl Script {
         self.waiting.insert(token, name.to_string());
     }
 
-    /// Writes down the answers and the records since the last command.
+    /// Prints the responses and records since the last command.
     fn report(&mut self, out: &mut String) {
-        for (token, response) in std::mem::take(&mut self.world.answers) {
+        for (token, response) in std::mem::take(&mut self.world.responses) {
             let Some(name) = self.waiting.remove(&token) else {
                 continue;
             };
@@ -382,17 +383,17 @@ macro_rules! transcripts {
 
 transcripts!(
     one_member_joins_works_and_leaves,
-    the_initial_delay_is_prolonged_while_members_come,
+    the_initial_delay_is_extended_while_members_join,
     a_second_member_rebalances_the_group,
     silent_members_are_evicted,
-    whoever_does_not_rejoin_or_sync_is_left_out,
-    static_members_come_back_without_a_rebalance,
+    members_that_do_not_rejoin_or_sync_are_removed,
+    static_members_rejoin_without_a_rebalance,
     static_members_are_fenced,
     a_static_member_that_dies_while_its_join_is_stored_is_evicted,
     the_protocol_with_most_votes_is_chosen,
     group_size_is_limited,
     offsets_are_committed_fetched_and_deleted,
-    answers_wait_for_the_log,
+    responses_wait_for_the_log,
     failed_appends_are_undone,
     a_restart_keeps_the_generation,
     offsets_expire,

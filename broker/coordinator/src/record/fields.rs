@@ -4,7 +4,7 @@ use bytes::{BufMut, BytesMut};
 
 use crate::RecordError;
 
-/// Reads fields in order; every read is checked against what is left.
+/// Reads fields in order, checking every read against the remaining bytes.
 pub(crate) struct FieldReader<'a> {
     what: &'static str,
     rest: &'a [u8],
@@ -15,7 +15,7 @@ impl<'a> FieldReader<'a> {
         FieldReader { what, rest: bytes }
     }
 
-    /// What is left to be read.
+    /// The unread bytes.
     pub(crate) fn rest(&self) -> &'a [u8] {
         self.rest
     }
@@ -87,7 +87,8 @@ impl<'a> FieldReader<'a> {
         self.compact_nullable_string()?.ok_or(self.bad_length(-1))
     }
 
-    /// Its length could be written larger than any string may be, and than the plain form has room for.
+    /// Rejects strings over `STRING_BYTES_MAX`: the compact encoding can express such a length, but
+    /// the string could not be written back in the plain encoding.
     pub(crate) fn compact_nullable_string(&mut self) -> Result<Option<&'a str>, RecordError> {
         let bytes = self.compact()?;
         match bytes.map(<[u8]>::len) {
@@ -135,11 +136,11 @@ impl<'a> FieldReader<'a> {
     }
 }
 
-/// Kafka's strings on the wire are at most this long; ids and names come from there.
+/// The maximum length of a string in the Kafka protocol, where all ids and names come from.
 const STRING_BYTES_MAX: usize = i16::MAX as usize;
 
 pub(crate) fn put_string(buffer: &mut BytesMut, string: &str) {
-    assert!(string.len() <= STRING_BYTES_MAX, "a string of {} bytes", string.len());
+    assert!(string.len() <= STRING_BYTES_MAX, "string of {} bytes is too long", string.len());
     buffer.put_i16(string.len() as i16);
     buffer.put_slice(string.as_bytes());
 }

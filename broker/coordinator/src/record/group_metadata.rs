@@ -21,7 +21,7 @@ pub struct GroupValue {
     pub generation: i32,
     pub protocol_name: Option<Arc<str>>,
     pub leader: Option<Arc<str>>,
-    /// When the group came into its state; -1 in records of old brokers.
+    /// The time of the group's last state change; -1 in records from old brokers.
     pub state_timestamp_ms: i64,
     pub members: Vec<MemberValue>,
 }
@@ -32,7 +32,7 @@ pub struct MemberValue {
     pub instance_id: Option<Arc<str>>,
     pub client_id: Arc<str>,
     pub client_host: Arc<str>,
-    /// -1 in records of old brokers: the session timeout counts.
+    /// -1 in records from old brokers; the session timeout applies instead.
     pub rebalance_timeout_ms: i32,
     pub session_timeout_ms: i32,
     pub subscription: Bytes,
@@ -59,7 +59,7 @@ impl GroupValue {
         if count < 0 {
             return Err(RecordError::BadLength { what: WHAT, length: count });
         }
-        // not reserved by count: a count is only believed as far as bytes follow
+        // The count is untrusted, so no capacity is reserved for it.
         let mut members = Vec::new();
         for _ in 0..count {
             members.push(MemberValue::read(&mut fields, version)?);

@@ -10,7 +10,7 @@ const LEGACY_OFFSET: i16 = 0;
 const OFFSET: i16 = 1;
 const GROUP: i16 = 2;
 
-/// What a record is about; borrows the key's bytes.
+/// A decoded record key. Borrows the key's bytes.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub enum RecordKey<'a> {
     Offset {
@@ -21,7 +21,7 @@ pub enum RecordKey<'a> {
     Group {
         group: &'a str,
     },
-    /// A record of another kind of group.
+    /// A record of another group type.
     Other {
         kind: i16,
     },

@@ -1,9 +1,10 @@
 //! The records of `__consumer_offsets`, byte for byte as Apache Kafka 4.3 writes them.
 //!
-//! A key is an `i16` type and plain fields: 0 and 1 name a committed offset, 2 a group. A value is an
-//! `i16` version and fields. Written today: offset values of version 4 (flexible, topic id as tag 0),
-//! or of version 1 when the client set a retention; group values of version 3. All versions that any
-//! Kafka wrote (0-4) are read. Unknown key types are left to whoever knows them.
+//! A key is an `i16` type followed by plain fields: types 0 and 1 identify a committed offset, type
+//! 2 a group. A value is an `i16` version followed by fields. Offset values are written as version
+//! 4 (flexible, topic id as tag 0), or version 1 if the client set a retention time; group values
+//! as version 3. Every version that Kafka has written (0-4) can be read. Unknown key types are
+//! skipped.
 
 mod fields;
 mod group_metadata;

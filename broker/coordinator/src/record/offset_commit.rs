@@ -16,7 +16,7 @@ const WITH_EXPIRY: i16 = 1;
 const TOPIC_ID_TAG: u32 = 0;
 const TOPIC_ID_BYTES: usize = 16;
 
-/// The value of an offset record is exactly what is kept of the offset.
+/// An offset record's value has exactly the fields of the in-memory offset.
 pub type OffsetValue = CommittedOffset;
 
 impl OffsetValue {

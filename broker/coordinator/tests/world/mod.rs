@@ -1,4 +1,4 @@
-//! A coordinator with a log of its own, driven request by request.
+//! Test harness: a coordinator with an in-memory log, driven one request at a time.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -6,21 +6,21 @@ use std::sync::Arc;
 use bytes::Bytes;
 use coordinator::*;
 
-/// Wall clock at monotonic 0: a round moment, so that timestamps in tests read well.
+/// Wall-clock time at monotonic 0; a round number keeps test timestamps readable.
 pub const EPOCH_MS: i64 = 1_000_000;
 
 pub struct World {
     pub coordinator: GroupCoordinator,
     pub settings: Arc<Settings>,
     pub now_ms: i64,
-    /// What is committed, in order.
+    /// Committed records, in order.
     pub log: Vec<Record>,
-    /// What is appended and not committed.
+    /// Appends that are not committed yet.
     pub in_flight: Vec<Append>,
-    /// Whether appends are committed at once.
+    /// Whether appends are committed immediately.
     pub commits_at_once: bool,
-    /// Answers in the order in which they came.
-    pub answers: Vec<(RequestToken, Response)>,
+    /// Responses in order of arrival.
+    pub responses: Vec<(RequestToken, Response)>,
     tokens: u64,
     uuids: u64,
 }
@@ -35,7 +35,7 @@ impl World {
             log: Vec::new(),
             in_flight: Vec::new(),
             commits_at_once: true,
-            answers: Vec::new(),
+            responses: Vec::new(),
             tokens: 0,
             uuids: 0,
         };
@@ -54,11 +54,11 @@ impl World {
         token
     }
 
-    /// Hands in a request and returns its answer, which must come at once.
+    /// Submits a request and returns its response, which must be immediate.
     pub fn ask(&mut self, request: Request) -> Response {
         let token = self.request(request);
-        let at = self.answers.iter().position(|(answered, _)| *answered == token);
-        self.answers.remove(at.expect("the request is answered at once")).1
+        let at = self.responses.iter().position(|(responded, _)| *responded == token);
+        self.responses.remove(at.expect("the response is immediate")).1
     }
 
     pub fn event(&mut self, event: Event) {
@@ -67,26 +67,26 @@ impl World {
     }
 
     pub fn take(&mut self, effects: Effects) {
-        self.answers.extend(effects.responses);
+        self.responses.extend(effects.responses);
         self.in_flight.extend(effects.appends);
         if self.commits_at_once {
             self.commit();
         }
     }
 
-    /// Commits everything that is in flight, and what that brings about.
+    /// Commits all in-flight appends and any further appends that this triggers.
     pub fn commit(&mut self) {
         while !self.in_flight.is_empty() {
             let appends = std::mem::take(&mut self.in_flight);
             let ticket = appends.last().expect("not empty").ticket;
             self.log.extend(appends.into_iter().flat_map(|append| append.records));
             let effects = self.coordinator.handle(Event::Appended(ticket), self.clock());
-            self.answers.extend(effects.responses);
+            self.responses.extend(effects.responses);
             self.in_flight.extend(effects.appends);
         }
     }
 
-    /// Everything in flight is lost.
+    /// Fails all in-flight appends.
     pub fn fail(&mut self, failure: AppendFailure) {
         let appends = std::mem::take(&mut self.in_flight);
         if let Some(first) = appends.first() {
@@ -94,7 +94,7 @@ impl World {
         }
     }
 
-    /// Lets time pass, stopping at every deadline on the way.
+    /// Advances time, ticking at every deadline on the way.
     pub fn wait(&mut self, ms: i64) {
         let until = self.now_ms + ms;
         while let Some(deadline) = self.coordinator.next_deadline().filter(|at| *at <= until) {
@@ -114,7 +114,7 @@ impl World {
         coordinator
     }
 
-    /// Loses everything in memory and in flight, and loads the log.
+    /// Discards in-memory state and in-flight appends, then loads the log.
     pub fn restart(&mut self) {
         self.in_flight.clear();
         self.coordinator = self.replayed();
@@ -184,7 +184,7 @@ pub fn commit(group: &str, member: &str, generation: i32, offset: i64) -> Offset
 pub fn offsets_of(world: &mut World, group: &str) -> BTreeMap<(String, i32), i64> {
     let request = OffsetFetchRequest { group_id: Arc::from(group), topics: None };
     let Response::OffsetFetch(response) = world.ask(Request::OffsetFetch(request)) else {
-        panic!("an OffsetFetch is answered by an OffsetFetch")
+        panic!("expected an OffsetFetch response")
     };
     let mut offsets = BTreeMap::new();
     for topic in response.topics {
