@@ -1,22 +1,22 @@
-//! Which APIs this node serves, at which versions, and the facts of each that framing needs.
+//! The APIs and versions that this node supports, and what framing needs to know about each.
 //!
-//! [`SUPPORTED`] is the one place that says so: ApiVersions advertises it, `PROTOCOL.md` is
-//! generated from it, the connection refuses what it does not hold. `tests/data/apis.tsv` holds
-//! Kafka 4.3's own table; a test compares.
+//! [`SUPPORTED`] is the single source of truth: ApiVersions advertises it, `PROTOCOL.md` is
+//! generated from it, and connections reject anything not in it. A test compares it with Kafka
+//! 4.3's own table in `tests/data/apis.tsv`.
 
 pub use kafka_protocol::messages::ApiKey;
 
-/// One served API.
+/// The supported versions of one API.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ApiVersionRange {
     pub api: ApiKey,
-    /// First and last version that is answered.
+    /// The lowest supported version; `max` is the highest.
     pub min: i16,
     pub max: i16,
     /// First version in the flexible encoding.
     pub flexible_from: Option<i16>,
-    /// What ApiVersions says is the first version: 0 for Produce, because librdkafka turns
-    /// compression off if versions 0 to 2 are missing (KAFKA-18659).
+    /// The minimum version that ApiVersions advertises. It is 0 for Produce, because librdkafka
+    /// disables compression if versions 0 to 2 are missing (KAFKA-18659).
     pub advertised_min: i16,
 }
 
@@ -30,7 +30,7 @@ const fn api(api: ApiKey, min: i16, max: i16, flexible_from: i16) -> ApiVersionR
     ApiVersionRange { api, min, max, flexible_from: Some(flexible_from), advertised_min: min }
 }
 
-/// The APIs of this node, by key.
+/// The supported APIs, sorted by key.
 pub const SUPPORTED: &[ApiVersionRange] = &[
     ApiVersionRange { advertised_min: 0, ..api(ApiKey::Produce, 3, 13, 9) },
     api(ApiKey::Fetch, 4, 18, 12),
@@ -71,28 +71,28 @@ pub const SUPPORTED: &[ApiVersionRange] = &[
     api(ApiKey::RemoveRaftVoter, 0, 0, 0),
 ];
 
-/// The range of `api_key`, if this node serves it.
+/// The version range of `api_key`, if this node supports the API.
 pub fn served_range(api_key: i16) -> Option<&'static ApiVersionRange> {
     SUPPORTED.iter().find(|r| r.api as i16 == api_key)
 }
 
-/// Whether a request of this API and version is answered (a connection that sends any other is
-/// closed, except for ApiVersions).
+/// Whether this API and version are supported. Any other request closes the connection, except for
+/// ApiVersions.
 pub fn is_served(api_key: i16, version: i16) -> bool {
     served_range(api_key).is_some_and(|r| r.contains(version))
 }
 
-/// Whether the body of this API and version is in the flexible encoding; known for served APIs.
+/// Whether this API and version use the flexible encoding. False for unsupported APIs.
 pub fn is_flexible(api_key: i16, version: i16) -> bool {
     served_range(api_key).and_then(|r| r.flexible_from).is_some_and(|from| version >= from)
 }
 
-/// 1 or 2.
+/// The request header version: 2 for flexible API versions, otherwise 1.
 pub fn request_header_version(api_key: i16, version: i16) -> i16 {
     1 + i16::from(is_flexible(api_key, version))
 }
 
-/// 0 or 1.
+/// The response header version: 1 for flexible API versions except ApiVersions, otherwise 0.
 pub fn response_header_version(api_key: i16, version: i16) -> i16 {
     i16::from(api_key != ApiKey::ApiVersions as i16 && is_flexible(api_key, version))
 }

@@ -1,8 +1,10 @@
-//! ApiVersions: the answer that every connection starts with.
+//! ApiVersions, the first request on every connection.
 //!
-//! Rules (KIP-35, KIP-511, KIP-584, KAFKA-17011): an unsupported version is answered in version 0
-//! with UNSUPPORTED_VERSION and the range of ApiVersions alone; supported features whose first
-//! level is 0 are left out up to version 3; the response header never has tagged fields.
+//! Rules (KIP-35, KIP-511, KIP-584, KAFKA-17011):
+//! - An unsupported version gets a version 0 response with UNSUPPORTED_VERSION and only the range
+//!   of ApiVersions itself.
+//! - Up to version 3, supported features with minimum level 0 are omitted.
+//! - The response header never has tagged fields.
 
 use bytes::Bytes;
 use kafka_protocol::messages::api_versions_response::{
@@ -16,20 +18,20 @@ use crate::codec::{EncodeError, encode_response_as};
 use crate::error_code::ErrorCode;
 use crate::header::RequestHeader;
 
-/// From this version on, features that start at level 0 may be told.
+/// First version that may list features with minimum level 0.
 const LEVEL_ZERO_FROM: i16 = 4;
 
-/// A feature that this node can run, and the level the cluster runs.
+/// A feature that this node supports, and its finalized level in the cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Feature {
     pub name: &'static str,
     pub min_level: i16,
     pub max_level: i16,
-    /// 0: not finalized, and then not listed as such.
+    /// 0 if the feature is not finalized; it is then omitted from the finalized features.
     pub finalized_level: i16,
 }
 
-/// The regular answer. `features_epoch` is -1 as long as nothing was finalized.
+/// Builds the normal response. `features_epoch` is -1 until a feature has been finalized.
 pub fn response(version: i16, features: &[Feature], features_epoch: i64) -> ApiVersionsResponse {
     let supported = features
         .iter()
@@ -58,7 +60,7 @@ pub fn response(version: i16, features: &[Feature], features_epoch: i64) -> ApiV
         .with_finalized_features(finalized)
 }
 
-/// The answer to a version that is not served, as a whole frame.
+/// Builds the complete response frame for an unsupported ApiVersions version.
 pub fn unsupported_version(header: &RequestHeader) -> Result<Bytes, EncodeError> {
     let own = served_range(ApiKey::ApiVersions as i16).map(|r| key(r.api, r.min, r.max));
     let body = ApiVersionsResponse::default()
@@ -72,7 +74,7 @@ fn key(api: ApiKey, min: i16, max: i16) -> ApiVersion {
 }
 
 /// Whether a client's software name or version is well formed
-/// (`[a-zA-Z0-9](?:[a-zA-Z0-9\-.]*[a-zA-Z0-9])?`); otherwise the answer is INVALID_REQUEST.
+/// (`[a-zA-Z0-9](?:[a-zA-Z0-9\-.]*[a-zA-Z0-9])?`). If not, the response is INVALID_REQUEST.
 pub fn is_software_name(name: &str) -> bool {
     let ends = |b: Option<&u8>| b.is_some_and(u8::is_ascii_alphanumeric);
     ends(name.as_bytes().first())
@@ -95,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn produce_is_advertised_from_version_0_and_all_versions_of_the_answer_come_back() {
+    fn produce_is_advertised_from_version_0_and_every_response_version_round_trips() {
         for version in 0..=4 {
             let body = response(version, FEATURES, 5);
             let frame = encode_response(&header(version), &body).unwrap();
@@ -111,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unsupported_version_is_answered_in_version_0_with_the_own_range() {
+    fn an_unsupported_version_gets_a_version_0_response_with_the_supported_range() {
         let frame = unsupported_version(&header(99)).unwrap();
         let (_, back): (i32, ApiVersionsResponse) = decode_response(frame.slice(4..), 0).unwrap();
         assert_eq!(back.error_code, 35);
@@ -121,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn software_names_are_judged_as_kafka_judges_them() {
+    fn software_names_are_validated_as_in_kafka() {
         for good in ["a", "1.0-SNAPSHOT", "v1", "apache-kafka-java"] {
             assert!(is_software_name(good), "{good}");
         }

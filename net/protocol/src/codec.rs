@@ -1,10 +1,10 @@
-//! Bodies in both directions, on top of `kafka-protocol` and its gaps.
+//! Encodes and decodes request and response bodies with `kafka-protocol`.
 //!
-//! [`decode_request`] is the only way from a client's bytes to a `kafka-protocol` struct: the guard
-//! comes first. Encoding gives whole frames. Versions that `kafka-protocol` 0.18 lacks are filled
-//! in here: ListOffsets 11 (the same bytes as 10), DescribeLogDirs 5 ([`crate::log_dirs`]),
-//! OffsetCommit and OffsetFetch requests 10 ([`crate::offset_requests`]), AddRaftVoter 1
-//! ([`crate::raft_voter_request`]; its answer has the bytes of 0).
+//! [`decode_request`] is the only path from client bytes to a `kafka-protocol` struct, and it runs
+//! the guard first. Encoding produces complete frames. This module adds the versions that
+//! `kafka-protocol` 0.18 lacks: ListOffsets 11 (same layout as 10), DescribeLogDirs 5
+//! ([`crate::log_dirs`]), OffsetCommit and OffsetFetch requests 10 ([`crate::offset_requests`]),
+//! and AddRaftVoter 1 ([`crate::raft_voter_request`]; its response has the layout of version 0).
 
 use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::*;
@@ -18,7 +18,7 @@ use crate::offset_requests;
 use crate::raft_voter_request;
 use crate::wire::WireError;
 
-/// A request body that is refused; the connection is closed.
+/// A rejected request body. The connection is closed.
 #[derive(Debug, thiserror::Error)]
 pub enum DecodeError {
     #[error(transparent)]
@@ -29,7 +29,7 @@ pub enum DecodeError {
     Malformed { api: ApiKey, version: i16, reason: String },
 }
 
-/// A body that cannot be written in this version: a fault of the caller.
+/// A body that cannot be encoded in this version, which is a bug in the caller.
 #[derive(Debug, thiserror::Error)]
 #[error("{api:?} version {version} cannot be encoded: {reason}")]
 pub struct EncodeError {
@@ -58,7 +58,7 @@ pub trait ApiResponse: Sized {
     fn encoded_len(&self, version: i16) -> Result<usize, EncodeError>;
 }
 
-/// The version under which `kafka-protocol` knows the same bytes.
+/// Maps a version to one with the same layout that `kafka-protocol` supports.
 fn library_version(api: ApiKey, version: i16) -> i16 {
     match (api, version) {
         (ApiKey::ListOffsets, 11) => 10,
@@ -278,16 +278,16 @@ impl ApiRequest for AddRaftVoterRequest {
     }
 }
 
-/// Decodes a request body after the guard has passed it. Strings and bytes share `body`'s memory.
-/// Trailing bytes are ignored, as Kafka does.
+/// Checks a request body with the guard, then decodes it. Strings and bytes share `body`'s memory.
+/// Trailing bytes are ignored, as in Kafka.
 ///
-/// Errors: `Guard` for bytes that are not such a request or would cost too much memory.
+/// Errors: `Guard` if the body is malformed or decoding it would take too much memory.
 pub fn decode_request<T: ApiRequest>(body: Bytes, version: i16) -> Result<T, DecodeError> {
     let body = guard::check(T::API as i16, version, body)?;
     T::decode_body(body, version)
 }
 
-/// The answer to `header` as a whole frame, in the version of the request.
+/// Encodes the response to `header` as a complete frame, in the request's version.
 pub fn encode_response<T: ApiResponse>(
     header: &RequestHeader,
     body: &T,
@@ -295,7 +295,7 @@ pub fn encode_response<T: ApiResponse>(
     encode_response_as(header, header.api_version, body)
 }
 
-/// The same, with the body in another version than the request's (ApiVersions falls back to 0).
+/// Like [`encode_response`], with an explicit body version (ApiVersions falls back to 0).
 pub(crate) fn encode_response_as<T: ApiResponse>(
     header: &RequestHeader,
     version: i16,
@@ -308,7 +308,7 @@ pub(crate) fn encode_response_as<T: ApiResponse>(
     Ok(close_frame(out))
 }
 
-/// Room for the length, and the response header.
+/// Writes a placeholder for the frame length, then the response header.
 pub(crate) fn put_response_header(
     out: &mut impl BufMut,
     api_key: i16,
@@ -328,7 +328,7 @@ fn close_frame(mut out: BytesMut) -> Bytes {
     out.freeze()
 }
 
-/// A request as a whole frame, for clients. `header.api_key` must be that of `T`.
+/// Encodes a request as a complete frame, for clients. `header.api_key` must be that of `T`.
 pub fn encode_request<T: ApiRequest>(
     header: &RequestHeader,
     body: &T,
@@ -341,8 +341,8 @@ pub fn encode_request<T: ApiRequest>(
     Ok(close_frame(out))
 }
 
-/// Decodes an answer (behind its length field) from a broker that is trusted with memory; returns
-/// the correlation id and the body.
+/// Decodes a response frame without its length prefix, and returns the correlation id and the body.
+/// No guard runs, so the broker is trusted not to declare huge sizes.
 pub fn decode_response<T: ApiResponse>(
     mut frame: Bytes,
     version: i16,

@@ -1,7 +1,7 @@
-//! The error codes of Kafka 4.3, exhaustive.
+//! All error codes of Kafka 4.3.
 //!
-//! Generated once from Kafka's `Errors`; `tests/data/errors.tsv` holds the same table and a test
-//! compares. `is_retriable` says whether Kafka's client exception of that code is retriable.
+//! Generated once from Kafka's `Errors`; a test compares the table with `tests/data/errors.tsv`.
+//! `is_retriable` is true if the code's exception in Kafka's client is retriable.
 
 macro_rules! error_codes {
     ($($variant:ident = $code:literal, $name:literal, $retriable:literal;)*) => {

@@ -1,9 +1,9 @@
 //! Request headers.
 //!
-//! The header of a request that this node does not serve is parsed too, as far as its layout is
-//! known: the server counts and logs it, and ApiVersions is answered at any version. Versions of
-//! the header: 1, and 2 (with tagged fields) for flexible versions of an API; the client id is
-//! never compact. Response headers: 0, and 1 for flexible versions, except ApiVersions: always 0.
+//! The header of an unsupported request is parsed too, as far as its layout is known: the server
+//! counts and logs such requests, and responds to ApiVersions at any version. Request headers are
+//! version 1, or 2 (with tagged fields) for flexible API versions; the client id is never compact.
+//! Response headers are version 0, or 1 for flexible API versions; ApiVersions always uses 0.
 
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::protocol::StrBytes;
@@ -19,7 +19,7 @@ pub struct HeaderError(#[from] WireError);
 /// The header of one request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RequestHeader {
-    /// Any number; see [`crate::is_served`].
+    /// Not validated; see [`crate::is_served`].
     pub api_key: i16,
     pub api_version: i16,
     pub correlation_id: i32,
@@ -28,8 +28,8 @@ pub struct RequestHeader {
 }
 
 impl RequestHeader {
-    /// Parses the header at the start of `frame` (behind its length field) and leaves the body
-    /// there. No allocation.
+    /// Parses and consumes the header at the start of `frame` (after the length prefix), leaving
+    /// the body. Does not allocate.
     pub fn parse(frame: &mut Bytes) -> Result<Self, HeaderError> {
         let mut r = Reader::new(frame);
         let (api_key, api_version, correlation_id) = (r.i16()?, r.i16()?, r.i32()?);
@@ -45,14 +45,14 @@ impl RequestHeader {
         Ok(Self { api_key, api_version, correlation_id, client_id })
     }
 
-    /// Copies the client id out of the frame, so that the frame's memory can go.
+    /// Copies the client id out of the frame, so that the frame can be freed.
     pub fn detach(&mut self) {
         if let Some(id) = &mut self.client_id {
             *id = str_bytes(Bytes::copy_from_slice(id.as_bytes()));
         }
     }
 
-    /// The client id; null and empty are the same to quotas and logs.
+    /// The client id. Quotas and logs treat null as empty.
     pub fn client_id(&self) -> &str {
         self.client_id.as_deref().unwrap_or("")
     }
@@ -73,7 +73,7 @@ impl RequestHeader {
     }
 }
 
-/// `bytes` as a string, with what is not UTF-8 replaced (Kafka does the same).
+/// Converts `bytes` to a string, replacing invalid UTF-8 as Kafka does.
 pub(crate) fn str_bytes(bytes: Bytes) -> StrBytes {
     match StrBytes::from_utf8(bytes.clone()) {
         Ok(s) => s,
@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cut_header_is_an_error() {
+    fn a_truncated_header_is_an_error() {
         for n in 0..10 {
             let mut f = frame(3, 1, b"\0\x02me").slice(..n);
             assert!(RequestHeader::parse(&mut f).is_err(), "{n}");

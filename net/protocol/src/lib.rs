@@ -1,13 +1,13 @@
-//! The Kafka wire protocol of a node: headers, bodies, error codes, the table of served versions.
+//! The Kafka wire protocol: headers, bodies, error codes and the table of supported versions.
 //!
-//! Pure and leaf: bytes in, values out. Bodies are decoded by the `kafka-protocol` crate, but
-//! never before [`guard`] has shown that what they declare is there: no frame of N bytes makes a
-//! node reserve more than 8 N + 64 KiB. The hot paths do not go through it: [`produce`] and
-//! [`fetch`] read requests where they lie and write answers around record bytes that are attached,
-//! not copied. Every answer made here is a whole frame: length, header, body.
+//! A pure leaf crate: bytes in, values out. The `kafka-protocol` crate decodes bodies, but only
+//! after [`guard`] has verified their declared sizes, so a frame of N bytes never makes a node
+//! allocate more than 8 N + 64 KiB. The hot paths bypass `kafka-protocol`: [`produce`] and
+//! [`fetch`] parse requests in place and attach record bytes to responses without copying. Every
+//! response built here is a complete frame: length, header, body.
 //!
-//! Where to look: what is served at which versions: [`api`]; decoding and encoding a body:
-//! [`codec`]; ApiVersions and its fallback: [`api_versions`]; lenient parsing: [`guard`].
+//! See [`api`] for supported APIs and versions, [`codec`] for decoding and encoding bodies,
+//! [`api_versions`] for ApiVersions and its fallback, and [`guard`] for lenient parsing.
 
 pub mod api;
 pub mod api_versions;

@@ -1,6 +1,6 @@
-//! DescribeLogDirs responses of version 5, which `kafka-protocol` 0.18 lacks: each directory also says whether it is
-//! cordoned (KIP-1066), that is, gets no new partitions. A node of ours never cordons its directory; what another one says
-//! of it is read over.
+//! DescribeLogDirs response version 5, which `kafka-protocol` 0.18 lacks. It adds a flag for
+//! cordoned directories, which receive no new partitions (KIP-1066). Millrace never cordons its
+//! directory, and ignores the flag when decoding.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::describe_log_dirs_response::{
@@ -11,7 +11,7 @@ use kafka_protocol::messages::{DescribeLogDirsResponse, TopicName};
 use crate::header::str_bytes;
 use crate::wire::{Reader, WireError, WriteWire};
 
-/// First version that tells of cordoned directories.
+/// First version with the cordoned flag.
 pub(crate) const CORDONED_FROM: i16 = 5;
 
 pub(crate) fn decode(body: &Bytes) -> Result<DescribeLogDirsResponse, WireError> {

@@ -1,8 +1,9 @@
-//! OffsetCommit and OffsetFetch requests of version 10, which name topics by id. `kafka-protocol`
-//! 0.18 has the field in its structs but refuses the version.
+//! OffsetCommit and OffsetFetch request version 10, which identifies topics by id. `kafka-protocol`
+//! 0.18 has the field in its structs but rejects the version.
 //!
-//! The guard has walked the bytes before: lengths are true, strings are UTF-8, unknown tagged
-//! fields are gone. So counts may be reserved, and strings share the body's memory.
+//! The guard has already validated the body: lengths are correct, strings are UTF-8, and unknown
+//! tagged fields are removed. It is therefore safe to allocate by declared counts, and strings
+//! share the body's memory.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::offset_commit_request::{

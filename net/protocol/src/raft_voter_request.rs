@@ -1,8 +1,8 @@
-//! AddRaftVoter requests of version 1, which `kafka-protocol` 0.18 does not know. The field that it adds asks for an
-//! answer before the change is committed; this node always answers when it is, so the field is read and not kept, and
-//! written as its default.
+//! AddRaftVoter request version 1, which `kafka-protocol` 0.18 lacks. Its new field lets a client
+//! request a response before the change is committed. Millrace always responds after the commit, so
+//! the field is ignored when decoding and encoded with its default.
 //!
-//! The guard has walked the bytes before, see [`crate::offset_requests`].
+//! The guard has already validated the body; see [`crate::offset_requests`].
 
 use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::AddRaftVoterRequest;

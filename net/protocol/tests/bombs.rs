@@ -1,5 +1,5 @@
-//! Declared sizes: no body of N bytes makes decoding reserve more than 8 N + 64 KiB. An allocator
-//! that counts is the judge; each class of bomb has its name.
+//! Allocation bombs: decoding a body of N bytes never allocates more than 8 N + 64 KiB, whatever
+//! sizes it declares. A counting allocator measures this, with one test per kind of bomb.
 
 use bytes::Bytes;
 use proptest::prelude::*;
@@ -8,7 +8,7 @@ use protocol::messages::*;
 use protocol::produce::ProduceRequestView;
 use protocol::{ApiRequest, RequestHeader, SUPPORTED, decode_request, guard};
 
-/// The most bytes that were reserved at once during `f`.
+/// The peak number of bytes allocated during `f`.
 fn peak<T>(f: impl FnOnce() -> T) -> (T, usize) {
     let mut out = None;
     let counted = allocation_counter::measure(|| out = Some(f()));
@@ -16,52 +16,52 @@ fn peak<T>(f: impl FnOnce() -> T) -> (T, usize) {
 }
 
 #[test]
-fn the_judge_counts_what_is_held_at_once() {
+fn the_counting_allocator_measures_peak_usage() {
     let (_, bytes) = peak(|| (0..3).map(|_| vec![0u8; 5000].len()).sum::<usize>());
     assert_eq!(bytes, 5000);
 }
 
-/// No bound for the partitions of a Produce or Fetch request.
+/// Disables the partition limit of Produce and Fetch requests.
 const MANY: usize = usize::MAX;
 /// Errors carry a short reason, which is allocated too.
 const REASON_BYTES: usize = 1024;
 
-fn refused<T: ApiRequest>(body: &'static [u8], version: i16) {
+fn assert_rejected<T: ApiRequest>(body: &'static [u8], version: i16) {
     let (result, bytes) = peak(|| decode_request::<T>(Bytes::from_static(body), version).is_err());
     assert!(result, "accepted");
     assert!(bytes <= REASON_BYTES, "{bytes} bytes were reserved for {} bytes", body.len());
 }
 
 #[test]
-fn a_metadata_request_of_five_bytes_declaring_millions_of_topics_is_refused_without_reserving() {
-    refused::<MetadataRequest>(&[0x00, 0x7f, 0xff, 0xff, 0xff], 0);
-    refused::<MetadataRequest>(&[0x7f, 0xff, 0xff, 0xff, 0x00], 1);
-    refused::<MetadataRequest>(&[0xff, 0xff, 0xff, 0xff, 0x07], 9);
+fn a_five_byte_metadata_request_declaring_millions_of_topics_is_rejected_without_allocating() {
+    assert_rejected::<MetadataRequest>(&[0x00, 0x7f, 0xff, 0xff, 0xff], 0);
+    assert_rejected::<MetadataRequest>(&[0x7f, 0xff, 0xff, 0xff, 0x00], 1);
+    assert_rejected::<MetadataRequest>(&[0xff, 0xff, 0xff, 0xff, 0x07], 9);
 }
 
 #[test]
-fn a_string_that_declares_more_than_is_there_is_refused_without_reserving() {
-    refused::<FindCoordinatorRequest>(&[0x7f, 0xff, b'a'], 0);
-    refused::<FindCoordinatorRequest>(&[0xff, 0xff, 0xff, 0xff, 0x07], 3);
-    refused::<HeartbeatRequest>(&[0x80, 0x80, 0x02, b'a'], 4);
+fn a_string_longer_than_the_body_is_rejected_without_allocating() {
+    assert_rejected::<FindCoordinatorRequest>(&[0x7f, 0xff, b'a'], 0);
+    assert_rejected::<FindCoordinatorRequest>(&[0xff, 0xff, 0xff, 0xff, 0x07], 3);
+    assert_rejected::<HeartbeatRequest>(&[0x80, 0x80, 0x02, b'a'], 4);
 }
 
 #[test]
-fn bytes_that_declare_more_than_is_there_are_refused_without_reserving() {
+fn bytes_longer_than_the_body_are_rejected_without_allocating() {
     let sync = b"\0\x01g\0\0\0\x01\0\x01m\0\0\0\x01\0\x01m\x7f\xff\xff\xff";
-    refused::<SyncGroupRequest>(sync, 0);
+    assert_rejected::<SyncGroupRequest>(sync, 0);
 }
 
 #[test]
-fn tagged_fields_that_declare_more_than_is_there_are_refused_without_reserving() {
-    refused::<ListGroupsRequest>(&[0xff, 0xff, 0xff, 0xff, 0x0f], 3);
-    refused::<ListGroupsRequest>(&[0x01, 0x05, 0xff, 0xff, 0xff, 0xff, 0x0f], 3);
+fn tagged_fields_longer_than_the_body_are_rejected_without_allocating() {
+    assert_rejected::<ListGroupsRequest>(&[0xff, 0xff, 0xff, 0xff, 0x0f], 3);
+    assert_rejected::<ListGroupsRequest>(&[0x01, 0x05, 0xff, 0xff, 0xff, 0xff, 0x0f], 3);
 }
 
 #[test]
-fn nested_arrays_that_each_declare_much_are_refused_without_reserving() {
+fn nested_arrays_with_huge_counts_are_rejected_without_allocating() {
     let commit = b"\0\x01g\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\x01\0\x01t\x00\xff\xff\xff";
-    refused::<OffsetCommitRequest>(commit, 2);
+    assert_rejected::<OffsetCommitRequest>(commit, 2);
 }
 
 #[test]
@@ -98,7 +98,7 @@ fn a_header_declaring_a_long_client_id_or_many_tags_reserves_nothing() {
 }
 
 #[test]
-fn a_true_count_of_tiny_elements_that_would_cost_many_times_its_bytes_is_refused() {
+fn tiny_elements_that_would_take_many_times_their_wire_size_are_rejected() {
     // 100 000 empty group ids: two bytes each on the wire, 32 in memory.
     let mut body = 100_000u32.to_be_bytes().to_vec();
     body.resize(4 + 200_000, 0);
@@ -116,29 +116,29 @@ fn a_small_request_of_tiny_elements_is_served() {
 }
 
 #[test]
-fn a_request_of_more_things_than_any_client_names_is_refused_however_large_it_is() {
-    // A group, then one topic with so many partitions, which take as much in memory as on the wire.
-    let judged = |n: usize| {
+fn a_request_over_the_element_limit_is_rejected_whatever_its_size() {
+    // One group and one topic with `n` partitions, each the same size in memory as on the wire.
+    let guard_error = |n: usize| {
         let body = many(false, b"\0\x01g\0\0\0\x01\0\x01t", n, &[0; 4], b"");
         guard::check(ApiKey::OffsetFetch as i16, 1, body.into()).err()
     };
-    assert_eq!(judged(guard::ELEMENTS_MAX - 1), None);
+    assert_eq!(guard_error(guard::ELEMENTS_MAX - 1), None);
     let too_many = guard::GuardError::TooManyElements { max: guard::ELEMENTS_MAX };
-    assert_eq!(judged(guard::ELEMENTS_MAX), Some(too_many));
+    assert_eq!(guard_error(guard::ELEMENTS_MAX), Some(too_many));
 }
 
 #[test]
-fn a_request_to_describe_more_groups_than_a_cluster_has_is_refused() {
-    let judged = |n: usize| {
+fn a_describe_request_over_the_group_limit_is_rejected() {
+    let guard_error = |n: usize| {
         let body = many(false, b"", n, b"\0\x08a-groupx", b"");
         guard::check(ApiKey::DescribeGroups as i16, 0, body.into()).err()
     };
-    assert_eq!(judged(guard::GROUPS_MAX), None);
+    assert_eq!(guard_error(guard::GROUPS_MAX), None);
     let too_many = guard::GuardError::TooManyElements { max: guard::GROUPS_MAX };
-    assert_eq!(judged(guard::GROUPS_MAX + 1), Some(too_many));
+    assert_eq!(guard_error(guard::GROUPS_MAX + 1), Some(too_many));
 }
 
-/// The largest number of elements, up to 40 000, that is not refused, stays within the bound.
+/// Asserts that the largest accepted request, up to 40,000 elements, stays within the memory bound.
 fn saturate(api: ApiKey, version: i16, build: impl Fn(usize) -> Vec<u8>) {
     let accepted = |n: usize| guard::check(api as i16, version, build(n).into()).is_ok();
     let (mut low, mut high) = (0, 40_001);
@@ -150,7 +150,7 @@ fn saturate(api: ApiKey, version: i16, build: impl Fn(usize) -> Vec<u8>) {
     bounded(api, version, &build(low)).unwrap_or_else(|e| panic!("{low} elements: {e}"));
 }
 
-/// `n` times `element` behind their count, between `head` and `tail`.
+/// Builds `head`, an array of `n` copies of `element`, and `tail`.
 fn many(flexible: bool, head: &[u8], n: usize, element: &[u8], tail: &[u8]) -> Vec<u8> {
     let mut body = head.to_vec();
     if flexible {
@@ -194,7 +194,7 @@ fn the_largest_requests_that_pass_stay_within_the_bound() {
 }
 
 #[test]
-fn the_largest_requests_that_are_written_anew_stay_within_the_bound() {
+fn the_largest_rewritten_requests_stay_within_the_bound() {
     // Unknown tagged fields in every element, names that are not UTF-8.
     saturate(ApiKey::Metadata, 9, |n| {
         many(true, b"", n, b"\x0dabcdefghijkl\x01\x7f\x02xy", &[0, 0, 0, 0])
@@ -205,7 +205,7 @@ fn the_largest_requests_that_are_written_anew_stay_within_the_bound() {
     });
 }
 
-/// Decodes `body` as a request of this API, whatever comes of it.
+/// Decodes `body` as a request of this API and discards the result.
 fn decode_any(api: ApiKey, version: i16, body: Bytes) {
     macro_rules! any {
         ($($api:ident: $request:ident;)*) => {
@@ -275,7 +275,7 @@ fn bounded(api: ApiKey, version: i16, body: &[u8]) -> Result<(), TestCaseError> 
     Ok(())
 }
 
-/// Kafka's own request bodies, to be bent.
+/// Request bodies written by Kafka, as seeds for mutation.
 fn golden() -> Vec<(ApiKey, i16, Vec<u8>)> {
     include_str!("data/golden.tsv")
         .lines()
@@ -306,7 +306,7 @@ proptest! {
     }
 
     #[test]
-    fn bent_bodies_of_kafka_never_panic_and_never_reserve_more_than_allowed(
+    fn mutated_kafka_bodies_never_panic_and_never_reserve_more_than_allowed(
         edits in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..4),
         repeat in 1usize..3,
     ) {

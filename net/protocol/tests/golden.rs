@@ -1,6 +1,5 @@
-//! Bodies that Apache Kafka 4.3.1's own serialisers wrote, for every served API, version and
-//! direction (`data/golden.tsv`: API key, version, direction, bytes; two samples each), read and
-//! written again by this crate.
+//! Round-trips bodies written by Apache Kafka 4.3.1's own serializers, for every supported API,
+//! version and direction (`data/golden.tsv`: API key, version, direction, bytes; two samples each).
 
 use bytes::{Bytes, BytesMut};
 use protocol::messages::*;
@@ -36,7 +35,7 @@ fn response<T: ApiResponse>(body: &Bytes, version: i16) -> Result<BytesMut, Stri
     Ok(out)
 }
 
-macro_rules! again {
+macro_rules! round_trip {
     ($key:expr, $is_request:expr, $body:expr, $version:expr, $($api:ident: $req:ident, $resp:ident;)*) => {
         match ApiKey::try_from($key).unwrap() {
             $(ApiKey::$api if $is_request => request::<$req>($body, $version),
@@ -50,7 +49,7 @@ macro_rules! again {
 fn what_kafka_wrote_is_read_and_written_again_byte_for_byte() {
     let mut wrong = Vec::new();
     for (key, version, is_request, body) in golden() {
-        let got = again!(key, is_request, &body, version,
+        let got = round_trip!(key, is_request, &body, version,
             Produce: ProduceRequest, ProduceResponse;
             Fetch: FetchRequest, FetchResponse;
             ListOffsets: ListOffsetsRequest, ListOffsetsResponse;
@@ -118,7 +117,7 @@ fn the_samples_cover_every_served_version_in_both_directions() {
 }
 
 #[test]
-fn the_guard_passes_what_kafka_wrote_as_it_is_and_refuses_each_of_its_cuts() {
+fn the_guard_passes_kafka_bodies_unchanged_and_rejects_every_truncation() {
     for (key, version, is_request, body) in golden() {
         if !is_request {
             continue;
@@ -135,16 +134,16 @@ fn the_guard_passes_what_kafka_wrote_as_it_is_and_refuses_each_of_its_cuts() {
 }
 
 #[test]
-fn unknown_tagged_fields_are_taken_out_and_the_rest_stays() {
+fn unknown_tagged_fields_are_removed_and_the_rest_is_unchanged() {
     for (key, version, is_request, body) in golden() {
         let flexible = protocol::api::is_flexible(key, version);
-        // The last byte of a flexible body without known tags at its end is their count.
+        // If a flexible body has no top-level tagged fields, its last byte is their count, 0.
         if !is_request || !flexible || body.last() != Some(&0) {
             continue;
         }
         let mut tagged = body[..body.len() - 1].to_vec();
         tagged.extend([2, 0x7e, 3, b'x', b'y', b'z', 0x7f, 0]);
-        let plain = guard::check(key, version, tagged.into()).unwrap();
-        assert_eq!(plain, body, "{key} {version}");
+        let canonical = guard::check(key, version, tagged.into()).unwrap();
+        assert_eq!(canonical, body, "{key} {version}");
     }
 }

@@ -1,4 +1,4 @@
-//! The own readers and writers of Produce and Fetch beside `kafka-protocol`, at every version.
+//! Compares this crate's Produce and Fetch codecs with `kafka-protocol`, at every version.
 
 use bytes::{Bytes, BytesMut};
 use protocol::fetch::*;
@@ -79,8 +79,8 @@ fn a_produce_request_is_read_as_kafka_protocol_wrote_it() {
         let records = seen[0].3.as_ref().unwrap();
         assert!(body.as_ptr_range().contains(&records.as_ptr()), "records were copied");
         for len in 0..body.len() {
-            let cut = ProduceRequestView::parse(body.slice(..len), v, usize::MAX);
-            assert!(cut.is_err(), "{v} {len}");
+            let truncated = ProduceRequestView::parse(body.slice(..len), v, usize::MAX);
+            assert!(truncated.is_err(), "{v} {len}");
         }
     }
 }
@@ -118,7 +118,7 @@ fn a_produce_response_reads_back_with_every_field_of_its_version() {
         });
         w.partition(&PartitionOutcome {
             record_errors: &errors,
-            error_message: Some("refused"),
+            error_message: Some("rejected"),
             current_leader: Some(CurrentLeader { leader_id: 5, leader_epoch: 6 }),
             ..PartitionOutcome::failure(4, ErrorCode::InvalidRecord)
         });
@@ -148,7 +148,7 @@ fn a_produce_response_reads_back_with_every_field_of_its_version() {
         );
         assert_eq!((bad.error_code, bad.base_offset), (87, -1));
         assert_eq!(bad.record_errors.len(), usize::from(v >= 8));
-        assert_eq!(bad.error_message.as_deref(), (v >= 8).then_some("refused"));
+        assert_eq!(bad.error_message.as_deref(), (v >= 8).then_some("rejected"));
         let leader = (bad.current_leader.leader_id.0, bad.current_leader.leader_epoch);
         assert_eq!(leader, if v >= 10 { (5, 6) } else { (-1, -1) });
         assert_eq!(r.node_endpoints.len(), if v >= 10 { 2 } else { 0 });
@@ -235,14 +235,14 @@ fn a_fetch_request_is_read_as_kafka_protocol_wrote_it() {
             13.. => assert_eq!(forgotten, [("", vec![1, 2])]),
         }
         for len in 0..body.len() {
-            let cut = FetchRequestView::parse(body.slice(..len), v, usize::MAX);
-            assert!(cut.is_err(), "{v} {len}");
+            let truncated = FetchRequestView::parse(body.slice(..len), v, usize::MAX);
+            assert!(truncated.is_err(), "{v} {len}");
         }
     }
 }
 
 #[test]
-fn a_request_that_names_more_partitions_than_it_may_is_refused() {
+fn a_request_over_the_partition_limit_is_rejected() {
     for v in 3..=13 {
         let mut body = BytesMut::new();
         produce_request(v).encode_body(&mut body, v).unwrap();
@@ -254,7 +254,7 @@ fn a_request_that_names_more_partitions_than_it_may_is_refused() {
         let mut body = BytesMut::new();
         fetch_request(v).encode_body(&mut body, v).unwrap();
         let parse = |max| FetchRequestView::parse(body.clone().freeze(), v, max).err();
-        // a topic without partitions counts as one, and what leaves a session counts too
+        // A topic without partitions counts as one, and forgotten partitions count too.
         let named = if v >= 7 { 5 } else { 3 };
         assert_eq!(parse(named), None, "version {v}");
         let too_many = WireError::TooManyPartitions { max: named - 1 };
@@ -288,9 +288,9 @@ fn a_fetch_response_reads_back_with_every_field_of_its_version_and_records_are_n
         w.topic("two", OTHER, 0);
         let endpoints = [NodeEndpoint { node_id: 5, host: "host", port: 9092, rack: None }];
         let len = w.len();
-        let pieces = w.finish(&endpoints);
-        assert!(pieces.iter().any(|p| p.as_ptr() == a.as_ptr()), "records were copied");
-        let frame = Bytes::from(pieces.concat());
+        let chunks = w.finish(&endpoints);
+        assert!(chunks.iter().any(|p| p.as_ptr() == a.as_ptr()), "records were copied");
+        let frame = Bytes::from(chunks.concat());
         assert!(frame.len() >= len && frame[..4] == (frame.len() as u32 - 4).to_be_bytes());
 
         let mut results = Vec::new();

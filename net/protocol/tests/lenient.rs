@@ -1,4 +1,4 @@
-//! What Kafka's parsers let pass (seen on 4.3.1) passes here, in its plain meaning.
+//! Input that Kafka's parsers accept (observed on 4.3.1) is accepted here with the same meaning.
 
 use bytes::Bytes;
 use protocol::messages::*;
@@ -18,7 +18,7 @@ fn a_negative_array_length_is_null() {
 }
 
 #[test]
-fn a_null_that_may_not_be_null_is_refused() {
+fn null_in_a_non_nullable_field_is_rejected() {
     assert!(metadata(b"\xff\xff\xff\xff", 0).is_err());
     assert!(metadata(b"\0\0\0\x01\xff\xff", 1).is_err());
 }
@@ -30,7 +30,7 @@ fn trailing_bytes_are_ignored_and_any_boolean_but_zero_is_true() {
 }
 
 #[test]
-fn what_is_decoded_does_not_keep_what_was_ignored_behind_it() {
+fn a_decoded_request_does_not_retain_trailing_bytes() {
     let topic = b"\0\0\0\x01\0\x01t\0";
     let body = Bytes::from([&topic[..], &[7; 100_000]].concat());
     let request: MetadataRequest = decode_request(body.clone(), 4).unwrap();
@@ -41,28 +41,28 @@ fn what_is_decoded_does_not_keep_what_was_ignored_behind_it() {
 }
 
 #[test]
-fn a_string_that_is_not_utf8_is_patched() {
+fn invalid_utf8_in_a_string_is_replaced() {
     let topics = metadata(b"\0\0\0\x01\0\x03a\xffb", 1).unwrap().topics.unwrap();
     assert_eq!(&topics[0].name.as_ref().unwrap()[..], "a\u{fffd}b");
 }
 
 #[test]
-fn a_nullable_struct_is_there_at_any_mark_that_is_not_negative() {
-    for (mark, there) in
+fn a_nullable_struct_is_present_with_any_non_negative_marker() {
+    for (marker, present) in
         [(0u8, true), (1, true), (2, true), (0x7f, true), (0xff, false), (0x80, false)]
     {
-        let mut body = vec![1, 0, 0, 0, 5, mark];
-        if there {
+        let mut body = vec![1, 0, 0, 0, 5, marker];
+        if present {
             body.extend([2, b't', 0, 0, 0, 3, 0]);
         }
         body.push(0);
         let r: DescribeTopicPartitionsRequest = decode_request(body.into(), 0).unwrap();
-        assert_eq!(r.cursor.map(|c| c.partition_index), there.then_some(3), "{mark}");
+        assert_eq!(r.cursor.map(|c| c.partition_index), present.then_some(3), "{marker}");
     }
 }
 
 #[test]
-fn unknown_tags_inside_elements_are_taken_out() {
+fn unknown_tags_inside_elements_are_removed() {
     let body: &[u8] = b"\x02\x02t\x01\x09\x02xy\x01\0\0\x00";
     let r: MetadataRequest = decode_request(Bytes::from_static(body), 9).unwrap();
     let topics = r.topics.unwrap();
@@ -71,7 +71,7 @@ fn unknown_tags_inside_elements_are_taken_out() {
 }
 
 #[test]
-fn a_request_of_an_api_or_version_without_schema_is_refused() {
+fn an_api_or_version_without_a_schema_is_rejected() {
     assert!(guard::check(4, 0, Bytes::new()).is_err());
     assert!(guard::check(0, 2, Bytes::new()).is_err());
 }

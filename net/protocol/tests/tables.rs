@@ -1,5 +1,5 @@
-//! The tables of this crate beside Kafka's own (`data/apis.tsv`, `data/errors.tsv`, taken from
-//! Kafka 4.3.1), and the document generated from them.
+//! Compares this crate's tables with Kafka 4.3.1's (`data/apis.tsv`, `data/errors.tsv`), and checks
+//! the document generated from them.
 
 use protocol::{ErrorCode, SUPPORTED, matrix};
 
@@ -53,10 +53,10 @@ fn the_header_versions_are_those_of_kafka_also_for_api_versions() {
 #[test]
 fn the_matrix_in_protocol_md_is_current() {
     let document = include_str!("../../PROTOCOL.md");
-    let current = matrix::replace_in(document).expect("the marks of the matrix are missing");
+    let current = matrix::replace_in(document).expect("the matrix markers are missing");
     assert!(
         document == current,
-        "net/PROTOCOL.md should hold this between its marks:\n{}",
+        "net/PROTOCOL.md should contain this between its markers:\n{}",
         matrix::markdown()
     );
 }

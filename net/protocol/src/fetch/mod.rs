@@ -1,5 +1,5 @@
-//! Fetch, versions 4 to 18, without `kafka-protocol`: requests are read where they lie, answers are
-//! fields in one buffer with record bytes attached.
+//! Fetch, versions 4 to 18, without `kafka-protocol`. Requests are parsed in place; responses write
+//! their fields to one buffer and attach the record bytes without copying.
 
 mod request;
 mod response;

@@ -1,7 +1,7 @@
-//! The Fetch request as a view over the body.
+//! The Fetch request as a zero-copy view of the body.
 //!
-//! [`FetchRequestView::parse`] walks the whole body once, so the iterators cannot fail; they read
-//! again and allocate nothing.
+//! [`FetchRequestView::parse`] validates the whole body once, so the iterators cannot fail. They
+//! re-read the body and do not allocate.
 
 use std::ops::Range;
 
@@ -9,15 +9,15 @@ use bytes::Bytes;
 use uuid::Uuid;
 
 use super::versions::{FLEXIBLE_FROM, SESSIONS_FROM, TOPIC_IDS_FROM};
-use crate::wire::{Places, Reader, WireError};
+use crate::wire::{PartitionBudget, Reader, WireError};
 
 const LOG_START_OFFSET_FROM: i16 = 5;
 const CURRENT_LEADER_EPOCH_FROM: i16 = 9;
 const RACK_FROM: i16 = 11;
 const LAST_FETCHED_EPOCH_FROM: i16 = 12;
-/// From here the replica id is a tagged field.
+/// First version in which the replica id is a tagged field.
 const REPLICA_STATE_FROM: i16 = 15;
-/// Shown in place of a name that is not UTF-8: no valid topic has it.
+/// Replaces a name that is not UTF-8. No valid topic has this name.
 const INVALID_NAME: &str = "\u{fffd}";
 
 /// A parsed Fetch request body.
@@ -32,7 +32,7 @@ pub struct FetchRequestView {
     pub min_bytes: i32,
     pub max_bytes: i32,
     pub isolation_level: i8,
-    /// 0 and -1 below version 7: no session.
+    /// Below version 7, the id is 0 and the epoch -1, meaning no session.
     pub session_id: i32,
     pub session_epoch: i32,
     topic_count: u32,
@@ -44,10 +44,10 @@ pub struct FetchRequestView {
 }
 
 impl FetchRequestView {
-    /// Checks the whole body, which may name `partitions_max` partitions, those to forget included.
-    /// Trailing bytes are ignored.
+    /// Validates the whole body without allocating. It may list at most `partitions_max`
+    /// partitions, including forgotten ones. Trailing bytes are ignored.
     ///
-    /// Errors: any `WireError`; the connection is closed then. No allocation.
+    /// Errors: any `WireError`; the caller then closes the connection.
     pub fn parse(body: Bytes, version: i16, partitions_max: usize) -> Result<Self, WireError> {
         let flexible = version >= FLEXIBLE_FROM;
         let mut r = Reader::new(&body);
@@ -63,10 +63,10 @@ impl FetchRequestView {
         let topic_count = r.array_len(flexible)? as u32;
         let topics_at = r.position() as u32;
         let mut partition_count = 0;
-        let mut places = Places::new(partitions_max);
+        let mut budget = PartitionBudget::new(partitions_max);
         for _ in 0..topic_count {
             let count = topic_head(&mut r, version)?.2;
-            places.take(count)?;
+            budget.take(count)?;
             partition_count += count;
             for _ in 0..count {
                 partition(&mut r, version)?;
@@ -80,7 +80,7 @@ impl FetchRequestView {
         let forgotten_at = r.position() as u32;
         for _ in 0..forgotten_count {
             let count = topic_head(&mut r, version)?.2;
-            places.take(count)?;
+            budget.take(count)?;
             r.take(4 * count as usize)?;
             skip_tags(&mut r, flexible)?;
         }
@@ -132,7 +132,7 @@ impl FetchRequestView {
         self.topic_count as usize
     }
 
-    /// Partitions over all topics.
+    /// The total number of partitions across all topics.
     pub fn partition_count(&self) -> usize {
         self.partition_count as usize
     }
@@ -152,7 +152,7 @@ impl FetchRequestView {
         }
     }
 
-    /// What an incremental fetch takes out of its session.
+    /// The partitions that an incremental fetch removes from its session.
     pub fn forgotten_topics(&self) -> ForgottenTopics<'_> {
         ForgottenTopics {
             version: self.version,
@@ -186,9 +186,9 @@ pub struct FetchPartition {
     /// -1 if the client does not know.
     pub current_leader_epoch: i32,
     pub fetch_offset: i64,
-    /// -1 if the client does not ask for divergence.
+    /// -1 if the client does not request divergence detection.
     pub last_fetched_epoch: i32,
-    /// Of a follower; -1 for consumers.
+    /// The follower's log start offset; -1 for consumers.
     pub log_start_offset: i64,
     pub partition_max_bytes: i32,
 }
@@ -217,9 +217,9 @@ pub struct FetchTopics<'a> {
 /// One topic of a request.
 #[derive(Debug, Clone)]
 pub struct FetchTopic<'a> {
-    /// Empty where the version names topics by id.
+    /// Empty in versions that identify topics by id.
     pub name: &'a str,
-    /// Nil where the version names topics by name.
+    /// Nil in versions that identify topics by name.
     pub topic_id: Uuid,
     partitions: FetchPartitions<'a>,
 }
@@ -268,7 +268,7 @@ impl Iterator for FetchPartitions<'_> {
     }
 }
 
-/// Iterator over the topics that leave a session.
+/// Iterator over the topics to remove from a session.
 #[derive(Debug, Clone)]
 pub struct ForgottenTopics<'a> {
     version: i16,
@@ -276,7 +276,7 @@ pub struct ForgottenTopics<'a> {
     left: u32,
 }
 
-/// Partitions of one topic that leave a session.
+/// Partitions of one topic to remove from a session.
 #[derive(Debug, Clone)]
 pub struct ForgottenTopic<'a> {
     pub name: &'a str,

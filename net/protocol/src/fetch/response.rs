@@ -24,7 +24,7 @@ pub struct AbortedTransaction {
     pub first_offset: i64,
 }
 
-/// Where the log of the fetcher and ours part.
+/// The point at which the fetcher's log diverges from the leader's.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DivergingEpoch {
     pub epoch: i32,
@@ -38,7 +38,7 @@ pub struct SnapshotId {
     pub epoch: i32,
 }
 
-/// What is told about one partition. Fields that the version does not have are left out.
+/// The response for one partition. Fields that the version lacks are not written.
 #[derive(Debug, Clone, Copy)]
 pub struct PartitionData<'a> {
     pub index: i32,
@@ -48,7 +48,7 @@ pub struct PartitionData<'a> {
     pub log_start_offset: i64,
     /// `None` (null) for `read_uncommitted`.
     pub aborted_transactions: Option<&'a [AbortedTransaction]>,
-    /// -1: none.
+    /// -1 if there is none.
     pub preferred_read_replica: i32,
     /// Whole batches, in order; empty is an empty record set, not null.
     pub records: &'a [Bytes],
@@ -58,8 +58,8 @@ pub struct PartitionData<'a> {
 }
 
 impl PartitionData<'_> {
-    /// An error with the values Kafka gives then: all offsets -1, no records, and an empty list of
-    /// aborted transactions (not null) where the partition is not known at all.
+    /// An error result with Kafka's values: all offsets -1, no records, and, for an unknown
+    /// partition, an empty (not null) list of aborted transactions.
     pub fn failure(index: i32, error: ErrorCode) -> Self {
         Self {
             index,
@@ -77,14 +77,15 @@ impl PartitionData<'_> {
     }
 }
 
-/// Kafka answers these before it reads, with the default of each field.
+/// Kafka returns these errors before reading the log, so every field has its default value.
 fn is_unknown(error: ErrorCode) -> bool {
     use ErrorCode::{InconsistentTopicId, UnknownTopicId, UnknownTopicOrPartition};
     matches!(error, UnknownTopicOrPartition | UnknownTopicId | InconsistentTopicId)
 }
 
-/// Writes one Fetch response: [`Self::new`], then for each topic [`Self::topic`] and its
-/// partitions, then [`Self::finish`]. Allocates one buffer for the fields and one list of pieces.
+/// Writes one Fetch response: call [`Self::new`], then [`Self::topic`] and [`Self::partition`] for
+/// each topic and partition, then [`Self::finish`]. Allocates one buffer for the fields and one
+/// list of chunks.
 #[derive(Debug)]
 pub struct FetchResponseWriter {
     frame: FrameBuilder,
@@ -96,7 +97,7 @@ pub struct FetchResponseWriter {
 }
 
 impl FetchResponseWriter {
-    /// `topics` topics will follow. `error` and `session_id` are told from version 7 on.
+    /// Starts a response with `topics` topics. `error` and `session_id` are written from version 7.
     pub fn new(
         version: i16,
         correlation_id: i32,
@@ -122,13 +123,12 @@ impl FetchResponseWriter {
         Self { frame, version, flexible, topics_left: topics, partitions_left: 0, in_topic: false }
     }
 
-    /// Starts a topic with `partitions` partitions; the name is used below version 13, the id from
-    /// there on.
+    /// Starts a topic with `partitions` partitions. Writes the name below version 13, else the id.
     ///
-    /// Panics if the topic before is not complete or there is one too many.
+    /// Panics if the previous topic is incomplete or all declared topics have been written.
     pub fn topic(&mut self, name: &str, topic_id: Uuid, partitions: usize) {
         self.close_topic();
-        assert!(self.topics_left > 0, "more topics than announced");
+        assert!(self.topics_left > 0, "more topics than declared");
         self.topics_left -= 1;
         self.partitions_left = partitions;
         self.in_topic = true;
@@ -141,9 +141,9 @@ impl FetchResponseWriter {
         out.put_array_len(self.flexible, Some(partitions));
     }
 
-    /// Panics if the topic announced fewer partitions.
+    /// Writes one partition. Panics if all declared partitions of the topic have been written.
     pub fn partition(&mut self, p: &PartitionData<'_>) {
-        assert!(self.partitions_left > 0, "more partitions than announced");
+        assert!(self.partitions_left > 0, "more partitions than declared");
         self.partitions_left -= 1;
         let (version, flexible) = (self.version, self.flexible);
         let out = self.frame.out();
@@ -189,7 +189,7 @@ impl FetchResponseWriter {
         }
     }
 
-    /// The frame in pieces. `endpoints` are told from version 16 on.
+    /// Returns the frame as chunks. `endpoints` are written from version 16.
     ///
     /// Panics if topics or partitions are missing.
     pub fn finish(mut self, endpoints: &[NodeEndpoint<'_>]) -> Vec<Bytes> {
@@ -229,10 +229,10 @@ fn put_partition_tags(out: &mut BytesMut, p: &PartitionData<'_>) {
     }
 }
 
-/// What a client learns about one partition; records share the frame's memory.
+/// One partition of a parsed response; `records` shares the frame's memory.
 #[derive(Debug, Clone)]
 pub struct FetchResult {
-    /// Position of the topic in the answer.
+    /// Index of the topic in the response.
     pub topic: usize,
     pub index: i32,
     pub error_code: i16,
@@ -241,8 +241,8 @@ pub struct FetchResult {
     pub records: Bytes,
 }
 
-/// Reads a Fetch answer (behind its length field) for load generators: calls `each` for every
-/// partition; returns correlation id, error code and session id. No allocation.
+/// Parses a Fetch response frame without its length prefix, for load generators. Calls `each` for
+/// every partition and returns the correlation id, error code and session id. Does not allocate.
 pub fn read_fetch_response(
     frame: &Bytes,
     version: i16,

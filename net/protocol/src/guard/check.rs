@@ -1,4 +1,4 @@
-//! The limit, and the one function that callers use.
+//! The guard's limits and its entry point.
 
 use bytes::Bytes;
 
@@ -7,37 +7,39 @@ use super::walker::Walker;
 use crate::ApiKey;
 use crate::wire::WireError;
 
-/// Bytes that decoding may reserve per byte of the body.
+/// Bytes that decoding may allocate per byte of the body.
 pub const RESERVED_PER_BYTE_MAX: usize = 8;
-/// Bytes that decoding may reserve beside that.
+/// Bytes that decoding may allocate in addition, regardless of the body's size.
 pub const RESERVED_BASE_MAX: usize = 64 * 1024;
-/// Elements that all arrays of a body may have together. An answer says more of each than the
-/// request did, and so would be many times as large; tools that name every partition of a large
-/// cluster with its replicas stay below.
+/// Maximum total number of array elements in a body. A response has more bytes per element than its
+/// request, so it could otherwise be many times larger. Tools that list every partition of a large
+/// cluster with its replicas stay below this limit.
 pub const ELEMENTS_MAX: usize = 1_000_000;
-/// Groups that a request may describe or delete: the answer takes hundreds of bytes for each, known or not.
+/// Maximum groups in a DescribeGroups or DeleteGroups request. The response takes hundreds of bytes
+/// per group, whether or not it exists.
 pub const GROUPS_MAX: usize = 100_000;
 
-/// So many ignored bytes may stay in memory behind a body.
+/// Maximum trailing bytes that a decoded body may keep in memory.
 const IGNORED_BYTES_KEPT: usize = 4 * 1024;
 
-/// A body that is not decoded; the connection is closed.
+/// A body that the guard rejects. The connection is closed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum GuardError {
     #[error("API {api_key} version {version} has no schema")]
     UnknownSchema { api_key: i16, version: i16 },
     #[error(transparent)]
     Wire(#[from] WireError),
-    #[error("{body} bytes would make {reserved} bytes be reserved")]
+    #[error("decoding a body of {body} bytes would allocate {reserved} bytes")]
     TooMuchMemory { body: usize, reserved: usize },
-    #[error("more than {max} things in one request")]
+    #[error("more than {max} array elements in one request")]
     TooManyElements { max: usize },
 }
 
-/// Passes a body that may be decoded, as it is or in its plain form, without the bytes behind it that are ignored.
+/// Returns the body if it is safe to decode, unchanged or in canonical form, without trailing
+/// bytes.
 ///
-/// Cost: one walk; a copy only for bodies that need the plain form or have much behind them: what is decoded shares their
-/// memory, and would keep all of it.
+/// Cost: one pass. The body is copied only if it is not canonical or has many trailing bytes:
+/// decoded values share the body's memory and would keep all of it alive.
 pub fn check(api_key: i16, version: i16, body: Bytes) -> Result<Bytes, GuardError> {
     let unknown = GuardError::UnknownSchema { api_key, version };
     let schema = Schema::of_request(api_key, version).ok_or(unknown)?;
@@ -46,10 +48,10 @@ pub fn check(api_key: i16, version: i16, body: Bytes) -> Result<Bytes, GuardErro
         _ => ELEMENTS_MAX,
     };
     let outcome = Walker::new(&body, elements_max).walk(schema)?;
-    if outcome.plain {
-        let is_much = body.len() - outcome.bytes > IGNORED_BYTES_KEPT;
+    if outcome.canonical {
+        let has_large_tail = body.len() - outcome.bytes > IGNORED_BYTES_KEPT;
         let body = body.slice(..outcome.bytes);
-        return Ok(if is_much { Bytes::copy_from_slice(&body) } else { body });
+        return Ok(if has_large_tail { Bytes::copy_from_slice(&body) } else { body });
     }
     Ok(Walker::rewriting(&body, elements_max).walk(schema)?.rewritten.into())
 }

@@ -1,18 +1,17 @@
-//! What stands between a client's bytes and `kafka-protocol`'s decoders.
+//! Validates client bytes before they reach `kafka-protocol`'s decoders.
 //!
-//! Those decoders reserve memory by declared counts: five bytes of a Metadata request reserve
-//! gigabytes. [`check`] walks the body by its schema first, without allocating, and adds up what
-//! decoding will reserve: the elements of every array times the size of their struct. More than
-//! `8 x bytes + 64 KiB`, a count or length that the bytes do not hold, or more than a million
-//! elements, is refused.
+//! Those decoders allocate by declared counts, so a five-byte Metadata request can allocate
+//! gigabytes. [`check`] first walks the body by its schema, without allocating, and sums what
+//! decoding will allocate: each array's length times the size of its element struct. It rejects a
+//! body that needs more than `8 x bytes + 64 KiB`, declares a count or length beyond its end, or
+//! has more than a million elements.
 //!
-//! Kafka's own parsing is more lenient than `kafka-protocol`'s: any negative length is null, a
-//! nullable struct is present at any non-negative mark, strings that are not UTF-8 are patched. A
-//! body that uses this, or carries unknown tagged fields (a map of their own per struct), is
-//! written anew in its plain form, so that every body has one meaning.
+//! Kafka parses more leniently than `kafka-protocol`: any negative length means null, any
+//! non-negative marker means that a nullable struct is present, and invalid UTF-8 is replaced. A
+//! body that relies on this, or has unknown tagged fields (which would cost a map per struct), is
+//! rewritten in canonical form, so that every body has one meaning.
 //!
-//! Records of Produce pass through here as opaque bytes and never reach `kafka-protocol` in the
-//! broker.
+//! Produce records are opaque bytes here and never reach `kafka-protocol` in the broker.
 
 mod check;
 mod requests;

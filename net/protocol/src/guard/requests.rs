@@ -1,6 +1,6 @@
-//! The schemas of all requests that Kafka 4.3's broker listener takes, one row per run of equal
-//! versions: API key, first version, last version, fields. Generated from Kafka's own
-//! `ApiMessageType`; the notation is that of [`super::schema`].
+//! The schemas of all requests that Kafka 4.3's broker listener accepts, one row per range of
+//! versions with the same layout: API key, first version, last version, fields. Generated from
+//! Kafka's own `ApiMessageType`; [`super::schema`] defines the notation.
 
 #[rustfmt::skip]
 pub(super) const REQUESTS: &[(i16, i16, i16, &str)] = &[

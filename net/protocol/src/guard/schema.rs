@@ -1,11 +1,11 @@
-//! The notation of request schemas, and looking one up.
+//! The notation for request schemas, and schema lookup.
 //!
-//! One character per field: `b` boolean, `1 2 4 8` signed integers by bytes, `H` unsigned 16,
-//! `F` float 64, `U` uuid; strings `s` and compact `c`, nullable `S` and `C`; bytes `y`, `z`,
-//! nullable `Y`, `Z`; records `R` and compact `Q` (nullable). `[n;...]` is an array of the fields
-//! inside, `<n;...>` a compact one, `n` the bytes that one element takes as a struct in memory;
-//! `(...)` is a struct; `?` in front of either says nullable. `{0:...,1:...}` are tagged fields
-//! with the known tags.
+//! One character per field: `b` boolean, `1 2 4 8` signed integers by size in bytes, `H` unsigned
+//! 16, `F` float 64, `U` uuid; strings `s` and compact `c`, nullable `S` and `C`; bytes `y`, `z`,
+//! nullable `Y`, `Z`; records `R` and compact `Q` (nullable). `[n;...]` is an array of the enclosed
+//! fields and `<n;...>` a compact array, where `n` is the in-memory size of one element. `(...)` is
+//! a struct. A `?` prefix makes an array or struct nullable. `{0:...,1:...}` lists the known tagged
+//! fields.
 
 use super::requests::REQUESTS;
 
@@ -21,14 +21,14 @@ impl Schema {
             .map(|(_, _, _, text)| Schema(text.as_bytes()))
     }
 
-    /// The next character, consumed.
+    /// Consumes the next character.
     pub fn next(&mut self) -> Option<u8> {
         let (first, rest) = self.0.split_first()?;
         self.0 = rest;
         Some(*first)
     }
 
-    /// The decimal number up to `end`, consumed with it.
+    /// Consumes a decimal number and its terminator `end`.
     pub fn number(&mut self, end: u8) -> usize {
         let mut n = 0;
         while let Some(c) = self.next() {
@@ -40,7 +40,8 @@ impl Schema {
         n
     }
 
-    /// What stands up to the bracket that closes the one just consumed, consumed with it.
+    /// After an opening bracket, consumes through the matching closing bracket and returns the
+    /// enclosed schema.
     pub fn inside(&mut self) -> Schema {
         let mut depth = 1;
         for (i, c) in self.0.iter().enumerate() {
@@ -55,10 +56,10 @@ impl Schema {
                 return inside;
             }
         }
-        unreachable!("schema with an open bracket")
+        unreachable!("unclosed bracket in schema")
     }
 
-    /// The known tags of a `{...}` whose inside this is.
+    /// Looks up a tag's schema. `self` is the content of a `{...}`.
     pub fn tagged(mut self, wanted: u32) -> Option<Schema> {
         while !self.0.is_empty() {
             let tag = self.number(b':');
@@ -72,7 +73,7 @@ impl Schema {
         None
     }
 
-    /// Where the comma at depth 0 stands, or the end.
+    /// The position of the first comma at depth 0, or the end.
     fn field_end(&self) -> usize {
         let mut depth = 0;
         for (i, c) in self.0.iter().enumerate() {
@@ -189,10 +190,13 @@ mod tests {
         };
         for (key, version, actual) in structs {
             let schema = Schema::of_request(key, version).unwrap();
-            let told = element_sizes(std::str::from_utf8(schema.0).unwrap());
-            assert_eq!(told.len(), actual.len(), "API {key} version {version}");
-            let covered = told.iter().zip(&actual).all(|(told, actual)| told >= actual);
-            assert!(covered, "API {key} version {version}: {told:?} told, {actual:?} in memory");
+            let declared = element_sizes(std::str::from_utf8(schema.0).unwrap());
+            assert_eq!(declared.len(), actual.len(), "API {key} version {version}");
+            let covered = declared.iter().zip(&actual).all(|(declared, actual)| declared >= actual);
+            assert!(
+                covered,
+                "API {key} version {version}: {declared:?} declared, {actual:?} actual"
+            );
         }
     }
 }

@@ -1,32 +1,32 @@
-//! The walk over one body: checks what it declares, adds up what decoding reserves, and writes the
-//! plain form when asked to.
+//! One pass over a body: validates declared sizes, sums what decoding will allocate, and optionally
+//! writes the canonical form.
 
 use super::schema::Schema;
 use super::{GuardError, RESERVED_BASE_MAX, RESERVED_PER_BYTE_MAX};
 use crate::wire::{Reader, WireError, WriteWire};
 
-/// What decoding takes once, whatever is decoded: shared ownership of the body, an error's text.
+/// Fixed cost of any decode: the body's shared ownership and an error message.
 const DECODER_BYTES: usize = 512;
-/// What the plain form may need beyond the body's length when no string is patched.
+/// How much longer than the body its canonical form can be, if no string is repaired.
 const REWRITE_BYTES_MORE: usize = 16;
 
 pub(super) struct Walker<'a> {
     body: &'a [u8],
     reader: Reader<'a>,
     reserved: usize,
-    /// Of all arrays so far.
+    /// Total elements of all arrays so far.
     elements: usize,
     elements_max: usize,
-    /// Nothing in it needs the plain form.
-    plain: bool,
+    /// True while everything read so far is in canonical form.
+    canonical: bool,
     out: Option<Vec<u8>>,
 }
 
 pub(super) struct Outcome {
-    pub plain: bool,
-    /// What the schema covers; the rest is ignored.
+    pub canonical: bool,
+    /// The length that the schema covers; later bytes are ignored.
     pub bytes: usize,
-    /// The plain form; empty unless it was asked for.
+    /// The canonical form; empty unless requested.
     pub rewritten: Vec<u8>,
 }
 
@@ -38,7 +38,7 @@ impl<'a> Walker<'a> {
             reserved: DECODER_BYTES,
             elements: 0,
             elements_max,
-            plain: true,
+            canonical: true,
             out: None,
         }
     }
@@ -50,12 +50,12 @@ impl<'a> Walker<'a> {
 
     pub fn walk(mut self, schema: Schema) -> Result<Outcome, GuardError> {
         self.fields(schema)?;
-        if !self.plain && self.out.is_none() {
-            // The plain form is a second copy of the body.
+        if !self.canonical && self.out.is_none() {
+            // The canonical form is a second copy of the body.
             self.reserve(self.body.len() + REWRITE_BYTES_MORE)?;
         }
         let bytes = self.reader.position();
-        Ok(Outcome { plain: self.plain, bytes, rewritten: self.out.unwrap_or_default() })
+        Ok(Outcome { canonical: self.canonical, bytes, rewritten: self.out.unwrap_or_default() })
     }
 
     fn fields(&mut self, mut schema: Schema) -> Result<(), GuardError> {
@@ -102,14 +102,14 @@ impl<'a> Walker<'a> {
         Ok(())
     }
 
-    /// Notes a null; `plain` says whether it was written as null always is.
-    fn null(&mut self, at: usize, nullable: bool, plain: &[u8]) -> Result<(), GuardError> {
+    /// Handles a null, whose canonical encoding is `canonical`.
+    fn null(&mut self, at: usize, nullable: bool, canonical: &[u8]) -> Result<(), GuardError> {
         if !nullable {
             return Err(WireError::Null { at }.into());
         }
-        self.plain &= &self.body[at..self.reader.position()] == plain;
+        self.canonical &= &self.body[at..self.reader.position()] == canonical;
         if let Some(out) = &mut self.out {
-            out.extend_from_slice(plain);
+            out.extend_from_slice(canonical);
         }
         Ok(())
     }
@@ -117,18 +117,18 @@ impl<'a> Walker<'a> {
     fn string(&mut self, compact: bool, nullable: bool) -> Result<(), GuardError> {
         let at = self.reader.position();
         let Some(s) = self.reader.nullable_string(compact)? else {
-            let plain: &[u8] = if compact { &[0] } else { &[0xff, 0xff] };
-            return self.null(at, nullable, plain);
+            let canonical: &[u8] = if compact { &[0] } else { &[0xff, 0xff] };
+            return self.null(at, nullable, canonical);
         };
         if std::str::from_utf8(s).is_err() {
-            self.plain = false;
-            // Each bad byte becomes three, first in a string of its own, then in the plain form,
-            // which may grow to twice what it holds.
+            self.canonical = false;
+            // Each invalid byte becomes three: once in a temporary string, and again in the
+            // canonical form, whose buffer may grow to twice its content.
             self.reserve(9 * s.len())?;
         }
         if let Some(out) = &mut self.out {
             let s = String::from_utf8_lossy(s);
-            // Patching can make it longer than a string may be: then it is cut.
+            // Replacement can push the string over the length limit; truncate it if so.
             let mut end = s.len().min(crate::wire::STRING_BYTES_MAX);
             while !s.is_char_boundary(end) {
                 end -= 1;
@@ -184,22 +184,22 @@ impl<'a> Walker<'a> {
         Ok(())
     }
 
-    /// A nullable struct has a mark in front: negative is null.
+    /// A nullable struct is preceded by a marker byte; a negative marker means null.
     fn structure(&mut self, nullable: bool, inside: Schema) -> Result<(), GuardError> {
         if nullable {
-            let mark = self.reader.i8()?;
-            self.plain &= matches!(mark, 1 | -1);
+            let marker = self.reader.i8()?;
+            self.canonical &= matches!(marker, 1 | -1);
             if let Some(out) = &mut self.out {
-                out.push(if mark < 0 { 0xff } else { 1 });
+                out.push(if marker < 0 { 0xff } else { 1 });
             }
-            if mark < 0 {
+            if marker < 0 {
                 return Ok(());
             }
         }
         self.fields(inside)
     }
 
-    /// Known tags are walked, unknown ones are left out of the plain form.
+    /// Walks known tags and omits unknown ones from the canonical form.
     fn tags(&mut self, known: Schema) -> Result<(), GuardError> {
         let count = self.reader.uvarint()?;
         let mut kept = 0u32;
@@ -209,7 +209,7 @@ impl<'a> Walker<'a> {
             let size = self.reader.uvarint()? as usize;
             let Some(field) = known.tagged(tag) else {
                 self.reader.take(size)?;
-                self.plain = false;
+                self.canonical = false;
                 continue;
             };
             kept += 1;

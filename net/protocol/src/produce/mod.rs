@@ -1,5 +1,5 @@
-//! Produce, versions 3 to 13, without `kafka-protocol`: requests are read where they lie, answers
-//! are written in one pass into one buffer. The other direction is for tools.
+//! Produce, versions 3 to 13, without `kafka-protocol`. Requests are parsed in place; responses are
+//! written in one pass into one buffer. The client side is provided for tools.
 
 mod request;
 mod response;

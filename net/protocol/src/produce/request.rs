@@ -1,16 +1,16 @@
-//! The Produce request as a view over the body.
+//! The Produce request as a zero-copy view of the body.
 //!
-//! [`ProduceRequestView::parse`] walks the whole body once, so the iterators cannot fail; they read
-//! again and allocate nothing. Records are slices of the body that share its memory.
+//! [`ProduceRequestView::parse`] validates the whole body once, so the iterators cannot fail. They
+//! re-read the body and do not allocate. Records are slices that share the body's memory.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use uuid::Uuid;
 
 use super::versions::{FLEXIBLE_FROM, TOPIC_IDS_FROM};
 use crate::header::RequestHeader;
-use crate::wire::{Places, Reader, WireError, WriteWire};
+use crate::wire::{PartitionBudget, Reader, WireError, WriteWire};
 
-/// Shown in place of a name that is not UTF-8: no valid topic has it.
+/// Replaces a name that is not UTF-8. No valid topic has this name.
 const INVALID_NAME: &str = "\u{fffd}";
 
 /// A parsed Produce request body.
@@ -27,9 +27,10 @@ pub struct ProduceRequestView {
 }
 
 impl ProduceRequestView {
-    /// Checks the whole body, which may name `partitions_max` partitions. Trailing bytes are ignored.
+    /// Validates the whole body without allocating. It may list at most `partitions_max`
+    /// partitions. Trailing bytes are ignored.
     ///
-    /// Errors: any `WireError`; the connection is closed then. No allocation.
+    /// Errors: any `WireError`; the caller then closes the connection.
     pub fn parse(body: Bytes, version: i16, partitions_max: usize) -> Result<Self, WireError> {
         let flexible = version >= FLEXIBLE_FROM;
         let mut r = Reader::new(&body);
@@ -39,10 +40,10 @@ impl ProduceRequestView {
         let topic_count = r.array_len(flexible)? as u32;
         let topics_at = r.position() as u32;
         let mut partition_count = 0;
-        let mut places = Places::new(partitions_max);
+        let mut budget = PartitionBudget::new(partitions_max);
         for _ in 0..topic_count {
             let count = topic_head(&mut r, version)?.2;
-            places.take(count)?;
+            budget.take(count)?;
             partition_count += count;
             for _ in 0..count {
                 partition(&mut r, flexible)?;
@@ -66,7 +67,7 @@ impl ProduceRequestView {
         self.version
     }
 
-    /// `None` is null.
+    /// The transactional id; `None` if null.
     pub fn transactional_id(&self) -> Option<&str> {
         let (at, len) = self.transactional_id?;
         let bytes = &self.body[at as usize..at as usize + len as usize];
@@ -77,7 +78,7 @@ impl ProduceRequestView {
         self.topic_count as usize
     }
 
-    /// Partitions over all topics.
+    /// The total number of partitions across all topics.
     pub fn partition_count(&self) -> usize {
         self.partition_count as usize
     }
@@ -91,7 +92,7 @@ impl ProduceRequestView {
         }
     }
 
-    /// The body's memory, for slices by position.
+    /// The underlying body, for slicing by position.
     pub fn body(&self) -> &Bytes {
         &self.body
     }
@@ -133,9 +134,9 @@ pub struct ProduceTopics<'a> {
 /// One topic of a request.
 #[derive(Debug, Clone)]
 pub struct ProduceTopic<'a> {
-    /// Empty where the version names topics by id.
+    /// Empty in versions that identify topics by id.
     pub name: &'a str,
-    /// Nil where the version names topics by name.
+    /// Nil in versions that identify topics by name.
     pub topic_id: Uuid,
     partitions: ProducePartitions<'a>,
 }
@@ -185,7 +186,7 @@ pub struct ProducePartitions<'a> {
 #[derive(Debug, Clone)]
 pub struct ProducePartition {
     pub index: i32,
-    /// The record bytes, unjudged, sharing the body's memory. `None` is null.
+    /// The record bytes, not yet validated, sharing the body's memory. `None` if null.
     pub records: Option<Bytes>,
 }
 
@@ -210,8 +211,8 @@ pub struct ProducePart<'a> {
     pub records: Bytes,
 }
 
-/// A Produce request as segments of one frame; records are attached, not copied. Parts of one
-/// topic must be neighbours.
+/// Encodes a Produce request as the chunks of one frame; records are attached, not copied. Parts of
+/// the same topic must be adjacent.
 pub fn encode_produce_request(
     header: &RequestHeader,
     transactional_id: Option<&str>,

@@ -16,14 +16,14 @@ const RECORD_ERRORS_FROM: i16 = 8;
 /// First version with the current leader and node endpoints (KIP-951).
 const CURRENT_LEADER_FROM: i16 = 10;
 
-/// The leader of a partition, told with NOT_LEADER_OR_FOLLOWER and its like.
+/// A partition's leader, returned with NOT_LEADER_OR_FOLLOWER and similar errors.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct CurrentLeader {
     pub leader_id: i32,
     pub leader_epoch: i32,
 }
 
-/// Where a leader told in an answer can be reached.
+/// The address of a leader named in a response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NodeEndpoint<'a> {
     pub node_id: i32,
@@ -32,14 +32,14 @@ pub struct NodeEndpoint<'a> {
     pub rack: Option<&'a str>,
 }
 
-/// One refused record.
+/// One rejected record.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RecordErrorEntry {
     pub batch_index: i32,
     pub message: Option<String>,
 }
 
-/// What became of one partition of a produce request.
+/// The result for one partition of a Produce request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PartitionOutcome<'a> {
     pub index: i32,
@@ -73,8 +73,8 @@ impl PartitionOutcome<'_> {
     }
 }
 
-/// Writes one Produce response: [`Self::new`], then for each topic [`Self::topic`] and its
-/// partitions, then [`Self::finish`]. One allocation, if the capacity guess holds.
+/// Writes one Produce response: call [`Self::new`], then [`Self::topic`] and [`Self::partition`]
+/// for each topic and partition, then [`Self::finish`]. Allocates once if the size estimate holds.
 #[derive(Debug)]
 pub struct ProduceResponseWriter {
     out: BytesMut,
@@ -86,7 +86,7 @@ pub struct ProduceResponseWriter {
 }
 
 impl ProduceResponseWriter {
-    /// `topics` topics will follow.
+    /// Starts a response with `topics` topics.
     pub fn new(version: i16, correlation_id: i32, topics: usize) -> Self {
         let flexible = version >= FLEXIBLE_FROM;
         let mut out = BytesMut::with_capacity((64 + topics * 96).min(CAPACITY_GUESS_MAX));
@@ -95,13 +95,12 @@ impl ProduceResponseWriter {
         Self { out, version, flexible, topics_left: topics, partitions_left: 0, in_topic: false }
     }
 
-    /// Starts a topic with `partitions` partitions; the name is used below version 13, the id from
-    /// there on.
+    /// Starts a topic with `partitions` partitions. Writes the name below version 13, else the id.
     ///
-    /// Panics if the topic before is not complete or there is one too many.
+    /// Panics if the previous topic is incomplete or all declared topics have been written.
     pub fn topic(&mut self, name: &str, topic_id: Uuid, partitions: usize) {
         self.close_topic();
-        assert!(self.topics_left > 0, "more topics than announced");
+        assert!(self.topics_left > 0, "more topics than declared");
         self.topics_left -= 1;
         self.partitions_left = partitions;
         self.in_topic = true;
@@ -113,9 +112,9 @@ impl ProduceResponseWriter {
         self.out.put_array_len(self.flexible, Some(partitions));
     }
 
-    /// Panics if the topic announced fewer partitions.
+    /// Writes one partition. Panics if all declared partitions of the topic have been written.
     pub fn partition(&mut self, p: &PartitionOutcome<'_>) {
-        assert!(self.partitions_left > 0, "more partitions than announced");
+        assert!(self.partitions_left > 0, "more partitions than declared");
         self.partitions_left -= 1;
         let (out, flexible) = (&mut self.out, self.flexible);
         out.put_i32(p.index);
@@ -151,7 +150,7 @@ impl ProduceResponseWriter {
         }
     }
 
-    /// The whole frame. `endpoints` are told from version 10 on.
+    /// Returns the complete frame. `endpoints` are written from version 10.
     ///
     /// Panics if topics or partitions are missing.
     pub fn finish(mut self, throttle_time_ms: i32, endpoints: &[NodeEndpoint<'_>]) -> Bytes {
@@ -170,7 +169,7 @@ impl ProduceResponseWriter {
     }
 }
 
-/// The value of a tagged `LeaderIdAndEpoch`, its size in front.
+/// Writes the size-prefixed value of a tagged `LeaderIdAndEpoch`.
 pub(crate) fn put_leader(out: &mut BytesMut, leader: CurrentLeader) {
     out.put_u8(9);
     out.put_i32(leader.leader_id);
@@ -178,7 +177,7 @@ pub(crate) fn put_leader(out: &mut BytesMut, leader: CurrentLeader) {
     out.put_u8(0);
 }
 
-/// The value of a tagged array of `NodeEndpoint`, its size in front.
+/// Writes the size-prefixed value of a tagged `NodeEndpoint` array.
 pub(crate) fn put_endpoints(out: &mut BytesMut, endpoints: &[NodeEndpoint<'_>]) {
     let string_len = |s: &str| uvarint_len(s.len() as u32 + 1) + s.len();
     let size: usize = endpoints
@@ -196,10 +195,10 @@ pub(crate) fn put_endpoints(out: &mut BytesMut, endpoints: &[NodeEndpoint<'_>]) 
     }
 }
 
-/// What a client learns about one partition.
+/// One partition of a parsed response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ProduceResult {
-    /// Position of the topic in the answer.
+    /// Index of the topic in the response.
     pub topic: usize,
     pub index: i32,
     pub error_code: i16,
@@ -207,8 +206,9 @@ pub struct ProduceResult {
     pub log_append_time_ms: i64,
 }
 
-/// Reads a Produce answer (behind its length field) for load generators: calls `each` for every
-/// partition, returns correlation id and throttle time. No allocation; messages are skipped.
+/// Parses a Produce response frame without its length prefix, for load generators. Calls `each` for
+/// every partition and returns the correlation id and throttle time. Skips error messages and does
+/// not allocate.
 pub fn read_produce_response(
     frame: &[u8],
     version: i16,

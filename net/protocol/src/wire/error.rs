@@ -1,17 +1,17 @@
-//! Faults of the wire format.
+//! Wire format errors.
 
-/// Why bytes do not read as what they should be.
+/// The reason why bytes could not be parsed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum WireError {
-    #[error("the bytes end at {at}, {wanted} more were declared")]
+    #[error("unexpected end of input: {wanted} bytes needed at position {at}")]
     Eof { at: usize, wanted: usize },
-    #[error("a varint at {at} is too long")]
+    #[error("varint at position {at} is too long")]
     Varint { at: usize },
-    #[error("null at {at} where none may be")]
+    #[error("null in a non-nullable field at position {at}")]
     Null { at: usize },
-    #[error("a string of {len} bytes at {at}")]
+    #[error("string of {len} bytes at position {at} is too long")]
     StringLength { at: usize, len: usize },
-    #[error("an array of {count} elements at {at}, {left} bytes are left")]
+    #[error("array at position {at} declares {count} elements, but only {left} bytes remain")]
     ArrayLength { at: usize, count: usize, left: usize },
     #[error("more than {max} partitions in one request")]
     TooManyPartitions { max: usize },

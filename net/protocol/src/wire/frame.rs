@@ -1,7 +1,7 @@
-//! Building one frame out of written fields and attached record bytes.
+//! Builds one frame from written fields and attached record bytes.
 //!
-//! All written fields go into one buffer; attached bytes remember their place in it. At the end the
-//! buffer is cut at those places, which costs a reference count per piece and no copy.
+//! All fields go into one buffer, and each attachment records its position in it. Finishing splits
+//! the buffer at those positions, which costs a reference count per chunk and no copy.
 
 use bytes::{BufMut, Bytes, BytesMut};
 
@@ -22,12 +22,12 @@ impl FrameBuilder {
         Self { out, attached: Vec::new(), attached_bytes: 0 }
     }
 
-    /// Where fields are written.
+    /// The buffer that fields are written to.
     pub fn out(&mut self) -> &mut BytesMut {
         &mut self.out
     }
 
-    /// Puts `bytes` here without copying them.
+    /// Inserts `bytes` at the current position without copying.
     pub fn attach(&mut self, bytes: Bytes) {
         if !bytes.is_empty() {
             self.attached_bytes += bytes.len();
@@ -44,23 +44,23 @@ impl FrameBuilder {
         false
     }
 
-    /// The frame in pieces. A frame without attached bytes is one piece.
+    /// Returns the frame as chunks. A frame without attachments is a single chunk.
     pub fn finish(mut self) -> Vec<Bytes> {
         let len = (self.len() - 4) as i32;
         self.out[..4].copy_from_slice(&len.to_be_bytes());
         let fields = self.out.freeze();
-        let mut pieces = Vec::with_capacity(2 * self.attached.len() + 1);
+        let mut chunks = Vec::with_capacity(2 * self.attached.len() + 1);
         let mut from = 0;
         for (at, bytes) in self.attached {
             if at > from {
-                pieces.push(fields.slice(from..at));
+                chunks.push(fields.slice(from..at));
                 from = at;
             }
-            pieces.push(bytes);
+            chunks.push(bytes);
         }
         if from < fields.len() {
-            pieces.push(fields.slice(from..));
+            chunks.push(fields.slice(from..));
         }
-        pieces
+        chunks
     }
 }

@@ -86,14 +86,14 @@ impl<'a> Reader<'a> {
         Err(WireError::Varint { at: start })
     }
 
-    /// The length in front of a compact type: `None` is null.
+    /// Reads the length prefix of a compact type; `None` means null.
     #[inline]
     fn compact_len(&mut self) -> Result<Option<usize>, WireError> {
         let len = (self.uvarint()? as i32).wrapping_sub(1);
         Ok((len >= 0).then_some(len as usize))
     }
 
-    /// The length in front of a string.
+    /// Reads the length prefix of a string.
     #[inline]
     pub fn string_len(&mut self, compact: bool) -> Result<Option<usize>, WireError> {
         let at = self.at;
@@ -123,7 +123,7 @@ impl<'a> Reader<'a> {
         self.nullable_string(compact)?.ok_or(WireError::Null { at })
     }
 
-    /// The length in front of bytes or records.
+    /// Reads the length prefix of bytes or records.
     pub fn bytes_len(&mut self, compact: bool) -> Result<Option<usize>, WireError> {
         if compact {
             return self.compact_len();
@@ -156,8 +156,8 @@ impl<'a> Reader<'a> {
         self.nullable_array(compact)?.ok_or(WireError::Null { at })
     }
 
-    /// Reads tagged fields and skips those that `known` does not take. `known` gets the tag and
-    /// the cursor, and reads the field or returns `false`.
+    /// Reads tagged fields. `known` receives each tag and the cursor, and either reads the field or
+    /// returns `false` to skip it.
     pub fn tagged_fields(
         &mut self,
         mut known: impl FnMut(u32, &mut Self) -> Result<bool, WireError>,

@@ -4,10 +4,10 @@ use bytes::BufMut;
 
 use super::STRING_BYTES_MAX;
 
-/// Most bytes that an answer reserves before it is written: a count of topics says little of them.
+/// Caps the initial capacity of a response buffer, since the topic count is a poor size estimate.
 pub const CAPACITY_GUESS_MAX: usize = 64 << 10;
 
-/// Writing, in the encoding of a flexible (`compact`) or an older version.
+/// Writes primitive types in the flexible (`compact`) or the older encoding.
 pub trait WriteWire: BufMut {
     fn put_uvarint(&mut self, mut v: u32) {
         while v >= 0x80 {
@@ -37,7 +37,7 @@ pub trait WriteWire: BufMut {
         self.put_nullable_string(compact, Some(s.as_bytes()));
     }
 
-    /// The length in front of bytes or records.
+    /// Writes the length prefix of bytes or records.
     fn put_bytes_len(&mut self, compact: bool, len: Option<usize>) {
         match (compact, len) {
             (true, None) => self.put_u8(0),
