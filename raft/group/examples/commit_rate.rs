@@ -4,8 +4,9 @@
 //! cargo run --release -p raft_group --example commit_rate -- [directory]
 //! ```
 //!
-//! In memory it shows what this crate costs; with a directory it runs on the real WAL there, with
-//! both durable writers. Each entry carries 256 bytes; `clients` keep one request each in flight.
+//! The in-memory runs measure this crate's own overhead. Given a directory, it also runs on a real
+//! WAL there, with both write backends. Each request has 256 bytes; each of the `clients` keeps one
+//! request in flight.
 #![allow(
     clippy::disallowed_methods,
     reason = "a benchmark reads the clock and the CPU time of its process"
@@ -27,7 +28,7 @@ const RUN: Duration = Duration::from_secs(3);
 
 type Waiter = (WindowTicket, oneshot::Sender<()>);
 
-/// Answers those whose ticket is committed.
+/// Wakes the clients whose ticket is committed.
 #[derive(Clone, Default)]
 struct Waiting(Rc<RefCell<Vec<Waiter>>>, Rc<Cell<u64>>);
 
@@ -114,8 +115,8 @@ async fn measure<W: FrameLog + 'static>(name: &str, wal: Rc<W>, groups: u64, cli
 
 fn truncate<W: FrameLog>(shard: &RaftShard<W>, group: RaftGroupId) {
     let Some(status) = shard.status(group) else { return };
-    let destaged = std::collections::BTreeMap::from([(group, status.delivered)]);
-    if let Ok(checkpoint) = shard.checkpoint(&destaged) {
+    let flushed = std::collections::BTreeMap::from([(group, status.delivered)]);
+    if let Ok(checkpoint) = shard.checkpoint(&flushed) {
         shard.checkpointed(&checkpoint);
     }
 }
@@ -139,7 +140,7 @@ async fn measure_core() {
     shard.ready(group).await.unwrap();
     let (started, cpu, entries) = (Instant::now(), cpu_time(), 500_000u64);
     for n in 0..entries {
-        // A control entry each: sealed and proposed at once, so this is one entry per piece.
+        // A control entry is sealed and proposed immediately, so each payload is one entry.
         shard.propose(group, EntryKind::Control, &PIECE).unwrap();
         if n % 16 == 15 {
             task::yield_now().await;

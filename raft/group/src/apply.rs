@@ -1,7 +1,7 @@
-//! What the shard tells the broker, in order, and whom it sends messages to.
+//! The shard's outputs: ordered callbacks to the broker, and the transport to other replicas.
 //!
-//! [`Apply`] is called by the commit loop only, never while the shard is borrowed: an
-//! implementation may open windows and propose from within a call.
+//! Only the commit loop calls [`Apply`], and never while the shard is borrowed, so an
+//! implementation may open windows and propose from within a callback.
 
 use bytes::Bytes;
 use raft::eraftpb::Message;
@@ -11,7 +11,7 @@ use crate::{
     EntryKind, LogStart, Membership, RaftGroupId, RaftIndex, ReplicaId, Term, WindowTicket,
 };
 
-/// An entry that is durable on a majority, for ever.
+/// A committed entry: it is durable on a majority and will never be replaced.
 #[derive(Clone, Debug)]
 pub struct Committed {
     pub raft_group: RaftGroupId,
@@ -20,22 +20,22 @@ pub struct Committed {
     pub kind: EntryKind,
     /// A slice of the WAL frame.
     pub payload: Bytes,
-    /// Where the frame lies in this shard's WAL.
+    /// The frame's position in this shard's WAL.
     pub position: WalPosition,
-    /// The proposal it came from, if this shard made it since it last became leader.
+    /// The ticket of the proposal, if this shard proposed the entry in its current leadership.
     pub ticket: Option<WindowTicket>,
 }
 
-/// An entry with [`crate::Durability::Memory`] of a sole voter that is in the page cache. It will be
-/// [`Committed`] unless the operating system crashes first, and may be applied already. With more
-/// voters see [`Apply::held`].
+/// A sole voter's [`crate::Durability::Memory`] entry that has reached the page cache. It will be
+/// [`Committed`] unless the operating system crashes first, and may already be applied. For groups
+/// with several voters, see [`Apply::held`].
 #[derive(Clone, Debug)]
 pub struct Accepted {
     pub ticket: WindowTicket,
     pub payload: Bytes,
 }
 
-/// Everything up to `index` is durable on this many voters; see [`crate::RaftShard::want_copies`].
+/// All entries up to `index` are durable on `voters` voters; see [`crate::RaftShard::want_copies`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Copied {
     pub raft_group: RaftGroupId,
@@ -43,15 +43,15 @@ pub struct Copied {
     pub index: RaftIndex,
 }
 
-/// Who leads a group, seen from here.
+/// This replica's view of a group's leadership.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Leadership {
     /// This replica was elected and must apply the first entry of its term before it serves.
     Elected,
-    /// This replica leads and everything before its term is applied. Windows can be opened.
+    /// This replica leads and has applied all entries of earlier terms. Windows can be opened.
     Ready,
-    /// Another replica leads, or none is known. Proposals of this shard that are not committed
-    /// yet have an unknown outcome, and their tickets are not named again.
+    /// Another replica leads, or no leader is known. This shard's uncommitted proposals have an
+    /// unknown outcome, and their tickets are never reported again.
     Following(Option<ReplicaId>),
 }
 
@@ -71,8 +71,7 @@ pub struct MembershipChange {
     pub membership: Membership,
 }
 
-/// The leader of a group has cut off what this replica needs next. See
-/// [`Apply::snapshot_offered`].
+/// The leader has truncated entries that this replica needs. See [`Apply::snapshot_offered`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SnapshotOffer {
     pub raft_group: RaftGroupId,
@@ -81,58 +80,60 @@ pub struct SnapshotOffer {
     pub start: LogStart,
 }
 
-/// The state machine of the broker.
+/// The broker's state machine.
 pub trait Apply {
-    /// The next entry of a group. Indexes of a group come in order without gaps, beginning behind
-    /// the start of its log; after a restart from there again.
+    /// Applies a group's next entry. Entries arrive in index order without gaps, starting after the
+    /// log start. After a restart, they are delivered again from the log start.
     fn apply(&mut self, committed: Committed);
 
-    /// An entry can be acknowledged to those who asked for memory only. Before its `apply`; not
-    /// called if the entry could not be staged.
+    /// The entry can be acknowledged to producers that requested memory durability. Called before
+    /// its `apply`; not called if the entry could not be staged.
     fn accepted(&mut self, accepted: Accepted) {
         let _ = accepted;
     }
 
-    /// In a group with several voters, an entry with [`crate::Durability::Memory`] is staged on a
-    /// majority: it can be acknowledged to those who asked for memory only, but must not be applied or
-    /// shown to readers before its `apply`, which may never come. Not told if `apply` comes first.
+    /// In a group with several voters, a [`crate::Durability::Memory`] entry is staged on a
+    /// majority. It can be acknowledged to producers that requested memory durability, but must not
+    /// be applied or exposed to readers before its `apply`, which may never happen. Not called if
+    /// `apply` comes first.
     fn held(&mut self, ticket: WindowTicket) {
         let _ = ticket;
     }
 
-    /// Entries have the copies that [`crate::RaftShard::want_copies`] asked for. Whether they are
-    /// committed is another matter.
+    /// Entries have the number of replica acknowledgements requested with
+    /// [`crate::RaftShard::want_copies`]. This does not imply that they are committed.
     fn copied(&mut self, copied: Copied) {
         let _ = copied;
     }
 
-    /// Leadership of a group changed; in order with `apply`.
+    /// A group's leadership changed. Ordered with respect to `apply`.
     fn leadership_changed(&mut self, change: LeadershipChange) {
         let _ = change;
     }
 
-    /// The members of a group changed; right before the `apply` of the entry that did it.
+    /// A group's membership changed. Called just before the `apply` of the entry that changed it.
     fn membership_changed(&mut self, change: MembershipChange) {
         let _ = change;
     }
 
-    /// This replica cannot go on by entries: bring its data to at least `offer.start.index` by other
-    /// means, make that durable, and call [`crate::RaftShard::install_snapshot`]. Offers come again,
-    /// each newer than the last, until that has happened; only the newest counts. After a restart
-    /// that finds the old log, what it applies again may be older than the data.
+    /// This replica cannot catch up from the leader's log. The broker must bring its data up to at
+    /// least `offer.start.index` out of band, make it durable, and call
+    /// [`crate::RaftShard::install_snapshot`]. Until then, offers repeat with increasing indexes;
+    /// only the newest matters. A restart that finds the old log may reapply entries that the data
+    /// already contains.
     fn snapshot_offered(&mut self, offer: SnapshotOffer) {
-        tracing::warn!(raft_group = %offer.raft_group, index = %offer.start.index, "offer ignored");
+        tracing::warn!(raft_group = %offer.raft_group, index = %offer.start.index, "ignoring snapshot offer");
     }
 }
 
-/// Carries messages to other replicas. May lose, delay, duplicate and reorder them, must not
-/// change them. Never called for groups with one voter and no learners.
+/// Carries messages to other replicas. It may lose, delay, duplicate and reorder them, but must not
+/// alter them. Never called for groups with one voter and no learners.
 pub trait Transport {
-    /// Queues a message for replica `message.to`; never waits.
+    /// Queues a message for replica `message.to`; never blocks.
     fn send(&mut self, raft_group: RaftGroupId, message: Message);
 
-    /// What was sent since the last call may leave now: called once after all messages of a turn,
-    /// of all groups. A transport gathers them per peer, see [`crate::MessageBatch`].
+    /// Sends the queued messages. Called once per commit loop iteration, after the messages of all
+    /// groups, so that a transport can batch them per peer; see [`crate::MessageBatch`].
     fn flush(&mut self) {}
 }
 
@@ -142,25 +143,25 @@ pub struct NoPeers;
 
 impl Transport for NoPeers {
     fn send(&mut self, raft_group: RaftGroupId, message: Message) {
-        tracing::warn!(%raft_group, to = message.to, "no way to reach another replica");
+        tracing::warn!(%raft_group, to = message.to, "no transport; dropping Raft message");
     }
 }
 
-/// Something to tell the broker.
+/// A notification for the broker.
 #[derive(Debug)]
 pub(crate) enum Event {
     Committed(Committed),
     Accepted(Accepted),
     Held(WindowTicket),
     Copied(Copied),
-    /// A majority has said that this replica leads; for [`crate::RaftShard::leads_now`].
+    /// A majority has confirmed this replica's leadership; for [`crate::RaftShard::leads_now`].
     Confirmed,
     Leadership(LeadershipChange),
     Membership(MembershipChange),
     Offered(SnapshotOffer),
 }
 
-/// What the groups of a shard produced and nobody has taken yet.
+/// Output of a shard's groups that the commit loop has not dispatched yet.
 #[derive(Default)]
 pub(crate) struct Outbox {
     pub events: Vec<Event>,
@@ -169,12 +170,12 @@ pub(crate) struct Outbox {
     pub queued_bytes: usize,
     /// Frames sealed and not yet known to be durable.
     pub queued_frames: usize,
-    /// Where the newest frame lies.
+    /// The position of the newest sealed frame.
     pub last_sealed: Option<WalPosition>,
-    /// Frames among `queued_frames` that belong to no group here.
+    /// Frames among `queued_frames` that belong to no group on this shard.
     pub unowned_frames: usize,
-    /// Some of `events` and `messages` may leave only once the sealed frames are staged.
+    /// Some `events` and `messages` must not be dispatched until the sealed frames are staged.
     pub needs_staging: bool,
-    /// Where the newest staged frame lies.
+    /// The position of the newest staged frame.
     pub last_staged: Option<WalPosition>,
 }

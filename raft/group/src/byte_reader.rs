@@ -29,7 +29,7 @@ impl<'a> ByteReader<'a> {
         Ok(u64::from_le_bytes(self.take(8)?.try_into().expect("8 bytes")))
     }
 
-    /// Protobuf's variable-length number, at most 10 bytes.
+    /// Reads a protobuf varint of at most 10 bytes.
     pub fn varint(&mut self) -> Result<u64, StateError> {
         let mut value = 0u64;
         for shift in (0..70).step_by(7) {

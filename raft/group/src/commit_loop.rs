@@ -1,16 +1,16 @@
-//! The one task of a shard that writes: group commit without a timer.
+//! The shard's only WAL writer task: group commit without a timer.
 //!
 //! ```text
 //! nothing in flight   close all windows, start one write of everything sealed
-//! write in flight     windows collect; memory windows are closed and accepted; messages go out;
-//!                     if it takes long, groups with other members go on with those
-//! write done          note what is durable, start the next write, then deliver
+//! write in flight     windows fill; memory windows are closed and accepted; messages are sent;
+//!                     if the write stalls, groups with peers replicate without waiting for it
+//! write done          record what is durable, start the next write, then deliver
 //! ```
 //!
-//! The next write is started before the entries of the last one are delivered, so the disk works
-//! while the broker does. If there is nothing to deliver, the WAL is told that nobody waits for
-//! anything but the write. At low load an entry costs one write; under load each write carries what
-//! came during the one before.
+//! The next write starts before the entries of the previous one are delivered, so disk I/O overlaps
+//! with the broker's work. If there is nothing to deliver, the loop uses
+//! [`FrameLog::write_queued_alone`], which may block. At low load each entry costs one write; under
+//! load each write carries everything that arrived during the previous one.
 
 use std::future::{Future, poll_fn};
 use std::mem;
@@ -25,8 +25,8 @@ use crate::shard_state::Which;
 use crate::{Apply, FrameLog, RaftShard, Transport};
 
 impl<W: FrameLog> RaftShard<W> {
-    /// Runs the shard until [`RaftShard::stop`], or until the WAL fails: then the error comes back,
-    /// nothing more was or will be applied, acknowledged or sent, and the process must end.
+    /// Runs the shard until [`RaftShard::stop`] or a WAL failure. After a failure nothing more is
+    /// applied, acknowledged or sent; the error is returned and the process must exit.
     ///
     /// Dropping the future during a write ends the shard in the same way.
     pub async fn run<A: Apply, T: Transport>(
@@ -51,7 +51,7 @@ impl<W: FrameLog> RaftShard<W> {
         loop {
             self.close_windows(Which::All)?;
             if !self.has_queued() {
-                self.hand_out(apply, transport);
+                self.dispatch(apply, transport);
                 // Delivering may have opened windows or proposed; that leaves a permit in `work`.
                 if self.stopping.get() && !self.has_open_work() {
                     return Ok(());
@@ -61,13 +61,13 @@ impl<W: FrameLog> RaftShard<W> {
             }
             let accepted = self.has_accepted();
             if accepted {
-                // Who asked for memory is answered before the disk takes the CPU.
-                self.hand_out(apply, transport);
+                // Let memory-durability responses go out before the write takes the CPU.
+                self.dispatch(apply, transport);
                 yield_once().await;
                 self.close_windows(Which::All)?;
             }
             self.state.borrow_mut().begin_write();
-            let alone = !accepted && !self.has_news();
+            let alone = !accepted && !self.has_output();
             let mut write = pin!(async {
                 match alone {
                     true => self.wal.write_queued_alone().await,
@@ -76,16 +76,16 @@ impl<W: FrameLog> RaftShard<W> {
             });
             let mut done = poll_once(write.as_mut()).await;
             self.check_failure()?;
-            self.hand_out(apply, transport);
+            self.dispatch(apply, transport);
             let durable_end = loop {
                 if let Some(result) = done {
                     break result?;
                 }
                 done = done_or_work(write.as_mut(), &self.work).await;
                 if done.is_none() {
-                    let which = self.state.borrow().closes_meanwhile();
+                    let which = self.state.borrow().closes_during_write();
                     self.close_windows(which)?;
-                    self.hand_out(apply, transport);
+                    self.dispatch(apply, transport);
                 }
             };
             self.check_failure()?;
@@ -109,8 +109,8 @@ impl<W: FrameLog> RaftShard<W> {
         Ok(())
     }
 
-    /// Whether the broker or a peer is about to hear something.
-    fn has_news(&self) -> bool {
+    /// Whether events or messages are waiting to be dispatched.
+    fn has_output(&self) -> bool {
         let state = self.state.borrow();
         !state.out.events.is_empty() || !state.out.messages.is_empty()
     }
@@ -131,8 +131,8 @@ impl<W: FrameLog> RaftShard<W> {
             || state.stats().window_bytes > 0
     }
 
-    /// Sends messages and tells the broker what happened, with nothing borrowed meanwhile.
-    fn hand_out(&self, apply: &mut impl Apply, transport: &mut impl Transport) {
+    /// Sends messages and delivers events to the broker, without holding a borrow of the state.
+    fn dispatch(&self, apply: &mut impl Apply, transport: &mut impl Transport) {
         let (mut events, mut messages) = {
             let mut state = self.state.borrow_mut();
             state.out.stage(&*self.wal);
@@ -177,7 +177,7 @@ impl<W: FrameLog> RaftShard<W> {
     }
 }
 
-/// Lets every task that is ready run first.
+/// Yields so that every ready task runs first.
 async fn yield_once() {
     let mut yielded = false;
     poll_fn(|context| {
@@ -199,7 +199,7 @@ async fn poll_once<F: Future>(mut write: Pin<&mut F>) -> Option<F::Output> {
     .await
 }
 
-/// The write's result, or `None` when there is work before it ends.
+/// Returns the write's result, or `None` if new work arrives before it completes.
 async fn done_or_work<F: Future>(mut write: Pin<&mut F>, work: &Notify) -> Option<F::Output> {
     let mut notified = pin!(work.notified());
     poll_fn(|context| {

@@ -1,8 +1,8 @@
-//! A change of a group's members, and its bytes in the log.
+//! A membership change and its encoding in the log.
 //!
-//! The `raft` crate inspects the payload of such entries while it proposes them, as protobuf's
-//! `ConfChangeV2`; so these bytes are that message. They are written and read here (three fields,
-//! bounded) rather than by protobuf's parser, which never sees bytes from network or disk.
+//! The `raft` crate parses the payload of such an entry as a protobuf `ConfChangeV2` when it is
+//! proposed, so the encoding is that message. It is encoded and decoded here (three fields,
+//! bounded), so protobuf's parser never sees bytes from the network or disk.
 
 use raft::eraftpb;
 
@@ -10,7 +10,7 @@ use crate::byte_reader::ByteReader;
 use crate::group_state::MEMBERS_READ_MAX;
 use crate::{ReplicaId, StateError};
 
-/// What happens to one replica.
+/// A change to one replica's membership.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MemberChange {
     AddVoter(ReplicaId),
@@ -18,8 +18,8 @@ pub enum MemberChange {
     Remove(ReplicaId),
 }
 
-/// A set of changes that takes effect as one. More than one change goes through a joint
-/// configuration that the group leaves by itself; no change at all leaves a joint configuration.
+/// A set of changes that takes effect atomically. Several changes go through a joint configuration,
+/// which the group leaves automatically. An empty set leaves a joint configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ConfChange {
     pub changes: Vec<MemberChange>,
@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn the_bytes_are_protobufs() {
+    fn the_encoding_matches_protobuf() {
         assert_eq!(
             change().encode(),
             [
@@ -151,14 +151,14 @@ mod tests {
     }
 
     #[test]
-    fn damaged_changes_are_errors_or_other_changes_but_never_panics() {
+    fn corrupt_changes_never_panic() {
         let bytes = change().encode();
         for at in 0..bytes.len() {
             for bit in 0..8 {
-                let mut damaged = bytes.clone();
-                damaged[at] ^= 1 << bit;
-                let _ = ConfChange::decode(&damaged);
-                let _ = ConfChange::decode(&damaged[..at]);
+                let mut corrupt = bytes.clone();
+                corrupt[at] ^= 1 << bit;
+                let _ = ConfChange::decode(&corrupt);
+                let _ = ConfChange::decode(&corrupt[..at]);
             }
         }
         assert_eq!(ConfChange::decode(&[0x12, 2, 0x10, 0]), Err(StateError::Number));

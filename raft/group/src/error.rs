@@ -1,17 +1,17 @@
-//! What can go wrong, one enum per family of operations.
+//! Error types, one enum per family of operations.
 
 use storage::wal::{WalError, WalPosition};
 
 use crate::{RaftGroupId, RaftIndex, ReplicaId, Term};
 
-/// A state of a group cannot be read.
+/// A group's stored state cannot be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum StateError {
-    #[error("the state ends too early")]
+    #[error("the state is truncated")]
     Short,
-    #[error("{0} bytes follow the state")]
+    #[error("{0} trailing bytes after the state")]
     Trailing(usize),
-    #[error("version {found} instead of {expected}")]
+    #[error("unsupported version {found}, expected {expected}")]
     Version { expected: u8, found: u8 },
     #[error("{count} members, at most {count_max} are possible")]
     TooManyMembers { count: usize, count_max: usize },
@@ -19,41 +19,41 @@ pub enum StateError {
     Number,
 }
 
-/// Nothing can be added to a group's log now. Nothing was added.
+/// A proposal was rejected. Nothing was appended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
     #[error("Raft group {0} is not on this shard")]
     UnknownGroup(RaftGroupId),
-    /// Another replica leads, or nobody.
+    /// Another replica is the leader, or there is none.
     #[error("this replica does not lead Raft group {raft_group}")]
     NotLeader { raft_group: RaftGroupId, leader: Option<ReplicaId> },
     /// Elected, but the first entry of the term is not applied yet.
     #[error("Raft group {0} has a new leader that is not ready yet")]
     NotReady(RaftGroupId),
-    /// Leadership is being handed over.
+    /// Leadership is being transferred.
     #[error("leadership of Raft group {0} is being transferred")]
     Transferring(RaftGroupId),
-    /// An earlier change of members is not finished.
+    /// An earlier membership change is still pending.
     #[error("Raft group {0} is changing its members")]
     ChangePending(RaftGroupId),
-    /// The change of members is not possible from the members there are.
-    #[error("Raft group {0} cannot change its members like this")]
+    /// The change is invalid for the current membership.
+    #[error("invalid membership change for Raft group {0}")]
     BadChange(RaftGroupId),
-    /// The change would let in more members than a group may have.
+    /// The change would exceed the maximum group size.
     #[error("Raft group {raft_group} has {count} members, at most {count_max} are possible")]
     TooManyMembers { raft_group: RaftGroupId, count: usize, count_max: usize },
-    /// The WAL or an in-sync follower is behind: wait for [`crate::RaftShard::window_closed`].
+    /// The WAL or an in-sync follower is lagging: wait for [`crate::RaftShard::window_closed`].
     #[error("{queued_bytes} bytes wait to be written, the limit is {queued_bytes_max}")]
     Backlog { queued_bytes: usize, queued_bytes_max: usize },
     /// Larger than an entry can be.
     #[error("an entry of {bytes} bytes is above the limit of {bytes_max}")]
     TooLarge { bytes: usize, bytes_max: usize },
-    /// The WAL failed: this shard does nothing any more.
+    /// The WAL failed and the shard has stopped.
     #[error("the WAL of this shard has failed")]
     Stopped,
 }
 
-/// A piece does not fit into the open window. Nothing was added.
+/// An append does not fit in the open window. Nothing was appended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WindowFull {
     /// Fits into a later window: wait for [`crate::RaftShard::window_closed`].
@@ -64,36 +64,36 @@ pub enum WindowFull {
     Never { bytes: usize, bytes_max: usize },
 }
 
-/// A message of another replica was not taken.
+/// A message from another replica was rejected.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum StepError {
     #[error("Raft group {0} is not on this shard")]
     UnknownGroup(RaftGroupId),
-    /// Meant for another replica, of a kind that never travels, or with entries that cannot be.
+    /// Addressed to another replica, of a local-only type, or with invalid contents.
     #[error("malformed message for Raft group {raft_group}: {reason}")]
     Malformed { raft_group: RaftGroupId, reason: &'static str },
-    /// A response of a replica that is no member (any more).
+    /// The sender is not, or is no longer, a member.
     #[error("replica {from} is not a member of Raft group {raft_group}")]
     NotMember { raft_group: RaftGroupId, from: ReplicaId },
     #[error("the WAL of this shard has failed")]
     Stopped,
 }
 
-/// A group cannot be taken into the shard, or a checkpoint cannot be made of it.
+/// A group cannot be added to the shard, changed or checkpointed.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum GroupError {
     #[error("Raft group {0} is on this shard already")]
     Exists(RaftGroupId),
     #[error("Raft group {0} is not on this shard")]
     UnknownGroup(RaftGroupId),
-    /// Zero voters, a replica twice, replica 0, or too many.
-    #[error("Raft group {0} cannot have these members")]
+    /// No voters, a duplicate replica, replica 0, or too many members.
+    #[error("invalid membership for Raft group {0}")]
     BadMembership(RaftGroupId),
-    /// Asked to forget what is not applied yet.
+    /// A checkpoint was requested beyond the applied index.
     #[error("Raft group {raft_group} is applied up to {applied}, not up to {asked}")]
     NotApplied { raft_group: RaftGroupId, asked: RaftIndex, applied: RaftIndex },
     /// A snapshot cannot be installed while this replica leads or campaigns; it is offered again.
-    #[error("this replica does not follow in Raft group {0}")]
+    #[error("this replica is not a follower in Raft group {0}")]
     NotFollower(RaftGroupId),
     #[error("the WAL of this shard has failed")]
     Stopped,
@@ -101,7 +101,7 @@ pub enum GroupError {
     Wal(#[from] WalError),
 }
 
-/// Frames that are intact for the WAL but make no sense for Raft. The node must not start.
+/// Frames that are valid for the WAL but inconsistent for Raft. The node must not start.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum RecoveryError {
     #[error("WAL {position}: unknown kind {kind} of Raft group {raft_group}")]

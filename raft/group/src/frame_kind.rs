@@ -1,40 +1,41 @@
-//! What a WAL frame of this crate holds: the meaning of [`FrameTag::kind`].
+//! The types of WAL frame that this crate writes: the values of [`FrameTag::kind`].
 //!
-//! The numbers are on disk. They are never reused; a new meaning gets a new number. The other
-//! fields of the tag: `owner` is the Raft group, `major` the term, `minor` the index (of a hard
-//! state: its commit index).
+//! The numbers are stored on disk and never reused. In the rest of the tag, `owner` is the Raft
+//! group, `major` the term, and `minor` the index (for a hard state, its commit index).
 
 use storage::wal::FrameTag;
 
 use crate::{RaftGroupId, RaftIndex, Term};
 
-/// What the payload of a log entry is. Opaque to this crate except for `Empty` and `ConfChange`.
+/// The type of a log entry's payload. Opaque to this crate except for `Empty` and `ConfChange`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum EntryKind {
     /// The entry that a new leader writes first. No payload.
     Empty = 1,
-    /// Batches as they came on the wire.
+    /// Record batches in their wire format.
     Inline = 2,
     /// Reference to data that is durable elsewhere. Reserved.
     ExtentRef = 3,
-    /// A command of the broker that carries no batches.
+    /// A broker command without record batches.
     Control = 4,
     /// A change of the group's members; the payload is [`crate::ConfChange`].
     ConfChange = 5,
 }
 
-/// What a frame is.
+/// The type of a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FrameKind {
     /// One log entry.
     Entry(EntryKind),
-    /// One log entry that this replica holds already, further on in the stream or in another one. Replaces nothing.
+    /// A copy of an entry that this replica already has, rewritten later in the stream or into
+    /// another stream. It never truncates the log.
     Copy(EntryKind),
     /// Term, vote and commit index; the payload is [`crate::HardState`].
     HardState,
-    /// The group begins in this stream: created or moved here. Forgets all earlier frames of the
-    /// group in this stream. The payload is [`crate::Origin`].
+    /// The group starts in this stream, because it was created, was moved here or installed a
+    /// snapshot. Supersedes the group's earlier frames in this stream. The payload is
+    /// [`crate::Origin`].
     Origin,
     /// The group has left this stream. No payload.
     Removed,
@@ -43,7 +44,7 @@ pub enum FrameKind {
 const HARD_STATE: u8 = 32;
 const ORIGIN: u8 = 33;
 const REMOVED: u8 = 34;
-/// Added to the kind of an entry.
+/// Added to an entry's kind to mark a copy.
 const COPY: u8 = 64;
 
 impl EntryKind {
@@ -59,7 +60,7 @@ impl EntryKind {
         })
     }
 
-    /// The number as a static slice, for the `context` of a `raft` entry: costs no allocation.
+    /// The number as a static slice, so that the `context` of a `raft` entry needs no allocation.
     pub(crate) fn as_static(self) -> &'static [u8] {
         match self {
             EntryKind::Empty => &[1],
@@ -94,7 +95,7 @@ impl FrameKind {
         }
     }
 
-    /// The label for the WAL.
+    /// Builds the frame's WAL tag.
     pub(crate) fn tag(self, raft_group: RaftGroupId, term: Term, index: RaftIndex) -> FrameTag {
         FrameTag { owner: raft_group.0, kind: self.to_byte(), major: term.0, minor: index.0 }
     }

@@ -1,7 +1,6 @@
-//! What this crate needs of a WAL: a place for frames, and one durable write of all of them.
+//! The WAL interface that this crate needs: queue frames, then write all of them durably.
 //!
-//! [`storage::wal::Wal`] is the one that nodes use; [`crate::MemoryWal`] is the model that tests
-//! drive step by step.
+//! Nodes use [`storage::wal::Wal`]; [`crate::MemoryWal`] is a model that tests drive step by step.
 
 use std::future::Future;
 
@@ -9,20 +8,20 @@ use storage::wal::{FrameBuilder, FrameTag, SealedFrame, Wal, WalError, WalPositi
 
 /// A log of frames with group commit. Written by one task.
 pub trait FrameLog {
-    /// Gives the frame its place and queues it. Positions grow with every call.
+    /// Assigns the frame its position and queues it. Positions increase with every call.
     fn seal(&self, frame: FrameBuilder, tag: FrameTag) -> Result<SealedFrame, WalError>;
 
-    /// Writes what is queued when first polled; returns the end (exclusive) of what is durable.
-    /// Frames may be sealed meanwhile. After an error the log is dead.
+    /// Writes the queued frames when first polled and returns the exclusive end of the durable
+    /// prefix. More frames may be sealed meanwhile. After an error the log is unusable.
     fn write_queued(&self) -> impl Future<Output = Result<WalPosition, WalError>>;
 
-    /// As `write_queued`, when nobody waits for anything else: the poll may last as long as the
-    /// write does.
+    /// Like `write_queued`, for when the shard has no other work: polling may block until the write
+    /// completes.
     fn write_queued_alone(&self) -> impl Future<Output = Result<WalPosition, WalError>> {
         self.write_queued()
     }
 
-    /// Hands all sealed frames to the kernel, so that they survive a crash of the process. Returns
+    /// Writes all sealed frames to the page cache, so that they survive a process crash. Returns
     /// false if that is not possible now.
     fn stage(&self) -> bool;
 

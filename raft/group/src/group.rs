@@ -1,17 +1,16 @@
-//! One replica of one Raft group: the consensus core, its log, its open window.
+//! One replica of one Raft group: the consensus core, its log and its open window.
 //!
-//! Lives on one shard, owned by [`crate::shard_state::ShardState`]; synchronous. It drives
-//! `raft::Raft` directly instead of through `RawNode`: a `Ready` copies the unstable entries and
-//! the committed ones into fresh vectors for every commit, and holds committed entries back until
-//! they are durable *here*, where a majority elsewhere is enough to acknowledge. The rules that
-//! `RawNode` keeps are kept in `group_pump.rs`.
+//! Synchronous, and owned by one shard's [`crate::shard_state::ShardState`]. It drives `raft::Raft`
+//! directly rather than through `RawNode`, whose `Ready` copies unstable and committed entries into
+//! new vectors on every commit, and withholds committed entries until they are durable *locally*,
+//! although any majority suffices to acknowledge them. `group_pump.rs` enforces `RawNode`'s rules.
 //!
 //! Invariants:
 //! - `log start <= delivered <= committed <= last index`;
-//! - between two calls nothing is unstable in `raft`: all entries are sealed and in [`GroupLog`];
-//! - the frame of a hard state lies before the frames of entries of its term;
-//! - the open window's ticket is (current term, last index + 1): whatever else appends to the
-//!   log closes the window first.
+//! - between calls, `raft` has no unstable entries: all are sealed and in [`GroupLog`];
+//! - a hard state's frame precedes the frames of the entries of its term;
+//! - the open window's ticket is (current term, last index + 1); any other append closes the window
+//!   first.
 
 use std::collections::VecDeque;
 
@@ -36,9 +35,9 @@ use crate::{
     EntryKind, FrameLog, GroupCheckpoint, GroupError, RaftGroupId, RaftIndex, ReplicaId, Term,
 };
 
-/// Frames of one group that were sealed together, and what their durability permits.
+/// Frames of one group that were sealed together, and the actions that wait for their durability.
 pub(crate) struct Unwritten {
-    /// Where the last of the frames lies.
+    /// The position of the last frame.
     pub position: WalPosition,
     pub bytes: usize,
     pub frames: usize,
@@ -49,11 +48,11 @@ pub(crate) struct Unwritten {
     pub messages: Vec<Message>,
 }
 
-/// Entries that are being written once more, further on in the stream.
+/// Entries that are being copied to the end of the stream.
 pub(crate) struct Copying {
     /// The first frame that is needed until the copies are durable.
     pub needed: WalPosition,
-    /// Where the last copy lies.
+    /// The position of the last copy.
     pub last: WalPosition,
 }
 
@@ -64,9 +63,9 @@ pub(crate) struct Group {
     pub(crate) replica: ReplicaId,
     pub(crate) limits: WindowLimits,
     pub(crate) election_seed: u64,
-    /// Capacity for the next window: what the last ones needed.
+    /// Initial capacity of the next window, based on the sizes of recent ones.
     pub(crate) window_capacity: usize,
-    /// Own proposals that are not delivered.
+    /// Local proposals that have not been delivered yet.
     pub(crate) tickets: VecDeque<WindowTicket>,
     /// Sealed, not known to be durable; in WAL order.
     pub(crate) unwritten: VecDeque<Unwritten>,
@@ -78,34 +77,34 @@ pub(crate) struct Group {
     pub(crate) wanted_commit: u64,
     /// Last index handed to the broker.
     pub(crate) delivered: u64,
-    /// Who belongs to the group behind each index; the first one holds at the start of the log.
+    /// The membership in effect after each index; the first applies at the log start.
     pub(crate) memberships: VecDeque<(u64, Membership)>,
     pub(crate) leadership: LeadershipChange,
-    /// Term for which the broker was told that this replica is ready.
+    /// The term for which `Ready` was delivered to the broker.
     pub(crate) ready_term: Term,
-    /// Where the group's first frame in this stream lies, until it is durable.
+    /// The position of the group's first frame in this stream, until it is durable.
     pub(crate) origin: Option<WalPosition>,
-    /// Where the frame lies that ends the group in this stream.
+    /// The position of the frame that removes the group from this stream.
     pub(crate) removed: Option<WalPosition>,
     /// See [`Origin::generation`].
     pub(crate) generation: u32,
-    /// Up to here a durable checkpoint covers the log.
+    /// A durable checkpoint covers the log up to this index.
     pub(crate) checkpointed: RaftIndex,
-    /// Up to here no member needs entries, as a leader said last.
-    pub(crate) told_unneeded: u64,
+    /// No member needs entries up to this index, according to the leader's last heartbeat.
+    pub(crate) leader_unneeded: u64,
     /// Copies of entries that are not durable yet.
     pub(crate) copying: Option<Copying>,
     /// A snapshot whose frame is not durable yet.
     pub(crate) installing: Option<Installing>,
-    /// Ticks since members that need a snapshot were last offered one anew.
+    /// Ticks since snapshot offers were last repeated.
     pub(crate) offer_ticks: usize,
-    /// What followers hold before it is durable.
+    /// Tracks memory-durability entries that followers have staged.
     pub(crate) memory: HeldInMemory,
     /// Acknowledged entries that this replica has lost and not fetched again.
     pub(crate) lost: Option<LostEntries>,
-    /// Copies beyond the majority that the broker waits for.
+    /// Replica acknowledgements beyond the majority that the broker waits for.
     pub(crate) copies: CopiesWanted,
-    /// Who asks whether this replica leads.
+    /// Pending leadership confirmation rounds.
     pub(crate) confirmation: Confirmation,
     /// Back-pressure from in-sync followers, while this replica leads.
     pub(crate) lag_limit: Option<LagLimit>,
@@ -113,9 +112,10 @@ pub(crate) struct Group {
     pub(crate) commit_seen: u64,
 }
 
-/// A leader proposes a change of members once the one before is committed: so all but the last one are, also where the hard
-/// state that would say so was torn off. Without them a replica would ask voters of two changes ago, whose majority may
-/// know nothing of the one that decides now.
+/// A lower bound of the commit index, derived from membership changes. A leader proposes a change
+/// only after the previous one is committed, so all but the last are committed, even if a torn
+/// write lost the hard state that recorded it. Otherwise a replica could campaign among the voters
+/// of two changes ago, whose majority need not overlap the current one.
 fn known_committed(start: &LogStart, entries: &VecDeque<LogEntry>) -> u64 {
     let entries = entries.iter().enumerate().rev();
     let mut changes = entries.filter(|(_, entry)| entry.kind == EntryKind::ConfChange);
@@ -123,7 +123,7 @@ fn known_committed(start: &LogStart, entries: &VecDeque<LogEntry>) -> u64 {
 }
 
 impl Group {
-    /// A replica as it was left: `entries` follow `start`.
+    /// Restores a replica from its recovered state; `entries` follow `start`.
     pub fn new(
         id: RaftGroupId,
         start: LogStart,
@@ -153,7 +153,7 @@ impl Group {
             unwritten: VecDeque::new(),
             framed: HardState { commit: RaftIndex(written), ..hard_state },
             durable: hard_state,
-            // What follows from two entries must stand on its own before the second one is replaced.
+            // Persist the derived commit index before the second change can be overwritten.
             wanted_commit: commit,
             delivered: start.index.0,
             memberships: VecDeque::from([(start.index.0, start.membership)]),
@@ -167,7 +167,7 @@ impl Group {
             removed: None,
             generation: 0,
             checkpointed: start.index,
-            told_unneeded: 0,
+            leader_unneeded: 0,
             copying: None,
             installing: None,
             offer_ticks: 0,
@@ -185,7 +185,7 @@ impl Group {
         Ok(group)
     }
 
-    /// Writes the group into this stream: its origin and all its entries, as they stand.
+    /// Writes the group's origin and all its current entries into this stream.
     pub fn rewrite<W: FrameLog>(&mut self, wal: &W, out: &mut Outbox) -> Result<(), WalError> {
         self.generation += 1;
         let log = &self.raft.raft_log.store;
@@ -210,9 +210,10 @@ impl Group {
         self.copy_entries(start_index + 1, wal, out)
     }
 
-    /// Copies the entries behind `index`, which no segment holds, to the end of the stream. One that finds no majority
-    /// would keep all that the other groups of the shard write from then on.
-    pub fn move_along<W: FrameLog>(
+    /// Copies the entries after `index`, which are not in segments, to the end of the stream.
+    /// Otherwise an entry without a majority would pin everything that the shard's other groups
+    /// write later.
+    pub fn copy_forward<W: FrameLog>(
         &mut self,
         index: RaftIndex,
         wal: &W,
@@ -232,7 +233,7 @@ impl Group {
         Ok(())
     }
 
-    /// Seals copies of the entries from `first` on, and holds them instead.
+    /// Seals copies of the entries from `first` on, and points the log at them.
     fn copy_entries<W: FrameLog>(
         &mut self,
         first: u64,
@@ -254,8 +255,8 @@ impl Group {
         Ok(())
     }
 
-    /// Starts an election if this replica alone decides; it leads when this returns, and is ready
-    /// once the entry that it queued is durable.
+    /// Starts an election if this replica is the sole voter. It is leader when this returns, and is
+    /// ready once the entry that it queued is durable.
     pub fn campaign_if_sole_voter<W: FrameLog>(
         &mut self,
         wal: &W,
@@ -267,14 +268,14 @@ impl Group {
         self.campaign(wal, out)
     }
 
-    /// Starts an election, unless one is under way: that would be interrupted.
+    /// Starts an election, unless that would interrupt one in progress.
     pub fn campaign<W: FrameLog>(&mut self, wal: &W, out: &mut Outbox) -> Result<(), WalError> {
         if self.raft.state == StateRole::Candidate {
             return Ok(());
         }
         let mut message = Message::default();
         message.set_msg_type(MessageType::MsgHup);
-        // Only answers to proposals can fail.
+        // Only proposals can make `step` fail.
         let _ = self.raft.step(message);
         self.pump(wal, out, None)
     }
@@ -283,7 +284,7 @@ impl Group {
         self.raft.state == StateRole::Leader
     }
 
-    /// Who leads, if known.
+    /// The leader, if known.
     pub fn leader(&self) -> Option<ReplicaId> {
         Some(ReplicaId(self.raft.leader_id)).filter(|leader| leader.0 != 0)
     }
@@ -292,17 +293,17 @@ impl Group {
         Term(self.raft.term)
     }
 
-    /// The members now.
+    /// The current membership.
     pub fn membership(&self) -> &Membership {
         &self.memberships.back().expect("never empty").1
     }
 
-    /// Whether somebody else has to be told what happens here.
+    /// Whether the group has other members to replicate to.
     pub fn has_peers(&self) -> bool {
         self.raft.prs().iter().any(|(id, _)| *id != self.replica.0)
     }
 
-    /// Hands leadership to another voter; windows are refused until it is done or given up.
+    /// Transfers leadership to another voter. Proposals fail until that completes or is aborted.
     pub fn transfer_leadership<W: FrameLog>(
         &mut self,
         to: ReplicaId,
@@ -320,15 +321,15 @@ impl Group {
         self.pump(wal, out, None)
     }
 
-    /// Moves the group's clock. A leader without peers has no use for it.
+    /// Advances the group's clock. A leader without peers does not need it.
     pub fn tick<W: FrameLog>(&mut self, wal: &W, out: &mut Outbox) -> Result<(), WalError> {
         if self.is_leader() && !self.has_peers() {
             return Ok(());
         }
         let log = &self.raft.raft_log;
-        let decides_alone = !self.is_leader() && self.membership().is_sole_voter(self.replica);
-        if decides_alone && log.persisted < log.last_index() {
-            // It would lead at once, which `raft` allows only with a durable log.
+        let would_elect_itself = !self.is_leader() && self.membership().is_sole_voter(self.replica);
+        if would_elect_itself && log.persisted < log.last_index() {
+            // It would become leader immediately, which `raft` allows only with a durable log.
             return Ok(());
         }
         self.raft.tick();
@@ -339,7 +340,7 @@ impl Group {
         self.pump(wal, out, None)
     }
 
-    /// What was sent to this replica is probably lost. The leader finds out where it stands.
+    /// Messages to `replica` were probably lost, so the leader goes back to probing it.
     pub fn report_unreachable<W: FrameLog>(
         &mut self,
         replica: ReplicaId,
@@ -355,7 +356,7 @@ impl Group {
         self.pump(wal, out, None)
     }
 
-    /// The state from which a replay can continue when all up to `index` is in segments.
+    /// The state from which replay can resume once all entries up to `index` are in segments.
     pub fn checkpoint(&self, index: RaftIndex) -> Result<GroupCheckpoint, GroupError> {
         let log = &self.raft.raft_log.store;
         let index = index.0.max(log.start_index());
@@ -371,7 +372,8 @@ impl Group {
                 term: log.term_at(index).expect("delivered entries have terms"),
                 membership: membership.clone(),
             },
-            // Of the newest frame all but the commit index: the checkpoint may be durable before the entries it covers.
+            // Use the newest term and vote, but not the newest commit index: the checkpoint may
+            // become durable before the entries that it covers.
             hard_state: HardState {
                 commit: self.durable.commit.max(RaftIndex(index)),
                 ..self.framed
@@ -388,7 +390,7 @@ impl Group {
         self.unwritten.push_back(unwritten);
     }
 
-    /// Notices a new term or role and tells the broker.
+    /// Detects a new term or role and notifies the broker.
     pub(crate) fn note_leadership(&mut self, out: &mut Outbox) {
         let leads = self.is_leader();
         let now = LeadershipChange {

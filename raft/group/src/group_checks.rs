@@ -1,8 +1,7 @@
-//! What a group refuses before `raft` sees it: proposals that cannot be, and messages that no
-//! correct replica sends.
+//! Validates proposals and messages before `raft` sees them.
 //!
-//! `raft` panics on some of them, and turns others silently into something else. Here they are
-//! values, so bytes from the network never end a node.
+//! `raft` panics on some invalid inputs and silently reinterprets others. Here they become errors,
+//! so bytes from the network never crash a node.
 
 use raft::eraftpb::{Entry, Message, MessageType};
 
@@ -12,8 +11,8 @@ use crate::group_log::kind_of;
 use crate::group_state::{MEMBERS_MAX, MEMBERS_READ_MAX};
 use crate::{EntryKind, ProposeError, ReplicaId, StepError, Term};
 
-/// How far the term of a message may be ahead: years of elections. A damaged one would be durable, spread to all replicas,
-/// and leave no higher term for the next election.
+/// How far a message's term may exceed the current term: years of elections. A corrupt term would
+/// be persisted, spread to all replicas, and leave no higher term for the next election.
 pub const TERMS_AHEAD_MAX: u64 = 1 << 20;
 
 impl Group {
@@ -34,7 +33,7 @@ impl Group {
         Ok(())
     }
 
-    /// What `raft` would refuse by silently proposing something else.
+    /// Rejects changes that `raft` would silently replace with another proposal.
     pub(crate) fn check_conf_change(&self, change: &ConfChange) -> Result<(), ProposeError> {
         let joint = !self.membership().voters_outgoing.is_empty();
         if self.raft.has_pending_conf() || joint != change.changes.is_empty() {
@@ -51,7 +50,7 @@ impl Group {
         if possible { Ok(()) } else { Err(ProposeError::BadChange(self.id)) }
     }
 
-    /// A group that has too many already may shrink, and change the roles of those it has.
+    /// Enforces [`MEMBERS_MAX`]. A group that already exceeds it may still shrink or change roles.
     fn check_growth(&self, change: &ConfChange) -> Result<(), ProposeError> {
         if change.changes.len() > MEMBERS_READ_MAX {
             return Err(ProposeError::BadChange(self.id));
@@ -70,13 +69,13 @@ impl Group {
         let raft_group = self.id;
         let malformed = |reason| Err(StepError::Malformed { raft_group, reason });
         if message.to != self.replica.0 {
-            return malformed("meant for another replica");
+            return malformed("addressed to another replica");
         }
         if message.from == 0 || message.from == self.replica.0 || message.term == 0 {
-            return malformed("without sender or term");
+            return malformed("invalid sender or term");
         }
         if message.term > self.raft.term.saturating_add(TERMS_AHEAD_MAX) {
-            return malformed("of a term that no elections lead to");
+            return malformed("term is implausibly far ahead");
         }
         let response = match message.get_msg_type() {
             MessageType::MsgAppend
@@ -92,19 +91,20 @@ impl Group {
             | MessageType::MsgHeartbeatResponse
             | MessageType::MsgRequestVoteResponse
             | MessageType::MsgRequestPreVoteResponse => true,
-            _ => return malformed("of a kind that replicas do not exchange"),
+            _ => return malformed("local-only message type"),
         };
-        // A member that this replica does not know of yet is heard as soon as the old leader is silent, and from then on if it
-        // leads.
-        let hears_other = ![raft::INVALID_ID, message.from].contains(&self.raft.leader_id);
-        if (response || hears_other) && self.raft.prs().get(message.from).is_none() {
+        // The sender may be a member that this replica has not learned of yet. Accept its requests
+        // if no leader is known or if it is the leader.
+        let has_other_leader = ![raft::INVALID_ID, message.from].contains(&self.raft.leader_id);
+        if (response || has_other_leader) && self.raft.prs().get(message.from).is_none() {
             return Err(StepError::NotMember { raft_group, from: ReplicaId(message.from) });
         }
-        self.check_claims(message).and_then(|()| check_entries(message)).or_else(malformed)
+        self.check_against_log(message).and_then(|()| check_entries(message)).or_else(malformed)
     }
 
-    /// What `raft` would panic on: the sender claims entries that this leader never had, or contradicts committed ones.
-    fn check_claims(&self, message: &Message) -> Result<(), &'static str> {
+    /// Rejects messages that `raft` would panic on: acknowledgements of entries that this leader
+    /// never had, and entries that conflict with committed ones.
+    fn check_against_log(&self, message: &Message) -> Result<(), &'static str> {
         let log = &self.raft.raft_log;
         if message.term < self.raft.term {
             return Ok(());
@@ -130,32 +130,33 @@ impl Group {
     }
 }
 
-/// Whether the entries follow one another and what they are sent behind, and belong to terms that the sender knows.
+/// Checks that the entries are contiguous from the message's previous index, and that their terms
+/// neither decrease nor exceed the sender's term.
 fn check_entries(message: &Message) -> Result<(), &'static str> {
     if message.get_msg_type() == MessageType::MsgAppend && message.log_term == 0 {
-        // `raft` takes it for the term of whatever is not in the log. Logs begin behind an entry, too.
-        return Err("entries behind none");
+        // `raft` uses term 0 for a missing entry. Every log starts after an entry with a real term.
+        return Err("append with previous log term 0");
     }
     if message.index == u64::MAX && message.get_msg_type() != MessageType::MsgHeartbeat
         || message.reject_hint == u64::MAX
     {
-        return Err("an index that no log reaches");
+        return Err("index out of range");
     }
     let mut previous = (message.index, message.log_term);
     for entry in &message.entries {
         if entry.index != previous.0 + 1 || entry.term < previous.1 {
-            return Err("entries that do not follow one another");
+            return Err("entries are not contiguous or their terms decrease");
         }
         match kind_of(entry) {
-            None => return Err("an entry of no known kind"),
+            None => return Err("unknown entry kind"),
             Some(EntryKind::ConfChange) if ConfChange::decode(&entry.data).is_err() => {
-                return Err("an unreadable change of members");
+                return Err("undecodable membership change");
             }
             Some(_) => previous = (entry.index, entry.term),
         }
     }
     match previous.1 > message.term {
-        true => Err("an entry of a later term than its sender's"),
+        true => Err("entry term exceeds the sender's term"),
         false => Ok(()),
     }
 }

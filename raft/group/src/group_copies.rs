@@ -1,9 +1,9 @@
-//! Copies beyond the majority: a leader says when entries are durable on as many voters as somebody
-//! asked for (`min.insync.replicas` above a majority).
+//! Replica acknowledgements beyond the majority: the leader reports when entries are durable on a
+//! requested number of voters (for `min.insync.replicas` above a majority).
 //!
-//! Nothing here decides what is committed. For each number of voters that was ever asked for in this
-//! leadership one line is kept: up to where it was asked, and up to where it was told. So a voter that
-//! is away for long costs no memory, whatever is appended meanwhile.
+//! This has no effect on what is committed. For each voter count requested during the current
+//! leadership, only the highest requested and reported indexes are kept. A voter that stays offline
+//! therefore costs no memory, however much is appended meanwhile.
 
 use std::collections::BTreeMap;
 
@@ -11,37 +11,38 @@ use crate::apply::{Copied, Event, Outbox};
 use crate::group::Group;
 use crate::{RaftIndex, ReplicaId};
 
-/// See the module. By number of voters.
+/// The requested and reported indexes, keyed by voter count.
 #[derive(Default)]
-pub(crate) struct CopiesWanted(BTreeMap<usize, Line>);
+pub(crate) struct CopiesWanted(BTreeMap<usize, Watermarks>);
 
 #[derive(Clone, Copy, Default)]
-struct Line {
-    wanted: u64,
-    told: u64,
+struct Watermarks {
+    requested: u64,
+    reported: u64,
 }
 
 impl CopiesWanted {
-    /// This replica leads no more.
+    /// Drops all requests when leadership is lost.
     pub fn clear(&mut self) {
         self.0.clear();
     }
 }
 
 impl Group {
-    /// Has the broker told when everything up to `index` is durable on `voters` voters.
+    /// Requests a notification when all entries up to `index` are durable on `voters` voters.
     pub(crate) fn want_copies(&mut self, index: u64, voters: usize, out: &mut Outbox) {
         if !self.is_leader() {
             return;
         }
-        let line = self.copies.0.entry(voters).or_default();
-        line.wanted = line.wanted.max(index);
-        self.tell_copies(out);
+        let marks = self.copies.0.entry(voters).or_default();
+        marks.requested = marks.requested.max(index);
+        self.report_copies(out);
     }
 
-    /// Tells what has become durable on enough voters since the last time.
-    pub(crate) fn tell_copies(&mut self, out: &mut Outbox) {
-        if self.copies.0.values().all(|line| line.told >= line.wanted) {
+    /// Notifies the broker of entries that have become durable on enough voters since the last
+    /// call.
+    pub(crate) fn report_copies(&mut self, out: &mut Outbox) {
+        if self.copies.0.values().all(|marks| marks.reported >= marks.requested) {
             return;
         }
         let membership = self.membership();
@@ -49,12 +50,12 @@ impl Group {
         let members = self.raft.prs().iter().filter(|(id, _)| is_voter(id));
         let mut durable: Vec<u64> = members.map(|(_, at)| at.matched).collect();
         durable.sort_unstable_by(|a, b| b.cmp(a));
-        for (voters, line) in &mut self.copies.0 {
-            // asked for more than there are: all of them
+        for (voters, marks) in &mut self.copies.0 {
+            // A request for more voters than exist means all of them.
             let nth = (*voters).clamp(1, durable.len().max(1)) - 1;
             let reached = durable.get(nth).copied().unwrap_or_default();
-            if line.told < line.wanted && reached > line.told {
-                line.told = reached;
+            if marks.reported < marks.requested && reached > marks.reported {
+                marks.reported = reached;
                 let (raft_group, index) = (self.id, RaftIndex(reached));
                 out.events.push(Event::Copied(Copied { raft_group, voters: *voters, index }));
             }

@@ -1,12 +1,12 @@
-//! The entries of one Raft group that are not truncated yet, in memory: `raft`'s [`Storage`].
+//! The untruncated entries of one Raft group, in memory: `raft`'s [`Storage`].
 //!
-//! Lives in [`crate::group::Group`]. Payloads are slices of the sealed WAL frames, so holding an
-//! entry holds its frame's memory; [`GroupLog::truncate_prefix`] lets go after a checkpoint. An
-//! entry is here as soon as it is sealed, before it is durable: `raft` learns of durability
+//! Owned by [`crate::group::Group`]. Payloads are slices of sealed WAL frames, so an entry keeps
+//! its frame in memory until [`GroupLog::truncate_prefix`] drops it after a checkpoint. An entry is
+//! added as soon as it is sealed, before it is durable; `raft` is notified of durability
 //! separately.
 //!
-//! Invariants: indexes run from `start_index + 1` without gaps; terms do not decrease; positions
-//! grow with the index.
+//! Invariants: indexes run from `start_index + 1` without gaps; terms never decrease; positions
+//! increase with the index.
 
 use std::collections::VecDeque;
 
@@ -20,10 +20,10 @@ use crate::{EntryKind, HardState, LogStart, Membership, RaftIndex, Term};
 
 /// Added to each payload when messages to peers are bounded by size.
 pub(crate) const ENTRY_OVERHEAD_BYTES: u64 = 32;
-/// About what a frame adds to its payload before it is aligned.
+/// Approximate overhead of a frame, before alignment.
 const FRAME_HEADER_BYTES: usize = 128;
 
-/// A log entry and where its frame lies.
+/// A log entry and the WAL position of its frame.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct LogEntry {
     pub term: u64,
@@ -35,12 +35,12 @@ pub(crate) struct LogEntry {
 }
 
 impl LogEntry {
-    /// What holding the entry costs: its frame, which is aligned.
+    /// The memory that the entry retains: its aligned frame.
     fn memory_bytes(&self) -> usize {
         (FRAME_HEADER_BYTES + self.payload.len()).next_multiple_of(FRAME_ALIGNMENT)
     }
 
-    /// Without copying the payload.
+    /// Converts to a `raft` entry without copying the payload.
     pub fn to_raft(&self, index: u64) -> eraftpb::Entry {
         let mut entry = raft_entry(self.kind, self.payload.clone(), self.checksum);
         entry.term = self.term;
@@ -49,12 +49,13 @@ impl LogEntry {
     }
 }
 
-/// Payloads from this size on travel with their checksum, so that nobody makes another pass over them. Over small ones a pass
-/// is cheaper than putting a known checksum behind another one. The simulated world has only small ones.
+/// Payloads of at least this size are sent with their checksum, so that it need not be recomputed.
+/// For smaller ones, recomputing is cheaper than combining CRCs. The simulator uses a low threshold
+/// because its payloads are small.
 pub(crate) const CHECKSUM_FROM_BYTES: usize = if cfg!(simulation) { 300 } else { 256 << 10 };
 
-/// An entry for `raft`, term and index unset. The kind travels as the entry's context, behind it the checksum of a large
-/// payload, if it is known.
+/// Builds a `raft` entry with term and index unset. Its context holds the kind, followed by the
+/// checksum if the payload is large and the checksum is known.
 pub(crate) fn raft_entry(kind: EntryKind, payload: Bytes, checksum: Option<u32>) -> eraftpb::Entry {
     let context = match checksum.filter(|_| payload.len() >= CHECKSUM_FROM_BYTES) {
         Some(checksum) => {
@@ -71,8 +72,8 @@ pub(crate) fn raft_entry(kind: EntryKind, payload: Bytes, checksum: Option<u32>)
     eraftpb::Entry { entry_type, data: payload, context, ..Default::default() }
 }
 
-/// The kind of an entry, `None` if no replica of ours made it. Entries that `raft` makes by itself
-/// have no context: the first of a term, and the one that leaves a joint configuration.
+/// The kind of an entry, or `None` if it is invalid. Entries that `raft` creates itself have no
+/// context: the first entry of a term, and the one that leaves a joint configuration.
 pub(crate) fn kind_of(entry: &eraftpb::Entry) -> Option<EntryKind> {
     let kind = match entry.context[..] {
         [] if entry.entry_type == EntryType::EntryNormal && entry.data.is_empty() => {
@@ -89,7 +90,7 @@ pub(crate) fn kind_of(entry: &eraftpb::Entry) -> Option<EntryKind> {
     (entry.entry_type == expected).then_some(kind)
 }
 
-/// The checksum that travels with an entry.
+/// The checksum in an entry's context, if any.
 pub(crate) fn checksum_of(entry: &eraftpb::Entry) -> Option<u32> {
     let checksum = entry.context.get(1..)?.try_into().ok()?;
     Some(u32::from_le_bytes(checksum))
@@ -100,17 +101,16 @@ pub(crate) struct GroupLog {
     start_index: u64,
     start_term: u64,
     entries: VecDeque<LogEntry>,
-    /// Payloads up to here are released.
+    /// Payloads up to this index are released.
     released_to: u64,
     memory_bytes: usize,
-    /// Where a replica can begin that is behind the start: what is applied here, and the members
-    /// then.
+    /// The applied index and its membership, which are offered as a snapshot to lagging replicas.
     applied: u64,
     membership: Membership,
 }
 
 impl GroupLog {
-    /// A log of `entries` behind `start`; `hard_state` is what `raft` starts with.
+    /// Creates a log with `entries` after `start`. `raft` is initialized with `hard_state`.
     pub fn new(start: &LogStart, hard_state: HardState, entries: VecDeque<LogEntry>) -> GroupLog {
         GroupLog {
             initial: RaftState::new(hard_state.to_raft(), start.membership.to_raft()),
@@ -132,7 +132,7 @@ impl GroupLog {
         self.start_index + self.entries.len() as u64
     }
 
-    /// Memory of the frames held.
+    /// Memory of the retained frames.
     pub fn memory_bytes(&self) -> usize {
         self.memory_bytes
     }
@@ -147,13 +147,13 @@ impl GroupLog {
         self.applied = index;
     }
 
-    /// The members changed by the entry that is applied next.
+    /// Records the membership set by the entry that is applied next.
     pub fn note_membership(&mut self, membership: Membership) {
         self.membership = membership;
     }
 
-    /// Drops all entries; the log goes on behind `start`.
-    pub fn begin_behind(&mut self, start: &LogStart) {
+    /// Drops all entries and restarts the log after `start`.
+    pub fn reset_to(&mut self, start: &LogStart) {
         self.entries.clear();
         self.memory_bytes = 0;
         self.released_to = 0;
@@ -161,7 +161,7 @@ impl GroupLog {
         (self.applied, self.membership) = (start.index.0, start.membership.clone());
     }
 
-    /// The lowest index behind which all entries together need at most `bytes_max` of memory.
+    /// The lowest index such that all entries after it take at most `bytes_max` of memory.
     pub fn index_within(&self, bytes_max: usize) -> u64 {
         let mut bytes = self.memory_bytes;
         let mut index = self.start_index;
@@ -177,9 +177,9 @@ impl GroupLog {
         index
     }
 
-    /// Puts an entry at `index`, dropping what was there and behind it.
+    /// Stores an entry at `index`, replacing any entries from that index on.
     ///
-    /// Panics on a gap or below the start: `raft` never writes there.
+    /// Panics if this would leave a gap or write before the log start; `raft` never does either.
     pub fn append(&mut self, index: u64, entry: LogEntry) {
         let last = self.last_index_known();
         assert!(
@@ -195,8 +195,8 @@ impl GroupLog {
         self.entries.push_back(entry);
     }
 
-    /// Lets go of the payloads up to and including `index`; terms and positions stay. For `raft`
-    /// the log then begins behind it: nobody can be sent those entries any more.
+    /// Frees the payloads up to and including `index`, keeping terms and positions. `raft` then
+    /// treats those entries as compacted and can no longer send them.
     pub fn release_payloads(&mut self, index: u64) {
         let last = index.min(self.last_index_known());
         for index in self.released_to.max(self.start_index) + 1..=last {
@@ -212,14 +212,14 @@ impl GroupLog {
         self.entry(index).filter(|_| index > self.released_to)
     }
 
-    /// Puts the same entry in another frame.
+    /// Replaces an entry with its copy in another frame.
     pub fn replace(&mut self, index: u64, entry: LogEntry) {
         let at = (index - self.start_index - 1) as usize;
         assert_eq!(self.entries[at].term, entry.term, "entry {index} changed its term");
         self.entries[at] = entry;
     }
 
-    /// Lets go of everything up to and including `index`, which must be in the log.
+    /// Drops all entries up to and including `index`, which must be in the log.
     pub fn truncate_prefix(&mut self, index: u64) {
         let Some(entry) = self.entry(index) else {
             return;
@@ -235,7 +235,7 @@ impl GroupLog {
         self.start_term = term;
     }
 
-    /// Term of the entry at `index`, also of the one right before the first.
+    /// The term of the entry at `index`; also known for the entry just before the first.
     pub fn term_at(&self, index: u64) -> Option<Term> {
         if index == self.start_index {
             return Some(Term(self.start_term));
@@ -243,7 +243,7 @@ impl GroupLog {
         self.entry(index).map(|entry| Term(entry.term))
     }
 
-    /// Where the frame of the first entry behind `index` lies.
+    /// The WAL position of the first entry after `index`.
     pub fn position_after(&self, index: RaftIndex) -> Option<WalPosition> {
         self.entry(index.0.max(self.start_index) + 1).map(|entry| entry.position)
     }
@@ -299,7 +299,7 @@ impl Storage for GroupLog {
         Ok(self.last_index_known())
     }
 
-    /// Says where a replica that lags behind the log can begin. The data is the broker's.
+    /// Describes where a lagging replica can restart its log. The broker transfers the data.
     fn snapshot(&self, _request_index: u64, _to: u64) -> raft::Result<eraftpb::Snapshot> {
         let Some(term) = self.term_at(self.applied) else {
             return Err(StorageError::SnapshotTemporarilyUnavailable.into());
@@ -339,7 +339,7 @@ mod tests {
     }
 
     #[test]
-    fn released_payloads_leave_memory_once_and_are_sent_to_nobody() {
+    fn released_payloads_are_freed_once_and_never_sent() {
         let mut log = log();
         log.release_payloads(3);
         log.release_payloads(3);
@@ -382,7 +382,7 @@ mod tests {
     }
 
     #[test]
-    fn entries_are_bounded_by_size_but_never_none() {
+    fn entries_are_limited_by_size_but_at_least_one_is_returned() {
         let log = log();
         assert_eq!(fetch(&log, 2, 5, u64::MAX), Ok(vec![2, 3, 4]));
         assert_eq!(fetch(&log, 2, 5, 80), Ok(vec![2, 3]));

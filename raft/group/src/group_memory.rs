@@ -2,16 +2,17 @@
 //! ([`FrameLog::stage`]), before any disk has it.
 //!
 //! ```text
-//! leader     stages the entry; marks its appends while such entries are not committed
-//! follower   stages a marked append and responds at once, and again when its disk has it
-//! leader     a majority holds the entry: [`crate::Apply::held`]
+//! leader     stages the entry; marks its appends while such entries are uncommitted
+//! follower   stages a marked append and responds immediately, then again once it is durable
+//! leader     a majority has staged the entry: [`crate::Apply::held`]
 //! ```
 //!
-//! Such an entry survives lost connections, new leaders and crashed processes, because a restarted
-//! holder finds it in its log and votes accordingly. It can be lost only if a holder's operating
-//! system crashes in the milliseconds before the disk has it. So it may be acknowledged, but it is
-//! not committed, and nobody may read it. Commit depends on disks alone: `raft` never sees the early
-//! responses. A replica that cannot stage counts only once its disk has the entry.
+//! Such an entry survives lost connections, leader changes and process crashes, because a restarted
+//! replica finds it in its log and votes accordingly. It can be lost only if the operating system
+//! of a replica that staged it crashes in the milliseconds before the sync. It may therefore be
+//! acknowledged, but it is not committed and must not be read. Only durable writes count towards
+//! the commit: `raft` never sees the early responses. A replica that cannot stage counts once the
+//! entry is durable on it.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -23,21 +24,21 @@ use crate::apply::{Event, Outbox};
 use crate::group::Group;
 use crate::window::WindowTicket;
 
-/// Context of an append that shall be answered from memory.
+/// Context of an append that requests an early response.
 const HOLD: &[u8] = b"hold";
-/// Context of such an answer.
+/// Context of an early response.
 const HELD: &[u8] = b"held";
 
 #[derive(Default)]
 pub(crate) struct HeldInMemory {
-    /// Entries of memory durability that are neither held by a majority nor committed.
+    /// Memory-durability entries that are neither staged on a majority nor committed.
     pending: VecDeque<WindowTicket>,
-    /// Up to where each replica has answered in this term.
+    /// The highest index that each replica has reported as staged in this term.
     held: BTreeMap<u64, u64>,
 }
 
 impl HeldInMemory {
-    /// This replica leads no more.
+    /// Resets the state when leadership is lost.
     pub fn clear(&mut self) {
         self.pending.clear();
         self.held.clear();
@@ -52,14 +53,14 @@ impl HeldInMemory {
         self.pending.push_back(ticket);
     }
 
-    /// Everything up to `index` is committed: that says more.
+    /// Drops pending entries up to the committed `index`; the commit supersedes `held`.
     pub fn committed(&mut self, index: u64) {
         while self.pending.front().is_some_and(|first| first.index.0 <= index) {
             self.pending.pop_front();
         }
     }
 
-    /// Marks appends for as long as somebody waits.
+    /// Marks appends while any memory-durability entry is pending.
     pub fn mark(&self, messages: &mut [Message]) {
         if self.pending.is_empty() {
             return;
@@ -72,19 +73,19 @@ impl HeldInMemory {
     }
 }
 
-/// Whether an append shall be answered from memory.
+/// Whether an append requests an early response.
 pub(crate) fn is_marked(message: &Message) -> bool {
     message.get_msg_type() == MessageType::MsgAppend && message.context[..] == *HOLD
 }
 
-/// Whether this is an answer from memory.
+/// Whether a message is an early response.
 pub(crate) fn is_held(message: &Message) -> bool {
     message.get_msg_type() == MessageType::MsgAppendResponse && message.context[..] == *HELD
 }
 
 impl Outbox {
-    /// Stages the frames that early acknowledgements depend on, or else drops those. Must be called
-    /// before any event or message leaves.
+    /// Stages the frames that early acknowledgements depend on, or drops those acknowledgements if
+    /// staging fails. Must be called before any event or message is dispatched.
     pub(crate) fn stage(&mut self, wal: &impl FrameLog) {
         if !std::mem::take(&mut self.needs_staging) {
             return;
@@ -99,11 +100,11 @@ impl Outbox {
 }
 
 impl Group {
-    /// Lets the answers to a marked append go at once, as answers from memory.
-    pub(crate) fn answer_from_memory(&self, out: &mut Outbox) {
-        for answer in &self.raft.msgs {
-            if answer.get_msg_type() == MessageType::MsgAppendResponse && !answer.reject {
-                let mut held = answer.clone();
+    /// Queues early copies of the responses to a marked append, to be sent before the sync.
+    pub(crate) fn respond_early(&self, out: &mut Outbox) {
+        for response in &self.raft.msgs {
+            if response.get_msg_type() == MessageType::MsgAppendResponse && !response.reject {
+                let mut held = response.clone();
                 held.context = Bytes::from_static(HELD);
                 out.messages.push((self.id, held));
                 out.needs_staging = true;
@@ -111,7 +112,7 @@ impl Group {
         }
     }
 
-    /// Takes an answer from memory.
+    /// Handles an early response on the leader.
     pub(crate) fn note_held(&mut self, message: &Message, out: &mut Outbox) {
         if !self.is_leader() || message.term != self.raft.term || message.reject {
             return;

@@ -1,8 +1,7 @@
-//! How entries get into the log of a group that this replica leads: the open window, entries of their
-//! own, changes of members.
+//! Proposals on a leader: the open window, standalone entries and membership changes.
 //!
-//! An entry is sealed under the term and index that it is about to get, then appended to `raft`, which
-//! must give it exactly those. So whatever appends closes the open window first.
+//! An entry is sealed with its predicted term and index and then appended to `raft`, which must
+//! assign exactly those. Every other append therefore closes the open window first.
 
 use raft::eraftpb::{Message, MessageType};
 use storage::wal::{FrameBuilder, SealedFrame, WalError};
@@ -35,10 +34,10 @@ impl Group {
         Ok(window)
     }
 
-    /// Proposes what the window holds, if anything.
+    /// Proposes the window's contents, if any.
     pub fn close_window<W: FrameLog>(&mut self, wal: &W, out: &mut Outbox) -> Result<(), WalError> {
         if self.window.as_ref().is_none_or(Window::is_empty) {
-            // One that holds nothing goes, too: its ticket is about to be somebody else's.
+            // Drop an empty window too: another entry is about to take its index.
             self.window = None;
             return Ok(());
         }
@@ -51,8 +50,8 @@ impl Group {
         }
     }
 
-    /// Appends what the window holds, and takes the window away also if it holds nothing: its ticket
-    /// is about to be somebody else's.
+    /// Appends the window's contents. An empty window is dropped too, because another entry is
+    /// about to take its index.
     pub(crate) fn append_window<W: FrameLog>(
         &mut self,
         wal: &W,
@@ -67,7 +66,7 @@ impl Group {
         self.append(frame, EntryKind::Inline, ticket, durability, wal, out).map(Some)
     }
 
-    /// Proposes an entry of its own.
+    /// Proposes a standalone entry.
     pub fn propose_alone<W: FrameLog>(
         &mut self,
         kind: EntryKind,
@@ -88,7 +87,7 @@ impl Group {
         Ok(Ok(ticket))
     }
 
-    /// Proposes a change of the members.
+    /// Proposes a membership change.
     pub fn propose_conf_change<W: FrameLog>(
         &mut self,
         change: &ConfChange,

@@ -1,17 +1,17 @@
-//! After every event of a group: seal what became unstable, deliver what became committed, let
-//! messages go.
+//! Runs after every event of a group: seals unstable entries, delivers committed ones and sends
+//! messages.
 //!
-//! The rules that `raft::RawNode` would keep, and one more:
-//! - frames are sealed in the order hard state, entries, so no torn write leaves an entry whose
-//!   term the replica does not know;
-//! - a leader sends at once, in parallel with its own write, but only if the hard state of its
-//!   term is durable (a sole voter with learners leads before that; were it to send then and stop,
-//!   it could lead the same term again with other entries);
-//! - everybody else sends only what is durable: messages wait for the last frames sealed before
-//!   them. Answers to heartbeats promise nothing and do not wait, or the leader of replicas whose
-//!   disks are slow would take them for dead and step down;
-//! - a change of members takes effect only when a hard state whose commit index covers it is
-//!   durable. So a restarted replica knows all members it acted with before it campaigns.
+//! It enforces the rules of `raft::RawNode`, and one more:
+//! - The hard state is sealed before the entries, so a torn write never leaves an entry whose term
+//!   the replica does not know.
+//! - A leader sends in parallel with its own write, but only once the hard state of its term is
+//!   durable. A sole voter with learners becomes leader before that; if it sent entries and then
+//!   crashed, it could lead the same term again with different entries.
+//! - Other replicas send a message only once the frames sealed before it are durable. Heartbeat
+//!   responses promise nothing and do not wait; otherwise a leader whose followers have slow disks
+//!   would consider them dead and step down.
+//! - A membership change takes effect only when a hard state whose commit index covers it is
+//!   durable, so a restarted replica knows every membership it acted under before it campaigns.
 
 use std::mem;
 
@@ -37,23 +37,23 @@ impl Group {
         sealed: Option<SealedFrame>,
     ) -> Result<(), WalError> {
         self.note_leadership(out);
-        self.go_on_confirming(out);
+        self.advance_confirmation(out);
         self.seal_unstable(wal, out, sealed)?;
         self.send(out);
         loop {
             let sealed = self.deliver(wal, out)?;
-            // Delivering may append (leaving a joint configuration) and ask for a hard state.
+            // Delivering may append (to leave a joint configuration) or request a hard state.
             if !self.has_unstable() {
                 break;
             }
             self.seal_unstable(wal, out, sealed)?;
             self.send(out);
         }
-        // a change of members may have made a majority of those that had answered
-        self.go_on_confirming(out);
+        // After a membership change, the replicas that responded may form a majority.
+        self.advance_confirmation(out);
         self.note_leadership(out);
         self.note_lost_entries_restored();
-        self.tell_copies(out);
+        self.report_copies(out);
         self.update_lag();
         self.pin_election_timeout();
         #[cfg(simulation)]
@@ -97,8 +97,9 @@ impl Group {
         self.pump(wal, out, None)
     }
 
-    /// As a frame can have it now. It lies before those of unstable entries, so it must not call them committed: torn off
-    /// there, the WAL still has what they replace.
+    /// The hard state that is safe to seal now. Its frame precedes the unstable entries, so its
+    /// commit index must not cover them: after a torn write, the WAL would still have the entries
+    /// that they replace.
     fn hard_state(&self) -> HardState {
         let log = &self.raft.raft_log;
         HardState {
@@ -142,7 +143,7 @@ impl Group {
         #[cfg(simulation)]
         let appended: Vec<u64> = log.unstable.entries.iter().map(|entry| entry.index).collect();
         for entry in &log.unstable.entries {
-            let kind = kind_of(entry).expect("checked when it came in");
+            let kind = kind_of(entry).expect("validated on receipt");
             let frame = match sealed.take() {
                 Some(frame) => frame,
                 None => {
@@ -174,14 +175,14 @@ impl Group {
         Ok(())
     }
 
-    /// Lets messages go, or ties them to the frames they must not overtake.
+    /// Sends messages, or attaches them to the frames that must be durable first.
     fn send(&mut self, out: &mut Outbox) {
         if self.raft.msgs.is_empty() {
             return;
         }
         let mut messages = mem::take(&mut self.raft.msgs);
         self.memory.mark(&mut messages);
-        self.tell_unneeded(&mut messages);
+        self.stamp_unneeded(&mut messages);
         self.name_acknowledged(&mut messages);
         let ahead_of_write = self.is_leader() && self.durable.term == self.term();
         let is_early = |message: &Message| match message.get_msg_type() {
@@ -198,8 +199,8 @@ impl Group {
         }
     }
 
-    /// Hands over what is committed, here durable or not. Returns the frame of the open window if
-    /// that had to be closed.
+    /// Delivers committed entries, whether or not they are durable locally. Returns the open
+    /// window's frame if the window had to be closed.
     fn deliver<W: FrameLog>(
         &mut self,
         wal: &W,
@@ -225,7 +226,7 @@ impl Group {
         let mut sealed = None;
         if applied > log.applied {
             if *self.raft.prs().conf().auto_leave() && self.is_leader() {
-                // `raft` may be about to append: what is in the window comes before that.
+                // `raft` may be about to append, and the window's contents must come first.
                 sealed = self.append_window(wal, out)?;
             }
             self.raft.commit_apply(applied);
@@ -237,7 +238,7 @@ impl Group {
         Ok(sealed)
     }
 
-    /// Up to where entries are committed; more may be once a change of members has taken effect.
+    /// The last deliverable index. It may advance once a membership change has taken effect.
     fn deliverable(&self) -> u64 {
         let log = &self.raft.raft_log;
         if mutant::is("follower-applies-too-much") && !self.is_leader() {
@@ -280,16 +281,16 @@ impl Group {
         }
     }
 
-    /// A change that is impossible is one that every replica finds impossible and skips.
+    /// Applies a membership change. Every replica finds the same changes invalid and skips them.
     fn change_members(&mut self, index: u64, payload: &[u8], out: &mut Outbox) {
-        let change = ConfChange::decode(payload).expect("checked when it came in");
+        let change = ConfChange::decode(payload).expect("validated on receipt");
         match self.raft.apply_conf_change(&change.to_raft()) {
             Ok(state) => {
                 let membership = Membership::from_raft(&state);
                 self.memberships.push_back((index, membership.clone()));
                 self.raft.raft_log.store.note_membership(membership.clone());
                 if self.is_leader() && !membership.has_voter(self.replica) {
-                    // It could propose nothing any more, and nobody else would campaign.
+                    // It can no longer propose, and no other replica would campaign while it leads.
                     self.raft.become_follower(self.raft.term, raft::INVALID_ID);
                 }
                 out.events.push(Event::Membership(MembershipChange {
@@ -299,7 +300,7 @@ impl Group {
                 }));
             }
             Err(error) => {
-                tracing::warn!(raft_group = %self.id, index, %error, "impossible change of members");
+                tracing::warn!(raft_group = %self.id, index, %error, "skipping invalid membership change");
             }
         }
     }

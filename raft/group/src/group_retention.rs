@@ -1,8 +1,9 @@
-//! How long a replica keeps entries in memory: until they are in segments here and no member can ask for them.
+//! Retention of entries in memory: until they are in local segments and no member needs them.
 //!
-//! A leader knows how far its members are, and says in its heartbeats what none of them needs. Followers keep the rest as
-//! it does, for one of them may lead next. At a checkpoint what is kept for members is cut to a bound; who is further
-//! behind gets a snapshot. So a wrong word of a leader costs a copy or memory up to that bound, never an entry.
+//! The leader knows its members' progress, and its heartbeats carry the index up to which none of
+//! them needs entries. Followers retain the rest too, because one of them may be the next leader. A
+//! checkpoint trims the retained entries to a limit, and members that lag further get a snapshot. A
+//! wrong index from a leader therefore costs a snapshot or bounded memory, never an entry.
 
 use raft::eraftpb::{Message, MessageType};
 
@@ -10,8 +11,8 @@ use crate::RaftIndex;
 use crate::group::Group;
 
 impl Group {
-    /// Up to where no member needs entries. A snapshot that was offered does not count: the member may be copying an older
-    /// one.
+    /// The index up to which no member needs entries. An offered snapshot does not count, because
+    /// the member may be copying an older one.
     fn unneeded(&self) -> u64 {
         self.slowest(|at| at.matched)
     }
@@ -21,13 +22,13 @@ impl Group {
             return u64::MAX;
         }
         if !self.is_leader() {
-            return self.told_unneeded;
+            return self.leader_unneeded;
         }
         self.raft.prs().iter().map(|(_, at)| has(at)).min().unwrap_or_default()
     }
 
     /// Puts [`Group::unneeded`] into heartbeats, whose `index` `raft` does not use.
-    pub(crate) fn tell_unneeded(&self, messages: &mut [Message]) {
+    pub(crate) fn stamp_unneeded(&self, messages: &mut [Message]) {
         for heartbeat in messages.iter_mut().filter(|message| is_heartbeat(message)) {
             heartbeat.index = self.unneeded();
         }
@@ -35,7 +36,7 @@ impl Group {
 
     pub(crate) fn note_unneeded(&mut self, message: &Message) {
         if is_heartbeat(message) && message.term >= self.raft.term {
-            self.told_unneeded = message.index;
+            self.leader_unneeded = message.index;
         }
     }
 
@@ -45,8 +46,9 @@ impl Group {
         self.raft.raft_log.store.release_payloads(index);
     }
 
-    /// Lets go of entries up to `index`, which a durable checkpoint covers. Of those that a member may need, up to
-    /// `peer_log_bytes_max` stay, and all that an in-sync follower lacks.
+    /// Drops entries up to `index`, which a durable checkpoint covers. Retains up to
+    /// `peer_log_bytes_max` of those that a member may need, and all that an in-sync follower
+    /// lacks.
     pub(crate) fn truncate_prefix(&mut self, index: RaftIndex, peer_log_bytes_max: usize) {
         let within = self.raft.raft_log.store.index_within(peer_log_bytes_max);
         let slowest = self.slowest(|at| at.matched.max(at.pending_snapshot));

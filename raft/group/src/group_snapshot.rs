@@ -1,17 +1,17 @@
-//! Replicas that are behind the start of their leader's log: snapshots without data.
+//! Metadata-only snapshots, for replicas that lag behind the start of the leader's log.
 //!
 //! ```text
-//! leader     the entries that a member needs are gone: MsgSnapshot with index, term and members of
-//!            what the leader has applied; again, and newer, until the member has caught up
-//! follower   hands the offer to the broker ([`crate::Apply::snapshot_offered`]), which brings its own
-//!            data to at least that index out of band, durably
-//! broker     [`crate::RaftShard::install_snapshot`]: an origin frame begins the log behind the index;
-//!            the answer to the leader leaves when the frame is durable
+//! leader     lacks the entries that a member needs: sends MsgSnapshot with its applied index, term
+//!            and membership, and repeats with newer ones until the member has caught up
+//! follower   passes the offer to the broker ([`crate::Apply::snapshot_offered`]), which durably
+//!            brings its own data up to at least that index, out of band
+//! broker     [`crate::RaftShard::install_snapshot`]: an origin frame restarts the log after the
+//!            index; the response to the leader is sent once that frame is durable
 //! ```
 //!
-//! What an offer names is committed, so it stays true whoever leads later. Until the origin frame is
-//! durable, checkpoints hold the state from before: a crash then finds the old log, and data that is
-//! ahead of it.
+//! An offer refers to a committed entry, so it stays valid across leader changes. Until the origin
+//! frame is durable, checkpoints keep the previous state; a crash then recovers the old log, with
+//! data that is ahead of it.
 
 use raft::StateRole;
 use raft::eraftpb::{self, Message, MessageType};
@@ -24,15 +24,15 @@ use crate::group::{Group, Unwritten, seal_copy};
 use crate::group_state::{HardState, LogStart, Membership, Origin};
 use crate::{FrameLog, GroupCheckpoint, GroupError, RaftIndex, ReplicaId, StepError, Term};
 
-/// A snapshot that was installed and whose frame is not durable yet.
+/// An installed snapshot whose origin frame is not durable yet.
 pub(crate) struct Installing {
     pub origin: WalPosition,
-    /// What checkpoints say meanwhile, and the first frame that it needs.
+    /// The state to checkpoint in the meantime; `needed` is the first frame that it requires.
     pub before: GroupCheckpoint,
     pub needed: Option<WalPosition>,
 }
 
-/// What the message of a leader offers.
+/// Extracts the offered log start from a leader's message.
 pub(crate) fn offered(message: &Message) -> LogStart {
     let metadata = message.get_snapshot().get_metadata();
     LogStart {
@@ -42,7 +42,7 @@ pub(crate) fn offered(message: &Message) -> LogStart {
     }
 }
 
-/// The descriptor for a replica that needs what is not in the log any more.
+/// Builds the metadata-only snapshot for a replica that needs truncated entries.
 pub(crate) fn descriptor(start: &LogStart) -> eraftpb::Snapshot {
     let mut snapshot = Snapshot::default();
     let metadata = snapshot.mut_metadata();
@@ -52,14 +52,14 @@ pub(crate) fn descriptor(start: &LogStart) -> eraftpb::Snapshot {
 }
 
 impl Group {
-    /// Refuses offers that no correct leader makes.
+    /// Rejects offers that a correct leader never makes.
     pub(crate) fn check_offer(&self, message: &Message) -> Result<(), &'static str> {
         let LogStart { index, term, membership } = offered(message);
         if membership.check().is_err() || !membership.names(self.replica) {
-            return Err("a snapshot with members that cannot be");
+            return Err("snapshot with invalid membership");
         }
         if index.0 < 1 || term.0 < 1 || term.0 > message.term {
-            return Err("a snapshot of no entry");
+            return Err("snapshot with invalid index or term");
         }
         let log = &self.raft.raft_log;
         let known = log.store.term_at(index.0);
@@ -69,9 +69,9 @@ impl Group {
         Ok(())
     }
 
-    /// Takes the offer of a leader: `raft` answers if the log reaches that far, else the broker is
-    /// told.
-    pub(crate) fn take_offer<W: FrameLog>(
+    /// Handles a leader's offer. `raft` responds if the log already covers it; otherwise the broker
+    /// is notified.
+    pub(crate) fn handle_offer<W: FrameLog>(
         &mut self,
         message: Message,
         wal: &W,
@@ -87,7 +87,7 @@ impl Group {
             self.pump(wal, out, None)?;
             return Ok(Ok(()));
         }
-        // Whoever offers leads: the same as if it had sent a heartbeat.
+        // Only a leader sends offers, so treat this one as a heartbeat too.
         let mut heartbeat =
             Message { from, to: self.replica.0, term, commit: 0, ..Message::default() };
         heartbeat.set_msg_type(MessageType::MsgHeartbeat);
@@ -103,7 +103,7 @@ impl Group {
         Ok(Ok(()))
     }
 
-    /// Begins the log anew behind `start`; false if the replica has got there by itself.
+    /// Resets the log to start after `start`. Returns false if the replica has already caught up.
     pub(crate) fn install<W: FrameLog>(
         &mut self,
         start: LogStart,
@@ -121,14 +121,14 @@ impl Group {
             return Err(GroupError::NotFollower(self.id));
         }
         let before = match self.installing.take() {
-            // The frame of an earlier one is not durable either.
+            // An earlier snapshot is not durable either; keep the state from before that one.
             Some(earlier) => (earlier.before, earlier.needed),
             None => self.state_before_install()?,
         };
-        assert!(self.raft.restore(descriptor(&start)), "checked what raft checks");
-        self.raft.raft_log.store.begin_behind(&start);
+        assert!(self.raft.restore(descriptor(&start)), "the snapshot was validated above");
+        self.raft.raft_log.store.reset_to(&start);
         self.raft.raft_log.stable_snap(start.index.0);
-        // Nothing that depends on it leaves this replica before the frame is durable.
+        // Safe: no message that depends on the snapshot is sent before the frame is durable.
         self.raft.on_persist_snap(start.index.0);
         self.raft.commit_apply(start.index.0);
         self.delivered = start.index.0;
@@ -140,18 +140,19 @@ impl Group {
             index: start.index,
             membership: start.membership,
         }));
-        self.answer_leader(start.index);
+        self.respond_to_leader(start.index);
         self.pump(wal, out, None)?;
         Ok(true)
     }
 
     fn state_before_install(&self) -> Result<(GroupCheckpoint, Option<WalPosition>), GroupError> {
-        // Not from the start of the log: what a checkpoint covers is kept for other members, and its frames are gone.
+        // Use the last checkpoint, not the log start: checkpointed entries stay in memory for other
+        // members, but their frames have been released.
         let before = self.checkpoint(self.checkpointed)?;
         let next = self.raft.raft_log.store.position_after(before.start.index);
         let copied = self.copying.as_ref().map(|copying| copying.needed);
         let needed = [next, copied].into_iter().flatten().min();
-        // Created here a moment ago: its first frame is still needed.
+        // A group that was just created here still needs its first frame.
         Ok((before, self.origin.or(needed)))
     }
 
@@ -184,11 +185,11 @@ impl Group {
         Ok(())
     }
 
-    fn answer_leader(&mut self, index: RaftIndex) {
+    fn respond_to_leader(&mut self, index: RaftIndex) {
         if self.raft.leader_id == 0 {
             return;
         }
-        let mut answer = Message {
+        let mut response = Message {
             from: self.replica.0,
             to: self.raft.leader_id,
             term: self.raft.term,
@@ -196,12 +197,12 @@ impl Group {
             commit: self.raft.raft_log.committed,
             ..Message::default()
         };
-        answer.set_msg_type(MessageType::MsgAppendResponse);
-        self.raft.msgs.push(answer);
+        response.set_msg_type(MessageType::MsgAppendResponse);
+        self.raft.msgs.push(response);
     }
 
-    /// Offers again to members that have not answered for a while: the offer may be lost, and a newer
-    /// one is nearer to the end of the log.
+    /// Periodically repeats the offer to members that have not responded. The last offer may have
+    /// been lost, and a newer one is closer to the end of the log.
     pub(crate) fn renew_offers(&mut self) {
         self.offer_ticks += 1;
         if self.offer_ticks < 2 * self.raft.election_timeout() {

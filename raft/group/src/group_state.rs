@@ -1,10 +1,10 @@
-//! The small durable states of a Raft group and their bytes: hard state, membership, log start,
-//! origin, checkpoint.
+//! The small durable states of a Raft group and their encodings: hard state, membership, log start,
+//! origin and checkpoint.
 //!
-//! Little-endian, each state led by a version byte of its own. They lie in frames of the WAL
-//! (checksummed there) and in the checkpoint as opaque owner state. Membership carries learners
-//! and the outgoing half of a joint configuration from the first version on, so that adding
-//! members changes no format.
+//! Encodings are little-endian, and each starts with its own version byte. They are stored in WAL
+//! frames, which are checksummed, and in the checkpoint as opaque owner state. Membership has
+//! included learners and the outgoing half of a joint configuration since version 1, so adding
+//! members needs no format change.
 
 use raft::eraftpb;
 use storage::wal::WalPosition;
@@ -12,28 +12,29 @@ use storage::wal::WalPosition;
 use crate::byte_reader::ByteReader;
 use crate::{ConfChange, MemberChange, RaftGroupId, RaftIndex, ReplicaId, StateError, Term};
 
-/// Members up to which a group grows. All nodes of a cluster are members of the group of its metadata, and its leader
-/// talks to each of them all the time.
+/// The maximum size to which a group may grow. Every node of a cluster is a member of the metadata
+/// group, whose leader constantly exchanges messages with all of them.
 pub const MEMBERS_MAX: usize = 500;
-/// Members of one set that a state may name; more is damage. Far above [`MEMBERS_MAX`]: what a change let in must be
-/// readable for ever, whatever is let in later.
+/// The maximum size of one member set when decoding; more indicates corruption. Far above
+/// [`MEMBERS_MAX`], because a membership that was once accepted must stay readable even if that
+/// limit changes.
 pub const MEMBERS_READ_MAX: usize = 4096;
 
 const VERSION: u8 = 1;
-/// Of the states that name a generation. Those of version 1 are read as generation 0.
+/// The version that added the generation. Version 1 states decode with generation 0.
 const VERSION_WITH_GENERATION: u8 = 2;
 
-/// What a replica must not forget: Raft's persistent state except the log.
+/// Raft's persistent state, excluding the log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct HardState {
     pub term: Term,
-    /// For whom this replica voted in `term`.
+    /// The candidate that this replica voted for in `term`.
     pub vote: Option<ReplicaId>,
-    /// A lower bound of what is committed. Exact only where a membership change depends on it.
+    /// A lower bound of the commit index. Exact only where a membership change depends on it.
     pub commit: RaftIndex,
 }
 
-/// Who belongs to a group. The outgoing sets are empty outside of a joint change.
+/// A group's members. `voters_outgoing` and `learners_next` are empty except in a joint change.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Membership {
     pub voters: Vec<ReplicaId>,
@@ -43,7 +44,7 @@ pub struct Membership {
     pub auto_leave: bool,
 }
 
-/// Everything up to and including `index` is no longer in the log; what follows builds on it.
+/// The start of a log: entries up to and including `index` have been truncated.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogStart {
     pub index: RaftIndex,
@@ -53,28 +54,29 @@ pub struct LogStart {
     pub membership: Membership,
 }
 
-/// First frame of a group in a stream. Until the entry (`last_index`, `last_term`) has followed,
-/// the move into this stream is unfinished and the stream it came from is the valid one.
+/// The first frame of a group in a stream. Until the entry (`last_index`, `last_term`) follows it,
+/// the move into this stream is incomplete and the source stream remains authoritative.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Origin {
     pub start: LogStart,
     pub hard_state: HardState,
     pub last_index: RaftIndex,
     pub last_term: Term,
-    /// How many origins this replica has had, this one among them: of two copies the later one counts.
+    /// Counts this replica's origins, including this one. Of two copies, the higher generation
+    /// wins.
     pub generation: u32,
 }
 
-/// A group in the shard's checkpoint: replay continues behind `start` with `hard_state`.
+/// A group's state in the shard's checkpoint. Replay resumes after `start` with `hard_state`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupCheckpoint {
     pub raft_group: RaftGroupId,
     pub start: LogStart,
     pub hard_state: HardState,
-    /// Frames before this position are accounted for in this checkpoint, as far as they create,
-    /// remove or vote. Durable when the checkpoint was made.
+    /// The checkpoint reflects all origin, removal and hard state frames before this position,
+    /// which was durable when the checkpoint was taken.
     pub covers_before: WalPosition,
-    /// Of the group's last [`Origin`].
+    /// The generation of the group's last [`Origin`].
     pub generation: u32,
 }
 
@@ -101,8 +103,8 @@ impl HardState {
         Ok(HardState { term, vote, commit: RaftIndex(from.u64()?) })
     }
 
-    /// Whether this one was written after `other`: within a term a vote is given once, and
-    /// nothing is ever taken back.
+    /// Whether this state is at least as recent as `other`. A replica votes once per term, and
+    /// neither term nor commit index ever decreases.
     pub(crate) fn supersedes(&self, other: &HardState) -> bool {
         (self.term, self.vote.is_some(), self.commit)
             >= (other.term, other.vote.is_some(), other.commit)
@@ -125,7 +127,7 @@ impl Membership {
         out
     }
 
-    /// Inverse of [`Membership::encode`]; bounded, but not checked for sense.
+    /// Inverse of [`Membership::encode`]. Enforces size limits but does not validate the members.
     pub fn decode(bytes: &[u8]) -> Result<Membership, StateError> {
         decode_whole(bytes, VERSION, |from, _| Membership::take(from))
     }
@@ -135,7 +137,7 @@ impl Membership {
         Membership { voters: voters.into_iter().collect(), ..Membership::default() }
     }
 
-    /// The members after a change, outside of joint ones.
+    /// Applies a change directly, without a joint configuration.
     pub(crate) fn follow(&mut self, change: &ConfChange) {
         for change in &change.changes {
             let (MemberChange::AddVoter(replica)
@@ -153,7 +155,7 @@ impl Membership {
         self.learners.sort();
     }
 
-    /// Whether `replica` alone decides.
+    /// Whether `replica` is the only voter.
     pub fn is_sole_voter(&self, replica: ReplicaId) -> bool {
         self.voters == [replica] && self.voters_outgoing.is_empty()
     }
@@ -163,16 +165,16 @@ impl Membership {
         self.voters.contains(&replica) || self.voters_outgoing.contains(&replica)
     }
 
-    /// Whether a majority of the voters, of both halves in a joint change, is such.
-    pub fn has_majority(&self, is_such: impl Fn(ReplicaId) -> bool) -> bool {
+    /// Whether `predicate` holds for a majority of voters (of both halves in a joint change).
+    pub fn has_majority(&self, predicate: impl Fn(ReplicaId) -> bool) -> bool {
         let majority = |voters: &[ReplicaId]| {
-            2 * voters.iter().filter(|voter| is_such(**voter)).count() > voters.len()
+            2 * voters.iter().filter(|voter| predicate(**voter)).count() > voters.len()
         };
         majority(&self.voters)
             && (self.voters_outgoing.is_empty() || majority(&self.voters_outgoing))
     }
 
-    /// How many members there are outside of a joint change.
+    /// The number of voters and learners, ignoring the outgoing half of a joint change.
     pub(crate) fn count(&self) -> usize {
         self.voters.len() + self.learners.len()
     }
@@ -182,7 +184,7 @@ impl Membership {
         self.has_voter(replica) || self.learners.contains(&replica)
     }
 
-    /// Refuses what `raft` would panic on: no voter, replica 0, a replica in two places.
+    /// Rejects memberships that `raft` would panic on: no voter, replica 0, or a duplicate replica.
     pub(crate) fn check(&self) -> Result<(), ()> {
         let lists = [&self.voters, &self.learners, &self.voters_outgoing, &self.learners_next];
         for list in lists {
@@ -261,8 +263,8 @@ impl Membership {
 }
 
 impl LogStart {
-    /// Where a new group begins. Index 1 and term 1 count as taken by the creation itself, so that
-    /// a replica which knows nothing of it, at (0, 0), never matches one that does.
+    /// The log start of a new group. Creation itself occupies index 1 and term 1, so an
+    /// uninitialized replica at (0, 0) never matches an initialized one.
     pub fn create(membership: Membership) -> LogStart {
         LogStart { index: RaftIndex(1), term: Term(1), membership }
     }
@@ -334,7 +336,7 @@ impl GroupCheckpoint {
 
 fn take_position(from: &mut ByteReader<'_>) -> Result<WalPosition, StateError> {
     let bytes = from.take(WalPosition::ENCODED_BYTES)?;
-    Ok(WalPosition::decode(bytes.try_into().expect("as many as asked for")))
+    Ok(WalPosition::decode(bytes.try_into().expect("slice has the requested length")))
 }
 
 fn take_generation(from: &mut ByteReader<'_>, version: u8) -> Result<u32, StateError> {
@@ -426,7 +428,7 @@ mod tests {
     }
 
     #[test]
-    fn cut_extended_and_oversized_states_are_errors() {
+    fn truncated_extended_and_oversized_states_are_errors() {
         let bytes = origin().encode();
         for len in 0..bytes.len() {
             assert!(Origin::decode(&bytes[..len]).is_err(), "{len} bytes");

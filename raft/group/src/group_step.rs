@@ -9,7 +9,7 @@ use crate::group_memory::{is_held, is_marked};
 use crate::{FrameLog, StepError};
 
 impl Group {
-    /// Takes a message of another replica.
+    /// Handles a message from another replica.
     pub fn step<W: FrameLog>(
         &mut self,
         mut message: Message,
@@ -19,7 +19,7 @@ impl Group {
         if let Err(error) = self.check_message(&message) {
             #[cfg(simulation)]
             if let StepError::Malformed { reason, .. } = &error {
-                self.show_refused(reason);
+                self.show_rejected(reason);
             }
             return Ok(Err(error));
         }
@@ -29,7 +29,7 @@ impl Group {
             message.term = message.term.max(self.raft.term);
         }
         if message.get_msg_type() == MessageType::MsgSnapshot {
-            return self.take_offer(message, wal, out);
+            return self.handle_offer(message, wal, out);
         }
         if is_held(&message) {
             self.note_held(&message, out);
@@ -49,17 +49,18 @@ impl Group {
         }
         self.raft.msgs.extend(withdrawal);
         if is_commit_notice {
-            self.raft.msgs.retain(|answer| answer.reject);
+            self.raft.msgs.retain(|response| response.reject);
         }
         if marked {
-            self.answer_from_memory(out);
+            self.respond_early(out);
         }
         self.pump(wal, out, None)?;
         Ok(Ok(()))
     }
 
-    /// Whether a message only says that more is committed. It needs no answer but a refusal: the entries had their own, and a
-    /// leader that has missed one asks again behind each heartbeat, without such news.
+    /// Whether a message only advances the commit index. It needs a response only if rejected: the
+    /// entries were acknowledged already, and a leader that missed the acknowledgement probes again
+    /// after each heartbeat, with an append that does not advance the commit index.
     fn is_commit_notice(&self, message: &Message) -> bool {
         message.get_msg_type() == MessageType::MsgAppend
             && message.term == self.raft.term

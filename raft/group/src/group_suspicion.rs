@@ -1,10 +1,10 @@
-//! A leader whose connection broke: its followers stop trusting it and soon ask for votes, instead of
-//! waiting until they miss its heartbeats.
+//! Fast failover: when the connection to the leader breaks, followers campaign soon instead of
+//! waiting for an election timeout.
 //!
-//! A process that dies takes its connections along, so the others know within a millisecond. If the
-//! leader lives and only this replica has lost it, nothing comes of it: the others still hear it and
-//! answer no pre-vote, and its next heartbeat brings this one back. Voters take turns, so that two
-//! seldom ask at the same time.
+//! A dying process closes its connections, so its peers notice within a millisecond. If the leader
+//! is alive and only this replica lost it, nothing changes: the others still hear from it and
+//! ignore the pre-vote, and its next heartbeat restores this replica. Voters campaign in sequence,
+//! so split votes are rare.
 
 use storage::wal::WalError;
 
@@ -12,11 +12,11 @@ use crate::apply::Outbox;
 use crate::group::Group;
 use crate::{FrameLog, ReplicaId};
 
-/// Ticks between two voters that ask for votes: long enough for an election in between.
+/// Ticks between two voters' campaigns: long enough for an election to complete.
 const TICKS_APART: usize = 2;
 
 impl Group {
-    /// The connection to `replica` broke. If it leads, this replica knows no leader any more.
+    /// Handles a broken connection to `replica`. If it is the leader, this replica forgets it.
     pub(crate) fn suspect<W: FrameLog>(
         &mut self,
         replica: ReplicaId,
@@ -26,7 +26,7 @@ impl Group {
         if self.is_leader() || self.leader() != Some(replica) {
             return Ok(());
         }
-        let turn = self.turn_after(replica);
+        let turn = self.campaign_rank(replica);
         self.raft.become_follower(self.raft.term, raft::INVALID_ID);
         self.pump(wal, out, None)?;
         if let Some(turn) = turn {
@@ -36,7 +36,7 @@ impl Group {
         Ok(())
     }
 
-    /// A learner never campaigns, so `raft` would let it follow a leader that stepped down long ago.
+    /// A learner never campaigns, so `raft` would let it follow a long-deposed leader.
     pub(crate) fn forget_silent_leader(&mut self) {
         let is_silent = self.raft.election_elapsed >= 2 * self.raft.election_timeout();
         if is_silent && !self.raft.promotable() && self.leader().is_some() {
@@ -44,8 +44,8 @@ impl Group {
         }
     }
 
-    /// How many voters ask before this one when `leader` is gone; each group begins with another one.
-    fn turn_after(&self, leader: ReplicaId) -> Option<usize> {
+    /// How many voters campaign before this one once `leader` is gone. The order rotates by group.
+    fn campaign_rank(&self, leader: ReplicaId) -> Option<usize> {
         let voters = self.membership().voters.iter().filter(|voter| **voter != leader);
         let mut voters: Vec<ReplicaId> = voters.copied().collect();
         voters.sort_unstable();

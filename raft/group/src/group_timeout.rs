@@ -1,18 +1,19 @@
-//! How long a replica waits for a leader before it asks for votes.
+//! Election timeouts: how long a replica waits for a leader before it campaigns.
 //!
-//! Voters that wait equally long vote for themselves, each, and nobody leads; replicas that draw their time by chance do
-//! so again and again now and then. So the voters of a group share the range out: in one term no two wait equally long,
-//! and who does not get through in one election meets nobody in the next. Every term and every group begin with another
-//! voter. Instead of what `raft` draws from its thread's random source, too, for a run to be repeated exactly.
+//! Voters with equal timeouts split the vote, and independent random timeouts occasionally collide
+//! several times in a row. The voters of a group therefore divide the timeout range into slots: no
+//! two share a timeout within a term, so a candidate that fails in one election has no rival in the
+//! next. The first slot goes to a different voter depending on term and group. This also replaces
+//! `raft`'s thread-local randomness, which makes runs reproducible.
 //!
-//! While members change, replicas may not agree on who votes, and two of them take the same place, in every term. So now and
-//! then each draws for itself.
+//! During a membership change, replicas may disagree on the voter set, and two could pick the same
+//! slot in every term. In some terms, each replica therefore picks its timeout independently.
 
 use crate::group::Group;
 use crate::{Membership, RaftGroupId, ReplicaId, Term};
 
-/// Of so many terms, one in which no places are shared out.
-const TERMS_DRAWN: u64 = 4;
+/// In one of this many terms, replicas pick their timeouts independently instead of using slots.
+const INDEPENDENT_TERM_INTERVAL: u64 = 4;
 
 fn hash(words: impl IntoIterator<Item = u64>) -> u64 {
     words.into_iter().fold(0x9e37_79b9_7f4a_7c15, |hash, word| {
@@ -21,31 +22,31 @@ fn hash(words: impl IntoIterator<Item = u64>) -> u64 {
     })
 }
 
-/// Ticks for a replica, between `ticks` and twice that.
+/// A replica's election timeout, from `ticks` up to twice that.
 fn election_timeout(
     (seed, group, term): (u64, RaftGroupId, Term),
     (membership, replica): (&Membership, ReplicaId),
     ticks: usize,
 ) -> usize {
-    if term.0 % TERMS_DRAWN == TERMS_DRAWN - 1 {
+    if term.0 % INDEPENDENT_TERM_INTERVAL == INDEPENDENT_TERM_INTERVAL - 1 {
         return ticks + (hash([seed, group.0, term.0, replica.0]) % ticks as u64) as usize;
     }
-    let (rank, voters) = place(membership, replica);
+    let (rank, voters) = voter_rank(membership, replica);
     let first = (hash([seed, group.0, term.0]) % ticks as u64) as usize;
     ticks + (first + rank * ticks / voters.max(1)) % ticks
 }
 
-/// Where a replica stands among all that vote, in the order of their ids, and how many those are; with those that vote until
-/// a change of members is complete.
-fn place(membership: &Membership, replica: ReplicaId) -> (usize, usize) {
+/// A replica's rank among the voters in id order, and the number of voters. Includes the outgoing
+/// voters of a joint change.
+fn voter_rank(membership: &Membership, replica: ReplicaId) -> (usize, usize) {
     let Membership { voters, voters_outgoing, .. } = membership;
-    let leaving = voters_outgoing.iter().filter(|voter| !voters.contains(voter));
-    let voters = || voters.iter().chain(leaving.clone());
+    let outgoing = voters_outgoing.iter().filter(|voter| !voters.contains(voter));
+    let voters = || voters.iter().chain(outgoing.clone());
     (voters().filter(|voter| **voter < replica).count(), voters().count())
 }
 
 impl Group {
-    /// Replaces the timeout that `raft` drew.
+    /// Overrides the random timeout that `raft` chose.
     pub(crate) fn pin_election_timeout(&mut self) {
         let election = (self.election_seed, self.id, self.term());
         let ticks = self.raft.election_timeout();
@@ -56,7 +57,7 @@ impl Group {
 
 #[cfg(test)]
 mod tests {
-    use super::{TERMS_DRAWN, election_timeout};
+    use super::{INDEPENDENT_TERM_INTERVAL, election_timeout};
     use crate::{Membership, RaftGroupId, ReplicaId, Term};
     use std::collections::BTreeSet;
 
@@ -72,8 +73,9 @@ mod tests {
     }
 
     fn assert_differ(membership: &Membership, replicas: u64) {
-        let places_are_shared_out = |term: &u64| term % TERMS_DRAWN != TERMS_DRAWN - 1;
-        for term in (0..50).filter(places_are_shared_out).map(Term) {
+        let uses_slots =
+            |term: &u64| term % INDEPENDENT_TERM_INTERVAL != INDEPENDENT_TERM_INTERVAL - 1;
+        for term in (0..50).filter(uses_slots).map(Term) {
             let waits: BTreeSet<usize> = waits(membership, replicas, term).into_iter().collect();
             assert_eq!(waits.len() as u64, replicas, "{waits:?} in term {term:?}");
             assert!(waits.iter().all(|ticks| (10..20).contains(ticks)));
@@ -81,18 +83,18 @@ mod tests {
     }
 
     #[test]
-    fn no_two_voters_wait_equally_long_in_one_term() {
+    fn no_two_voters_share_a_timeout_in_one_term() {
         (1..=10).for_each(|replicas| assert_differ(&voters(1..=replicas), replicas));
     }
 
     #[test]
-    fn nor_do_those_that_vote_until_a_change_is_complete() {
-        let leaving = voters(1..=3).voters;
-        assert_differ(&Membership { voters_outgoing: leaving, ..voters(2..=3) }, 3);
+    fn outgoing_voters_get_distinct_timeouts_too() {
+        let outgoing = voters(1..=3).voters;
+        assert_differ(&Membership { voters_outgoing: outgoing, ..voters(2..=3) }, 3);
     }
 
     #[test]
-    fn replicas_that_disagree_on_who_votes_do_not_tie_for_ever() {
+    fn replicas_that_disagree_on_the_voter_set_do_not_always_tie() {
         let (old, new) = (voters(1..=3), voters(2..=3));
         let ties = |term: &u64| waits(&old, 1, Term(*term))[0] == waits(&new, 2, Term(*term))[1];
         assert!((0..20).filter(ties).count() < 18);

@@ -1,7 +1,7 @@
-//! The numbers of Raft, one type each, so that a term never stands where an index belongs.
+//! Newtypes for Raft's numbers, so that a term cannot be confused with an index.
 //!
-//! Zero is never a valid replica (the `raft` crate uses it for "nobody"), and index and term zero
-//! mean "before everything".
+//! Zero is never a valid replica id (the `raft` crate uses it for "none"). Index zero and term zero
+//! precede all entries.
 
 use std::fmt;
 
@@ -28,7 +28,7 @@ number! {
     Term
 }
 number! {
-    /// Place of an entry in the log of its group, from 1, without gaps.
+    /// The position of an entry in its group's log, contiguous from 1.
     RaftIndex
 }
 number! {
@@ -37,20 +37,20 @@ number! {
 }
 
 impl ReplicaId {
-    /// The replica that a node holds in any group: node ids start at 0, replica ids at 1.
+    /// A node's replica id in every group: node ids start at 0, replica ids at 1.
     pub fn of_node(node_id: u32) -> ReplicaId {
         ReplicaId(u64::from(node_id) + 1)
     }
 
-    /// Inverse of [`ReplicaId::of_node`]; `None` for the invalid replica 0 and for numbers that
-    /// no node has.
+    /// Inverse of [`ReplicaId::of_node`]; `None` for the invalid id 0 and for ids beyond the node
+    /// id range.
     pub fn node(self) -> Option<u32> {
         self.0.checked_sub(1).and_then(|node| u32::try_from(node).ok())
     }
 }
 
 impl RaftIndex {
-    /// The index behind this one.
+    /// The following index.
     pub fn next(self) -> RaftIndex {
         RaftIndex(self.0 + 1)
     }

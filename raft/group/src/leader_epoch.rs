@@ -1,14 +1,14 @@
-//! Kafka's `leader_epoch` of a partition, derived from the term of its Raft group.
+//! A partition's Kafka `leader_epoch`, derived from the term of its Raft group.
 //!
-//! A partition remembers one number, its [`EpochBase`]: `leader_epoch = term + base`. Terms only
-//! grow, so the epoch only grows while the partition stays in its group. When it changes group the
-//! terms of the new group are unrelated (often lower); [`EpochBase::adopt`] picks a base with
-//! which the epoch continues above the last one that clients have seen. The base is part of the
-//! partition's state in the log, so all replicas derive the same epoch without asking.
+//! Each partition stores an [`EpochBase`]: `leader_epoch = term + base`. Terms only increase, so
+//! the epoch only increases while the partition stays in its group. When it moves, the new group's
+//! terms are unrelated (often lower), so [`EpochBase::adopt`] picks a base that continues above the
+//! last epoch that clients have seen. The base is part of the partition's replicated state, so all
+//! replicas derive the same epoch without coordination.
 
 use crate::Term;
 
-/// What is added to a term to get a partition's leader epoch.
+/// The offset added to a term to get a partition's leader epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EpochBase(pub i64);
 
@@ -23,15 +23,15 @@ impl EpochBase {
         EpochBase(i64::from(last_epoch) + 1 - signed(term))
     }
 
-    /// The epoch in `term`. `None` when `term` lies before the partition came to the group or
-    /// the epoch does not fit Kafka's 32 bits.
+    /// The epoch in `term`. `None` if it would be negative, because `term` predates the partition's
+    /// arrival in the group, or does not fit Kafka's 32 bits.
     pub fn leader_epoch(self, term: Term) -> Option<i32> {
         let epoch = signed(term).checked_add(self.0)?;
         i32::try_from(epoch).ok().filter(|epoch| *epoch >= 0)
     }
 }
 
-/// Terms count elections; saturating keeps a damaged number from wrapping into a valid epoch.
+/// Saturates, so that a corrupt term cannot wrap around to a valid epoch.
 fn signed(term: Term) -> i64 {
     i64::try_from(term.0).unwrap_or(i64::MAX)
 }
@@ -58,7 +58,7 @@ mod tests {
     }
 
     #[test]
-    fn an_epoch_beyond_32_bits_is_refused() {
+    fn an_epoch_beyond_32_bits_is_rejected() {
         assert_eq!(EpochBase::create(Term(1)).leader_epoch(Term(u64::MAX)), None);
         assert_eq!(EpochBase(0).leader_epoch(Term(1 << 31)), None);
     }

@@ -1,14 +1,14 @@
 //! Drives the Raft groups of one shard on that shard's WAL.
 //!
-//! The broker appends to a group's open [`Window`]; the commit loop ([`RaftShard::run`]) turns
-//! windows into log entries, writes all groups' entries with one durable write, and hands what is
-//! committed to [`Apply`], in order. Payloads are opaque here and copied once, into the frame that
-//! the WAL writes.
+//! The broker appends to a group's open [`Window`]. The commit loop ([`RaftShard::run`]) turns
+//! windows into log entries, persists the entries of all groups with one durable write, and
+//! delivers committed entries to [`Apply`] in order. Payloads are opaque here and are copied once,
+//! into the frame that the WAL writes.
 //!
-//! Lives on every shard; nothing is shared between shards, only [`RecoveredGroup`] travels. Knows
-//! neither topics nor sockets: messages to other replicas go through [`Transport`].
+//! Runs on every shard. Shards share nothing; only [`RecoveredGroup`] moves between them. The crate
+//! knows neither topics nor sockets: messages to other replicas go through [`Transport`].
 //!
-//! `raft/README.md` says how the parts fit, which rules they keep, and what a second voter needs.
+//! `raft/README.md` describes the components, their rules, and what replication requires.
 
 mod apply;
 mod byte_reader;
@@ -68,7 +68,7 @@ pub use options::{
     QUEUED_BYTES_MAX, RaftOptions, WINDOW_BYTES_MAX,
 };
 pub use progress::{GroupProgress, MemberProgress, Replication};
-/// Message of the consensus core to another replica.
+/// A message from the consensus core to another replica.
 pub use raft::eraftpb::Message;
 pub use replay::{NewestGroups, RecoveredGroup, StreamReplay, newest_of};
 pub use replica_lag::{FollowerLag, GroupLag};

@@ -1,8 +1,8 @@
-//! A WAL in memory with a durable prefix that a test moves: the model of [`storage::wal::Wal`].
+//! An in-memory model of [`storage::wal::Wal`], whose durable prefix is controlled by the test.
 //!
-//! In steps, a write stays in flight until [`MemoryWal::complete_write`] or
-//! [`MemoryWal::fail_write`]; otherwise it completes when first polled. [`MemoryWal::crash`] gives
-//! what a restarted node would find: all that was durable, and any prefix of the rest.
+//! With [`MemoryWal::in_steps`], a write stays in flight until [`MemoryWal::complete_write`] or
+//! [`MemoryWal::fail_write`]; otherwise it completes when first polled. [`MemoryWal::crash`]
+//! returns what a restarted node would find: all durable frames and any prefix of the rest.
 
 use std::cell::RefCell;
 use std::future::poll_fn;
@@ -21,7 +21,7 @@ pub struct MemoryFrame {
     pub payload: Bytes,
 }
 
-/// See the module.
+/// An in-memory [`FrameLog`] for tests and benchmarks.
 pub struct MemoryWal {
     state: RefCell<State>,
 }
@@ -41,7 +41,7 @@ struct State {
     writes: u64,
 }
 
-/// Frames in a file of the model.
+/// Frames per modelled WAL file.
 const FRAMES_PER_FILE: u64 = 16;
 
 fn position(sequence: u64) -> WalPosition {
@@ -56,17 +56,17 @@ impl Default for MemoryWal {
 }
 
 impl MemoryWal {
-    /// Empty; writes complete at once.
+    /// An empty WAL whose writes complete immediately.
     pub fn new() -> MemoryWal {
         MemoryWal::with_frames(Vec::new(), false)
     }
 
-    /// Empty; each write waits for [`MemoryWal::complete_write`].
+    /// An empty WAL whose writes each wait for [`MemoryWal::complete_write`].
     pub fn in_steps() -> MemoryWal {
         MemoryWal::with_frames(Vec::new(), true)
     }
 
-    /// Empty; writes complete at once and leave nothing behind, for benchmarks.
+    /// An empty WAL that completes writes immediately and discards their frames, for benchmarks.
     pub fn forgetful() -> MemoryWal {
         let wal = MemoryWal::new();
         wal.state.borrow_mut().keeps_frames = false;
@@ -92,7 +92,7 @@ impl MemoryWal {
         }
     }
 
-    /// What a restart finds when the node stops now: the durable frames and up to `torn` more.
+    /// The WAL that a restart finds after a crash now: the durable frames and up to `torn` more.
     pub fn crash(&self, torn: usize) -> MemoryWal {
         let state = self.state.borrow();
         let durable = state.frames.iter().filter(|f| f.position.sequence < state.durable).count();
@@ -100,8 +100,8 @@ impl MemoryWal {
         MemoryWal::with_frames(state.frames[..kept].to_vec(), state.in_steps)
     }
 
-    /// Frames that are staged and not durable: [`MemoryWal::crash`] with at least as many torn ones
-    /// is a crash of the process alone.
+    /// The number of frames that are staged but not durable. Passing at least this many to
+    /// [`MemoryWal::crash`] models a crash of the process only.
     pub fn staged(&self) -> usize {
         let state = self.state.borrow();
         state.staged.saturating_sub(state.durable) as usize
@@ -130,7 +130,7 @@ impl MemoryWal {
         (state.next - state.durable) as usize
     }
 
-    /// Whether a write waits for its completion.
+    /// Whether a write is in flight.
     pub fn is_writing(&self) -> bool {
         self.state.borrow().in_flight.is_some()
     }
@@ -140,7 +140,7 @@ impl MemoryWal {
         self.state.borrow().writes
     }
 
-    /// So many more frames of the write in flight are durable, and it goes on.
+    /// Makes `frames` more frames of the in-flight write durable, without completing it.
     pub fn write_piece(&self, frames: u64) {
         let mut state = self.state.borrow_mut();
         if let Some(end) = state.in_flight {
@@ -148,7 +148,7 @@ impl MemoryWal {
         }
     }
 
-    /// The write in flight becomes durable. Panics if there is none.
+    /// Completes the in-flight write. Panics if there is none.
     pub fn complete_write(&self) {
         let waker = {
             let mut state = self.state.borrow_mut();
@@ -162,7 +162,7 @@ impl MemoryWal {
         }
     }
 
-    /// The write in flight, or the next one, fails; so does everything after it.
+    /// Fails the in-flight or next write, and every operation after it.
     pub fn fail_write(&self) {
         let waker = {
             let mut state = self.state.borrow_mut();

@@ -1,7 +1,7 @@
-//! What the simulator sees of every group at every step, to judge what no client can see.
+//! Hooks that let the simulator check Raft invariants that clients cannot observe.
 //!
-//! Only with `--cfg simulation`; in other builds nothing of it is left. An observer belongs to its thread, on which a
-//! simulated world runs with all its nodes.
+//! Compiled only with `--cfg simulation`. The observer is thread-local, because a simulation runs
+//! all its nodes on one thread.
 
 use std::cell::RefCell;
 
@@ -10,10 +10,10 @@ use raft::eraftpb::{Message, MessageType};
 use crate::group::Group;
 use crate::{Membership, RaftGroupId, ReplicaId, Term};
 
-/// Told by every replica of every group, in the order in which things happen.
+/// Receives the events of every replica of every group, in the order in which they happen.
 pub trait Observer {
-    /// An entry came to stand in a replica's log, or stands in it when the replica begins; `previous` is the term of the
-    /// entry before it.
+    /// An entry was appended to a replica's log, or was in the log at startup. `previous` is the
+    /// term of the preceding entry.
     fn appended(
         &mut self,
         at: (RaftGroupId, ReplicaId),
@@ -23,15 +23,15 @@ pub trait Observer {
     );
     /// A replica in `current` term knows that an entry is committed.
     fn committed(&mut self, at: (RaftGroupId, ReplicaId), entry: (u64, Term), current: Term);
-    /// A replica leads.
+    /// A replica became leader.
     fn elected(&mut self, at: (RaftGroupId, ReplicaId), term: Term, with: &Elected<'_>);
-    /// A commit index went back while its replica lived.
+    /// A replica's commit index decreased without a restart.
     fn commit_went_back(&mut self, at: (RaftGroupId, ReplicaId), from: u64, to: u64);
-    /// A replica gave its vote in a term, to itself or another one, and says so right now.
+    /// A replica is sending its vote in a term, for itself or for another candidate.
     fn voted(&mut self, at: (RaftGroupId, ReplicaId), term: Term, candidate: ReplicaId);
-    /// A replica begins in a term, with the vote that it knows it gave in it.
+    /// A replica started, with its recovered term and vote.
     fn began(&mut self, at: (RaftGroupId, ReplicaId), term: Term, vote: Option<ReplicaId>);
-    /// A message was refused as one that no correct replica sends.
+    /// A message was rejected as one that a correct replica never sends.
     fn refused(&mut self, at: (RaftGroupId, ReplicaId), reason: &'static str);
     /// A replica has learned that it lacks entries up to `index`, which it had acknowledged.
     fn lost_entries(&mut self, at: (RaftGroupId, ReplicaId), index: u64) {
@@ -39,13 +39,13 @@ pub trait Observer {
     }
 }
 
-/// What a replica has that leads from now on.
+/// The state of a newly elected leader.
 pub struct Elected<'a> {
-    /// Where its log starts, and its last entry.
+    /// The log's start index and last index.
     pub log: (u64, u64),
-    /// Which entry the log has at an index; nothing if none or if it is not known any more.
+    /// The term at an index; `None` if there is no such entry or it was truncated.
     pub term_at: &'a dyn Fn(u64) -> Option<Term>,
-    /// Who decides, as it knows.
+    /// The membership as this replica knows it.
     pub membership: &'a Membership,
 }
 
@@ -53,12 +53,12 @@ thread_local! {
     static OBSERVER: RefCell<Option<Box<dyn Observer>>> = const { RefCell::new(None) };
 }
 
-/// Has `observer` see what happens on this thread from now on.
+/// Installs or removes this thread's observer.
 pub fn observe(observer: Option<Box<dyn Observer>>) {
     OBSERVER.with(|slot| *slot.borrow_mut() = observer);
 }
 
-fn tell(what: impl FnOnce(&mut dyn Observer)) {
+fn notify(what: impl FnOnce(&mut dyn Observer)) {
     OBSERVER.with(|slot| {
         if let Some(observer) = slot.borrow_mut().as_deref_mut() {
             what(observer);
@@ -72,13 +72,13 @@ impl Group {
         for index in indexes {
             let Some(entry) = log.entry(*index) else { continue };
             let (id, previous) = ((*index, Term(entry.term)), log.term_at(index - 1));
-            tell(|observer| observer.appended(at, id, previous, &entry.payload));
+            notify(|observer| observer.appended(at, id, previous, &entry.payload));
         }
     }
 
     pub(crate) fn show_committed(&self, index: u64, term: Term) {
         let (at, current) = ((self.id, self.replica), self.term());
-        tell(|observer| observer.committed(at, (index, term), current));
+        notify(|observer| observer.committed(at, (index, term), current));
     }
 
     pub(crate) fn show_elected(&self) {
@@ -89,7 +89,7 @@ impl Group {
             term_at: &term_at,
             membership: self.membership(),
         };
-        tell(|observer| observer.elected((self.id, self.replica), self.term(), &with));
+        notify(|observer| observer.elected((self.id, self.replica), self.term(), &with));
     }
 
     pub(crate) fn show_commit_index(&mut self) {
@@ -97,13 +97,13 @@ impl Group {
         self.commit_seen = now;
         let at = (self.id, self.replica);
         if now < before {
-            tell(|observer| observer.commit_went_back(at, before, now));
+            notify(|observer| observer.commit_went_back(at, before, now));
         }
     }
 
     pub(crate) fn show_began(&self) {
         let (term, vote) = (self.term(), self.durable.vote);
-        tell(|observer| observer.began((self.id, self.replica), term, vote));
+        notify(|observer| observer.began((self.id, self.replica), term, vote));
         let log = &self.raft.raft_log.store;
         let entries: Vec<u64> = (log.start_index() + 1..=log.last_index_known()).collect();
         self.show_appended(&entries);
@@ -111,16 +111,16 @@ impl Group {
 
     pub(crate) fn show_lost_entries(&self, index: u64) {
         let at = (self.id, self.replica);
-        tell(|observer| observer.lost_entries(at, index));
+        notify(|observer| observer.lost_entries(at, index));
     }
 
-    pub(crate) fn show_refused(&self, reason: &'static str) {
+    pub(crate) fn show_rejected(&self, reason: &'static str) {
         let at = (self.id, self.replica);
-        tell(|observer| observer.refused(at, reason));
+        notify(|observer| observer.refused(at, reason));
     }
 }
 
-/// Tells of a vote that leaves, if the message is one.
+/// Reports an outgoing message to the observer if it carries a vote.
 pub(crate) fn show_sent(group: RaftGroupId, message: &Message) {
     let (from, to) = (ReplicaId(message.from), ReplicaId(message.to));
     let candidate = match message.get_msg_type() {
@@ -128,5 +128,5 @@ pub(crate) fn show_sent(group: RaftGroupId, message: &Message) {
         MessageType::MsgRequestVoteResponse if !message.reject => to,
         _ => return,
     };
-    tell(|observer| observer.voted((group, from), Term(message.term), candidate));
+    notify(|observer| observer.voted((group, from), Term(message.term), candidate));
 }

@@ -3,52 +3,53 @@
 use crate::ReplicaId;
 use crate::window::WindowLimits;
 
-/// Most bytes that one window collects; a full one closes with the next write.
+/// Maximum bytes in one window. A full window closes with the next write.
 pub const WINDOW_BYTES_MAX: usize = 8 << 20;
-/// Largest single entry, and so the largest batch that a producer can ever send.
+/// Maximum size of an entry, and therefore of a producer's batch.
 pub const ENTRY_BYTES_MAX: usize = 32 << 20;
-/// Most bytes of a shard that may wait for the WAL, open windows not counted.
+/// Maximum bytes queued for a shard's WAL, excluding open windows.
 pub const QUEUED_BYTES_MAX: usize = 64 << 20;
-/// Entries of other leaders may take this part of what may wait for the WAL; the rest is for those that are proposed here.
+/// Entries from other leaders may use 1/N of the WAL queue; the rest is for local proposals.
 pub(crate) const FOLLOWED_SHARE: usize = 2;
-/// The same for those that are closed although the disk stalls.
+/// Windows that are closed during a disk stall may use 1/N of the WAL queue.
 const STALLED_SHARE: usize = 4;
-/// Most bytes of checkpointed entries that the groups of a shard keep for members that lag; each
-/// group gets the same share.
+/// Maximum bytes of checkpointed entries that a shard retains for lagging members, divided equally
+/// among its groups.
 pub const PEER_LOG_BYTES_MAX: usize = 64 << 20;
-/// The least share of a group, however many there are.
+/// The minimum share per group, however many groups there are.
 pub(crate) const PEER_LOG_BYTES_MIN: usize = 1 << 20;
-/// Most bytes of entries in one message to another replica.
+/// Maximum bytes of entries in one message to another replica.
 pub const MESSAGE_BYTES_MAX: u64 = 1 << 20;
-/// Most entries in one message, however small they are.
+/// Maximum entries in one message, however small they are.
 pub(crate) const MESSAGE_ENTRIES_MAX: usize =
     (MESSAGE_BYTES_MAX / crate::group_log::ENTRY_OVERHEAD_BYTES) as usize + 1;
-/// Most append messages on the way to one other replica.
+/// Maximum append messages in flight to one replica.
 pub const MESSAGES_IN_FLIGHT_MAX: usize = 256;
 
 /// How a shard runs its groups.
 #[derive(Clone, Debug)]
 pub struct RaftOptions {
-    /// This node, as a member of every group.
+    /// This node's replica id in every group.
     pub replica: ReplicaId,
-    /// Number of the shard's WAL stream, to tell groups that live in it from those that come
-    /// from another one.
+    /// The number of the shard's WAL stream. Distinguishes groups that are already in this stream
+    /// from those recovered from another one.
     pub stream: u16,
     pub window_bytes_max: usize,
     pub entry_bytes_max: usize,
     pub queued_bytes_max: usize,
     pub peer_log_bytes_max: usize,
-    /// Ticks without a leader before an election; the actual number is drawn between this and
-    /// twice this. A leader that hears from no majority for as long steps down.
+    /// Ticks without a leader before an election; the actual timeout is between this and twice
+    /// this. A leader that hears from no majority for this long steps down.
     pub election_ticks: usize,
     /// Ticks between heartbeats.
     pub heartbeat_ticks: usize,
-    /// Spreads election timeouts, which depend on nothing else that is random; the same at all replicas.
+    /// Seeds the election timeouts and is their only source of randomness. Must be the same on all
+    /// replicas.
     pub election_seed: u64,
 }
 
 impl RaftOptions {
-    /// The usual limits for `replica` on WAL stream `stream`.
+    /// The default options for `replica` on WAL stream `stream`.
     pub fn new(replica: ReplicaId, stream: u16) -> RaftOptions {
         RaftOptions {
             replica,
@@ -63,8 +64,8 @@ impl RaftOptions {
         }
     }
 
-    /// Bytes up to which entries are closed while a disk stalls. The rest of the queue is for what cannot wait: metadata,
-    /// offsets, and what other leaders send.
+    /// The queue size up to which windows are closed during a disk stall. The rest of the queue is
+    /// reserved for urgent writes: metadata, offsets, and entries from other leaders.
     pub(crate) fn stalled_bytes_max(&self) -> usize {
         self.queued_bytes_max / STALLED_SHARE
     }

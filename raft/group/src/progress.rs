@@ -1,43 +1,43 @@
-//! How far the members of a group are, as its leader sees them.
+//! The replication progress of a group's members, as its leader sees it.
 
 use raft::ProgressState;
 
 use crate::group::Group;
 use crate::{RaftGroupId, RaftIndex, ReplicaId, Term};
 
-/// How a leader sends to a member.
+/// How the leader replicates to a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Replication {
-    /// One message at a time, until it is known where the logs agree.
+    /// One message at a time, until the last matching index is found.
     Probe,
-    /// As fast as the member answers.
+    /// Pipelined, as fast as the member acknowledges.
     Replicate,
-    /// Not at all: the member needs what is not in the log any more, and was offered a snapshot.
+    /// Paused: the member needs truncated entries and was offered a snapshot.
     Snapshot,
 }
 
-/// One member.
+/// The progress of one member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MemberProgress {
     pub replica: ReplicaId,
-    /// Everything up to here is durable there.
+    /// All entries up to this index are durable on the member.
     pub matched: RaftIndex,
     /// False for learners.
     pub voter: bool,
-    /// Whether it has answered within the last one or two election timeouts; always true for the
-    /// leader itself.
+    /// Whether the member has responded within the last one or two election timeouts. Always true
+    /// for the leader.
     pub recent_active: bool,
     pub replication: Replication,
 }
 
-/// A group that this shard leads.
+/// The progress of a group that this shard leads.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupProgress {
     pub raft_group: RaftGroupId,
     pub term: Term,
     pub committed: RaftIndex,
     pub last_index: RaftIndex,
-    /// In order of their ids, the leader among them.
+    /// Sorted by id; includes the leader.
     pub members: Vec<MemberProgress>,
 }
 

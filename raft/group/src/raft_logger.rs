@@ -1,5 +1,5 @@
-//! Sends what the `raft` crate logs (through `slog`) to `tracing`, one level lower: an election
-//! is worth an `info` of the broker, not three of the consensus core.
+//! Forwards the `raft` crate's `slog` output to `tracing`, with info and debug demoted by one
+//! level: an election merits one `info` line from the broker, not three from the consensus core.
 
 use std::fmt;
 
@@ -40,7 +40,7 @@ impl Drain for TracingDrain {
     }
 }
 
-/// ` key=value` for each field of a record; formatted only when the level is on.
+/// ` key=value` for each field of a record; formatted only if the level is enabled.
 struct Fields<'a> {
     record: &'a Record<'a>,
     values: &'a OwnedKVList,

@@ -1,18 +1,18 @@
-//! From the frames of a WAL stream back to Raft groups.
+//! Recovers Raft groups from the frames of a WAL stream.
 //!
-//! Runs at start-up on the shard that will own the groups, or on any other: what it yields can be
-//! sent. Feed it the checkpoint of the stream, then every frame from the checkpoint's position on,
-//! in order. A group that lies in several streams (its move to another stream was interrupted) is
-//! settled by [`newest_of`].
+//! Runs at startup on any shard; its results can be sent to the shard that will own the groups.
+//! Feed it the stream's checkpoint, then every frame from the checkpoint's position on, in order.
+//! If an interrupted move left a group in several streams, [`newest_of`] picks the valid copy.
 //!
 //! Rules:
-//! - an entry at or before the last one replaces the log from there on, unless it is the same one (index and term): then
-//!   it is a copy, and what follows stays;
-//! - entries behind a gap belong to a tail that was replaced later, by a leader of a later term: its beginning may lie
-//!   before the checkpoint's position, and what replaced it may not have become durable. A gap in the last term that is
-//!   still there at the end is an error;
-//! - of hard states the one written last counts, and the checkpoint's is among them;
-//! - an origin whose last entry never follows is a move that did not finish: the group is not here.
+//! - An entry at or before the last index replaces the log from there on. If it has the same index
+//!   and term as the existing entry, it is a copy and the later entries are kept.
+//! - Entries after a gap belong to a tail that a later leader overwrote: the start of that tail may
+//!   precede the checkpoint's position, and its replacement may not have become durable. A gap in
+//!   the last term that remains at the end of the replay is an error.
+//! - The latest hard state wins, including the checkpoint's.
+//! - An origin that is never followed by its last entry is an incomplete move, and the group is not
+//!   recovered from this stream.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -28,10 +28,10 @@ use crate::{
     RecoveryError, ReplicaId, StateError, Term,
 };
 
-/// Terms that a recovery leaves out.
+/// The number of terms that a forced recovery skips.
 const RECOVERY_TERMS: u64 = 1000;
 
-/// A group as a stream left it. `Send`: it may be taken in by any shard.
+/// A group recovered from a stream. It is `Send`, so any shard can add it.
 #[derive(Debug)]
 pub struct RecoveredGroup {
     pub raft_group: RaftGroupId,
@@ -44,7 +44,7 @@ pub struct RecoveredGroup {
     pub(crate) generation: u32,
 }
 
-/// Reads one stream. See the module.
+/// Replays one WAL stream, frame by frame, into [`RecoveredGroup`]s.
 pub struct StreamReplay {
     stream: u16,
     groups: BTreeMap<RaftGroupId, Replayed>,
@@ -53,18 +53,18 @@ pub struct StreamReplay {
 #[derive(Default)]
 struct Replayed {
     checkpoint: Option<GroupCheckpoint>,
-    /// Absent until a checkpoint or an origin tells where the log begins.
+    /// `None` until a checkpoint or an origin provides the log start.
     start: Option<LogStart>,
     hard_state: HardState,
     entries: VecDeque<LogEntry>,
     generation: u32,
-    /// The last entry of a move into this stream, until it is seen.
+    /// The last entry of a move into this stream, until it has been replayed.
     awaited: Option<(RaftIndex, Term)>,
     gap: Option<RecoveryError>,
     orphan: Option<RecoveryError>,
 }
 
-/// No shard has it.
+/// A stream number that no shard uses.
 const NO_STREAM: u16 = u16::MAX;
 
 impl RecoveredGroup {
@@ -74,13 +74,13 @@ impl RecoveredGroup {
         (self.entries.back().map_or(self.start.term, |entry| Term(entry.term)), index)
     }
 
-    /// The entries behind the start, with what the broker or this crate put into them.
+    /// The entries after the log start, with their kinds and payloads.
     pub fn entries(&self) -> impl Iterator<Item = (RaftIndex, EntryKind, &Bytes)> {
         let first = self.start.index.0 + 1;
         (first..).zip(&self.entries).map(|(at, entry)| (RaftIndex(at), entry.kind, &entry.payload))
     }
 
-    /// Who votes when the log ends, as far as changes of one member at a time say.
+    /// The membership at the end of the log, assuming single-member changes.
     pub fn last_membership(&self) -> Membership {
         let mut members = self.start.membership.clone();
         for (_, kind, payload) in self.entries() {
@@ -93,20 +93,21 @@ impl RecoveredGroup {
         members
     }
 
-    /// Makes this replica the only member, whatever the others were: for a recovery after the loss of a majority, which
-    /// gives up what the others acknowledged without it. Nothing of that is written: the WAL says so once a checkpoint
-    /// begins behind everything that was here, and until then this has to be done again at each start.
+    /// Makes this replica the only member, to recover from the loss of a majority. Entries that the
+    /// others acknowledged without it are lost. The change is not written to the WAL: it becomes
+    /// durable with a checkpoint that starts after all recovered entries, and must be repeated at
+    /// every startup until then.
     ///
-    /// The term takes a leap, so that those that the others may have had meanwhile are not used again. If the broker's data
-    /// are ahead of the log, up to `applied`, the log goes on behind them: they came past it, and entries that they have
-    /// already would be new again.
+    /// The term jumps ahead, so that terms the other replicas may have used are not reused. If the
+    /// broker's data is ahead of the log, up to `applied`, the log restarts after that index: the
+    /// data was copied out of band, and new entries must not reuse its indexes.
     pub fn continue_alone(&mut self, replica: ReplicaId, applied: RaftIndex) {
         self.start.membership = Membership::of_voters([replica]);
         let (term, last) = self.last();
         if applied > last {
             (self.start.index, self.start.term) = (applied, term);
             self.entries.clear();
-            // written anew where it is
+            // Forces the group to be rewritten, even into the same stream.
             self.stream = NO_STREAM;
         }
         for entry in &mut self.entries {
@@ -118,20 +119,20 @@ impl RecoveredGroup {
         self.hard_state.vote = None;
     }
 
-    /// Which of two copies of a group was written to last. The generation says it; origins of version 1 have none, and of
-    /// their copies the one that has seen more is taken.
-    fn age(&self) -> impl Ord {
+    /// Orders copies of a group by recency. The generation decides; version 1 origins have none, so
+    /// among those the copy with the more advanced state wins.
+    fn recency(&self) -> impl Ord {
         let HardState { term, vote, commit } = self.hard_state;
         (self.generation, term, vote.is_some(), self.last(), commit)
     }
 }
 
-/// The groups of a node, each once, and the copies that are left over.
+/// The newest copy of each of a node's groups, and the stale copies.
 #[derive(Debug, Default)]
 pub struct NewestGroups {
     pub groups: Vec<RecoveredGroup>,
-    /// Copies in other streams. If such a stream stays in use, tell its shard to
-    /// [`crate::RaftShard::forget_copy`] once the group is settled elsewhere.
+    /// Stale copies in other streams. If such a stream stays in use, call
+    /// [`crate::RaftShard::forget_copy`] on its shard once the group is durable elsewhere.
     pub left_over: Vec<(u16, RaftGroupId)>,
 }
 
@@ -146,7 +147,7 @@ pub fn newest_of(recovered: impl IntoIterator<Item = RecoveredGroup>) -> NewestG
                 newest.insert(id, group);
                 continue;
             }
-            Some(other) if other.age() >= group.age() => {
+            Some(other) if other.recency() >= group.recency() => {
                 newest.insert(id, other);
                 group
             }
@@ -161,13 +162,13 @@ pub fn newest_of(recovered: impl IntoIterator<Item = RecoveredGroup>) -> NewestG
 }
 
 impl StreamReplay {
-    /// Begins with what the checkpoint of stream number `stream` holds.
+    /// Starts replaying stream number `stream` from its checkpoint.
     pub fn new(stream: u16, checkpoint: impl IntoIterator<Item = GroupCheckpoint>) -> StreamReplay {
         let groups = checkpoint.into_iter().map(|group| (group.raft_group, Replayed::from(group)));
         StreamReplay { stream, groups: groups.collect() }
     }
 
-    /// Takes the next frame. The payload is kept, not copied.
+    /// Replays the next frame. The payload is retained, not copied.
     pub fn frame(
         &mut self,
         tag: FrameTag,
@@ -229,7 +230,7 @@ impl StreamReplay {
             }
             let Some(start) = group.start else { continue };
             if let Some((index, term)) = group.awaited {
-                tracing::info!(%raft_group, stream = self.stream, %index, %term, "unfinished move");
+                tracing::info!(%raft_group, stream = self.stream, %index, %term, "ignoring incomplete group move");
                 continue;
             }
             found.push(RecoveredGroup {
@@ -256,12 +257,12 @@ impl Replayed {
         }
     }
 
-    /// Whether the checkpoint was made when this frame was durable already.
+    /// Whether the frame at `position` was already durable when the checkpoint was taken.
     fn covers(&self, position: WalPosition) -> bool {
         self.checkpoint.as_ref().is_some_and(|checkpoint| position < checkpoint.covers_before)
     }
 
-    /// Forgets the frames of an earlier stay of the group in this stream.
+    /// Discards frames from an earlier period that the group spent in this stream.
     fn restart(&mut self) {
         if let Some(checkpoint) = self.checkpoint.take() {
             *self = Replayed::from(checkpoint);
@@ -295,7 +296,7 @@ impl Replayed {
         };
         let (term, position) = (Term(entry.term), entry.position);
         if index <= start.index {
-            // Truncated since. What had followed it was replaced; a copy replaces nothing.
+            // Already truncated. An original entry replaced everything after it; a copy did not.
             if !is_copy {
                 self.entries.clear();
                 self.gap = None;
@@ -322,7 +323,7 @@ impl Replayed {
         let current = self.hard_state.term;
         if term < previous || term > current {
             return match covered {
-                // Left from an earlier stay in this stream; its end is still to come.
+                // Left over from an earlier period in this stream, which a later frame ends.
                 true => Ok(()),
                 false if term < previous => {
                     Err(RecoveryError::TermWentBack { raft_group, position, previous, found: term })
@@ -337,7 +338,7 @@ impl Replayed {
             self.awaited = None;
         }
         if self.entries.get(keep).is_some_and(|known| known.term == entry.term) {
-            // The copies behind it may be torn off, so the first ones count.
+            // Keep the originals: the copies that follow may have been lost in a torn write.
             return Ok(());
         }
         if mutant::is("replaced-tail-comes-back") && keep < self.entries.len() {
@@ -366,7 +367,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_that_goes_on_alone_keeps_its_entries_and_forgets_all_other_members() {
+    fn forced_recovery_keeps_the_entries_and_removes_all_other_members() {
         let join = ConfChange { changes: vec![MemberChange::AddVoter(ReplicaId(4))] };
         let membership = Membership::of_voters([1, 2, 3].map(ReplicaId));
         let mut group = RecoveredGroup {
@@ -391,9 +392,9 @@ mod tests {
         let kinds: Vec<EntryKind> = group.entries().map(|(_, kind, _)| kind).collect();
         assert_eq!(kinds, [EntryKind::Inline, EntryKind::Empty]);
         assert_eq!(group.hard_state.vote, None);
-        assert!(group.hard_state.term > Term(5), "what the others did meanwhile is not repeated");
+        assert!(group.hard_state.term > Term(5), "terms that others used are skipped");
         group.continue_alone(ReplicaId(3), RaftIndex(20));
-        assert_eq!(group.last(), (Term(5), RaftIndex(20)), "data that came past the log");
-        assert_ne!(group.stream, 0, "it is written anew");
+        assert_eq!(group.last(), (Term(5), RaftIndex(20)), "the data is ahead of the log");
+        assert_ne!(group.stream, 0, "the group is rewritten");
     }
 }

@@ -183,8 +183,9 @@ impl<W: FrameLog> RaftShard<W> {
         self.state.borrow_mut().group_mut(raft_group)?.0.report_lag()
     }
 
-    /// Makes [`RaftShard::open_window`] fail with [`ProposeError::Backlog`] while one of `followers`
-    /// lacks more than `lag_bytes_max` committed bytes. Holds until this replica's term ends.
+    /// Makes [`RaftShard::open_window`] fail with [`ProposeError::Backlog`] while one of
+    /// `followers` lacks more than `lag_bytes_max` committed bytes. Holds until this replica's term
+    /// ends.
     pub fn set_in_sync(
         &self,
         raft_group: RaftGroupId,

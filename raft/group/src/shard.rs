@@ -1,11 +1,11 @@
-//! The Raft groups of one shard on one WAL: what the broker holds.
+//! The broker's handle to the Raft groups of one shard, which share one WAL.
 //!
-//! One per shard, in an `Rc`. All methods but the four `async` ones are synchronous steps; none
-//! keeps a borrow but [`RaftShard::open_window`], whose guard must not be held across an await.
+//! One per shard, in an `Rc`. Methods are synchronous steps unless marked `async`. Only
+//! [`RaftShard::open_window`] keeps a borrow; its guard must not be held across an await.
 //! [`RaftShard::run`] (in `commit_loop.rs`) must be running for anything to become durable.
 //!
-//! After a failed write nothing is acknowledged, applied or sent any more: `run` returns the error,
-//! every method refuses, and the process ends.
+//! After a failed write, nothing more is acknowledged, applied or sent: `run` returns the error,
+//! every operation fails, and the process exits.
 
 use std::cell::{RefCell, RefMut};
 use std::collections::BTreeMap;
@@ -23,21 +23,21 @@ use crate::{
     RecoveredGroup, ReplicaId, ShardCheckpoint, ShardStats, StepError, Term, Window, WindowTicket,
 };
 
-/// See the module.
+/// Drives all Raft groups of a shard on the shard's WAL.
 pub struct RaftShard<W: FrameLog = Wal> {
     pub(crate) wal: Rc<W>,
     pub(crate) state: RefCell<ShardState>,
-    /// Something for the commit loop to do.
+    /// Notified when the commit loop has work.
     pub(crate) work: Notify,
-    /// Windows were closed or the backlog shrank: there may be room.
+    /// Notified when windows were closed or the backlog shrank, so there may be room.
     pub(crate) closed: Notify,
-    /// Something became durable or somebody ready, or nothing ever will.
+    /// Notified when a write completes, leadership changes or is confirmed, or the shard ends.
     pub(crate) progress: Notify,
     pub(crate) stopping: std::cell::Cell<bool>,
 }
 
 impl<W: FrameLog> RaftShard<W> {
-    /// A shard without groups. The WAL is written by nobody else.
+    /// Creates a shard without groups. It must be the WAL's only writer.
     pub fn new(options: RaftOptions, wal: Rc<W>) -> Rc<RaftShard<W>> {
         Rc::new(RaftShard {
             state: RefCell::new(ShardState::new(options, wal.durable_end())),
@@ -49,10 +49,10 @@ impl<W: FrameLog> RaftShard<W> {
         })
     }
 
-    /// Begins a group that never existed, with these members; the same on each of them.
+    /// Creates a new group. Every replica must be created with the same membership.
     ///
-    /// If this replica is the only voter it leads when this returns, and is ready
-    /// ([`RaftShard::ready`]) after one write.
+    /// A sole voter is leader when this returns, and is ready ([`RaftShard::ready`]) after one
+    /// write.
     pub fn create_group(
         &self,
         raft_group: RaftGroupId,
@@ -61,33 +61,31 @@ impl<W: FrameLog> RaftShard<W> {
         self.change(|state, wal| state.create(raft_group, membership, wal))
     }
 
-    /// Takes in a group that was found in a WAL. If it was found in another stream than this
-    /// shard's, it is written into this one; when [`RaftShard::settled`] returns, the other one is
-    /// not needed for it any more.
+    /// Adds a group recovered from a WAL. A group from another stream is rewritten into this
+    /// shard's; once [`RaftShard::settled`] returns, its old stream is no longer needed.
     ///
-    /// Everything behind the start of its log is applied again: at once up to the known commit
-    /// index, the rest when it is committed anew. A sole voter leads when this returns.
+    /// All entries after the log start are applied again: immediately up to the known commit index,
+    /// the rest once they are committed again. A sole voter is leader when this returns.
     pub fn add_group(&self, recovered: RecoveredGroup) -> Result<(), GroupError> {
         self.change(|state, wal| state.add(recovered, wal))
     }
 
-    /// Ends a group on this shard: it was deleted, or moved to another stream (and is settled
-    /// there).
+    /// Removes a group from this shard, because it was deleted or is now durable in another stream.
     pub fn remove_group(&self, raft_group: RaftGroupId) -> Result<(), GroupError> {
         self.change(|state, wal| state.remove(raft_group, wal))
     }
 
-    /// Marks the copy of a group that was found in this stream, but lives in another one, as gone.
+    /// Marks this stream's stale copy of a group as removed; the group lives in another stream.
     pub fn forget_copy(&self, raft_group: RaftGroupId) -> Result<(), GroupError> {
         self.change(|state, wal| state.forget_copy(raft_group, wal))
     }
 
-    /// The window of the group's next entry, opened if need be.
+    /// Returns the window for the group's next entry, opening it if needed.
     ///
-    /// What is appended becomes one entry when the commit loop closes the window: at once if no
-    /// write is in flight or the window has [`Durability::Memory`], else when the write ends.
-    /// One request that asks for memory makes the whole window so; others in it still wait for
-    /// [`crate::Apply::apply`]. Costs no allocation but the window's frame.
+    /// The appended bytes become one entry when the commit loop closes the window: immediately if
+    /// no write is in flight or the window has [`Durability::Memory`], otherwise when the write
+    /// completes. A single memory-durability request applies to the whole window, but the other
+    /// requests in it still wait for [`crate::Apply::apply`]. Allocates only the window's frame.
     pub fn open_window(
         &self,
         raft_group: RaftGroupId,
@@ -95,7 +93,7 @@ impl<W: FrameLog> RaftShard<W> {
     ) -> Result<RefMut<'_, Window>, ProposeError> {
         let mut failed = None;
         let state = self.state.borrow_mut();
-        let wake = state.closes_at_once(raft_group, durability);
+        let wake = state.closes_immediately(raft_group, durability);
         let window = RefMut::filter_map(state, |state| {
             state.open_window(raft_group, durability).map_err(|error| failed = Some(error)).ok()
         });
@@ -110,8 +108,8 @@ impl<W: FrameLog> RaftShard<W> {
         }
     }
 
-    /// Adds an entry of its own behind everything in the window. `kind` is `Control` or `Inline`;
-    /// other kinds are this crate's.
+    /// Proposes a separate entry after the contents of the open window. `kind` must be `Control` or
+    /// `Inline`; the other kinds are internal to this crate.
     pub fn propose(
         &self,
         raft_group: RaftGroupId,
@@ -120,7 +118,7 @@ impl<W: FrameLog> RaftShard<W> {
     ) -> Result<WindowTicket, ProposeError> {
         assert!(
             matches!(kind, EntryKind::Control | EntryKind::Inline),
-            "{kind:?} is not for the broker to propose"
+            "the broker cannot propose {kind:?} entries"
         );
         let mut state = self.state.borrow_mut();
         let bytes_max = state.options.entry_bytes_max;
@@ -135,11 +133,11 @@ impl<W: FrameLog> RaftShard<W> {
         self.step_group(&mut state, raft_group, |group, out, next_sequence, wal| {
             group.propose_alone(kind, payload, next_sequence, wal, out)
         })
-        .unwrap_or_else(|refused| Err(refused.into()))
+        .unwrap_or_else(|error| Err(error.into()))
     }
 
-    /// Adds a change of the group's members; [`crate::Apply::membership_changed`] tells when it
-    /// takes effect. One at a time.
+    /// Proposes a membership change; [`crate::Apply::membership_changed`] reports when it takes
+    /// effect. Only one change can be pending.
     pub fn propose_conf_change(
         &self,
         raft_group: RaftGroupId,
@@ -149,11 +147,11 @@ impl<W: FrameLog> RaftShard<W> {
         self.step_group(&mut state, raft_group, |group, out, next_sequence, wal| {
             group.propose_conf_change(change, next_sequence, wal, out)
         })
-        .unwrap_or_else(|refused| Err(refused.into()))
+        .unwrap_or_else(|error| Err(error.into()))
     }
 
-    /// Hands leadership to another voter. Windows are refused until it is done, or given up after
-    /// an election timeout.
+    /// Transfers leadership to another voter. Proposals are rejected until the transfer completes
+    /// or is aborted after an election timeout.
     pub fn transfer_leadership(
         &self,
         raft_group: RaftGroupId,
@@ -166,37 +164,38 @@ impl<W: FrameLog> RaftShard<W> {
         .map_err(ProposeError::from)
     }
 
-    /// Starts an election, without waiting for the current leader to be missed.
+    /// Starts an election without waiting for the election timeout.
     pub fn campaign(&self, raft_group: RaftGroupId) -> Result<(), ProposeError> {
         let mut state = self.state.borrow_mut();
         self.step_group(&mut state, raft_group, |group, out, _, wal| group.campaign(wal, out))
             .map_err(ProposeError::from)
     }
 
-    /// Has those who wait for room in a window look again: there may be none for long.
+    /// Wakes the tasks waiting for window space, so that they can recheck during a long wait.
     pub fn wake_who_waits_for_room(&self) {
         self.closed.notify_waiters();
     }
 
-    /// Takes a message of another replica. Payloads are copied once, into this shard's WAL; while that is far behind, they
-    /// are left out, and the leader sends them again; also at a stop, which would not come to an end.
+    /// Handles a message from another replica. Payloads are copied once, into this shard's WAL.
+    /// Entries are dropped while the WAL is backlogged, and the leader resends them. They are also
+    /// dropped during shutdown, which could otherwise never finish.
     pub fn step(&self, raft_group: RaftGroupId, mut message: Message) -> Result<(), StepError> {
         let mut state = self.state.borrow_mut();
-        if !message.entries.is_empty() && (self.stopping.get() || state.is_behind(raft_group)) {
-            // What is left says who leads, and is answered with where this log ends.
+        if !message.entries.is_empty() && (self.stopping.get() || state.is_backlogged(raft_group)) {
+            // The empty append still identifies the leader, and the response reports the log end.
             message.entries.clear();
         }
         self.step_group(&mut state, raft_group, |group, out, _, wal| group.step(message, wal, out))
-            .unwrap_or_else(|refused| Err(refused.into()))
+            .unwrap_or_else(|error| Err(error.into()))
     }
 
-    /// Begins a group's log anew behind `start`, the newest that was offered
-    /// ([`crate::Apply::snapshot_offered`]): the broker's data for the group is durable and complete
-    /// at least up to there. What comes next to [`crate::Apply::apply`] is the entry behind it. The
-    /// leader is answered when this is durable.
+    /// Resets a group's log to start after `start`, the newest offer
+    /// ([`crate::Apply::snapshot_offered`]). The broker's data for the group must be durable and
+    /// complete at least up to that index. [`crate::Apply::apply`] resumes with the following
+    /// entry, and the leader gets its response once the reset is durable.
     ///
-    /// False if the replica needs it no more, because entries came after all. Fails with
-    /// [`GroupError::NotFollower`] while it leads or campaigns; it will be offered again.
+    /// Returns false if the replica has caught up from the log in the meantime. Fails with
+    /// [`GroupError::NotFollower`] on a leader or candidate; the snapshot will be offered again.
     pub fn install_snapshot(
         &self,
         raft_group: RaftGroupId,
@@ -212,8 +211,8 @@ impl<W: FrameLog> RaftShard<W> {
         Ok(installed)
     }
 
-    /// What was sent to a replica in any group is probably lost: its leader here stops sending ahead
-    /// until it answers.
+    /// Reports that messages to `replica` were probably lost. Every group led here stops pipelining
+    /// to it until it responds.
     pub fn report_unreachable(&self, replica: ReplicaId) {
         let mut state = self.state.borrow_mut();
         if state.failed.is_none()
@@ -224,28 +223,28 @@ impl<W: FrameLog> RaftShard<W> {
         self.work.notify_one();
     }
 
-    /// The connection to `replica` broke: this group's replica here, if it follows it, does not wait
-    /// until its heartbeats are missed before it asks for votes.
+    /// Reports that the connection to `replica` broke. If it is the group's leader, the local
+    /// replica campaigns without waiting for a full election timeout.
     pub fn suspect(&self, raft_group: RaftGroupId, replica: ReplicaId) {
         let mut state = self.state.borrow_mut();
-        // a group that is not here has nobody to suspect
+        // An unknown group needs no action.
         let _ = self.step_group(&mut state, raft_group, |group, out, _, wal| {
             group.suspect(replica, wal, out)
         });
     }
 
-    /// Asks for [`crate::Apply::copied`] once everything up to `index` is durable on that many
-    /// voters, or on all if there are not as many. Forgotten when leadership is lost.
+    /// Requests [`crate::Apply::copied`] once all entries up to `index` are durable on `voters`
+    /// voters, or on all voters if there are fewer. The request is dropped when leadership is lost.
     pub fn want_copies(&self, raft_group: RaftGroupId, index: RaftIndex, voters: usize) {
         let mut state = self.state.borrow_mut();
-        // a group that is not here tells nothing
+        // An unknown group never reports.
         let _ = self.step_group(&mut state, raft_group, |group, out, _, _| {
             group.want_copies(index.0, voters, out);
             Ok(())
         });
     }
 
-    /// Moves the clock of all groups by one tick. Groups with one member do not need it.
+    /// Advances the clock of all groups by one tick. Single-member groups do not need ticks.
     pub fn tick(&self) {
         let mut state = self.state.borrow_mut();
         if state.failed.is_none()
@@ -256,20 +255,22 @@ impl<W: FrameLog> RaftShard<W> {
         self.work.notify_one();
     }
 
-    /// What to put into the shard's checkpoint when everything up to `destaged` of each group is
-    /// durable in segments (a group not named keeps its place). All groups are in it.
+    /// Builds the Raft part of the shard's checkpoint, covering all groups. `flushed` gives each
+    /// group's index up to which entries are durable in segments; an omitted group keeps its log
+    /// start.
     ///
-    /// Fails if a group is not applied that far.
+    /// Fails if a group has not been applied up to that index.
     pub fn checkpoint(
         &self,
-        destaged: &BTreeMap<RaftGroupId, RaftIndex>,
+        flushed: &BTreeMap<RaftGroupId, RaftIndex>,
     ) -> Result<ShardCheckpoint, GroupError> {
-        self.state.borrow().checkpoint(destaged)
+        self.state.borrow().checkpoint(flushed)
     }
 
-    /// The checkpoint is durable: entries that it covers leave memory. The caller releases the WAL
-    /// before [`ShardCheckpoint::release_before`]. Entries that were not committed for long are written
-    /// once more, so that a later checkpoint releases what came behind them.
+    /// Reports that the checkpoint is durable, which frees the entries that it covers. The caller
+    /// releases the WAL before [`ShardCheckpoint::release_before`]. Entries that have stayed
+    /// uncommitted for long are copied to the end of the WAL, so that a later checkpoint can
+    /// release the files they pinned.
     pub fn checkpointed(&self, checkpoint: &ShardCheckpoint) {
         let mut state = self.state.borrow_mut();
         if state.failed.is_none()
@@ -280,9 +281,9 @@ impl<W: FrameLog> RaftShard<W> {
         self.work.notify_one();
     }
 
-    /// Lets go of the payloads of entries up to and including `index`, before a checkpoint covers
-    /// them: their batches are in segments, and the WAL has them for a restart. Those stay
-    /// that another member may still ask for.
+    /// Frees the payloads of entries up to and including `index` before a checkpoint covers them:
+    /// their batches are in segments, and the WAL has them for recovery. Payloads that another
+    /// member may still need are kept.
     pub fn release_payloads(&self, raft_group: RaftGroupId, index: RaftIndex) {
         if let Some((group, _, _)) = self.state.borrow_mut().group_mut(raft_group) {
             group.release_payloads(index);
@@ -296,22 +297,22 @@ impl<W: FrameLog> RaftShard<W> {
         log.whole_entry(index.0).map(|entry| entry.payload.clone())
     }
 
-    /// The term of an entry that is still in memory, or of the one that the log starts behind.
+    /// The term of an entry that is still in memory, or of the log start.
     pub fn entry_term(&self, raft_group: RaftGroupId, index: RaftIndex) -> Option<Term> {
         self.state.borrow().group(raft_group)?.raft.raft_log.store.term_at(index.0)
     }
 
-    /// One group, now.
+    /// The current status of one group.
     pub fn status(&self, raft_group: RaftGroupId) -> Option<GroupStatus> {
         self.state.borrow().status(raft_group)
     }
 
-    /// How far the members of a group are; `None` if it is not led here.
+    /// The replication progress of a group's members; `None` unless this replica leads it.
     pub fn progress(&self, raft_group: RaftGroupId) -> Option<GroupProgress> {
         GroupProgress::of(self.state.borrow().group(raft_group)?)
     }
 
-    /// All groups, now, in order of their ids.
+    /// The current status of all groups, sorted by id.
     pub fn statuses(&self) -> Vec<GroupStatus> {
         self.state.borrow().statuses()
     }
@@ -321,13 +322,13 @@ impl<W: FrameLog> RaftShard<W> {
         self.state.borrow().stats()
     }
 
-    /// The error that ended the shard, if it has ended so.
+    /// The error that stopped the shard, if any.
     pub fn failure(&self) -> Option<WalError> {
         self.state.borrow().failed.clone()
     }
 
-    /// Waits until there may be room again, after [`crate::WindowFull::Later`] or
-    /// [`ProposeError::Backlog`]; then try again. Returns at once when the shard has failed.
+    /// Waits until a retry may succeed after [`crate::WindowFull::Later`] or
+    /// [`ProposeError::Backlog`]. Returns immediately if the shard has failed.
     pub async fn window_closed(&self) {
         if self.failure().is_none() {
             self.closed.notified().await;
@@ -369,16 +370,17 @@ impl<W: FrameLog> RaftShard<W> {
         }
     }
 
-    /// Whether this replica leads the group at some moment between the call and its return, as a majority says: nobody else
-    /// had acknowledged anything by the call that it does not know. False if it does not, or is not ready.
+    /// Confirms with a majority that this replica was the leader at some point during the call. If
+    /// so, it knows every entry that was acknowledged before the call. Returns false if it is not
+    /// the leader or not ready.
     pub async fn leads_now(&self, raft_group: RaftGroupId) -> bool {
-        let asked = {
+        let requested = {
             let mut state = self.state.borrow_mut();
             self.step_group(&mut state, raft_group, |group, out, _, wal| {
                 group.confirm_lead(wal, out)
             })
         };
-        let Ok(Some((term, round))) = asked else { return false };
+        let Ok(Some((term, round))) = requested else { return false };
         loop {
             let confirmed = {
                 let state = self.state.borrow();
@@ -414,7 +416,7 @@ impl<W: FrameLog> RaftShard<W> {
         result
     }
 
-    /// One step of one group; a failure to seal ends the shard.
+    /// Runs one step on one group. A failure to seal a frame stops the shard.
     fn step_group<R>(
         &self,
         state: &mut ShardState,
@@ -425,42 +427,42 @@ impl<W: FrameLog> RaftShard<W> {
             &mut u64,
             &W,
         ) -> Result<R, WalError>,
-    ) -> Result<R, Refused> {
+    ) -> Result<R, StepUnavailable> {
         if state.failed.is_some() {
-            return Err(Refused::Stopped);
+            return Err(StepUnavailable::Stopped);
         }
         let Some((group, out, next_sequence)) = state.group_mut(raft_group) else {
-            return Err(Refused::UnknownGroup(raft_group));
+            return Err(StepUnavailable::UnknownGroup(raft_group));
         };
         let result = step(group, out, next_sequence, &self.wal);
         self.work.notify_one();
         result.map_err(|error| {
             state.fail(error);
-            Refused::Stopped
+            StepUnavailable::Stopped
         })
     }
 }
 
-/// Why a group could not even be asked.
-enum Refused {
+/// The reason why a step could not be run on a group.
+enum StepUnavailable {
     UnknownGroup(RaftGroupId),
     Stopped,
 }
 
-impl From<Refused> for ProposeError {
-    fn from(refused: Refused) -> ProposeError {
-        match refused {
-            Refused::UnknownGroup(raft_group) => ProposeError::UnknownGroup(raft_group),
-            Refused::Stopped => ProposeError::Stopped,
+impl From<StepUnavailable> for ProposeError {
+    fn from(error: StepUnavailable) -> ProposeError {
+        match error {
+            StepUnavailable::UnknownGroup(raft_group) => ProposeError::UnknownGroup(raft_group),
+            StepUnavailable::Stopped => ProposeError::Stopped,
         }
     }
 }
 
-impl From<Refused> for StepError {
-    fn from(refused: Refused) -> StepError {
-        match refused {
-            Refused::UnknownGroup(raft_group) => StepError::UnknownGroup(raft_group),
-            Refused::Stopped => StepError::Stopped,
+impl From<StepUnavailable> for StepError {
+    fn from(error: StepUnavailable) -> StepError {
+        match error {
+            StepUnavailable::UnknownGroup(raft_group) => StepError::UnknownGroup(raft_group),
+            StepUnavailable::Stopped => StepError::Stopped,
         }
     }
 }

@@ -1,4 +1,4 @@
-//! What a shard says about its groups: for checkpoints, metrics and descriptions.
+//! A shard's reports on its groups, for checkpoints, metrics and describe requests.
 
 use storage::wal::WalPosition;
 
@@ -10,40 +10,42 @@ use crate::{GroupCheckpoint, LeadershipChange, Membership, RaftGroupId, RaftInde
 pub struct ShardCheckpoint {
     /// Owner state of each group; see [`GroupCheckpoint::encode`].
     pub groups: Vec<GroupCheckpoint>,
-    /// From here the WAL must be replayed; what lies before can be released once the checkpoint
-    /// is durable.
+    /// Replay starts at this position. Earlier frames can be released once the checkpoint is
+    /// durable.
     pub release_before: WalPosition,
 }
 
-/// One group, now.
+/// The current status of one group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupStatus {
     pub raft_group: RaftGroupId,
     pub leadership: LeadershipChange,
-    /// Leads, and hands over to another replica: nothing can be proposed meanwhile.
+    /// This replica is transferring leadership, and rejects proposals meanwhile.
     pub hands_over: bool,
     pub term: Term,
     pub membership: Membership,
-    /// The first entry in memory is behind this one.
+    /// The index just before the first entry in memory.
     pub log_start: RaftIndex,
     pub last_index: RaftIndex,
     pub committed: RaftIndex,
-    /// Handed to the broker, or about to be.
+    /// The last index that is delivered to the broker or queued for delivery.
     pub delivered: RaftIndex,
-    /// Memory of the entries, whole frames.
+    /// Memory of the entries, counted as whole frames.
     pub log_bytes: usize,
-    /// Replication of each other member, if this one leads: replica and what it has durable.
+    /// On the leader, each member and the index up to which it has entries durably.
     pub matched: Vec<(crate::ReplicaId, RaftIndex)>,
 }
 
-/// All groups of a shard, for metrics. Bytes are memory: whole frames, except in open windows.
+/// Totals over a shard's groups, for metrics. Byte counts are memory use: whole frames, except in
+/// open windows.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ShardStats {
     pub groups: usize,
     pub log_bytes: usize,
     pub window_bytes: usize,
-    /// Sealed but not durable; bounded by [`crate::RaftOptions::queued_bytes_max`] plus what the
-    /// windows held when the bound was reached, and half of it for entries of other leaders.
+    /// Bytes sealed but not durable. Bounded by [`crate::RaftOptions::queued_bytes_max`], plus the
+    /// contents of open windows when the limit was reached, plus half the limit for entries from
+    /// other leaders.
     pub queued_bytes: usize,
     pub queued_frames: usize,
 }

@@ -1,7 +1,7 @@
-//! All Raft groups of a shard: the synchronous core behind [`crate::RaftShard`].
+//! All Raft groups of a shard: the synchronous core of [`crate::RaftShard`].
 //!
-//! Every method is one step: it changes groups, seals frames, and leaves in the outbox what the
-//! broker and the peers must hear. Nothing here waits.
+//! Every method is one non-blocking step: it updates groups, seals frames, and leaves events for
+//! the broker and messages for peers in the outbox.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::mem;
@@ -20,9 +20,10 @@ use crate::shard_report::{GroupStatus, ShardCheckpoint, ShardStats};
 use crate::window::{Durability, Window};
 use crate::{FrameLog, GroupError, ProposeError, RaftGroupId, RaftIndex, ReplicaId, Term};
 
-/// A write that is in flight for so many ticks is a disk that stalls: groups with other members do not wait for it.
+/// A write in flight for this many ticks counts as a disk stall. Groups with peers then stop
+/// waiting for it.
 const TICKS_STALLED: u32 = 2;
-/// How many files of the WAL an entry that is not committed may lie behind its end.
+/// An uncommitted entry more than this many files before the end of the WAL is copied to the end.
 const FILES_BEHIND_MAX: u64 = 2;
 
 pub(crate) struct ShardState {
@@ -35,11 +36,12 @@ pub(crate) struct ShardState {
     pub next_sequence: u64,
     /// A write is in flight.
     pub writing: bool,
-    /// For how many ticks it has been.
+    /// The number of ticks for which the current write has been in flight.
     ticks_writing: u32,
-    /// Up to where the groups know that the WAL is durable. It is further during a write, which it does in several pieces.
+    /// The durable end of the WAL as the groups know it. The WAL's own can be further ahead during
+    /// a write, which it performs in several parts.
     durable_end: WalPosition,
-    /// Why nothing is done any more.
+    /// The error that stopped the shard.
     pub failed: Option<WalError>,
 }
 
@@ -49,11 +51,12 @@ pub(crate) enum Which {
     All,
     /// Those whose entries can be acknowledged before they are written.
     Memory,
-    /// Those, and those whose entries other members can make durable, while the disk here does not.
+    /// Memory windows, plus those that peers can make durable while the local disk is stalled.
     Shared,
 }
 
-/// Whether a window is closed with these; `is_shared` says that others can write it, and that there is room for it here.
+/// Whether `which` includes a window. `is_shared` is true if the group has peers and the local
+/// queue has room.
 fn is_due(which: Which, durability: Durability, is_shared: impl FnOnce() -> bool) -> bool {
     match which {
         Which::All => true,
@@ -83,14 +86,14 @@ impl ShardState {
         self.groups.get(&id).filter(|group| group.removed.is_none())
     }
 
-    /// The group and what it needs to work.
+    /// A group, with the outbox and ticket sequence that it needs for a step.
     pub fn group_mut(&mut self, id: RaftGroupId) -> Option<(&mut Group, &mut Outbox, &mut u64)> {
         let group = self.groups.get_mut(&id).filter(|group| group.removed.is_none())?;
         Some((group, &mut self.out, &mut self.next_sequence))
     }
 
-    /// Takes in a group and writes it into the stream if it is not there yet. A sole voter leads
-    /// when this returns.
+    /// Adds a recovered group, rewriting it into this stream if it came from another. A sole voter
+    /// is leader when this returns.
     pub fn add<W: FrameLog>(
         &mut self,
         recovered: RecoveredGroup,
@@ -112,7 +115,7 @@ impl ShardState {
         self.start(group, wal)
     }
 
-    /// Begins a group that never existed.
+    /// Creates a new group.
     pub fn create<W: FrameLog>(
         &mut self,
         id: RaftGroupId,
@@ -138,8 +141,8 @@ impl ShardState {
         Ok(())
     }
 
-    /// Ends a group in this stream. It answers nothing from now on; it is gone once the frame that
-    /// says so is durable.
+    /// Removes a group from this stream. It stops responding immediately and is dropped once its
+    /// `Removed` frame is durable.
     pub fn remove<W: FrameLog>(&mut self, id: RaftGroupId, wal: &W) -> Result<(), GroupError> {
         let group = self.groups.get_mut(&id).filter(|group| group.removed.is_none());
         let group = group.ok_or(GroupError::UnknownGroup(id))?;
@@ -151,7 +154,7 @@ impl ShardState {
         Ok(())
     }
 
-    /// Marks a copy of a group that lives in another stream as gone from this one.
+    /// Marks this stream's stale copy of a group as removed; the group lives in another stream.
     pub fn forget_copy<W: FrameLog>(&mut self, id: RaftGroupId, wal: &W) -> Result<(), GroupError> {
         if self.groups.contains_key(&id) {
             return Err(GroupError::Exists(id));
@@ -168,14 +171,14 @@ impl ShardState {
         self.ticks_writing = 0;
     }
 
-    /// Whose windows are closed although a write is in flight.
-    pub fn closes_meanwhile(&self) -> Which {
+    /// The windows to close while a write is in flight.
+    pub fn closes_during_write(&self) -> Which {
         if self.ticks_writing < TICKS_STALLED { Which::Memory } else { Which::Shared }
     }
 
     /// Whether the window of a group would be closed now.
-    pub fn closes_at_once(&self, id: RaftGroupId, durability: Durability) -> bool {
-        let which = if self.writing { self.closes_meanwhile() } else { Which::All };
+    pub fn closes_immediately(&self, id: RaftGroupId, durability: Durability) -> bool {
+        let which = if self.writing { self.closes_during_write() } else { Which::All };
         let has_room = self.out.queued_bytes < self.options.stalled_bytes_max();
         is_due(which, durability, || has_room && self.group(id).is_some_and(Group::has_peers))
     }
@@ -202,9 +205,10 @@ impl ShardState {
         Ok(window)
     }
 
-    /// Whether the WAL is so far behind that this group takes no more entries from its leader, which sends them again.
-    /// One with nothing in the queue always takes some: a busy group does not keep the others from theirs.
-    pub fn is_behind(&self, id: RaftGroupId) -> bool {
+    /// Whether the WAL is so backlogged that this group must drop entries from its leader, which
+    /// will resend them. A group with nothing queued always accepts entries, so a busy group cannot
+    /// starve the others.
+    pub fn is_backlogged(&self, id: RaftGroupId) -> bool {
         let bytes_max = self.options.queued_bytes_max / FOLLOWED_SHARE;
         if self.out.queued_bytes < bytes_max {
             return false;
@@ -215,7 +219,7 @@ impl ShardState {
             && followed.map(queued).sum::<usize>() >= bytes_max
     }
 
-    /// Proposes what the open windows hold.
+    /// Proposes the contents of the selected open windows.
     pub fn close_windows<W: FrameLog>(&mut self, which: Which, wal: &W) -> Result<(), WalError> {
         let mut opened = mem::take(&mut self.opened);
         let mut result = Ok(());
@@ -267,7 +271,7 @@ impl ShardState {
         Ok(())
     }
 
-    /// Notes what the broker is about to hear: from then on it may open windows.
+    /// Records an event just before its delivery. After `Ready`, the broker may open windows.
     pub fn note_delivery(&mut self, event: &Event) {
         if let Event::Leadership(change) = event
             && change.leadership == Leadership::Ready
@@ -277,7 +281,7 @@ impl ShardState {
         }
     }
 
-    /// Nothing leaves this shard any more.
+    /// Stops the shard and discards all pending events and messages.
     pub fn fail(&mut self, error: WalError) {
         self.failed.get_or_insert(error);
         self.out = Outbox::default();
@@ -290,29 +294,29 @@ impl ShardState {
     /// See [`crate::RaftShard::checkpoint`].
     pub fn checkpoint(
         &self,
-        destaged: &BTreeMap<RaftGroupId, RaftIndex>,
+        flushed: &BTreeMap<RaftGroupId, RaftIndex>,
     ) -> Result<ShardCheckpoint, GroupError> {
         let covers_before = self.durable_end;
         let mut groups = Vec::new();
         let mut release_before = covers_before;
         for (id, group) in &self.groups {
             if let Some(origin) = group.origin {
-                // Created after what this checkpoint covers; its frames tell all.
+                // Created after the range that this checkpoint covers; replay restores it fully.
                 release_before = release_before.min(origin);
                 continue;
             }
             if let Some(installing) = &group.installing {
-                // The frame that begins the log anew is not durable: until then the old log holds.
+                // The snapshot's origin frame is not durable yet, so the old log is still valid.
                 release_before =
                     installing.needed.map_or(release_before, |needed| release_before.min(needed));
                 let before = installing.before.clone();
-                // The frame of a vote since then may be released.
+                // Include any later vote, because its frame may be released.
                 let hard_state =
                     crate::HardState { commit: before.hard_state.commit, ..group.framed };
                 groups.push(crate::GroupCheckpoint { covers_before, hard_state, ..before });
                 continue;
             }
-            let index = destaged.get(id).copied().unwrap_or_default();
+            let index = flushed.get(id).copied().unwrap_or_default();
             let checkpoint = group.checkpoint(index)?;
             let log = &group.raft.raft_log.store;
             let first = log.position_after(checkpoint.start.index);
@@ -342,13 +346,13 @@ impl ShardState {
             let needed = group.raft.raft_log.store.position_after(done.start.index);
             if needed.is_some_and(|needed| needed.file + FILES_BEHIND_MAX < wal.durable_end().file)
             {
-                group.move_along(done.start.index, wal, &mut self.out)?;
+                group.copy_forward(done.start.index, wal, &mut self.out)?;
             }
         }
         Ok(())
     }
 
-    /// What was sent to a replica is probably lost.
+    /// Reports to every group that messages to `replica` were probably lost.
     pub fn report_unreachable<W: FrameLog>(
         &mut self,
         replica: ReplicaId,

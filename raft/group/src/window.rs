@@ -1,8 +1,8 @@
-//! The open entry of a Raft group: what was appended since the last one was closed.
+//! A window is a Raft group's next entry while it is still open for appends.
 //!
-//! Belongs to the shard's [`crate::RaftShard`]; the broker borrows it for one synchronous step.
-//! Bytes are copied once, into the frame that the WAL writes; sealing, proposing and delivering
-//! share that memory. Offsets are stamped in place while the window is open.
+//! Owned by the shard's [`crate::RaftShard`]; the broker borrows it for one synchronous step. Bytes
+//! are copied once, into the frame that the WAL writes; sealing, proposing and delivering share
+//! that memory. The broker writes offsets in place while the window is open.
 
 use std::ops::Range;
 
@@ -13,17 +13,17 @@ use crate::{RaftGroupId, RaftIndex, Term, WindowFull};
 /// Payload capacity of the smallest frame: one 4 KiB unit with its header.
 const FIRST_CAPACITY: usize = 3 * 1024;
 
-/// When the broker may acknowledge what is in a window.
+/// When the broker may acknowledge the contents of a window.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Durability {
     /// When the entry is committed: durable on a majority.
     Disk,
-    /// When the entry is accepted in memory; it is written within milliseconds.
+    /// When the entry is staged in the page cache; it becomes durable within milliseconds.
     Memory,
 }
 
-/// Stands for one proposal. The entry that becomes of it has exactly this term and index, or
-/// never exists; `sequence` is unique in the shard for as long as it runs.
+/// Identifies a proposal. The resulting entry either has exactly this term and index or never
+/// exists. `sequence` is unique within the shard until it restarts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct WindowTicket {
     pub raft_group: RaftGroupId,
@@ -35,13 +35,13 @@ pub struct WindowTicket {
 /// Limits of windows.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct WindowLimits {
-    /// A window that holds something takes no more than this.
+    /// The size beyond which a non-empty window accepts no more appends.
     pub window_bytes_max: usize,
-    /// A single piece in an empty window may be as large as this.
+    /// The maximum size of a single append to an empty window.
     pub entry_bytes_max: usize,
 }
 
-/// See the module.
+/// An open entry that collects appended bytes until the commit loop closes it.
 pub struct Window {
     frame: FrameBuilder,
     ticket: WindowTicket,
@@ -59,7 +59,7 @@ impl Window {
         }
     }
 
-    /// What [`crate::Committed`] and [`crate::Accepted`] will name.
+    /// The ticket that [`crate::Committed`] and [`crate::Accepted`] will carry.
     pub fn ticket(&self) -> WindowTicket {
         self.ticket
     }
@@ -74,7 +74,7 @@ impl Window {
         self.frame.is_empty()
     }
 
-    /// Whether `bytes` more fit. Ask once for all pieces that belong together.
+    /// Checks that `bytes` more fit. Call it once with the total of pieces that belong together.
     pub fn check_room(&self, bytes: usize) -> Result<(), WindowFull> {
         let WindowLimits { window_bytes_max, entry_bytes_max } = self.limits;
         if bytes > entry_bytes_max {
@@ -87,13 +87,13 @@ impl Window {
         Ok(())
     }
 
-    /// Copies a piece to the end; returns where it lies in the entry's payload.
+    /// Appends a copy of `piece` and returns its range in the entry's payload.
     pub fn append(&mut self, piece: &[u8]) -> Result<Range<usize>, WindowFull> {
         self.check_room(piece.len())?;
         Ok(self.frame.append(piece))
     }
 
-    /// Copies pieces that belong together, all or none; returns where they lie as one.
+    /// Appends all pieces or none, and returns their combined range.
     pub fn append_all(&mut self, pieces: &[&[u8]]) -> Result<Range<usize>, WindowFull> {
         self.check_room(pieces.iter().map(|piece| piece.len()).sum())?;
         let start = self.len();
@@ -103,12 +103,12 @@ impl Window {
         Ok(start..self.len())
     }
 
-    /// A part of what was appended, to be changed in place. Panics beyond [`Window::len`].
+    /// Mutable access to appended bytes. Panics beyond [`Window::len`].
     pub fn bytes_mut(&mut self, range: Range<usize>) -> &mut [u8] {
         self.frame.bytes_mut(range)
     }
 
-    /// Everything so far.
+    /// All bytes appended so far.
     pub fn payload(&self) -> &[u8] {
         self.frame.payload()
     }
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_window_takes_nothing_more_and_says_how_much_is_left() {
+    fn a_full_window_rejects_appends_and_reports_the_remaining_room() {
         let mut window = window();
         assert_eq!(window.append(b"12345"), Ok(0..5));
         assert_eq!(

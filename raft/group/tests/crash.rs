@@ -1,5 +1,5 @@
-//! A node is stopped at any moment, with any part of what was not durable on its disk: whatever was
-//! applied before is applied again, the same, and in order.
+//! Crashes a node at any moment, keeping any prefix of its non-durable frames. Every entry applied
+//! before the crash must be applied again, unchanged and in order.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use raft_group::*;
 
 const GROUPS: [RaftGroupId; 3] = [RaftGroupId(7), RaftGroupId(8), RaftGroupId(900)];
 
-/// What must never change any more, and how far the running node has got.
+/// The committed entries, which must never change, and the running node's progress.
 #[derive(Default)]
 struct Model {
     committed: BTreeMap<(RaftGroupId, RaftIndex), (Term, EntryKind, Vec<u8>)>,
@@ -26,7 +26,7 @@ impl Model {
         found.next().map_or(RaftIndex(1), |found| found.start.index)
     }
 
-    /// Takes in what the node applied since the last call.
+    /// Records the entries that the node applied since the last call.
     fn observe(&mut self, node: &Node) {
         let heard = node.heard.borrow();
         for entry in &heard.applied[self.seen..] {
@@ -65,7 +65,7 @@ impl Model {
         node
     }
 
-    /// After everything is written, all that was ever applied is applied again.
+    /// Checks that every entry ever applied, and not checkpointed, has been applied again.
     fn check_all_applied(&self) {
         for (group, index) in self.committed.keys() {
             if *index > self.log_start(*group) {
@@ -76,7 +76,7 @@ impl Model {
     }
 }
 
-fn random_life(seed: u64) {
+fn random_run(seed: u64) {
     let mut random = Random::new(seed);
     let mut model = Model::default();
     let mut node = Node::new();
@@ -113,14 +113,14 @@ fn random_life(seed: u64) {
                 }
             }
             21 => {
-                // Destaged is some of what was applied; the checkpoint file is written at once.
-                let mut destaged = BTreeMap::new();
+                // Flush a prefix of the applied entries; the checkpoint is durable immediately.
+                let mut flushed = BTreeMap::new();
                 for (group, applied) in &model.applied {
                     let start = model.log_start(*group).0;
                     let index = start + random.next() % (applied.0 - start + 1);
-                    destaged.insert(*group, RaftIndex(index));
+                    flushed.insert(*group, RaftIndex(index));
                 }
-                let checkpoint = node.shard.checkpoint(&destaged).unwrap();
+                let checkpoint = node.shard.checkpoint(&flushed).unwrap();
                 node.shard.checkpointed(&checkpoint);
                 model.checkpoint = Some(checkpoint);
             }
@@ -153,8 +153,8 @@ fn random_life(seed: u64) {
 #[test]
 fn what_was_applied_survives_any_crash() {
     for seed in 0..300 {
-        let run = std::panic::catch_unwind(|| random_life(seed));
-        assert!(run.is_ok(), "random_life({seed}) fails");
+        let run = std::panic::catch_unwind(|| random_run(seed));
+        assert!(run.is_ok(), "random_run({seed}) fails");
     }
 }
 
@@ -218,15 +218,15 @@ fn in_every_crash_the_hard_state_knows_the_terms_of_the_entries() {
 }
 
 #[test]
-fn a_checkpoint_lets_memory_and_frames_go() {
+fn a_checkpoint_releases_memory_and_frames() {
     let mut node = Node::ready();
     for _ in 0..10 {
         node.append(&"x".repeat(1000));
         node.finish();
     }
     assert_eq!(node.shard.stats().log_bytes, 11 * 4096);
-    let destaged = BTreeMap::from([(GROUP, RaftIndex(9))]);
-    let checkpoint = node.shard.checkpoint(&destaged).unwrap();
+    let flushed = BTreeMap::from([(GROUP, RaftIndex(9))]);
+    let checkpoint = node.shard.checkpoint(&flushed).unwrap();
     let ahead = BTreeMap::from([(GROUP, RaftIndex(99))]);
     assert!(matches!(
         node.shard.checkpoint(&ahead),
@@ -257,7 +257,7 @@ fn a_checkpoint_lets_memory_and_frames_go() {
 }
 
 #[test]
-fn frames_that_make_no_sense_are_named() {
+fn inconsistent_frames_produce_specific_errors() {
     let mut node = Node::ready();
     node.append("a");
     node.finish();

@@ -34,7 +34,7 @@ fn with_a_lost_entry() -> Cluster {
     cluster
 }
 
-/// Takes the leader's next heartbeat for replica 2 out of the network, and drops all else.
+/// Returns the leader's next heartbeat for replica 2 and drops all other messages.
 fn next_heartbeat(cluster: &mut Cluster) -> Message {
     for _ in 0..2 {
         cluster.at(1).shard.tick();
@@ -60,7 +60,7 @@ fn a_follower_of_an_idle_group_gets_its_lost_entries_again_without_an_election()
 
 #[test]
 fn no_leader_is_elected_without_the_lost_entries() {
-    // Replica 3 has as much as replica 2 has left, or less.
+    // Replica 3 has at most the entries that replica 2 still has.
     for third_has_a in [false, true] {
         let mut cluster = Cluster::new(3, 1);
         cluster.elect(1);

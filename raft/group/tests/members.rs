@@ -1,4 +1,4 @@
-//! What a change of members commits, and how many there can be.
+//! Membership changes: their effect on commits, and the limit on group size.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use crate::node::*;
 use raft_group::*;
 
 #[test]
-fn what_waited_only_for_a_member_that_is_removed_is_applied_at_once() {
+fn entries_waiting_only_for_a_removed_member_are_applied_immediately() {
     let mut cluster = Cluster::new(2, 1);
     cluster.elect(1);
     let removal = ConfChange { changes: vec![MemberChange::Remove(ReplicaId(2))] };
@@ -15,7 +15,7 @@ fn what_waited_only_for_a_member_that_is_removed_is_applied_at_once() {
     cluster.at(1).append("a");
     cluster.write(1);
     cluster.write(1);
-    // The other one hears of its removal, and of nothing behind it.
+    // The follower receives its removal, but no later entries.
     cluster.network.truncate(1);
     cluster.deliver(0);
     cluster.write(2);
@@ -29,7 +29,7 @@ fn learners(replicas: impl Iterator<Item = u64>) -> ConfChange {
     ConfChange { changes: replicas.map(|it| MemberChange::AddLearner(ReplicaId(it))).collect() }
 }
 
-/// The node after a stop, with what its last checkpoint says of the group.
+/// Restarts the node from a checkpoint of the group.
 fn start_again(node: Node) -> Node {
     let applied = node.shard.status(GROUP).unwrap().delivered;
     let checkpoint = node.shard.checkpoint(&BTreeMap::from([(GROUP, applied)])).unwrap();
@@ -78,9 +78,10 @@ fn a_group_that_has_too_many_members_is_read_and_gets_fewer() {
     assert_eq!(members.learners.len() as u64, HAS - 2);
 }
 
-/// Had it forgotten both, it would ask the five that there were, and win with two that are no members any more.
+/// If it forgot both changes, it would campaign among the original five and win with two
+/// ex-members.
 #[test]
-fn a_replica_that_has_a_second_change_of_members_knows_the_first_whatever_was_torn_off() {
+fn a_second_membership_change_implies_the_first_after_any_torn_write() {
     let mut cluster = Cluster::new(5, 1);
     cluster.elect(1);
     cluster.cut[2] = true;

@@ -1,5 +1,4 @@
-//! The same shard on the real WAL, with each of its durable writers: write, stop in the middle,
-//! read back, go on.
+//! Runs a shard on the real WAL with each write backend: write, stop, recover and continue.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -23,7 +22,7 @@ fn wal_options(backend: WriteBackend) -> WalOptions {
     WalOptions { backend, file_bytes: 1 << 20, first_file_bytes: 64 << 10, spare_files_max: 1 }
 }
 
-/// No life of these tests ends in a torn write.
+/// No run in these tests ends in a torn write.
 fn replay_point(position: WalPosition) -> ReplayPoint {
     ReplayPoint { position, epoch_min: 0 }
 }
@@ -75,7 +74,7 @@ fn inline(heard: &Heard, group: RaftGroupId) -> Vec<Vec<u8>> {
     own.map(|e| e.payload.to_vec()).collect()
 }
 
-fn life_on_disk(backend: WriteBackend) {
+fn run_on_disk(backend: WriteBackend) {
     let dir = tempfile::tempdir().unwrap();
     let dirs: Vec<PathBuf> = (0..2).map(|n| dir.path().join(format!("wal-{n}"))).collect();
     runtime::block_on(async move {
@@ -83,10 +82,10 @@ fn life_on_disk(backend: WriteBackend) {
         let mut written = BTreeMap::<RaftGroupId, Vec<Vec<u8>>>::new();
         let mut checkpoint: Option<ShardCheckpoint> = None;
         let mut kept = BTreeMap::<RaftGroupId, usize>::new();
-        for life in 0..4 {
+        for incarnation in 0..4 {
             let node = start(&dirs[0], 0, backend, checkpoint.as_ref()).await;
             for group in groups {
-                if life == 0 {
+                if incarnation == 0 {
                     node.shard.create_group(group, Membership::of_voters([ME])).unwrap();
                 }
                 node.shard.ready(group).await.unwrap();
@@ -96,7 +95,7 @@ fn life_on_disk(backend: WriteBackend) {
             }
             for n in 0..150 {
                 let group = groups[n % 2];
-                let bytes = payload(group.0, life * 1000 + n);
+                let bytes = payload(group.0, incarnation * 1000 + n);
                 loop {
                     let room = match node.shard.open_window(group, Durability::Disk) {
                         Ok(mut window) => window.append(&bytes).is_ok(),
@@ -117,7 +116,7 @@ fn life_on_disk(backend: WriteBackend) {
             }
             node.shard.stop();
             node.run.await;
-            // What shared an entry is one payload now.
+            // Appends that shared an entry now form one payload.
             for group in groups {
                 let from = kept.get(&group).copied().unwrap_or(0);
                 let found = inline(&node.heard.borrow(), group);
@@ -126,7 +125,7 @@ fn life_on_disk(backend: WriteBackend) {
                 list.truncate(from);
                 list.extend(found);
             }
-            if life == 1 {
+            if incarnation == 1 {
                 let statuses = node.shard.statuses();
                 let all = statuses.iter().map(|s| (s.raft_group, s.delivered)).collect();
                 let taken = node.shard.checkpoint(&all).unwrap();
@@ -167,13 +166,13 @@ fn life_on_disk(backend: WriteBackend) {
 }
 
 #[test]
-fn a_shard_lives_through_restarts_on_io_uring() {
-    life_on_disk(WriteBackend::IoUring);
+fn a_shard_survives_restarts_on_io_uring() {
+    run_on_disk(WriteBackend::IoUring);
 }
 
 #[test]
-fn a_shard_lives_through_restarts_on_a_commit_thread() {
-    life_on_disk(WriteBackend::CommitThread);
+fn a_shard_survives_restarts_on_a_commit_thread() {
+    run_on_disk(WriteBackend::CommitThread);
 }
 
 #[test]
@@ -185,7 +184,7 @@ fn memory_entries_are_accepted_before_the_disk_has_them() {
         let group = RaftGroupId(1);
         node.shard.create_group(group, Membership::of_voters([ME])).unwrap();
         node.shard.ready(group).await.unwrap();
-        // These fit into the first WAL file; entries for a file that is not ready wait for the disk.
+        // These fit in the first WAL file; entries cannot be staged in a file that is not ready.
         for n in 0..10 {
             {
                 let mut window = node.shard.open_window(group, Durability::Memory).unwrap();

@@ -1,10 +1,10 @@
-//! What a leader can say beyond "committed", and how soon there is another one: copies on more voters than
-//! a majority, and a leader whose connections broke.
+//! Leader guarantees beyond the commit (replica acknowledgements above a majority, and leadership
+//! confirmation), and fast failover when the leader's connections break.
 
 use crate::node::*;
 use raft_group::*;
 
-/// Numbers of voters of which was told that they have the entry at `index`.
+/// The voter counts that were reported for the entry at `index`.
 fn copied(cluster: &mut Cluster, replica: u64, index: RaftIndex) -> Vec<usize> {
     let heard = cluster.at(replica).heard.borrow();
     let copied = heard.copied.iter().filter(|copied| copied.index >= index);
@@ -16,7 +16,7 @@ fn last_index(cluster: &mut Cluster, replica: u64) -> RaftIndex {
 }
 
 #[test]
-fn a_leader_tells_when_every_voter_has_an_entry_and_not_before() {
+fn a_leader_reports_when_every_voter_has_an_entry_and_not_before() {
     let mut cluster = Cluster::new(3, 1);
     cluster.elect(1);
     cluster.cut[2] = true;
@@ -36,7 +36,7 @@ fn a_leader_tells_when_every_voter_has_an_entry_and_not_before() {
 }
 
 #[test]
-fn each_number_of_copies_is_told_for_itself_and_what_is_there_already_at_once() {
+fn each_voter_count_is_reported_separately_and_immediately_if_already_met() {
     let mut cluster = Cluster::new(5, 1);
     cluster.elect(1);
     cluster.cut[4] = true;
@@ -53,11 +53,11 @@ fn each_number_of_copies_is_told_for_itself_and_what_is_there_already_at_once() 
         cluster.tick();
         cluster.settle();
     }
-    assert_eq!(copied(&mut cluster, 1, index)[1..], [5, 9], "9 is all there are");
+    assert_eq!(copied(&mut cluster, 1, index)[1..], [5, 9], "9 means all voters");
 }
 
 #[test]
-fn a_follower_has_no_copies_to_tell_of() {
+fn a_follower_reports_no_replica_acknowledgements() {
     let mut cluster = Cluster::new(3, 1);
     cluster.elect(1);
     let index = last_index(&mut cluster, 2);
@@ -67,12 +67,12 @@ fn a_follower_has_no_copies_to_tell_of() {
 }
 
 #[test]
-fn a_leader_knows_whether_it_leads_after_a_round_and_one_that_was_cut_off_that_it_does_not() {
+fn leadership_is_confirmed_after_a_round_but_not_on_a_partitioned_leader() {
     let mut cluster = Cluster::new(3, 1);
     cluster.elect(1);
     let shard = cluster.at(1).shard.clone();
     let mut connected = Box::pin(shard.leads_now(GROUP));
-    assert_eq!(poll_while_woken(connected.as_mut()), None, "nobody has answered yet");
+    assert_eq!(poll_while_woken(connected.as_mut()), None, "no follower has responded yet");
     cluster.settle();
     assert_eq!(poll_while_woken(connected.as_mut()), Some(true));
     cluster.cut[0] = true;
@@ -88,7 +88,7 @@ fn a_leader_knows_whether_it_leads_after_a_round_and_one_that_was_cut_off_that_i
 }
 
 #[test]
-fn a_sole_voter_knows_at_once_that_it_leads() {
+fn a_sole_voter_confirms_its_leadership_immediately() {
     let node = Node::ready();
     for _ in 0..2 {
         let mut leads = Box::pin(node.shard.leads_now(GROUP));
@@ -97,7 +97,7 @@ fn a_sole_voter_knows_at_once_that_it_leads() {
 }
 
 #[test]
-fn answers_that_were_sent_before_somebody_asked_tell_nothing_to_them() {
+fn responses_that_predate_a_request_do_not_confirm_it() {
     let mut cluster = Cluster::new(3, 1);
     cluster.elect(1);
     let shard = cluster.at(1).shard.clone();
@@ -107,18 +107,18 @@ fn answers_that_were_sent_before_somebody_asked_tell_nothing_to_them() {
     while let Some(to_follower) = cluster.network.iter().position(|message| message.to != 1) {
         cluster.deliver(to_follower);
     }
-    let answers = cluster.network.len();
-    assert!(answers >= 2);
+    let responses = cluster.network.len();
+    assert!(responses >= 2);
     let mut second = Box::pin(shard.leads_now(GROUP));
     assert_eq!(poll_while_woken(second.as_mut()), None);
-    (0..answers).for_each(|_| cluster.deliver(0));
+    (0..responses).for_each(|_| cluster.deliver(0));
     assert_eq!(poll_while_woken(first.as_mut()), Some(true));
     assert_eq!(poll_while_woken(second.as_mut()), None, "its round has only begun");
     cluster.settle();
     assert_eq!(poll_while_woken(second.as_mut()), Some(true));
 }
 
-/// Ticks until another replica than `old` leads.
+/// The number of ticks until a replica other than `old` leads.
 fn ticks_until_another_leads(cluster: &mut Cluster, old: u64) -> usize {
     for ticks in 0..60 {
         if cluster.ready_leader().is_some_and(|leader| leader != old) {
@@ -157,13 +157,13 @@ fn a_leader_whose_followers_wait_for_their_disks_stays() {
         assert_eq!(cluster.ready_leader(), Some(1));
     }
     assert!(cluster.at(2).wal.is_writing() && cluster.at(3).wal.is_writing());
-    assert_eq!(cluster.at(1).applied_text(), [""; 0], "nobody claims what is not durable");
+    assert_eq!(cluster.at(1).applied_text(), [""; 0], "followers acknowledge only durable entries");
     cluster.settle();
     assert_eq!(cluster.at(1).applied_text(), ["a"]);
 }
 
 #[test]
-fn a_follower_whose_log_is_too_short_leaves_it_to_the_other_one() {
+fn the_follower_with_the_longer_log_wins_a_fast_election() {
     for shorter in [2, 3] {
         let mut cluster = Cluster::new(3, 1);
         cluster.elect(1);
@@ -198,7 +198,7 @@ fn one_replica_that_lost_its_connection_does_not_depose_a_leader_that_others_hea
 }
 
 #[test]
-fn suspicion_of_somebody_else_changes_nothing() {
+fn suspecting_a_non_leader_or_oneself_changes_nothing() {
     let mut cluster = Cluster::new(3, 1);
     cluster.elect(1);
     cluster.at(2).shard.suspect(GROUP, ReplicaId(3));

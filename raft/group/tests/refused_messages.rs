@@ -1,4 +1,4 @@
-//! What a replica refuses of what others send, before `raft` sees it.
+//! Messages that a replica rejects before `raft` sees them.
 
 use crate::node::*;
 use raft::eraftpb::MessageType;
@@ -46,7 +46,7 @@ fn messages_that_no_replica_sends_are_errors() {
 }
 
 #[test]
-fn a_stranger_deposes_no_leader_that_is_heard() {
+fn a_non_member_cannot_depose_an_active_leader() {
     let mut cluster = Cluster::new(3, 1);
     cluster.elect(1);
     for target in [1, 2] {
@@ -61,7 +61,7 @@ fn a_stranger_deposes_no_leader_that_is_heard() {
 }
 
 #[test]
-fn a_leader_that_became_a_member_unnoticed_is_heard_on_and_on() {
+fn a_follower_keeps_accepting_a_leader_that_it_does_not_know_as_a_member() {
     let mut cluster = Cluster::new(3, 1);
     cluster.settle();
     let follower = cluster.at(1);

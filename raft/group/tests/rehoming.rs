@@ -1,4 +1,4 @@
-//! Groups move from one WAL stream to another at a restart; a crash may come at any moment of it.
+//! Groups move between WAL streams at a restart, and a crash can interrupt the move at any point.
 
 use crate::node::*;
 use raft_group::*;
@@ -42,7 +42,7 @@ fn a_group_moves_with_all_its_entries() {
 }
 
 #[test]
-fn a_move_that_was_cut_short_leaves_the_old_stream_in_charge() {
+fn an_interrupted_move_leaves_the_old_stream_authoritative() {
     let mut old = Node::ready();
     for payload in ["a", "b", "c"] {
         old.append(payload);
@@ -59,7 +59,7 @@ fn a_move_that_was_cut_short_leaves_the_old_stream_in_charge() {
         let new_wal = new.wal.crash(torn);
         let found = all(&[(0, &old_wal), (1, &new_wal)]);
         assert_eq!(found.groups.len(), 1);
-        // Origin, empty, a, b, c: then the new copy is whole, and as good as the old one.
+        // After five frames (origin, empty, a, b, c), the new copy is complete and valid.
         let from_new = found.groups[0].stream == 1;
         assert!(torn >= 5 || !from_new, "{torn} frames");
         assert_eq!(found.left_over.len(), usize::from(torn >= 5), "{torn} frames");
@@ -133,7 +133,7 @@ fn random_moves_and_crashes_lose_nothing() {
         let mut wals = [MemoryWal::in_steps(), MemoryWal::in_steps()];
         let mut written = Vec::new();
         let mut created = false;
-        for life in 0..12 {
+        for incarnation in 0..12 {
             let found = all(&[(0, &wals[0]), (1, &wals[1])]);
             let home = random.below(2);
             let [first, second] = wals;
@@ -159,7 +159,7 @@ fn random_moves_and_crashes_lose_nothing() {
                 }
                 nodes[1 - home].run();
                 for n in 0..random.below(4) {
-                    nodes[home].append(&format!("{life}.{n}"));
+                    nodes[home].append(&format!("{incarnation}.{n}"));
                     nodes[home].run();
                     if nodes[home].wal.is_writing() && random.below(2) == 0 {
                         nodes[home].write();
@@ -180,8 +180,8 @@ fn random_moves_and_crashes_lose_nothing() {
     }
 }
 
-/// A replica of three on stream 0 as `last` leaves it there, moved to stream 1, where `then` comes to it; and a crash before
-/// the old copy is marked as gone.
+/// One of three replicas receives `last` on stream 0, moves to stream 1 and receives `then`. It
+/// crashes before the old copy is marked as removed.
 fn moved(last: Message, then: Message) -> RecoveredGroup {
     let mut old = Node::with(on_stream(0), MemoryWal::in_steps());
     let voters = Membership::of_voters([1, 2, 3].map(ReplicaId));

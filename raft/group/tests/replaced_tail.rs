@@ -1,11 +1,11 @@
-//! A tail that a later leader replaces: what is left of it in the WAL means nothing, whenever the node stops.
+//! A log tail that a later leader overwrites is ignored by recovery, whenever the node crashes.
 
 use std::collections::BTreeMap;
 
 use crate::node::*;
 use raft_group::*;
 
-/// One of three replicas, which has written `tail` of the leader of term 2 and knows nothing of it to be committed.
+/// One of three replicas, which has written the uncommitted `tail` from the leader of term 2.
 fn with_tail(tail: &[(u64, &str)]) -> Node {
     let mut node = Node::with(options(ME.0, 0), MemoryWal::in_steps());
     let voters = Membership::of_voters([1, 2, 3].map(ReplicaId));
@@ -15,7 +15,7 @@ fn with_tail(tail: &[(u64, &str)]) -> Node {
     node
 }
 
-/// What a restart applies at once.
+/// The entries that are applied immediately after a restart.
 fn applied_after_crash(node: &Node, torn: usize, checkpoint: Vec<GroupCheckpoint>) -> Vec<String> {
     let mut node = Node::restart_from(options(ME.0, 0), node.wal.crash(torn), checkpoint);
     node.finish();
@@ -32,7 +32,7 @@ fn a_commit_index_is_not_durable_before_the_entries_that_it_covers() {
         let applied = applied_after_crash(&node, torn, Vec::new());
         assert!(!applied.contains(&"old".to_owned()), "{applied:?} after {torn} frames");
     }
-    // The frame of the next term names a commit index for which this disk has no entries yet.
+    // The next term's hard state has a commit index whose entries are not on this disk yet.
     node.shard.step(GROUP, append((2, 4), (3, 3), &[], 3)).unwrap();
     let checkpoint = node.shard.checkpoint(&BTreeMap::new()).unwrap();
     assert_eq!(applied_after_crash(&node, 0, checkpoint.groups), [""; 0]);
@@ -41,11 +41,12 @@ fn a_commit_index_is_not_durable_before_the_entries_that_it_covers() {
 }
 
 #[test]
-fn a_replay_that_begins_within_it_finds_no_gap() {
+fn a_replay_that_starts_inside_a_replaced_tail_finds_no_gap() {
     let mut node = with_tail(&[(2, "old"), (2, "old"), (2, "old")]);
     let tail = node.wal.frames().into_iter().filter(|frame| &frame.payload[..] == b"old");
     let tail: Vec<_> = tail.map(|frame| frame.position).collect();
-    // The later leader has an entry of term 1 there, which is committed and in segments before this WAL has it.
+    // The later leader has a term 1 entry there, which is committed and flushed to segments before
+    // this WAL has it.
     node.shard.step(GROUP, append((3, 3), (1, 1), &[(1, "new")], 2)).unwrap();
     node.run();
     let checkpoint = node.shard.checkpoint(&[(GROUP, RaftIndex(2))].into()).unwrap();
@@ -63,7 +64,7 @@ fn a_replay_that_begins_within_it_finds_no_gap() {
 }
 
 #[test]
-fn one_that_is_replaced_while_it_is_written_is_no_gap_either() {
+fn a_tail_replaced_during_its_write_leaves_no_gap() {
     let mut node = with_tail(&[(2, "old")]);
     node.shard.step(GROUP, append((2, 2), (2, 2), &[(2, "in flight")], 1)).unwrap();
     node.run();

@@ -1,4 +1,4 @@
-//! One voter on the in-memory WAL: what is written when, and what the broker hears.
+//! A sole voter on the in-memory WAL: the order of writes and broker callbacks.
 
 use std::pin::pin;
 
@@ -74,7 +74,7 @@ fn an_idle_shard_writes_at_once_and_a_busy_one_collects() {
 }
 
 #[test]
-fn a_window_that_was_opened_in_vain_does_not_keep_its_place() {
+fn an_unused_window_does_not_reserve_its_index() {
     let mut node = Node::ready();
     node.news();
     drop(node.shard.open_window(GROUP, Durability::Disk).unwrap());
@@ -182,7 +182,7 @@ fn an_empty_window_never_becomes_an_entry() {
 }
 
 #[test]
-fn after_a_failed_write_nothing_is_applied_accepted_or_taken() {
+fn after_a_failed_write_nothing_is_applied_accepted_or_proposed() {
     for memory_too in [false, true] {
         let mut node = Node::ready();
         let before = node.heard.borrow().lines.len();
@@ -201,10 +201,10 @@ fn after_a_failed_write_nothing_is_applied_accepted_or_taken() {
         assert!(matches!(node.result, Some(Err(_))), "{:?}", node.result);
         assert!(matches!(poll_while_woken(settled.as_mut()), Some(Err(_))));
         assert_eq!(node.heard.borrow().lines.len(), before);
-        let refused = node.shard.open_window(GROUP, Durability::Disk).err();
-        assert_eq!(refused, Some(ProposeError::Stopped));
-        let refused = node.shard.propose(GROUP, EntryKind::Control, b"x");
-        assert_eq!(refused, Err(ProposeError::Stopped));
+        let rejected = node.shard.open_window(GROUP, Durability::Disk).err();
+        assert_eq!(rejected, Some(ProposeError::Stopped));
+        let rejected = node.shard.propose(GROUP, EntryKind::Control, b"x");
+        assert_eq!(rejected, Err(ProposeError::Stopped));
         assert!(node.shard.create_group(RaftGroupId(9), Membership::of_voters([ME])).is_err());
         assert!(poll_while_woken(pin!(node.shard.window_closed()).as_mut()).is_some());
     }
@@ -237,7 +237,7 @@ fn a_restart_replays_everything_in_order_and_leads_a_later_term() {
 }
 
 #[test]
-fn a_removed_group_stays_away_after_a_restart() {
+fn a_removed_group_stays_removed_after_a_restart() {
     let mut node = Node::ready();
     node.append("a");
     node.finish();
@@ -256,7 +256,7 @@ fn a_removed_group_stays_away_after_a_restart() {
     node.finish();
     let mut restarted = Node::restart(RaftOptions::new(ME, 0), node.wal.crash(0));
     restarted.finish();
-    assert_eq!(restarted.applied_text(), [""; 0], "the entries of the first life are gone");
+    assert_eq!(restarted.applied_text(), [""; 0], "the removed group's entries are gone");
 }
 
 #[test]
@@ -305,7 +305,7 @@ fn a_broker_may_propose_from_within_apply() {
 }
 
 #[test]
-fn impossible_members_are_refused() {
+fn invalid_memberships_are_rejected() {
     let node = Node::new();
     let bad = [
         Membership::default(),

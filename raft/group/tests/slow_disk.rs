@@ -1,4 +1,4 @@
-//! A replica whose disk is slower than those of the others: how much it lets their leaders put into its queue.
+//! A replica with a slow disk limits how much leaders can add to its WAL queue.
 
 use crate::node::*;
 use raft_group::*;
@@ -10,7 +10,7 @@ fn three() -> Membership {
     Membership::of_voters([1, 2, 3].map(ReplicaId))
 }
 
-/// Three replicas, of which one has room for few bytes in the queue of its disk.
+/// Three replicas, one of which has a small WAL queue.
 fn with_little_room_on(replica: u64) -> Cluster {
     let mut cluster = Cluster::new(3, 1);
     let options = RaftOptions { queued_bytes_max: QUEUED_BYTES_MAX, ..options(replica, 1) };
@@ -20,14 +20,14 @@ fn with_little_room_on(replica: u64) -> Cluster {
     cluster
 }
 
-/// The last index of a group after its leader has sent an entry behind the one with this index and term.
-fn last_after_one_more(node: &Node, group: RaftGroupId, behind: (u64, u64)) -> u64 {
+/// Sends one entry after the (index, term) `previous` and returns the group's last index.
+fn last_after_one_more(node: &Node, group: RaftGroupId, previous: (u64, u64)) -> u64 {
     let payload = "x".repeat(PAYLOAD_BYTES);
-    node.shard.step(group, append((2, 2), behind, &[(2, &payload)], 1)).unwrap();
+    node.shard.step(group, append((2, 2), previous, &[(2, &payload)], 1)).unwrap();
     node.shard.status(group).unwrap().last_index.0
 }
 
-/// Everything moves but the disk of this replica.
+/// Runs the cluster until idle, without completing the `stalled` replica's write.
 fn settle_without_disk_of(stalled: u64, cluster: &mut Cluster) {
     let others: Vec<u64> = (1..=3).filter(|replica| *replica != stalled).collect();
     for _ in 0..1000 {
@@ -39,7 +39,7 @@ fn settle_without_disk_of(stalled: u64, cluster: &mut Cluster) {
         }
         others.iter().for_each(|replica| cluster.write(*replica));
     }
-    panic!("messages go round in circles");
+    panic!("the message exchange does not terminate");
 }
 
 #[test]
@@ -87,7 +87,7 @@ fn a_follower_whose_disk_stalls_holds_a_bounded_number_of_bytes_and_catches_up()
 }
 
 #[test]
-fn a_leader_whose_disk_stalls_keeps_room_for_what_cannot_wait() {
+fn a_leader_whose_disk_stalls_keeps_room_for_urgent_entries() {
     let mut cluster = with_little_room_on(1);
     for round in 0..200 {
         if cluster.at(1).shard.open_window(GROUP, Durability::Disk).is_ok() {
@@ -116,7 +116,7 @@ fn a_busy_leader_leaves_room_for_other_groups() {
     let mut last = last_after_one_more(&node, busy, (1, 1));
     while last_after_one_more(&node, busy, (last, 2)) > last {
         last += 1;
-        assert!(last < 100, "it takes all there is");
+        assert!(last < 100, "the queue limit is not enforced");
     }
     assert_eq!(last_after_one_more(&node, quiet, (1, 1)), 2, "nothing of this group waits");
     assert_eq!(last_after_one_more(&node, quiet, (2, 2)), 2, "now something does");

@@ -1,6 +1,6 @@
-//! Random clusters: see `node/swarm.rs` for what goes wrong and what must hold.
+//! Randomized clusters; `node/swarm.rs` describes the faults and invariants.
 //!
-//! `RAFT_SEEDS=from..to cargo test -p raft_group swarm::` runs other seeds than the usual ones.
+//! `RAFT_SEEDS=from..to cargo test -p raft_group swarm::` overrides the default seeds.
 
 use std::collections::BTreeMap;
 

@@ -48,7 +48,7 @@ fn two_followers_commit_before_the_leader_has_written() {
     }
     assert_eq!(cluster.at(1).applied_text(), ["a"]);
     assert!(cluster.at(1).wal.is_writing(), "the leader's own write is still in flight");
-    // The leader stops without it; the entry stays.
+    // The leader crashes without the entry on disk; the entry survives.
     cluster.crash(1, 0);
     cluster.elect(2);
     for node in &cluster.nodes {
@@ -57,7 +57,7 @@ fn two_followers_commit_before_the_leader_has_written() {
 }
 
 #[test]
-fn a_vote_leaves_only_when_it_is_durable() {
+fn a_vote_is_sent_only_when_it_is_durable() {
     let mut cluster = Cluster::new(3, 1);
     cluster.settle();
     cluster.at(1).shard.campaign(GROUP).unwrap();
@@ -121,7 +121,7 @@ fn an_uncommitted_tail_is_overwritten_and_stays_so_after_a_restart() {
         cluster.write(1);
     }
     cluster.network.clear();
-    // Without word from the leader the others may elect after an election timeout.
+    // With the leader silent, the others hold an election after a timeout.
     for _ in 0..40 {
         for replica in [2, 3] {
             cluster.at(replica).shard.tick();
@@ -151,7 +151,7 @@ fn an_uncommitted_tail_is_overwritten_and_stays_so_after_a_restart() {
 }
 
 #[test]
-fn members_change_only_behind_a_durable_commit_index() {
+fn membership_changes_only_after_its_commit_index_is_durable() {
     let mut cluster = Cluster::new(1, 1);
     cluster.settle();
     cluster.at(1).append("a");
@@ -191,7 +191,7 @@ fn members_change_only_behind_a_durable_commit_index() {
     assert_eq!(cluster.at(2).applied_text(), ["a", "b"]);
     assert_eq!(cluster.at(2).shard.status(GROUP).unwrap().membership.voters.len(), 2);
 
-    // Two changes at once go through a joint configuration that is left by itself.
+    // Two changes at once go through a joint configuration, which is left automatically.
     let third = Node::with(options(3, 1), MemoryWal::in_steps());
     third.shard.create_group(GROUP, Membership::of_voters([ReplicaId(1)])).unwrap();
     cluster.nodes.push(third);
@@ -213,8 +213,8 @@ fn members_change_only_behind_a_durable_commit_index() {
     let nobody = ConfChange { changes: vec![MemberChange::Remove(ReplicaId(9))] };
     let _ = cluster.at(1).shard.propose_conf_change(GROUP, &nobody);
     let all = [1, 3].map(|id| MemberChange::Remove(ReplicaId(id))).to_vec();
-    let refused = cluster.at(1).shard.propose_conf_change(GROUP, &ConfChange { changes: all });
-    assert!(refused.is_err());
+    let rejected = cluster.at(1).shard.propose_conf_change(GROUP, &ConfChange { changes: all });
+    assert!(rejected.is_err());
 }
 
 #[test]
@@ -268,7 +268,7 @@ fn a_memory_entry_is_held_when_a_majority_has_it_in_memory_and_committed_by_disk
     let ticket = cluster.at(1).append_to(GROUP, "memory", Durability::Memory);
     cluster.run(1);
     assert_eq!(cluster.at(1).heard.borrow().held, [], "only the leader holds it");
-    // To one follower and back, with no write ending anywhere.
+    // One round trip to a follower, without completing any write.
     let at = cluster.network.iter().position(|message| message.to == 2).unwrap();
     cluster.deliver(at);
     let at = cluster.network.iter().position(|message| message.to == 1).unwrap();
@@ -276,7 +276,7 @@ fn a_memory_entry_is_held_when_a_majority_has_it_in_memory_and_committed_by_disk
     let heard = cluster.at(1).heard.borrow().clone();
     assert_eq!((heard.held, heard.accepted.len()), (vec![ticket], 0));
     assert_eq!(heard.applied.last().unwrap().index, disk.index, "no disk has it");
-    // The leader is cut off; the entry lives on in its holder.
+    // The leader is partitioned; the entry survives on the follower that staged it.
     cluster.cut[0] = true;
     for _ in 0..40 {
         cluster.tick();
@@ -298,7 +298,7 @@ fn what_is_committed_reaches_followers_without_a_heartbeat() {
 }
 
 #[test]
-fn a_leader_that_is_removed_makes_room_and_one_that_a_member_was_cut_from_says_so() {
+fn a_leader_reports_a_partitioned_member_and_steps_down_when_removed() {
     let mut cluster = Cluster::new(3, 1);
     cluster.elect(1);
     let progress = cluster.at(1).shard.progress(GROUP).unwrap();
@@ -419,7 +419,7 @@ fn random_cluster(seed: u64) {
         cluster.tick();
         cluster.settle();
     }
-    let leader = cluster.ready_leader().expect("after healing somebody leads");
+    let leader = cluster.ready_leader().expect("a leader is elected after healing");
     cluster.at(leader).append("end");
     cluster.settle();
     cluster.tick();

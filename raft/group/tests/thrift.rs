@@ -1,4 +1,4 @@
-//! What replicas spare themselves: memory for entries that all have, and answers that say nothing.
+//! Replicas free entries that all members have, and skip redundant responses.
 
 use crate::node::*;
 use raft_group::*;
@@ -23,7 +23,7 @@ fn commit(cluster: &mut Cluster, payload: &str) -> RaftIndex {
 }
 
 #[test]
-fn leader_and_follower_let_go_of_what_all_have_and_keep_what_one_lacks() {
+fn replicas_release_fully_replicated_entries_and_keep_those_a_member_lacks() {
     let mut cluster = led_by_one();
     let everywhere = commit(&mut cluster, "a");
     cluster.cut[2] = true;
@@ -39,12 +39,12 @@ fn leader_and_follower_let_go_of_what_all_have_and_keep_what_one_lacks() {
     assert_eq!(cluster.at(3).applied_text(), ["a", "b"], "from the new leader, without a snapshot");
 }
 
-/// Delivers what is on its way, and nothing that comes of it.
+/// Delivers the in-flight messages, but not the messages that they trigger.
 fn one_hop(cluster: &mut Cluster) {
     (0..cluster.network.len()).for_each(|_| cluster.deliver(0));
 }
 
-/// All have written an entry; the answers of both followers are on their way.
+/// All replicas have written an entry, and both followers' responses are in flight.
 fn written_by_all() -> Cluster {
     let mut cluster = led_by_one();
     cluster.at(1).append("a");
@@ -55,7 +55,7 @@ fn written_by_all() -> Cluster {
 }
 
 #[test]
-fn followers_hear_of_a_commit_at_once_and_do_not_answer() {
+fn followers_learn_of_a_commit_immediately_and_do_not_respond() {
     let mut cluster = written_by_all();
     one_hop(&mut cluster);
     one_hop(&mut cluster);
@@ -64,9 +64,9 @@ fn followers_hear_of_a_commit_at_once_and_do_not_answer() {
 }
 
 #[test]
-fn a_leader_that_missed_an_answer_gets_another_one() {
+fn a_leader_that_missed_a_response_gets_another_one() {
     let mut cluster = written_by_all();
-    cluster.network.retain(|answer| answer.from != 3);
+    cluster.network.retain(|response| response.from != 3);
     cluster.settle();
     heartbeats(&mut cluster);
     let status = cluster.at(1).shard.status(GROUP).unwrap();
@@ -74,7 +74,7 @@ fn a_leader_that_missed_an_answer_gets_another_one() {
 }
 
 #[test]
-fn entries_that_come_while_a_member_copies_a_snapshot_stay_for_it() {
+fn entries_appended_during_a_snapshot_copy_are_retained() {
     let mut cluster = led_by_one();
     let before = commit(&mut cluster, "a");
     cluster.at(1).shard.release_payloads(GROUP, before);
@@ -86,7 +86,7 @@ fn entries_that_come_while_a_member_copies_a_snapshot_stay_for_it() {
     cluster.at(1).shard.propose_conf_change(GROUP, &change).unwrap();
     heartbeats(&mut cluster);
     let meanwhile = commit(&mut cluster, "b");
-    // It is offered newer ones, but ends the copy that it has begun.
+    // The learner gets newer offers, but finishes the copy that it started.
     for _ in 0..30 {
         heartbeats(&mut cluster);
         cluster.at(1).shard.release_payloads(GROUP, meanwhile);

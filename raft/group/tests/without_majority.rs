@@ -1,4 +1,4 @@
-//! A group whose entries find no majority does not keep the WAL that the other groups of its shard write.
+//! A group that cannot reach a majority does not pin the WAL that it shares with other groups.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use storage::wal::WalPosition;
 const ALONE: RaftGroupId = RaftGroupId(8);
 const WAITING: [&str; 3] = ["a", "b", "c"];
 
-/// What a start finds of [`GROUP`] in what a checkpoint left of the WAL.
+/// The entries of [`GROUP`] that recovery finds in the WAL retained after a checkpoint.
 fn found(wal: &MemoryWal, checkpoint: &ShardCheckpoint) -> Vec<String> {
     let from = Some(checkpoint.release_before);
     let groups = replay(0, wal, checkpoint.groups.clone(), from).expect("it can be read");
@@ -18,11 +18,11 @@ fn found(wal: &MemoryWal, checkpoint: &ShardCheckpoint) -> Vec<String> {
     entries.map(|(_, _, payload)| String::from_utf8(payload.to_vec()).unwrap()).collect()
 }
 
-/// A checkpoint of all that is applied.
+/// Checkpoints all applied entries.
 fn checkpoint(node: &Node) -> ShardCheckpoint {
-    let destaged: BTreeMap<_, _> =
+    let flushed: BTreeMap<_, _> =
         node.shard.statuses().iter().map(|group| (group.raft_group, group.delivered)).collect();
-    let checkpoint = node.shard.checkpoint(&destaged).expect("all of it is applied");
+    let checkpoint = node.shard.checkpoint(&flushed).expect("all of it is applied");
     node.shard.checkpointed(&checkpoint);
     checkpoint
 }
@@ -32,7 +32,7 @@ fn files_between(from: WalPosition, to: WalPosition) -> u64 {
 }
 
 #[test]
-fn entries_without_a_majority_move_along_with_the_wal_and_survive_every_crash() {
+fn entries_without_a_majority_are_copied_forward_and_survive_every_crash() {
     let mut cluster = Cluster::new(2, 1);
     cluster.elect(1);
     cluster.cut[1] = true;
@@ -52,8 +52,8 @@ fn entries_without_a_majority_move_along_with_the_wal_and_survive_every_crash() 
         }
         node.finish();
         last = checkpoint(node);
-        let behind = files_between(last.release_before, node.wal.durable_end());
-        assert!(behind <= 4, "{behind} files are kept");
+        let retained = files_between(last.release_before, node.wal.durable_end());
+        assert!(retained <= 4, "{retained} files are kept");
     }
     assert!(last.release_before.file > 10, "many files were written: {last:?}");
 
@@ -100,14 +100,14 @@ fn what_commits_while_its_copies_are_written_survives_a_checkpoint_of_any_part_o
     let node = cluster.at(1);
     assert!(node.wal.undurable() >= WAITING.len(), "the copies are still on their way");
     let alone = node.shard.status(ALONE).unwrap().delivered;
-    for destaged in before.0..=last.0 {
-        let destaged = BTreeMap::from([(GROUP, RaftIndex(destaged)), (ALONE, alone)]);
-        let checkpoint = node.shard.checkpoint(&destaged).unwrap();
+    for flushed in before.0..=last.0 {
+        let flushed = BTreeMap::from([(GROUP, RaftIndex(flushed)), (ALONE, alone)]);
+        let checkpoint = node.shard.checkpoint(&flushed).unwrap();
         for torn in 0..=node.wal.undurable() {
             let (wal, from) = (node.wal.crash(torn), Some(checkpoint.release_before));
             let groups = replay(0, &wal, checkpoint.groups.clone(), from).unwrap();
             let group = groups.iter().find(|group| group.raft_group == GROUP).unwrap();
-            assert!(group.last().1 >= last, "{destaged:?} and {torn} frames: {:?}", group.last());
+            assert!(group.last().1 >= last, "{flushed:?} and {torn} frames: {:?}", group.last());
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Messages that become a body.
+//! Encodes Raft messages into a batch.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use raft::eraftpb::{Entry, Message};
@@ -11,13 +11,13 @@ use super::format::{
 use crate::group_log::{checksum_of, kind_of};
 use crate::{Membership, RaftGroupId};
 
-/// Messages for the replicas on one shard of one node, gathered into one body.
+/// Messages for the replicas on one shard of one node, batched into one RPC body.
 #[derive(Default)]
 pub struct MessageBatch {
     pieces: Vec<Bytes>,
     /// CRC-32C of the pieces.
     sum: u32,
-    /// What follows the last piece.
+    /// Encoded bytes after the last piece.
     tail: BytesMut,
     bytes: usize,
     messages: usize,
@@ -32,7 +32,7 @@ impl MessageBatch {
     /// Adds a message.
     ///
     /// # Panics
-    /// If it is of a type that stays on its replica; `raft` gives none of those to a transport.
+    /// If the message type is local to a replica. `raft` never passes those to a transport.
     pub fn push(&mut self, raft_group: RaftGroupId, message: &Message) {
         if self.messages == 0 {
             self.tail.put_u8(VERSION);
@@ -82,7 +82,7 @@ impl MessageBatch {
             tail.put_u64_le(number);
         }
         if !message.context.is_empty() {
-            let len = u8::try_from(message.context.len()).expect("raft's own words are short");
+            let len = u8::try_from(message.context.len()).expect("message contexts are short");
             tail.put_u8(len);
             tail.put_slice(&message.context);
         }
@@ -122,14 +122,14 @@ impl MessageBatch {
         self.messages == 0
     }
 
-    /// Whether it is time to send it and begin another one.
+    /// Whether the batch should be sent before more messages are added.
     pub fn is_full(&self) -> bool {
         self.bytes() >= BATCH_BYTES_MAX
             || self.messages >= BATCH_MESSAGES_MAX
             || self.entries >= BATCH_ENTRIES_MAX
     }
 
-    /// The body and its CRC-32C, and an empty batch in its place.
+    /// Returns the body and its CRC-32C, leaving the batch empty.
     pub fn take_body(&mut self) -> (Vec<Bytes>, u32) {
         let mut batch = std::mem::take(self);
         if !batch.tail.is_empty() {

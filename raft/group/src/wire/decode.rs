@@ -1,4 +1,4 @@
-//! A body that becomes messages: nothing is believed that the bytes do not cover.
+//! Decodes a batch of Raft messages. Every declared length is checked against the input.
 
 use bytes::{Buf, Bytes};
 use raft::eraftpb::Message;
@@ -11,15 +11,16 @@ use super::format::{
 use crate::group_log::{checksum_of, raft_entry};
 use crate::{EntryKind, Membership, RaftGroupId};
 
-/// The messages of a body, in order, each with its group. `sum` is the CRC-32C of the body, which the caller has checked.
+/// Decodes a body into its messages, in order, each with its group. `sum` is the CRC-32C of the
+/// body, which the caller has verified.
 pub fn decode_messages(body: Bytes, sum: u32) -> Result<Vec<(RaftGroupId, Message)>, WireError> {
     let messages = take_messages(body.clone())?;
     check_checksums(&body, sum, &messages)?;
     Ok(messages)
 }
 
-/// Whether the checksums that came with payloads, and the bytes around these, make up the sum of the body: no further pass
-/// over large payloads.
+/// Verifies the payload checksums without reading large payloads again: combined with the bytes
+/// around them, they must yield the checksum of the body.
 fn check_checksums(
     body: &Bytes,
     sum: u32,

@@ -1,4 +1,4 @@
-//! Messages between replicas as bytes: our own codec, little-endian, checked against what is there.
+//! The wire format of Raft messages: a custom little-endian codec with bounds checks.
 //!
 //! ```text
 //! batch    version u8, messages until the end
@@ -7,17 +7,21 @@
 //!          priority (u64 each), context (length u8, bytes),
 //!          snapshot (index u64, term u64, members: length u32, bytes as in the WAL),
 //!          entries (count u32, each: term u64, kind u8, length u32, payload;
-//!                   with the highest bit of the kind set: CRC-32C of the payload u32 behind the length)
+//!                   if the kind's high bit is set, the payload's CRC-32C u32 follows the length)
 //! ```
 //!
-//! Entries have no indexes: they follow `index` one by one. Payloads are attached, not copied, when
-//! written, and slices of the body when read. The checksum of a large payload goes along with it, from the leader's frame to
-//! the followers': nobody in between makes a pass over it, but the receiver of a body, which has to come to the sum that the
-//! sender put together from these. So bytes that changed in the leader's memory are refused, and a checksum that is not the
-//! payload's, too. A body costs at most some ten times its length in memory, and only because messages and entries are
-//! bounded in number: tiny ones would cost more.
+//! Entries carry no index; they follow `index` consecutively. Encoding attaches payloads without
+//! copying, and decoding returns slices of the body.
 //!
-//! What is decoded is well formed, not true: [`crate::RaftShard::step`] judges that.
+//! The checksum of a large payload travels with it from the leader's frame to the followers'
+//! frames. Only the receiver reads the payload again, to verify the body's checksum, which the
+//! sender combined from the payload checksums. This rejects both bytes that were corrupted in the
+//! leader's memory and a checksum that does not match its payload.
+//!
+//! A decoded body takes at most about ten times its length in memory. That relies on the limits on
+//! messages and entries, since tiny ones would cost more.
+//!
+//! Decoded messages are well formed but not trusted: [`crate::RaftShard::step`] validates them.
 
 mod batch;
 mod decode;

@@ -1,4 +1,4 @@
-//! What is written reads back, and nothing else does any harm.
+//! Messages round-trip, and malformed input is rejected safely.
 
 use bytes::Bytes;
 
@@ -92,14 +92,14 @@ fn large_payloads_are_attached_and_not_copied() {
 }
 
 #[test]
-fn the_checksum_of_a_large_payload_goes_along_and_has_to_be_its_own() {
+fn a_large_payload_carries_its_checksum_which_must_match() {
     let messages = [append(&[3, CHECKSUM_FROM_BYTES, 5]), append(&[CHECKSUM_FROM_BYTES + 1])];
     let body = body_of(&messages);
     let read = decode(body.clone()).unwrap();
     assert!(read.iter().map(|(_, message)| message).eq(&messages));
     let large = &read[0].1.entries[1];
     assert_eq!(checksum_of(large), Some(crc32c::crc32c(&large.data)));
-    // A sender that sums what it sends, but whose payload or checksum is not what it was.
+    // The body's checksum is correct, but the payload or its own checksum is corrupt.
     let payload = large.data.as_ptr() as usize - body.as_ptr() as usize;
     for at in [payload - 1, payload, payload + large.data.len() - 1] {
         let mut changed = body.to_vec();
@@ -127,7 +127,7 @@ fn a_body_that_ends_early_is_an_error_and_changed_bits_never_panic() {
 }
 
 #[test]
-fn counts_that_the_bytes_do_not_cover_reserve_nothing() {
+fn counts_beyond_the_input_allocate_nothing() {
     let mut body = body_of(&[append(&[0])]).to_vec();
     let count_at = body.len() - ENTRY_HEAD_BYTES - 4;
     assert_eq!(body[count_at..count_at + 4], [1, 0, 0, 0]);
@@ -149,7 +149,7 @@ fn counts_that_the_bytes_do_not_cover_reserve_nothing() {
 }
 
 #[test]
-fn what_is_not_known_is_named() {
+fn unknown_values_produce_specific_errors() {
     let body = body_of(&[message(MessageType::MsgHeartbeat)]);
     let with = |at: usize, byte: u8| {
         let mut changed = body.to_vec();
@@ -167,7 +167,7 @@ fn what_is_not_known_is_named() {
 }
 
 #[test]
-fn a_full_batch_says_so_by_bytes_messages_or_entries() {
+fn a_batch_is_full_by_bytes_messages_or_entries() {
     let mut batch = MessageBatch::new();
     assert!(batch.is_empty() && !batch.is_full());
     batch.push(GROUP, &append(&[BATCH_BYTES_MAX]));

@@ -1,4 +1,4 @@
-//! Replicas on in-memory WALs with an in-memory network between them, driven by hand.
+//! Manually driven replicas on in-memory WALs, connected by an in-memory network.
 
 use raft_group::*;
 
@@ -7,7 +7,7 @@ use super::{GROUP, Node};
 pub struct Cluster {
     pub nodes: Vec<Node>,
     pub network: Vec<Message>,
-    /// Replicas whose messages get lost.
+    /// Partitioned replicas, whose messages are dropped.
     pub cut: Vec<bool>,
     seed: u64,
 }
@@ -28,7 +28,7 @@ impl Cluster {
         &mut self.nodes[replica as usize - 1]
     }
 
-    /// Runs a node and takes its messages into the network.
+    /// Runs a node and moves its outgoing messages into the network.
     pub fn run(&mut self, replica: u64) {
         self.at(replica).run();
         self.collect(replica);
@@ -59,7 +59,7 @@ impl Cluster {
         self.run(to);
     }
 
-    /// Delivers and writes until nothing moves.
+    /// Delivers messages and completes writes until the cluster is idle.
     pub fn settle(&mut self) {
         for replica in 1..=self.nodes.len() as u64 {
             self.run(replica);

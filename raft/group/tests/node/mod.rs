@@ -1,5 +1,5 @@
-//! A shard on the in-memory WAL, driven by hand: nothing happens but in [`Node::run`] and
-//! [`Node::write`]. What the broker would hear is kept.
+//! Test harness: a manually driven shard on the in-memory WAL. Progress happens only in
+//! [`Node::run`] and [`Node::write`], and all broker callbacks are recorded.
 
 mod cluster;
 mod messages;

@@ -1,6 +1,6 @@
-//! Numbers for random tests.
+//! Random numbers for randomized tests.
 
-/// A small seeded source of numbers.
+/// A small seeded generator.
 pub struct Random(u64);
 
 impl Random {

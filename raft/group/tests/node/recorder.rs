@@ -1,11 +1,11 @@
-//! A broker that remembers what it hears, and a network that keeps what it is given.
+//! A broker and a transport that record everything they receive.
 
 use std::cell::RefCell;
 use std::rc::Rc;
 
 use raft_group::*;
 
-/// What the broker heard.
+/// The recorded broker callbacks.
 #[derive(Clone, Debug, Default)]
 pub struct Heard {
     pub applied: Vec<Committed>,
@@ -15,7 +15,7 @@ pub struct Heard {
     pub offers: Vec<SnapshotOffer>,
     pub held: Vec<WindowTicket>,
     pub copied: Vec<Copied>,
-    /// All of it as text, in order.
+    /// The callbacks as text, in order.
     pub lines: Vec<String>,
 }
 
@@ -76,7 +76,7 @@ impl Apply for Recorder {
     }
 }
 
-/// Messages that left a node.
+/// Messages that a node has sent.
 #[derive(Clone, Default)]
 pub struct Sent(pub Rc<RefCell<Vec<(RaftGroupId, Message)>>>);
 

@@ -1,4 +1,4 @@
-//! A shard on the in-memory WAL, driven by hand.
+//! A manually driven shard on the in-memory WAL.
 
 use std::cell::{Cell, RefCell};
 use std::future::Future;
@@ -75,7 +75,7 @@ impl Node {
         }
     }
 
-    /// An empty node whose writes are completed by hand.
+    /// An empty node whose writes are completed manually.
     pub fn new() -> Node {
         Node::with(RaftOptions::new(ME, 0), MemoryWal::in_steps())
     }
@@ -88,7 +88,7 @@ impl Node {
         node
     }
 
-    /// What a restart makes of the WAL, with the groups it finds.
+    /// Restarts a node on `wal`, with the groups that replay recovers.
     pub fn restart(options: RaftOptions, wal: MemoryWal) -> Node {
         Node::restart_from(options, wal, Vec::new())
     }
@@ -106,14 +106,14 @@ impl Node {
         node
     }
 
-    /// Lets the commit loop do all it can without a write ending.
+    /// Runs the commit loop until it is idle or waiting for a write.
     pub fn run(&mut self) {
         if self.result.is_none() {
             self.result = poll_while_woken(self.run.as_mut());
         }
     }
 
-    /// Ends the write in flight.
+    /// Completes the in-flight write.
     pub fn write(&mut self) {
         self.wal.complete_write();
         self.run();
@@ -148,7 +148,7 @@ impl Node {
         normal.map(|entry| String::from_utf8(entry.payload.to_vec()).unwrap()).collect()
     }
 
-    /// Frames sealed and things heard since the last call, as text.
+    /// The frames sealed and callbacks recorded since the last call, as text.
     pub fn news(&self) -> String {
         let mut text = String::new();
         let frames = self.wal.frames();
@@ -167,7 +167,7 @@ impl Node {
     }
 }
 
-/// Groups in the frames of `wal` from `from` on.
+/// Recovers groups from the frames of `wal`, starting at `from`.
 pub fn replay(
     stream: u16,
     wal: &MemoryWal,

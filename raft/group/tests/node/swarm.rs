@@ -1,17 +1,17 @@
-//! Three to seven replicas with their disks and a network that loses, repeats and reorders, driven by
-//! a seed, and what must hold after every step:
+//! A seeded simulation of three to seven replicas, their disks, and a network that loses,
+//! duplicates and reorders messages. These invariants must hold after every step:
 //!
 //! - **election safety**: no two replicas lead in one term;
-//! - **state machine safety**: no two replicas apply different entries at an index, now or ever, so
-//!   what was acknowledged is never lost or changed;
-//! - **order**: each replica applies every index once per life, without gaps;
-//! - **commit monotonic**: within a life no commit index goes back;
-//! - **leader completeness**: who leads has every entry that anybody has applied;
-//! - **log matching**: two logs that agree on a term at an index agree below it;
-//! - **memory**: what a majority held in memory is lost only where machines crash;
-//! - **durable data first**: no log begins behind what its replica has durable.
+//! - **state machine safety**: no two replicas ever apply different entries at one index, so an
+//!   acknowledged entry is never lost or changed;
+//! - **order**: between restarts, each replica applies every index once, without gaps;
+//! - **commit monotonic**: between restarts, a commit index never decreases;
+//! - **leader completeness**: the leader has every entry that any replica has applied;
+//! - **log matching**: two logs with the same term at an index agree on all earlier entries;
+//! - **memory**: an entry staged on a majority is lost only if machines crash;
+//! - **durable data first**: no log starts after the end of its replica's durable data.
 //!
-//! The broker's data is modelled by how far it is: a checkpoint or a snapshot makes it durable.
+//! The broker's data is modelled as an index, which a checkpoint or snapshot makes durable.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,13 +21,13 @@ use storage::wal::WalPosition;
 use super::{GROUP, Node, Random, replay};
 
 const START: u64 = 1;
-/// Each replica's own group on the same WAL. Its checkpoints lag, so replays begin before what the common group needs.
+/// Each replica's private group on the same WAL. Its checkpoints lag, so replays start early.
 const OWN: RaftGroupId = RaftGroupId(8);
 
 struct Peer {
     node: Node,
     has_group: bool,
-    /// How many of the heard entries were looked at.
+    /// The number of recorded entries that have been checked.
     seen: usize,
     /// The last applied index.
     last: u64,
@@ -38,24 +38,24 @@ struct Peer {
     replay_from: Option<WalPosition>,
 }
 
-/// See the module.
+/// A randomized cluster and the state needed to check its invariants.
 pub struct Swarm {
     seed: u64,
     random: Random,
     peers: Vec<Peer>,
-    /// Who the group began with.
+    /// The group's initial membership.
     first: Membership,
     network: Vec<Message>,
-    /// Directions in which nothing passes.
+    /// Blocked links, as (from, to).
     cuts: BTreeSet<(u64, u64)>,
     applied: BTreeMap<u64, (Term, Vec<u8>)>,
     leaders: BTreeMap<Term, u64>,
     acknowledged: BTreeSet<(Term, u64)>,
-    /// What a majority held in memory.
+    /// Entries that a majority has staged.
     held: BTreeSet<(Term, u64)>,
     /// Only processes crash: what was staged survives.
-    calm: bool,
-    /// Rare things that happened, by name.
+    process_crashes_only: bool,
+    /// Counts of rare events, by name.
     pub marks: BTreeMap<&'static str, u64>,
 }
 
@@ -86,7 +86,7 @@ impl Swarm {
             leaders: BTreeMap::new(),
             acknowledged: BTreeSet::new(),
             held: BTreeSet::new(),
-            calm: seed.is_multiple_of(4),
+            process_crashes_only: seed.is_multiple_of(4),
             marks: BTreeMap::new(),
         };
         for (peer, replica) in swarm.peers.iter().zip(1..) {
@@ -99,7 +99,7 @@ impl Swarm {
         swarm
     }
 
-    /// One run: trouble, then healing, after which everything must be everywhere.
+    /// Injects faults, then heals the cluster and checks that every member has every entry.
     pub fn run(&mut self, steps: usize) {
         for step in 0..steps {
             let replica = self.any_replica();
@@ -135,7 +135,7 @@ impl Swarm {
             53 => self.cuts.clear(),
             54 if self.random.below(3) == 0 => {
                 let wal = self.at(replica).node.wal.clone();
-                let kept = if self.calm { wal.staged() } else { 0 };
+                let kept = if self.process_crashes_only { wal.staged() } else { 0 };
                 let torn = kept + self.random.below(wal.undurable() - kept + 1);
                 self.crash(replica, torn);
             }
@@ -169,7 +169,7 @@ impl Swarm {
         *self.marks.entry(name).or_default() += 1;
     }
 
-    /// A replica begins as the group began, whenever that is.
+    /// Creates a replica with the initial membership, however late it joins.
     fn create(&mut self, replica: u64) {
         let first = self.first.clone();
         let peer = self.at(replica);
@@ -178,7 +178,7 @@ impl Swarm {
         self.turn(replica);
     }
 
-    /// Lets the replica work, and takes its messages into the network, as bytes and back.
+    /// Runs the replica and moves its messages into the network, through the wire codec.
     fn turn(&mut self, replica: u64) {
         let peer = self.at(replica);
         peer.node.run();
@@ -232,7 +232,7 @@ impl Swarm {
         self.check(to);
     }
 
-    /// Cuts some off from the rest, or one direction.
+    /// Partitions the cluster in two, or blocks one direction of a link.
     fn cut(&mut self) {
         let nodes = self.peers.len() as u64;
         if self.random.below(2) == 0 {
@@ -262,7 +262,7 @@ impl Swarm {
             peer.last = status.log_start.0;
             assert!(
                 peer.last <= peer.durable_data,
-                "the log of {replica} begins behind {}, its data ends at {}",
+                "the log of {replica} starts after {}, but its data ends at {}",
                 peer.last,
                 peer.durable_data
             );
@@ -271,7 +271,7 @@ impl Swarm {
         self.turn(replica);
     }
 
-    /// Makes the data durable and lets the log go.
+    /// Makes the data durable and truncates the log.
     fn checkpoint(&mut self, replica: u64) {
         let lags = self.random.below(4) > 0;
         let piece = self.random.below(4) as u64;
@@ -279,16 +279,19 @@ impl Swarm {
         peer.node.wal.write_piece(piece);
         let last = peer.last;
         let own = peer.node.shard.status(OWN).filter(|_| !lags).map(|own| (OWN, own.delivered));
-        let destaged = [(GROUP, RaftIndex(last))].into_iter().chain(own).collect();
-        let checkpoint = peer.node.shard.checkpoint(&destaged).expect("it is applied");
+        let flushed = [(GROUP, RaftIndex(last))].into_iter().chain(own).collect();
+        let checkpoint = peer.node.shard.checkpoint(&flushed).expect("it is applied");
         peer.durable_data = peer.durable_data.max(last);
         peer.checkpoint = checkpoint.groups.clone();
         let released = peer.replay_from.replace(checkpoint.release_before);
-        assert!(released <= Some(checkpoint.release_before), "what is released is gone");
+        assert!(
+            released <= Some(checkpoint.release_before),
+            "the release position never decreases"
+        );
         peer.node.shard.checkpointed(&checkpoint);
     }
 
-    /// Takes the newest offer: the data is copied first, then the log begins anew.
+    /// Installs the newest offer: copies the data first, then resets the log.
     fn install(&mut self, replica: u64) {
         let offers = std::mem::take(&mut self.at(replica).node.heard.borrow_mut().offers);
         let Some(offer) = offers.into_iter().max_by_key(|offer| offer.start.index) else { return };
@@ -349,7 +352,7 @@ impl Swarm {
         self.turn(replica);
     }
 
-    /// What must hold of a replica after it did something.
+    /// Checks one replica's invariants after a step.
     fn check(&mut self, replica: u64) {
         let peer = &mut self.peers[replica as usize - 1];
         let Some(status) = peer.node.shard.status(GROUP) else { return };
@@ -376,7 +379,7 @@ impl Swarm {
         }
     }
 
-    /// What must hold of all logs together.
+    /// Checks the invariants that span all logs.
     fn check_logs(&self) {
         let logs: Vec<BTreeMap<u64, Term>> = self.peers.iter().map(log_of).collect();
         for (a, log) in logs.iter().enumerate() {
@@ -403,7 +406,7 @@ impl Swarm {
         }
     }
 
-    /// Everything works again: somebody leads, and every member gets everything.
+    /// Stops all faults and checks that a leader is elected and every member catches up.
     fn heal(&mut self) {
         self.cuts.clear();
         for _ in 0..150 {
@@ -412,7 +415,7 @@ impl Swarm {
             }
             self.settle();
         }
-        let leader = self.ready_leader().expect("after healing somebody leads");
+        let leader = self.ready_leader().expect("a leader is elected after healing");
         self.append(leader, usize::MAX);
         for _ in 0..60 {
             self.settle();
@@ -421,14 +424,14 @@ impl Swarm {
             }
         }
         self.check_logs();
-        let leader = self.ready_leader().expect("and goes on leading");
+        let leader = self.ready_leader().expect("the cluster still has a leader");
         let members = self.at(leader).node.shard.status(GROUP).unwrap().membership;
         let last = *self.applied.last_key_value().expect("entries were applied").0;
         for member in members.voters.iter().chain(&members.learners) {
             let peer = self.at(member.0);
             assert_eq!(peer.last, last, "member {member} has everything: {members:?}");
         }
-        let held = self.held.iter().filter(|_| self.calm);
+        let held = self.held.iter().filter(|_| self.process_crashes_only);
         for (term, index) in self.acknowledged.iter().chain(held) {
             assert_eq!(self.applied[index].0, *term, "acknowledged entry {index} is lost");
         }
@@ -441,7 +444,7 @@ impl Swarm {
 
     fn settle(&mut self) {
         for round in 0.. {
-            assert!(round < 1_000, "messages go round in circles");
+            assert!(round < 1_000, "the message exchange does not terminate");
             let mut moved = false;
             while !self.network.is_empty() {
                 self.deliver(0);
@@ -470,7 +473,7 @@ impl Swarm {
     }
 }
 
-/// The terms of the entries that a replica holds, the one that its log starts behind among them.
+/// The terms of a replica's entries, including the term of its log start.
 fn log_of(peer: &Peer) -> BTreeMap<u64, Term> {
     let Some(status) = peer.node.shard.status(GROUP) else { return BTreeMap::new() };
     let term = |index| peer.node.shard.entry_term(GROUP, RaftIndex(index)).expect("no gaps");
@@ -489,9 +492,9 @@ fn body_of(messages: &[(RaftGroupId, Message)]) -> (Vec<u8>, u32) {
 fn options(replica: u64, seed: u64) -> RaftOptions {
     let mut options = RaftOptions::new(ReplicaId(replica), 0);
     options.election_seed = seed;
-    // Two or three entries: who lags needs a snapshot soon.
+    // Room for two or three entries, so a lagging member soon needs a snapshot.
     options.peer_log_bytes_max = 3 * 4096;
-    // A handful: followers leave out what they are sent, now and then.
+    // A tiny queue, so followers occasionally drop entries.
     options.queued_bytes_max = 200;
     options
 }
