@@ -1,62 +1,62 @@
-//! What can go wrong, by whom it concerns: who sends, who calls, and why a connection ended.
+//! Errors for senders and callers, and the reasons why a connection ends.
 
 use std::io;
 
 use crate::Refusal;
 
-/// A message was not queued. Messages may be lost anyway; this one surely is.
+/// A message was not queued and is certainly lost. Queued messages may be lost too.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SendError {
     #[error("node {0} has no known address")]
     UnknownNode(i32),
-    /// There is no connection, and the next attempt is not due yet.
-    #[error("node {0} cannot be reached at the moment")]
+    /// There is no connection, and the reconnect backoff has not expired.
+    #[error("node {0} is currently unreachable")]
     Unreachable(i32),
-    #[error("{queued_bytes} bytes wait for node {node} already")]
+    #[error("the send queue for node {node} is full ({queued_bytes} bytes)")]
     Full { node: i32, queued_bytes: usize },
-    #[error("{bytes} bytes are above the limit of {bytes_max} for a frame")]
+    #[error("frame of {bytes} bytes exceeds the limit of {bytes_max}")]
     TooLarge { bytes: usize, bytes_max: usize },
 }
 
-/// A call has no answer.
+/// The reason why a call did not return a successful response.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CallError {
-    /// It never left this node: [`SendError::UnknownNode`], a full queue, too large.
+    /// The call never left this node: unknown node, full queue or oversized body.
     #[error(transparent)]
     NotSent(#[from] SendError),
-    /// No connection could be made; the other side has not seen the call.
+    /// No connection could be established; the peer has not seen the call.
     #[error("no connection: {0}")]
     Unreachable(String),
-    /// The other side, or this one, has refused the connection.
-    #[error("refused: {0}")]
+    /// The peer or this node rejected the connection.
+    #[error("connection rejected: {0}")]
     Refused(Refusal),
-    /// The connection ended before the answer came: the call may have been carried out or not.
-    #[error("the connection was lost before the answer came: {0}")]
+    /// The connection ended before the response arrived. The call may or may not have executed.
+    #[error("connection lost before the response arrived: {0}")]
     Lost(String),
-    /// The time limit ran out: the call may have been carried out or not.
-    #[error("no answer in time")]
+    /// The call timed out. It may or may not have executed.
+    #[error("the call timed out")]
     Timeout,
-    /// The other side has answered that it cannot.
-    #[error("the other side answered: {0}")]
+    /// The peer responded with an error.
+    #[error("the peer returned an error: {0}")]
     Failed(#[from] CallFailure),
 }
 
-/// The answer of a handler that cannot do what was asked.
+/// The error response of a handler.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{reason} ({code})")]
 pub struct CallFailure {
-    /// The application's; the numbers above [`CallFailure::BUSY`] are this crate's.
+    /// Defined by the application; codes from [`CallFailure::BUSY`] up are reserved for this crate.
     pub code: u16,
-    /// One sentence, at most [`CallFailure::REASON_BYTES_MAX`] bytes of it travel.
+    /// One sentence, truncated to [`CallFailure::REASON_BYTES_MAX`] bytes on the wire.
     pub reason: String,
 }
 
 impl CallFailure {
-    /// Too many calls at once, or too many bytes of answers. Try again later.
+    /// Too many concurrent calls or queued response bytes. Retry later.
     pub const BUSY: u16 = 0xff00;
-    /// The handler knows no such method.
+    /// The handler does not implement the method.
     pub const UNKNOWN_METHOD: u16 = 0xff01;
-    /// The answer is larger than a frame.
+    /// The response exceeds the maximum frame size.
     pub const TOO_LARGE: u16 = 0xff02;
 
     pub const REASON_BYTES_MAX: usize = 1024;
@@ -65,7 +65,7 @@ impl CallFailure {
         CallFailure { code, reason: reason.into() }
     }
 
-    /// For methods that a handler does not know.
+    /// The failure for a method that a handler does not implement.
     pub fn unknown_method(method: u16) -> CallFailure {
         CallFailure::new(CallFailure::UNKNOWN_METHOD, format!("unknown method {method}"))
     }
@@ -78,29 +78,29 @@ pub enum Ended {
     Refused(Refusal),
     #[error(transparent)]
     Io(#[from] io::Error),
-    #[error("the other side has closed it")]
+    #[error("closed by the peer")]
     Closed,
-    #[error("it was silent for too long")]
+    #[error("heartbeat timeout")]
     Silent,
-    /// Nothing is lost with it.
-    #[error("nobody had anything to say")]
+    /// Closed for lack of use; nothing was lost.
+    #[error("idle timeout")]
     Idle,
-    #[error("connecting took too long")]
+    #[error("connect timeout")]
     ConnectTimeout,
-    /// It goes on calling, and thousands of answers wait.
-    #[error("the other side does not read its answers")]
+    /// The peer keeps calling while thousands of its responses are unread.
+    #[error("the peer is not reading its responses")]
     Unread,
-    /// The other side does not keep to the protocol.
+    /// The peer violated the protocol.
     #[error("bad frame: {0}")]
     Frame(#[from] FrameError),
-    /// The handler does not understand what came.
+    /// The handler could not decode a message.
     #[error("bad message: {0}")]
     Message(#[from] BadMessage),
 }
 
 impl Ended {
-    /// Whether the other side did something that no correct peer does. One that is killed leaves
-    /// half a frame.
+    /// Whether the peer did something that a correct peer never does. A truncated frame does not
+    /// count, because a killed process can leave one.
     pub fn is_misbehaviour(&self) -> bool {
         let cut = matches!(self, Ended::Frame(FrameError::Cut));
         use Ended::{Frame, Message, Refused, Unread};
@@ -108,28 +108,28 @@ impl Ended {
     }
 }
 
-/// What came on a connection is not a frame that may come there.
+/// The received bytes are not a valid frame for this connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FrameError {
-    #[error("the checksum of a frame's header is wrong")]
+    #[error("header checksum mismatch")]
     HeaderChecksum,
-    #[error("the checksum of a frame's body is wrong")]
+    #[error("body checksum mismatch")]
     BodyChecksum,
-    #[error("unknown kind of frame {0}")]
+    #[error("unknown frame kind {0}")]
     UnknownKind(u8),
-    #[error("a frame of kind {0} does not travel in this direction")]
+    #[error("frame kind {0} is not allowed in this direction")]
     Unexpected(u8),
-    #[error("{bytes} bytes are above the limit of {bytes_max} for a frame")]
+    #[error("frame of {bytes} bytes exceeds the limit of {bytes_max}")]
     TooLarge { bytes: usize, bytes_max: usize },
-    #[error("an answer to call {0}, which was never made")]
+    #[error("response to unknown call {0}")]
     UnknownCall(u64),
-    #[error("a failure without a code")]
+    #[error("failure frame without an error code")]
     ShortFailure,
-    #[error("the stream ends within a frame")]
+    #[error("the stream ended in the middle of a frame")]
     Cut,
 }
 
-/// A handler does not understand a message; the connection that brought it ends.
+/// A handler could not decode a message. The connection that carried it is closed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct BadMessage(pub String);

@@ -1,13 +1,14 @@
-//! Frames after the hello: a header of 24 bytes, little-endian, and a body.
+//! Frames, which follow the handshake: a 24-byte little-endian header and a body.
 //!
 //! ```text
-//! body length u32 | kind u8 | 0 u8 | method u16 | call id u64 | crc32c of body u32 | of the 20 bytes before u32
+//! length u32 | kind u8 | 0 u8 | method u16 | call id u64 | body crc32c u32 | header crc32c u32
 //! ```
 //!
-//! The header has a checksum of its own, so a length is believed before the body is there. Memory
-//! for a body is reserved as its bytes arrive, at most as much again as have arrived; a large one is read into a part of
-//! a slab, which is used again and again, and becomes resident as bytes arrive where it is new. Bodies are
-//! written from the pieces they were given as, and read into one piece.
+//! The length is that of the body. The header checksum covers the 20 bytes before it, so the length
+//! can be trusted before the body arrives. The buffer for a body grows as its bytes arrive, by at
+//! most the amount received so far. A large body is read into part of a reusable slab, whose fresh
+//! pages become resident only as they are filled. Bodies are written from the caller's pieces and
+//! read into one contiguous buffer.
 
 use std::cell::{Cell, RefCell};
 use std::ops::RangeInclusive;
@@ -21,30 +22,31 @@ use runtime::time::{Instant, timeout};
 use crate::{Ended, FrameError};
 
 pub(crate) const HEADER_BYTES: usize = 24;
-/// Room that a reader always makes, so that several small frames take one read.
+/// The minimum size by which the read buffer grows, so that one read fetches several small frames.
 const READ_BYTES: usize = 64 * 1024;
-/// Bodies that are read into a slab.
+/// The body sizes that are read into a slab.
 const SLAB_BODY_BYTES: RangeInclusive<usize> = 256 << 10..=SLAB_BYTES;
 
 thread_local! {
-    /// Bodies live until they are in the WAL here. They come one after the other on a connection, so one rest is enough.
+    /// Bodies stay in memory until they are in the local WAL. They arrive sequentially on a
+    /// connection, so one partly used slab is enough.
     static RESTS: RefCell<SlabRests> = const { RefCell::new(SlabRests::new(1)) };
 }
 
-/// What a frame is.
+/// The type of a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub(crate) enum FrameKind {
-    /// From the initiator, `method` is the kind of message.
+    /// From the initiator; `method` holds the message kind.
     Message = 1,
     /// From the initiator.
     Call = 2,
-    /// From the acceptor: the answer to the call with this id.
-    Answer = 3,
-    /// From the acceptor: code (u16) and reason instead of an answer.
+    /// From the acceptor: the response to the call with this id.
+    Response = 3,
+    /// From the acceptor: an error response, with a code (u16) and a reason.
     Failure = 4,
-    /// From both: nothing to say, but alive.
-    Beat = 5,
+    /// From either side: a heartbeat on an idle connection.
+    Heartbeat = 5,
 }
 
 impl FrameKind {
@@ -52,9 +54,9 @@ impl FrameKind {
         Ok(match byte {
             1 => FrameKind::Message,
             2 => FrameKind::Call,
-            3 => FrameKind::Answer,
+            3 => FrameKind::Response,
             4 => FrameKind::Failure,
-            5 => FrameKind::Beat,
+            5 => FrameKind::Heartbeat,
             _ => return Err(FrameError::UnknownKind(byte)),
         })
     }
@@ -70,14 +72,14 @@ pub(crate) struct Frame {
     pub sum: u32,
 }
 
-/// What goes into a frame: pieces, and the CRC-32C of all of them, if it is known.
+/// A frame's body: its pieces and, if known, their combined CRC-32C.
 pub struct Body {
     pub(crate) pieces: Vec<Bytes>,
     sum: Option<u32>,
 }
 
 impl Body {
-    /// Pieces whose CRC-32C is known: no pass over them is made.
+    /// A body with a known CRC-32C, which is not recomputed.
     pub fn with_sum(pieces: Vec<Bytes>, sum: u32) -> Body {
         Body { pieces, sum: Some(sum) }
     }
@@ -89,11 +91,11 @@ impl From<Vec<Bytes>> for Body {
     }
 }
 
-/// A frame ready to be written: the header is put before the pieces of the body.
+/// A frame ready to be written: the header followed by the pieces of the body.
 pub(crate) struct OutFrame {
     pub pieces: Vec<Bytes>,
     pub bytes: usize,
-    /// The id, if it is a call.
+    /// The call id, if the frame is a call.
     pub call: Option<u64>,
 }
 
@@ -121,7 +123,7 @@ impl OutFrame {
     }
 }
 
-/// The bytes of a body.
+/// The total size of a body.
 pub(crate) fn body_bytes(body: &[Bytes]) -> usize {
     body.iter().map(Bytes::len).sum()
 }
@@ -151,22 +153,22 @@ impl Header {
     }
 }
 
-/// Cuts a stream into frames.
+/// Splits a byte stream into frames.
 pub(crate) struct FrameReader {
     buffer: BytesMut,
     header: Option<Header>,
-    /// As much as has arrived of a large body; nothing is in `buffer` then.
+    /// The part of a large body received so far. While this is set, `buffer` is empty.
     large: Option<AlignedBuf>,
     body_bytes_max: usize,
 }
 
 impl FrameReader {
-    /// Begins with bytes that came with the hello.
+    /// Creates a reader that starts with the bytes left over from the handshake.
     pub fn new(buffer: BytesMut, body_bytes_max: usize) -> FrameReader {
         FrameReader { buffer, header: None, large: None, body_bytes_max }
     }
 
-    /// The next frame, if all of it is there.
+    /// The next frame, if it has been received completely.
     pub fn split(&mut self) -> Result<Option<Frame>, FrameError> {
         if self.header.is_none() {
             if self.buffer.len() < HEADER_BYTES {
@@ -190,8 +192,8 @@ impl FrameReader {
         Ok(Some(Frame { kind, method, call, body, sum }))
     }
 
-    /// Makes room for the next read: for small frames a fixed amount, a part of a slab for the body of a large one, and
-    /// for what is larger than that at most as much as has arrived of it.
+    /// Reserves space for the next read: a fixed amount for small frames, part of a slab for a
+    /// large body, and for a body larger than a slab, at most as much as has been received of it.
     fn make_room(&mut self) {
         if self.large.is_some() {
             return;
@@ -216,7 +218,7 @@ impl FrameReader {
         }
     }
 
-    /// Reads what there is into the room that it makes; of a large body no byte beyond it.
+    /// Reserves space and reads the available bytes. Never reads past the end of a large body.
     async fn read(&mut self, stream: &TcpStream) -> std::io::Result<usize> {
         self.make_room();
         match (&mut self.large, &self.header) {
@@ -228,8 +230,8 @@ impl FrameReader {
         }
     }
 
-    /// The next frame of a stream that is never silent for longer than `silence_max`. `heard` is set
-    /// whenever bytes come.
+    /// Reads the next frame, failing if no bytes arrive for `silence_max`. Updates `heard` whenever
+    /// bytes arrive.
     pub async fn next(
         &mut self,
         stream: &TcpStream,
@@ -273,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn frames_come_out_whole_wherever_the_stream_is_cut() {
+    fn frames_are_reassembled_wherever_the_stream_is_split() {
         let bytes = bytes_of([
             message(&[b"one", b"two"]),
             OutFrame::new(FrameKind::Call, 3, 42, Vec::new()),
@@ -298,7 +300,7 @@ mod tests {
         }
     }
 
-    /// As much of `bytes` as the reader has room for.
+    /// Feeds as much of `bytes` as the reader has room for.
     fn feed(reader: &mut FrameReader, bytes: &[u8]) -> usize {
         reader.make_room();
         let (Some(large), Some(header)) = (&mut reader.large, &reader.header) else {
@@ -313,11 +315,11 @@ mod tests {
     }
 
     #[test]
-    fn large_bodies_between_small_ones_come_out_whole_from_memory_that_is_used_again() {
+    fn large_bodies_between_small_ones_are_reassembled_in_a_reused_slab() {
         const LARGE: usize = 300_000;
         let large = |fill| OutFrame::new(FrameKind::Message, 9, 0, vec![vec![fill; LARGE].into()]);
         let bytes = bytes_of([message(&[b"one"]), large(1), large(2), message(&[b"two"])]);
-        let mut places = Vec::new();
+        let mut addresses = Vec::new();
         for piece in [1_000, 70_001, LARGE] {
             let mut reader = FrameReader::new(BytesMut::new(), 1 << 20);
             let (mut sent, mut bodies) = (0, Vec::new());
@@ -330,26 +332,26 @@ mod tests {
             }
             let expected = [&b"one"[..], &[1; LARGE], &[2; LARGE], b"two"];
             assert!(bodies.iter().eq(expected.iter()), "in pieces of {piece}");
-            places.push(bodies[1].as_ptr());
+            addresses.push(bodies[1].as_ptr());
         }
-        let one_slab = places[0].wrapping_sub(SLAB_BYTES)..places[0].wrapping_add(SLAB_BYTES);
-        assert!(places.iter().all(|place| one_slab.contains(place)), "{places:?}");
+        let one_slab = addresses[0].wrapping_sub(SLAB_BYTES)..addresses[0].wrapping_add(SLAB_BYTES);
+        assert!(addresses.iter().all(|address| one_slab.contains(address)), "{addresses:?}");
     }
 
     #[test]
-    fn no_changed_bit_passes() {
+    fn every_flipped_bit_is_detected() {
         let bytes = bytes_of([message(&[b"payload"])]);
         for at in 0..bytes.len() {
             for bit in 0..8 {
-                let mut damaged = bytes.clone();
-                damaged[at] ^= 1 << bit;
-                assert!(read_all(&damaged, 100).is_err(), "byte {at} bit {bit}");
+                let mut corrupt = bytes.clone();
+                corrupt[at] ^= 1 << bit;
+                assert!(read_all(&corrupt, 100).is_err(), "byte {at} bit {bit}");
             }
         }
     }
 
     #[test]
-    fn a_length_above_the_limit_is_refused_before_anything_is_reserved() {
+    fn a_length_above_the_limit_is_rejected_before_allocating() {
         let bytes = bytes_of([message(&[&[1; 101]])]);
         assert_eq!(
             read_all(&bytes[..HEADER_BYTES], 100),
@@ -358,7 +360,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_kind_is_refused() {
+    fn an_unknown_kind_is_rejected() {
         let mut bytes = bytes_of([message(&[])]);
         bytes[4] = 6;
         let sum = crc32c::crc32c(&bytes[..20]).to_le_bytes();

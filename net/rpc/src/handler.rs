@@ -1,4 +1,4 @@
-//! What the broker does with what peers send: the one trait it implements.
+//! The trait that the broker implements to handle messages and calls from peers.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -24,21 +24,21 @@ impl std::fmt::Display for PeerId {
 /// A future of a handler; runs on the shard that received the call.
 pub type HandlerFuture<T> = Pin<Box<dyn Future<Output = T>>>;
 
-/// What receives. Called on the shard that owns the connection, never from within [`crate::Peers`]'
-/// methods, so an implementation may send and call from each of these.
+/// Receives messages, calls and connection events. It runs on the shard that owns the connection,
+/// and never from within a method of [`crate::Peers`], so every callback may send and call.
 ///
-/// `Peers` holds the handler: one that needs the `Peers` holds them weakly, or clears the cycle with
-/// [`crate::Peers::close`].
+/// `Peers` owns the handler. A handler that needs the `Peers` must hold a weak reference or break
+/// the cycle with [`crate::Peers::close`].
 pub trait Handler: 'static {
-    /// A one-way message. Messages of one peer shard come in the order in which it sent them, some
-    /// may be missing, and after a reconnect one may come twice. `body` is a slice of the receive
-    /// buffer: what is kept for long should be copied out. `sum` is its CRC-32C.
+    /// Handles a one-way message. Messages from one peer shard arrive in order, but some may be
+    /// lost, and one may be duplicated after a reconnect. `body` is a slice of the receive buffer,
+    /// so copy anything that is kept for long. `sum` is its CRC-32C.
     ///
-    /// An error ends the connection and is logged; the peer connects again.
+    /// An error is logged and closes the connection; the peer then reconnects.
     fn message(&self, from: PeerId, kind: u16, body: Bytes, sum: u32) -> Result<(), BadMessage>;
 
-    /// A call; its answer goes back to `from`. Runs to its end even if the connection is lost
-    /// meanwhile. Calls of one peer are carried out side by side.
+    /// Handles a call; the result is sent back to `from`. The future runs to completion even if the
+    /// connection is lost. Calls from one peer run concurrently.
     fn call(
         &self,
         from: PeerId,
@@ -46,19 +46,20 @@ pub trait Handler: 'static {
         body: Bytes,
     ) -> HandlerFuture<Result<Vec<Bytes>, CallFailure>>;
 
-    /// Asked after each message: a future makes the connection wait for it before it reads on, so
-    /// that the sender's queue fills instead of this node's memory. Beats go on meanwhile.
+    /// Backpressure, checked after each frame. If this returns a future, the connection stops
+    /// reading until it completes, so the sender's queue fills instead of this node's memory.
+    /// Heartbeats are still sent.
     fn room(&self) -> Option<HandlerFuture<()>> {
         None
     }
 
-    /// A connection for sending to this peer shard stands.
+    /// An outbound connection to this peer shard was established.
     fn connected(&self, to: PeerId) {
         let _ = to;
     }
 
-    /// The connection for sending to this peer shard was lost or cannot be made: what was queued
-    /// for it is lost. Told once for each failure, not for each message.
+    /// The outbound connection to this peer shard was lost or could not be established, and
+    /// everything queued for it is lost. Called once per failure, not per message.
     fn unreachable(&self, to: PeerId) {
         let _ = to;
     }

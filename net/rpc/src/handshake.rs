@@ -1,4 +1,4 @@
-//! The hello on a stream, from both sides.
+//! Both sides of the handshake on a stream.
 
 use std::io;
 use std::time::Duration;
@@ -12,17 +12,17 @@ use crate::hello::{GREETING_BYTES, Greeting, HELLO_BYTES, Hello, MAGIC, Reply, V
 use crate::shared::Shared;
 use crate::{Ended, Refusal};
 
-/// A connection whose other side has accepted the hello, and what came behind its reply.
+/// A connection whose peer has accepted the hello, with any bytes received after the reply.
 pub(crate) struct Connected {
     pub stream: TcpStream,
     pub leftover: BytesMut,
     pub reply: Reply,
 }
 
-/// How long the addresses of a host are looked up: a resolver whose first server is dead needs seconds.
+/// The DNS lookup timeout. A resolver whose first server is down takes seconds.
 const LOOKUP_MAX: Duration = Duration::from_secs(10);
 
-/// Connects to the first address of a host that answers within `limit`.
+/// Connects to the first of a host's addresses that accepts within `limit`.
 pub(crate) async fn dial(host: &str, port: u16, limit: Duration) -> Result<TcpStream, Ended> {
     let looked_up = timeout(LOOKUP_MAX, resolve(host, port)).await;
     let mut last = Ended::from(io::Error::from(io::ErrorKind::NotFound));
@@ -39,8 +39,8 @@ pub(crate) async fn dial(host: &str, port: u16, limit: Duration) -> Result<TcpSt
     Err(last)
 }
 
-/// Says who this is to whoever accepted `stream`.
-pub(crate) async fn introduce(
+/// Runs the initiator's side of the handshake.
+pub(crate) async fn initiate_handshake(
     shared: &Shared,
     stream: TcpStream,
     wanted_node: i32,
@@ -61,12 +61,12 @@ pub(crate) async fn introduce(
     stream.write_all(&mut vec![Bytes::copy_from_slice(&hello.encode())]).await?;
     let reply = read_block::<HELLO_BYTES>(&stream, &mut leftover).await?;
     let reply = Reply::decode(&reply).map_err(Ended::Refused)?;
-    reply.judge(&hello, shared.directory(wanted_node)).map_err(Ended::Refused)?;
+    reply.validate(&hello, shared.directory(wanted_node)).map_err(Ended::Refused)?;
     Ok(Connected { stream, leftover, reply })
 }
 
-/// Asks an accepted connection who it is. What can be refused here, is, by an answer if the other
-/// side will understand it.
+/// Sends the greeting on an accepted connection and validates the hello. A rejection is sent as a
+/// reply, unless the peer speaks another protocol.
 pub(crate) async fn greet(
     shared: &Shared,
     stream: &TcpStream,
@@ -76,14 +76,14 @@ pub(crate) async fn greet(
     let greeting = Greeting { versions: VERSIONS, nonce: runtime::random::u64() };
     stream.write_all(&mut vec![Bytes::copy_from_slice(&greeting.encode())]).await?;
     let block = read_block::<HELLO_BYTES>(stream, leftover).await?;
-    let judged = Hello::decode(&block).and_then(|hello| {
+    let validated = Hello::decode(&block).and_then(|hello| {
         if hello.nonce != greeting.nonce {
             return Err(Refusal::Replayed);
         }
-        hello.judge(&shared.identity(), shared.directory(hello.identity.peer.node))?;
+        hello.validate(&shared.identity(), shared.directory(hello.identity.peer.node))?;
         Ok(hello)
     });
-    match judged {
+    match validated {
         Ok(hello) => Ok(hello),
         Err(refusal) => {
             reply(shared, stream, Err(refusal)).await?;
@@ -92,7 +92,7 @@ pub(crate) async fn greet(
     }
 }
 
-/// Answers a hello.
+/// Sends the reply to a hello.
 pub(crate) async fn reply(
     shared: &Shared,
     stream: &TcpStream,
@@ -102,8 +102,8 @@ pub(crate) async fn reply(
     stream.write_all(&mut vec![Bytes::copy_from_slice(&reply.encode())]).await
 }
 
-/// Reads a block of the handshake, leaving what follows it in `buffer`. A stream that begins with
-/// something else is refused at its first wrong byte.
+/// Reads one handshake block, leaving later bytes in `buffer`. A stream that does not start with
+/// the magic is rejected at its first wrong byte.
 async fn read_block<const N: usize>(
     stream: &TcpStream,
     buffer: &mut BytesMut,
@@ -115,7 +115,7 @@ async fn read_block<const N: usize>(
         }
         if buffer.len() >= N {
             let block = buffer.split_to(N);
-            return Ok(block[..].try_into().expect("as many as asked for"));
+            return Ok(block[..].try_into().expect("the block has N bytes"));
         }
         buffer.reserve(HELLO_BYTES);
         if stream.read(buffer).await? == 0 {

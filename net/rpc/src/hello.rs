@@ -1,37 +1,38 @@
-//! The handshake: three blocks of fixed size, little-endian, before the first frame.
+//! The handshake: three fixed-size little-endian blocks that precede the first frame.
 //!
 //! ```text
-//! acceptor   greeting  16  magic, versions from and to (u16 each), nonce (u64)
-//! initiator  hello    128  magic, versions (u16, u16), the greeting's nonce (u64), cluster id (16),
+//! acceptor   greeting  16  magic, min and max version (u16 each), nonce (u64)
+//! initiator  hello    128  magic, versions (u16, u16), greeting's nonce (u64), cluster id (16),
 //!                          directory id (16), node (i32), shard (u16), shard count (u16),
 //!                          wanted node (i32, -1: any), wanted shard (u16), flags (u16),
-//!                          most bytes of a frame that it takes (u32), zeros, crc32c (u32)
-//! acceptor   reply    128  magic, 0 or the code of a refusal (u16), version (u16), zero (u64),
-//!                          and from there as the hello, about the acceptor; no wanted node
+//!                          max frame bytes accepted (u32), zeros, crc32c (u32)
+//! acceptor   reply    128  magic, 0 or a rejection code (u16), version (u16), zero (u64),
+//!                          then the acceptor's identity as in the hello; no wanted node
 //! ```
 //!
-//! The nonce is new for each connection, so a recorded hello opens no other one. That keeps out
-//! accidents and replays, not an attacker who reads along: that is what TLS is for, which would wrap
-//! the stream before the greeting. Reserved bytes are ignored, the checksum covers them.
+//! Each connection has a fresh nonce, so a recorded hello cannot open another one. This protects
+//! against accidents and replays, but not against an eavesdropper; that needs TLS, which would wrap
+//! the stream before the greeting. Reserved bytes are ignored but covered by the checksum.
 
 use runtime::shards::ShardId;
 
 use crate::{Options, PeerId, Refusal};
 
-/// Not quite text: a client of Kafka that comes here reads a length first, and a negative one it refuses at once.
+/// The high bit is set so that a Kafka client that connects here reads a negative frame length and
+/// fails immediately.
 pub(crate) const MAGIC: [u8; 4] = [b'M' | 0x80, b'R', b'P', b'C'];
 pub(crate) const GREETING_BYTES: usize = 16;
 pub(crate) const HELLO_BYTES: usize = 128;
 
-/// The versions of the protocol that this code speaks, both inclusive.
+/// The inclusive range of supported protocol versions.
 pub(crate) const VERSIONS: (u16, u16) = (1, 1);
 
-/// No particular node is wanted.
+/// The initiator accepts any node id.
 pub(crate) const ANY_NODE: i32 = -1;
-/// The connection is for one call only; it does not replace the peer's lasting one.
+/// The connection is for a single call and does not replace the peer's persistent connection.
 const FLAG_ONE_CALL: u16 = 1;
 
-/// The cluster id of nodes that do not know theirs yet.
+/// The cluster id of a node that does not know its cluster yet.
 pub(crate) const NO_CLUSTER: [u8; 16] = [0; 16];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,7 +41,7 @@ pub(crate) struct Greeting {
     pub nonce: u64,
 }
 
-/// Who somebody is.
+/// The identity of one side of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Identity {
     pub cluster: [u8; 16],
@@ -99,12 +100,12 @@ impl Identity {
         }
     }
 
-    /// Whether the two may be of one cluster.
+    /// Whether both may belong to the same cluster: the ids match or one is unknown.
     fn shares_cluster(&self, other: &Identity) -> bool {
         self.cluster == other.cluster || self.cluster == NO_CLUSTER || other.cluster == NO_CLUSTER
     }
 
-    /// Whether the node is the one that is known by its id.
+    /// Whether the directory id matches the one known for this node id, if any.
     fn has_directory(&self, known: Option<[u8; 16]>) -> bool {
         known.is_none_or(|known| known == self.directory)
     }
@@ -157,9 +158,9 @@ impl Hello {
         })
     }
 
-    /// The version to speak, unless the one who says this must be refused by `ours`, which knows
-    /// the directory of that node id as `known`.
-    pub fn judge(&self, ours: &Identity, known: Option<[u8; 16]>) -> Result<u16, Refusal> {
+    /// Validates the hello against the acceptor's identity `ours` and returns the negotiated
+    /// version. `known` is the directory id on record for the initiator's node id.
+    pub fn validate(&self, ours: &Identity, known: Option<[u8; 16]>) -> Result<u16, Refusal> {
         let (low, high) = (self.versions.0.max(VERSIONS.0), self.versions.1.min(VERSIONS.1));
         let theirs = &self.identity;
         if low > high {
@@ -206,8 +207,8 @@ impl Reply {
         Ok(Reply { result, identity: Identity::take(block) })
     }
 
-    /// Whether this is the answer that `hello` hoped for.
-    pub fn judge(&self, hello: &Hello, known: Option<[u8; 16]>) -> Result<(), Refusal> {
+    /// Validates the reply against the `hello` that was sent.
+    pub fn validate(&self, hello: &Hello, known: Option<[u8; 16]>) -> Result<(), Refusal> {
         let version = self.result?;
         let wanted = hello.wanted_node;
         if !(hello.versions.0..=hello.versions.1).contains(&version) {
@@ -279,15 +280,15 @@ mod tests {
     fn a_changed_bit_anywhere_is_noticed() {
         let block = hello().encode();
         for at in 0..HELLO_BYTES {
-            let mut damaged = block;
-            damaged[at] ^= 4;
+            let mut corrupt = block;
+            corrupt[at] ^= 4;
             let expected = if at < 4 { Refusal::WrongMagic } else { Refusal::BadHello };
-            assert_eq!(Hello::decode(&damaged), Err(expected), "byte {at}");
+            assert_eq!(Hello::decode(&corrupt), Err(expected), "byte {at}");
         }
     }
 
     #[test]
-    fn each_reason_to_refuse_a_hello_has_its_name() {
+    fn each_invalid_hello_is_rejected_with_its_own_reason() {
         let ours = identity(2);
         type Change<'a> = &'a dyn Fn(&mut Hello);
         let cases: [(Change<'_>, Result<u16, Refusal>); 10] = [
@@ -305,24 +306,24 @@ mod tests {
         for (number, (change, expected)) in cases.into_iter().enumerate() {
             let mut hello = hello();
             change(&mut hello);
-            assert_eq!(hello.judge(&ours, Some([1; 16])), expected, "case {number}");
+            assert_eq!(hello.validate(&ours, Some([1; 16])), expected, "case {number}");
         }
     }
 
     #[test]
-    fn a_reply_is_judged_as_strictly_as_a_hello() {
+    fn a_reply_is_validated_as_strictly_as_a_hello() {
         let reply = Reply { result: Ok(1), identity: identity(2) };
         let known = Some([2; 16]);
-        assert_eq!(reply.judge(&hello(), known), Ok(()));
-        assert_eq!(reply.judge(&hello(), Some([3; 16])), Err(Refusal::OtherDirectory));
+        assert_eq!(reply.validate(&hello(), known), Ok(()));
+        assert_eq!(reply.validate(&hello(), Some([3; 16])), Err(Refusal::OtherDirectory));
         let other = Reply { identity: identity(3), ..reply };
-        assert_eq!(other.judge(&hello(), None), Err(Refusal::WrongNode));
+        assert_eq!(other.validate(&hello(), None), Err(Refusal::WrongNode));
         let newer = Reply { result: Ok(2), ..reply };
-        assert_eq!(newer.judge(&hello(), known), Err(Refusal::NoCommonVersion));
+        assert_eq!(newer.validate(&hello(), known), Err(Refusal::NoCommonVersion));
         let refused = Reply { result: Err(Refusal::NoSuchShard), ..reply };
-        assert_eq!(refused.judge(&hello(), known), Err(Refusal::NoSuchShard));
+        assert_eq!(refused.validate(&hello(), known), Err(Refusal::NoSuchShard));
         let mut foreign = reply;
         foreign.identity.cluster = [1; 16];
-        assert_eq!(foreign.judge(&hello(), known), Err(Refusal::ForeignCluster));
+        assert_eq!(foreign.validate(&hello(), known), Err(Refusal::ForeignCluster));
     }
 }

@@ -1,5 +1,5 @@
-//! Connections that this node accepted: greeted where the kernel put them, handed to the shard that
-//! the hello asks for, served there.
+//! Inbound connections. The handshake starts on the shard that the kernel chose; the connection is
+//! then transferred to the shard that the hello requests, and served there.
 
 use std::cell::Cell;
 use std::net::SocketAddr;
@@ -21,8 +21,8 @@ use crate::outbox::Outbox;
 use crate::shared::{Inbound, Shared};
 use crate::{CallFailure, Ended, FrameError, PeerId, Refusal};
 
-/// A greeted connection on its way to the shard that it asks for; give it to
-/// [`crate::Peers::adopt`] there. Dropping it closes the connection.
+/// A connection with a valid hello, in transit to the shard that it requested. Pass it to
+/// [`crate::Peers::adopt`] on that shard. Dropping it closes the connection.
 pub struct HandedOver {
     stream: DetachedStream,
     leftover: BytesMut,
@@ -30,11 +30,11 @@ pub struct HandedOver {
     address: SocketAddr,
 }
 
-/// How connections for other shards get there.
+/// Transfers a connection to another shard.
 pub(crate) type HandOver = Rc<dyn Fn(ShardId, HandedOver)>;
 
-/// Finds out who connected, in a task of its own. Too many that do not say it: the oldest ends.
-pub(crate) fn welcome(
+/// Runs the handshake in its own task. If too many handshakes are pending, closes the oldest.
+pub(crate) fn start_handshake(
     shared: &Rc<Shared>,
     stream: TcpStream,
     address: SocketAddr,
@@ -69,8 +69,8 @@ async fn greet_and_route(
     let greeted = greet(shared, &stream, &mut leftover);
     let hello = match timeout(shared.options.hello_timeout, greeted).await {
         Ok(Ok(hello)) => hello,
-        Ok(Err(ended)) => return note(shared, address, &ended),
-        Err(_) => return note(shared, address, &Ended::Refused(Refusal::HelloTimeout)),
+        Ok(Err(ended)) => return log_end(shared, address, &ended),
+        Err(_) => return log_end(shared, address, &Ended::Refused(Refusal::HelloTimeout)),
     };
     if hello.wanted_shard == shared.options.shard {
         return adopt(shared, stream, leftover, hello, address);
@@ -79,11 +79,13 @@ async fn greet_and_route(
         Ok(stream) => {
             hand_over(hello.wanted_shard, HandedOver { stream, leftover, hello, address });
         }
-        Err(error) => tracing::warn!(%address, %error, "a connection cannot change its shard"),
+        Err(error) => {
+            tracing::warn!(%address, %error, "failed to transfer peer connection to its shard")
+        }
     }
 }
 
-/// Takes in a connection that another shard greeted.
+/// Adopts a connection whose hello another shard has read.
 pub(crate) fn adopt_handed(shared: &Rc<Shared>, handed: HandedOver) {
     let HandedOver { stream, leftover, hello, address } = handed;
     adopt(shared, TcpStream::attach(stream), leftover, hello, address);
@@ -97,7 +99,7 @@ fn adopt(
     address: SocketAddr,
 ) {
     let known = shared.directory(hello.identity.peer.node);
-    let mut verdict = hello.judge(&shared.identity(), known);
+    let mut verdict = hello.validate(&shared.identity(), known);
     if verdict.is_ok() && hello.wanted_shard != shared.options.shard {
         verdict = Err(Refusal::NoSuchShard);
     }
@@ -112,7 +114,7 @@ fn adopt(
         let shared = Rc::clone(shared);
         spawn(Class::Latency, async move {
             let ended = serve(&shared, stream, leftover, &hello, verdict).await;
-            note(&shared, address, &ended);
+            log_end(&shared, address, &ended);
             let this = shared.inbound.borrow_mut().remove(&number);
             if let Some(this) = this.and_then(|this| this.task) {
                 this.detach();
@@ -125,12 +127,12 @@ fn adopt(
                 Inbound { identity: hello.identity, one_call: hello.one_call, task: Some(task) };
             shared.inbound.borrow_mut().insert(number, connection);
         }
-        // Ends by itself within the time that a reply may take.
+        // The task ends by itself within the reply timeout.
         Err(_) => task.detach(),
     }
 }
 
-fn note(shared: &Shared, address: SocketAddr, ended: &Ended) {
+fn log_end(shared: &Shared, address: SocketAddr, ended: &Ended) {
     if ended.is_misbehaviour() {
         shared.refusals.note(&address.ip().to_string(), ended);
     } else {
@@ -153,14 +155,14 @@ async fn serve(
     if let Err(refusal) = verdict {
         return Ended::Refused(refusal);
     }
-    let heard = shared.met(&hello.identity);
+    let heard = shared.record_handshake(&hello.identity);
     let options = &shared.options;
-    let answers = Rc::new(Outbox::new(options.answer_queue_bytes_max));
+    let responses = Rc::new(Outbox::new(options.answer_queue_bytes_max));
     let calls = Calls {
         shared: Rc::clone(shared),
         from: hello.identity.peer,
-        answer_bytes_max: options.frame_bytes_max.min(hello.identity.frame_bytes_max as usize),
-        answers: Rc::clone(&answers),
+        response_bytes_max: options.frame_bytes_max.min(hello.identity.frame_bytes_max as usize),
+        responses: Rc::clone(&responses),
         running: Rc::default(),
     };
     let mut reader = FrameReader::new(leftover, options.frame_bytes_max);
@@ -176,22 +178,22 @@ async fn serve(
             yield_if_needed().await;
         }
     };
-    or(reading, write_frames(&answers, &stream, options.beat_interval, |_| true)).await
+    or(reading, write_frames(&responses, &stream, options.beat_interval, |_| true)).await
 }
 
-/// What one connection brings, and the answers to it.
+/// Handles the frames of one inbound connection and queues the responses.
 struct Calls {
     shared: Rc<Shared>,
     from: PeerId,
-    answers: Rc<Outbox>,
-    answer_bytes_max: usize,
+    responses: Rc<Outbox>,
+    response_bytes_max: usize,
     running: Rc<Cell<usize>>,
 }
 
 impl Calls {
     fn take(&self, frame: Frame) -> Result<(), Ended> {
         match frame.kind {
-            FrameKind::Beat => {}
+            FrameKind::Heartbeat => {}
             FrameKind::Message => {
                 self.shared.handler.message(self.from, frame.method, frame.body, frame.sum)?;
             }
@@ -203,48 +205,53 @@ impl Calls {
 
     fn start(&self, frame: Frame) -> Result<(), Ended> {
         let options = &self.shared.options;
-        let answers_bytes_max = options.answer_queue_bytes_max.max(options.frame_bytes_max);
-        if self.answers.bytes() > answers_bytes_max + FAILURES_BYTES_MAX {
+        let responses_bytes_max = options.answer_queue_bytes_max.max(options.frame_bytes_max);
+        if self.responses.bytes() > responses_bytes_max + FAILURES_BYTES_MAX {
             return Err(Ended::Unread);
         }
         if self.running.get() >= options.calls_running_max {
-            let busy = CallFailure::new(CallFailure::BUSY, "too many calls at once");
-            answer(&self.answers, self.answer_bytes_max, frame.call, Err(busy));
+            let busy = CallFailure::new(CallFailure::BUSY, "too many concurrent calls");
+            respond(&self.responses, self.response_bytes_max, frame.call, Err(busy));
             return Ok(());
         }
         self.running.set(self.running.get() + 1);
         let work = self.shared.handler.call(self.from, frame.method, frame.body);
-        let (answers, running) = (Rc::clone(&self.answers), Rc::clone(&self.running));
-        let (call, bytes_max) = (frame.call, self.answer_bytes_max);
+        let (responses, running) = (Rc::clone(&self.responses), Rc::clone(&self.running));
+        let (call, bytes_max) = (frame.call, self.response_bytes_max);
         let task = spawn(Class::Latency, async move {
             let result = work.await;
             running.set(running.get() - 1);
-            answer(&answers, bytes_max, call, result);
+            respond(&responses, bytes_max, call, result);
         });
         task.detach();
         Ok(())
     }
 }
 
-fn answer(answers: &Outbox, bytes_max: usize, call: u64, result: Result<Vec<Bytes>, CallFailure>) {
+fn respond(
+    responses: &Outbox,
+    bytes_max: usize,
+    call: u64,
+    result: Result<Vec<Bytes>, CallFailure>,
+) {
     let result = result.and_then(|body| {
         let bytes = body_bytes(&body);
         if bytes > bytes_max {
-            let reason = format!("an answer of {bytes} bytes is above the limit of {bytes_max}");
+            let reason = format!("response of {bytes} bytes exceeds the limit of {bytes_max}");
             return Err(CallFailure::new(CallFailure::TOO_LARGE, reason));
         }
-        if !answers.has_room(bytes) {
-            return Err(CallFailure::new(CallFailure::BUSY, "too many answers wait"));
+        if !responses.has_room(bytes) {
+            return Err(CallFailure::new(CallFailure::BUSY, "the response queue is full"));
         }
         Ok(body)
     });
-    answers.push(match result {
-        Ok(body) => OutFrame::new(FrameKind::Answer, 0, call, body),
+    responses.push(match result {
+        Ok(body) => OutFrame::new(FrameKind::Response, 0, call, body),
         Err(failure) => OutFrame::new(FrameKind::Failure, 0, call, vec![write_failure(&failure)]),
     });
 }
 
-/// The body of a failure.
+/// Encodes the body of a failure frame.
 fn write_failure(failure: &CallFailure) -> Bytes {
     let reason = failure.reason.as_bytes();
     let reason = &reason[..reason.len().min(CallFailure::REASON_BYTES_MAX)];

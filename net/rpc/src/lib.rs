@@ -1,12 +1,12 @@
-//! Node to node: frames, one-way messages, calls.
+//! Node-to-node transport: frames, one-way messages and calls.
 //!
-//! Lives on every shard; nothing is shared between shards, only [`HandedOver`] travels. Knows
-//! neither Raft nor partitions: bodies are bytes, their meaning is the broker's ([`Handler`]).
+//! Runs on every shard. Shards share nothing; only [`HandedOver`] moves between them. The crate
+//! knows nothing of Raft or partitions: bodies are bytes that the broker's [`Handler`] interprets.
 //!
-//! A connection belongs to one shard of the node that made it and one shard of the node that
-//! accepted it. The side that made it sends messages and calls, the other side only answers, so two
-//! shards that talk to each other have two connections. The kernel gives a new connection to any
-//! shard; its hello names the wanted one, and [`Peers::accept`] hands it over.
+//! A connection joins one shard of the initiating node to one shard of the accepting node. The
+//! initiator sends messages and calls and the acceptor only responds, so two shards that both send
+//! have two connections. The kernel assigns a new connection to any shard; the hello names the
+//! target shard, and [`Peers::accept`] transfers the connection there.
 //!
 //! ```text
 //! let peers = Rc::new(Peers::new(Options::new(node, directory, shard, shard_count), handler));
@@ -16,20 +16,21 @@
 //! spawn(peers.accept(listener, move |shard, handed| mailbox.send(shard, Adopt(handed))));
 //! // on that shard, when the message comes:  peers.adopt(handed)
 //! peers.send(PeerId { node: 2, shard }, KIND, pieces)?;       // may be lost
-//! let answer = peers.call(peer, METHOD, pieces, limit).await?;
-//! let (who, answer) = peers.call_address("host", port, METHOD, pieces, limit).await?;
+//! let response = peers.call(peer, METHOD, pieces, limit).await?;
+//! let (peer, response) = peers.call_address("host", port, METHOD, pieces, limit).await?;
 //! ```
 //!
-//! Promises:
-//! - messages and calls to one peer shard arrive in order, as long as the connection lasts; what is
-//!   lost is lost with a connection or refused by [`Peers::send`];
-//! - every queue is bounded in bytes, and one slow peer never delays another;
-//! - a connection that brings nothing for [`Options::silence_max`] ends, and so is made anew: idle
-//!   connections beat. [`Peers::node_state`] tells when a node was last heard;
-//! - whoever does not keep to the protocol is disconnected, named in the log once a minute and
-//!   address ([`Refusal`]), and costs no more memory than it sent.
+//! Guarantees:
+//! - Messages and calls to one peer shard arrive in order while the connection lasts. They are lost
+//!   only if the connection fails or [`Peers::send`] rejects them.
+//! - Every queue is bounded in bytes, and a slow peer never delays another.
+//! - A connection that receives nothing for [`Options::silence_max`] is closed, and reopened on
+//!   demand; idle connections send heartbeats. [`Peers::node_state`] reports when a node was last
+//!   heard from.
+//! - A peer that violates the protocol is disconnected, is logged at most once a minute per address
+//!   ([`Refusal`]), and costs no more memory than it sent.
 //!
-//! Nothing here relies on TCP beyond an ordered stream, so TLS can wrap it (`handshake.rs`).
+//! The crate needs only an ordered byte stream, so TLS can wrap it (`handshake.rs`).
 
 mod error;
 mod frame;

@@ -1,9 +1,9 @@
-//! The connection that this shard makes to a peer shard, made again whenever something is to be sent.
+//! This shard's outbound connection to a peer shard, established on demand.
 //!
-//! One task per link. Without anything to send there is no connection attempt. A lost connection
-//! loses what was queued: messages silently, calls with an error. During the pause after a failure
-//! messages are refused at once and calls wait for the next attempt. A connection that nobody needs any more
-//! ends without any of that.
+//! Each link has one task, which connects only when there is something to send. A lost connection
+//! drops everything queued: messages silently, calls with an error. During the backoff after a
+//! failure, messages are rejected immediately and calls wait for the next attempt. An idle
+//! connection is closed without errors or backoff.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,28 +17,28 @@ use runtime::sync::oneshot;
 use runtime::time::{Instant, sleep_until, timeout};
 
 use crate::frame::{Body, Frame, FrameKind, FrameReader, OutFrame};
-use crate::handshake::{Connected, dial, introduce};
+use crate::handshake::{Connected, dial, initiate_handshake};
 use crate::hello::Identity;
 use crate::outbox::Outbox;
 use crate::shared::Shared;
 use crate::{CallError, CallFailure, Ended, FrameError, Options, PeerId, SendError};
 
-pub(crate) type Answer = Result<Bytes, CallError>;
+pub(crate) type Response = Result<Bytes, CallError>;
 
 pub(crate) struct Link {
     pub peer: PeerId,
     pub outbox: Outbox,
-    /// Calls that wait for their answers.
-    calls: RefCell<BTreeMap<u64, oneshot::Sender<Answer>>>,
+    /// Calls awaiting a response.
+    calls: RefCell<BTreeMap<u64, oneshot::Sender<Response>>>,
     last_call: Cell<u64>,
-    /// Who is on the other side, while there is a connection.
+    /// The peer's identity, while connected.
     pub remote: Cell<Option<Identity>>,
-    /// No attempt is made before.
+    /// The earliest time for the next connection attempt.
     resume_at: Cell<Option<Instant>>,
     pause: Cell<Duration>,
     /// When something was last queued.
     used: Cell<Instant>,
-    /// Messages that were refused or lost here.
+    /// The number of messages that were rejected or dropped here.
     pub dropped: Cell<u64>,
 }
 
@@ -73,13 +73,13 @@ impl Link {
         Ok(())
     }
 
-    /// Queues a call. Its answer, or that there will be none, comes by the receiver.
+    /// Queues a call. The receiver yields its response or error.
     pub fn call(
         &self,
         method: u16,
         body: Vec<Bytes>,
         bytes: usize,
-    ) -> Result<(u64, oneshot::Receiver<Answer>), SendError> {
+    ) -> Result<(u64, oneshot::Receiver<Response>), SendError> {
         self.check_room(bytes)?;
         let call = self.last_call.get() + 1;
         self.last_call.set(call);
@@ -90,7 +90,7 @@ impl Link {
         Ok((call, receiver))
     }
 
-    /// Nobody waits for this answer any more.
+    /// Abandons a call whose caller no longer waits for the response.
     pub fn forget(&self, call: u64) {
         self.calls.borrow_mut().remove(&call);
     }
@@ -107,7 +107,7 @@ impl Link {
         Ok(())
     }
 
-    /// The task of the link; ends when it is dropped.
+    /// The link's task; runs until it is dropped.
     pub async fn run(self: Rc<Link>, shared: Rc<Shared>) {
         loop {
             self.outbox.filled().await;
@@ -140,7 +140,8 @@ impl Link {
         let first = preferred.as_ref().unwrap_or(&known);
         let mut connected = self.connect_to(shared, first).await;
         if connected.is_err() && *first != known {
-            // A stale fallback may belong to another node by now, so its errors mean nothing.
+            // The preferred address failed. The fallback may be stale and belong to another node,
+            // so its errors are ignored.
             connected = self.connect_to(shared, &known).await.or(connected);
         }
         if let Err(Ended::Refused(refusal)) = &connected {
@@ -156,7 +157,7 @@ impl Link {
     ) -> Result<Connected, Ended> {
         let limit = shared.options.connect_timeout;
         let stream = dial(host, *port, limit).await?;
-        let hello = introduce(shared, stream, self.peer.node, self.peer.shard, false);
+        let hello = initiate_handshake(shared, stream, self.peer.node, self.peer.shard, false);
         timeout(limit, hello).await.map_err(|_| Ended::ConnectTimeout)?
     }
 
@@ -165,7 +166,7 @@ impl Link {
         let Connected { stream, leftover, reply } = connected;
         self.remote.set(Some(reply.identity));
         self.resume_at.set(None);
-        let heard = shared.met(&reply.identity);
+        let heard = shared.record_handshake(&reply.identity);
         shared.handler.connected(self.peer);
         let options = &shared.options;
         let mut reader = FrameReader::new(leftover, options.frame_bytes_max);
@@ -174,7 +175,7 @@ impl Link {
         let reading = async {
             loop {
                 let read = reader.next(&stream, options.silence_max, &heard).await;
-                if let Err(ended) = read.and_then(|frame| Ok(self.take_answer(frame)?)) {
+                if let Err(ended) = read.and_then(|frame| Ok(self.handle_response(frame)?)) {
                     return ended;
                 }
             }
@@ -182,7 +183,7 @@ impl Link {
         or(or(writing, reading), self.unused_for(options.idle_max)).await
     }
 
-    /// Waits until nothing was queued for so long, and nothing is on its way.
+    /// Completes once nothing has been queued for `idle_max` and nothing is in flight.
     async fn unused_for(&self, idle_max: Duration) -> Ended {
         loop {
             sleep_until(self.used.get() + idle_max).await;
@@ -196,10 +197,10 @@ impl Link {
         }
     }
 
-    fn take_answer(&self, frame: Frame) -> Result<(), FrameError> {
-        let answer = match frame.kind {
-            FrameKind::Beat => return Ok(()),
-            FrameKind::Answer => Ok(frame.body),
+    fn handle_response(&self, frame: Frame) -> Result<(), FrameError> {
+        let response = match frame.kind {
+            FrameKind::Heartbeat => return Ok(()),
+            FrameKind::Response => Ok(frame.body),
             FrameKind::Failure => Err(read_failure(frame.body)?.into()),
             kind => return Err(FrameError::Unexpected(kind as u8)),
         };
@@ -208,7 +209,7 @@ impl Link {
         }
         let waiting = self.calls.borrow_mut().remove(&frame.call);
         if let Some(waiting) = waiting {
-            let _ = waiting.send(answer);
+            let _ = waiting.send(response);
         }
         Ok(())
     }
@@ -222,7 +223,7 @@ impl Link {
         }
     }
 
-    /// Sets when the next attempt may be made: soon after a connection that was good for a while.
+    /// Schedules the next attempt. The backoff is reset if the connection was up for a while.
     fn back_off(&self, options: &Options, connected_at: Option<Instant>) {
         if connected_at.is_some_and(|at| at.elapsed() >= options.backoff_max) {
             self.pause.set(options.backoff_min);
@@ -234,7 +235,7 @@ impl Link {
         self.pause.set((pause * 2).min(options.backoff_max));
     }
 
-    /// Drops what is queued and answers all calls. Those that were never written can be repeated.
+    /// Drops the queue and fails all calls. Calls that were never written are safe to retry.
     pub fn fail(&self, ended: &Ended, was_connected: bool) {
         let unsent: BTreeSet<u64> = self.outbox.queued_calls();
         self.dropped.set(self.dropped.get() + self.outbox.queued_messages());
@@ -251,7 +252,7 @@ impl Link {
     }
 }
 
-/// Writes what an outbox holds, and beats when it holds nothing.
+/// Writes the outbox's frames, and heartbeats while it is empty.
 pub(crate) async fn write_frames(
     outbox: &Outbox,
     stream: &TcpStream,
@@ -265,7 +266,7 @@ pub(crate) async fn write_frames(
             if timeout(beat_interval, outbox.filled()).await.is_ok() {
                 continue;
             }
-            pieces.extend(OutFrame::new(FrameKind::Beat, 0, 0, Vec::new()).pieces);
+            pieces.extend(OutFrame::new(FrameKind::Heartbeat, 0, 0, Vec::new()).pieces);
         }
         if let Err(error) = stream.write_all(&mut pieces).await {
             return error.into();
@@ -274,7 +275,7 @@ pub(crate) async fn write_frames(
     }
 }
 
-/// The body of a failure.
+/// Decodes the body of a failure frame.
 pub(crate) fn read_failure(mut body: Bytes) -> Result<CallFailure, FrameError> {
     if body.len() < 2 {
         return Err(FrameError::ShortFailure);

@@ -1,35 +1,35 @@
-//! Who this shard is to its peers, and every bound of this crate.
+//! This shard's identity, and all limits and timeouts of this crate.
 
 use std::time::Duration;
 
 use runtime::shards::ShardId;
 
-/// Most bytes of one frame's body. A Raft message with one entry of the greatest size fits.
+/// Maximum size of a frame's body. Fits a Raft message with one entry of the maximum size.
 pub const FRAME_BYTES_MAX: usize = 65 << 20;
-/// Most bytes that wait to be written to one peer shard.
+/// Maximum bytes queued for one peer shard.
 pub const PEER_QUEUE_BYTES_MAX: usize = 64 << 20;
-/// Most bytes of answers that wait to be written to one peer shard; what is above is answered as
+/// Maximum bytes of responses queued for one peer shard. Further responses are replaced with
 /// [`crate::CallFailure::BUSY`].
 pub const ANSWER_QUEUE_BYTES_MAX: usize = 64 << 20;
-/// Most bytes of failures that wait beyond the answers: a peer that has left more unread does not read at all.
+/// Additional queue space for failure responses. A peer that leaves more unread is disconnected.
 pub(crate) const FAILURES_BYTES_MAX: usize = 1 << 20;
-/// Most calls of one peer shard that are carried out at the same time.
+/// Maximum concurrent calls from one peer shard.
 pub const CALLS_RUNNING_MAX: usize = 256;
-/// Most accepted connections of one shard.
+/// Maximum inbound connections per shard.
 pub const INBOUND_MAX: usize = 1024;
-/// Most connections of one shard that have not said who they are; the oldest makes room.
+/// Maximum pending handshakes per shard; beyond that, the oldest is closed.
 pub const GREETING_MAX: usize = 64;
-/// Connections waiting in the kernel for this shard to accept them.
+/// The listen backlog of each shard.
 pub const BACKLOG: i32 = 128;
 
-/// What peers are told about this shard, and how patient it is with them.
+/// The identity that this shard presents to peers, and its limits and timeouts.
 #[derive(Clone, Debug)]
 pub struct Options {
     /// This node.
     pub node: i32,
-    /// This node's directory id: two directories with one node id are two nodes.
+    /// This node's directory id. Two directories with the same node id are different nodes.
     pub directory: [u8; 16],
-    /// This shard and how many the node has.
+    /// This shard's id; `shard_count` is the node's number of shards.
     pub shard: ShardId,
     pub shard_count: u16,
     /// See [`FRAME_BYTES_MAX`].
@@ -44,24 +44,25 @@ pub struct Options {
     pub inbound_max: usize,
     /// See [`GREETING_MAX`].
     pub greeting_max: usize,
-    /// How long connecting, hello included, may take.
+    /// The timeout for each TCP connection attempt, and again for the handshake.
     pub connect_timeout: Duration,
-    /// How long an accepted connection may take to say who it is.
+    /// How long an inbound connection may take to send its hello.
     pub hello_timeout: Duration,
-    /// An idle connection writes a beat this often.
+    /// The heartbeat interval of an idle connection.
     pub beat_interval: Duration,
-    /// A connection that brings nothing for so long is dead.
+    /// A connection that receives nothing for this long is considered dead.
     pub silence_max: Duration,
-    /// A connection over which nothing was said for so long, beats aside, is given up by the side that made it: the
-    /// other one has room for [`INBOUND_MAX`], and over the months most shards have something to say to most others.
+    /// The initiator closes a connection that has carried only heartbeats for this long. The
+    /// acceptor is limited to [`INBOUND_MAX`] connections, and over months most shards contact most
+    /// others.
     pub idle_max: Duration,
-    /// Pause after a first failed connect; doubled up to `backoff_max`, half of it random.
+    /// The backoff after the first failure. It doubles up to `backoff_max`; half of it is jitter.
     pub backoff_min: Duration,
     pub backoff_max: Duration,
 }
 
 impl Options {
-    /// The usual bounds for a shard of a node.
+    /// The default options for a shard of a node.
     pub fn new(node: i32, directory: [u8; 16], shard: ShardId, shard_count: u16) -> Options {
         Options {
             node,

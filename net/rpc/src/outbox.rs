@@ -1,6 +1,6 @@
-//! Frames that wait to be written to one connection: bounded in bytes, first in first out.
+//! The FIFO queue of frames for one connection, bounded in bytes.
 //!
-//! Bytes count until they are written, not until they are taken. One task takes.
+//! Bytes count against the limit until they are written, not just dequeued. There is one consumer.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeSet, VecDeque};
@@ -10,19 +10,19 @@ use runtime::sync::Notify;
 
 use crate::frame::OutFrame;
 
-/// Most bytes that are taken for one write.
+/// A write takes no more frames once it has this many bytes.
 const WRITE_BYTES_MAX: usize = 1 << 20;
 
 pub(crate) struct Outbox {
     frames: RefCell<VecDeque<OutFrame>>,
     bytes: Cell<usize>,
     bytes_max: usize,
-    news: Notify,
+    notify: Notify,
 }
 
 impl Outbox {
     pub fn new(bytes_max: usize) -> Outbox {
-        Outbox { frames: RefCell::default(), bytes: Cell::new(0), bytes_max, news: Notify::new() }
+        Outbox { frames: RefCell::default(), bytes: Cell::new(0), bytes_max, notify: Notify::new() }
     }
 
     /// Bytes queued or being written.
@@ -30,16 +30,16 @@ impl Outbox {
         self.bytes.get()
     }
 
-    /// Whether a frame of so many bytes may be queued. An empty queue takes any frame.
+    /// Whether a frame of this size may be queued. An empty queue accepts any frame.
     pub fn has_room(&self, bytes: usize) -> bool {
         self.bytes.get() == 0 || self.bytes.get() + bytes <= self.bytes_max
     }
 
-    /// Queues a frame; the caller has asked whether there is room.
+    /// Queues a frame. The caller has checked for room.
     pub fn push(&self, frame: OutFrame) {
         self.bytes.set(self.bytes.get() + frame.bytes);
         self.frames.borrow_mut().push_back(frame);
-        self.news.notify_one();
+        self.notify.notify_one();
     }
 
     pub fn is_empty(&self) -> bool {
@@ -49,12 +49,12 @@ impl Outbox {
     /// Waits until something is queued.
     pub async fn filled(&self) {
         while self.is_empty() {
-            self.news.notified().await;
+            self.notify.notified().await;
         }
     }
 
-    /// Takes frames for one write, leaving out calls that nobody waits for any more; returns their
-    /// bytes, to be given to [`Outbox::written`].
+    /// Dequeues frames for one write, skipping abandoned calls. Returns their size, which the
+    /// caller passes to [`Outbox::written`].
     pub fn take(&self, out: &mut Vec<Bytes>, wanted: impl Fn(u64) -> bool) -> usize {
         let mut frames = self.frames.borrow_mut();
         let mut taken = 0;
@@ -71,23 +71,23 @@ impl Outbox {
         taken
     }
 
-    /// So many bytes have left.
+    /// Releases the space of bytes that have been written.
     pub fn written(&self, bytes: usize) {
         self.bytes.set(self.bytes.get() - bytes);
     }
 
-    /// Drops everything, also what is being written.
+    /// Drops all frames and releases the space of the write in progress.
     pub fn clear(&self) {
         self.frames.borrow_mut().clear();
         self.bytes.set(0);
     }
 
-    /// Calls that were not taken.
+    /// The ids of the calls that are still queued.
     pub fn queued_calls(&self) -> BTreeSet<u64> {
         self.frames.borrow().iter().filter_map(|frame| frame.call).collect()
     }
 
-    /// How many frames that are no calls were not taken.
+    /// The number of queued frames that are not calls.
     pub fn queued_messages(&self) -> u64 {
         self.frames.borrow().iter().filter(|frame| frame.call.is_none()).count() as u64
     }
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn calls_that_nobody_waits_for_are_not_written() {
+    fn abandoned_calls_are_not_written() {
         let outbox = Outbox::new(10_000);
         for call in 1..=3 {
             outbox.push(frame(FrameKind::Call, call, 100));
@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn an_end_drops_all_and_tells_what_was_not_written() {
+    fn unwritten_frames_are_reported_and_clear_drops_them() {
         let outbox = Outbox::new(10_000);
         outbox.push(frame(FrameKind::Message, 0, 100));
         outbox.push(frame(FrameKind::Call, 1, 50));

@@ -1,4 +1,4 @@
-//! A shard's connections to the other nodes: what the broker holds.
+//! The broker's handle to a shard's connections to other nodes.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -13,24 +13,24 @@ use runtime::task::{Class, Task, spawn};
 use runtime::time::{Instant, sleep, timeout};
 
 use crate::frame::{Body, FrameKind, FrameReader, OutFrame, body_bytes};
-use crate::handshake::{dial, introduce};
+use crate::handshake::{dial, initiate_handshake};
 use crate::hello::{ANY_NODE, Identity, NO_CLUSTER};
-use crate::inbound::{HandedOver, adopt_handed, welcome};
+use crate::inbound::{HandedOver, adopt_handed, start_handshake};
 use crate::link::{Link, read_failure};
 use crate::shared::{Node, Shared};
 use crate::{CallError, Ended, FrameError, Handler, Options, PeerId, Refusal, SendError};
 
-/// Pause after a failed accept: no descriptors are left, mostly.
+/// The pause after a failed accept, which usually means that file descriptors are exhausted.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
-/// Where a node is to be found.
+/// The address of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeAddress {
-    /// A name, resolved at each attempt to connect, or a literal address.
+    /// A host name, resolved at each connection attempt, or an IP address.
     pub host: String,
     pub port: u16,
-    /// The directory that this node id belongs to. With it, a node that uses the id with another
-    /// directory is refused.
+    /// The directory id that belongs to this node id. If set, a node that presents the id with
+    /// another directory is rejected.
     pub directory: Option<[u8; 16]>,
 }
 
@@ -44,20 +44,20 @@ impl fmt::Display for NodeAddress {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeState {
     pub address: NodeAddress,
-    /// When this shard last received anything from it (beats included).
+    /// When this shard last received anything from the node, including heartbeats.
     pub heard: Option<Instant>,
-    /// How many shards it said it has; `None` before the first connection.
+    /// The shard count that the node reported; `None` before the first connection.
     pub shard_count: Option<u16>,
-    /// Why it, or this node, refused the last attempt to connect.
+    /// Why either side rejected the last connection attempt.
     pub refused: Option<Refusal>,
-    /// Shards of it to which a connection stands.
+    /// The node's shards with an established outbound connection.
     pub connected: Vec<ShardId>,
     pub queued_bytes: usize,
-    /// Messages that were not sent or lost with a connection.
+    /// Messages that were rejected or dropped with a failed connection.
     pub dropped: u64,
 }
 
-/// Sums, for metrics.
+/// Totals, for metrics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Stats {
     pub outbound: usize,
@@ -65,7 +65,8 @@ pub struct Stats {
     pub greeting: usize,
     pub queued_bytes: usize,
     pub dropped: u64,
-    /// Connections refused or ended for misbehaviour, and how many of them the log names.
+    /// Connections rejected or closed for protocol violations; `refused_logged` of them were
+    /// logged.
     pub refused: u64,
     pub refused_logged: u64,
 }
@@ -73,19 +74,19 @@ pub struct Stats {
 /// Each link with its task.
 type Links = BTreeMap<PeerId, (Rc<Link>, Task<()>)>;
 
-/// See the module. Dropping it ends all connections.
+/// A shard's connections to other nodes. Dropping it closes all of them.
 pub struct Peers {
     shared: Rc<Shared>,
     links: RefCell<Links>,
 }
 
 impl Peers {
-    /// No connections yet, no node known, cluster id not known.
+    /// Starts with no connections, no known nodes and no cluster id.
     pub fn new(options: Options, handler: Rc<dyn Handler>) -> Peers {
         Peers { shared: Rc::new(Shared::new(options, handler)), links: RefCell::default() }
     }
 
-    /// Tells the id of the cluster, once it is known. Connections that turn out to be foreign end.
+    /// Sets the cluster id once it is known, and closes connections to other clusters.
     pub fn set_cluster_id(&self, cluster: [u8; 16]) {
         self.shared.cluster.set(cluster);
         let foreign = |it: &Identity| it.cluster != NO_CLUSTER && it.cluster != cluster;
@@ -93,7 +94,7 @@ impl Peers {
         self.end_links(|link| link.remote.get().is_some_and(|remote| foreign(&remote)));
     }
 
-    /// Tells where a node is. A changed address or directory ends its connections.
+    /// Sets a node's address. A changed address or directory closes the node's connections.
     pub fn set_node(&self, node: i32, address: NodeAddress) {
         let before = self.shared.node(node);
         if before.as_ref().is_some_and(|before| before.address == address) {
@@ -114,29 +115,29 @@ impl Peers {
         });
     }
 
-    /// Names an address to dial before the one from [`Peers::set_node`], which stays the fallback.
+    /// Sets an address to try before the one from [`Peers::set_node`], which remains the fallback.
     /// Either may be stale: one comes from the configuration, the other from a registration.
     pub fn prefer_address(&self, node: i32, host: &str, port: u16) {
         self.shared.preferred.borrow_mut().insert(node, (host.to_owned(), port));
     }
 
-    /// Forgets a node and ends its connections.
+    /// Removes a node and closes its connections.
     pub fn remove_node(&self, node: i32) {
         self.shared.nodes.borrow_mut().remove(&node);
         self.end_links(|link| link.peer.node == node);
         self.shared.retain_inbound(|_, connection| connection.identity.peer.node != node);
     }
 
-    /// Queues a one-way message of at most [`Options::frame_bytes_max`] bytes; never waits. `Ok`
-    /// does not say that it arrives.
+    /// Queues a one-way message of at most [`Options::frame_bytes_max`] bytes; never blocks. `Ok`
+    /// does not guarantee delivery.
     pub fn send(&self, to: PeerId, kind: u16, body: impl Into<Body>) -> Result<(), SendError> {
         let body = body.into();
         let bytes = self.check_size(&body.pieces)?;
         self.link(to)?.send(kind, body, bytes)
     }
 
-    /// Calls a method and waits for the answer, `limit` at most. Dropping the future forgets the
-    /// call; the other side may still carry it out.
+    /// Calls a method and waits up to `limit` for the response. Dropping the future abandons the
+    /// call, but the peer may still execute it.
     pub async fn call(
         &self,
         to: PeerId,
@@ -146,17 +147,17 @@ impl Peers {
     ) -> Result<Bytes, CallError> {
         let bytes = self.check_size(&body)?;
         let link = self.link(to)?;
-        let (call, answer) = link.call(method, body, bytes)?;
+        let (call, response) = link.call(method, body, bytes)?;
         let _forget = Forget { link, call };
-        match timeout(limit, answer).await {
-            Ok(Ok(answer)) => answer,
+        match timeout(limit, response).await {
+            Ok(Ok(response)) => response,
             Ok(Err(_)) => Err(CallError::Lost(Ended::Closed.to_string())),
             Err(_) => Err(CallError::Timeout),
         }
     }
 
-    /// Calls shard 0 of whatever node listens at an address, over a connection for this call only;
-    /// says who answered. For nodes that look for a cluster.
+    /// Calls shard 0 of whichever node listens at an address, over a single-use connection, and
+    /// returns its id with the response. Used by nodes that are discovering their cluster.
     pub async fn call_address(
         &self,
         host: &str,
@@ -186,31 +187,31 @@ impl Peers {
             ended => CallError::Unreachable(ended.to_string()),
         };
         let stream = dial(host, port, options.connect_timeout).await.map_err(unreachable)?;
-        let hello = introduce(&self.shared, stream, ANY_NODE, ShardId(0), true);
+        let hello = initiate_handshake(&self.shared, stream, ANY_NODE, ShardId(0), true);
         let connected = timeout(options.connect_timeout, hello).await;
         let connected = connected.unwrap_or(Err(Ended::ConnectTimeout)).map_err(unreachable)?;
         let lost = |ended: Ended| CallError::Lost(ended.to_string());
         let mut pieces = OutFrame::new(FrameKind::Call, method, CALL, body).pieces;
         let stream = &connected.stream;
         stream.write_all(&mut pieces).await.map_err(|error| lost(error.into()))?;
-        let heard = self.shared.met(&connected.reply.identity);
+        let heard = self.shared.record_handshake(&connected.reply.identity);
         let mut reader = FrameReader::new(connected.leftover, options.frame_bytes_max);
-        let beats = async {
+        let heartbeats = async {
             loop {
                 sleep(options.beat_interval).await;
-                let beat = OutFrame::new(FrameKind::Beat, 0, 0, Vec::new());
-                let mut pieces = beat.pieces;
+                let heartbeat = OutFrame::new(FrameKind::Heartbeat, 0, 0, Vec::new());
+                let mut pieces = heartbeat.pieces;
                 if let Err(error) = stream.write_all(&mut pieces).await {
                     return Err(lost(error.into()));
                 }
             }
         };
-        let answer = async {
+        let response = async {
             loop {
                 let frame = reader.next(stream, options.silence_max, &heard).await.map_err(lost)?;
                 match frame.kind {
-                    FrameKind::Beat => {}
-                    FrameKind::Answer if frame.call == CALL => return Ok(frame.body),
+                    FrameKind::Heartbeat => {}
+                    FrameKind::Response if frame.call == CALL => return Ok(frame.body),
                     FrameKind::Failure if frame.call == CALL => {
                         let failure = read_failure(frame.body).map_err(|bad| lost(bad.into()))?;
                         return Err(CallError::Failed(failure));
@@ -219,12 +220,12 @@ impl Peers {
                 }
             }
         };
-        let body = futures_lite::future::or(answer, beats).await?;
+        let body = futures_lite::future::or(response, heartbeats).await?;
         Ok((connected.reply.identity.peer, body))
     }
 
-    /// Accepts connections until the future is dropped. `hand_over` gets those that ask for another
-    /// shard of this node and must bring them to [`Peers::adopt`] there.
+    /// Accepts connections until the future is dropped. `hand_over` receives those that request
+    /// another shard of this node, and must pass them to [`Peers::adopt`] on that shard.
     pub async fn accept(
         &self,
         listener: TcpListener,
@@ -234,7 +235,7 @@ impl Peers {
         loop {
             match listener.accept().await {
                 Ok((stream, address)) => {
-                    welcome(&self.shared, stream, address, Rc::clone(&hand_over));
+                    start_handshake(&self.shared, stream, address, Rc::clone(&hand_over));
                 }
                 Err(error) => {
                     self.shared.refusals.note("any", &format_args!("accept failed: {error}"));
@@ -244,12 +245,12 @@ impl Peers {
         }
     }
 
-    /// Takes in a connection that another shard of this node accepted.
+    /// Adopts a connection that another shard of this node accepted.
     pub fn adopt(&self, handed: HandedOver) {
         adopt_handed(&self.shared, handed);
     }
 
-    /// What is known of a node.
+    /// The state of a node, if it is known.
     pub fn node_state(&self, node: i32) -> Option<NodeState> {
         let known = self.shared.node(node)?;
         let links = self.links.borrow();
@@ -266,7 +267,7 @@ impl Peers {
         })
     }
 
-    /// Sums over all nodes.
+    /// Totals over all nodes.
     pub fn stats(&self) -> Stats {
         let links = self.links.borrow();
         let (refused, refused_logged) = self.shared.refusals.counts();
@@ -281,7 +282,7 @@ impl Peers {
         }
     }
 
-    /// Ends all connections; calls fail as lost.
+    /// Closes all connections and fails pending calls.
     pub fn close(&self) {
         self.end_links(|_| true);
         self.shared.retain_inbound(|_, _| false);
@@ -297,7 +298,7 @@ impl Peers {
         Ok(bytes)
     }
 
-    /// The link to a peer shard, made if need be.
+    /// The link to a peer shard, created if needed.
     fn link(&self, to: PeerId) -> Result<Rc<Link>, SendError> {
         if let Some((link, _)) = self.links.borrow().get(&to) {
             return Ok(Rc::clone(link));
@@ -333,7 +334,7 @@ impl Drop for Peers {
     }
 }
 
-/// Forgets a call when nobody waits any more.
+/// Abandons a call when its future is dropped.
 struct Forget {
     link: Rc<Link>,
     call: u64,

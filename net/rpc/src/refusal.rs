@@ -1,35 +1,35 @@
-//! Why a connection between nodes is not made. The numbers travel; they are never reused.
+//! The reasons for rejecting a connection between nodes. Their wire codes are never reused.
 
-/// A named refusal, as one sentence about the side that was refused.
+/// The reason for a rejection. In the messages, "it" is the rejected side.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 pub enum Refusal {
-    #[error("what connects does not speak the protocol of nodes: a client on the peer port")]
+    #[error("it does not speak the peer protocol (possibly a Kafka client on the peer port)")]
     WrongMagic,
-    #[error("its hello is damaged")]
+    #[error("its hello is corrupt")]
     BadHello,
-    #[error("it speaks no version of the protocol that this node speaks")]
+    #[error("it has no protocol version in common with this node")]
     NoCommonVersion,
     #[error("its hello was made for another connection (a replay)")]
     Replayed,
     #[error("it belongs to another cluster")]
     ForeignCluster,
-    #[error("it looks for another node at this address")]
+    #[error("it expects a different node at this address")]
     WrongNode,
-    #[error("it claims the node id of the node that it connects to")]
+    #[error("it has the same node id as the node that it connects to")]
     OwnNodeId,
     #[error("its node id is used by another data directory")]
     UsedNodeId,
-    /// Found out by who connects, so it never travels; the sentence is about the side that was connected to.
-    #[error("what answers there has another data directory than the node of that id")]
+    /// Detected by the initiator, so it is never sent. The message is about the acceptor.
+    #[error("the node at that address has a different data directory than expected for its id")]
     OtherDirectory,
-    #[error("it looks for a shard that this node does not have")]
+    #[error("it requests a shard that this node does not have")]
     NoSuchShard,
     #[error("too many connections")]
     TooManyConnections,
-    #[error("it does not say who it is")]
+    #[error("it did not send its hello in time")]
     HelloTimeout,
-    /// A reason that only a newer version knows.
-    #[error("the other side gives reason {0}")]
+    /// A code that only a newer version knows.
+    #[error("the peer sent unknown rejection code {0}")]
     Other(u16),
 }
 
@@ -49,7 +49,7 @@ const CODES: [(u16, Refusal); 12] = [
 ];
 
 impl Refusal {
-    /// The number that travels; never 0.
+    /// The wire code; never 0.
     pub(crate) fn to_code(self) -> u16 {
         match (CODES.iter().find(|(_, refusal)| *refusal == self), self) {
             (Some((code, _)), _) => *code,

@@ -1,7 +1,7 @@
-//! Says once a minute and address why connections are refused or end badly, and counts the rest.
+//! A rate-limited log of rejected and failed connections: one line per address per minute.
 //!
-//! Whoever connects in a loop with nonsense fills no log. The table is bounded: when it is full,
-//! the oldest address makes room.
+//! All of them are counted, but a client that reconnects in a loop cannot flood the log. The
+//! address table is bounded; when it is full, the oldest address is evicted.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use runtime::time::Instant;
 
-/// An address is named again after this.
+/// The minimum interval between log lines for one address.
 const INTERVAL: Duration = Duration::from_secs(60);
-/// Addresses remembered.
+/// The maximum number of addresses tracked.
 const ADDRESSES_MAX: usize = 256;
 
 #[derive(Default)]
@@ -22,14 +22,14 @@ pub(crate) struct RefusalLog {
 }
 
 impl RefusalLog {
-    /// Notes that the connection from or to `address` ended because of `reason`.
+    /// Records that the connection from or to `address` ended because of `reason`.
     pub fn note(&self, address: &str, reason: &dyn std::fmt::Display) {
         self.refused.set(self.refused.get() + 1);
         if !self.is_due(address) {
             return;
         }
         self.logged.set(self.logged.get() + 1);
-        tracing::warn!(address, "peer connection refused: {reason}");
+        tracing::warn!(address, "peer connection rejected: {reason}");
     }
 
     fn is_due(&self, address: &str) -> bool {
@@ -50,7 +50,7 @@ impl RefusalLog {
         true
     }
 
-    /// Refusals, and how many of them were logged.
+    /// The number of rejections, and how many of them were logged.
     pub fn counts(&self) -> (u64, u64) {
         (self.refused.get(), self.logged.get())
     }

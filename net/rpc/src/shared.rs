@@ -1,4 +1,4 @@
-//! What the tasks of a shard's connections share.
+//! State shared by the connection tasks of one shard.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -20,21 +20,21 @@ pub(crate) struct Shared {
     /// Addresses that are dialled before those of `nodes`.
     pub preferred: RefCell<BTreeMap<i32, (String, u16)>>,
     pub refusals: RefusalLog,
-    /// Accepted connections whose peer is known.
+    /// Inbound connections that have sent a valid hello.
     pub inbound: RefCell<BTreeMap<u64, Inbound>>,
-    /// Accepted connections whose peer has not said who it is, oldest first.
+    /// Inbound connections that have not sent their hello yet, oldest first.
     pub greeting: RefCell<BTreeMap<u64, Task<()>>>,
     numbers: Cell<u64>,
 }
 
-/// A node of the cluster, as this shard was told, and what it saw of it.
+/// A node of the cluster: its configured address and what this shard has observed of it.
 pub(crate) struct Node {
     pub address: NodeAddress,
-    /// When something came from it, on any connection of this shard.
+    /// When any connection of this shard last received bytes from the node.
     pub heard: Rc<Cell<Option<Instant>>>,
-    /// Shards it said it has when it was last connected.
+    /// The shard count that the node reported in its last handshake.
     pub shard_count: Cell<Option<u16>>,
-    /// Why the last attempt to connect was refused.
+    /// Why the last connection attempt was rejected.
     pub refused: Cell<Option<Refusal>>,
 }
 
@@ -77,8 +77,8 @@ impl Shared {
         self.nodes.borrow().get(&node).and_then(|node| node.address.directory)
     }
 
-    /// Notes what a peer said about itself.
-    pub fn met(&self, identity: &Identity) -> Rc<Cell<Option<Instant>>> {
+    /// Records a successful handshake, and returns the cell that tracks the node's last activity.
+    pub fn record_handshake(&self, identity: &Identity) -> Rc<Cell<Option<Instant>>> {
         match self.node(identity.peer.node) {
             Some(node) => {
                 node.shard_count.set(Some(identity.shard_count));
@@ -90,7 +90,8 @@ impl Shared {
         }
     }
 
-    /// Ends accepted connections that `keep` does not want. Tasks are dropped with nothing borrowed.
+    /// Closes the inbound connections for which `keep` is false. Their tasks are dropped after the
+    /// borrow is released.
     pub fn retain_inbound(&self, keep: impl Fn(&u64, &Inbound) -> bool) {
         let mut ended = Vec::new();
         let mut inbound = self.inbound.borrow_mut();
@@ -105,7 +106,7 @@ impl Shared {
         drop(ended);
     }
 
-    /// Ends the lasting connection of this peer shard.
+    /// Closes this peer shard's persistent inbound connection.
     pub fn replace_inbound(&self, peer: PeerId) {
         self.retain_inbound(|_, connection| {
             connection.one_call || connection.identity.peer != peer

@@ -1,4 +1,4 @@
-//! A network that delays, loses, resets and cuts, nodes that are killed: in the simulated world.
+//! Simulated faults: delay, loss, connection resets, network partitions and node crashes.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -20,7 +20,8 @@ const NODES: i32 = 3;
 const SHARDS: u16 = 2;
 const CALL_LIMIT: Duration = Duration::from_secs(2);
 
-/// What a life of a node sends begins anew: life and number, as seen by each receiving shard.
+/// The (incarnation, sequence number) of each message, per sender and receiver. Sequence numbers
+/// restart with each incarnation.
 type Received = Rc<RefCell<BTreeMap<(PeerId, PeerId), Vec<(u64, u64)>>>>;
 
 struct Counting {
@@ -59,10 +60,10 @@ impl Handler for Counting {
     }
 }
 
-/// How the calls of the whole world went.
+/// The outcomes of all calls in the simulation.
 #[derive(Default)]
 struct Calls {
-    answered: Vec<(i32, Instant)>,
+    responded: Vec<(i32, Instant)>,
     failed: u64,
 }
 
@@ -72,8 +73,8 @@ struct Plan {
     calls: Rc<RefCell<Calls>>,
 }
 
-/// A shard that sends to and calls every shard of every other node, for ever.
-async fn shard(cx: Context<HandedOver>, node: i32, life: u64, plan: Plan) {
+/// A shard that endlessly sends to and calls every shard of every other node.
+async fn shard(cx: Context<HandedOver>, node: i32, incarnation: u64, plan: Plan) {
     let me = PeerId { node, shard: cx.id };
     let handler = Rc::new(Counting { me, received: plan.received });
     let options = Options::new(node, directory(node), cx.id, SHARDS);
@@ -94,24 +95,24 @@ async fn shard(cx: Context<HandedOver>, node: i32, life: u64, plan: Plan) {
     for to in others().flat_map(|node| (0..SHARDS).map(move |shard| (node, shard))) {
         let to = PeerId { node: to.0, shard: ShardId(to.1) };
         let (peers, calls) = (Rc::clone(&peers), Rc::clone(&plan.calls));
-        spawn(Class::Latency, talk(peers, to, life, calls)).detach();
+        spawn(Class::Latency, talk(peers, to, incarnation, calls)).detach();
     }
     loop {
         peers.adopt(cx.mailbox.recv().await.1);
     }
 }
 
-async fn talk(peers: Rc<Peers>, to: PeerId, life: u64, calls: Rc<RefCell<Calls>>) {
+async fn talk(peers: Rc<Peers>, to: PeerId, incarnation: u64, calls: Rc<RefCell<Calls>>) {
     for number in 1u64.. {
-        let mut body = [life.to_le_bytes(), number.to_le_bytes()].concat();
+        let mut body = [incarnation.to_le_bytes(), number.to_le_bytes()].concat();
         body.resize(16 + runtime::random::below(3000) as usize, number as u8);
         let body = Bytes::from(body);
         let _ = peers.send(to, 1, vec![body.slice(..10), body.slice(10..)]);
         if number % 4 == 0 {
             match peers.call(to, ECHO, vec![body.clone()], CALL_LIMIT).await {
-                Ok(answer) => {
-                    assert_eq!(answer, body);
-                    calls.borrow_mut().answered.push((to.node, Instant::now()));
+                Ok(response) => {
+                    assert_eq!(response, body);
+                    calls.borrow_mut().responded.push((to.node, Instant::now()));
                 }
                 Err(CallError::Failed(failure)) => panic!("{failure}"),
                 Err(CallError::Refused(refusal)) => panic!("{refusal}"),
@@ -123,8 +124,8 @@ async fn talk(peers: Rc<Peers>, to: PeerId, life: u64, calls: Rc<RefCell<Calls>>
 }
 
 fn start(node: &NodeHandle, id: i32, plan: &Plan) {
-    let (plan, life) = (plan.clone(), node.incarnation() + 1);
-    node.start(usize::from(SHARDS), move |cx| shard(cx, id, life, plan.clone()));
+    let (plan, incarnation) = (plan.clone(), node.incarnation() + 1);
+    node.start(usize::from(SHARDS), move |cx| shard(cx, id, incarnation, plan.clone()));
 }
 
 fn trouble(seed: u64) {
@@ -163,14 +164,14 @@ fn trouble(seed: u64) {
         }
         w.mend_all();
         w.set_network(NetworkFaults::default());
-        // Every node answers every other one soon after.
+        // Soon after healing, every node responds to every other.
         sleep(Duration::from_secs(4)).await;
         let healed = Instant::now();
         sleep(Duration::from_secs(1)).await;
         for node in 1..=NODES {
-            let answered = &p.calls.borrow().answered;
-            let count = answered.iter().filter(|(to, at)| *to == node && *at > healed).count();
-            assert!(count > 20, "node {node} answers {count} calls in a second after healing");
+            let responded = &p.calls.borrow().responded;
+            let count = responded.iter().filter(|(to, at)| *to == node && *at > healed).count();
+            assert!(count > 20, "node {node} served {count} calls in a second after healing");
         }
         for node in &nodes {
             node.kill();
@@ -180,7 +181,7 @@ fn trouble(seed: u64) {
 }
 
 #[test]
-fn messages_stay_in_order_and_whole_and_everybody_talks_again_after_trouble() {
+fn messages_stay_ordered_and_intact_and_all_nodes_reconnect_after_faults() {
     let seeds = std::env::var("RPC_SEEDS").ok();
     let seeds = seeds.as_deref().and_then(|text| text.split_once(".."));
     let (from, to) = seeds.map_or((0, 20), |(a, b)| (a.parse().unwrap(), b.parse().unwrap()));
@@ -209,12 +210,12 @@ fn an_idle_connection_stays_and_a_silent_one_is_noticed() {
         peers.set_node(2, NodeAddress { host, port: PORT, directory: None });
         peers.call(to, ECHO, Vec::new(), CALL_LIMIT).await.unwrap();
         sleep(30 * silence_max).await;
-        assert_eq!(heard.connected.borrow().len(), 1, "beats keep it");
+        assert_eq!(heard.connected.borrow().len(), 1, "heartbeats keep it open");
         let state = peers.node_state(2).unwrap();
         assert!(
             state.heard.unwrap().elapsed() < silence_max && heard.unreachable.borrow().is_empty()
         );
-        // Nothing is sent and nothing comes: without beats nobody would notice for a minute.
+        // No traffic in either direction: without heartbeats this would go unnoticed for a minute.
         w.cut(&node, w.driver());
         let began = Instant::now();
         heard.wait(|heard| !heard.unreachable.borrow().is_empty()).await;
@@ -225,7 +226,7 @@ fn an_idle_connection_stays_and_a_silent_one_is_noticed() {
 }
 
 #[test]
-fn a_connection_that_nobody_uses_ends_and_the_next_call_makes_another_one() {
+fn an_unused_connection_is_closed_and_the_next_call_reconnects() {
     let world = World::with_seed(5);
     let node = world.add_node("node-2", DiskFaults::default());
     let plan = Plan { received: Rc::default(), calls: Rc::default() };

@@ -1,4 +1,5 @@
-//! Whoever does not keep to the protocol is refused, named once, and harms nobody; both worlds.
+//! A peer that violates the protocol is rejected, is logged once, and does not affect others. Runs
+//! on both the real and the simulated runtime.
 
 use std::net::SocketAddr;
 use std::rc::Rc;
@@ -20,7 +21,7 @@ async fn read_exactly(stream: &TcpStream, len: usize) -> Bytes {
         buffer.reserve(len);
         let before = buffer.len();
         let mut piece = BytesMut::with_capacity(len - before);
-        assert_ne!(stream.read(&mut piece).await.unwrap(), 0, "the other side goes on");
+        assert_ne!(stream.read(&mut piece).await.unwrap(), 0, "the connection is still open");
         buffer.extend_from_slice(&piece);
     }
     buffer.freeze()
@@ -30,7 +31,7 @@ async fn write(stream: &TcpStream, bytes: &[u8]) {
     stream.write_all(&mut vec![Bytes::copy_from_slice(bytes)]).await.unwrap();
 }
 
-/// Waits until the other side has closed; what it still says is ignored.
+/// Waits until the other side closes the connection, discarding anything it sends.
 async fn closed(stream: &TcpStream) {
     let mut buffer = BytesMut::new();
     while let Ok(1..) = stream.read(&mut buffer).await {
@@ -50,9 +51,9 @@ fn frame(kind: u8, method: u16, call: u64, length: u32, body: &[u8]) -> Vec<u8> 
     bytes
 }
 
-/// A true hello of node 1 for node 2, between the two: `from` is connected to node 1, `to` to node 2,
-/// both have agreed. The hello itself is returned too.
-async fn between(a: &Node, b: &Node) -> (TcpStream, TcpStream, Bytes, Task<()>) {
+/// Proxies a real handshake from node 1 to node 2. Returns the stream to node 1, the stream to node
+/// 2, the hello, and the task of the call that opened the connection.
+async fn proxy_handshake(a: &Node, b: &Node) -> (TcpStream, TcpStream, Bytes, Task<()>) {
     let listener = TcpListener::bind("127.0.0.1:0".parse().unwrap(), 8).unwrap();
     a.peers.set_node(b.id.node, address_of(listener.local_addr().unwrap()));
     let (peers, peer) = (Rc::clone(&a.peers), b.id);
@@ -68,8 +69,9 @@ async fn between(a: &Node, b: &Node) -> (TcpStream, TcpStream, Bytes, Task<()>) 
     (from, to, hello, calling)
 }
 
-/// The node still serves, and has refused so many, of which the log named one.
-async fn unharmed(b: &Node, refused: u64) {
+/// Asserts that the node still serves calls, has rejected `refused` connections, and logged at most
+/// one of them.
+async fn assert_still_serving(b: &Node, refused: u64) {
     let c = Node::new(30);
     c.knows(b);
     c.peers.call(b.id, ECHO, Vec::new(), LIMIT).await.unwrap();
@@ -78,27 +80,28 @@ async fn unharmed(b: &Node, refused: u64) {
 }
 
 #[test]
-fn other_protocols_on_the_peer_port_are_refused_at_their_first_byte() {
+fn other_protocols_on_the_peer_port_are_rejected_at_their_first_byte() {
     block_on(async {
         let b = Node::new(2);
         // ApiVersions of a Kafka client, an HTTP request, a TLS hello.
         let api_versions =
             [&[0, 0, 0, 20, 0, 18, 0, 3, 0, 0, 0, 1][..], b"\0\x06client\0"].concat();
-        let strangers: [&[u8]; 3] = [&api_versions, b"GET / HTTP/1.1\r\n\r\n", &[0x16, 3, 1, 2, 0]];
+        let foreign_requests: [&[u8]; 3] =
+            [&api_versions, b"GET / HTTP/1.1\r\n\r\n", &[0x16, 3, 1, 2, 0]];
         for _ in 0..20 {
-            for stranger in strangers {
+            for request in foreign_requests {
                 let stream = TcpStream::connect(b.address).await.unwrap();
-                write(&stream, stranger).await;
+                write(&stream, request).await;
                 closed(&stream).await;
             }
         }
-        unharmed(&b, 60).await;
+        assert_still_serving(&b, 60).await;
         assert_eq!(b.heard.messages.borrow().len(), 0);
     });
 }
 
 #[test]
-fn whoever_says_half_a_hello_or_nothing_makes_room_for_others() {
+fn the_oldest_incomplete_handshakes_are_closed_to_make_room() {
     block_on(async {
         let b = Node::with(2, |options| options.greeting_max = 4);
         let mut waiting = Vec::new();
@@ -112,12 +115,12 @@ fn whoever_says_half_a_hello_or_nothing_makes_room_for_others() {
             closed(oldest).await;
         }
         assert!(b.peers.stats().greeting <= 4);
-        unharmed(&b, 0).await;
+        assert_still_serving(&b, 0).await;
     });
 }
 
 #[test]
-fn a_client_of_kafka_is_told_a_length_that_it_refuses_instead_of_a_gigabyte() {
+fn a_kafka_client_reads_the_greeting_as_a_negative_length() {
     block_on(async {
         let b = Node::new(2);
         let stream = TcpStream::connect(b.address).await.unwrap();
@@ -128,7 +131,7 @@ fn a_client_of_kafka_is_told_a_length_that_it_refuses_instead_of_a_gigabyte() {
 }
 
 #[test]
-fn a_hello_that_never_comes_ends_with_its_time() {
+fn a_connection_without_a_hello_times_out() {
     block_on(async {
         let b = Node::with(2, |options| options.hello_timeout = Duration::from_millis(30));
         let stream = TcpStream::connect(b.address).await.unwrap();
@@ -138,53 +141,53 @@ fn a_hello_that_never_comes_ends_with_its_time() {
 }
 
 #[test]
-fn a_hello_opens_no_connection_but_its_own() {
+fn a_replayed_hello_is_rejected() {
     block_on(async {
         let (a, b) = (Node::new(1), Node::new(2));
-        let (_from, to, hello, _calling) = between(&a, &b).await;
+        let (_from, to, hello, _calling) = proxy_handshake(&a, &b).await;
         // Recorded and sent again on a new connection.
         let replay = TcpStream::connect(b.address).await.unwrap();
         read_exactly(&replay, GREETING_BYTES).await;
         write(&replay, &hello).await;
         let reply = read_exactly(&replay, HELLO_BYTES).await;
-        assert_eq!(reply[4..6], 4u16.to_le_bytes(), "refused as a replay");
+        assert_eq!(reply[4..6], 4u16.to_le_bytes(), "rejected as a replay");
         closed(&replay).await;
-        assert_eq!(b.peers.stats().inbound, 1, "the true one goes on");
+        assert_eq!(b.peers.stats().inbound, 1, "the original connection stays open");
         // And again where frames are expected.
         write(&to, &hello).await;
         closed(&to).await;
-        unharmed(&b, 2).await;
+        assert_still_serving(&b, 2).await;
     });
 }
 
 #[test]
-fn a_damaged_hello_is_refused() {
+fn a_corrupt_hello_is_rejected() {
     block_on(async {
         let (a, b) = (Node::new(1), Node::new(2));
-        let (_from, _to, hello, _calling) = between(&a, &b).await;
+        let (_from, _to, hello, _calling) = proxy_handshake(&a, &b).await;
         for at in [5, 20, 50, 100, 127] {
-            let mut damaged = hello.to_vec();
-            damaged[at] ^= 1;
+            let mut corrupt = hello.to_vec();
+            corrupt[at] ^= 1;
             let stream = TcpStream::connect(b.address).await.unwrap();
             read_exactly(&stream, GREETING_BYTES).await;
-            write(&stream, &damaged).await;
+            write(&stream, &corrupt).await;
             let reply = read_exactly(&stream, HELLO_BYTES).await;
             assert_eq!(reply[4..6], 2u16.to_le_bytes(), "byte {at}");
         }
-        unharmed(&b, 5).await;
+        assert_still_serving(&b, 5).await;
     });
 }
 
 #[test]
-fn frames_that_no_peer_sends_end_the_connection_and_nothing_else() {
+fn invalid_frames_close_only_their_connection() {
     let giant = frame(1, 1, 0, u32::MAX, &[]);
     let mut wrong_sum = frame(1, 1, 0, 4, b"body");
     *wrong_sum.last_mut().unwrap() ^= 1;
-    let answers_nobody_asked = frame(3, 0, 7, 0, &[]);
+    let unsolicited_response = frame(3, 0, 7, 0, &[]);
     let cases = [
         giant,
         wrong_sum,
-        answers_nobody_asked,
+        unsolicited_response,
         frame(9, 1, 0, 0, &[]),
         frame(1, NONSENSE, 0, 4, b"what"),
         vec![0; 24],
@@ -193,17 +196,17 @@ fn frames_that_no_peer_sends_end_the_connection_and_nothing_else() {
     for (number, bytes) in cases.into_iter().enumerate() {
         block_on(async move {
             let (a, b) = (Node::new(1), Node::new(2));
-            let (_from, to, _hello, _calling) = between(&a, &b).await;
+            let (_from, to, _hello, _calling) = proxy_handshake(&a, &b).await;
             write(&to, &bytes).await;
             closed(&to).await;
             assert_eq!(b.heard.messages.borrow().len(), 0, "case {number}");
-            unharmed(&b, 1).await;
+            assert_still_serving(&b, 1).await;
         });
     }
 }
 
 #[test]
-fn a_peer_that_calls_and_never_reads_is_left() {
+fn a_peer_that_calls_and_never_reads_is_disconnected() {
     const ANSWER_BYTES: usize = 32 << 20;
     block_on(async {
         let (a, b) = (
@@ -213,30 +216,31 @@ fn a_peer_that_calls_and_never_reads_is_left() {
                     (ANSWER_BYTES, ANSWER_BYTES);
             }),
         );
-        let (_from, to, _hello, _calling) = between(&a, &b).await;
-        // More than the kernel takes, so the rest waits; its first byte says that it does.
+        let (_from, to, _hello, _calling) = proxy_handshake(&a, &b).await;
+        // The response exceeds the socket buffers, so most of it is queued once its first byte
+        // arrives.
         write(&to, &frame(2, SIZED, 1, 4, &(ANSWER_BYTES as u32).to_le_bytes())).await;
         read_exactly(&to, 1).await;
         let calls = frame(2, ECHO, 2, 0, &[]).repeat(10_000);
         let mut rounds = 0;
         while to.write_all(&mut vec![Bytes::copy_from_slice(&calls)]).await.is_ok() {
             rounds += 1;
-            assert!(rounds < 100, "a million answers wait");
+            assert!(rounds < 100, "a million responses are queued");
         }
-        unharmed(&b, 1).await;
+        assert_still_serving(&b, 1).await;
     });
 }
 
 #[test]
-fn half_a_frame_is_no_message() {
+fn a_truncated_frame_is_not_delivered() {
     block_on(async {
         let (a, b) = (Node::new(1), Node::new(2));
         let whole = frame(1, 1, 0, 4, b"body");
         for (count, len) in [1, 23, 24, 27].into_iter().enumerate() {
-            let (_from, to, _hello, _calling) = between(&a, &b).await;
+            let (_from, to, _hello, _calling) = proxy_handshake(&a, &b).await;
             write(&to, &whole[..len]).await;
             drop(to);
-            unharmed(&b, 0).await;
+            assert_still_serving(&b, 0).await;
             assert_eq!(b.heard.messages.borrow().len(), 0, "{count}");
             a.peers.remove_node(2);
         }
@@ -244,11 +248,11 @@ fn half_a_frame_is_no_message() {
 }
 
 #[test]
-fn a_peer_that_answers_what_was_never_asked_is_left() {
+fn a_peer_that_sends_an_invalid_response_is_disconnected() {
     for bytes in [frame(3, 0, 99, 0, &[]), frame(1, 1, 0, 0, &[]), frame(4, 0, 1, 1, &[1])] {
         block_on(async move {
             let (a, b) = (Node::new(1), Node::new(2));
-            let (from, _to, _hello, calling) = between(&a, &b).await;
+            let (from, _to, _hello, calling) = proxy_handshake(&a, &b).await;
             write(&from, &bytes).await;
             calling.await;
             assert_eq!(a.peers.stats().refused, 1);
@@ -258,7 +262,7 @@ fn a_peer_that_answers_what_was_never_asked_is_left() {
 }
 
 #[test]
-fn a_server_of_another_protocol_at_a_peers_address_is_refused() {
+fn a_server_of_another_protocol_at_a_peers_address_is_rejected() {
     block_on(async {
         let a = Node::new(1);
         let listener = TcpListener::bind("127.0.0.1:0".parse().unwrap(), 8).unwrap();

@@ -1,4 +1,4 @@
-//! What nodes can rely on between each other; the same in both worlds.
+//! The guarantees between nodes, on both the real and the simulated runtime.
 
 use std::rc::Rc;
 use std::sync::{Arc, Mutex};
@@ -13,7 +13,7 @@ use runtime::shards::{self, Context, ShardId};
 use runtime::task::{Class, spawn};
 
 #[test]
-fn messages_arrive_in_order_and_calls_are_answered() {
+fn messages_arrive_in_order_and_calls_get_responses() {
     block_on(async {
         let (a, b) = (Node::new(1), Node::new(2));
         a.knows(&b);
@@ -21,8 +21,8 @@ fn messages_arrive_in_order_and_calls_are_answered() {
             let body = vec![Bytes::copy_from_slice(&number.to_le_bytes()), Bytes::new()];
             a.peers.send(b.id, 5, body).unwrap();
         }
-        let answer = a.peers.call(b.id, ECHO, pieces(&["an", "swer"]), LIMIT).await;
-        assert_eq!(answer, Ok(Bytes::from_static(b"answer")));
+        let response = a.peers.call(b.id, ECHO, pieces(&["an", "swer"]), LIMIT).await;
+        assert_eq!(response, Ok(Bytes::from_static(b"answer")));
         let messages = b.heard.messages.borrow();
         assert_eq!(messages.len(), 500, "a call overtakes no message");
         for (number, (from, kind, body)) in messages.iter().enumerate() {
@@ -49,14 +49,14 @@ fn a_failure_comes_back_with_its_code_and_reason() {
 }
 
 #[test]
-fn large_bodies_pass_and_larger_ones_than_the_limit_are_refused() {
+fn large_bodies_pass_and_those_above_the_limit_are_rejected() {
     block_on(async {
         let bound = |options: &mut Options| options.frame_bytes_max = 3 << 20;
         let (a, b) = (Node::with(1, bound), Node::with(2, bound));
         a.knows(&b);
         let body: Vec<Bytes> = (0..3).map(|piece| Bytes::from(vec![piece; 1 << 20])).collect();
-        let answer = a.peers.call(b.id, ECHO, body.clone(), LIMIT).await.unwrap();
-        assert_eq!(answer, body.concat());
+        let response = a.peers.call(b.id, ECHO, body.clone(), LIMIT).await.unwrap();
+        assert_eq!(response, body.concat());
         let mut larger = body;
         larger.push(Bytes::from_static(b"!"));
         let (bytes, bytes_max) = ((3 << 20) + 1, 3 << 20);
@@ -82,7 +82,7 @@ fn a_peer_that_does_not_read_fills_only_its_own_queue() {
             if let Err(error) = a.peers.send(slow.id, 1, vec![piece.clone()]) {
                 break error;
             }
-            // What the kernel takes is not in the queue any more.
+            // Let the writer run: bytes that the kernel accepts leave the queue.
             a.peers.call(quick.id, ECHO, Vec::new(), LIMIT).await.unwrap();
         };
         assert!(matches!(full, SendError::Full { node: 2, .. }), "{full:?}");
@@ -99,7 +99,7 @@ fn a_peer_that_does_not_read_fills_only_its_own_queue() {
 }
 
 #[test]
-fn a_call_without_an_answer_ends_with_its_time() {
+fn a_call_without_a_response_times_out() {
     block_on(async {
         let (a, b) = (Node::new(1), Node::new(2));
         a.knows(&b);
@@ -109,7 +109,7 @@ fn a_call_without_an_answer_ends_with_its_time() {
 }
 
 #[test]
-fn calls_beyond_the_limit_are_answered_as_busy_at_once() {
+fn calls_beyond_the_limit_fail_immediately_as_busy() {
     block_on(async {
         let bound = |options: &mut Options| options.calls_running_max = 1;
         let (a, b) = (Node::new(1), Node::with(2, bound));
@@ -127,7 +127,7 @@ fn calls_beyond_the_limit_are_answered_as_busy_at_once() {
 }
 
 #[test]
-fn whoever_listens_at_an_address_can_be_asked_without_being_known() {
+fn a_node_can_be_called_by_address_without_knowing_its_id() {
     block_on(async {
         let (a, b) = (Node::new(1), Node::new(2));
         b.knows(&a);
@@ -135,11 +135,11 @@ fn whoever_listens_at_an_address_can_be_asked_without_being_known() {
         a.knows(&b);
         a.peers.call(b.id, ECHO, Vec::new(), LIMIT).await.unwrap();
         let (host, port) = (b.address.ip().to_string(), b.address.port());
-        let (who, answer) =
+        let (who, response) =
             a.peers.call_address(&host, port, ECHO, pieces(&["hi"]), LIMIT).await.unwrap();
-        assert_eq!((who, &answer[..]), (b.id, &b"hi"[..]));
+        assert_eq!((who, &response[..]), (b.id, &b"hi"[..]));
         a.peers.call(b.id, ECHO, Vec::new(), LIMIT).await.unwrap();
-        assert_eq!(a.heard.connected.borrow().len(), 1, "it takes no other connection's place");
+        assert_eq!(a.heard.connected.borrow().len(), 1, "the persistent connection is kept");
         let (host, port) = (a.address.ip().to_string(), a.address.port());
         let own = a.peers.call_address(&host, port, ECHO, Vec::new(), LIMIT);
         assert_eq!(own.await, Err(CallError::Refused(Refusal::OwnNodeId)));
@@ -147,7 +147,7 @@ fn whoever_listens_at_an_address_can_be_asked_without_being_known() {
 }
 
 #[test]
-fn a_foreign_cluster_is_refused_by_name_on_both_sides() {
+fn a_foreign_cluster_is_rejected_on_both_sides() {
     block_on(async {
         let (a, b) = (Node::new(1), Node::new(2));
         a.knows(&b);
@@ -157,7 +157,7 @@ fn a_foreign_cluster_is_refused_by_name_on_both_sides() {
         let state = a.peers.node_state(2).unwrap();
         assert_eq!((state.refused, state.heard), (Some(Refusal::ForeignCluster), None));
         assert_eq!(b.peers.stats().inbound, 0);
-        // Nodes that do not know their cluster yet talk to anybody, until they know.
+        // A node that does not know its cluster id yet accepts any peer.
         b.peers.set_cluster_id([0; 16]);
         a.peers.call(b.id, ECHO, Vec::new(), LIMIT).await.unwrap();
         assert_eq!(a.peers.node_state(2).unwrap().refused, None);
@@ -167,7 +167,7 @@ fn a_foreign_cluster_is_refused_by_name_on_both_sides() {
 }
 
 #[test]
-fn a_node_id_with_another_directory_is_refused() {
+fn a_node_id_with_another_directory_is_rejected() {
     block_on(async {
         let (a, b, imposter) = (
             Node::new(1),
@@ -183,7 +183,7 @@ fn a_node_id_with_another_directory_is_refused() {
             node.knows(&b);
             assert_eq!(node.peers.call(b.id, ECHO, Vec::new(), LIMIT).await, expected);
         }
-        // The other way: whoever answers at the address must be the one that is known.
+        // In the other direction, the acceptor must have the known directory id.
         b.peers.set_node(
             1,
             NodeAddress { directory: Some(directory(1)), ..address_of(imposter.address) },
@@ -210,8 +210,8 @@ fn after_a_restart_at_the_same_address_messages_flow_again() {
         let nobody = a.peers.call(peer, ECHO, Vec::new(), LIMIT).await;
         assert!(matches!(nobody, Err(CallError::Unreachable(_))), "{nobody:?}");
         let b = Node::at(2, address, |_| {});
-        let answer = a.peers.call(peer, ECHO, pieces(&["again"]), LIMIT).await;
-        assert_eq!(answer, Ok(Bytes::from_static(b"again")));
+        let response = a.peers.call(peer, ECHO, pieces(&["again"]), LIMIT).await;
+        assert_eq!(response, Ok(Bytes::from_static(b"again")));
         a.peers.send(peer, 1, pieces(&["message"])).unwrap();
         b.heard.wait_messages(1).await;
     });
@@ -242,11 +242,11 @@ fn a_connection_reaches_the_shard_that_it_asks_for() {
     })
     .unwrap();
 
-    /// Shard 0 listens for the node; every shard takes in what is meant for it, and sends nothing
-    /// itself. A second node on shard 0 calls each of them.
+    /// Shard 0 listens for the node, and each shard adopts its own connections without sending
+    /// anything. A second node, running on shard 0, calls each shard.
     async fn shard_of_both_nodes(cx: Context<Option<HandedOver>>, done: Arc<Mutex<Option<()>>>) {
         let heard = Rc::new(Recorder::default());
-        let server = patient(Options::new(1, directory(1), cx.id, SHARDS));
+        let server = with_long_timeouts(Options::new(1, directory(1), cx.id, SHARDS));
         let peers = Rc::new(Peers::new(server, heard.clone()));
         if cx.id != ShardId(0) {
             while let (_, Some(handed)) = cx.mailbox.recv().await {
@@ -261,13 +261,13 @@ fn a_connection_reaches_the_shard_that_it_asks_for() {
         let accepting = spawn(Class::Latency, async move {
             accepting.accept(listener, move |to, handed| mailbox.send(to, Some(handed))).await;
         });
-        let client = patient(Options::new(2, directory(2), ShardId(0), 1));
+        let client = with_long_timeouts(Options::new(2, directory(2), ShardId(0), 1));
         let client = Peers::new(client, Rc::new(Recorder::default()));
         client.set_node(1, address_of(address));
         for shard in 0..SHARDS {
             let to = PeerId { node: 1, shard: ShardId(shard) };
-            let answer = client.call(to, ECHO, pieces(&["x"]), LIMIT).await;
-            assert_eq!(answer, Ok(Bytes::from_static(b"x")));
+            let response = client.call(to, ECHO, pieces(&["x"]), LIMIT).await;
+            assert_eq!(response, Ok(Bytes::from_static(b"x")));
         }
         let beyond = PeerId { node: 1, shard: ShardId(SHARDS) };
         let beyond = client.call(beyond, ECHO, Vec::new(), LIMIT).await;

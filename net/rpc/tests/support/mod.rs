@@ -1,4 +1,4 @@
-//! Nodes of one shard each, and a broker that remembers what it is told.
+//! Single-shard test nodes, and a handler that records what it receives.
 
 use std::cell::{Cell, RefCell};
 use std::net::SocketAddr;
@@ -14,15 +14,15 @@ use runtime::task::{Class, Task, spawn};
 
 pub const CLUSTER: [u8; 16] = [7; 16];
 
-/// Far longer than anything takes, on however slow a machine.
+/// A timeout that is never reached, even on a slow machine.
 pub const LIMIT: Duration = Duration::from_secs(60);
 
 pub const ECHO: u16 = 1;
 pub const FAIL: u16 = 2;
 pub const NEVER: u16 = 3;
-/// Answers with as many bytes as the body says.
+/// Responds with the number of bytes given in the request body.
 pub const SIZED: u16 = 4;
-/// A kind of message that the handler does not understand.
+/// A message kind that the handler rejects.
 pub const NONSENSE: u16 = 99;
 
 #[derive(Default)]
@@ -31,16 +31,16 @@ pub struct Recorder {
     pub connected: RefCell<Vec<PeerId>>,
     pub unreachable: RefCell<Vec<PeerId>>,
     pub calls: Cell<usize>,
-    /// No room: connections stop reading.
+    /// Applies backpressure: connections stop reading.
     pub full: Cell<bool>,
-    pub news: Notify,
+    pub notify: Notify,
 }
 
 impl Recorder {
-    /// Waits until what was heard satisfies `done`.
+    /// Waits until the recorded events satisfy `done`.
     pub async fn wait(&self, done: impl Fn(&Recorder) -> bool) {
         while !done(self) {
-            self.news.notified().await;
+            self.notify.notified().await;
         }
     }
 
@@ -55,7 +55,7 @@ impl Handler for Recorder {
             return Err(BadMessage("nonsense".to_owned()));
         }
         self.messages.borrow_mut().push((from, kind, body));
-        self.news.notify_waiters();
+        self.notify.notify_waiters();
         Ok(())
     }
 
@@ -66,7 +66,7 @@ impl Handler for Recorder {
         mut body: Bytes,
     ) -> HandlerFuture<Result<Vec<Bytes>, CallFailure>> {
         self.calls.set(self.calls.get() + 1);
-        self.news.notify_waiters();
+        self.notify.notify_waiters();
         Box::pin(async move {
             match method {
                 ECHO => Ok(vec![body]),
@@ -84,12 +84,12 @@ impl Handler for Recorder {
 
     fn connected(&self, to: PeerId) {
         self.connected.borrow_mut().push(to);
-        self.news.notify_waiters();
+        self.notify.notify_waiters();
     }
 
     fn unreachable(&self, to: PeerId) {
         self.unreachable.borrow_mut().push(to);
-        self.news.notify_waiters();
+        self.notify.notify_waiters();
     }
 }
 
@@ -111,7 +111,7 @@ impl Node {
     }
 
     pub fn at(node: i32, address: SocketAddr, change: impl FnOnce(&mut Options)) -> Node {
-        let mut options = patient(Options::new(node, directory(node), ShardId(0), 1));
+        let mut options = with_long_timeouts(Options::new(node, directory(node), ShardId(0), 1));
         change(&mut options);
         let heard = Rc::new(Recorder::default());
         let peers = Rc::new(Peers::new(options, heard.clone()));
@@ -132,15 +132,15 @@ impl Node {
         self.peers.set_node(other.id.node, address_of(other.address));
     }
 
-    /// Ends it as a stopped process does.
+    /// Stops the node as a process exit would.
     pub fn stop(self) {
         drop(self.accepting);
         self.peers.close();
     }
 }
 
-/// Without time limits that a busy machine could reach.
-pub fn patient(options: Options) -> Options {
+/// Raises the timeouts so that a busy machine cannot reach them.
+pub fn with_long_timeouts(options: Options) -> Options {
     Options { connect_timeout: LIMIT, hello_timeout: LIMIT, silence_max: LIMIT, ..options }
 }
 
