@@ -245,8 +245,12 @@ fn file_keys_at(extreme: Extreme) {
         assert!(others.len() < before, "{error}");
     }
     subject.settings.extend(others);
-    // The largest number of partitions is covered where its limit is checked; here it takes long.
-    subject.settings.extend((extreme == Maximum).then(|| "offsets.topic.num.partitions=3".into()));
+    if extreme == Maximum {
+        // Ten thousand partitions take long to create; another test checks that limit.
+        subject.settings.push("offsets.topic.num.partitions=3".into());
+        // The default reserve grows with the WAL files, beyond the free space of many hosts.
+        subject.settings.push("millrace.disk.reserve.bytes=0".into());
+    }
     let config = subject.load(&[]).unwrap();
     subject.run(|node| {
         let connection = &mut node.connect();
