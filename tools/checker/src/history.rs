@@ -143,6 +143,8 @@ pub struct History {
     observations: Vec<Observation>,
     partitions: Vec<String>,
     groups: Vec<String>,
+    /// The keys of values that were sent to compacted partitions.
+    pub(crate) keys: HashMap<(PartitionId, u64), u64>,
     pub(crate) read_to_the_end: bool,
     /// Who read everything last.
     pub(crate) last_reader: Option<u32>,
@@ -263,6 +265,12 @@ impl HistoryBuilder {
     /// Notes a value before it is sent.
     pub fn send(&mut self, op: OpId, partition: PartitionId, value: u64) {
         self.with(op, |o| o.sends.push(Send { partition, value, offset: None }));
+    }
+
+    /// Notes the key of a value sent to a compacted partition. The value may disappear if a later
+    /// record of the partition has the same key.
+    pub fn keyed(&mut self, partition: PartitionId, value: u64, key: u64) {
+        self.history.keys.insert((partition, value), key);
     }
 
     /// Notes the acknowledged offset of a value noted before.

@@ -5,7 +5,7 @@
 //! committed. Offsets without evidence are dropped, so that neighbours in the order are neighbours
 //! in the log as far as anybody knows.
 
-use hashbrown::HashMap;
+use hashbrown::{HashMap, HashSet};
 
 use crate::history::{History, Outcome, PartitionId, Send};
 
@@ -22,6 +22,8 @@ pub(crate) struct PartitionLog {
     pub conflicts: Vec<(i64, Vec<u64>)>,
     /// Everything below may have been deleted.
     pub log_start: i64,
+    /// Offsets whose key has a later record, so that compaction may have removed them.
+    pub superseded: HashSet<i64>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -33,6 +35,11 @@ pub(crate) struct Writer {
 }
 
 impl PartitionLog {
+    /// Whether deletion or compaction may have removed the record at this offset.
+    pub fn may_be_removed(&self, offset: i64) -> bool {
+        offset < self.log_start || self.superseded.contains(&offset)
+    }
+
     /// Steps from one value to another in the log; 1 if either place is unknown.
     pub fn distance(&self, from: u64, to: u64) -> i64 {
         match (self.places.get(&from), self.places.get(&to)) {
@@ -47,7 +54,7 @@ impl PartitionLog {
             return 0;
         };
         let between = from.1 as usize + 1..(to.0 as usize).max(from.1 as usize + 1);
-        self.by_index[between].iter().filter(|(offset, _)| *offset >= self.log_start).count()
+        self.by_index[between].iter().filter(|(offset, _)| !self.may_be_removed(*offset)).count()
     }
 }
 
@@ -62,7 +69,22 @@ pub(crate) fn log_order(history: &History) -> Vec<PartitionLog> {
     for (log, evidence) in logs.iter_mut().zip(evidence) {
         arrange(log, evidence);
     }
+    if !history.keys.is_empty() {
+        note_superseded(history, &mut logs);
+    }
     logs
+}
+
+fn note_superseded(history: &History, logs: &mut [PartitionLog]) {
+    for (i, log) in logs.iter_mut().enumerate() {
+        let mut later_keys = HashSet::new();
+        for (offset, value) in log.by_index.iter().rev() {
+            let key = history.keys.get(&(PartitionId(i as u32), *value));
+            if key.is_some_and(|key| !later_keys.insert(*key)) {
+                log.superseded.insert(*offset);
+            }
+        }
+    }
 }
 
 fn at(logs: &mut [PartitionLog], partition: PartitionId) -> &mut PartitionLog {

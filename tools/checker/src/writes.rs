@@ -94,7 +94,7 @@ pub(crate) fn lost(
             continue;
         };
         for (offset, value) in &log.by_index[..=bound as usize] {
-            if *offset < log.log_start || log.places[value].1 > bound || seen.contains(value) {
+            if log.may_be_removed(*offset) || log.places[value].1 > bound || seen.contains(value) {
                 continue;
             }
             if let Some(writer) = log.writers.get(value).filter(|w| w.committed) {
@@ -127,7 +127,7 @@ pub(crate) fn unseen(
         for send in history.sends(op) {
             let (partition, value) = (send.partition, send.value);
             let log = &logs[partition.0 as usize];
-            let deleted = send.offset.is_some_and(|o| o < log.log_start);
+            let deleted = send.offset.is_some_and(|offset| log.may_be_removed(offset));
             if !deleted
                 && !seen[partition.0 as usize].contains(&value)
                 && !lost.contains(&(partition, value))
@@ -157,7 +157,7 @@ pub(crate) fn vanished(
     for (i, (log, found)) in logs.iter().zip(found).enumerate() {
         let partition = PartitionId(i as u32);
         for (offset, value) in log.by_index.iter().copied() {
-            let is_there = offset < log.log_start || found.contains(&value);
+            let is_there = log.may_be_removed(offset) || found.contains(&value);
             if !is_there && !told.contains(&(partition, value)) {
                 out.push(Anomaly::Vanished { partition, value, offset });
             }

@@ -1,4 +1,5 @@
 //! Integration tests of `checker`, in one binary: each further binary costs a link step.
 
 mod anomalies;
+mod compaction;
 mod lines;
