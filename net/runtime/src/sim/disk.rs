@@ -10,6 +10,7 @@ use std::io;
 use std::path::{Component, Path, PathBuf};
 use std::rc::Rc;
 
+use super::bit_flip::BitFlip;
 use super::disk_faults::{DiskFaults, DiskOperation, FaultRule, matches};
 use super::file_data::FileData;
 use super::node::Crash;
@@ -102,8 +103,13 @@ impl Disk {
 
     /// The content of a file as running code sees it.
     pub fn read(&self, path: impl AsRef<Path>) -> Option<Vec<u8>> {
+        self.inspect(path, <[u8]>::to_vec)
+    }
+
+    /// Passes the content of a file to `f` without copying it.
+    pub fn inspect<T>(&self, path: impl AsRef<Path>, f: impl FnOnce(&[u8]) -> T) -> Option<T> {
         match &*self.find(path.as_ref()).ok()? {
-            Inode::File(data) => Some(data.borrow().content().to_vec()),
+            Inode::File(data) => Some(f(data.borrow().content())),
             Inode::Directory(_) => None,
         }
     }
@@ -189,15 +195,18 @@ impl Disk {
 
     /// Whether a rule makes this operation fail.
     pub(super) fn ruled(&mut self, operation: DiskOperation, path: &Path) -> io::Result<()> {
+        if let Some(rule) = self.faults.permanent.iter().find(|r| r.covers(operation, path)) {
+            return Err(rule.failure(path));
+        }
         let Some(at) = self.rules.iter().position(|r| r.covers(operation, path)) else {
             return Ok(());
         };
-        let error = self.rules[at].error;
+        let error = self.rules[at].failure(path);
         self.rules[at].times = self.rules[at].times.saturating_sub(1);
         if self.rules[at].times == 0 {
             self.rules.remove(at);
         }
-        Err(io::Error::new(error, format!("injected into {operation:?} of {}", path.display())))
+        Err(error)
     }
 
     /// Bytes of file content.
@@ -398,22 +407,6 @@ impl Disk {
             }
         }
         cut(&self.root, rng, &self.faults);
-    }
-}
-
-/// A bit that was flipped in a file, which may have been renamed or removed since.
-pub struct BitFlip {
-    inode: Rc<Inode>,
-    byte: u64,
-    before: u8,
-    after: u8,
-}
-
-impl BitFlip {
-    /// Flips the bit back, also on stable storage, unless the byte was written meanwhile.
-    pub fn undo(self) {
-        let Inode::File(data) = &*self.inode else { return };
-        data.borrow_mut().harm(self.byte, self.after, self.before);
     }
 }
 

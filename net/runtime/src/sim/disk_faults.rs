@@ -35,6 +35,8 @@ pub struct DiskFaults {
     pub ordered_metadata: bool,
     /// Bytes of file content the disk holds.
     pub capacity: u64,
+    /// Rules that apply every time, whatever their `times`, until they are removed from here.
+    pub permanent: Vec<FaultRule>,
 }
 
 impl Default for DiskFaults {
@@ -54,6 +56,7 @@ impl Default for DiskFaults {
             keep_unsynced_name: 0.5,
             ordered_metadata: false,
             capacity: super::disk::UNLIMITED,
+            permanent: Vec::new(),
         }
     }
 }
@@ -89,6 +92,11 @@ pub struct FaultRule {
 }
 
 impl FaultRule {
+    pub(super) fn failure(&self, path: &Path) -> io::Error {
+        let message = format!("injected into {:?} of {}", self.operation, path.display());
+        io::Error::new(self.error, message)
+    }
+
     pub(super) fn covers(&self, operation: DiskOperation, path: &Path) -> bool {
         self.operation == operation && matches(&self.path, &path.to_string_lossy())
     }

@@ -35,6 +35,7 @@
 //!
 //! **Clocks.** The wall clock of a node may be off and drift; the monotonic clock is true.
 
+mod bit_flip;
 mod disk;
 mod disk_faults;
 mod file_data;
@@ -57,7 +58,8 @@ pub(crate) mod start;
 pub(crate) mod task;
 pub(crate) mod time;
 
-pub use disk::{BitFlip, Disk};
+pub use bit_flip::BitFlip;
+pub use disk::Disk;
 pub use disk_faults::{DiskFaults, DiskOperation, FaultRule};
 pub use network::NetworkFaults;
 pub use node::{Crash, NodeHandle};
