@@ -38,6 +38,9 @@ impl Allowance {
     ) -> bool {
         let is_produced =
             |item: Item| item.kind == ItemKind::Batch && !is_internal(item.partition.topic);
+        if runtime::mutant::is("full-disk-drops-commits") {
+            return payload.len() <= SMALL_BYTES_MAX;
+        }
         if payload.len() <= SMALL_BYTES_MAX || !entry::items(payload).flatten().any(is_produced) {
             return true;
         }

@@ -121,6 +121,9 @@ impl Follower {
     }
 
     fn may_join(&self, lag: &FollowerLag, bounds: LagBounds, now: u64) -> bool {
+        if runtime::mutant::is("isr-joined-early") {
+            return true;
+        }
         self.caught_up_at.is_some_and(|at| now - at <= JOIN_CHECKS.min(bounds.checks()))
             && lag.bytes.is_some_and(|bytes| bytes <= bounds.bytes)
             && !lag.needs_snapshot

@@ -10,6 +10,7 @@
 
 use std::time::Duration;
 
+use runtime::mutant;
 use runtime::time::Instant;
 
 /// An audit keeps this fraction of the bound free, if enough states are idle.
@@ -72,6 +73,7 @@ impl ProducerBudget {
             return None;
         }
         let window_ms = i64::try_from(self.retry_window.as_millis()).unwrap_or(i64::MAX);
+        let window_ms = if mutant::is("retry-window-ignored") { 0 } else { window_ms };
         let protected_from_ms = now_ms.saturating_sub(window_ms);
         let mut idle: Vec<i64> = last_appends_ms.filter(|at| *at < protected_from_ms).collect();
         let surplus = states - self.states_max.saturating_sub(2 * self.headroom());

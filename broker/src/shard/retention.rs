@@ -83,7 +83,7 @@ impl Shard {
         let mut followed = Vec::new();
         for partition in self.owned() {
             let expired = self.retention_start(&partition).await;
-            if self.is_sole_replica(partition.id) {
+            if self.is_sole_replica(partition.id) || runtime::mutant::is("retention-per-replica") {
                 expired.into_iter().for_each(|start| partition.log.want_start(start));
             } else if partition.state.borrow().leads {
                 self.replicate_log_start(&partition, expired.unwrap_or(0)).await;

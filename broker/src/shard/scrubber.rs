@@ -57,6 +57,9 @@ impl Scrubber {
     }
 
     async fn run(mut self) {
+        if runtime::mutant::is("scrubber-idle") {
+            return;
+        }
         let interval = self.shard.node.config.scrub_interval;
         loop {
             sleep(interval.min(START_DELAY_MAX)).await;

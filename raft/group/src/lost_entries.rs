@@ -92,6 +92,10 @@ impl Group {
         let index = match compare(message, &log.store, log.committed) {
             Comparison::Intact => return None,
             Comparison::Unverified(index) => index,
+            Comparison::Lost(_) if runtime::mutant::is("lost-entries-not-fetched") => {
+                message.commit = 0;
+                return None;
+            }
             Comparison::Lost(lost) => {
                 self.note_lost(lost);
                 lost.last.1

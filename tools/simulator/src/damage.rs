@@ -3,7 +3,7 @@
 //! **In the WAL** a bit of a frame flips that was durable when another one was written: the node either does not need
 //! the frame any more, or refuses to start, naming file and position. Never does it go on without the frame, which the
 //! checker would see as lost writes. A flip in the very last write cannot be told from a write that a crash interrupted;
-//! so none is made there.
+//! only clusters get one, where other replicas have the entries.
 //!
 //! **In a segment** a bit of a batch flips that its checksum covers, or its length: a fetch is refused with
 //! CORRUPT_MESSAGE, and no reader sees the batch. A node that starts with another number of shards moves logs,
@@ -36,6 +36,8 @@ struct Frame {
     epoch: u64,
     sequence: u64,
     write_first: u64,
+    /// Raft group and term.
+    tag: (u64, u64),
 }
 
 /// Kills the node, flips a bit in its WAL, and looks what it does.
@@ -76,8 +78,39 @@ pub fn flip_a_frame(node: &NodeHandle, below: &dyn Fn(u64) -> u64) -> Option<(Bi
     Some((flip, frame.path.clone()))
 }
 
-/// The frames of the last life that ended before its last write began, except what pads them.
+/// Flips a bit in the last write of the WAL stream that has an entry containing `wanted`. Does
+/// nothing if that write has frames of another group or term, which may be votes or only copies.
+pub fn flip_in_last_write(node: &NodeHandle, wanted: &[u8], below: &dyn Fn(u64) -> u64) -> bool {
+    let holds = |frame: &&Frame| {
+        let find =
+            |file: &[u8]| memchr::memmem::find(file.get(frame.at..frame.at + frame.bytes)?, wanted);
+        node.with_disk(|disk| disk.inspect(&frame.path, find)).flatten().is_some()
+    };
+    for stream in node.with_disk(|disk| disk.files("*/stream")) {
+        let frames = stream.parent().map(|dir| frames(node, dir)).unwrap_or_default();
+        let (Some(entry), Some(last)) = (frames.iter().rfind(holds), frames.last()) else {
+            continue;
+        };
+        let write = &frames[frames.partition_point(|frame| frame.sequence < last.write_first)..];
+        if write.iter().all(|frame| frame.tag == entry.tag) {
+            let frame = &write[below(write.len() as u64) as usize];
+            let byte = frame.at as u64 + below(frame.bytes as u64);
+            return node.with_disk(|disk| disk.flip_bit(&frame.path, byte, below(8) as u8));
+        }
+    }
+    false
+}
+
+/// The frames of the last life that ended before its last write began.
 fn durable_frames(node: &NodeHandle, dir: &std::path::Path) -> Vec<Frame> {
+    let mut frames = frames(node, dir);
+    let last = frames.last().map_or(0, |last| last.write_first);
+    frames.retain(|frame| frame.sequence < last);
+    frames
+}
+
+/// The frames of the last life in order, without their padding.
+fn frames(node: &NodeHandle, dir: &std::path::Path) -> Vec<Frame> {
     let files = node.with_disk(|disk| disk.files("*.wal"));
     let mut frames = Vec::new();
     for path in files.into_iter().filter(|path| path.starts_with(dir)) {
@@ -99,14 +132,13 @@ fn durable_frames(node: &NodeHandle, dir: &std::path::Path) -> Vec<Frame> {
                     epoch: u64_at(24),
                     sequence: u64_at(32),
                     write_first: u64_at(56),
+                    tag: (u64_at(72), u64_at(80)),
                 });
             }
         }
     }
     let epoch = frames.iter().map(|frame| frame.epoch).max().unwrap_or(0);
     frames.retain(|frame| frame.epoch == epoch);
-    let last = frames.iter().max_by_key(|frame| frame.sequence).map_or(0, |last| last.write_first);
-    frames.retain(|frame| frame.sequence < last);
     frames.sort_by_key(|frame| frame.sequence);
     frames
 }

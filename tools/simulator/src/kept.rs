@@ -4,22 +4,25 @@
 //! it failed any more. What must never come back has a test of its own where it was mended; these are runs that were
 //! once unlucky, and cheap.
 
+use crate::cluster::{self, Feature, Features};
 use crate::scenario::{self, Verdict};
-use crate::{cluster, seeds};
+use crate::seeds;
 
 /// A seed and what it found.
 pub struct Kept {
     pub seed: u64,
     pub cluster: bool,
+    /// Fixed here, so that new features do not change the run.
+    features: &'static [Feature],
     pub found: &'static str,
 }
 
 const fn node(seed: u64, found: &'static str) -> Kept {
-    Kept { seed, cluster: false, found }
+    Kept { seed, cluster: false, features: &[], found }
 }
 
 const fn nodes(seed: u64, found: &'static str) -> Kept {
-    Kept { seed, cluster: true, found }
+    Kept { seed, cluster: true, features: &[], found }
 }
 
 /// Seeds of one time are not told apart.
@@ -136,8 +139,14 @@ pub const ALL: &[Kept] = &[
 impl Kept {
     /// Runs it once more.
     pub fn run(&self) -> Result<Verdict, String> {
-        let scenario = if self.cluster { cluster::run } else { scenario::run };
-        seeds::run(self.seed, false, scenario)
+        seeds::run(self.seed, false, |seed| match self.cluster {
+            true => cluster::run_with(seed, self.features()),
+            false => scenario::run(seed),
+        })
+    }
+
+    pub fn features(&self) -> Features {
+        Features::of(self.features)
     }
 }
 

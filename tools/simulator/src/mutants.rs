@@ -3,7 +3,8 @@
 //! Each mutant is one wrong line somewhere in the node ([`runtime::mutant`]). It runs over the same seeds as the healthy
 //! node until one fails; a mutant that survives all of them says that something is not looked at.
 
-use crate::{cluster, scenario, seeds};
+use crate::cluster::{self, Feature, Features};
+use crate::{scenario, seeds};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// Seeds in which a mutant has to be found.
@@ -15,14 +16,22 @@ pub struct Mutant {
     pub defect: &'static str,
     /// Several nodes are needed to see it.
     cluster: bool,
+    /// The features of the cluster runs that hunt it. All others are left out, which keeps hunts short.
+    features: &'static [Feature],
+}
+
+impl Mutant {
+    const fn with(self, features: &'static [Feature]) -> Mutant {
+        Mutant { features, ..self }
+    }
 }
 
 const fn mutant(name: &'static str, defect: &'static str) -> Mutant {
-    Mutant { name, defect, cluster: false }
+    Mutant { name, defect, cluster: false, features: &[] }
 }
 
 const fn in_cluster(name: &'static str, defect: &'static str) -> Mutant {
-    Mutant { name, defect, cluster: true }
+    Mutant { name, defect, cluster: true, features: &[] }
 }
 
 pub const ALL: &[Mutant] = &[
@@ -78,6 +87,22 @@ pub const ALL: &[Mutant] = &[
     in_cluster("missing-counts-as-deleted", "a replica begins behind segments that it has lost"),
     in_cluster("sealed-takes-batches", "a partition takes batches while it changes its group"),
     in_cluster("moved-before-its-end", "it goes to replicas that lack its last batches"),
+    in_cluster("retry-window-ignored", "producer state is evicted while its producer may retry")
+        .with(&[Feature::ProducerBound]),
+    in_cluster("retention-per-replica", "each replica advances its own log start offset")
+        .with(&[Feature::Retention, Feature::Watermarks]),
+    in_cluster("memory-not-staged", "a record is acknowledged before it reaches the page cache")
+        .with(&[Feature::Memory, Feature::ProcessCrashes]),
+    in_cluster("lost-entries-not-fetched", "an idle follower does not recover a corrupt WAL tail")
+        .with(&[Feature::WalTail]),
+    in_cluster("scrubber-idle", "corruption that no consumer reads is never found")
+        .with(&[Feature::BitRot]),
+    in_cluster("isr-joined-early", "a replica joins the ISR before it has caught up")
+        .with(&[Feature::LaggingReplica, Feature::Isr]),
+    in_cluster("never-offline", "a replica whose files fail holds up its shard")
+        .with(&[Feature::FailingPartition, Feature::Progress]),
+    in_cluster("full-disk-drops-commits", "a full follower drops every entry over 1 KiB")
+        .with(&[Feature::FullDisks]),
 ];
 
 /// What became of a mutant.
@@ -95,7 +120,10 @@ pub fn hunt(mutant: &Mutant, seeds: impl Iterator<Item = u64>) -> Fate {
     let mut caught_by = None;
     for seed in seeds {
         tried += 1;
-        let scenario = if mutant.cluster { cluster::run } else { scenario::run };
+        let scenario = |seed| match mutant.cluster {
+            true => cluster::run_with(seed, Features::of(mutant.features)),
+            false => scenario::run(seed),
+        };
         let failure = match seeds::run(seed, false, scenario) {
             Ok(verdict) => verdict.failure,
             Err(panic) => Some(panic),
@@ -110,10 +138,12 @@ pub fn hunt(mutant: &Mutant, seeds: impl Iterator<Item = u64>) -> Fate {
     Fate { name: mutant.name, seeds: tried, caught_by }
 }
 
-/// Hunts every mutant of one node, or those of clusters; prints what became of each and whether none survived.
-pub fn hunt_all(cluster: bool, first: u64, seeds: u64) -> bool {
+/// Hunts every mutant of one node, or those of clusters, or `only` one of them; prints what became of each and whether none survived.
+pub fn hunt_all(cluster: bool, only: Option<&str>, first: u64, seeds: u64) -> bool {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
-    let hunted: Vec<&Mutant> = ALL.iter().filter(|mutant| mutant.cluster == cluster).collect();
+    let is_hunted =
+        |mutant: &&Mutant| mutant.cluster == cluster && only.is_none_or(|name| name == mutant.name);
+    let hunted: Vec<&Mutant> = ALL.iter().filter(is_hunted).collect();
     let (next, survivors) = (AtomicUsize::new(0), AtomicUsize::new(0));
     // Worlds and the choice of a mutant belong to their thread.
     std::thread::scope(|scope| {
@@ -132,7 +162,7 @@ pub fn hunt_all(cluster: bool, first: u64, seeds: u64) -> bool {
     });
     let survivors = survivors.into_inner();
     println!("{} passed, {survivors} failed", hunted.len() - survivors);
-    survivors == 0
+    survivors == 0 && !hunted.is_empty()
 }
 
 impl Fate {

@@ -381,6 +381,23 @@ pub fn build(values: &[u64], producer: ProducerFields, bytes_max: u64) -> Bytes 
     build_with(Codec::None, values, producer, bytes_max)
 }
 
+/// The same with a key for each value for which `key` gives one.
+pub fn build_keyed(
+    values: &[u64],
+    key: impl Fn(u64) -> Option<u64>,
+    producer: ProducerFields,
+    bytes_max: u64,
+) -> Bytes {
+    let mut batch = BatchBuilder::new().producer(producer);
+    for value in values {
+        let (key, value) = (key(*value).map(u64::to_be_bytes), payload(*value, bytes_max));
+        let pushed =
+            batch.push(wall_clock_ms(), key.as_ref().map(|key| &key[..]), Some(&value), &[]);
+        pushed.expect("a small record");
+    }
+    Bytes::copy_from_slice(batch.finish().expect("a small batch"))
+}
+
 fn build_with(codec: Codec, values: &[u64], producer: ProducerFields, bytes_max: u64) -> Bytes {
     let mut batch = BatchBuilder::new().producer(producer).codec(codec);
     for value in values {

@@ -44,16 +44,9 @@ pub fn run(seed: u64) -> Verdict {
     let history = run.history.take().finish();
     faults::check_last_life(&run);
     let mut report = checker::check(&history);
-    report.anomalies.retain(|anomaly| match anomaly {
-        // A run is short: it may try something once, lose the connection and never come to try it again. That clients
-        // get anywhere at all is said by the sum of many seeds, which counts what was acknowledged.
-        Anomaly::NeverOk { .. } => false,
-        // Retention that no checkpoint knew of is undone by a crash, as in Kafka; the records are there again.
-        Anomaly::OffsetRegression { partition, which: "log start", .. } => {
-            run.plan.retention.is_none() || !history.partition_name(*partition).starts_with("t0-")
-        }
-        _ => true,
-    });
+    // A run is short: it may try something once, lose the connection and never come to try it again. That clients
+    // get anywhere at all is said by the sum of many seeds, which counts what was acknowledged.
+    report.anomalies.retain(|anomaly| !matches!(anomaly, Anomaly::NeverOk { .. }));
     let mut failures = run.violations.take();
     failures.extend(finished.err());
     if !report.is_valid() {

@@ -1,5 +1,6 @@
 //! The command: which seeds run, what is said about them.
 
+use crate::cluster::{Feature, Features};
 use crate::scenario::{self, Verdict};
 use crate::{cluster, kept, log, mutants};
 use clap::Parser;
@@ -28,13 +29,16 @@ struct Args {
     /// Three to seven nodes instead of one
     #[arg(long)]
     cluster: bool,
+    /// Give a cluster exactly these features instead of those that its seed draws; without a value, none
+    #[arg(long, requires = "cluster", value_delimiter = ',', num_args = 0..)]
+    features: Option<Vec<Feature>>,
     /// Print what the nodes say, as far as this filter lets it through: debug, raft_group=trace, ...
     #[arg(long)]
     log: Option<String>,
     /// Run the seeds that once failed
     #[arg(long)]
     kept: bool,
-    /// Run with this seeded defect (see --mutants)
+    /// Run with this seeded defect; with --mutants, hunt only this one
     #[arg(long)]
     mutant: Option<String>,
     /// Hunt every seeded defect of one node, or with --cluster of clusters, over the seeds: each must be caught
@@ -45,6 +49,8 @@ struct Args {
 #[derive(Default)]
 struct Summary {
     cluster: bool,
+    /// Replaces the features that seeds draw.
+    features: Option<Features>,
     passed: u64,
     failed: u64,
     virtual_time: Duration,
@@ -57,8 +63,12 @@ pub fn main() -> ExitCode {
     let args = Args::parse();
     if args.mutants {
         quiet_panics();
-        let caught =
-            mutants::hunt_all(args.cluster, args.first, args.seeds.unwrap_or(mutants::SEEDS));
+        let caught = mutants::hunt_all(
+            args.cluster,
+            args.mutant.as_deref(),
+            args.first,
+            args.seeds.unwrap_or(mutants::SEEDS),
+        );
         return if caught { ExitCode::SUCCESS } else { ExitCode::FAILURE };
     }
     if let Some(filter) = &args.log {
@@ -76,8 +86,14 @@ pub fn main() -> ExitCode {
     }
     let (first, count) =
         args.seed.map_or((args.first, args.seeds.unwrap_or(SEEDS)), |seed| (seed, 1));
-    let scenario = if args.cluster { cluster::run } else { scenario::run };
-    let mut summary = Summary { cluster: args.cluster, ..Summary::default() };
+    let features = args.features.as_deref().map(Features::of);
+    let scenario = |seed| match (args.cluster, &features) {
+        (false, _) => scenario::run(seed),
+        (true, None) => cluster::run(seed),
+        (true, Some(features)) => cluster::run_with(seed, features.clone()),
+    };
+    let mut summary =
+        Summary { cluster: args.cluster, features: features.clone(), ..Summary::default() };
     for seed in first..first.saturating_add(count) {
         summary.add(seed, &run(seed, args.meta, scenario));
     }
@@ -92,6 +108,7 @@ fn run_kept() -> ExitCode {
     for kept in kept::ALL {
         let summary = if kept.cluster { &mut several } else { &mut one };
         let failed = summary.failed;
+        summary.features = kept.cluster.then(|| kept.features());
         summary.add(kept.seed, &kept.run());
         if summary.failed > failed {
             println!("  it once found: {}", kept.found);
@@ -108,7 +125,7 @@ fn quiet_panics() {
 }
 
 /// A run that panics is one that failed.
-pub fn run(seed: u64, twice: bool, scenario: fn(u64) -> Verdict) -> Result<Verdict, String> {
+pub fn run(seed: u64, twice: bool, scenario: impl Fn(u64) -> Verdict) -> Result<Verdict, String> {
     let once = || {
         catch_unwind(AssertUnwindSafe(|| scenario(seed))).map_err(|panic| {
             let text = panic.downcast_ref::<String>().map(String::as_str);
@@ -146,7 +163,10 @@ impl Summary {
                 self.failed += 1;
                 println!("seed {seed} FAILED: {failure}");
                 let cluster = if self.cluster { "--cluster " } else { "" };
-                println!("  again: cargo xtask sim {cluster}--seed {seed}");
+                let features = self.features.as_ref().map(Features::to_argument);
+                let features =
+                    features.map(|list| format!(" --features {list}")).unwrap_or_default();
+                println!("  again: cargo xtask sim {cluster}--seed {seed}{features}");
             }
         }
     }

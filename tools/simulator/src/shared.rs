@@ -54,7 +54,7 @@ pub struct Run {
     pub damaged: Cell<bool>,
     pub damage_changed: Cell<u64>,
     /// Who owns which partition in a generation of the group.
-    pub owners: RefCell<BTreeMap<(i32, (String, i32)), String>>,
+    pub owners: RefCell<BTreeMap<(i32, At), String>>,
     next_process: Cell<u32>,
     next_value: Cell<u64>,
 }

@@ -95,7 +95,10 @@ impl Shard {
 
     /// Takes an online replica offline. The caller holds the maintenance lock.
     pub(in crate::shard) fn take_offline(&self, partition: &Rc<Partition>, cause: &dyn Display) {
-        if partition.is_offline() || !self.still_has(partition) {
+        if partition.is_offline()
+            || !self.still_has(partition)
+            || runtime::mutant::is("never-offline")
+        {
             return;
         }
         tracing::error!(

@@ -3,6 +3,7 @@
 use super::client::Client;
 use super::plan::Topic;
 use super::produce::Producer;
+use super::topic_kind::TopicKind;
 use super::{At, Cluster};
 use crate::producer::{build, send_once};
 use crate::shared::topic_name;
@@ -101,7 +102,7 @@ pub async fn found(cluster: Rc<Cluster>) {
     producer.ends();
 }
 
-async fn delete(
+pub async fn delete(
     cluster: &Cluster,
     client: &mut Client,
     name: &str,
@@ -132,7 +133,8 @@ pub async fn delete_records(cluster: Rc<Cluster>) {
     let mut client = Client::new(&cluster);
     while !cluster.quiet.get() {
         sleep(Duration::from_millis(cluster.below(3_000))).await;
-        let ends: Vec<_> = cluster.ends.borrow().clone().into_iter().collect();
+        let mut ends: Vec<_> = cluster.ends.borrow().clone().into_iter().collect();
+        ends.retain(|(at, _)| TopicKind::of(&at.0) != TopicKind::Compacted);
         if ends.is_empty() {
             continue;
         }
@@ -143,7 +145,8 @@ pub async fn delete_records(cluster: Rc<Cluster>) {
         match delete_before(&mut client, &at, before).await {
             Ok(start) => {
                 cluster.mark("records were deleted");
-                if start < before || start > before.max(most) {
+                let is_retained = TopicKind::of(&at.0) == TopicKind::Retained;
+                if start < before || (start > before.max(most) && !is_retained) {
                     let what = format!("DeleteRecords {at:?} to {before} left {start}");
                     return cluster.violation(what);
                 }
@@ -160,7 +163,7 @@ pub async fn delete_records(cluster: Rc<Cluster>) {
 }
 
 /// Asks the leader until it is done; the log start then.
-async fn delete_before(
+pub async fn delete_before(
     client: &mut Client,
     at: &At,
     before: i64,

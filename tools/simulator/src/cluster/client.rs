@@ -3,6 +3,7 @@
 //! As Kafka's clients do, it does not go back to a leader of an older epoch that a node with old metadata names.
 
 use super::plan::{CLIENT_PORT, Topic};
+use super::topic_kind::TopicKind;
 use super::{At, Cluster};
 use crate::shared::{RETRY_PAUSE, text, topic_name};
 use crate::wire::{Connection, Lost};
@@ -23,6 +24,8 @@ const PATIENCE: Duration = Duration::from_secs(3);
 /// Connections to all nodes, and who leads what.
 pub struct Client {
     pub cluster: Rc<Cluster>,
+    /// The nodes that take requests which any node can serve.
+    bootstrap: Vec<usize>,
     connections: BTreeMap<usize, Connection>,
     leaders: BTreeMap<At, usize>,
     /// The newest leader epoch that was heard of.
@@ -33,8 +36,13 @@ pub struct Client {
 
 impl Client {
     pub fn new(cluster: &Rc<Cluster>) -> Client {
+        Client::with_bootstrap(cluster, (0..cluster.nodes.len()).collect())
+    }
+
+    pub fn with_bootstrap(cluster: &Rc<Cluster>, bootstrap: Vec<usize>) -> Client {
         Client {
             cluster: cluster.clone(),
+            bootstrap,
             connections: BTreeMap::new(),
             leaders: BTreeMap::new(),
             epochs: BTreeMap::new(),
@@ -74,7 +82,7 @@ impl Client {
     /// Asks one node after another until one answers.
     pub async fn ask_any<R: protocol::ApiRequest>(&mut self, request: &R) -> R::Response {
         loop {
-            let node = self.cluster.below(self.cluster.nodes.len() as u64) as usize;
+            let node = *self.cluster.pick(&self.bootstrap).expect("at least one node");
             match self.ask(node, request).await {
                 Ok(answer) => return answer,
                 Err(Lost) => sleep(RETRY_PAUSE).await,
@@ -102,18 +110,15 @@ impl Client {
     }
 
     pub async fn create_topic(&mut self, name: &str, topic: Topic) -> Result<(), String> {
-        let config = |name: &str, value: String| {
+        let configs = TopicKind::of(name).configs(&self.cluster.plan, topic);
+        let config = |(name, value): (&str, String)| {
             CreatableTopicConfig::default().with_name(text(name)).with_value(Some(text(&value)))
         };
-        let plan = &self.cluster.plan;
-        let segment = config("internal.segment.bytes", plan.segment_bytes.to_string());
-        let all = config("min.insync.replicas", topic.replication.to_string());
-        let configs = [Some(segment), plan.all_in_sync().then_some(all)];
         let asked = CreatableTopic::default()
             .with_name(topic_name(name))
             .with_num_partitions(topic.partitions)
             .with_replication_factor(topic.replication)
-            .with_configs(configs.into_iter().flatten().collect());
+            .with_configs(configs.into_iter().map(config).collect());
         let request =
             CreateTopicsRequest::default().with_topics(vec![asked]).with_timeout_ms(10_000);
         loop {

@@ -1,8 +1,9 @@
 //! Consumers that read from the leaders, whoever they are.
 
 use super::client::Client;
-use super::plan::Client as Kind;
-use super::{At, Cluster};
+use super::partition_view::EARLIEST;
+use super::topic_kind::TopicKind;
+use super::{At, Cluster, retention};
 use crate::shared::{RETRY_PAUSE, payload, text, topic_name};
 use checker::{Assignment, Observation, OpId, OpKind, Outcome};
 use protocol::ErrorCode;
@@ -13,9 +14,6 @@ use record::Records;
 use runtime::time::sleep;
 use std::collections::BTreeMap;
 use std::rc::Rc;
-
-/// The log start of a partition for ListOffsets.
-const EARLIEST: i64 = -2;
 
 /// Reads everything until the run is quiet.
 pub async fn consume(cluster: Rc<Cluster>) {
@@ -63,7 +61,7 @@ impl Reader {
     pub async fn read_to_the_end(&mut self) {
         let partitions = self.client.cluster.partitions.borrow().clone();
         for at in partitions {
-            if self.client.cluster.with(Kind::Deleter) {
+            if self.client.cluster.may_be_trimmed(&at) {
                 while self.earliest(&at).await.is_none() {
                     self.client.forget_leaders();
                     sleep(RETRY_PAUSE).await;
@@ -154,7 +152,7 @@ impl Reader {
         let cluster = self.client.cluster.clone();
         self.client.forget_leaders();
         match ErrorCode::from_code(code) {
-            Some(ErrorCode::OffsetOutOfRange) if cluster.with(Kind::Deleter) => {
+            Some(ErrorCode::OffsetOutOfRange) if cluster.may_be_trimmed(at) => {
                 self.begin_anew(at, offset).await;
             }
             Some(ErrorCode::CorruptMessage) if cluster.may_be_damaged() => {
@@ -238,7 +236,14 @@ impl Reader {
     fn was_asked_for(&self, at: &At, start: i64) {
         let cluster = &self.client.cluster;
         let most = cluster.deletions.borrow().get(at).map_or(0, |deletion| deletion.asked);
-        if start > most {
+        let is_retained = TopicKind::of(&at.0) == TopicKind::Retained;
+        if start > most && is_retained {
+            cluster.mark("retention moved a log start offset");
+            let ledger = cluster.ledger.borrow();
+            if !ledger.get(at).is_some_and(|log| retention::allows(&cluster.plan, log, start)) {
+                cluster.violation(format!("retention deleted too much: {at:?} begins at {start}"));
+            }
+        } else if start > most {
             let text = format!("{at:?} begins at {start}, but only {most} was asked for");
             cluster.violation(text);
         }
@@ -260,6 +265,9 @@ impl Reader {
             let from = *next;
             *next = from.max(batch.header.next_offset());
             let records = Records::new(&batch.header, batch.records_bytes());
+            if records.clone().count() as i64 != *next - from.min(batch.header.base_offset) {
+                cluster.mark("a consumer passed over compacted records");
+            }
             for read in records.clone() {
                 let read = read.expect("a record of a whole batch");
                 let offset = records.offset_of(&read);

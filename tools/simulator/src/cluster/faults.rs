@@ -1,15 +1,18 @@
 //! What breaks while clients work, several things at once, and how it is made good again.
 
-use super::Cluster;
-use super::plan::{Fault, RESERVE_BYTES};
+use super::plan::{Client as Kind, Fault, RESERVE_BYTES};
+use super::progress::{self, Trouble};
 use super::run::SHARDS_MAX;
 use super::run::VoterDoom;
+use super::stored::{self, Stored};
+use super::{Cluster, lasting};
 use crate::damage;
 use runtime::sim::{
     BitFlip, Crash, DiskFaults, DiskOperation, FaultRule, NetworkFaults, NodeHandle,
 };
 use runtime::time::{sleep, timeout};
 use std::path::PathBuf;
+use std::rc::Rc;
 use std::time::Duration;
 
 /// A node that cannot go on, or was asked to stop, must have ended by then.
@@ -47,22 +50,24 @@ impl After {
 }
 
 /// Rounds of faults, each with time to work before.
-pub async fn break_things(cluster: &Cluster) {
+pub async fn break_things(cluster: &Rc<Cluster>) {
     cluster.tails_fall.set(cluster.plan.tails_fall());
     for _ in 0..cluster.plan.rounds {
         sleep(Duration::from_millis(cluster.below(3_000))).await;
-        let mut after = Vec::new();
+        let (mut after, mut trouble) = (Vec::new(), Trouble::default());
         for _ in 0..1 + cluster.below(2) {
             let kinds = &cluster.plan.kinds;
             let kind = kinds[cluster.below(kinds.len() as u64) as usize];
             let index = cluster.below(cluster.nodes.len() as u64) as usize;
             // A node in trouble is left alone: how it ends is looked at.
             if after.iter().all(|after: &After| after.node() != Some(index)) {
+                widen(&mut trouble, cluster, kind, index);
                 after.extend(begin(cluster, kind, index).await);
             }
             sleep(Duration::from_millis(cluster.below(500))).await;
         }
         sleep(Duration::from_millis(cluster.below(6_000))).await;
+        progress::check(cluster, &trouble).await;
         for after in after {
             end(cluster, after).await;
         }
@@ -71,9 +76,42 @@ pub async fn break_things(cluster: &Cluster) {
     }
 }
 
+/// Adds the reach of a fault.
+fn widen(trouble: &mut Trouble, cluster: &Cluster, kind: Fault, index: usize) {
+    match kind {
+        Fault::Kill | Fault::PowerCut if cluster.plan.voters_are_slow() => {
+            trouble.is_everywhere = true;
+        }
+        Fault::Bridge | Fault::Clients | Fault::Unreliable => trouble.is_everywhere = true,
+        // A node counts as healthy while it runs, and only single replicas are impaired.
+        Fault::Kill
+        | Fault::PowerCut
+        | Fault::AllLosePower
+        | Fault::CrashAtOperation
+        | Fault::CrashAtBoot
+        | Fault::Stop
+        | Fault::Clock
+        | Fault::Corruption
+        | Fault::FailingPartition => {}
+        Fault::Cut
+        | Fault::Alone
+        | Fault::OneWay
+        | Fault::SlowDisk
+        | Fault::SyncError
+        | Fault::FullDisk
+        | Fault::WalFlip
+        | Fault::SegmentFlip
+        | Fault::Pause
+        | Fault::KillAfterAcknowledgement => {
+            trouble.nodes.insert(index);
+        }
+    }
+}
+
 /// No more faults; every node runs.
 pub async fn heal(cluster: &Cluster) {
     cluster.tails_fall.set(false);
+    lasting::heal(cluster);
     calm(cluster);
     for node in &cluster.nodes {
         node.set_clock(0, 0);
@@ -95,7 +133,7 @@ pub async fn end_for_a_while(cluster: &Cluster, index: usize) {
 }
 
 /// Network and disks are as they were.
-fn calm(cluster: &Cluster) {
+pub fn calm(cluster: &Cluster) {
     if cluster.voter_doom.take() == VoterDoom::Fell {
         cluster.mark("a node lost power when it voted");
     }
@@ -105,7 +143,7 @@ fn calm(cluster: &Cluster) {
         node.with_disk(|disk| {
             disk.faults_mut().stall = 0.0;
             disk.faults_mut().stall_time = DiskFaults::default().stall_time;
-            disk.faults_mut().capacity = DiskFaults::default().capacity;
+            disk.faults_mut().capacity = cluster.plan.disk().capacity;
             disk.forget_rules();
         });
     }
@@ -121,7 +159,7 @@ async fn run_again(cluster: &Cluster) {
     }
 }
 
-async fn begin(cluster: &Cluster, kind: Fault, index: usize) -> Option<After> {
+async fn begin(cluster: &Rc<Cluster>, kind: Fault, index: usize) -> Option<After> {
     let node = &cluster.nodes[index];
     match kind {
         Fault::Kill => {
@@ -131,12 +169,12 @@ async fn begin(cluster: &Cluster, kind: Fault, index: usize) -> Option<After> {
         }
         Fault::PowerCut => {
             cluster.mark("a node lost power");
-            node.power_cut();
+            node.crash(cluster.plan.worst_crash());
             trouble_voters(cluster);
         }
         Fault::AllLosePower => {
             cluster.mark("all nodes lost power");
-            cluster.world.power_cut_all();
+            cluster.nodes.iter().for_each(|node| node.crash(cluster.plan.worst_crash()));
         }
         Fault::CrashAtOperation => {
             cluster.mark("a node was to crash at a disk operation");
@@ -186,8 +224,30 @@ async fn begin(cluster: &Cluster, kind: Fault, index: usize) -> Option<After> {
             node.pause();
             return Some(After::Paused(index));
         }
+        Fault::KillAfterAcknowledgement => return kill_after_acknowledgement(cluster, index).await,
+        Fault::Corruption => lasting::corrupt_any(cluster),
+        Fault::FailingPartition => lasting::fail_partition(cluster).await,
     }
     None
+}
+
+/// Kills every process right after the next acknowledgement. Or kills and restarts only the leader
+/// while node `index`, which may be the only other one with the batch, is paused.
+async fn kill_after_acknowledgement(cluster: &Cluster, index: usize) -> Option<After> {
+    timeout(Duration::from_secs(2), cluster.acknowledgement.notified()).await.ok()?;
+    let leader = cluster.acknowledged_by.get();
+    if leader == index || !cluster.nodes[leader].is_running() || cluster.below(2) == 0 {
+        cluster.mark("all processes were killed after an acknowledgement");
+        cluster.nodes.iter().for_each(NodeHandle::kill);
+        return None;
+    }
+    cluster.mark("a leader was killed after an acknowledgement while a follower was paused");
+    cluster.nodes[index].pause();
+    cluster.nodes[leader].kill();
+    cluster.nodes[leader].ended().await;
+    cluster.crashes.set(cluster.crashes.get() + 1);
+    cluster.start(leader);
+    Some(After::Paused(index))
 }
 
 /// Has somebody fall who votes for the one that takes over from a node that fell: the vote must be known afterwards. Or has
@@ -209,7 +269,7 @@ fn trouble_voters(cluster: &Cluster) {
 }
 
 pub fn any_crash(cluster: &Cluster) -> Crash {
-    if cluster.below(2) == 0 { Crash::Kill } else { Crash::PowerCut }
+    if cluster.below(2) == 0 { Crash::Kill } else { cluster.plan.worst_crash() }
 }
 
 pub async fn stop(cluster: &Cluster, node: &NodeHandle) {
@@ -308,7 +368,15 @@ async fn flip_in_wal(cluster: &Cluster, index: usize) -> Option<After> {
 fn flip_in_segments(cluster: &Cluster, node: &NodeHandle) -> Option<After> {
     let below = |bound| cluster.below(bound);
     let flips = (0..1 + below(3)).filter_map(|_| damage::flip_a_batch(node, &below));
-    let flips: Vec<BitFlip> = flips.collect();
+    // A reassignment gives up records that are corrupt on all its sources, then deletes the sources.
+    let mut movable = cluster.partitions.borrow().clone();
+    movable.retain(|_| cluster.with(Kind::Reassigner));
+    let before: Vec<Stored> = movable.iter().map(|at| Stored::read(node, at)).collect();
+    let mut flips: Vec<BitFlip> = flips.collect();
+    let mut partitions = movable.iter().zip(&before);
+    if !partitions.all(|(at, before)| stored::survives(&cluster.nodes, at, before)) {
+        flips.drain(..).rev().for_each(BitFlip::undo);
+    }
     if flips.is_empty() {
         cluster.mark("no segment to harm");
         return None;

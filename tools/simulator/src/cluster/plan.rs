@@ -1,7 +1,10 @@
 //! What a seed stands for in a cluster: nodes, topics, clients, faults, how network and disks are (a swarm: every seed
 //! leaves something out).
 
-use runtime::sim::{DiskFaults, NetworkFaults, World};
+use super::At;
+use super::features::{self, Feature, Features};
+use super::topic_kind::TopicKind;
+use runtime::sim::{Crash, DiskFaults, NetworkFaults, World};
 use std::net::SocketAddr;
 use std::ops::Range;
 use std::time::Duration;
@@ -10,10 +13,16 @@ pub const CLIENT_PORT: u16 = 9092;
 pub const PEER_PORT: u16 = 9093;
 /// Free space below which produce is refused.
 pub const RESERVE_BYTES: u64 = 16 << 20;
+/// The size of each node's volume with [`Feature::SmallVolume`].
+pub const SMALL_VOLUME_BYTES: u64 = 64 << 20;
+/// `replica.lag.time.max.ms` with [`Feature::Isr`]: shorter than many faults.
+pub const REPLICA_LAG_MAX: Duration = Duration::from_secs(4);
 
 /// Everything about a run that is decided before it begins.
 #[derive(Clone, Debug)]
 pub struct Plan {
+    pub seed: u64,
+    pub features: Features,
     pub nodes: usize,
     /// The first so many nodes vote on metadata; the others only listen.
     pub voters: usize,
@@ -96,6 +105,12 @@ pub enum Fault {
     Clock,
     /// Not among [`Fault::ALL`], so that seeds without it are what they were.
     Pause,
+    /// Of [`Feature::ProcessCrashes`]: processes die right after a batch is acknowledged.
+    KillAfterAcknowledgement,
+    /// Of [`Feature::BitRot`].
+    Corruption,
+    /// Of [`Feature::FailingPartition`].
+    FailingPartition,
 }
 
 impl Fault {
@@ -138,7 +153,7 @@ fn of_membership(batches: u64) -> impl Iterator<Item = Client> {
 
 impl Plan {
     /// Draws a plan from the world's seed.
-    pub fn draw(world: &World) -> Plan {
+    pub fn draw(world: &World, features: Features) -> Plan {
         let below = |bound| world.random_below(bound);
         let nodes = [3, 3, 3, 3, 3, 4, 5, 5, 6, 7][below(10) as usize];
         let voters = if below(3) == 0 { 3 } else { nodes.min(5) };
@@ -157,6 +172,8 @@ impl Plan {
         let (us, ms) = (Duration::from_micros, Duration::from_millis);
         let value_bytes = 1 + [64, 1_000, 20_000][below(3) as usize];
         let mut plan = Plan {
+            seed: world.seed(),
+            features,
             nodes,
             voters,
             topics,
@@ -191,7 +208,87 @@ impl Plan {
         if plan.nodes_are_paused() {
             plan.kinds.push(Fault::Pause);
         }
+        plan.apply_features();
         plan
+    }
+
+    fn apply_features(&mut self) {
+        if self.has(Feature::ProcessCrashes) {
+            // A failed sync loses data from the page cache.
+            self.kinds.retain(|kind| *kind != Fault::SyncError);
+        }
+        if self.has(Feature::SmallVolume) {
+            self.kinds.retain(|kind| *kind != Fault::FullDisk);
+        }
+        if self.has(Feature::FailingPartition) {
+            self.tail_cache_bytes = 1 << 20;
+        }
+        let added = [
+            (Feature::ProcessCrashes, Fault::KillAfterAcknowledgement),
+            (Feature::BitRot, Fault::Corruption),
+            (Feature::FailingPartition, Fault::FailingPartition),
+        ];
+        // Each of them is about half as likely as all other kinds together.
+        let weight = self.kinds.len() / 2 + 1;
+        for (feature, fault) in added {
+            if self.has(feature) {
+                self.kinds.extend(std::iter::repeat_n(fault, weight));
+                self.rounds = self.rounds.max(2);
+            }
+        }
+        if self.has(Feature::BitRot) {
+            // Only flushed segments can be corrupted.
+            self.checkpoint_ms = self.checkpoint_ms.min(2_000);
+        }
+        if self.kinds.is_empty() {
+            self.kinds.push(Fault::Kill);
+        }
+    }
+
+    pub fn has(&self, feature: Feature) -> bool {
+        self.features.has(feature)
+    }
+
+    /// A decision that does not consume the world's random stream.
+    pub fn choice(&self, label: &str, bound: u64) -> u64 {
+        features::choice(self.seed, label, bound)
+    }
+
+    /// The topics that exist from the start, by name.
+    pub fn all_topics(&self) -> Vec<(String, Topic)> {
+        let base = self.topics.iter().enumerate().map(|(t, topic)| (format!("t{t}"), *topic));
+        let added = TopicKind::added(self).map(|(kind, topic)| (kind.name().to_owned(), topic));
+        base.chain(added).collect()
+    }
+
+    /// Whether the partition starts with at least three replicas.
+    pub fn is_replicated(&self, at: &At) -> bool {
+        self.all_topics().iter().any(|(name, topic)| *name == at.0 && topic.replication >= 3)
+    }
+
+    /// Whether a power cut may take acknowledged records of this partition.
+    pub fn is_volatile(&self, at: &At) -> bool {
+        TopicKind::of(&at.0) == TopicKind::Memory && !self.has(Feature::ProcessCrashes)
+    }
+
+    /// Whether reassignments must keep three replicas, because one replica may lose data.
+    pub fn needs_redundancy(&self) -> bool {
+        self.has(Feature::BitRot) || self.has(Feature::Memory) && !self.has(Feature::ProcessCrashes)
+    }
+
+    /// What happens to a node where a fault calls for a power cut.
+    pub fn worst_crash(&self) -> Crash {
+        if self.has(Feature::ProcessCrashes) { Crash::Kill } else { Crash::PowerCut }
+    }
+
+    /// The node that all lasting faults hit.
+    pub fn weak_node(&self) -> usize {
+        self.choice("weak node", self.nodes as u64) as usize
+    }
+
+    /// Just large enough for the largest batch.
+    pub fn small_segment_bytes(&self) -> u64 {
+        1_024 + 6 * self.value_bytes
     }
 
     /// Whether a second node falls after the first, at the moment in which it votes.
@@ -216,9 +313,14 @@ impl Plan {
 
     /// Whether disks keep what was written to them, nothing is deleted, and replicas stay where they are.
     pub fn keeps_copies(&self) -> bool {
-        let harm = [Fault::WalFlip, Fault::SegmentFlip];
+        let harm = [Fault::WalFlip, Fault::SegmentFlip, Fault::Corruption];
         !self.kinds.iter().any(|kind| harm.contains(kind))
             && !self.clients.iter().any(|it| [Client::Reassigner, Client::Deleter].contains(it))
+    }
+
+    /// Whether a checkpoint syncs the whole file system instead of each changed segment.
+    pub fn syncs_file_system(&self) -> bool {
+        self.batches.is_multiple_of(2)
     }
 
     /// Whether nodes get no CPU for a while.
@@ -242,7 +344,9 @@ impl Plan {
     }
 
     pub fn disk(&self) -> DiskFaults {
+        let small = self.has(Feature::SmallVolume).then_some(SMALL_VOLUME_BYTES);
         DiskFaults {
+            capacity: small.unwrap_or(DiskFaults::default().capacity),
             ordered_metadata: !self.strict_names,
             sync: self.sync.clone(),
             ..DiskFaults::default()
@@ -281,17 +385,41 @@ impl Plan {
              offsets.topic.num.partitions=2\ngroup.initial.rebalance.delay.ms=0\n\
              auto.create.topics.enable=false\nmillrace.shards={shards}\nmillrace.shards.pin=false\n\
              log.retention.check.interval.ms=2000\nlog.segment.delete.delay.ms=1000\n\
-             millrace.disk.reserve.bytes={RESERVE_BYTES}\n\
-             millrace.wal.file.bytes={}\nmillrace.checkpoint.interval.ms={}\n\
+             {}millrace.checkpoint.interval.ms={}\n\
              millrace.tail.cache.bytes={}\n\
              millrace.checkpoint.syncfs.partitions={}\n",
             index + 1,
             voters.join(","),
-            self.wal_file_bytes,
+            self.feature_properties(),
             self.checkpoint_ms,
             self.tail_cache_bytes,
-            // all changed segments by one sync, or each by its own
-            [1, 1_000][(self.batches % 2) as usize],
+            if self.syncs_file_system() { 1 } else { 1_000 },
         )
+    }
+
+    /// The lines of server.properties that depend on features.
+    fn feature_properties(&self) -> String {
+        let mut properties = Vec::new();
+        // On a small volume the node sizes both by itself.
+        if !self.has(Feature::SmallVolume) {
+            properties.push(("millrace.disk.reserve.bytes", RESERVE_BYTES));
+            properties.push(("millrace.wal.file.bytes", self.wal_file_bytes));
+        }
+        if self.has(Feature::Compaction) {
+            properties.push(("log.cleaner.backoff.ms", 500 + self.choice("cleaner", 3_000)));
+        }
+        if self.has(Feature::ProducerBound) {
+            properties.push(("millrace.producer.ids.max", 2 + self.choice("producers", 10)));
+        }
+        if self.has(Feature::Scrubber) {
+            properties.push(("millrace.scrub.interval.ms", 2_000 + self.choice("scrubber", 6_000)));
+        }
+        if self.has(Feature::Isr) {
+            // Small enough that producers wait for lagging replicas.
+            let lag_bytes = [1 << 10, 64 << 10, 16 << 20][self.choice("lag", 3) as usize];
+            properties.push(("millrace.replica.lag.max.bytes", lag_bytes));
+            properties.push(("replica.lag.time.max.ms", REPLICA_LAG_MAX.as_millis() as u64));
+        }
+        properties.iter().map(|(key, value)| format!("{key}={value}\n")).collect()
     }
 }

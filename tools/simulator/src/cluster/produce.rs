@@ -2,8 +2,11 @@
 //! node leads: it must be told the same. A plain one sends once.
 
 use super::client::Client;
+use super::features::Feature;
+use super::ledger::Acknowledged;
+use super::topic_kind::TopicKind;
 use super::{At, Cluster, copies};
-use crate::producer::{build, read_one};
+use crate::producer::{build_keyed, read_one};
 use crate::shared::RETRY_PAUSE;
 use crate::wire::Lost;
 use bytes::Bytes;
@@ -11,8 +14,8 @@ use checker::{OpId, OpKind, Outcome};
 use protocol::produce::{ProducePart, encode_produce_request};
 use protocol::{ApiKey, ErrorCode, Uuid};
 use record::ProducerFields;
-use runtime::time::{sleep, timeout};
-use std::collections::BTreeMap;
+use runtime::time::{Instant, sleep, timeout};
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -22,12 +25,18 @@ const BATCHES_MAX: u64 = 5;
 const PAUSE_US: u64 = 100_000;
 /// A client asks another node when one does not answer for so long.
 const PATIENCE: Duration = Duration::from_secs(3);
+/// Where producer state is bounded, a partition may reject a new producer for minutes. The producer
+/// continues there without its id after this time.
+const ADMISSION_TIMEOUT: Duration = Duration::from_secs(2);
+const ACKS_ALL: i16 = -1;
 
 /// One batch, from the moment it is sent for the first time.
 struct Batch {
     op: OpId,
     values: Vec<u64>,
     records: Bytes,
+    created: Instant,
+    is_idempotent: bool,
 }
 
 /// What a leader said about a batch.
@@ -46,7 +55,10 @@ pub struct Producer {
     process: u32,
     /// Absent for plain ones.
     id: Option<i64>,
+    acks: i16,
     sequences: BTreeMap<At, i32>,
+    /// Partitions that never accepted this producer's id.
+    unadmitted: BTreeSet<At>,
     /// Batches.
     sent: u64,
     /// The last batch of each partition, with its base offset.
@@ -57,7 +69,7 @@ pub struct Producer {
 pub async fn produce(cluster: Rc<Cluster>) {
     let is_plain = cluster.plan.plain && cluster.below(2) == 0;
     let mut producer = match is_plain {
-        true => Producer::new(Client::new(&cluster), None),
+        true => Producer::plain(Client::new(&cluster)),
         false => Producer::idempotent(&cluster).await,
     };
     while producer.sent < cluster.plan.batches && !cluster.quiet.get() {
@@ -92,7 +104,27 @@ impl Producer {
         let cluster = client.cluster.clone();
         let process = cluster.process();
         let (sequences, last) = (BTreeMap::new(), BTreeMap::new());
-        Producer { cluster, client, process, id, sequences, sent: 0, last }
+        let (acks, unadmitted) = (ACKS_ALL, BTreeSet::new());
+        Producer { cluster, client, process, id, acks, sequences, unadmitted, sent: 0, last }
+    }
+
+    pub fn plain(client: Client) -> Producer {
+        Producer::new(client, None)
+    }
+
+    /// Sends one batch once; whether it was acknowledged. It needs no more than a majority.
+    pub async fn probe(&mut self, at: &At) -> bool {
+        if self.cluster.plan.all_in_sync() {
+            self.acks = 1;
+        }
+        let batch = self.next_batch(at);
+        self.try_once(at, vec![batch]).await == Some(1)
+    }
+
+    /// The id under which this producer writes to a partition. A volatile partition may forget
+    /// acknowledged sequence numbers.
+    fn id_for(&self, at: &At) -> Option<i64> {
+        self.id.filter(|_| !self.unadmitted.contains(at) && !self.cluster.plan.is_volatile(at))
     }
 
     pub async fn idempotent(cluster: &Rc<Cluster>) -> Producer {
@@ -113,9 +145,9 @@ impl Producer {
         let count = if pipelines { 1 + self.cluster.below(BATCHES_MAX) } else { 1 };
         let batches: Vec<Batch> = (0..count).map(|_| self.next_batch(at)).collect();
         self.sent += count;
-        match self.id {
+        match self.id_for(at) {
             Some(_) => self.bring_in(at, batches).await,
-            None => self.try_once(at, batches).await,
+            None => self.try_once(at, batches).await.is_some(),
         }
     }
 
@@ -123,23 +155,38 @@ impl Producer {
         let cluster = &self.cluster;
         let values: Vec<u64> = (0..1 + cluster.below(5)).map(|_| cluster.value()).collect();
         let mut fields = ProducerFields::default();
-        if let Some(producer_id) = self.id {
+        let id = self.id_for(at);
+        if let Some(producer_id) = id {
             let sequence = self.sequences.entry(at.clone()).or_default();
             fields = ProducerFields { producer_id, producer_epoch: 0, base_sequence: *sequence };
             *sequence += values.len() as i32;
         }
-        let records = build(&values, fields, cluster.plan.value_bytes);
+        let kind = TopicKind::of(&at.0);
+        let records =
+            build_keyed(&values, |value| kind.key(value), fields, cluster.plan.value_bytes);
+        cluster.ledger.borrow_mut().entry(at.clone()).or_default().sent_bytes +=
+            records.len() as u64;
         let op = cluster.begin(self.process, OpKind::Send);
         let mut history = cluster.history.borrow_mut();
         let partition = history.partition(&format!("{}-{}", at.0, at.1));
-        values.iter().for_each(|value| history.send(op, partition, *value));
+        for value in &values {
+            history.send(op, partition, *value);
+            if let Some(key) = kind.key(*value) {
+                history.keyed(partition, *value, key);
+            }
+        }
         drop(history);
-        Batch { op, values, records }
+        Batch { op, values, records, created: Instant::now(), is_idempotent: id.is_some() }
     }
 
     /// Sends until every batch stands in the log. False if one is refused, which is a violation.
     async fn bring_in(&mut self, at: &At, mut left: Vec<Batch>) -> bool {
         while !left.is_empty() {
+            let is_new = self.cluster.has(Feature::ProducerBound) && !self.last.contains_key(at);
+            if is_new && left[0].created.elapsed() > ADMISSION_TIMEOUT {
+                self.give_up_id(at, left);
+                return true;
+            }
             let (answers, lost) = self.exchange(at, &left).await;
             let mut again = Vec::new();
             let mut answers = answers.into_iter();
@@ -171,17 +218,30 @@ impl Producer {
         true
     }
 
-    /// Sends once. What is not answered may or may not come to stand in the log.
-    async fn try_once(&mut self, at: &At, batches: Vec<Batch>) -> bool {
+    fn give_up_id(&mut self, at: &At, batches: Vec<Batch>) {
+        self.cluster.mark("a partition did not admit a new producer");
+        batches.into_iter().for_each(|batch| self.cluster.end(batch.op, Outcome::Info));
+        self.unadmitted.insert(at.clone());
+        // The abandoned batches may still arrive after later ones.
+        self.process = self.cluster.process();
+    }
+
+    /// Sends once; a batch without a response may or may not be appended. Returns the number of
+    /// acknowledged batches, or `None` after a violation.
+    async fn try_once(&mut self, at: &At, batches: Vec<Batch>) -> Option<usize> {
+        let mut acknowledged = 0;
         let (answers, lost) = self.exchange(at, &batches).await;
         let mut answers = answers.into_iter();
         for batch in batches {
             match answers.next() {
-                Some(Answer::Stands(base)) => self.stands(at, batch, base),
+                Some(Answer::Stands(base)) => {
+                    acknowledged += 1;
+                    self.stands(at, batch, base);
+                }
                 Some(Answer::Error(error)) if !may_retry(error) => {
                     self.cluster.violation(format!("produce to {at:?} was answered {error:?}"));
                     self.cluster.end(batch.op, Outcome::Info);
-                    return false;
+                    return None;
                 }
                 _ => {
                     let now = self.cluster.now();
@@ -195,21 +255,34 @@ impl Producer {
             // What the old connection still carries may come after what the new one brings: another client.
             self.process = self.cluster.process();
         }
-        true
+        Some(acknowledged)
     }
 
     fn stands(&mut self, at: &At, batch: Batch, base: i64) {
+        if self.cluster.plan.is_volatile(at) {
+            // The record may be lost until a consumer has read it, and must stay from then on.
+            return self.cluster.end(batch.op, Outcome::Info);
+        }
         let mut history = self.cluster.history.borrow_mut();
         let partition = history.partition(&format!("{}-{}", at.0, at.1));
         for (offset, value) in (base..).zip(&batch.values) {
             history.acknowledged(batch.op, partition, *value, offset);
         }
         drop(history);
-        copies::count(&self.cluster, at, batch.op, &batch.values);
+        if self.acks == ACKS_ALL {
+            copies::count(&self.cluster, at, batch.op, &batch.values);
+        }
         self.cluster.end(batch.op, Outcome::Ok);
         self.cluster.acknowledged(batch.values.len());
-        if self.id.is_some() {
-            self.last.insert(at.clone(), (batch.records, base));
+        if batch.is_idempotent {
+            self.last.insert(at.clone(), (batch.records.clone(), base));
+        }
+        let Batch { values, records, created, .. } = batch;
+        let acknowledged = Instant::now();
+        let batch = Acknowledged { base_offset: base, values, records, created, acknowledged };
+        self.cluster.ledger.borrow_mut().entry(at.clone()).or_default().batches.push(batch);
+        if !self.cluster.has(Feature::Memory) || TopicKind::of(&at.0) == TopicKind::Memory {
+            self.cluster.acknowledgement.notify_waiters();
         }
     }
 
@@ -225,7 +298,8 @@ impl Producer {
     async fn repeat(&mut self, at: &At) -> bool {
         let (records, base) = self.last[at].clone();
         let op = self.cluster.begin(self.process, OpKind::Observe);
-        let batch = Batch { op, values: Vec::new(), records };
+        let batch =
+            Batch { op, values: Vec::new(), records, created: Instant::now(), is_idempotent: true };
         let (answers, _) = self.exchange(at, &[batch]).await;
         let answered = match answers.first() {
             Some(Answer::Stands(found)) => {
@@ -266,7 +340,8 @@ impl Producer {
                             index: at.1,
                             records: batch.records.clone(),
                         };
-                        let frame = encode_produce_request(&header, None, -1, 10_000, &[part]);
+                        let frame =
+                            encode_produce_request(&header, None, self.acks, 10_000, &[part]);
                         connection.send(frame).await?;
                         headers.push(header);
                         if batches.len() > 1 && self.cluster.below(3) == 0 {
@@ -291,6 +366,7 @@ impl Producer {
         if talked.is_err() {
             self.client.hang_up(leader);
         }
+        self.cluster.acknowledged_by.set(leader);
         (answers, talked.is_err())
     }
 }

@@ -7,6 +7,7 @@
 //! - **state machine safety**: no two replicas know different entries as committed at an index;
 //! - **commit monotonic**: while a replica lives, its commit index never goes back;
 //! - **promises**: a replica gives one vote in a term, and knows of it when it begins again;
+//! - **durability**: a replica loses entries that it acknowledged only if its WAL was corrupted;
 //! - **manners**: no replica gets a message that no correct one sends.
 
 use raft_group::observer::{Elected, Observer};
@@ -50,6 +51,8 @@ pub struct Told {
     pub vote: Box<dyn Fn(ReplicaId)>,
     /// An entry took the place of another one.
     pub replaced: Box<dyn Fn(ReplicaId)>,
+    /// Returns whether the run has corrupted the last write of this replica's WAL.
+    pub may_lose_entries: Box<dyn Fn(ReplicaId) -> bool>,
 }
 
 impl Rules {
@@ -159,6 +162,12 @@ impl Observer for Rules {
         }
     }
 
+    fn lost_entries(&mut self, at: Place, index: u64) {
+        if !(self.told.may_lose_entries)(at.1) {
+            self.violated(at, &format!("lost entries up to {index} that it had acknowledged"));
+        }
+    }
+
     fn refused(&mut self, at: Place, reason: &'static str) {
         self.violated(at, &format!("a message was refused: {reason}"));
     }
@@ -181,7 +190,11 @@ mod tests {
     use raft_group::Membership;
 
     fn nobody() -> Told {
-        Told { vote: Box::new(|_| ()), replaced: Box::new(|_| ()) }
+        Told {
+            vote: Box::new(|_| ()),
+            replaced: Box::new(|_| ()),
+            may_lose_entries: Box::new(|_| false),
+        }
     }
 
     #[test]

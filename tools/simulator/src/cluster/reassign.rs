@@ -47,6 +47,7 @@ pub async fn reassign(cluster: Rc<Cluster>) {
 fn draw(cluster: &Cluster) -> Vec<BrokerId> {
     let mut nodes: Vec<BrokerId> = (1..=cluster.nodes.len() as i32).map(BrokerId).collect();
     let count = [1, 2, 3, 3, 3][cluster.below(5) as usize];
+    let count = if cluster.plan.needs_redundancy() { 3 } else { count };
     let drawn = (0..count).map(|_| nodes.remove(cluster.below(nodes.len() as u64) as usize));
     drawn.collect()
 }
@@ -66,6 +67,14 @@ pub async fn ask(client: &mut Client, at: &At, list: Option<Vec<BrokerId>>) -> O
         0 => of_partition.unwrap_or(0),
         whole => whole,
     })
+}
+
+/// Whether a node lists the partition as being reassigned.
+pub async fn is_in_progress(client: &mut Client, node: usize, at: &At) -> bool {
+    let request = ListPartitionReassignmentsRequest::default().with_topics(None);
+    let Ok(response) = client.ask(node, &request).await else { return false };
+    let topics = response.topics.iter().filter(|topic| topic.name.0.as_str() == at.0);
+    topics.flat_map(|topic| &topic.partitions).any(|partition| partition.partition_index == at.1)
 }
 
 /// A partition that is still on its way, as a node sees it; nothing too if the node does not answer.

@@ -6,17 +6,18 @@ use std::rc::Rc;
 use record::BatchView;
 
 use super::judge::partition_of;
+use super::topic_kind::TopicKind;
 use super::{At, Cluster};
 
 /// Compares the batches that stand in segments of all nodes, by partition and first offset. A file counts up to where a
-/// crash or a fault has cut or changed it. Topics of the broker's own are compacted by each node for itself.
+/// crash or a fault has cut or changed it. Compacted topics are left out: each node compacts for itself.
 pub fn are_the_same(cluster: &Rc<Cluster>) {
     let mut seen: BTreeMap<(At, i64), (usize, Vec<u8>)> = BTreeMap::new();
     let mut compared = 0;
     for (index, node) in cluster.nodes.iter().enumerate() {
         for path in node.with_disk(|disk| disk.files(".log")) {
             let Some((topic, partition)) = partition_of(&path) else { continue };
-            if topic.starts_with("__") {
+            if topic.starts_with("__") || TopicKind::of(topic) == TopicKind::Compacted {
                 continue;
             }
             let content = node.with_disk(|disk| disk.read(&path)).unwrap_or_default();

@@ -5,12 +5,11 @@
 
 use super::client::Client;
 use super::consume::Reader;
-use super::plan::Client as Kind;
+use super::stored::segments;
 use super::{At, Cluster, faults, judge};
 use crate::damage;
 use runtime::sim::NodeHandle;
 use runtime::time::{sleep, timeout};
-use std::path::PathBuf;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -28,6 +27,7 @@ pub async fn one_replica_rots(cluster: &Rc<Cluster>) -> Result<(), String> {
     // Then all that it has is in segments, and nothing in memory.
     faults::stop(cluster, node).await;
     let was_damaged = harm(cluster, node, &at);
+    cluster.lasting.note_corrupt(&at, index);
     cluster.start(index);
     judge::leaders_are_there(cluster).await?;
     if below(2) == 0 {
@@ -44,7 +44,7 @@ pub async fn one_replica_rots(cluster: &Rc<Cluster>) -> Result<(), String> {
     sleep(Duration::from_millis(below(8_000))).await;
     judge::everything_is_read(cluster).await?;
     // Nobody reads what lies before the log start, so nobody finds it damaged.
-    if !was_damaged || cluster.with(Kind::Deleter) {
+    if !was_damaged || cluster.may_be_trimmed(&at) {
         return Ok(());
     }
     let repaired = async {
@@ -89,12 +89,6 @@ async fn first_of_several(cluster: &Rc<Cluster>, at: &At) -> Option<usize> {
     let known = judge::view(Client::new(cluster).metadata().await);
     let replicas = &known.get(&at.0)?.iter().find(|told| told.index == at.1)?.replicas;
     (replicas.len() > 1).then(|| replicas[0] as usize - 1)
-}
-
-fn segments(node: &NodeHandle, at: &At) -> Vec<PathBuf> {
-    let mut files = node.with_disk(|disk| disk.files("*.log"));
-    files.retain(|path| judge::partition_of(path) == Some((&at.0, at.1)));
-    files
 }
 
 fn is_sound(node: &NodeHandle, at: &At) -> bool {

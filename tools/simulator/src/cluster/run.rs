@@ -1,10 +1,15 @@
 //! A run of one seed: its nodes, what its tasks share, and the verdict.
 
+use super::features::{Feature, Features};
+use super::lasting::Lasting;
+use super::ledger::Ledger;
 use super::plan::{Client as Kind, Plan};
+use super::topic_kind::TopicKind;
 use super::{
     churn, client, committer, consume, elect, faults, forgotten, judge, member, produce,
     raft_rules, reassign, replicas, rot, voters,
 };
+use super::{complete, full_disks, lagging, wal_tail, workloads};
 use crate::scenario::Verdict;
 use crate::shared::At;
 use broker::node::{NodeContext, shard_main};
@@ -13,6 +18,7 @@ use client::Client;
 use config::NodeConfig;
 use raft_group::ReplicaId;
 use runtime::sim::{Crash, NodeHandle, World};
+use runtime::sync::Notify;
 use runtime::task::{Class, Task, spawn};
 use runtime::time::{Instant, sleep, timeout};
 use std::cell::{Cell, RefCell};
@@ -23,8 +29,12 @@ use std::time::Duration;
 
 /// Shards of a node, at most.
 pub(super) const SHARDS_MAX: u64 = 3;
+/// Later violations of a run usually follow from the first ones.
+const VIOLATIONS_MAX: usize = 10;
 /// After healing, clients must have come to an end in so much virtual time.
 const HEALED: Duration = Duration::from_secs(120);
+/// A power cut may take records of `memory` topics only if they are younger than this.
+const MEMORY_SYNCED: Duration = Duration::from_millis(200);
 
 /// How far DeleteRecords was asked to go in a partition, and how far it is known to have gone.
 #[derive(Clone, Copy, Debug, Default)]
@@ -56,11 +66,18 @@ pub struct Cluster {
     /// The last batches of producers that have come to their end.
     pub last_batches: RefCell<Vec<produce::LastBatches>>,
     pub history: RefCell<HistoryBuilder>,
+    pub(super) ledger: RefCell<Ledger>,
+    pub(super) lasting: Lasting,
+    /// Notified when a batch is acknowledged, with the node that acknowledged it.
+    pub(super) acknowledgement: Notify,
+    pub(super) acknowledged_by: Cell<usize>,
     pub(super) violations: raft_rules::Found,
     pub(super) marks: RefCell<BTreeMap<&'static str, u64>>,
     pub(super) voter_doom: Rc<Cell<VoterDoom>>,
     /// Whoever replaces a tail of its log falls soon afterwards.
     pub(super) tails_fall: Rc<Cell<bool>>,
+    /// The node whose last WAL write was corrupted.
+    pub(super) corrupt_wal_tail: Rc<Cell<Option<usize>>>,
     /// Topics that must be there, or must not, at the end.
     pub expected: RefCell<BTreeMap<String, bool>>,
     pub deletions: RefCell<BTreeMap<At, Deletion>>,
@@ -79,9 +96,14 @@ pub struct Cluster {
     pub(super) crashes: Cell<u64>,
 }
 
-/// Runs a seed.
+/// Runs a seed with the features that it draws.
 pub fn run(seed: u64) -> Verdict {
-    let (cluster, elections) = form(seed);
+    run_with(seed, Features::draw(seed))
+}
+
+/// Runs a seed with the given features.
+pub fn run_with(seed: u64, features: Features) -> Verdict {
+    let (cluster, elections) = form(seed, features);
     let finished = {
         let _tell = TellPlan(&cluster);
         cluster.world.run(live(cluster.clone()))
@@ -93,16 +115,17 @@ pub fn run(seed: u64) -> Verdict {
 }
 
 /// The cluster of a seed before anything happens, watched from now on; and how many replicas are elected.
-fn form(seed: u64) -> (Rc<Cluster>, Rc<RefCell<u64>>) {
+fn form(seed: u64, features: Features) -> (Rc<Cluster>, Rc<RefCell<u64>>) {
     let world = World::with_seed(seed);
-    let plan = Plan::draw(&world);
+    let plan = Plan::draw(&world, features);
     world.set_network(plan.network());
     let nodes = (0..plan.nodes).map(|i| world.add_node(&format!("node{i}"), plan.disk()));
     let nodes: Vec<NodeHandle> = nodes.collect();
-    let partitions =
-        plan.topics.iter().enumerate().flat_map(|(t, topic)| {
-            (0..topic.partitions).map(move |index| (format!("t{t}"), index))
-        });
+    let topics = plan.all_topics().into_iter();
+    let partitions = topics
+        .filter(|(name, _)| TopicKind::of(name) != TopicKind::Bulk)
+        .flat_map(|(name, topic)| (0..topic.partitions).map(move |index| (name.clone(), index)));
+    let worst_crash = plan.worst_crash();
     let violations = raft_rules::Found::default();
     let elections = Rc::new(RefCell::new(0));
     let voter_doom = Rc::new(Cell::new(VoterDoom::None));
@@ -110,19 +133,23 @@ fn form(seed: u64) -> (Rc<Cluster>, Rc<RefCell<u64>>) {
     let vote = move |voter: ReplicaId| {
         if doom.get() == VoterDoom::Next {
             doom.set(VoterDoom::Fell);
-            node_of(&voters, voter).power_cut();
+            voters[index_of(voter)].crash(worst_crash);
         }
     };
     let tails_fall = Rc::new(Cell::new(false));
     let (falls, owners, dice) = (tails_fall.clone(), nodes.clone(), world.clone());
     let replaced = move |replica: ReplicaId| {
         if falls.get() {
-            let crash = [Crash::Kill, Crash::PowerCut][dice.random_below(2) as usize];
+            let crash = [Crash::Kill, worst_crash][dice.random_below(2) as usize];
             let operation = 1 + dice.random_below(8);
-            node_of(&owners, replica).crash_at_disk_operation(operation, crash);
+            owners[index_of(replica)].crash_at_disk_operation(operation, crash);
         }
     };
-    let told = raft_rules::Told { vote: Box::new(vote), replaced: Box::new(replaced) };
+    let corrupt_wal_tail = Rc::new(Cell::new(None));
+    let corrupt = corrupt_wal_tail.clone();
+    let may_lose_entries = Box::new(move |replica| corrupt.get() == Some(index_of(replica)));
+    let told =
+        raft_rules::Told { vote: Box::new(vote), replaced: Box::new(replaced), may_lose_entries };
     let rules = raft_rules::Rules::new(violations.clone(), elections.clone(), told);
     raft_group::observer::observe(Some(Box::new(rules)));
     let cluster = Rc::new(Cluster {
@@ -132,10 +159,15 @@ fn form(seed: u64) -> (Rc<Cluster>, Rc<RefCell<u64>>) {
         partitions: RefCell::new(partitions.collect()),
         last_batches: RefCell::default(),
         history: RefCell::default(),
+        ledger: RefCell::default(),
+        lasting: Lasting::default(),
+        acknowledgement: Notify::new(),
+        acknowledged_by: Cell::default(),
         violations,
         marks: RefCell::default(),
         voter_doom,
         tails_fall,
+        corrupt_wal_tail,
         expected: RefCell::default(),
         deletions: RefCell::default(),
         ends: RefCell::default(),
@@ -154,8 +186,8 @@ fn form(seed: u64) -> (Rc<Cluster>, Rc<RefCell<u64>>) {
 }
 
 /// Ids of nodes count from 1, those of replicas from 2.
-fn node_of(nodes: &[NodeHandle], replica: ReplicaId) -> &NodeHandle {
-    &nodes[replica.0 as usize - 2]
+fn index_of(replica: ReplicaId) -> usize {
+    replica.0 as usize - 2
 }
 
 /// Prints the plan of a run that panics.
@@ -171,16 +203,20 @@ impl Drop for TellPlan<'_> {
 
 async fn live(cluster: Rc<Cluster>) -> Result<(), String> {
     (0..cluster.nodes.len()).for_each(|index| cluster.start(index));
-    for (t, topic) in cluster.plan.topics.iter().enumerate() {
-        Client::new(&cluster).create_topic(&format!("t{t}"), *topic).await?;
+    for (name, topic) in cluster.plan.all_topics() {
+        let mut client = Client::new(&cluster);
+        let created = timeout(HEALED, client.create_topic(&name, topic)).await;
+        created.map_err(|_| format!("topic {name} was not created in {HEALED:?}"))??;
     }
     let clients = start_clients(&cluster);
+    let watermark_monitors = workloads::monitor_watermarks(&cluster);
+    let isr_monitors = workloads::monitor_isr(&cluster);
     faults::break_things(&cluster).await;
     sleep(Duration::from_millis(cluster.below(3_000))).await;
     faults::heal(&cluster).await;
-    let settled = judge::leaders_are_there(&cluster).await;
+    judge::leaders_are_there(&cluster).await?;
+    lagging::run(&cluster).await?;
     cluster.quiet.set(true);
-    settled?;
     let ended = async {
         for client in clients {
             client.await;
@@ -189,6 +225,9 @@ async fn live(cluster: Rc<Cluster>) -> Result<(), String> {
     let stuck = || format!("clients did not come to an end in {HEALED:?} after healing");
     timeout(HEALED, ended).await.map_err(|_| stuck())?;
     if cluster.plan.ends_dark {
+        if cluster.has(Feature::Memory) {
+            sleep(MEMORY_SYNCED).await;
+        }
         cluster.world.power_cut_all();
         faults::heal(&cluster).await;
         judge::leaders_are_there(&cluster).await?;
@@ -196,11 +235,28 @@ async fn live(cluster: Rc<Cluster>) -> Result<(), String> {
     judge::everything_is_read(&cluster).await?;
     judge::last_batches_stand(&cluster).await?;
     judge::nothing_is_on_its_way(&cluster).await?;
+    run_idle_scenarios(&cluster).await?;
+    drop(isr_monitors);
+    complete::wait_for_repairs(&cluster).await?;
     rot::one_replica_rots(&cluster).await?;
     forgotten::one_is_forgotten(&cluster).await?;
     judge::others_lead(&cluster).await?;
     judge::nodes_agree(&cluster).await?;
+    drop(watermark_monitors);
+    complete::check(&cluster).await?;
     replicas::are_the_same(&cluster);
+    Ok(())
+}
+
+/// Scenarios that need a cluster without other clients.
+async fn run_idle_scenarios(cluster: &Rc<Cluster>) -> Result<(), String> {
+    let next_value = cluster.next_value.get();
+    wal_tail::run(cluster).await?;
+    full_disks::fill_from_outside(cluster).await?;
+    full_disks::fill_by_producing(cluster).await?;
+    if cluster.next_value.get() > next_value {
+        judge::everything_is_read(cluster).await?;
+    }
     Ok(())
 }
 
@@ -224,6 +280,7 @@ fn start_clients(cluster: &Rc<Cluster>) -> Vec<Task<()>> {
             Kind::Voters => spawn(Class::Latency, voters::change_voters(cluster.clone())),
         });
     }
+    clients.extend(workloads::start_clients(cluster));
     clients
 }
 
@@ -237,11 +294,28 @@ impl Cluster {
     }
 
     pub fn violation(&self, what: String) {
-        self.violations.borrow_mut().push(what);
+        let mut violations = self.violations.borrow_mut();
+        if violations.len() < VIOLATIONS_MAX {
+            violations.push(what);
+        }
     }
 
     pub fn with(&self, kind: Kind) -> bool {
         self.plan.clients.contains(&kind)
+    }
+
+    pub fn has(&self, feature: Feature) -> bool {
+        self.plan.has(feature)
+    }
+
+    /// A random element, unless there is none.
+    pub fn pick<'a, T>(&self, all: &'a [T]) -> Option<&'a T> {
+        all.get(self.below(all.len() as u64) as usize)
+    }
+
+    /// Whether DeleteRecords or retention may move the partition's log start offset.
+    pub fn may_be_trimmed(&self, at: &At) -> bool {
+        self.with(Kind::Deleter) || TopicKind::of(&at.0) == TopicKind::Retained
     }
 
     /// A partition that is written to.
@@ -335,7 +409,8 @@ impl Cluster {
         if !report.is_valid() {
             failures.push(report.describe(&history, 5));
         }
-        let failure = format!("{}\n{:?}", failures.join("\n"), self.plan);
+        let features = self.plan.features.to_argument();
+        let failure = format!("{}\nfeatures: {features}\n{:?}", failures.join("\n"), self.plan);
         Verdict {
             trace_hash: self.world.trace_hash(),
             virtual_time: self.world.now() - Instant::from_nanos(0),
@@ -348,109 +423,4 @@ impl Cluster {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::form;
-    use crate::cluster::client::Client;
-    use crate::cluster::plan::Topic;
-    use crate::cluster::produce::Producer;
-    use crate::cluster::{Cluster, voters};
-    use protocol::messages::MetadataRequest;
-    use runtime::time::{sleep, timeout};
-    use std::collections::BTreeSet;
-    use std::rc::Rc;
-    use std::time::Duration;
-
-    #[test]
-    fn a_node_that_waits_for_a_majority_ends_when_it_is_asked_to() {
-        for seed in 1..6 {
-            let (cluster, _) = form(seed);
-            let alone = cluster.clone();
-            cluster.world.run(async move {
-                alone.start(0);
-                sleep(Duration::from_secs(10)).await;
-                assert!(alone.nodes[0].is_running() && !alone.is_ready(0), "seed {seed}");
-                alone.nodes[0].stop();
-                let ended = timeout(Duration::from_secs(10), alone.nodes[0].ended()).await;
-                assert!(ended.is_ok(), "seed {seed}");
-            });
-            assert_eq!(cluster.forget_life(0), None, "seed {seed}");
-            raft_group::observer::observe(None);
-        }
-    }
-    /// The nodes that lead partitions, as one of them says; nothing if one has no leader.
-    async fn leaders(client: &mut Client, node: usize) -> Option<BTreeSet<usize>> {
-        let answer = client.ask(node, &MetadataRequest::default().with_topics(None)).await.ok()?;
-        let partitions = answer.topics.into_iter().flat_map(|topic| topic.partitions);
-        partitions.map(|at| usize::try_from(at.leader_id.0 - 1).ok()).collect()
-    }
-
-    /// Has a leader of partitions and the leader of the metadata not see each other; returns when others lead.
-    async fn cut_off_a_leader(cluster: Rc<Cluster>) {
-        (0..cluster.nodes.len()).for_each(|index| cluster.start(index));
-        let mut client = Client::new(&cluster);
-        client.create_topic("t", Topic { partitions: 6, replication: 3 }).await.unwrap();
-        let (controller, leader) = loop {
-            let quorum = voters::describe(&mut client, 0).await;
-            let controller = quorum.map_or(0, |quorum| quorum.leader_id.0 as usize - 1);
-            let leaders = leaders(&mut client, controller).await.unwrap_or_default();
-            if let Some(other) = leaders.into_iter().find(|leader| *leader != controller) {
-                break (controller, other);
-            }
-        };
-        cluster.world.cut(&cluster.nodes[controller], &cluster.nodes[leader]);
-        while leaders(&mut client, controller).await.is_none_or(|all| all.contains(&leader)) {
-            sleep(Duration::from_millis(50)).await;
-        }
-    }
-
-    /// Has the disk of a leader take its time; returns when others lead, while somebody writes.
-    async fn slow_down_a_leader(cluster: Rc<Cluster>) {
-        const PARTITIONS: i32 = 6;
-        if cluster.plan.all_in_sync() {
-            return; // whoever leads, the slowest disk is waited for
-        }
-        (0..cluster.nodes.len()).for_each(|index| cluster.start(index));
-        let mut client = Client::new(&cluster);
-        client.create_topic("t", Topic { partitions: PARTITIONS, replication: 3 }).await.unwrap();
-        let leader = loop {
-            let leaders = leaders(&mut client, 0).await.unwrap_or_default();
-            if let Some(leader) = leaders.into_iter().next_back() {
-                break leader;
-            }
-        };
-        cluster.nodes[leader].with_disk(|disk| {
-            disk.faults_mut().stall = 1.0;
-            disk.faults_mut().stall_time = Duration::from_millis(700);
-        });
-        let other = (leader + 1) % cluster.nodes.len();
-        let mut producer = Producer::idempotent(&cluster).await;
-        while leaders(&mut client, other).await.is_none_or(|all| all.contains(&leader)) {
-            for index in 0..PARTITIONS {
-                producer.write(&("t".to_owned(), index)).await;
-            }
-        }
-    }
-
-    /// Whether a story ends within a minute, in some worlds.
-    fn assert_ends<F: Future<Output = ()> + 'static>(story: fn(Rc<Cluster>) -> F) {
-        for seed in 1..6 {
-            let (cluster, _) = form(seed);
-            let run = cluster.clone();
-            let ended = cluster
-                .world
-                .run(async move { timeout(Duration::from_secs(60), story(run)).await.is_ok() });
-            assert!(ended, "seed {seed}");
-            raft_group::observer::observe(None);
-        }
-    }
-
-    #[test]
-    fn a_leader_that_is_fenced_for_one_broken_connection_is_succeeded() {
-        assert_ends(cut_off_a_leader);
-    }
-
-    #[test]
-    fn a_leader_with_the_slowest_disk_is_succeeded() {
-        assert_ends(slow_down_a_leader);
-    }
-}
+mod tests;

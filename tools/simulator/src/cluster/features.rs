@@ -1,0 +1,123 @@
+//! Optional workloads, faults and checks of a cluster run.
+//!
+//! Features are drawn from a random stream of their own, so a new feature does not change the base
+//! plan of any seed. `--features` replaces the draw, to narrow down a failure.
+
+use clap::ValueEnum;
+use std::collections::BTreeSet;
+
+/// A workload, fault or check that a run may have.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
+pub enum Feature {
+    /// A topic whose retention limit is lowered and restored
+    Retention,
+    /// A compacted topic
+    Compaction,
+    /// A topic with `memory` durability
+    Memory,
+    /// Every crash keeps the page cache, and some come right after an acknowledgement
+    ProcessCrashes,
+    /// More idempotent producers than `millrace.producer.ids.max`
+    ProducerBound,
+    /// Volumes of 64 MiB that fill up
+    SmallVolume,
+    /// All disks are full at the same time
+    FullDisks,
+    /// The scrubber runs every few seconds
+    Scrubber,
+    /// Bits flip and segments vanish on one node, and only the node can repair them
+    BitRot,
+    /// All writes to one partition's files fail on one node
+    FailingPartition,
+    /// The last WAL write of a replica is corrupted while its group is idle
+    WalTail,
+    /// A replica restarts far behind, and the next one stops at once
+    LaggingReplica,
+    /// Check: partitions with a healthy majority accept writes during faults
+    Progress,
+    /// Check: members of the ISR have the acknowledged records
+    Isr,
+    /// Check: log start offset and high watermark never decrease
+    Watermarks,
+    /// Check: every replica ends with every acknowledged record
+    Complete,
+}
+
+impl Feature {
+    /// The share of seeds that have this feature.
+    fn percent(self) -> u64 {
+        match self {
+            Feature::Progress | Feature::Isr | Feature::Watermarks | Feature::Complete => 100,
+            Feature::Scrubber => 50,
+            Feature::Retention | Feature::Compaction | Feature::Memory => 30,
+            Feature::BitRot | Feature::LaggingReplica => 25,
+            Feature::FailingPartition | Feature::WalTail => 20,
+            Feature::ProcessCrashes | Feature::ProducerBound | Feature::FullDisks => 15,
+            Feature::SmallVolume => 5,
+        }
+    }
+}
+
+/// The features of one run.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Features(BTreeSet<Feature>);
+
+impl Features {
+    pub fn of(features: &[Feature]) -> Features {
+        let mut features: BTreeSet<Feature> = features.iter().copied().collect();
+        if features.contains(&Feature::BitRot) {
+            // Nothing else finds corruption on a follower.
+            features.insert(Feature::Scrubber);
+        }
+        Features(features)
+    }
+
+    pub fn draw(seed: u64) -> Features {
+        let all = Feature::value_variants().iter().copied();
+        let is_drawn = |feature: &Feature| choice(seed, &name(*feature), 100) < feature.percent();
+        let mut drawn: Vec<Feature> = all.filter(is_drawn).collect();
+        if drawn.contains(&Feature::Memory) && choice(seed, "memory survives", 3) > 0 {
+            drawn.push(Feature::ProcessCrashes);
+        }
+        Features::of(&drawn)
+    }
+
+    pub fn has(&self, feature: Feature) -> bool {
+        self.0.contains(&feature)
+    }
+
+    /// The value of `--features` that selects these.
+    pub fn to_argument(&self) -> String {
+        self.0.iter().copied().map(name).collect::<Vec<_>>().join(",")
+    }
+}
+
+fn name(feature: Feature) -> String {
+    feature.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
+}
+
+/// A number in `0..bound` that depends only on the seed and on the label of the decision.
+pub fn choice(seed: u64, label: &str, bound: u64) -> u64 {
+    let mix = |x: u64| {
+        let x = (x ^ (x >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+        let x = (x ^ (x >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+        x ^ (x >> 31)
+    };
+    label.bytes().fold(mix(seed), |hash, byte| mix(hash ^ u64::from(byte))) % bound
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_pair_of_features_occurs_within_the_seeds_of_a_mutant_hunt() {
+        let drawn: Vec<Features> = (1..=crate::mutants::SEEDS).map(Features::draw).collect();
+        for one in Feature::value_variants() {
+            for other in Feature::value_variants() {
+                let together = drawn.iter().any(|run| run.has(*one) && run.has(*other));
+                assert!(together, "{one:?} and {other:?}");
+            }
+        }
+    }
+}

@@ -1,0 +1,104 @@
+//! Scenarios in which every node runs out of disk space.
+
+use super::client::Client;
+use super::coordinated::{Coordinated, PATIENCE};
+use super::features::Feature;
+use super::partition_view::PartitionView;
+use super::plan::{Client as Kind, RESERVE_BYTES, SMALL_VOLUME_BYTES};
+use super::progress::{self, Trouble};
+use super::topic_kind::TopicKind;
+use super::{Cluster, bulk, churn, faults, isr, judge};
+use crate::requests;
+use crate::shared::text;
+use protocol::StrBytes;
+use protocol::messages::OffsetCommitResponse;
+use runtime::time::{sleep, timeout};
+use std::rc::Rc;
+use std::time::Duration;
+
+const OPERATION_TIMEOUT: Duration = Duration::from_secs(15);
+/// Every node has measured its free space by then.
+const NOTICED: Duration = Duration::from_secs(3);
+const OBSERVATION: Duration = Duration::from_secs(8);
+/// A group may return to its preferred leader, and that transfer may need a second election.
+const LEADER_CHANGES_MAX: i32 = 2;
+/// Makes a commit as large as that of a group with a hundred partitions.
+const COMMIT_METADATA_BYTES: usize = 4_000;
+
+/// Another program fills all disks: deletions, offset commits and elections still work, and
+/// leadership stays where it is.
+pub async fn fill_from_outside(cluster: &Rc<Cluster>) -> Result<(), String> {
+    if !cluster.has(Feature::FullDisks) || cluster.has(Feature::SmallVolume) {
+        return Ok(());
+    }
+    let at = bulk::partitions(cluster).remove(0);
+    if !bulk::write(cluster, &at, 1, OPERATION_TIMEOUT).await {
+        return Err(format!("{at:?} accepts no write after healing"));
+    }
+    commit(cluster).await?;
+    isr::wait_until_full(cluster).await?;
+    let free_bytes = [RESERVE_BYTES / 5, RESERVE_BYTES * 3 / 4][cluster.below(2) as usize];
+    for node in &cluster.nodes {
+        node.with_disk(|disk| disk.faults_mut().capacity = disk.used() + free_bytes);
+    }
+    sleep(NOTICED).await;
+    let mut client = Client::new(cluster);
+    let before = PartitionView::from_leader(&mut client, &at).await;
+    sleep(OBSERVATION).await;
+    let after = PartitionView::from_leader(&mut client, &at).await;
+    let changes = after.leader_epoch - before.leader_epoch;
+    if changes > LEADER_CHANGES_MAX {
+        return Err(format!("{at:?} changed its leader {changes} times on full disks"));
+    }
+    if !cluster.with(Kind::Voters) {
+        after.leader.into_iter().for_each(|leader| cluster.nodes[leader].kill());
+    }
+    match timeout(OPERATION_TIMEOUT, churn::delete_before(&mut client, &at, 1)).await {
+        Ok(Ok(_)) => commit(cluster).await?,
+        failure => return Err(format!("DeleteRecords failed on full disks: {failure:?}")),
+    }
+    cluster.mark("records were deleted and offsets committed on full disks");
+    faults::heal(cluster).await;
+    judge::leaders_are_there(cluster).await?;
+    progress::check(cluster, &Trouble::default()).await;
+    Ok(())
+}
+
+async fn commit(cluster: &Rc<Cluster>) -> Result<(), String> {
+    const GROUP: &str = "full-disks";
+    let mut group = Coordinated::new(cluster, GROUP);
+    let mut request = requests::commit(GROUP, -1, &StrBytes::default(), &("t0".to_owned(), 0), 0);
+    let metadata = text(&"m".repeat(COMMIT_METADATA_BYTES));
+    request.topics[0].partitions[0].committed_metadata = Some(metadata);
+    let code = |response: &OffsetCommitResponse| response.topics[0].partitions[0].error_code;
+    let committed = async {
+        loop {
+            if let Some(result) = group.ask(&request, PATIENCE, code).await.transpose() {
+                return result.map(drop);
+            }
+        }
+    };
+    match timeout(OPERATION_TIMEOUT, committed).await {
+        Ok(Ok(())) => Ok(()),
+        failure => Err(format!("an offset commit failed around full disks: {failure:?}")),
+    }
+}
+
+/// A producer fills the small volumes; once its topic is deleted, writes are accepted again.
+pub async fn fill_by_producing(cluster: &Rc<Cluster>) -> Result<(), String> {
+    if !cluster.has(Feature::SmallVolume) {
+        return Ok(());
+    }
+    let at = bulk::partitions(cluster).remove(0);
+    if bulk::write(cluster, &at, SMALL_VOLUME_BYTES as usize, NOTICED).await {
+        return Err(format!("{at:?} accepted more than its volumes hold"));
+    }
+    let mut client = Client::new(cluster);
+    let deleted = churn::delete(cluster, &mut client, TopicKind::Bulk.name());
+    match timeout(OPERATION_TIMEOUT, deleted).await {
+        Ok(Ok(())) => cluster.mark("a topic that had filled its volumes was deleted"),
+        failure => return Err(format!("DeleteTopics failed on full volumes: {failure:?}")),
+    }
+    progress::check(cluster, &Trouble::default()).await;
+    Ok(())
+}

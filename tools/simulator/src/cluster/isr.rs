@@ -1,0 +1,146 @@
+//! Check: the ISR that a leader reports is true. Replicas' disks are the evidence.
+//!
+//! - A replica that joins the ISR has every record that was acknowledged while it was out.
+//! - A member of the ISR has every record older than `replica.lag.time.max.ms`.
+//! - After healing, every replica returns to the ISR.
+
+use super::client::Client;
+use super::partition_view::{LATEST, PartitionView};
+use super::plan::REPLICA_LAG_MAX;
+use super::{At, Cluster, stored};
+use runtime::time::{Instant, sleep, timeout};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// How old the leader's view may be: it compares two samples that are 500 ms apart and publishes
+/// the result as often, on timers that may run 30 % slow.
+const STALENESS: Duration = Duration::from_millis(2_500);
+/// A leader that resumes after a pause reports its old ISR at first. It has corrected it after
+/// this many polls.
+const POLLS_TO_CORRECT: u32 = 10;
+const REJOIN_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// What the monitor knows of one replica.
+#[derive(Default)]
+struct Replica {
+    /// When the replica was last reported outside the ISR, unless it has joined since.
+    out_at: Option<Instant>,
+    /// Consecutive polls at which it was in the ISR and lagged too far.
+    lagging_polls: u32,
+    /// Its disk is known to have the records before this offset.
+    verified_offset: i64,
+}
+
+struct Monitor {
+    cluster: Rc<Cluster>,
+    at: At,
+    replicas: BTreeMap<usize, Replica>,
+}
+
+/// Polls the partition's leaders until the task is dropped.
+pub async fn monitor(cluster: Rc<Cluster>, at: At) {
+    let mut client = Client::new(&cluster);
+    let mut monitor = Monitor { cluster, at, replicas: BTreeMap::new() };
+    let mut epoch = -1;
+    loop {
+        sleep(POLL_INTERVAL).await;
+        let asked = Instant::now();
+        let view = PartitionView::from_leader(&mut client, &monitor.at).await;
+        // An isolated node still names itself in Metadata, but rejects ListOffsets.
+        let leads = view.offset(&mut client, &monitor.at, LATEST).await.is_some();
+        if !leads || view.leader_epoch < epoch {
+            client.forget_leaders();
+            continue;
+        }
+        epoch = view.leader_epoch;
+        if let Err(violation) = monitor.check(&view, asked) {
+            return monitor.cluster.violation(violation);
+        }
+    }
+}
+
+impl Monitor {
+    fn check(&mut self, view: &PartitionView, asked: Instant) -> Result<(), String> {
+        self.replicas.retain(|node, _| view.replicas.contains(node));
+        for &node in &view.replicas {
+            let mut replica = self.replicas.remove(&node).unwrap_or_default();
+            if view.isr.contains(&node) {
+                self.check_member(node, &mut replica, asked)?;
+            } else {
+                replica = Replica { out_at: Some(asked), ..Replica::default() };
+            }
+            self.replicas.insert(node, replica);
+        }
+        Ok(())
+    }
+
+    fn check_member(&self, node: usize, replica: &mut Replica, now: Instant) -> Result<(), String> {
+        let at = &self.at;
+        if let Some(out_at) = replica.out_at.take() {
+            self.cluster.mark("a replica rejoined the ISR");
+            if let Some(offset) = self.missing(node, replica, out_at, STALENESS) {
+                return Err(format!(
+                    "node {node} joined the ISR of {at:?} without offset {offset}"
+                ));
+            }
+        }
+        let Some(offset) = self.missing(node, replica, now, REPLICA_LAG_MAX + STALENESS) else {
+            replica.lagging_polls = 0;
+            return Ok(());
+        };
+        replica.lagging_polls += 1;
+        if replica.lagging_polls > POLLS_TO_CORRECT {
+            return Err(format!("node {node} stays in the ISR of {at:?} without offset {offset}"));
+        }
+        Ok(())
+    }
+
+    /// The offset of the last batch acknowledged `age` before `time`, if the node lacks it.
+    fn missing(
+        &self,
+        node: usize,
+        replica: &mut Replica,
+        time: Instant,
+        age: Duration,
+    ) -> Option<i64> {
+        let (cluster, at) = (&self.cluster, &self.at);
+        let since_start = (time - Instant::from_nanos(0)).checked_sub(age)?;
+        let ledger = cluster.ledger.borrow();
+        let batch = ledger.get(at)?.newest_at(Instant::from_nanos(0) + since_start)?;
+        let deleted = cluster.deletions.borrow().get(at).map_or(0, |deletion| deletion.asked);
+        // A node cannot know of corruption before it reads the batch.
+        let may_be_corrupt = cluster.may_be_damaged() || cluster.lasting.is_corrupt(at, node);
+        if batch.next_offset() <= replica.verified_offset.max(deleted) || may_be_corrupt {
+            return None;
+        }
+        if !stored::contains(&cluster.nodes[node], at, batch.fingerprint()) {
+            return Some(batch.base_offset);
+        }
+        replica.verified_offset = batch.next_offset();
+        None
+    }
+}
+
+/// Waits until every replica of every partition is in the ISR.
+pub async fn wait_until_full(cluster: &Rc<Cluster>) -> Result<(), String> {
+    let mut client = Client::new(cluster);
+    let partitions = cluster.partitions.borrow().clone();
+    let full = async {
+        for at in partitions {
+            loop {
+                let view = PartitionView::from_leader(&mut client, &at).await;
+                if view.isr.len() == view.replicas.len() && view.offline.is_empty() {
+                    break;
+                }
+                *cluster.last_missing.borrow_mut() = format!("{at:?} is {view:?}");
+                sleep(POLL_INTERVAL).await;
+            }
+        }
+    };
+    timeout(REJOIN_TIMEOUT, full).await.map_err(|_| {
+        let state = cluster.last_missing.take();
+        format!("an ISR is incomplete {REJOIN_TIMEOUT:?} after healing: {state}")
+    })
+}

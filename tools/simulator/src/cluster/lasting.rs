@@ -1,0 +1,128 @@
+//! Faults of one replica that outlast their round: corruption that nobody undoes, and a partition
+//! whose files cannot be written until the run heals.
+//!
+//! All of them hit the plan's weak node, so every record keeps a valid copy on another node.
+
+use super::client::Client;
+use super::partition_view::PartitionView;
+use super::topic_kind::TopicKind;
+use super::{At, Cluster, bulk, stored};
+use crate::damage;
+use runtime::sim::{DiskOperation, FaultRule};
+use runtime::time::timeout;
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+use std::io::ErrorKind;
+use std::rc::Rc;
+use std::time::Duration;
+
+const STALL_TIMEOUT: Duration = Duration::from_secs(4);
+
+type Replicas = RefCell<BTreeSet<(At, usize)>>;
+
+/// The replicas that lasting faults have hit.
+#[derive(Default)]
+pub struct Lasting {
+    corrupt: Replicas,
+    failing: Replicas,
+}
+
+impl Lasting {
+    pub fn note_corrupt(&self, at: &At, node: usize) {
+        self.corrupt.borrow_mut().insert((at.clone(), node));
+    }
+
+    /// Whether the replica was ever corrupted.
+    pub fn is_corrupt(&self, at: &At, node: usize) -> bool {
+        self.corrupt.borrow().contains(&(at.clone(), node))
+    }
+
+    /// Whether the replica cannot be counted towards its partition's majority.
+    pub fn is_impaired(&self, at: &At, node: usize) -> bool {
+        self.is_corrupt(at, node) || self.failing.borrow().contains(&(at.clone(), node))
+    }
+}
+
+/// Corrupts one of the weak node's replicas, preferring the compacted topic.
+pub fn corrupt_any(cluster: &Cluster) {
+    let node = &cluster.nodes[cluster.plan.weak_node()];
+    let mut candidates = cluster.partitions.borrow().clone();
+    candidates
+        .retain(|at| cluster.plan.is_replicated(at) && !stored::segments(node, at).is_empty());
+    let is_compacted = |at: &At| TopicKind::of(&at.0) == TopicKind::Compacted;
+    if candidates.iter().any(is_compacted) && cluster.below(2) == 0 {
+        candidates.retain(is_compacted);
+    }
+    if let Some(at) = cluster.pick(&candidates) {
+        corrupt(cluster, at);
+    }
+}
+
+/// Flips a bit in the weak node's replica, or removes a segment between its first and its last.
+pub fn corrupt(cluster: &Cluster, at: &At) {
+    let index = cluster.plan.weak_node();
+    let node = &cluster.nodes[index];
+    let files = stored::segments(node, at);
+    let middle = files.get(1..files.len().saturating_sub(1)).unwrap_or_default();
+    match cluster.pick(middle).filter(|_| cluster.below(2) == 0) {
+        Some(path) => {
+            node.with_disk(|disk| disk.delete(path)).expect("the segment was just listed");
+            cluster.mark("a middle segment vanished");
+        }
+        None => match damage::flip_a_batch_of(node, &files, &|bound| cluster.below(bound)) {
+            Some(_) => cluster.mark("a bit flipped in a segment and stayed"),
+            None => return,
+        },
+    }
+    cluster.lasting.note_corrupt(at, index);
+}
+
+/// Makes a partition's files fail on the weak node. If it is a bulk partition, then writes more to
+/// it than the node can keep in memory.
+pub async fn fail_partition(cluster: &Rc<Cluster>) {
+    let index = cluster.plan.weak_node();
+    let is_bulk = cluster.below(2) == 0;
+    let at = match is_bulk {
+        true => timeout(STALL_TIMEOUT, bulk_partition_led_by(cluster, index)).await.ok().flatten(),
+        false => Some(cluster.any_partition()),
+    };
+    let Some(at) = at else { return };
+    let mut operations = vec![DiskOperation::Write, DiskOperation::Name];
+    let mut error = ErrorKind::PermissionDenied;
+    if cluster.below(3) == 0 {
+        operations.push(DiskOperation::Read);
+        error = ErrorKind::Other;
+        // A failed sync of the whole file system stops the node.
+        operations.extend((!cluster.plan.syncs_file_system()).then_some(DiskOperation::Sync));
+    }
+    for operation in operations {
+        let rule = FaultRule { path: format!("/{}-{}/", at.0, at.1), operation, error, times: 1 };
+        cluster.nodes[index].with_disk(|disk| disk.faults_mut().permanent.push(rule));
+    }
+    cluster.lasting.failing.borrow_mut().insert((at.clone(), index));
+    cluster.mark("the files of a partition failed");
+    let bytes = 2 * cluster.plan.tail_cache_bytes as usize;
+    if is_bulk && bulk::write(cluster, &at, bytes, STALL_TIMEOUT).await {
+        cluster.mark("a partition with a failed replica accepted more than a tail cache");
+    }
+}
+
+async fn bulk_partition_led_by(cluster: &Rc<Cluster>, node: usize) -> Option<At> {
+    let mut client = Client::new(cluster);
+    let mut followed = None;
+    for at in bulk::partitions(cluster) {
+        let view = PartitionView::from_leader(&mut client, &at).await;
+        if view.leader == Some(node) {
+            return Some(at);
+        }
+        followed = followed.or(view.replicas.contains(&node).then_some(at));
+    }
+    followed
+}
+
+/// Failing paths work again.
+pub fn heal(cluster: &Cluster) {
+    for (_, node) in cluster.lasting.failing.take() {
+        cluster.nodes[node].with_disk(|disk| disk.faults_mut().permanent.clear());
+    }
+}

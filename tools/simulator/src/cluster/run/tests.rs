@@ -1,0 +1,106 @@
+//! Scripted scenarios on a simulated cluster.
+
+use super::form;
+use crate::cluster::client::Client;
+use crate::cluster::plan::Topic;
+use crate::cluster::produce::Producer;
+use crate::cluster::{Cluster, Features, voters};
+use protocol::messages::MetadataRequest;
+use runtime::time::{sleep, timeout};
+use std::collections::BTreeSet;
+use std::rc::Rc;
+use std::time::Duration;
+
+#[test]
+fn a_node_that_waits_for_a_majority_ends_when_it_is_asked_to() {
+    for seed in 1..6 {
+        let (cluster, _) = form(seed, Features::default());
+        let alone = cluster.clone();
+        cluster.world.run(async move {
+            alone.start(0);
+            sleep(Duration::from_secs(10)).await;
+            assert!(alone.nodes[0].is_running() && !alone.is_ready(0), "seed {seed}");
+            alone.nodes[0].stop();
+            let ended = timeout(Duration::from_secs(10), alone.nodes[0].ended()).await;
+            assert!(ended.is_ok(), "seed {seed}");
+        });
+        assert_eq!(cluster.forget_life(0), None, "seed {seed}");
+        raft_group::observer::observe(None);
+    }
+}
+/// The nodes that lead partitions, as one of them says; nothing if one has no leader.
+async fn leaders(client: &mut Client, node: usize) -> Option<BTreeSet<usize>> {
+    let answer = client.ask(node, &MetadataRequest::default().with_topics(None)).await.ok()?;
+    let partitions = answer.topics.into_iter().flat_map(|topic| topic.partitions);
+    partitions.map(|at| usize::try_from(at.leader_id.0 - 1).ok()).collect()
+}
+
+/// Has a leader of partitions and the leader of the metadata not see each other; returns when others lead.
+async fn cut_off_a_leader(cluster: Rc<Cluster>) {
+    (0..cluster.nodes.len()).for_each(|index| cluster.start(index));
+    let mut client = Client::new(&cluster);
+    client.create_topic("t", Topic { partitions: 6, replication: 3 }).await.unwrap();
+    let (controller, leader) = loop {
+        let quorum = voters::describe(&mut client, 0).await;
+        let controller = quorum.map_or(0, |quorum| quorum.leader_id.0 as usize - 1);
+        let leaders = leaders(&mut client, controller).await.unwrap_or_default();
+        if let Some(other) = leaders.into_iter().find(|leader| *leader != controller) {
+            break (controller, other);
+        }
+    };
+    cluster.world.cut(&cluster.nodes[controller], &cluster.nodes[leader]);
+    while leaders(&mut client, controller).await.is_none_or(|all| all.contains(&leader)) {
+        sleep(Duration::from_millis(50)).await;
+    }
+}
+
+/// Has the disk of a leader take its time; returns when others lead, while somebody writes.
+async fn slow_down_a_leader(cluster: Rc<Cluster>) {
+    const PARTITIONS: i32 = 6;
+    if cluster.plan.all_in_sync() {
+        return; // whoever leads, the slowest disk is waited for
+    }
+    (0..cluster.nodes.len()).for_each(|index| cluster.start(index));
+    let mut client = Client::new(&cluster);
+    client.create_topic("t", Topic { partitions: PARTITIONS, replication: 3 }).await.unwrap();
+    let leader = loop {
+        let leaders = leaders(&mut client, 0).await.unwrap_or_default();
+        if let Some(leader) = leaders.into_iter().next_back() {
+            break leader;
+        }
+    };
+    cluster.nodes[leader].with_disk(|disk| {
+        disk.faults_mut().stall = 1.0;
+        disk.faults_mut().stall_time = Duration::from_millis(700);
+    });
+    let other = (leader + 1) % cluster.nodes.len();
+    let mut producer = Producer::idempotent(&cluster).await;
+    while leaders(&mut client, other).await.is_none_or(|all| all.contains(&leader)) {
+        for index in 0..PARTITIONS {
+            producer.write(&("t".to_owned(), index)).await;
+        }
+    }
+}
+
+/// Whether a story ends within a minute, in some worlds.
+fn assert_ends<F: Future<Output = ()> + 'static>(story: fn(Rc<Cluster>) -> F) {
+    for seed in 1..6 {
+        let (cluster, _) = form(seed, Features::default());
+        let run = cluster.clone();
+        let ended = cluster
+            .world
+            .run(async move { timeout(Duration::from_secs(60), story(run)).await.is_ok() });
+        assert!(ended, "seed {seed}");
+        raft_group::observer::observe(None);
+    }
+}
+
+#[test]
+fn a_leader_that_is_fenced_for_one_broken_connection_is_succeeded() {
+    assert_ends(cut_off_a_leader);
+}
+
+#[test]
+fn a_leader_with_the_slowest_disk_is_succeeded() {
+    assert_ends(slow_down_a_leader);
+}

@@ -1,0 +1,70 @@
+//! Reads a replica's files directly, so that checks do not depend on what its node reports.
+
+use super::At;
+use super::judge::partition_of;
+use record::{BatchView, Records};
+use runtime::sim::NodeHandle;
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+/// The content of a replica's segments.
+#[derive(Default)]
+pub struct Stored {
+    /// The value at each offset, from all valid batches.
+    pub values: BTreeMap<i64, u64>,
+    /// A segment with bytes that belong to no valid batch.
+    pub corrupt: Option<PathBuf>,
+}
+
+impl Stored {
+    pub fn read(node: &NodeHandle, at: &At) -> Stored {
+        let mut stored = Stored::default();
+        for path in segments(node, at) {
+            let is_valid = node.with_disk(|disk| disk.inspect(&path, |bytes| stored.add(bytes)));
+            if is_valid == Some(false) {
+                stored.corrupt = Some(path);
+            }
+        }
+        stored
+    }
+
+    /// Adds the valid batches of a segment, including those after corruption; whether it had none.
+    fn add(&mut self, mut rest: &[u8]) -> bool {
+        let mut is_valid = true;
+        while !rest.is_empty() {
+            let batch = BatchView::parse(rest).ok().filter(|batch| batch.verify_crc().is_ok());
+            let Some(batch) = batch else {
+                (is_valid, rest) = (false, &rest[1..]);
+                continue;
+            };
+            let records = Records::new(&batch.header, batch.records_bytes());
+            for record in records.clone().flatten() {
+                let value = record.value.and_then(|value| value.first_chunk().copied());
+                let offset = records.offset_of(&record);
+                self.values.extend(value.map(|value| (offset, u64::from_be_bytes(value))));
+            }
+            rest = &rest[batch.header.size..];
+        }
+        is_valid
+    }
+}
+
+/// The segment files of a partition on a node, in offset order.
+pub fn segments(node: &NodeHandle, at: &At) -> Vec<PathBuf> {
+    let mut files = node.with_disk(|disk| disk.files("*.log"));
+    files.retain(|path| partition_of(path) == Some((&at.0, at.1)));
+    files
+}
+
+/// Whether each of these records is still valid in the segments of some node.
+pub fn survives(nodes: &[NodeHandle], at: &At, records: &Stored) -> bool {
+    let now: Vec<Stored> = nodes.iter().map(|node| Stored::read(node, at)).collect();
+    records.values.keys().all(|offset| now.iter().any(|it| it.values.contains_key(offset)))
+}
+
+/// Whether the partition's segments or the node's WAL contain these bytes.
+pub fn contains(node: &NodeHandle, at: &At, wanted: &[u8]) -> bool {
+    let files = segments(node, at).into_iter().chain(node.with_disk(|disk| disk.files("*.wal")));
+    let holds = |content: &[u8]| memchr::memmem::find(content, wanted).is_some();
+    node.with_disk(|disk| files.into_iter().any(|path| disk.inspect(path, holds) == Some(true)))
+}
