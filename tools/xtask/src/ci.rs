@@ -1,8 +1,23 @@
-//! `cargo xtask ci`: what CI runs, which is `.ci/run`; it stands in bash because it also installs Rust's neighbours.
+//! `cargo xtask ci`: runs `.ci/run`, which is bash because it must work before anything is installed or built.
 
 use crate::step;
 use anyhow::Result;
 
-pub fn run() -> Result<bool> {
-    step::succeeds(step::command("bash").arg(".ci/run"))
+#[derive(clap::Args)]
+pub struct Args {
+    /// Also run the slow suites: all clients, clusters, differential tests, fresh seeds, mutants
+    #[arg(long)]
+    full: bool,
+    /// Only this stage (may be repeated)
+    #[arg(long, value_name = "STAGE")]
+    only: Vec<String>,
+    /// List the stages
+    #[arg(long)]
+    list: bool,
+}
+
+pub fn run(args: &Args) -> Result<bool> {
+    let mut script = step::command("bash");
+    script.arg(".ci/run").args(args.full.then_some("--full")).args(args.list.then_some("--list"));
+    step::succeeds(script.args(args.only.iter().flat_map(|stage| ["--only", stage])))
 }

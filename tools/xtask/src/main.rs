@@ -46,8 +46,8 @@ enum Command {
     /// Load scenarios against Millrace and Apache Kafka
     #[command(disable_help_flag = true)]
     Bench(Passed),
-    /// Everything that CI runs
-    Ci,
+    /// The landing gate; with --full also the slow suites
+    Ci(ci::Args),
 }
 
 /// Arguments that another program of the repository understands.
@@ -65,7 +65,7 @@ fn main() -> ExitCode {
         Command::Chaos(passed) => chaos::run(&passed.args),
         Command::Sim(args) => sim::run(&args),
         Command::Bench(passed) => bench::run(&passed.args),
-        Command::Ci => ci::run(),
+        Command::Ci(args) => ci::run(&args),
     };
     match done {
         Ok(true) => ExitCode::SUCCESS,

@@ -22,6 +22,9 @@ pub struct Args {
     /// Search so many fresh seeds, at least
     #[arg(long, conflicts_with = "minutes")]
     fresh: Option<u64>,
+    /// The fixed seeds of the landing gate: the regression seeds, then the first ones of both kinds
+    #[arg(long, conflicts_with_all = ["minutes", "fresh", "mutants"])]
+    gate: bool,
     /// Hunt the seeded defects: each must be caught
     #[arg(long)]
     mutants: bool,
@@ -34,6 +37,8 @@ pub struct Args {
 pub const PROFILE: [&str; 2] = ["--profile", "simulation"];
 /// Crates with tests that need the simulated world.
 pub const SIMULATED: [&str; 4] = ["runtime", "rpc", "storage", "simulator"];
+const GATE_SEEDS: u64 = 300;
+const GATE_CLUSTER_SEEDS: u64 = 150;
 const SEEDS_PER_ROUND: u64 = 50;
 /// In the target folder: other flags, other builds.
 const FOLDER: &str = "simulation";
@@ -53,6 +58,14 @@ pub fn run(args: &Args) -> Result<bool> {
     step::must(build.args(SIMULATED.iter().flat_map(|name| ["--package", name])))?;
     let program = step::target_dir().join(FOLDER).join("simulation/simulator");
     match (args.minutes, args.fresh) {
+        (None, None) if args.gate => {
+            let mut tally = Tally::default();
+            tally.run(step::command(&program).arg("--kept"))?;
+            tally.add(search(&program, 1, |begun| begun >= GATE_SEEDS, &[])?);
+            let cluster = ["--cluster".to_owned()];
+            tally.add(search(&program, 1, |begun| begun >= GATE_CLUSTER_SEEDS, &cluster)?);
+            tell(tally)
+        }
         (None, None) => {
             let mutants = args.mutants.then_some("--mutants");
             step::succeeds(step::command(&program).args(mutants).args(&args.args))
@@ -61,10 +74,12 @@ pub fn run(args: &Args) -> Result<bool> {
             let mut tally = Tally::default();
             tally.run(step::command(&program).arg("--kept"))?;
             let end = Instant::now() + Duration::from_secs_f64(minutes * 60.0);
-            tally.add(search(&program, |_| Instant::now() >= end, &args.args)?);
+            tally.add(search(&program, fresh_seed()?, |_| Instant::now() >= end, &args.args)?);
             tell(tally)
         }
-        (None, Some(count)) => tell(search(&program, |begun| begun >= count, &args.args)?),
+        (None, Some(count)) => {
+            tell(search(&program, fresh_seed()?, |begun| begun >= count, &args.args)?)
+        }
     }
 }
 
@@ -73,15 +88,19 @@ fn tell(tally: Tally) -> Result<bool> {
     Ok(tally.green())
 }
 
-/// Rounds of seeds that nobody has run before (they start at the clock), on every core, until it is `over` after so many
-/// seeds that were begun, or one fails.
+/// The first of a range of seeds that has not been run before.
+fn fresh_seed() -> Result<u64> {
+    let clock = SystemTime::now().duration_since(UNIX_EPOCH).context("clock before 1970")?;
+    Ok(clock.as_secs() * 1_000)
+}
+
+/// Runs rounds of seeds starting at `from` on every core, until one fails or `over` is true of the number of seeds begun.
 fn search(
     program: &std::path::Path,
+    from: u64,
     over: impl Fn(u64) -> bool + Sync,
     args: &[String],
 ) -> Result<Tally> {
-    let clock = SystemTime::now().duration_since(UNIX_EPOCH).context("clock before 1970")?;
-    let from = clock.as_secs() * 1_000;
     let next = AtomicU64::new(from);
     println!("seeds from {from} on");
     let failed = AtomicBool::new(false);

@@ -12,6 +12,9 @@ pub struct Args {
     /// Only these packages (default: all)
     #[arg(short, long)]
     package: Vec<String>,
+    /// Cargo features of the real build, such as `glommio`
+    #[arg(long)]
+    features: Option<String>,
     /// Arguments for the test binaries, after `--`
     #[arg(last = true)]
     rest: Vec<String>,
@@ -40,6 +43,7 @@ fn real(args: &Args) -> std::process::Command {
     if args.package.is_empty() {
         test.arg("--workspace");
     }
+    test.args(args.features.iter().flat_map(|features| ["--features", features]));
     test.args(args.package.iter().flat_map(|name| ["--package", name]));
     test.arg("--").args(&args.rest);
     test

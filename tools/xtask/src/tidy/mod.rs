@@ -5,6 +5,7 @@
 
 mod arrows;
 mod behaviours;
+mod built;
 mod documents;
 mod files;
 mod format;

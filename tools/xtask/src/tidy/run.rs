@@ -1,7 +1,7 @@
 //! The list of checks and how their findings are told.
 
 use super::tree::Tree;
-use super::{arrows, behaviours, documents, files, format, names, sizes};
+use super::{arrows, behaviours, built, documents, files, format, names, sizes};
 use crate::tally::Tally;
 use anyhow::Result;
 
@@ -20,7 +20,7 @@ pub type Findings = Vec<String>;
 
 type Check = (&'static str, fn(&Tree) -> Result<Findings>);
 
-const CHECKS: [Check; 16] = [
+const CHECKS: [Check; 17] = [
     ("crates point down", arrows::crates_point_down),
     ("only runtime names the ring", arrows::only_runtime_names_the_ring),
     ("no tokio in a shard", arrows::no_tokio_in_a_shard),
@@ -29,6 +29,7 @@ const CHECKS: [Check; 16] = [
     ("no file is called utils", files::names_say_what_is_inside),
     ("files open with what they are", files::files_open_with_what_they_are),
     ("lib.rs and mod.rs only list", files::roots_only_list),
+    ("every file is built", built::every_file_is_built),
     ("files stay short", sizes::files_stay_short),
     ("nothing is left for later", names::nothing_is_left_for_later),
     ("unsafe stays in its place", names::unsafe_stays_in_its_place),
