@@ -15,6 +15,7 @@ pub mod cache;
 mod clients;
 mod cluster_changes;
 mod cluster_tools;
+mod compacted;
 mod differential;
 mod failover;
 pub mod jars;

@@ -1,18 +1,19 @@
 //! What every client has to do against a fresh node, apart from groups (`membership`).
 
 use crate::clients::Client;
+use crate::compacted;
 use crate::failover;
 use crate::membership;
 use crate::node::Node;
 use crate::outcome::Report;
 use crate::program::{Abilities, Program, Record};
-use anyhow::{Result, anyhow, bail, ensure};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// What a client has to do with one node as with several, in the order of the matrix.
-const ALONE: [&str; 19] = [
+const ALONE: [&str; 20] = [
     "create topic",
     "produce",
     "from beginning",
@@ -32,6 +33,7 @@ const ALONE: [&str; 19] = [
     "roundrobin",
     "sticky",
     "cooperative-sticky",
+    compacted::NAME,
 ];
 
 /// All scenarios in the order of the matrix.
@@ -46,7 +48,7 @@ const LARGE_BYTES: usize = 900_000;
 /// Not the broker's own clock, and not so old that retention takes it.
 const AGO: Duration = Duration::from_secs(3600);
 
-/// A client at work: its program, the node, and a program that creates topics where it cannot.
+/// A client at work: its program, the node, and Java's program, which creates topics where the client cannot.
 pub struct Bench<'a> {
     pub client: &'a Client,
     pub program: &'a Program,
@@ -76,9 +78,23 @@ impl Bench<'_> {
     fn consume(&self, topic: &str, count: usize, from: Option<i64>) -> Result<Vec<Record>> {
         self.program.consume(&self.node.bootstrap, topic, count, from)
     }
+
+    /// Reads a whole topic, and checks that Java's consumer reads the same: a client may be able to
+    /// read its own records although no other client can.
+    fn read_back(&self, topic: &str, count: usize) -> Result<Vec<Record>> {
+        let records = self.consume(topic, count, None)?;
+        if self.client.name != "java" {
+            let by_java = self.fallback.consume(&self.node.bootstrap, topic, count, None);
+            let by_java = by_java.context("Java cannot read the records")?;
+            let different = by_java.iter().find(|record| !records.contains(record));
+            ensure!(by_java.len() == count && different.is_none(), "Java reads {different:?}");
+        }
+        Ok(records)
+    }
 }
 
 pub fn run(bench: &Bench<'_>, report: &mut Report) {
+    let prepared = compacted::prepare(bench);
     if bench.client.creates_topics {
         report.note("create topic", bench.create(&bench.topic("created"), 4));
     } else {
@@ -95,6 +111,7 @@ pub fn run(bench: &Bench<'_>, report: &mut Report) {
     }
     membership::run(bench, report);
     membership::assignors(bench, &abilities, report);
+    report.note(compacted::NAME, prepared.and_then(|()| compacted::check(bench)));
 }
 
 /// What only some libraries can: absent where one cannot, failed where it does not say.
@@ -120,7 +137,7 @@ pub fn if_able(
 fn produce(bench: &Bench<'_>) -> Result<()> {
     let topic = bench.topic("plain");
     bench.produce(&topic, 0..RECORDS, json!({}))?;
-    has_numbers(&bench.consume(&topic, RECORDS as usize, None)?, 0..RECORDS)
+    has_numbers(&bench.read_back(&topic, RECORDS as usize)?, 0..RECORDS)
 }
 
 /// From all partitions.
@@ -135,7 +152,7 @@ fn headers(bench: &Bench<'_>) -> Result<()> {
     let topic = bench.topic("headers");
     bench.create(&topic, 2)?;
     bench.produce(&topic, 0..5, json!({"headers": true}))?;
-    let records = bench.consume(&topic, 5, None)?;
+    let records = bench.read_back(&topic, 5)?;
     has_numbers(&records, 0..5)?;
     for record in &records {
         let number = record.number().unwrap_or_default();
@@ -164,7 +181,7 @@ fn large(bench: &Bench<'_>) -> Result<()> {
     for number in 0..3 {
         bench.produce(&topic, number..number + 1, json!({"size": LARGE_BYTES}))?;
     }
-    let records = bench.consume(&topic, 3, None)?;
+    let records = bench.read_back(&topic, 3)?;
     has_numbers(&records, 0..3)?;
     let short = records.iter().find(|record| record.size != LARGE_BYTES);
     ensure!(short.is_none(), "a record came back with {:?} bytes", short.map(|record| record.size));
@@ -193,7 +210,7 @@ fn compressed(bench: &Bench<'_>, codec: &str) -> Result<()> {
     let topic = bench.topic(codec);
     bench.create(&topic, 2)?;
     bench.produce(&topic, 0..200, json!({"codec": codec, "size": 1000}))?;
-    let records = bench.consume(&topic, 200, None)?;
+    let records = bench.read_back(&topic, 200)?;
     has_numbers(&records, 0..200)
 }
 
