@@ -23,7 +23,7 @@ pub struct Args {
     /// Leave data and logs of every node where they are
     #[arg(long)]
     pub keep: bool,
-    /// Write the matrix into the README and the results into tools/compat/results
+    /// Write the matrix into docs/compatibility.md and the results into tools/compat/results
     #[arg(long)]
     pub update: bool,
     /// Compare answers with Apache Kafka's, request by request, instead of running clients

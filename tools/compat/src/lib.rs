@@ -3,7 +3,7 @@
 //! Every client is installed by its ordinary package manager into a cache, runs with its defaults, and gets a node of
 //! its own on an empty directory. The scenarios are written once (`scenarios`, `membership`); the programs in
 //! `clients/` show how each library does a thing. The same run against Apache Kafka (`--broker kafka`) says which
-//! failures are the client's own. The results become the matrix in the README (`--update`).
+//! failures are the client's own. The results become the matrix in `docs/compatibility.md` (`--update`).
 //!
 //! A library for `chaos`, which installs and watches its client programs in the same way.
 

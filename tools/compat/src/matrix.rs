@@ -1,4 +1,4 @@
-//! The results as a file and as the matrix in the README.
+//! The results as a file and as the matrix in `docs/compatibility.md`.
 //!
 //! `tools/compat/results/{millrace,kafka}.json` hold the last recorded runs (`--update`), `...-cluster.json` those with several
 //! nodes; each matrix shows Millrace's, with a note for each thing that does not pass and whether Apache Kafka passes it.
@@ -11,7 +11,9 @@ use std::fmt::Write;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// How the place of the matrix in the README, and the files of its results, are called.
+const PAGE: &str = "docs/compatibility.md";
+
+/// How the place of the matrix in the docs, and the files of its results, are called.
 fn place(nodes: usize) -> &'static str {
     if nodes > 1 { "compat-cluster" } else { "compat" }
 }
@@ -59,7 +61,7 @@ pub fn save(broker: Broker, nodes: usize, reports: &[Report], update: bool) -> R
     let merged = merge(load(&recorded)?, reports);
     fs::create_dir_all(recorded.parent().context("a file without a folder")?)?;
     write_json(&recorded, &merged)?;
-    write_readme(nodes, &load(&results(Broker::Millrace, nodes))?, &reference(nodes)?)
+    write_page(nodes, &load(&results(Broker::Millrace, nodes))?, &reference(nodes)?)
 }
 
 fn write_json(file: &Path, reports: &[Report]) -> Result<()> {
@@ -77,18 +79,18 @@ fn merge(mut recorded: Vec<Report>, new: &[Report]) -> Vec<Report> {
     recorded
 }
 
-fn write_readme(nodes: usize, reports: &[Report], reference: &[Report]) -> Result<()> {
-    let file = root().join("README.md");
-    let readme = fs::read_to_string(&file).unwrap_or_default();
+fn write_page(nodes: usize, reports: &[Report], reference: &[Report]) -> Result<()> {
+    let file = root().join(PAGE);
+    let page = fs::read_to_string(&file).unwrap_or_default();
     let (first, last) =
         (format!("<!-- {}:begin -->", place(nodes)), format!("<!-- {}:end -->", place(nodes)));
-    let (Some(begin), Some(end)) = (readme.find(&first), readme.find(&last)) else {
-        eprintln!("README.md has no place for the matrix: {first} and {last}");
+    let (Some(begin), Some(end)) = (page.find(&first), page.find(&last)) else {
+        eprintln!("{PAGE} has no place for the matrix: {first} and {last}");
         return Ok(());
     };
     let matrix = render(&scenarios::names(nodes), reports, reference);
-    let text = format!("{}{first}\n{matrix}{}", &readme[..begin], &readme[end..]);
-    fs::write(file, text).context("cannot write README.md")
+    let text = format!("{}{first}\n{matrix}{}", &page[..begin], &page[end..]);
+    fs::write(file, text).with_context(|| format!("cannot write {PAGE}"))
 }
 
 /// The matrix of clients, the lists, and the notes.
