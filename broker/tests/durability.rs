@@ -137,6 +137,10 @@ fn a_damaged_log_is_refused_with_file_and_position() {
     create(&node, "damaged", 1, &[]);
     write(&node, "damaged", 0, 2_000, 1_000);
     node.kill();
+    // If the node was briefly idle after the first batch, a staged copy of it would repair the log.
+    for staged in ["staged-0", "staged-1"] {
+        std::fs::remove_file(data.path().join(".millrace/wal-0").join(staged)).unwrap();
+    }
     let file = data.path().join(".millrace/wal-0/00000000000000000001.wal");
     let mut bytes = std::fs::read(&file).expect("the first WAL file");
     bytes[64 << 10] ^= 0x40;

@@ -24,7 +24,7 @@ fn a_combined_roles_file_of_kafka_starts_a_node_unchanged() {
     assert_eq!(node.listeners.len(), 1);
     assert_eq!(node.listeners[0].bind.port, 21611);
     assert_eq!(node.listeners[0].advertised.as_ref().unwrap().host, "127.0.0.1");
-    assert!(!node.quorum.is_clustered(), "it votes alone");
+    assert!(node.quorum.peer_listener.is_some(), "brokers can join the only voter");
 }
 
 #[test]
