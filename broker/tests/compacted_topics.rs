@@ -35,7 +35,7 @@ fn a_fetch_at_any_offset_returns_records_and_no_empty_batches() {
 #[test]
 fn a_deleted_value_goes_after_the_maximum_lag_without_further_writes_or_periodic_checkpoints() {
     let data = tempfile::tempdir().unwrap();
-    let settings = [FAST_CLEANER, "millrace.checkpoint.interval.ms=3600000"];
+    let settings = ["log.cleaner.backoff.ms=3600000", "millrace.checkpoint.interval.ms=3600000"];
     let node = Node::start(data.path(), 1, &settings);
     create(&node, "t", 1, &[COMPACT, ("max.compaction.lag.ms", "300")]);
     write_record(&node.address, 0, 1, Some(b"kept".to_vec()));

@@ -7,17 +7,25 @@
 //!
 //! `max.compaction.lag.ms` counts from the oldest record that was not compacted, wherever it is. An overdue record is
 //! flushed, its segment closed and a checkpoint written in the same round, also if the partition gets no more writes.
+//! Rounds are more frequent while a topic has a short lag, because people use it as an erasure deadline.
 
 use std::rc::Rc;
+use std::time::Duration;
 
+use config::NodeConfig;
 use record::BatchHeader;
 use runtime::task::{self, Class};
 use storage::log::LogError;
 
 use super::{CheckpointFailure, Partition, Shard};
+use crate::metadata::Image;
 
 /// Memory of the key map of one pass; a log with more keys is compacted in several passes.
 const MAP_BYTES_MAX: usize = 32 << 20;
+/// The shortest `max.compaction.lag.ms` is checked this many times before it expires.
+const ROUNDS_PER_LAG: i64 = 30;
+/// A short lag does not make rounds more frequent than this.
+const LAG_PAUSE_MS_MIN: i64 = 1_000;
 
 impl Shard {
     /// Starts the background task, unless `log.cleaner.enable` is false.
@@ -28,7 +36,7 @@ impl Shard {
         let shard = self.clone();
         let run = async move {
             loop {
-                shard.sleep_for_setting(|settings| settings.cleaner_backoff).await;
+                shard.sleep_for_setting(|settings| pause(settings, &shard.image())).await;
                 if let Err(error) = shard.close_overdue_segments().await {
                     tracing::warn!(%error, "failed to close segments for max.compaction.lag.ms");
                 }
@@ -125,6 +133,15 @@ impl Shard {
         }
         Ok(())
     }
+}
+
+/// The pause between two rounds.
+fn pause(settings: &NodeConfig, image: &Image) -> Duration {
+    let compacted = image.topics().filter(|topic| topic.config.cleanup_policy.compact);
+    let lag_ms =
+        compacted.map(|topic| topic.config.max_compaction_lag_ms).min().unwrap_or(i64::MAX);
+    let pause_ms = (lag_ms / ROUNDS_PER_LAG).max(LAG_PAUSE_MS_MIN);
+    settings.cleaner_backoff.min(Duration::from_millis(pause_ms.unsigned_abs()))
 }
 
 /// `max.compaction.lag.ms`, if the partition is compacted and has such a limit.
