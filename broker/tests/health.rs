@@ -5,10 +5,12 @@ use std::process::Command;
 use protocol::messages::MetadataRequest;
 use serde_json::{Value, json};
 
+use crate::node::Node;
 use crate::node::address::own_host;
 use crate::node::cluster::{Cluster, NODES};
 use crate::node::eventually;
 use crate::node::requests::{BY_NAME_MAX, batch, fetch, produce};
+use crate::node::small_disk::{self, Foreign};
 
 /// No node is fenced during a test, and leadership moves only when a leader fails.
 fn without_fencing(_: usize) -> String {
@@ -202,4 +204,15 @@ fn a_fenced_node_is_reported_and_the_other_nodes_stay_ready() {
 #[test]
 fn an_unreachable_bootstrap_address_is_a_health_problem() {
     assert_eq!(problems(&format!("{}:9092", own_host())), ["unreachable-bootstrap"]);
+}
+
+#[test]
+fn a_full_disk_is_a_health_problem() {
+    small_disk::with("a_full_disk_is_a_health_problem", 128, |disk| {
+        let node = Node::start(&disk.join("data"), 1, &[]);
+        assert!(cluster_command(&node.address, &["health"]).0);
+        let _filler = Foreign::fill(disk, "filler");
+        let (is_healthy, output) = cluster_command(&node.address, &["health"]);
+        assert!(!is_healthy && output.contains("disk is nearly full (1): 1"), "{output}");
+    });
 }

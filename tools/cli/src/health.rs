@@ -7,7 +7,9 @@ use crate::cluster::LOOK_AGAIN;
 use crate::command::{Connect, Output};
 use crate::output::{json, lines};
 use anyhow::{Result, bail};
-use client::{Client, ClientError, Connection, ErrorCode, Node, PartitionStatus, Registered};
+use client::{
+    Client, ClientError, Connection, DiskSpace, ErrorCode, Node, PartitionStatus, Registered,
+};
 use serde_json::{Value, json};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -32,6 +34,7 @@ struct Observation {
     fenced: Vec<i32>,
     /// Brokers that are listed as alive and do not respond, and silent dedicated controllers.
     unreachable: Vec<i32>,
+    low_on_space: Vec<i32>,
     partitions: Vec<PartitionStatus>,
 }
 
@@ -86,11 +89,13 @@ fn observe(bootstrap: &str) -> Result<Observation, ClientError> {
             partitions[at].replicas.retain(|node| !moving.adding.contains(node));
         }
     }
+    let (unreachable, low_on_space) = probe_all(&client.live_nodes()?);
     Ok(Observation {
         has_majority,
         nodes: registered.len() + controllers.len(),
         fenced: not_alive(&registered),
-        unreachable: [unreachable(&client.live_nodes()?), not_alive(&controllers)].concat(),
+        unreachable: [unreachable, not_alive(&controllers)].concat(),
+        low_on_space,
         partitions,
     })
 }
@@ -99,18 +104,28 @@ fn not_alive(nodes: &[Registered]) -> Vec<i32> {
     nodes.iter().filter(|node| !node.alive).map(|node| node.id).collect()
 }
 
-/// Connects to all nodes in parallel, since each one that hangs costs a timeout.
-fn unreachable(nodes: &[Node]) -> Vec<i32> {
+/// The nodes that do not respond, and those that are low on disk space. Connects to all of them in
+/// parallel, since each one that hangs costs a timeout.
+fn probe_all(nodes: &[Node]) -> (Vec<i32>, Vec<i32>) {
+    let (mut unreachable, mut low_on_space) = (Vec::new(), Vec::new());
     thread::scope(|scope| {
-        let probe = |node| scope.spawn(move || responds(node));
-        let probes: Vec<_> = nodes.iter().map(probe).collect();
-        let responded = probes.into_iter().map(|probe| probe.join().unwrap_or(false));
-        nodes.iter().zip(responded).filter(|(_, ok)| !ok).map(|(node, _)| node.id).collect()
-    })
+        let probe = |node: &Node| Connection::open(&node.address)?.disk_space();
+        let probes: Vec<_> = nodes.iter().map(|node| scope.spawn(move || probe(node))).collect();
+        for (node, probe) in nodes.iter().zip(probes) {
+            match probe.join() {
+                Ok(Ok(volumes)) => {
+                    low_on_space.extend(volumes.iter().any(is_low).then_some(node.id))
+                }
+                _ => unreachable.push(node.id),
+            }
+        }
+    });
+    (unreachable, low_on_space)
 }
 
-fn responds(node: &Node) -> bool {
-    Connection::open(&node.address).is_ok()
+/// Below the smallest default reserve. The protocol does not report a node's actual reserve.
+fn is_low(volume: &DiskSpace) -> bool {
+    volume.usable_bytes < (volume.total_bytes / 8).min(256 << 20)
 }
 
 fn problems_in(seen: &Observation) -> Vec<Problem> {
@@ -138,6 +153,7 @@ fn problems_in(seen: &Observation) -> Vec<Problem> {
     for (kind, what, affected) in [
         ("fenced-nodes", "fenced nodes", ids(&seen.fenced)),
         ("unreachable-nodes", "nodes that do not respond", ids(&seen.unreachable)),
+        ("full-disks", "nodes whose disk is nearly full", ids(&seen.low_on_space)),
         (
             "offline-partitions",
             "partitions without a working leader",

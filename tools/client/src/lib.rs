@@ -9,6 +9,7 @@
 
 mod client;
 mod connection;
+mod disk_space;
 mod error;
 mod groups;
 mod membership;
@@ -21,6 +22,7 @@ mod writing;
 
 pub use client::Client;
 pub use connection::Connection;
+pub use disk_space::DiskSpace;
 pub use error::ClientError;
 pub use groups::{CommittedOffset, Group, GroupDescription, GroupMember};
 pub use membership::{Registered, Voter};
