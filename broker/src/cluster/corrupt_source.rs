@@ -34,7 +34,11 @@ pub(super) struct SkipDelay {
 }
 
 impl SkipDelay {
-    fn has_passed(self, is_confirmed: bool, now: Instant) -> bool {
+    /// An offline replica may have the records, so the delay runs only while there is none.
+    fn allows_skip(&mut self, is_confirmed: bool, has_offline_replica: bool, now: Instant) -> bool {
+        if has_offline_replica {
+            self.since = now;
+        }
         let delay = if is_confirmed { CONFIRMED_DELAY } else { UNCONFIRMED_DELAY };
         now.saturating_duration_since(self.since) >= delay
     }
@@ -65,7 +69,7 @@ impl Shard {
             );
             SkipDelay { since: now }
         });
-        delay.has_passed(is_confirmed, now)
+        delay.allows_skip(is_confirmed, self.image().offline.affects(partition.id), now)
     }
 
     /// Advances `copied` past the corruption that `ask` ran into on `peer`. Returns the bytes copied.
@@ -113,10 +117,21 @@ mod tests {
 
     #[test]
     fn a_reassignment_waits_longer_while_a_live_replica_has_not_answered() {
-        let delay = SkipDelay { since: Instant::now() };
-        let passed = |after| [true, false].map(|it| delay.has_passed(it, delay.since + after));
+        let since = Instant::now();
+        let passed = |after| {
+            [true, false].map(|it| SkipDelay { since }.allows_skip(it, false, since + after))
+        };
         assert_eq!(passed(Duration::ZERO), [false, false]);
         assert_eq!(passed(CONFIRMED_DELAY), [true, false]);
         assert_eq!(passed(UNCONFIRMED_DELAY), [true, true]);
+    }
+
+    #[test]
+    fn a_reassignment_skips_nothing_while_a_replica_is_offline_or_has_just_returned() {
+        let mut delay = SkipDelay { since: Instant::now() };
+        let much_later = delay.since + 10 * UNCONFIRMED_DELAY;
+        assert!(!delay.allows_skip(false, true, much_later));
+        assert!(!delay.allows_skip(true, false, much_later + CONFIRMED_DELAY / 2));
+        assert!(delay.allows_skip(true, false, much_later + CONFIRMED_DELAY));
     }
 }
