@@ -4,13 +4,13 @@ use crate::balance::balance;
 use crate::command::{Connect, Output};
 use crate::health;
 use crate::nodes;
-use crate::output::{done, json, list, table};
+use crate::output::{done, json, list, note, table};
 use crate::plan::{self, NoPlan, Step};
 use crate::remove;
 use crate::wait::wait_for_nodes;
 use anyhow::{Result, anyhow, bail};
 use clap::{Args, Subcommand};
-use client::{Assigned, Client};
+use client::{Assigned, Client, Node};
 use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::{Value, json};
 use std::thread::sleep;
@@ -149,7 +149,18 @@ pub fn carry_out(client: &mut Client, steps: &[Step], how: How, output: Output) 
         let wanted: Vec<Assigned> = steps.iter().map(Step::wanted).collect();
         client.reassign(&wanted)?;
         let before = (round * STEPS_AT_ONCE) as u64;
+        let mut noted = false;
         while let Some((left, next)) = not_there(client, &wanted)? {
+            if !noted && let Some(step) = without_majority(steps, &client.live_nodes()?) {
+                noted = true;
+                note(&format!(
+                    "{}-{} can move only while a majority of its nodes ({}) is alive; start those \
+                     that are down",
+                    step.topic,
+                    step.partition,
+                    list(&step.from)
+                ));
+            }
             bar.set_position(before + (wanted.len() - left) as u64);
             bar.set_message(next);
             sleep(LOOK_AGAIN);
@@ -158,6 +169,12 @@ pub fn carry_out(client: &mut Client, steps: &[Step], how: How, output: Output) 
     }
     bar.finish_and_clear();
     Ok(true)
+}
+
+/// A step whose partition has lost its majority since the plan was made.
+fn without_majority<'a>(steps: &'a [Step], live: &[Node]) -> Option<&'a Step> {
+    let is_live = |id: &&i32| live.iter().any(|node| node.id == **id);
+    steps.iter().find(|step| 2 * step.from.iter().filter(is_live).count() <= step.from.len())
 }
 
 /// How many partitions are not where they are wanted, with the name of the first.

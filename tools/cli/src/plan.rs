@@ -156,6 +156,10 @@ pub fn replicate(
     for partition in assigned.iter().filter(|partition| partition.topic == topic) {
         let mut to = partition.replicas.clone();
         while to.len() > copies {
+            if let Some(dead) = to.iter().position(|id| !counts.racks.contains_key(id)) {
+                to.remove(dead);
+                continue;
+            }
             // the first leads and stays; of the others the one with most load goes
             let load = |at: &usize| (counts.replicas.get(&to[*at]).copied(), *at);
             match (1..to.len()).max_by_key(load) {
@@ -286,6 +290,14 @@ pub(crate) mod tests {
         let rack = |id: &i32| nodes[*id as usize - 1].rack.clone();
         assert!(after.iter().all(|p| rack(&p.replicas[0]) != rack(&p.replicas[1])), "{after:?}");
         assert!(spread(&nodes, &after).0 <= 1);
+    }
+
+    #[test]
+    fn a_lower_replication_factor_drops_the_replicas_of_dead_nodes_first() {
+        let assigned = topic(&[&[1, 2, 3], &[2, 3, 1], &[3, 1, 2]]);
+        let steps = replicate(&nodes(&["", ""]), &assigned, "t", 2).expect("a majority is alive");
+        let lists: Vec<Vec<i32>> = steps.into_iter().map(|step| step.to).collect();
+        assert_eq!(lists, [[1, 2], [2, 1], [1, 2]]);
     }
 
     #[test]

@@ -9,7 +9,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
-use client::{Client, Registered, Voter};
+use client::{Client, ErrorCode, Registered, Voter};
 use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::json;
 
@@ -34,14 +34,18 @@ pub struct Args {
 pub fn run(args: &Args) -> Result<()> {
     let (node, output) = (args.node, args.connect.output);
     let mut client = beside(&mut args.connect.client()?, node)?;
-    let (nodes, voters) = (client.registered_nodes()?, client.voters()?);
-    if !is_known(&mut client, node, &nodes, &voters)? {
+    let nodes = [client.registered_nodes()?, client.dedicated_controllers()?].concat();
+    let voters = client.voters()?;
+    // No list shows a controller without a vote: only trying to unregister it finds one.
+    if !is_known(&mut client, node, &nodes, &voters)?
+        && (args.how.dry_run || unregister_if_stopped(&mut client, node)?)
+    {
         let known: Vec<i32> = nodes.iter().map(|node| node.id).collect();
         let sentence =
             format!("node {node} is not part of the cluster; its nodes are {}", list(&known));
         return done(output, &sentence, &json!({ "removed": node }));
     }
-    check_votes(node, &[nodes, client.dedicated_controllers()?].concat(), &voters)?;
+    check_votes(node, &nodes, &voters)?;
     if args.how.dry_run {
         let steps = plan::drain(&client.live_nodes()?, &client.assignments()?, node);
         carry_out(&mut client, &steps.map_err(sentence)?, args.how, output)?;
@@ -54,8 +58,7 @@ pub fn run(args: &Args) -> Result<()> {
         if let Some(voter) = client.voters()?.into_iter().find(|voter| voter.id == node) {
             client.remove_voter(voter)?;
         }
-        if !client.registered_nodes()?.contains(&Registered { id: node, alive: true }) {
-            client.unregister(node)?;
+        if unregister_if_stopped(&mut client, node)? {
             // a topic may have been created since
             if !has_replicas(&mut client, node)? {
                 break;
@@ -82,6 +85,20 @@ pub fn run(args: &Args) -> Result<()> {
         ));
     }
     done(output, &format!("node {node} is removed"), &json!({ "removed": node }))
+}
+
+/// Returns false while the node is still alive.
+fn unregister_if_stopped(client: &mut Client, node: i32) -> Result<bool> {
+    let brokers = client.registered_nodes()?;
+    if brokers.contains(&Registered { id: node, alive: true }) {
+        return Ok(false);
+    }
+    let is_controller = brokers.iter().all(|broker| broker.id != node);
+    match client.unregister(node) {
+        // Only this error shows that a dedicated controller is not fenced yet.
+        Err(error) if is_controller && error.code() == Some(ErrorCode::InvalidRequest) => Ok(false),
+        unregistered => Ok(unregistered.map(|()| true)?),
+    }
 }
 
 /// A client that does not depend on the node that goes.
