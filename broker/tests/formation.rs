@@ -46,6 +46,24 @@ fn one_combined_node_and_two_brokers_form_a_cluster() {
 }
 
 #[test]
+fn the_only_voter_stops_if_it_starts_empty_beside_its_running_brokers() {
+    let dir = tempfile::tempdir().unwrap();
+    let all = places(dir.path(), &[1, 2]);
+    let quorum = voters(&all[..1]);
+    let mut nodes =
+        run_all([all[0].command(&quorum, &[]), in_role(&all[1], &quorum, "broker")].into_iter());
+    create(&all[0], "t", 1, 2);
+    write(&all[0], "t", 0..3);
+    assert!(nodes.remove(0).stop().success());
+    let elsewhere = format!("log.dirs={}", dir.path().join("elsewhere").display());
+    let (empty, log) = Node::run_listening(all[0].command(&quorum, &["--set", &elsewhere]));
+    log.wait_for("set log.dirs back");
+    assert!(!empty.wait().success());
+    let _back = all[0].start(&quorum);
+    assert_eq!(read(&all[0], "t"), (0..3).collect());
+}
+
+#[test]
 fn dedicated_controllers_vote_and_get_neither_clients_nor_replicas() {
     let dir = tempfile::tempdir().unwrap();
     let (controllers, others) = (places(dir.path(), &[1, 2, 3]), places(dir.path(), &[4, 5]));
@@ -72,6 +90,17 @@ fn dedicated_controllers_vote_and_get_neither_clients_nor_replicas() {
     eventually("only the killed controller is reported as down", || {
         let states = client.dedicated_controllers().ok()?.into_iter().map(|it| (it.id, it.alive));
         states.eq([(1, true), (2, false), (3, true)]).then_some(())
+    });
+    let remove = |node: &str, timeout: &str| {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_millrace"));
+        command.args(["cluster", "remove", node, "--timeout", timeout, "-b", &others[0].address()]);
+        command.output().unwrap()
+    };
+    eventually("the dead controller is removed", || {
+        remove("2", "5").status.success().then_some(())
+    });
+    eventually("the removal of a running one waits for its stop", || {
+        sentence(remove("3", "0")).contains("but it runs; stop it").then_some(())
     });
 }
 
@@ -163,9 +192,12 @@ fn the_data_is_found_whatever_the_order_of_log_dirs() {
         let message = sentence(refused(with(&beside)));
         assert!(message.contains(&format!("set log.dirs={a},")), "{message}");
     }
-    for dirs in [format!("{b},{a}"), a] {
+    for dirs in [format!("{b},{a}"), a.clone()] {
         let node = Node::run(with(&dirs));
         assert_eq!(read(place, "t"), (0..3).collect(), "{dirs}");
         assert!(node.stop().success());
     }
+    assert!(Node::run(with(&b)).stop().success());
+    let (_node, log) = Node::run_listening(with(&format!("{b},{a}")));
+    log.wait_for(&format!("{a} also holds"));
 }

@@ -6,6 +6,7 @@
 //! - `formation.rs`: the voters begin the metadata group; its first leader gives the cluster its id, each node writes it
 //!   down, and a node of another cluster ends;
 //! - `founding.rs`, `configured_voters.rs`: what `controller.quorum.voters` means at the first start, and later;
+//! - `predecessor.rs`: a node that has founded a cluster in place of a running one stops;
 //! - `registration.rs`: a node says who and where it is, and is refused if its id belongs to another directory;
 //! - `voters.rs`: who votes on metadata, changed while the cluster runs; `quorum.rs`: how far each of them is;
 //! - `upgrade.rs`: a format version is finalized once every node supports it;
@@ -47,6 +48,7 @@ mod moves;
 mod offline_announcer;
 mod offline_peers;
 mod peer_disks;
+pub(crate) mod predecessor;
 mod quorum;
 mod registration;
 mod repair;

@@ -47,6 +47,22 @@ pub(super) fn select(config: &mut NodeConfig) -> Result<(), String> {
     }
 }
 
+/// A warning for each listed directory that holds a node and is not in use.
+pub(super) fn unused_data_warnings(config: &NodeConfig) -> Vec<String> {
+    let used = &config.data_dir;
+    let listed = config.values.list("log.dirs").into_iter().map(PathBuf::from);
+    let unused = listed.filter(|dir| dir != used && holds_node(dir));
+    let warning = |dir: PathBuf| {
+        format!(
+            "{} also holds a node's data, which is not served; this node uses {}, and uses the \
+             other one if log.dirs names it first",
+            dir.display(),
+            used.display()
+        )
+    };
+    unused.map(warning).collect()
+}
+
 /// A directory that cannot be read counts, so that the start fails on it instead of passing it by.
 fn holds_node(dir: &Path) -> bool {
     let exists = |name| match fs::metadata(dir.join(name)) {

@@ -91,6 +91,9 @@ pub fn start(mut args: StartArgs) -> i32 {
     }
     let warn = |config: &NodeConfig, warnings: Vec<Warning>| {
         warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+        for warning in super::data_directory::unused_data_warnings(config) {
+            tracing::warn!("{warning}");
+        }
         // The nodes of `millrace dev` are temporary on purpose.
         if !args.with_parent
             && let Some(warning) = config_file::temporary_directory_warning(&config.data_dir)

@@ -29,7 +29,7 @@ use super::data_dir::Formation;
 use super::foreign_data::{self, ForeignData};
 use super::recovery::{self, RecoveredStream, StreamError};
 use super::{DataDirError, NodeContext, data_dir, lost_majority, serving, stream_count, takeover};
-use crate::cluster::{configured_voters, upgrade};
+use crate::cluster::{configured_voters, predecessor, upgrade};
 use crate::ids::{PartitionId, RaftGroupId};
 use crate::metadata::hosting_shard;
 use crate::shard::{
@@ -353,6 +353,7 @@ async fn lead_boot(
     if shard.cluster().is_some() {
         task::spawn(Class::Background, upgrade::run_auto_finalize_loop(shard.clone())).detach();
         task::spawn(Class::Background, configured_voters::reconcile(shard.clone())).detach();
+        task::spawn(Class::Background, predecessor::watch(shard.clone(), is_new)).detach();
     }
     crate::shard::watch_disk(shard);
     Ok(())

@@ -69,6 +69,8 @@ pub struct Stats {
     /// logged.
     pub refused: u64,
     pub refused_logged: u64,
+    /// Connections that a node of another cluster opened to this node's id.
+    pub foreign_links: u64,
 }
 
 /// Each link with its task.
@@ -279,6 +281,7 @@ impl Peers {
             dropped: links.values().map(|(link, _)| link.dropped.get()).sum(),
             refused,
             refused_logged,
+            foreign_links: self.shared.foreign_links.get(),
         }
     }
 

@@ -20,6 +20,8 @@ pub(crate) struct Shared {
     /// Addresses that are dialled before those of `nodes`.
     pub preferred: RefCell<BTreeMap<i32, (String, u16)>>,
     pub refusals: RefusalLog,
+    /// See [`crate::Stats::foreign_links`].
+    pub foreign_links: Cell<u64>,
     /// Inbound connections that have sent a valid hello.
     pub inbound: RefCell<BTreeMap<u64, Inbound>>,
     /// Inbound connections that have not sent their hello yet, oldest first.
@@ -52,6 +54,7 @@ impl Shared {
             cluster: Cell::new(NO_CLUSTER),
             nodes: RefCell::default(),
             preferred: RefCell::default(),
+            foreign_links: Cell::new(0),
             refusals: RefusalLog::default(),
             inbound: RefCell::default(),
             greeting: RefCell::default(),
