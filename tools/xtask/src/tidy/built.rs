@@ -59,8 +59,13 @@ fn check(krate: &Crate<'_>) -> Findings {
     findings
 }
 
-/// Whether the file of the parent module has a `mod` line for this one.
+/// Whether a `#[path]` attribute names this file, or its parent module has a `mod` line for it.
 fn is_declared(krate: &Crate<'_>, path: &str) -> bool {
+    let lines = krate.sources.values().flat_map(|text| text.lines());
+    let mut named = lines.filter_map(|line| line.split_once("path = \"")?.1.split_once('"'));
+    if named.any(|(name, _)| path.ends_with(&format!("/{}", name.trim_start_matches("../")))) {
+        return true;
+    }
     let module = path.strip_suffix("/mod.rs").or(path.strip_suffix(".rs"));
     let Some((folder, name)) = module.and_then(|module| module.rsplit_once('/')) else {
         return false;
@@ -91,6 +96,7 @@ mod tests {
         assert_eq!(findings("mod faults;", false), Findings::new());
         assert_eq!(findings("#[cfg(not(simulation))]\nmod faults;", false), Findings::new());
         assert!(findings("// mod faults;", false)[0].starts_with("c/tests/faults.rs: no target"));
+        assert_eq!(findings("#[path = \"faults.rs\"]\nmod other;", false), Findings::new());
         let gated = "#[cfg(simulation)]\nmod faults;";
         assert!(findings(gated, false)[0].contains("SIMULATED"));
         assert_eq!(findings(gated, true), Findings::new());
