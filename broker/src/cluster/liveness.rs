@@ -13,6 +13,7 @@ use rpc::PeerId;
 use runtime::time::{Instant, sleep};
 
 use super::Cluster;
+use super::founding::MetadataLog;
 use super::messages::{HEARTBEAT, Heartbeat, encode};
 use crate::ids::NodeId;
 use crate::metadata::{Image, MetadataRecord};
@@ -30,13 +31,28 @@ impl Shard {
         loop {
             if self.leads_metadata() {
                 self.judge(&cluster).await;
-            } else if let Some(leader) = self.metadata_leader() {
+            } else {
                 let beat = encode(&Heartbeat { node: self.node.node_id() });
                 // one that is lost is followed by the next
-                let peer = PeerId { node: leader.0, shard: METADATA_SHARD };
-                let _ = cluster.peers.send(peer, HEARTBEAT, vec![beat]);
+                for node in self.heartbeat_targets() {
+                    let peer = PeerId { node: node.0, shard: METADATA_SHARD };
+                    let _ = cluster.peers.send(peer, HEARTBEAT, vec![beat.clone()]);
+                }
             }
             sleep(every).await;
+        }
+    }
+
+    /// The metadata leader. Without one, the voters: one of them may have come back with an empty
+    /// directory, and learns of its old cluster only by being dialled (`predecessor.rs`).
+    fn heartbeat_targets(&self) -> Vec<NodeId> {
+        match (self.metadata_leader(), MetadataLog::of(self)) {
+            (Some(leader), _) => vec![leader],
+            (None, MetadataLog::Voters(mut voters)) => {
+                voters.retain(|voter| *voter != self.node.node_id());
+                voters
+            }
+            (None, _) => Vec::new(),
         }
     }
 

@@ -8,26 +8,26 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use runtime::time::sleep;
 
 use crate::shard::Shard;
 
-/// Longer than the largest backoff between two attempts of a peer.
-const CHECK_INTERVAL: Duration = Duration::from_millis(1500);
+/// Longer than a peer's largest backoff plus its heartbeat interval.
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// Consecutive checks that must each see an attempt.
 const CHECKS_MIN: u32 = 3;
 
 /// Runs on the metadata shard for as long as this node is the only one of its cluster. The node
 /// stops if that cluster was `founded_now` or has no topics; an older one keeps serving its data.
 pub(crate) async fn watch(shard: Rc<Shard>, founded_now: bool) {
-    let Some(cluster) = shard.cluster() else { return };
     let (mut attempts, mut checks) = (0, 0);
     while checks < CHECKS_MIN {
         sleep(CHECK_INTERVAL).await;
         if shard.image().nodes.len() > 1 {
             return;
         }
-        let before = std::mem::replace(&mut attempts, cluster.peers.stats().foreign_links);
+        let before = std::mem::replace(&mut attempts, foreign_links(&shard).await);
         checks = if attempts > before { checks + 1 } else { 0 };
     }
     let config = &shard.node.config;
@@ -42,4 +42,12 @@ pub(crate) async fn watch(shard: Rc<Shard>, founded_now: bool) {
         runtime::shards::fail_stop("the data directory is not that of the running cluster");
     }
     tracing::error!("{message}");
+}
+
+/// Summed over the shards, since any of them may accept a connection.
+async fn foreign_links(shard: &Rc<Shard>) -> u64 {
+    let count = |there: Rc<Shard>| async move {
+        there.cluster().map_or(0, |it| it.peers.stats().foreign_links)
+    };
+    join_all(shard.shards().map(|to| shard.on(to, count))).await.into_iter().sum()
 }

@@ -80,8 +80,12 @@ pub(crate) async fn greet(
         if hello.nonce != greeting.nonce {
             return Err(Refusal::Replayed);
         }
-        hello.validate(&shared.identity(), shared.directory(hello.identity.peer.node))?;
-        Ok(hello)
+        let ours = shared.identity();
+        let verdict = hello.validate(&ours, shared.directory(hello.identity.peer.node));
+        if verdict == Err(Refusal::ForeignCluster) && hello.wanted_node == ours.peer.node {
+            shared.foreign_links.set(shared.foreign_links.get() + 1);
+        }
+        verdict.map(|_| hello)
     });
     match validated {
         Ok(hello) => Ok(hello),

@@ -100,9 +100,6 @@ fn adopt(
 ) {
     let known = shared.directory(hello.identity.peer.node);
     let mut verdict = hello.validate(&shared.identity(), known);
-    if verdict == Err(Refusal::ForeignCluster) && hello.wanted_node == shared.identity().peer.node {
-        shared.foreign_links.set(shared.foreign_links.get() + 1);
-    }
     if verdict.is_ok() && hello.wanted_shard != shared.options.shard {
         verdict = Err(Refusal::NoSuchShard);
     }
