@@ -52,7 +52,11 @@ pub(crate) async fn run_offsets_replication_loop(shard: Rc<Shard>) {
     let wanted = usize::try_from(shard.node.config.offsets_topic_replication_factor).unwrap_or(1);
     let (mut watch, warned) = (Watch::default(), Seldom::default());
     loop {
-        sleep(CHECK_INTERVAL).await;
+        // The topic is seen as it is created, before an operator can have lowered its factor.
+        match shard.image().topic(OFFSETS_TOPIC).is_some() {
+            true => sleep(CHECK_INTERVAL).await,
+            false => shard.next_image().await,
+        }
         let image = shard.image();
         if image.topic(OFFSETS_TOPIC).is_none() {
             continue;

@@ -43,6 +43,11 @@ impl Shard {
         }
     }
 
+    /// Waits until this shard installs another image.
+    pub(crate) async fn next_image(&self) {
+        self.installed.notified().await;
+    }
+
     /// Takes over broker configs that `image` has and `before` had not.
     pub(super) fn follow_settings(self: &Rc<Self>, before: &Image, image: &Image) {
         if Arc::ptr_eq(before.defaults(), image.defaults()) {
