@@ -8,7 +8,7 @@ use super::features::Feature;
 use super::partition_view::{EARLIEST, PartitionView};
 use super::stored::Stored;
 use super::topic_kind::TopicKind;
-use super::{At, Cluster, faults, isr};
+use super::{At, Cluster, faults, isr, retention};
 use crate::shared::RETRY_PAUSE;
 use runtime::time::{sleep, timeout};
 use std::collections::BTreeMap;
@@ -113,9 +113,16 @@ fn defect(cluster: &Cluster, partition: &Partition, node: usize, extent: Extent)
         stored.values.get(&offset) == Some(&value) || newest.is_some_and(|newest| *newest > offset)
     };
     let ledger = cluster.ledger.borrow();
-    let batches = ledger.get(at)?.batches.iter();
-    let records = batches.flat_map(|batch| (batch.base_offset..).zip(&batch.values));
-    let mut expected = records.filter(|(offset, _)| (partition.log_start..end).contains(offset));
+    let written = ledger.get(at)?;
+    // Retention goes on while the nodes stop one by one, after the log start offset was read.
+    let written_end = written.batches.iter().map(|batch| batch.next_offset()).max()?;
+    let first_stored = stored.values.first_key_value().map_or(written_end, |(offset, _)| *offset);
+    let may_have_expired = extent == Extent::All
+        && kind == TopicKind::Retained
+        && retention::allows(&cluster.plan, written, first_stored);
+    let start = partition.log_start.max(if may_have_expired { first_stored } else { 0 });
+    let records = written.batches.iter().flat_map(|batch| (batch.base_offset..).zip(&batch.values));
+    let mut expected = records.filter(|(offset, _)| (start..end).contains(offset));
     let (offset, _) = expected.find(|(offset, value)| !is_present(*offset, **value))?;
     Some(format!("lacks offset {offset}"))
 }
