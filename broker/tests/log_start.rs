@@ -23,6 +23,13 @@ fn fill(cluster: &Cluster, topic: &str) -> usize {
     let partitions = cluster.client().describe_topic(topic).expect("it exists").partitions;
     let partition = partitions.iter().position(|p| p.replicas[0] == 1).expect("they are spread");
     append(cluster, topic, partition, BATCHES);
+    // Segments that are flushed after the log start moved wait for the next periodic check.
+    let last = format!("data/{topic}-{partition}/{:020}.log", BATCHES - 1);
+    eventually("all replicas have flushed the batches", || {
+        let is_flushed =
+            |node| cluster.home(node).join(&last).metadata().is_ok_and(|it| it.len() > 0);
+        (0..NODES).all(is_flushed).then_some(())
+    });
     partition
 }
 
