@@ -8,6 +8,9 @@
 //! fires in that very turn its task is among those left behind, and no timer is armed any more
 //! (shards stood still for minutes). A wake from another thread ends the park by itself, and comes
 //! again until this task has run.
+//!
+//! The executor can also park before the heartbeat task has run once, when there is no waker yet.
+//! Until there is one, the thread interrupts the park with a signal that has an empty handler.
 
 use std::cell::Cell;
 use std::future::poll_fn;
@@ -24,6 +27,9 @@ const IDLE: Duration = Duration::from_millis(10);
 /// Between beats of a shard that does not answer (a long task, a stopped process): glommio counts
 /// the wakers that wait for it in 16 bits.
 const UNANSWERED: Duration = Duration::from_millis(100);
+
+/// Ignored by default and otherwise unused by the process.
+const INTERRUPT: libc::c_int = libc::SIGURG;
 
 /// Counts task polls, so that an idle shard beats slowly.
 #[derive(Default)]
@@ -50,10 +56,19 @@ struct Pulse {
 pub(super) struct Heartbeat(Arc<Pulse>);
 
 impl Heartbeat {
+    /// Must be called on the shard's thread.
     pub fn start() -> std::io::Result<Heartbeat> {
+        extern "C" fn ignore(_: libc::c_int) {}
+        // SAFETY: the handler does nothing, so it is async-signal-safe; `gettid` cannot fail.
+        let shard_thread = unsafe {
+            libc::signal(INTERRUPT, ignore as *const () as libc::sighandler_t);
+            libc::gettid()
+        };
         let pulse = Arc::new(Pulse::default());
         let thread = Arc::clone(&pulse);
-        std::thread::Builder::new().name("heartbeat".to_owned()).spawn(move || thread.run())?;
+        std::thread::Builder::new()
+            .name("heartbeat".to_owned())
+            .spawn(move || thread.run(shard_thread))?;
         Ok(Heartbeat(pulse))
     }
 
@@ -74,7 +89,7 @@ impl Heartbeat {
 }
 
 impl Pulse {
-    fn run(&self) {
+    fn run(&self, shard_thread: libc::pid_t) {
         let mut pause = BUSY;
         while !self.ended.load(Ordering::Relaxed) {
             std::thread::sleep(pause);
@@ -85,6 +100,9 @@ impl Pulse {
             };
             if let Some(waker) = &*self.waker.lock().expect("no panic while locked") {
                 waker.wake_by_ref();
+            } else {
+                // SAFETY: a system call without pointers; a thread that has ended yields ESRCH.
+                unsafe { libc::syscall(libc::SYS_tgkill, libc::getpid(), shard_thread, INTERRUPT) };
             }
         }
     }
