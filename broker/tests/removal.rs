@@ -8,11 +8,11 @@ use std::process::{Child, Command, Output, Stdio};
 use client::Client;
 use tempfile::TempDir;
 
-use crate::node::Node;
 use crate::node::place::{
     Place, add_voter, brokers, create, members, places, read, sentence, servers, start_all, voters,
     wait_fenced, wait_in_sync, write,
 };
+use crate::node::{Node, eventually};
 
 fn remove_command(asked: &Place, node: i32, more: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_millrace"));
@@ -115,7 +115,10 @@ fn a_dead_node_is_replaced_by_one_with_another_id_and_then_by_one_with_its_own()
     nodes.push(empty[0].start(&join));
     assert_eq!(add_voter(&all[0], &empty[0]), 0);
     nodes.remove(0).kill();
-    wait_fenced(&all[1], 1);
+    eventually("node 1 alone is fenced", || {
+        let expected = [(1, true), (2, false), (3, false), (4, false)];
+        (brokers(&all[1]) == expected).then_some(())
+    });
     removed(&all[1], 1);
     assert_eq!(holders(&all[1], "t"), BTreeSet::from([2, 3, 4]));
     wait_in_sync(&all[1], "t", 3);
