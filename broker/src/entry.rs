@@ -1,7 +1,8 @@
-//! The payload of an `Inline` entry of a data group: batches and partition controls of one commit window.
+//! The payload of a data group's `Inline` entry: the batches and partition controls of one commit
+//! window.
 //!
-//! Written by the leader's shard into the open window (the only copy of the payload inside the node), read by
-//! `apply` on every voter. Byte layout, little endian, items back to back without padding:
+//! The leader's shard writes it into the open window (the only copy of the payload inside the
+//! node), and `apply` reads it on every voter. Items are little endian, without padding:
 //!
 //! | offset | size | field |
 //! |--:|--:|---|
@@ -13,8 +14,8 @@
 //! | 24 | 4 | length of the body |
 //! | 28 | n | body: one record batch as stored, or an i64 offset |
 //!
-//! Invariant: the base offset of a batch stands in the batch itself and was assigned by the leader; a reader
-//! checks it and never computes it.
+//! Invariant: the leader assigns a batch's base offset and stores it in the batch. A reader checks
+//! that offset and never computes it.
 
 use bytes::Bytes;
 
@@ -23,7 +24,7 @@ use crate::ids::{PartitionId, TopicId};
 /// Bytes of an item before its body.
 pub const ITEM_HEADER_BYTES: usize = 28;
 
-/// What an item does to its partition.
+/// The operation that an item applies to its partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ItemKind {
     /// The body is a record batch, stamped with its base offset and leader epoch.
@@ -35,7 +36,7 @@ pub enum ItemKind {
 /// One item of an entry; `body` is a slice of the entry's payload, no copy.
 #[derive(Clone, Debug)]
 pub struct Item {
-    /// What it does.
+    /// The operation.
     pub kind: ItemKind,
     /// The partition's topic asks only for memory durability.
     pub memory: bool,
@@ -45,8 +46,8 @@ pub struct Item {
     pub body: Bytes,
 }
 
-/// Why a payload is not a sequence of items. The frame's checksum held, so this is a defect or a foreign
-/// version, never a torn write.
+/// A malformed entry payload. The frame's checksum was valid, so the cause is a bug or an
+/// incompatible version, never a torn write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("entry payload of {len} bytes is malformed at {position}")]
 pub struct EntryError {
@@ -56,7 +57,7 @@ pub struct EntryError {
     pub len: usize,
 }
 
-/// Encodes the header that stands before a body of `len` bytes.
+/// Encodes the header that precedes a body of `len` bytes.
 pub fn item_header(
     kind: ItemKind,
     memory: bool,
@@ -80,7 +81,7 @@ pub fn items(payload: &Bytes) -> Items {
     Items { payload: payload.clone(), position: 0 }
 }
 
-/// See [`items`].
+/// The iterator that [`items`] returns.
 pub struct Items {
     payload: Bytes,
     position: usize,
@@ -131,7 +132,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn items_come_back_as_they_were_written_and_a_cut_is_an_error() {
+    fn items_round_trip_and_a_truncated_payload_is_an_error() {
         let p = PartitionId { topic: TopicId([7; 16]), index: 3 };
         let mut bytes = Vec::new();
         bytes.extend_from_slice(&item_header(ItemKind::Batch, false, p, 5));

@@ -11,9 +11,9 @@ use crate::fetch::{ReadError, SessionError};
 use crate::partition::SequenceError;
 use crate::shard::{AppendError, ChangeError, LookupError};
 
-/// An error that has a code on the wire.
+/// An error that maps to a Kafka error code.
 pub trait KafkaCode {
-    /// Its code.
+    /// The error code to send on the wire.
     fn code(&self) -> ErrorCode;
 }
 
@@ -26,7 +26,8 @@ impl KafkaCode for AppendError {
             }
             AppendError::NotEnoughReplicas => ErrorCode::NotEnoughReplicas,
             AppendError::NotEnoughReplicasAfterAppend => ErrorCode::NotEnoughReplicasAfterAppend,
-            // Kafka has no code for this. Every client retries this one and knows that nothing was stored.
+            // Kafka has no code for this. Every client retries this one and knows that nothing was
+            // stored.
             AppendError::TooManyProducers => ErrorCode::NotEnoughReplicas,
             AppendError::DiskFull | AppendError::Offline => ErrorCode::KafkaStorageError,
             AppendError::Batch(refusal) => refusal.kind().code(),

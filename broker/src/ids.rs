@@ -1,6 +1,6 @@
 //! Newtypes for identifiers that must not be mixed.
 //!
-//! All are plain values, `Copy`, and cross shards freely. Text forms follow Kafka: a topic id prints as
+//! All are plain `Copy` values that can cross shards. Text forms follow Kafka: a topic id prints as
 //! URL-safe base64 without padding (`org.apache.kafka.common.Uuid`).
 
 use std::fmt;
@@ -37,11 +37,11 @@ pub(crate) mod group_id {
 pub struct TopicId(pub [u8; 16]);
 
 impl TopicId {
-    /// Absent topic id as it stands on the wire.
+    /// The wire encoding of an absent topic id.
     pub const ZERO: TopicId = TopicId([0; 16]);
 
-    /// A random id that is neither zero nor Kafka's reserved id 1, and whose text form does not start with `-`,
-    /// so that it can be given to command line tools.
+    /// A random id that is neither zero nor Kafka's reserved id 1. Its text form never starts with
+    /// `-`, so it can be passed to command line tools.
     pub fn random() -> TopicId {
         loop {
             let id = TopicId(runtime::random::uuid_bytes());

@@ -1,8 +1,13 @@
 //! The Millrace broker: one node of thread-per-core shards that speaks the Kafka protocol.
 //!
-//! Where things are: [`node`] boots and stops, [`shard`] owns partitions and Raft groups, [`partition`] is the state of
-//! one partition, [`metadata`] the cluster's, [`fetch`] and [`handlers`] answer requests, [`groups`] runs the consumer
-//! group coordinators, [`cluster`] makes one of several nodes, [`console`] is the binary's outside.
+//! - [`node`]: startup and shutdown.
+//! - [`shard`]: owns partitions and Raft groups.
+//! - [`partition`]: the state of one partition.
+//! - [`metadata`]: the cluster metadata.
+//! - [`fetch`] and [`handlers`]: request handling.
+//! - [`groups`]: the consumer group coordinators.
+//! - [`cluster`]: joins several nodes into a cluster.
+//! - [`console`]: the command line and the binary's side threads.
 
 pub mod cluster;
 pub mod console;

@@ -1,4 +1,4 @@
-//! The `millrace` binary: a broker (`dev`, `start`), a look at the host (`check`), and a client.
+//! The `millrace` binary: a broker (`dev`, `start`), a host check (`check`), and a client.
 
 use std::process::ExitCode;
 

@@ -1,8 +1,9 @@
-//! Counters and latencies of one shard, readable from the side thread that serves `/metrics`, and the newest image.
+//! Per-shard counters and latencies, and the newest image, for the thread that serves `/metrics`.
 //!
-//! Lives on: written by the owning shard only (relaxed stores, no contention); read by anybody.
-//! Latencies are HDR histograms (1 us to 60 s, two digits) behind a lock that the owner holds for nanoseconds and
-//! a reader while it copies; percentiles are never averaged, shards are merged.
+//! Only the owning shard writes its metrics (relaxed stores, no contention); any thread may read.
+//! Latencies are HDR histograms (1 us to 60 s, two significant digits) under a lock, which the
+//! owner holds for nanoseconds and a reader holds while it copies. The histograms of all shards are
+//! merged; percentiles are never averaged.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
@@ -12,7 +13,7 @@ use hdrhistogram::Histogram;
 
 use crate::metadata::Image;
 
-/// A number that its shard counts.
+/// A counter or gauge with a single writer, its shard.
 #[derive(Debug, Default)]
 pub struct Counter(AtomicU64);
 
@@ -53,7 +54,7 @@ impl Latency {
         }
     }
 
-    /// Adds what is known here to `all`.
+    /// Adds this histogram's observations to `all`.
     pub fn merge_into(&self, all: &mut Histogram<u32>) {
         if let Ok(h) = self.0.lock() {
             let _ = all.add(&*h);
@@ -61,14 +62,14 @@ impl Latency {
     }
 }
 
-/// A value with the name under which it is exported and a sentence about it.
+/// A value with its exported name and help text.
 #[derive(Clone, Debug)]
 pub struct Metric<T> {
-    /// Without the prefix `millrace_`.
+    /// The name, without the prefix `millrace_`.
     pub name: &'static str,
-    /// What it counts.
+    /// The help text.
     pub help: String,
-    /// Of one shard.
+    /// The value on one shard.
     pub value: T,
 }
 
@@ -77,7 +78,7 @@ impl<T> Metric<T> {
         Metric { name, help: help.trim().trim_end_matches('.').to_owned(), value }
     }
 
-    /// The server's names say what they count.
+    /// The server's metric names are descriptive enough to serve as help texts.
     fn of_network((name, value): (&'static str, T)) -> Metric<T> {
         Metric::new(name, &name.replace('_', " "), value)
     }
@@ -87,32 +88,32 @@ macro_rules! shard_metrics {
     (counters: $(#[doc = $cdoc:literal] $counter:ident),* ;
      gauges: $(#[doc = $gdoc:literal] $gauge:ident),* ;
      latencies: $(#[doc = $ldoc:literal] $latency:ident),* $(,)?) => {
-        /// Everything one shard counts.
+        /// All metrics of one shard.
         #[derive(Debug, Default)]
         pub struct ShardMetrics {
             $(#[doc = $cdoc] pub $counter: Counter,)*
             $(#[doc = $gdoc] pub $gauge: Counter,)*
             $(#[doc = $ldoc] pub $latency: Latency,)*
-            /// What the shard's server counts; there once it listens.
+            /// The counters of the shard's server. Set once it listens.
             pub network: OnceLock<Arc<server::Counters>>,
         }
 
         impl ShardMetrics {
-            /// Everything that only grows.
+            /// All counters.
             pub fn counters(&self) -> Vec<Metric<u64>> {
                 let own = [$(Metric::new(stringify!($counter), $cdoc, self.$counter.get())),*];
                 let network = self.network.get().cloned().unwrap_or_default().counters();
                 own.into_iter().chain(network.into_iter().map(Metric::of_network)).collect()
             }
 
-            /// Everything that goes up and down.
+            /// All gauges.
             pub fn gauges(&self) -> Vec<Metric<u64>> {
                 let own = [$(Metric::new(stringify!($gauge), $gdoc, self.$gauge.get())),*];
                 let network = self.network.get().cloned().unwrap_or_default().gauges();
                 own.into_iter().chain(network.into_iter().map(Metric::of_network)).collect()
             }
 
-            /// Everything that takes time.
+            /// All latency histograms.
             pub fn latencies(&self) -> Vec<Metric<&Latency>> {
                 vec![$(Metric::new(stringify!($latency), $ldoc, &self.$latency)),*]
             }
@@ -122,7 +123,7 @@ macro_rules! shard_metrics {
 
 shard_metrics! {
     counters:
-        /// Requests answered.
+        /// Requests handled.
         requests,
         /// Produce requests.
         produce_requests,
@@ -130,9 +131,9 @@ shard_metrics! {
         produce_bytes,
         /// Record batches appended.
         produce_batches,
-        /// Partitions of produce requests that were refused.
+        /// Partitions of produce requests that were rejected.
         produce_refused,
-        /// Batches recognised as repeated.
+        /// Batches recognised as duplicates.
         produce_duplicates,
         /// Idle producer states evicted to stay within millrace.producer.ids.max.
         producer_state_evictions,
@@ -140,7 +141,7 @@ shard_metrics! {
         producer_state_rejections,
         /// Fetch requests.
         fetch_requests,
-        /// Bytes of records handed out.
+        /// Bytes of records returned to fetches.
         fetch_bytes,
         /// Partition reads served from the tail cache.
         tail_cache_hits,
@@ -150,7 +151,7 @@ shard_metrics! {
         entries_committed,
         /// Invalid Raft messages that were dropped.
         raft_messages_rejected,
-        /// Bytes moved from the WAL to segments.
+        /// Bytes flushed from the WAL to segments.
         destaged_bytes,
         /// Followers removed from the ISR of a Raft group led here.
         isr_shrinks,
@@ -164,7 +165,7 @@ shard_metrics! {
         segments_deleted,
         /// Reads of segments that failed.
         segment_read_errors,
-        /// Damaged segments written anew from another replica.
+        /// Corrupt segments rewritten from another replica.
         segments_repaired,
         /// Bytes of segments that the scrubber verified.
         scrubbed_bytes,
@@ -191,11 +192,11 @@ shard_metrics! {
         tail_cache_bytes,
         /// Bytes not yet in segments.
         undestaged_bytes,
-        /// Damaged segments that wait for their repair.
+        /// Corrupt segments awaiting repair.
         segments_to_repair,
         /// Corrupt segments found in the last scrubber pass, or in the current one if more.
         scrub_corrupt_segments,
-        /// Committed bytes that the slowest in-sync follower lacks, summed over the Raft groups led here.
+        /// Committed bytes that the slowest in-sync follower lacks, summed over groups led here.
         isr_lag_bytes,
         /// Raft groups that copy data which is no longer in their leader's log.
         raft_groups_catching_up,
@@ -211,12 +212,12 @@ shard_metrics! {
         consumer_groups,
         /// Bytes free on the data directory's file system.
         disk_available_bytes,
-        /// 1 while produce is refused because the disk is nearly full.
+        /// 1 while produce is rejected because the disk is nearly full.
         disk_full ;
     latencies:
-        /// From a produce request parsed to its answer ready.
+        /// Time from parsing a produce request until its response is ready.
         produce_latency,
-        /// From a fetch request parsed to its answer ready, long polls included.
+        /// Time from parsing a fetch request until its response is ready, including long polls.
         fetch_latency,
 }
 
@@ -225,7 +226,7 @@ shard_metrics! {
 pub struct NodeMetrics {
     /// In shard order.
     pub shards: Arc<Vec<Arc<ShardMetrics>>>,
-    /// The image that shard 0 installed last, for what it says about replicas.
+    /// The image that shard 0 installed last, from which replica health is computed.
     image: Arc<Mutex<Option<Arc<Image>>>>,
 }
 
@@ -236,7 +237,7 @@ impl NodeMetrics {
         NodeMetrics { shards: Arc::new(shards), image: Arc::default() }
     }
 
-    /// Shard 0 has installed this image.
+    /// Records the image that shard 0 has installed.
     pub fn installed(&self, image: Arc<Image>) {
         if let Ok(mut newest) = self.image.lock() {
             *newest = Some(image);
@@ -268,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn every_metric_has_a_name_of_its_own() {
+    fn every_metric_has_a_unique_name() {
         let m = ShardMetrics::default();
         m.requests.add(2);
         let mut names: Vec<_> = m.counters().iter().chain(&m.gauges()).map(|c| c.name).collect();
@@ -278,6 +279,6 @@ mod tests {
         names.dedup();
         assert_eq!(names.len(), all);
         let first = &m.counters()[0];
-        assert_eq!((first.name, &*first.help, first.value), ("requests", "Requests answered", 2));
+        assert_eq!((first.name, &*first.help, first.value), ("requests", "Requests handled", 2));
     }
 }

@@ -21,9 +21,9 @@ enum Command {
     Dev(DevArgs),
     /// Run a broker from a server.properties file (Kafka's keys; ours begin with `millrace.`).
     Start(StartArgs),
-    /// After most nodes are lost for good: go on with one that is left, without all others.
+    /// Continue a cluster from one surviving node after a majority is permanently lost.
     Recover(RecoverArgs),
-    /// Look at this host and say what to change before a broker runs on it.
+    /// Check this host and report what to change before running a broker on it.
     Check(CheckArgs),
     #[command(flatten)]
     Client(cli::Command),
@@ -34,11 +34,11 @@ pub(super) struct DevArgs {
     /// Port for clients on 127.0.0.1; 0 lets the system choose.
     #[arg(long, short, default_value_t = 9092)]
     pub port: u16,
-    /// Keep data here; without it, in a temporary directory that is removed at a clean stop.
+    /// Data directory; default: a temporary directory that is removed at a clean shutdown.
     #[arg(long)]
     pub data: Option<PathBuf>,
-    /// Number of nodes, each a process of its own; clients reach them on ports from PORT on, they each other on those from
-    /// PORT + 1000 on.
+    /// Number of nodes, each in its own process; client ports start at PORT, and peer ports at
+    /// PORT + 1000.
     #[arg(long, short, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=9))]
     pub nodes: u16,
     /// Number of shards (threads) of each node; default: one per CPU.
@@ -47,7 +47,7 @@ pub(super) struct DevArgs {
     /// Set any key of server.properties, as in `--set log.retention.ms=60000`; repeatable.
     #[arg(long = "set", value_name = "KEY=VALUE")]
     pub set: Vec<String>,
-    /// Refuse to start if any key is unknown, instead of logging a warning.
+    /// Fail to start if any key is unknown, instead of logging a warning.
     #[arg(long)]
     pub strict: bool,
 }
@@ -60,27 +60,28 @@ pub(super) struct StartArgs {
     /// Override a key of the file; repeatable.
     #[arg(long = "set", value_name = "KEY=VALUE")]
     pub set: Vec<String>,
-    /// Refuse to start if any key is unknown, instead of logging a warning.
+    /// Fail to start if any key is unknown, instead of logging a warning.
     #[arg(long)]
     pub strict: bool,
-    /// If the data directory is empty, begin a new cluster with this node as its only voter; others join it by
-    /// controller.quorum.bootstrap.servers.
+    /// If the data directory is empty, bootstrap a new cluster with this node as its only voter;
+    /// other nodes join through controller.quorum.bootstrap.servers.
     #[arg(long)]
     pub standalone: bool,
-    /// Stop in order when the process that started this one has ended, however it did.
+    /// Shut down gracefully when the parent process exits for any reason.
     #[arg(long, hide = true)]
     pub with_parent: bool,
 }
 
 #[derive(clap::Args)]
 pub(super) struct RecoverArgs {
-    /// The server.properties file of the node that is left, which must not run.
+    /// The server.properties file of the surviving node, which must be stopped.
     #[arg(long, short)]
     pub config: PathBuf,
     /// Override a key of the file; repeatable.
     #[arg(long = "set", value_name = "KEY=VALUE")]
     pub set: Vec<String>,
-    /// Give up all other nodes, and what they have that this one has not. Without it this command only says what that is.
+    /// Abandon all other nodes and any data that only they have. Without this flag, the command
+    /// only reports what would be lost.
     #[arg(long)]
     pub yes_lose_data: bool,
 }
@@ -90,7 +91,7 @@ struct CheckArgs {
     /// The data directory the broker will use.
     #[arg(long, default_value = ".")]
     data: PathBuf,
-    /// How to print.
+    /// Output format.
     #[arg(long, short, value_enum, default_value_t = Output::Table)]
     output: Output,
 }

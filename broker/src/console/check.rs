@@ -1,7 +1,8 @@
-//! `millrace check`: reads the host and says what to change before a broker runs on it.
+//! `millrace check`: inspects the host and reports what to change before a broker runs on it.
 //!
-//! Runs in the binary: files under /proc and /sys, and one shard that starts, looks and stops. Each finding is one sentence
-//! with the remedy, under the subject that has to be changed. Exit code 1 if the broker cannot start here.
+//! Reads files under /proc and /sys, and starts and stops trial shards. Each finding is one
+//! sentence with the remedy, listed under the subject that has to change. The exit code is 1 if the
+//! broker cannot start here.
 #![allow(
     clippy::disallowed_methods,
     reason = "the check reads the host itself; no shard runs in this process"
@@ -15,12 +16,12 @@ use std::time::Duration;
 use runtime::shards::{CpuLatency, EXECUTOR, IS_GLOMMIO, IoBackend, Options, Realtime, StartError};
 use serde_json::json;
 
-/// How a finding bears on a broker here.
+/// The severity of a finding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Level {
-    /// As it should be.
+    /// No change is needed.
     Good,
-    /// Works, slower or with less headroom.
+    /// The broker works, but more slowly or with less headroom.
     Advice,
     /// The broker cannot start.
     Fatal,
@@ -36,14 +37,14 @@ impl Level {
     }
 }
 
-/// One thing looked at.
+/// The result of one check.
 #[derive(Clone, Debug)]
 pub struct Finding {
-    /// What was looked at.
+    /// The checked aspect of the host.
     pub subject: &'static str,
-    /// Verdict.
+    /// The severity.
     pub level: Level,
-    /// What was found and, unless good, what to do.
+    /// The observation and, unless the level is good, the remedy.
     pub text: String,
 }
 
@@ -59,13 +60,13 @@ fn fatal(subject: &'static str, text: impl Into<String>) -> Finding {
     Finding { subject, level: Level::Fatal, text: text.into() }
 }
 
-/// What `--version` prints after the program's name.
+/// The text that `--version` prints after the program's name.
 pub(super) fn version() -> &'static str {
     static VERSION: OnceLock<String> = OnceLock::new();
     VERSION.get_or_init(|| format!("{} (executor: {EXECUTOR})", env!("CARGO_PKG_VERSION")))
 }
 
-/// Looks at the host for a broker that keeps its data in `data`.
+/// Checks the host for a broker that keeps its data in `data`.
 pub fn inspect(data: &Path) -> Vec<Finding> {
     let trial = Trial::run(data);
     let no_io_uring = refused(Options { io_backend: IoBackend::IoUring, ..Options::default() });
@@ -77,7 +78,7 @@ pub fn inspect(data: &Path) -> Vec<Finding> {
     findings
 }
 
-/// What came of starting one shard.
+/// The result of starting one shard.
 struct Trial {
     refused: Option<StartError>,
     /// Bytes free for the data directory.
@@ -101,7 +102,7 @@ impl Trial {
     }
 }
 
-/// Starts a shard that must have what these options say.
+/// Starts a shard with these options. Returns the error if that fails.
 fn refused(options: Options) -> Option<StartError> {
     runtime::shards::run(options, |_: runtime::shards::Context<()>| async {}).err()
 }
@@ -263,18 +264,18 @@ fn swappiness() -> Finding {
     }
 }
 
-/// A guest that gives free pages back waits for its host whenever it takes one again.
+/// A guest that returns free pages to its host stalls whenever it uses one of them again.
 fn fresh_memory() -> Finding {
     let devices = fs::read_dir("/sys/bus/virtio/drivers/virtio_balloon").into_iter().flatten();
     let features = devices.flatten().filter_map(|device| read(device.path().join("features")));
     match features.into_iter().any(|bits| reports_free_pages(&bits)) {
         true => advice(
             "memory",
-            "this virtual machine gives free pages back to its host (free page reporting) and waits \
-             for each that it takes again, milliseconds for a huge page; have the host leave the \
-             memory with the guest",
+            "this virtual machine returns free pages to its host (free page reporting) and stalls \
+             when it reuses one, for milliseconds per huge page; disable free page reporting on \
+             the host",
         ),
-        false => good("memory", "free pages stay here"),
+        false => good("memory", "no free page reporting"),
     }
 }
 
@@ -283,7 +284,7 @@ fn reports_free_pages(features: &str) -> bool {
     features.trim().as_bytes().get(5) == Some(&b'1')
 }
 
-/// Whether this user may write there, or make the directory.
+/// Checks that this user can write to the directory, or create it.
 fn directory(data: &Path) -> Finding {
     let at = existing_parent(data);
     let probe = at.join(format!(".millrace-check-{}", std::process::id()));
@@ -293,7 +294,7 @@ fn directory(data: &Path) -> Finding {
         Ok(()) => good("data", format!("{} can be written to", at.display())),
         Err(e) => fatal(
             "data",
-            format!("{}: {e}; give it to the broker's user or choose another --data", at.display()),
+            format!("{}: {e}; let the broker's user write or choose another --data", at.display()),
         ),
     }
 }
@@ -309,7 +310,7 @@ fn free_space(trial: &Trial) -> Finding {
         Some(bytes) => advice(
             "free space",
             format!(
-                "{} MiB; make room, producers are refused below millrace.disk.reserve.bytes",
+                "{} MiB; free some space, produce is rejected below millrace.disk.reserve.bytes",
                 bytes >> 20
             ),
         ),
@@ -334,8 +335,8 @@ fn storage(dir: &Path) -> Vec<Finding> {
     findings.push(match fs_type.as_str() {
         "xfs" => good("file system", "xfs"),
         "ext4" => advice("file system", "ext4 works; xfs has fewer latency outliers"),
-        "tmpfs" => advice("file system", "tmpfs loses everything at a power cut; use a disk"),
-        other => advice("file system", format!("{other} is not tried; use xfs or ext4")),
+        "tmpfs" => advice("file system", "tmpfs loses everything at a power failure; use a disk"),
+        other => advice("file system", format!("{other} is not tested; use xfs or ext4")),
     });
     let cache = format!("/sys/dev/block/{device}/queue/write_cache");
     let parent_cache = format!("/sys/dev/block/{device}/../queue/write_cache");
@@ -346,7 +347,7 @@ fn storage(dir: &Path) -> Vec<Finding> {
             "write back (volatile): each commit flushes it; drives with power-loss protection \
              commit faster",
         ),
-        _ => advice("disk cache", "the device does not say whether its cache is volatile"),
+        _ => advice("disk cache", "the device does not report whether its cache is volatile"),
     });
     findings
 }
@@ -373,7 +374,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_finding_that_is_not_good_says_what_was_found() {
+    fn every_finding_has_a_text_and_only_a_fatal_one_fails_the_check() {
         let findings = inspect(Path::new("/tmp/does/not/exist/yet"));
         assert!(findings.len() >= 10);
         assert!(findings.iter().all(|f| !f.text.is_empty()));

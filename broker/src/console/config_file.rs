@@ -62,7 +62,7 @@ fn check_literal_directory(config: &NodeConfig) -> Result<(), String> {
     }
 }
 
-/// A warning if the system may delete what is stored in `data_dir`.
+/// A warning if the system may delete the contents of `data_dir`.
 pub(super) fn temporary_directory_warning(data_dir: &Path) -> Option<String> {
     // Symbolic links count, and the directory may not exist yet.
     let absolute = std::path::absolute(data_dir).ok()?;

@@ -1,4 +1,4 @@
-//! Which of the configured directories holds this node's data.
+//! Selects the configured directory that holds this node's data.
 //!
 //! A node uses one directory of `log.dirs`. Starting in an empty one while its data lies elsewhere
 //! would silently begin a second cluster, so the choice follows the data and not the order of the
@@ -63,7 +63,7 @@ pub(super) fn unused_data_warnings(config: &NodeConfig) -> Vec<String> {
     unused.map(warning).collect()
 }
 
-/// A directory that cannot be read counts, so that the start fails on it instead of passing it by.
+/// An unreadable directory counts, so that startup fails on it instead of skipping it.
 fn holds_node(dir: &Path) -> bool {
     let exists = |name| match fs::metadata(dir.join(name)) {
         Ok(_) => true,

@@ -1,7 +1,8 @@
 //! The HTTP routes of a node: `/metrics` (OpenMetrics text), `/health` (the process responds) and
 //! `/ready` (the node serves and has caught up).
 //!
-//! Runs on the side thread of `http_server`, never on a shard. It only reads what the shards publish.
+//! Runs on the side thread of `http_server`, never on a shard. It only reads values that the shards
+//! publish.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -27,10 +28,13 @@ const PLAIN_TEXT: &str = "text/plain; charset=utf-8";
 /// Serves until the process exits.
 ///
 /// # Errors
-/// One sentence that names the address and what to do.
+/// A message with the address and the remedy.
 pub(super) fn serve(address: SocketAddr, node: Arc<NodeContext>) -> Result<(), String> {
     let listener = runtime::net::listen_exclusively(address, BACKLOG).map_err(|e| {
-        format!("cannot listen on {address} for metrics ({e}); set millrace.metrics.listen to a free address")
+        format!(
+            "cannot listen on {address} for metrics ({e}); set millrace.metrics.listen to a free \
+             address"
+        )
     })?;
     http_server::serve(listener, Limits::default(), Routes { node })
         .map_err(|e| format!("cannot start the HTTP thread: {e}"))
@@ -66,7 +70,7 @@ fn response(status: StatusCode, content_type: &'static str, body: String) -> Res
     response
 }
 
-/// All metrics as OpenMetrics text: counters, gauges and latencies summed over all shards, and the health of replicas.
+/// Renders OpenMetrics text: counters, gauges and latencies summed over shards, and replica health.
 fn render(metrics: &NodeMetrics, is_ready: bool) -> String {
     let mut registry = Registry::with_prefix("millrace");
     let Some(first) = metrics.shards.first() else {

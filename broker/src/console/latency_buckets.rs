@@ -1,6 +1,6 @@
-//! A latency distribution as Prometheus takes it: how many observations lie at or below each of some bounds, in seconds.
+//! Converts a latency distribution to a Prometheus histogram with fixed bounds in seconds.
 //!
-//! Lives on: the side thread that serves `/metrics`.
+//! Runs on the side thread that serves `/metrics`.
 
 use std::fmt;
 
@@ -14,17 +14,18 @@ const BOUNDS_US: [u64; 18] = [
     1_000_000, 2_000_000, 5_000_000, 10_000_000, 30_000_000,
 ];
 
-/// Counts by bound. They only grow as long as the histogram does, as Prometheus asks.
+/// Observation counts per bucket. They never decrease, as Prometheus requires, because the source
+/// histogram is never reset.
 #[derive(Debug)]
 pub struct LatencyBuckets {
     sum_seconds: f64,
     count: u64,
-    /// Upper bound in seconds, and observations above the one before it.
+    /// Each upper bound in seconds, with the observations between the previous bound and it.
     buckets: Vec<(f64, u64)>,
 }
 
 impl LatencyBuckets {
-    /// Of a histogram of microseconds. The sum is as exact as the histogram: two digits of each observation.
+    /// Converts a histogram of microseconds. The sum has its precision: two significant digits.
     pub fn of(histogram: &Histogram<u32>) -> LatencyBuckets {
         let bounds = BOUNDS_US.iter().map(|us| *us as f64 / 1e6).chain([f64::MAX]);
         let mut buckets: Vec<(f64, u64)> = bounds.map(|bound| (bound, 0)).collect();

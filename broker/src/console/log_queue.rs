@@ -1,7 +1,7 @@
 //! A bounded queue between the threads that log and the thread that writes standard error.
 //!
 //! A log collector that stops reading, or a full disk under the log file, must not stall a shard.
-//! Lines beyond the bound are dropped, and the next line that gets through says how many.
+//! Lines beyond the bound are dropped, and the next write reports how many.
 #![allow(
     clippy::disallowed_methods,
     clippy::disallowed_types,
@@ -17,7 +17,7 @@ const QUEUED_BYTES_MAX: usize = 1 << 20;
 /// Longest that [`LogQueue::flush`] waits.
 const FLUSH_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// Log lines on their way to the output.
+/// Log lines that wait to be written.
 #[derive(Default)]
 pub(super) struct LogQueue {
     state: Mutex<State>,
@@ -67,7 +67,7 @@ impl LogQueue {
         }
     }
 
-    /// Waits until the queued lines are written. A stalled output costs one timeout, not one a call.
+    /// Waits until the queued lines are written. A stalled output costs one timeout in total.
     pub(super) fn flush(&self) {
         let pending =
             |state: &mut State| !state.stalled && (state.writing || !state.queued.is_empty());

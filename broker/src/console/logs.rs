@@ -13,8 +13,8 @@ use super::log_queue::LogQueue;
 
 static QUEUE: OnceLock<Arc<LogQueue>> = OnceLock::new();
 
-/// Installs the subscriber. `level` is a filter such as `info` or `info,server=debug`; the environment variable
-/// `MILLRACE_LOG` wins over it.
+/// Installs the subscriber. `level` is a filter such as `info` or `info,server=debug`. The
+/// environment variable `MILLRACE_LOG` overrides it.
 ///
 /// # Errors
 /// One sentence if the filter does not parse.
@@ -22,15 +22,15 @@ pub fn install(format: LogFormat, level: &str) -> Result<(), String> {
     let text = std::env::var("MILLRACE_LOG").unwrap_or_else(|_| level.to_owned());
     let refused =
         |why: String| format!("`{text}` is not a log level or filter ({why}); try `info`");
-    // a filter takes any other word for a module, of which everything is logged and nothing of others
+    // `EnvFilter` would treat any other word as a module name and silence all other modules.
     if !text.contains('=') && !text.split(',').any(|part| part.parse::<LevelFilter>().is_ok()) {
-        return Err(refused("no level is in it".to_owned()));
+        return Err(refused("it contains no level".to_owned()));
     }
     let filter = EnvFilter::try_new(&text).map_err(|e| refused(e.to_string()))?;
     let notice = if format == LogFormat::Json { dropped_as_json } else { dropped_as_text };
     let queue = LogQueue::start(io::stderr(), notice);
     let _ = QUEUE.set(queue.map_err(|e| format!("cannot start the log thread: {e}"))?);
-    // By default the subscriber reports its own errors with `eprintln!`, which panics on a closed pipe.
+    // By default the subscriber reports its errors with `eprintln!`, which panics on a closed pipe.
     let builder = tracing_subscriber::fmt().log_internal_errors(false);
     let builder = builder.with_env_filter(filter).with_writer(QueuedLines);
     let installed = match format {

@@ -1,4 +1,4 @@
-//! The command line of the `millrace` binary, and what runs beside the shards: logs, HTTP, signals.
+//! The command line of the `millrace` binary, and its side threads: logs, HTTP and signals.
 
 mod args;
 mod check;

@@ -1,15 +1,15 @@
 //! Why a node is not ready: the body of `/ready`, and the `ready` gauge.
 //!
-//! Lives on: the HTTP thread; reads the newest image and the shards' gauges. A ready node serves,
-//! follows the metadata, and has every replica caught up, so a rolling restart may go on to the next
-//! node. Trouble that lies with other nodes is no reason: one failure must not take all nodes out of
-//! a load balancer.
+//! Runs on the HTTP thread and reads the newest image and the shards' gauges. A ready node serves,
+//! follows the metadata, and has every replica caught up, so a rolling restart may proceed to the
+//! next node. Problems on other nodes do not count: one failure must not take all nodes out of a
+//! load balancer.
 
 use crate::ids::RaftGroupId;
 use crate::metadata::{Image, RaftGroupView};
 use crate::metrics::NodeMetrics;
 
-/// Partitions that a reason names.
+/// Most partitions that a reason lists by name.
 const EXAMPLES_MAX: usize = 5;
 
 /// One reason why a node is not ready.
@@ -21,13 +21,13 @@ pub enum NotReady {
     /// The node's view of the cluster is stale.
     #[error("no metadata leader: this node is cut off, or a majority of the voters is down")]
     NoMetadataLeader,
-    /// Clients are not told about this node.
+    /// Metadata responses omit this node.
     #[error("fenced: the metadata leader receives no heartbeats from this node")]
     Fenced,
     /// Replicas on this node are not known to be in their ISR.
     #[error("{count} replica(s) on this node not in sync: {examples}")]
     OutOfSync {
-        /// How many.
+        /// The number of replicas.
         count: usize,
         /// The first few partitions.
         examples: String,
@@ -35,7 +35,7 @@ pub enum NotReady {
     /// Replicas are copying data that is no longer in their leader's Raft log.
     #[error("{groups} Raft group(s) on this node catching up")]
     CatchingUp {
-        /// How many.
+        /// The number of Raft groups.
         groups: u64,
     },
 }
@@ -46,7 +46,7 @@ pub fn reasons(is_serving: bool, metrics: &NodeMetrics) -> Vec<NotReady> {
         return vec![NotReady::NotServing];
     };
     let mut reasons = reasons_in(&image);
-    // A leader of an earlier release keeps a restarted replica in its ISR, so the image is not enough.
+    // The image is not enough: a leader of an earlier release keeps a restarted replica in its ISR.
     let groups = metrics.shards.iter().map(|shard| shard.raft_groups_catching_up.get()).sum();
     reasons.extend((groups > 0).then_some(NotReady::CatchingUp { groups }));
     reasons

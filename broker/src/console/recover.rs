@@ -1,6 +1,7 @@
-//! `millrace recover`: what is lost if one node goes on without all others, and the note that makes it do so.
+//! `millrace recover`: reports what is lost if one node continues without all others, and writes
+//! the marker that makes it do so.
 //!
-//! Works on the data directory of a node that does not run; see `node/lost_majority.rs` for what follows.
+//! Works on the data directory of a stopped node. `node/lost_majority.rs` describes the next start.
 #![allow(
     clippy::disallowed_methods,
     clippy::disallowed_types,
@@ -33,17 +34,17 @@ fn recover(args: &RecoverArgs) -> Result<bool, String> {
     let survey = look(&config, args.yes_lose_data)?;
     cli::say(&survey);
     if survey.is_alone() {
-        return Err("this node has no others to give up; nothing was changed".to_owned());
+        return Err("the cluster has no other nodes to abandon; nothing was changed".to_owned());
     }
     if !args.yes_lose_data {
-        cli::say("nothing was changed; to go on without those nodes, add --yes-lose-data");
+        cli::say("nothing was changed; to continue without those nodes, add --yes-lose-data");
         return Ok(false);
     }
-    cli::say("done: at its next start this node goes on without them");
+    cli::say("done: at its next start, this node continues without those nodes");
     Ok(true)
 }
 
-/// Reads the directory, and leaves the note if that is wanted and there is something to give up.
+/// Reads the directory. Writes the marker if `give_up` is set and there are other nodes.
 fn look(config: &NodeConfig, give_up: bool) -> Result<Survey, String> {
     let found: Arc<Mutex<Option<Result<Survey, String>>>> = Arc::default();
     let io_backend = super::run_node::io_backend(config);
@@ -65,10 +66,10 @@ fn look(config: &NodeConfig, give_up: bool) -> Result<Survey, String> {
                 Ok(survey)
             };
             let looked = looked.await.map_err(|e: crate::node::BootError| e.to_string());
-            *put.lock().expect("nobody panics with it") = Some(looked);
+            *put.lock().expect("the lock is never poisoned") = Some(looked);
         }
     };
     runtime::shards::run(options, main).map_err(|e| e.to_string())?;
-    let looked = found.lock().expect("nobody panics with it").take();
+    let looked = found.lock().expect("the lock is never poisoned").take();
     looked.unwrap_or_else(|| Err("the directory could not be read".to_owned()))
 }

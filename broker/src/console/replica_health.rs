@@ -1,36 +1,37 @@
-//! What the newest metadata image says about replicas, as gauges: how many partitions lack what.
+//! Replica health gauges, computed from the newest metadata image.
 //!
-//! Lives on: the side thread that serves `/metrics`; counted when somebody asks, so that no shard pays for it.
+//! Runs on the side thread that serves `/metrics`, once per scrape, so it costs the shards nothing.
 //!
-//! Source: Kafka's `UnderReplicatedPartitions`, `UnderMinIsrPartitionCount`, `OfflinePartitionsCount`, `LeaderCount`,
-//! `FencedBrokerCount`, `ActiveControllerCount` and `current-leader` of its `raft-metrics`.
+//! Source: Kafka's `UnderReplicatedPartitions`, `UnderMinIsrPartitionCount`,
+//! `OfflinePartitionsCount`, `LeaderCount`, `FencedBrokerCount`, `ActiveControllerCount` and
+//! `current-leader` of its `raft-metrics`.
 
 use super::readiness::{lacks_metadata_leader, out_of_sync};
 use crate::metadata::Image;
 
-/// Counted over all partitions.
+/// Replica health, counted over all partitions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ReplicaHealth {
     /// Partitions that this node leads.
     pub led: u64,
-    /// Of those, the ones with fewer replicas in sync than they have.
+    /// Partitions led here whose ISR is smaller than their replica set.
     pub under_replicated: u64,
-    /// Of those, the ones with fewer in sync than `min.insync.replicas`.
+    /// Partitions led here whose ISR is smaller than `min.insync.replicas`.
     pub under_min_in_sync: u64,
-    /// Partitions of the whole cluster that nobody leads.
+    /// Partitions in the whole cluster that have no leader.
     pub without_leader: u64,
     /// Replicas on this node that have to catch up.
     pub out_of_sync: u64,
-    /// Nodes that are not heard of.
+    /// Nodes that are fenced.
     pub nodes_fenced: u64,
-    /// 1 if this node leads the metadata.
+    /// 1 if this node is the metadata leader.
     pub metadata_leader: u64,
-    /// 1 if this node hears of no metadata leader: what the image says of others is old.
+    /// 1 if this node knows no metadata leader, so its view of other nodes is stale.
     pub metadata_unreachable: u64,
 }
 
 impl ReplicaHealth {
-    /// Costs a look at every partition.
+    /// Computes the counts. Visits every partition.
     pub fn of(image: &Image) -> ReplicaHealth {
         let fenced = image.nodes.values().filter(|node| node.fenced).count();
         let is_alone = image.nodes.values().all(|node| node.link.is_none());
@@ -46,7 +47,7 @@ impl ReplicaHealth {
             let indexes = 0..topic.partitions.len() as i32;
             for placement in indexes.filter_map(|index| image.placement(topic, index)) {
                 let id = placement.group;
-                // Without a metadata majority nobody fences a dead leader.
+                // Without a metadata majority, a dead leader is never fenced.
                 let is_lost = image.silent_leaders.contains(&id)
                     || health.metadata_unreachable > 0 && image.doubted.contains_key(&id);
                 let works = |node: &_| *node == image.node || !is_lost;
@@ -66,7 +67,7 @@ impl ReplicaHealth {
         health
     }
 
-    /// With the names under which they are exported, and what they say.
+    /// The name, help text and value of each gauge.
     pub fn gauges(&self) -> [(&'static str, &'static str, u64); 8] {
         [
             ("partitions_led", "Partitions that this node leads", self.led),
@@ -77,12 +78,12 @@ impl ReplicaHealth {
             ),
             (
                 "partitions_under_min_insync",
-                "Partitions led here that refuse acks=all, for want of min.insync.replicas",
+                "Partitions led here that reject acks=all because of min.insync.replicas",
                 self.under_min_in_sync,
             ),
             (
                 "partitions_without_leader",
-                "Partitions of the whole cluster that nobody can write to, as far as this node knows",
+                "Partitions in the cluster without a working leader, as far as this node knows",
                 self.without_leader,
             ),
             (
@@ -90,11 +91,11 @@ impl ReplicaHealth {
                 "Replicas on this node that have to catch up before the node is ready",
                 self.out_of_sync,
             ),
-            ("nodes_fenced", "Nodes of the cluster that are not heard of", self.nodes_fenced),
+            ("nodes_fenced", "Nodes of the cluster that are currently fenced", self.nodes_fenced),
             ("metadata_leader", "1 on the node that leads the metadata", self.metadata_leader),
             (
                 "metadata_unreachable",
-                "1 while this node hears of no metadata leader: what it says of other nodes is old",
+                "1 while this node knows no metadata leader, so its view of other nodes is stale",
                 self.metadata_unreachable,
             ),
         ]
@@ -124,7 +125,8 @@ pub(super) mod tests {
         })
     }
 
-    /// Node 1 of three, with a topic whose first partition it leads, whose second node 2 leads, and whose third nobody.
+    /// The image of node 1 of three. Node 1 leads partition 0, node 2 leads partition 1, and
+    /// partition 2 has no leader.
     pub(in crate::console) fn image() -> Image {
         let (config, _) = NodeConfig::from_properties("node.id=1\nlog.dirs=/x").unwrap();
         let mut image = Image::empty("c", NodeId(1), 1, Arc::new(config.values));
@@ -150,7 +152,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_node_that_is_not_heard_of_shows_in_what_others_lead() {
+    fn a_fenced_node_makes_partitions_under_replicated_or_leaderless() {
         let mut image = image();
         let well = ReplicaHealth::of(&image);
         assert_eq!(well, ReplicaHealth { led: 1, without_leader: 1, ..Default::default() });
@@ -174,7 +176,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_node_that_hears_of_no_metadata_leader_says_so() {
+    fn a_node_without_a_metadata_leader_reports_it() {
         let mut image = image();
         image.controller = None;
         assert_eq!(ReplicaHealth::of(&image).metadata_unreachable, 1);

@@ -1,8 +1,8 @@
 //! `millrace dev -n 3`: a cluster for development, one process per node on this host.
 //!
-//! This process starts the nodes, says where they are, says that the cluster is ready when all of them know each other,
-//! and waits for their end. Whoever ends it with SIGTERM, SIGINT or SIGHUP ends all
-//! nodes; a single node may be killed and started again by hand to see what the others do meanwhile.
+//! This process starts the nodes, prints their addresses, prints the ready line once they all know
+//! each other, and waits for them to exit. SIGTERM, SIGINT or SIGHUP to this process stops all
+//! nodes. A single node may be killed and restarted by hand to watch how the others react.
 #![allow(
     clippy::disallowed_methods,
     reason = "runs in the process's main thread, beside the processes that have shards"
@@ -21,8 +21,8 @@ use signal_hook::iterator::Signals;
 use super::args::DevArgs;
 use super::run_node::{ORDINARY, escape, holds_one_node, refuse, refuse_foreign};
 
-/// Distance of a node's port for its peers from its port for clients: from the usual ports it stays below those that the
-/// system gives to outgoing connections.
+/// Offset of a node's peer port from its client port. With the usual client ports, the result stays
+/// below the ephemeral port range.
 const PEER_PORT_DISTANCE: u16 = 1_000;
 
 struct Running {
@@ -42,12 +42,13 @@ pub fn dev(args: DevArgs) -> i32 {
 fn run(args: DevArgs) -> Result<i32, String> {
     let ports = ports(args.port, args.nodes)?;
     let (dir, temporary) = match &args.data {
-        // as the nodes' files name it, which may be used from anywhere
+        // The nodes' config files contain this path and may be used from any working directory.
         Some(dir) => {
             let dir = std::path::absolute(dir).map_err(|e| format!("{}: {e}", dir.display()))?;
             if holds_one_node(&dir) {
                 return Err(format!(
-                    "{} has the data of a single node; start it without --nodes, or choose another directory",
+                    "{} has the data of a single node; start it without --nodes, or choose another \
+                     directory",
                     dir.display()
                 ));
             }
@@ -58,7 +59,7 @@ fn run(args: DevArgs) -> Result<i32, String> {
     };
     let hangup = (!runtime::signal::ignores_hangup()).then_some(SIGHUP);
     let mut signals = Signals::new([SIGINT, SIGTERM, SIGCHLD].into_iter().chain(hangup))
-        .map_err(|e| format!("signals cannot be received: {e}"))?;
+        .map_err(|e| format!("failed to install signal handlers: {e}"))?;
     let mut running = Vec::new();
     for node in 1..=args.nodes {
         match start(&args, &dir, node, &ports) {
@@ -89,19 +90,17 @@ fn run(args: DevArgs) -> Result<i32, String> {
         running.retain_mut(|one| match one.process.try_wait() {
             Ok(None) => true,
             Ok(Some(status)) => {
-                cli::say(format_args!("node {} has ended: {status}", one.node));
+                cli::say(format_args!("node {} has exited: {status}", one.node));
                 code = code.max(exit_code(status));
                 false
             }
             Err(error) => {
-                cli::note(&format!("millrace: node {} cannot be watched: {error}", one.node));
+                cli::note(&format!("millrace: failed to wait for node {}: {error}", one.node));
                 false
             }
         });
         if code > before && !ready.load(Ordering::Relaxed) && !running.is_empty() {
-            cli::note(
-                "millrace: a node has not come up, for the reason above: the others are stopped",
-            );
+            cli::note("millrace: a node failed to start (see above); stopping the others");
             stop(&running);
         }
     }
@@ -111,8 +110,8 @@ fn run(args: DevArgs) -> Result<i32, String> {
     Ok(code)
 }
 
-/// Prints the one line that says where to connect, when a topic can have a replica on each node. Until then a thread of its
-/// own waits, while this one watches the nodes. Returns whether it has said so.
+/// Prints the ready line once a topic can have a replica on each node. A separate thread waits for
+/// that, while this one watches the processes. The returned flag is set when the line is printed.
 fn announce(addresses: Vec<String>, dir: &Path) -> Arc<AtomicBool> {
     let ready = Arc::new(AtomicBool::new(false));
     let is_so = ready.clone();
@@ -132,11 +131,11 @@ fn announce(addresses: Vec<String>, dir: &Path) -> Arc<AtomicBool> {
 }
 
 fn exit_code(status: ExitStatus) -> i32 {
-    // ended by a signal: somebody has tried what happens then
+    // A node killed by a signal is not a failure: the user is probably testing failover.
     status.code().unwrap_or(0)
 }
 
-/// One port per node, from `first` on, each with room for the port for its peers.
+/// One client port per node, starting at `first`. Fails if a peer port would be out of range.
 fn ports(first: u16, nodes: u16) -> Result<Vec<u16>, String> {
     if first == 0 {
         return Err("several nodes must know each other's ports; choose one with --port".to_owned());
@@ -158,9 +157,9 @@ fn start(args: &DevArgs, dir: &Path, node: u16, ports: &[u16]) -> Result<Running
     let cannot = |e: std::io::Error| format!("cannot write {}: {e}", file.display());
     fs::create_dir_all(&home).map_err(cannot)?;
     fs::write(&file, properties(args, &home, node, ports)).map_err(cannot)?;
-    let program = std::env::current_exe().map_err(|e| format!("this program is not found: {e}"))?;
+    let program = std::env::current_exe().map_err(|e| format!("cannot find this program: {e}"))?;
     let mut command = Command::new(program);
-    // One node's word that it is ready says nothing of the others.
+    // A node's own ready line is discarded, because it does not mean that the cluster is ready.
     command.arg("start").arg("--config").arg(&file).arg("--with-parent");
     command.args(args.strict.then_some("--strict"));
     command.stdin(Stdio::null()).stdout(Stdio::null());
@@ -196,7 +195,7 @@ fn properties(args: &DevArgs, home: &Path, node: u16, ports: &[u16]) -> String {
     text
 }
 
-/// What `--set KEY=VALUE` says for one node: all have their own port for metrics, counted from the one that is named.
+/// Adapts `--set KEY=VALUE` to one node: metrics ports count up from the given port.
 fn setting_of(pair: &str, node: u16) -> String {
     let own = || {
         let (host, port) = pair.strip_prefix("millrace.metrics.listen=")?.rsplit_once(':')?;

@@ -22,19 +22,20 @@ const STANDALONE: &str = "millrace.quorum.standalone=true";
 /// A development broker takes no priority over other programs and changes nothing host-wide.
 pub(super) const ORDINARY: &str = "millrace.shards.realtime.priority=0\nmillrace.cpu.latency.us=-2";
 
-/// Whether a node was started with this directory as its own.
+/// Whether this is the data directory of a node.
 pub(super) fn holds_one_node(dir: &Path) -> bool {
     dir.join("meta.properties").exists()
 }
 
-/// A directory with somebody's files in it is not taken for a development broker. Directories are judged by the node.
+/// Rejects a development data directory that holds unrelated files. Subdirectories are checked
+/// later, by the node.
 pub(super) fn refuse_foreign(dir: &Path) -> Result<(), String> {
     let entries = fs::read_dir(dir).into_iter().flatten().flatten();
     let is_visible = |entry: &fs::DirEntry| !entry.file_name().to_string_lossy().starts_with('.');
     let is_file = |entry: &fs::DirEntry| entry.file_type().is_ok_and(|kind| kind.is_file());
     match entries.into_iter().any(|entry| is_visible(&entry) && is_file(&entry)) {
         true if !holds_one_node(dir) => Err(format!(
-            "{} has files that are not of Millrace; choose an empty directory with --data",
+            "{} has files that do not belong to Millrace; choose an empty directory with --data",
             dir.display()
         )),
         _ => Ok(()),
@@ -72,7 +73,7 @@ pub fn dev(args: DevArgs) -> i32 {
         warnings.for_each(|warning| tracing::warn!("{warning}"));
     };
     let code = run_text(&text, &args.set, args.strict, warn);
-    // What a failure left of a node that served is kept, to be looked at.
+    // If the node failed after it became ready, its data is kept for inspection.
     if temporary && (code == 0 || !WAS_READY.load(Ordering::Relaxed)) {
         let _ = fs::remove_dir_all(&dir);
     }
@@ -84,7 +85,7 @@ pub fn start(mut args: StartArgs) -> i32 {
     if args.with_parent
         && let Err(e) = set_parent_process_death_signal(Some(Signal::TERM))
     {
-        return refuse(&format!("the end of the parent process cannot be noticed: {e}"));
+        return refuse(&format!("failed to set the parent death signal: {e}"));
     }
     if args.standalone {
         args.set.push(STANDALONE.to_owned());
@@ -117,7 +118,7 @@ pub(super) fn escape(path: &Path) -> String {
     path.display().to_string().replace('\\', "\\\\")
 }
 
-/// The configuration of a file, with what is set over it.
+/// Reads a configuration file and applies the `--set` overrides.
 pub(super) fn read_config(file: &Path, set: &[String]) -> Result<NodeConfig, String> {
     config_file::load(&config_file::read(file)?, set, false).map(|(config, _)| config)
 }
@@ -130,7 +131,7 @@ fn run_text(
     warn: impl FnOnce(&NodeConfig, Vec<Warning>),
 ) -> i32 {
     let parsed = match config_file::load(text, set, strict) {
-        // it goes on as it began, or nodes that have joined it would look for it in vain
+        // A node bootstrapped with `--standalone` stays clustered, or its peers could not reach it.
         Ok((config, _))
             if !config.quorum.is_clustered() && node::is_clustered(&config.data_dir) =>
         {
@@ -208,7 +209,7 @@ fn realtime(configured: Realtime) -> shards::Realtime {
 
 /// The shards raise the soft limit to the hard one, so the hard one counts.
 fn share_descriptors(context: &NodeContext, options: &shards::Options) {
-    // with fewer than the least the start is refused, which says enough
+    // Below the minimum, startup fails with its own error, so no warning is needed.
     let limit = check::limit("Max open files").map(|(_, hard)| hard);
     let Some(limit) = limit.filter(|limit| *limit >= options.descriptors_min) else { return };
     let limit = usize::try_from(limit).unwrap_or(usize::MAX);
@@ -223,7 +224,7 @@ fn share_descriptors(context: &NodeContext, options: &shards::Options) {
 /// Whether this process has ever served.
 static WAS_READY: AtomicBool = AtomicBool::new(false);
 
-/// Prints the one line that says where to connect.
+/// Prints the ready line with the addresses to connect to.
 fn announce(context: &NodeContext) {
     WAS_READY.store(true, Ordering::Relaxed);
     let bound = context.bound.get().map(Vec::as_slice).unwrap_or_default();
@@ -241,7 +242,7 @@ fn announce(context: &NodeContext) {
     logs::print_output(line);
 }
 
-/// Takes the directory for this process; the lock ends with the process.
+/// Locks the data directory. The lock is released when the process exits.
 pub(super) fn lock(dir: &Path) -> Result<fs::File, String> {
     let path: PathBuf = dir.join(".lock");
     let cannot = |e: std::io::Error| {
@@ -264,14 +265,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_development_broker_takes_no_directory_of_something_else() {
+    fn a_development_broker_rejects_a_directory_with_unrelated_files() {
         let dir = tempfile::tempdir().unwrap();
-        assert!(refuse_foreign(&dir.path().join("new")).is_ok(), "it will be made");
+        assert!(refuse_foreign(&dir.path().join("new")).is_ok(), "it will be created");
         fs::create_dir(dir.path().join("lost+found")).unwrap();
         assert!(refuse_foreign(dir.path()).is_ok());
         fs::write(dir.path().join("letter.txt"), "").unwrap();
         assert!(refuse_foreign(dir.path()).is_err());
         fs::write(dir.path().join("meta.properties"), "").unwrap();
-        assert!(refuse_foreign(dir.path()).is_ok(), "a node was here");
+        assert!(refuse_foreign(dir.path()).is_ok(), "it is a node's directory");
     }
 }

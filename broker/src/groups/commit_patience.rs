@@ -1,39 +1,39 @@
-//! How long requests that only wait to be committed are waited for (`offsets.commit.timeout.ms`).
+//! Deadlines of requests that wait only for a log commit (`offsets.commit.timeout.ms`).
 //!
-//! Every request gets the same time, so they come due in the order in which they came, and what is answered in time is
-//! found at the front sooner or later. Pure state of one seat; at most one entry per request that waits, and those that
-//! were answered since the oldest that was not.
+//! All requests have the same timeout, so they expire in arrival order and a queue suffices.
+//! Completed requests are removed when they reach the front. Pure state of one coordinator shard,
+//! with one entry per pending request and per completed request newer than the oldest pending one.
 
 use std::collections::VecDeque;
 
 use coordinator::RequestToken;
 
-/// See the module.
+/// A queue of request deadlines, earliest first.
 #[derive(Debug, Default)]
 pub(super) struct CommitPatience {
-    /// Moment on the monotonic clock, and who.
+    /// Each request's deadline on the monotonic clock, and its token.
     queue: VecDeque<(i64, RequestToken)>,
 }
 
 impl CommitPatience {
-    /// `token` is given up at `at`, which is not before any moment given earlier.
+    /// Adds the deadline `at` for `token`. Deadlines must be added in ascending order.
     pub(super) fn push(&mut self, at: i64, token: RequestToken) {
         self.queue.push_back((at, token));
     }
 
-    /// Drops from the front what nobody waits for any more.
+    /// Drops completed requests from the front.
     pub(super) fn forget(&mut self, is_waiting: impl Fn(&RequestToken) -> bool) {
         while self.queue.front().is_some_and(|(_, token)| !is_waiting(token)) {
             self.queue.pop_front();
         }
     }
 
-    /// When the oldest is given up.
+    /// The earliest deadline.
     pub(super) fn next(&self) -> Option<i64> {
         self.queue.front().map(|(at, _)| *at)
     }
 
-    /// The oldest, if its time is over.
+    /// Removes and returns the oldest request if its deadline has passed.
     pub(super) fn pop_due(&mut self, now: i64) -> Option<RequestToken> {
         self.queue.pop_front_if(|(at, _)| *at <= now).map(|(_, token)| token)
     }
@@ -44,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_not_answered_in_time_is_given_up_oldest_first() {
+    fn pending_requests_expire_oldest_first() {
         let mut patience = CommitPatience::default();
         for n in 1..=3 {
             patience.push(10 * n, RequestToken(n as u64));
@@ -56,7 +56,7 @@ mod tests {
     }
 
     #[test]
-    fn answered_requests_keep_no_alarm() {
+    fn completed_requests_leave_no_deadline() {
         let mut patience = CommitPatience::default();
         for n in 1..=3 {
             patience.push(10 * n, RequestToken(n as u64));

@@ -1,12 +1,13 @@
-//! Loading a coordinator: its partition is read from the start, and every record replayed.
+//! Loads a coordinator by replaying its partition from the start.
 //!
-//! Until that is done requests are answered COORDINATOR_LOAD_IN_PROGRESS. The topic is compacted, so what is read is
-//! about what is kept in memory afterwards.
+//! Until loading is done, requests fail with COORDINATOR_LOAD_IN_PROGRESS. The topic is compacted,
+//! so the amount read is close to the amount kept in memory afterwards.
 //!
-//! Damaged segments keep nobody from their groups. Another replica has the same records in files of its own, and is read
-//! instead. It is read from the start: compaction leaves a damaged segment alone, so what was deleted long ago may still
-//! stand before it, and its tombstones be gone elsewhere. To hand leadership over would help for as long as this node is
-//! not the preferred leader. Where no replica has the records, groups go on without them after a while, as the log does
+//! Corrupt segments do not make groups unavailable: the partition is read from another replica
+//! instead. That read restarts from the beginning, because compaction skips a corrupt segment, so
+//! long-deleted records may survive here while their tombstones are gone elsewhere. Transferring
+//! leadership would only help while this node is not the preferred leader. If no replica has the
+//! records, the groups eventually continue without them, as the log does
 //! (`storage/log/src/log/damage.rs`).
 
 use std::rc::Rc;
@@ -25,14 +26,14 @@ use crate::fetch::ReadError;
 use crate::ids::{NodeId, PartitionId};
 use crate::shard::Shard;
 
-/// Read at a time.
+/// Bytes per read.
 const READ_BYTES: usize = 1 << 20;
-/// Between attempts while segments cannot be read.
+/// Interval between attempts while segments cannot be read.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
-/// Attempts before groups go on without what is damaged: a disk may come to itself, and a replica come back.
+/// Attempts before corrupt records are skipped. Meanwhile a disk may recover or a replica return.
 const ATTEMPTS_OVER_DAMAGE: u32 = 10;
 
-/// Why a partition is not loaded.
+/// Why loading a partition failed.
 #[derive(Debug, thiserror::Error)]
 enum LoadError {
     #[error(transparent)]
@@ -44,28 +45,28 @@ enum LoadError {
 }
 
 impl LoadError {
-    /// Files hold something else than was written to them.
+    /// Whether the stored data is corrupt.
     fn is_damage(&self) -> bool {
         matches!(self, LoadError::Read(ReadError::Corrupt) | LoadError::Batch(_))
     }
 
-    /// Files of this node do not tell; those of others may.
+    /// Whether the error comes from this node's files, so that another replica may succeed.
     fn is_of_files(&self) -> bool {
         self.is_damage() || matches!(self, LoadError::Read(ReadError::Storage))
     }
 }
 
-/// Where a partition is read.
+/// The replica that a partition is read from.
 #[derive(Clone, Copy, Debug)]
 enum Source {
     Here,
     Replica(PeerId),
-    /// Here, but for what is damaged.
+    /// The local replica, skipping corrupt ranges.
     WhatIsLeft,
 }
 
 impl Seat {
-    /// Loads and opens the seat; tries again while the partition cannot be read.
+    /// Loads and opens the coordinator. Retries while the partition cannot be read.
     pub(super) async fn load(self: Rc<Self>, shard: Rc<Shard>) {
         let began = Instant::now();
         for attempt in 1.. {
@@ -79,17 +80,20 @@ impl Seat {
                     );
                     return self.open(&shard, coordinator);
                 }
-                // the next leadership comes with another seat
+                // The next leader epoch gets a new coordinator shard.
                 Err(LoadError::Read(ReadError::UnknownPartition | ReadError::NotLeader)) => return,
                 Err(error) => {
-                    tracing::error!(partition = ?self.partition, %error, "coordinator not loaded");
+                    tracing::error!(
+                        partition = ?self.partition, %error,
+                        "failed to load group coordinator; will retry"
+                    );
                     runtime::time::sleep(RETRY_AFTER).await;
                 }
             }
         }
     }
 
-    /// Reads the partition where it can be read; at last what is left of it.
+    /// Reads the local replica, then the others, and as a last resort the valid local records.
     async fn read(
         &self,
         shard: &Rc<Shard>,
@@ -105,7 +109,7 @@ impl Seat {
             let error = read.as_ref().err().map(ToString::to_string);
             tracing::warn!(
                 partition = ?self.partition, %unreadable, replica = replica.node, error,
-                "groups are read from another replica"
+                "local replica is unreadable; tried loading groups from another replica"
             );
             if read.is_ok() {
                 return read;
@@ -124,7 +128,7 @@ impl Seat {
     ) -> Result<GroupCoordinator, LoadError> {
         let partition = shard.partition(self.partition).ok_or(ReadError::UnknownPartition)?;
         let group = partition.state.borrow().group;
-        // everything of earlier terms must have been applied, or the end would be too low
+        // Entries of earlier terms must be applied first, or the end offset would be too low.
         shard.raft.ready(group).await.map_err(|_| ReadError::UnknownPartition)?;
         let partition = shard.partition(self.partition).ok_or(ReadError::UnknownPartition)?;
         let (start, end) = {
@@ -137,9 +141,9 @@ impl Seat {
             let before = replay.offset;
             match (self.read_on(shard, source, &mut replay).await, source) {
                 (Ok(()), _) if replay.offset > before => {}
-                // the newest records may be nowhere else yet
+                // The other replica may not have the newest records yet.
                 (Ok(()), Source::Replica(_)) => source = Source::Here,
-                // compaction has removed the rest
+                // Compaction has removed the rest.
                 (Ok(()), _) => break,
                 (Err(error), Source::WhatIsLeft) if error.is_damage() => {
                     replay.offset = self.behind_damage(shard, replay.offset, end).await;
@@ -151,7 +155,7 @@ impl Seat {
         Ok(replay.coordinator)
     }
 
-    /// Replays what comes next.
+    /// Reads and replays the next batches.
     async fn read_on(
         &self,
         shard: &Rc<Shard>,
@@ -171,9 +175,10 @@ impl Seat {
         Ok(())
     }
 
-    /// The first offset behind `damaged` at which a sound batch can be read, or `end`.
+    /// The first offset after `damaged` at which a valid batch can be read, or `end`.
     ///
-    /// How far damage goes is not written anywhere: the search goes forward in ever longer steps, and back by halves.
+    /// The extent of the corruption is not recorded, so this uses an exponential search followed by
+    /// a binary search.
     async fn behind_damage(&self, shard: &Rc<Shard>, damaged: i64, end: i64) -> i64 {
         let (mut lost, mut sound) = (damaged, damaged + 1);
         while sound < end && !self.is_sound(shard, sound).await {
@@ -189,7 +194,7 @@ impl Seat {
         }
         tracing::error!(
             partition = ?self.partition, from = damaged, to = sound,
-            "groups lose what was committed at these offsets: no replica can read it"
+            "no replica can read these offsets; the group records stored there are lost"
         );
         sound
     }
@@ -199,7 +204,7 @@ impl Seat {
     }
 }
 
-/// Batches from an offset on; at least one, unless there is none.
+/// Reads local batches from `offset`. Returns at least one, if any exists.
 async fn read_here(
     shard: &Rc<Shard>,
     partition: PartitionId,

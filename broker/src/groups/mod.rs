@@ -1,8 +1,9 @@
-//! The shell around the consumer group coordinators: where they live, how they are loaded and asked.
+//! The runtime of the consumer group coordinators: placement, loading and request routing.
 //!
-//! Lives on: every shard; a coordinator on the shard that owns its partition of `__consumer_offsets`. The state
-//! machine is the crate `coordinator`; here are its effects: records are appended to the partition, answers go to the
-//! requests that wait, one task per shard keeps the deadlines of all coordinators.
+//! Runs on every shard. A coordinator lives on the shard that owns its partition of
+//! `__consumer_offsets`. The state machine is the crate `coordinator`, and this module performs its
+//! effects: it appends records to the partition, sends responses to the waiting requests, and runs
+//! one timer task per shard for the deadlines of all coordinators.
 //!
 //! Source: Kafka's `GroupCoordinatorService` and `CoordinatorRuntime`.
 

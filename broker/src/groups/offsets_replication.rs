@@ -18,7 +18,7 @@ use crate::shard::{Change, Shard};
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const WARNING_INTERVAL: Duration = Duration::from_secs(10 * 60);
 
-/// What one check of the topic finds.
+/// The result of one check of the topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Finding {
     Complete,
@@ -27,7 +27,7 @@ enum Finding {
     LoweredByHand,
 }
 
-/// Tells a topic that has never had its replicas from one that an operator has reduced.
+/// Distinguishes a topic that never had all its replicas from one that an operator has reduced.
 #[derive(Default)]
 struct Watch {
     was_complete: bool,
@@ -74,8 +74,8 @@ pub(crate) async fn run_offsets_replication_loop(shard: Rc<Shard>) {
         };
         if warned.is_due(WARNING_INTERVAL) {
             tracing::warn!(
-                "{OFFSETS_TOPIC} has fewer replicas than offsets.topic.replication.factor={wanted}; \
-                 {remedy}"
+                "{OFFSETS_TOPIC} has fewer replicas than \
+                 offsets.topic.replication.factor={wanted}; {remedy}"
             );
         }
     }

@@ -1,4 +1,4 @@
-//! The topic `__consumer_offsets`: which partition a group belongs to, and how the topic comes into being.
+//! The topic `__consumer_offsets`: its creation, and the mapping of groups to its partitions.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -8,16 +8,16 @@ use crate::ids::{NodeId, TopicId};
 use crate::metadata::{Image, MetadataRecord, PartitionPlacement, Topic, place_partitions};
 use crate::shard::{Change, ChangeError, Shard};
 
-/// Where groups and committed offsets are kept.
+/// The topic that stores groups and committed offsets.
 pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
 
-/// How often the log says that nodes are missing, while clients ask again and again.
+/// Minimum interval between warnings about missing nodes, which every client retry would repeat.
 const BETWEEN_MISSING: Duration = Duration::from_secs(60);
 
-/// How long whoever asks first waits at most until the leaders of the new topic are known.
+/// Longest that the request which creates the topic waits for its leaders to be elected.
 const LEADERS_MAX: Duration = Duration::from_secs(1);
 
-/// Where the coordinator of a group lives; absent while the topic does not exist.
+/// The placement of a group's coordinator, or `None` while the topic does not exist.
 pub(super) fn coordinator_of(image: &Image, group_id: &str) -> Option<PartitionPlacement> {
     let topic: &Arc<Topic> = image.topic(OFFSETS_TOPIC)?;
     let index = coordinator::partition_of(group_id, topic.partitions.len() as i32);
@@ -70,8 +70,8 @@ impl Shard {
             && self.groups.nodes_missing_said.is_due(BETWEEN_MISSING)
         {
             tracing::warn!(
-                "consumer groups wait until {replicas} nodes are there, for as many replicas of {OFFSETS_TOPIC} \
-                 (offsets.topic.replication.factor); start the missing ones"
+                "consumer groups are unavailable until {replicas} nodes can host replicas of \
+                 {OFFSETS_TOPIC} (offsets.topic.replication.factor); start the missing nodes"
             );
         }
         let created = self.image().topic(OFFSETS_TOPIC).map(|topic| topic.id);

@@ -1,8 +1,9 @@
-//! What a coordinator wants appended, until it is on its way: a queue of appends that leaves as batches.
+//! The queue of a coordinator's appends, which are written to the log in batches.
 //!
-//! Each append is a few records, so as many of them as the topic allows leave in one batch. What fits no batch is never
-//! queued, or it would fail what is behind it. Pure state of one seat, in the order of tickets. Bounded: while it is full, for
-//! the log may stand still on a full disk, its seat takes in nothing that could add to it.
+//! Each append has only a few records, so a batch takes as many appends as the topic allows. An
+//! append that fits in no batch is never queued, because it would fail all later ones. Pure state
+//! of one coordinator shard, in ticket order. The queue is bounded, since a full disk can stall the
+//! log: while the queue is full, the coordinator shard rejects requests that could add to it.
 
 use std::collections::VecDeque;
 
@@ -10,20 +11,20 @@ use bytes::Bytes;
 use coordinator::{Append, Record, Ticket};
 use record::BatchBuilder;
 
-/// Appends are gathered into one batch up to this size, or what the topic allows if that is less; a larger one goes alone.
+/// Size limit of a batch, unless the topic's is lower. A larger append gets its own batch.
 const BATCH_BYTES_MAX: usize = 256 << 10;
 
-/// From so many bytes on it is full.
+/// The queue is full at this size.
 const QUEUED_BYTES_MAX: usize = 8 << 20;
 
-/// See the module.
+/// Appends that wait to be written.
 #[derive(Debug, Default)]
 pub(super) struct Outbox {
     queue: VecDeque<Append>,
     bytes: usize,
 }
 
-/// Appends on their way.
+/// Consecutive appends, encoded as one record batch.
 #[derive(Debug)]
 pub(super) struct Batch {
     pub(super) first: Ticket,
@@ -32,7 +33,7 @@ pub(super) struct Batch {
 }
 
 impl Outbox {
-    /// Queues appends up to the first one that is larger than the topic allows; that one's ticket.
+    /// Queues appends up to the first one that exceeds the topic's limit, and returns its ticket.
     pub(super) fn push(&mut self, appends: Vec<Append>, topic_bytes_max: usize) -> Option<Ticket> {
         for append in appends {
             if !fits(&append, topic_bytes_max) {
@@ -58,7 +59,7 @@ impl Outbox {
         self.bytes = 0;
     }
 
-    /// As many of the oldest appends as go together.
+    /// Removes as many of the oldest appends as fit in one batch.
     pub(super) fn next_batch(&mut self, topic_bytes_max: usize, now_ms: i64) -> Option<Batch> {
         let bytes_max = BATCH_BYTES_MAX.min(topic_bytes_max);
         let first = self.queue.front()?.ticket;
@@ -79,12 +80,12 @@ impl Outbox {
 
 fn add(batch: &mut BatchBuilder, append: &Append, now_ms: i64) {
     for record in &append.records {
-        // fails beyond 2 GiB only, which no request can bring about; the append is then refused as empty
+        // Fails only beyond 2 GiB, which no request can cause. The empty batch would be rejected.
         let _ = batch.push(now_ms, Some(&record.key), record.value.as_deref(), &[]);
     }
 }
 
-/// What an append adds to a batch, or a little more.
+/// An upper bound on the bytes that an append adds to a batch.
 fn bytes_at_most(append: &Append) -> usize {
     const OVERHEAD: usize = 24;
     let bytes_of =
@@ -92,7 +93,7 @@ fn bytes_at_most(append: &Append) -> usize {
     append.records.iter().map(bytes_of).sum()
 }
 
-/// Whether an append can be written at all; exact, since a client may ask for as much as the topic allows.
+/// Whether an append fits in a batch. Exact, since a client may use the topic's whole limit.
 fn fits(append: &Append, topic_bytes_max: usize) -> bool {
     let mut batch = BatchBuilder::new();
     if batch.size() + bytes_at_most(append) <= topic_bytes_max {
@@ -117,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn appends_leave_together_in_batches_that_the_topic_allows() {
+    fn appends_are_batched_up_to_the_topic_limit() {
         for (topic_bytes_max, batches) in [(1_000, 10), (1 << 20, 1)] {
             let mut outbox = Outbox::default();
             let appends = (1..=20).map(|ticket| append(ticket, 300)).collect();
@@ -135,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn what_fits_no_batch_is_not_queued_and_what_just_fits_goes_alone() {
+    fn an_oversized_append_is_not_queued_and_one_at_the_limit_gets_its_own_batch() {
         let mut outbox = Outbox::default();
         let exact = 2_000;
         outbox.push(vec![append(1, exact)], usize::MAX);

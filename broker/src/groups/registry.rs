@@ -1,7 +1,8 @@
-//! The coordinators of one shard: they follow the metadata image, and are found by group id from any shard.
+//! The coordinators of one shard. They follow the metadata image, and any shard can reach them by
+//! group id.
 //!
-//! Lives on: every shard, in [`Shard::groups`]. One task per shard keeps the deadlines of all its coordinators; it
-//! sleeps until the earliest, so a group without members costs no timer.
+//! Every shard has a registry in [`Shard::groups`]. One task per shard tracks the deadlines of all
+//! its coordinators and sleeps until the earliest, so a group without members costs no timer.
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;
@@ -27,18 +28,18 @@ use crate::shard::Shard;
 #[derive(Default)]
 pub struct Groups {
     seats: RefCell<BTreeMap<i32, Rc<Seat>>>,
-    /// The moment until which the timer task sleeps; `i64::MAX` while it has none.
+    /// The timer task's wake-up time, or `i64::MAX` if there is no deadline.
     sleeps_until: Cell<i64>,
     earlier: Notify,
     timer: OnceCell<()>,
-    /// Requests that were taken in, and for whose answers somebody is about to wait; by number.
+    /// Responses to submitted requests, by number, until the requesting shard comes to await them.
     asked: RefCell<BTreeMap<u64, Asked>>,
     next_asked: Cell<u64>,
-    /// The log said that `__consumer_offsets` waits for nodes.
+    /// Rate-limits the warning that `__consumer_offsets` waits for nodes.
     pub(super) nodes_missing_said: Seldom,
 }
 
-/// The coordinator's settings from the node's.
+/// Derives the coordinator's settings from the node's configuration.
 pub(super) fn settings(config: &NodeConfig) -> Arc<Settings> {
     let ms = |duration: Duration| i64::try_from(duration.as_millis()).unwrap_or(i64::MAX);
     Arc::new(Settings {
@@ -62,7 +63,7 @@ impl Groups {
         self.seats.borrow().values().cloned().collect()
     }
 
-    /// A coordinator's next deadline is this; wakes the timer if it would sleep longer.
+    /// Wakes the timer task if it would sleep past `deadline`.
     pub(super) fn deadline_is(&self, deadline: Option<i64>) {
         if deadline.is_some_and(|at| at < self.sleeps_until.get()) {
             self.earlier.notify_one();
@@ -85,8 +86,8 @@ impl Groups {
 }
 
 impl Shard {
-    /// Coordinators appear with the partitions of `__consumer_offsets` that this shard owns, and go with them.
-    /// Offsets of topics that were deleted go too.
+    /// Starts and stops coordinators to match the `__consumer_offsets` partitions that this shard
+    /// leads. Also removes the offsets of deleted topics.
     pub(crate) fn groups_follow(self: &Rc<Self>, before: &Image, image: &Image) {
         let topic = image.topic(OFFSETS_TOPIC);
         let owned: BTreeMap<i32, _> = topic
@@ -123,7 +124,7 @@ impl Shard {
         }
     }
 
-    /// Asks the coordinator of a group, wherever on this node it lives.
+    /// Sends a request to the group's coordinator, on whichever shard of this node it runs.
     ///
     /// # Errors
     /// [`GroupError`] if there is no coordinator (yet).
@@ -137,8 +138,8 @@ impl Shard {
         self.ask_seat(placement.shard, placement.id.index, request).await
     }
 
-    /// As [`Shard::ask_coordinator`], for what may be answered as late as a rebalance ends. `held` is dropped as soon as the
-    /// coordinator has taken the request in: it stands for the memory that this took until then.
+    /// Like [`Shard::ask_coordinator`], for requests that may wait for a whole rebalance. `held`
+    /// accounts for the request's memory, and is released once the coordinator has the request.
     ///
     /// # Errors
     /// [`GroupError`] if there is no coordinator (yet).
@@ -167,7 +168,7 @@ impl Shard {
         self.on(placement.shard, answered).await
     }
 
-    /// Which node coordinates a group; absent while that is not known.
+    /// The node that coordinates a group, or `None` while that is unknown.
     pub fn coordinator_leader(&self, group_id: &str) -> Option<NodeId> {
         coordinator_of(&self.image(), group_id)?.leader
     }
@@ -180,8 +181,8 @@ impl Shard {
     ) -> Result<Response, GroupError> {
         let ask = move |there: Rc<Shard>| async move {
             let seat = there.groups.seat(index).ok_or(GroupError::NotCoordinator)?;
-            // Offsets from memory may be old where another node coordinates already: a member would consume again what was
-            // committed there.
+            // If another node has become the coordinator, the offsets in memory may be stale, and a
+            // member would consume records again that were committed there.
             if matches!(request, Request::OffsetFetch(_))
                 && !there.still_leads(seat.partition).await
             {
@@ -192,7 +193,7 @@ impl Shard {
         self.on(to, ask).await
     }
 
-    /// Asks every coordinator of this shard the same; in the order of their partitions.
+    /// Sends a request to every coordinator of this shard. The results are in partition order.
     pub async fn ask_seats_here(
         self: &Rc<Self>,
         request: Request,
@@ -202,7 +203,7 @@ impl Shard {
         futures_util::future::join_all(asks).await
     }
 
-    /// Sends on whoever is parked in a join or sync, once everything that is being stored is stored: the node stops.
+    /// At shutdown, waits for pending appends and then redirects members parked in a join or sync.
     pub(crate) async fn close_groups(self: Rc<Self>) {
         let retire = self.groups.all().into_iter().map(|seat| seat.retire());
         futures_util::future::join_all(retire).await;
@@ -227,7 +228,7 @@ impl Shard {
                     let wait = Duration::from_millis((at - now) as u64);
                     let _ = runtime::time::timeout(wait, earlier).await;
                 }
-                // A sweep that takes longer than its period must not keep the shard to itself.
+                // A sweep that takes longer than its period must not starve other tasks.
                 Some(_) => task::yield_now().await,
             }
             let now = clock().monotonic_ms;

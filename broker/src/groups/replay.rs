@@ -1,4 +1,4 @@
-//! The records of a coordinator's partition, batch by batch, into its state machine.
+//! Replays the records of a coordinator's partition into its state machine, batch by batch.
 
 use coordinator::GroupCoordinator;
 use record::{BatchError, BatchView, Codec, Records};
@@ -8,9 +8,9 @@ use crate::shard::Shard;
 /// A state machine that is being built.
 pub(super) struct Replay {
     pub(super) coordinator: GroupCoordinator,
-    /// Records before it are deleted, also where their batch is still there.
+    /// Records before this offset are deleted, even if their batch still exists.
     pub(super) log_start_offset: i64,
-    /// Behind the last batch that was replayed.
+    /// The offset after the last replayed batch.
     pub(super) offset: i64,
 }
 
@@ -18,7 +18,7 @@ impl Replay {
     /// Replays whole batches.
     ///
     /// # Errors
-    /// One of them is damaged, or is none: those before it are replayed.
+    /// A batch is corrupt or malformed. The batches before it have been replayed.
     pub(super) fn batches(&mut self, shard: &Shard, bytes: &[u8]) -> Result<(), BatchError> {
         for batch in record::batches(bytes) {
             let batch = batch?;
@@ -51,10 +51,10 @@ impl Replay {
             match self.coordinator.replay(key, record.value) {
                 Ok(true) => {}
                 Ok(false) => {
-                    tracing::debug!(offset, "a record of another kind of group is passed over");
+                    tracing::debug!(offset, "skipped a record of an unsupported group type");
                 }
-                // one damaged record must not make all groups of the partition unavailable
-                Err(error) => tracing::error!(offset, %error, "a record of a group cannot be read"),
+                // One corrupt record must not make all groups of the partition unavailable.
+                Err(error) => tracing::error!(offset, %error, "failed to decode a group record"),
             }
         }
         Ok(())

@@ -1,13 +1,15 @@
-//! The seat of one coordinator: its state machine, the requests that wait for it, and its way into the log.
+//! A coordinator shard: the state machine of one `__consumer_offsets` partition, its pending
+//! requests and its log writer.
 //!
-//! Lives on: the shard that owns the partition; in the shard's [`super::Groups`]. All changes are synchronous; one task
-//! at a time writes what the coordinator wants appended.
+//! Owned by the [`super::Groups`] of the shard that owns the partition. All state changes are
+//! synchronous, and one task at a time writes the coordinator's appends.
 //!
-//! Ordering: records reach the partition in the order of their tickets. One batch is on its way at a time and carries
-//! everything that was queued when it set out, as far as the topic allows: group commit, as in the WAL beneath. If a batch
-//! fails, what is queued behind it fails with it, as the coordinator's contract asks. So what can never be written is
-//! refused before it is queued. A batch that waits for room when the seat is closed never gets it: by then the partition may
-//! be led again, and another seat know nothing of it.
+//! Ordering: records reach the partition in ticket order. One batch is in flight at a time, and it
+//! carries everything that was queued when it started, up to the topic's limit (group commit, as in
+//! the WAL). If a batch fails, all later queued appends fail too, as the coordinator's contract
+//! requires, so an append that can never be written is rejected before it is queued. A batch that
+//! still waits for space when the coordinator shard closes is dropped: this node may lead the
+//! partition again by then, with a new coordinator shard that knows nothing of the batch.
 
 use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
@@ -32,26 +34,26 @@ use super::outbox::{Batch, Outbox};
 use crate::ids::PartitionId;
 use crate::shard::{AppendError, AppendPart, Origin, Refused, Shard};
 
-/// A record is either durable or the node has failed: giving up in between would leave the
-/// coordinator's memory and its log apart.
+/// Appends never time out. A record becomes durable or the node fails; giving up earlier would let
+/// the coordinator's memory diverge from its log.
 const UNTIL_DURABLE: Duration = Duration::from_secs(u32::MAX as u64);
-/// A request that comes while the coordinator loads waits this long, which nearly always is long enough, before the
-/// client is told to try again.
+/// How long a request waits for the coordinator to load before the client must retry. This is
+/// nearly always enough.
 const LOAD_PATIENCE: Duration = Duration::from_millis(200);
 
-/// See the module.
+/// The coordinator of one `__consumer_offsets` partition, for one leader epoch.
 pub(super) struct Seat {
     pub(super) partition: PartitionId,
-    /// Of the leadership that it belongs to: another one begins with another seat, loaded anew.
+    /// A new leader epoch gets a new coordinator shard, which loads the partition again.
     pub(super) leader_epoch: i32,
     state: RefCell<State>,
     waiting: RefCell<HashMap<RequestToken, oneshot::Sender<Response>>>,
     next_token: Cell<u64>,
-    /// For the requests that wait for the log alone.
+    /// Deadlines of the requests that wait only for the log.
     patience: RefCell<CommitPatience>,
     outbox: RefCell<Outbox>,
     writing: Cell<bool>,
-    /// The state has changed, or the writer has nothing left to write.
+    /// Notified when the state changes or the writer becomes idle.
     turned: Notify,
 }
 
@@ -63,22 +65,22 @@ enum State {
     Closed,
 }
 
-/// Now, for a coordinator.
+/// The current time, as the coordinator takes it.
 pub(super) fn clock() -> Clock {
     let monotonic_ms = (Instant::now().as_nanos() / 1_000_000) as i64;
     Clock { monotonic_ms, wall_ms: runtime::time::wall_clock_ms() }
 }
 
-/// A request that a coordinator has taken in.
+/// The pending response to a submitted request.
 pub(super) struct Asked {
     seat: Rc<Seat>,
-    answer: oneshot::Receiver<Response>,
+    receiver: oneshot::Receiver<Response>,
 }
 
 impl Asked {
-    /// Waits for the answer, which may take as long as a rebalance.
+    /// Waits for the response, which may take as long as a rebalance.
     pub(super) async fn answered(self) -> Result<Response, GroupError> {
-        self.answer.await.map_err(|_| match self.seat.is_closed() {
+        self.receiver.await.map_err(|_| match self.seat.is_closed() {
             true => GroupError::NotCoordinator,
             false => GroupError::CoordinatorNotAvailable,
         })
@@ -100,7 +102,7 @@ impl Seat {
         })
     }
 
-    /// Asks the coordinator and waits for its answer.
+    /// Submits a request and waits for its response.
     pub(super) async fn ask(
         self: Rc<Self>,
         shard: Rc<Shard>,
@@ -109,7 +111,7 @@ impl Seat {
         self.take_in(&shard, request).await?.answered().await
     }
 
-    /// Gives the coordinator a request, once it is loaded.
+    /// Submits a request to the coordinator, after a short wait if it is still loading.
     pub(super) async fn take_in(
         self: Rc<Self>,
         shard: &Rc<Shard>,
@@ -130,17 +132,17 @@ impl Seat {
             self.share_memory(shard);
         }
         let token = RequestToken(self.next_token.replace(self.next_token.get() + 1));
-        let (tx, answer) = oneshot::channel();
+        let (tx, receiver) = oneshot::channel();
         self.waiting.borrow_mut().insert(token, tx);
         let waits_for_log = waits_for_log(&request);
         self.handle(shard, Event::Request(token, request));
         if waits_for_log {
             self.give_up_later(shard, token);
         }
-        Ok(Asked { seat: self, answer })
+        Ok(Asked { seat: self, receiver })
     }
 
-    /// The members of all coordinators of a shard share a bound, which each of them keeps.
+    /// All coordinators of a shard share one bound on member memory, and each enforces it.
     fn share_memory(&self, shard: &Shard) {
         let all = shard.groups.members_bytes();
         if let State::Ready(coordinator) = &mut *self.state.borrow_mut() {
@@ -148,8 +150,8 @@ impl Seat {
         }
     }
 
-    /// `offsets.commit.timeout.ms`: a request that only waits to be committed is then told to try again; what it wants may
-    /// be committed later.
+    /// Starts `offsets.commit.timeout.ms` for a request that waits only for the log. On expiry the
+    /// client gets a retriable error, and the request's records may still be committed later.
     fn give_up_later(&self, shard: &Rc<Shard>, token: RequestToken) {
         if !self.waiting.borrow().contains_key(&token) {
             return;
@@ -167,12 +169,12 @@ impl Seat {
         self.patience.borrow_mut().forget(|token| waiting.contains_key(token));
     }
 
-    /// Time has passed: gives up what waits for the log for too long, and tells the coordinator if it has something due.
+    /// Expires requests that waited too long for the log, and runs the coordinator's due timers.
     pub(super) fn tick(self: &Rc<Self>, shard: &Rc<Shard>, now_ms: i64) {
         self.forget_answered();
         let mut gave_up = false;
         while let Some(token) = self.patience.borrow_mut().pop_due(now_ms) {
-            // whoever waits finds that nobody will answer
+            // Dropping the sender fails the waiting request.
             gave_up |= self.waiting.borrow_mut().remove(&token).is_some();
         }
         if gave_up && let State::Ready(coordinator) = &mut *self.state.borrow_mut() {
@@ -184,7 +186,7 @@ impl Seat {
         }
     }
 
-    /// Hands an event to the coordinator, if it is loaded, and carries out what follows.
+    /// Passes an event to the coordinator, if it is loaded, and performs the effects.
     pub(super) fn handle(self: &Rc<Self>, shard: &Rc<Shard>, event: Event) {
         let (effects, deadline) = match &mut *self.state.borrow_mut() {
             State::Ready(coordinator) => {
@@ -203,7 +205,7 @@ impl Seat {
         shard.groups.deadline_is(deadline);
     }
 
-    /// The loaded coordinator takes its seat.
+    /// Installs the loaded coordinator and starts serving.
     pub(super) fn open(self: &Rc<Self>, shard: &Rc<Shard>, mut coordinator: GroupCoordinator) {
         let deleted = match &mut *self.state.borrow_mut() {
             State::Loading(deleted) => std::mem::take(deleted),
@@ -216,7 +218,7 @@ impl Seat {
         self.handle(shard, Event::TopicsDeleted(deleted));
     }
 
-    /// Sends everybody who waits elsewhere.
+    /// Unloads the coordinator and fails all pending requests with NOT_COORDINATOR.
     pub(super) fn close(&self) {
         if let State::Ready(coordinator) = self.state.replace(State::Closed) {
             self.answer(coordinator.unload());
@@ -226,7 +228,7 @@ impl Seat {
         self.turned.notify_waiters();
     }
 
-    /// Answers what is on its way to the log, then closes: for the end of the node.
+    /// Waits for pending appends and then closes. Called at shutdown.
     pub(super) async fn retire(self: Rc<Self>) {
         while self.writing.get() {
             self.turned.notified().await;
@@ -280,12 +282,12 @@ impl Seat {
             task::spawn(Class::Latency, write).detach();
         }
         if let Some(ticket) = too_large {
-            // at once: only what came of the same event fails with it
+            // Fail immediately, so that only appends from the same event fail with it.
             self.handle(shard, Event::AppendFailed(ticket, AppendFailure::TooLarge));
         }
     }
 
-    /// What the topic allows now.
+    /// The topic's current limit on the size of a batch.
     fn batch_bytes_max(&self, shard: &Shard) -> usize {
         shard.partition(self.partition).map_or(usize::MAX, |partition| {
             let config = partition.state.borrow().config.clone();
@@ -314,7 +316,7 @@ impl Seat {
             match answers.into_iter().flatten().next() {
                 Some((_, Ok(_))) => self.handle(&shard, Event::Appended(batch.last)),
                 Some((_, Err(Refused { error, .. }))) => {
-                    tracing::warn!(partition = ?self.partition, %error, "a coordinator cannot write");
+                    tracing::warn!(partition = ?self.partition, %error, "group append failed");
                     self.outbox.borrow_mut().clear();
                     self.handle(&shard, Event::AppendFailed(batch.first, as_failure(&error)));
                 }
@@ -325,7 +327,7 @@ impl Seat {
         self.turned.notify_waiters();
     }
 
-    /// Goes on with `append` only as long as the seat is open: what has no place in the log by then gets none.
+    /// Polls `append` only while the coordinator shard is open, so nothing is appended afterwards.
     async fn unless_closed<T>(&self, append: impl Future<Output = T>) -> Option<T> {
         let mut append = pin!(append);
         let go_on = |cx: &mut Context<'_>| match self.is_closed() {
@@ -341,13 +343,13 @@ impl Seat {
     }
 }
 
-/// Joins and syncs wait for other members too, and are timed by the coordinator. Who only asks waits for what is on its way
-/// into the log, or would be told what may never be there.
+/// Whether a request waits only for the log. Joins and syncs also wait for other members, and the
+/// coordinator times them. Reads wait for pending appends, so they never return uncommitted state.
 fn waits_for_log(request: &Request) -> bool {
     !matches!(request, Request::JoinGroup(_) | Request::SyncGroup(_) | Request::Heartbeat(_))
 }
 
-/// Whether the coordinator may have to store something for it.
+/// Whether the request may make the coordinator append records.
 fn may_append(request: &Request) -> bool {
     match request {
         Request::OffsetCommit(_)
@@ -390,7 +392,7 @@ mod tests {
     use crate::ids::TopicId;
 
     #[test]
-    fn a_batch_that_waits_for_room_gets_none_once_its_seat_is_closed() {
+    fn a_batch_that_waits_for_space_is_dropped_when_the_coordinator_shard_closes() {
         runtime::block_on(async {
             let seat = Seat::new(PartitionId { topic: TopicId([1; 16]), index: 0 }, 1);
             let (room, placed) = (Notify::new(), Cell::new(false));

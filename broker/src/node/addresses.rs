@@ -15,7 +15,7 @@ use server::Listener;
 const PEERS: &str = "for other nodes";
 const METRICS: &str = "for metrics (millrace.metrics.listen)";
 
-/// Why a node cannot listen where its configuration says.
+/// Why a node cannot listen on a configured address.
 #[derive(Debug, thiserror::Error)]
 pub enum ListenError {
     /// `millrace.metrics.listen` does not parse.
@@ -49,7 +49,7 @@ fn advice(error: &io::Error) -> String {
     format!("cannot be bound ({error}); {remedy}")
 }
 
-/// Where this node listens.
+/// The addresses that this node listens on.
 #[derive(Clone, Debug)]
 pub struct Addresses {
     /// In the order of `listeners`.

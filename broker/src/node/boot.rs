@@ -1,15 +1,19 @@
-//! From a data directory to a serving node, and back.
+//! Node startup: from a data directory to a serving node.
 //!
-//! Order on every start:
-//! 1. shard 0 opens the data directory and tells every shard which WAL streams exist;
-//! 2. each shard reads its stream (and those left over from a larger number of shards) and sends what it found to
-//!    shard 0, which picks the newest copy of each Raft group and hands every group to the shard that hosts it now;
-//! 3. shard 0 brings up the metadata group, registers this node, creates missing data groups and publishes the image; in a
-//!    cluster of several nodes it waits for a leader of the group, and has then applied all that others did;
-//! 4. every shard creates its partitions from the image and brings up its data groups, which replays their entries;
-//! 5. listeners open on every shard; the node is ready.
+//! Every start runs these steps in order:
+//! 1. Shard 0 opens the data directory and sends the list of WAL streams to every shard.
+//! 2. Each shard reads its stream (and any left over from a larger shard count) and sends the
+//!    result to shard 0. Shard 0 picks the newest copy of each Raft group and sends it to the
+//!    shard that now hosts the group.
+//! 3. Shard 0 starts the metadata group, registers this node, creates missing data groups and
+//!    publishes the image. In a multi-node cluster it waits for a metadata leader, and has then
+//!    applied all earlier metadata changes.
+//! 4. Every shard creates its partitions from the image and starts its data groups, which replays
+//!    their entries.
+//! 5. Every shard opens its listeners; the node is ready.
 //!
-//! A shard that fails says why once and aborts the others; nothing has been acknowledged by then.
+//! A shard that fails logs the error once and aborts the others. Nothing has been acknowledged at
+//! that point.
 
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -37,31 +41,32 @@ use crate::shard::{
     newest_logs,
 };
 
-/// Raft groups and the segments of partitions, on their way to the shards that host them.
+/// Recovered Raft groups and partition logs, to be distributed to the shards that host them.
 #[derive(Default)]
 pub struct Recovered {
     groups: Vec<RecoveredGroup>,
     logs: BTreeMap<String, LogCheckpoint>,
 }
 
-/// What shards tell each other before they serve.
+/// Messages between shards during startup.
 pub enum BootMessage {
-    /// From shard 0: the data directory is open; these streams exist.
+    /// From shard 0: the data directory is open and contains these streams.
     Opened(Arc<Vec<u16>>),
-    /// To shard 0: what the sender's streams hold.
+    /// To shard 0: the contents of the sender's streams.
     Recovered(Recovered),
     /// From shard 0: the groups that the receiver hosts, and the segments of all partitions.
     Hosted(Vec<RecoveredGroup>, Arc<BTreeMap<PartitionId, RecoveredLog>>),
 }
 
-/// What a shard starts with.
+/// The state that a shard recovered from its own stream.
 struct Start {
     reader: WalReader,
     carried: BTreeMap<String, LogCheckpoint>,
     metadata: Option<(Vec<u8>, u64)>,
 }
 
-/// What a shard is to host. On shard 0 also the copies of groups that are left over in other streams.
+/// The groups and logs that a shard will host. On shard 0, also the stale copies of groups in
+/// other streams.
 #[derive(Default)]
 struct Hosted {
     groups: Vec<RecoveredGroup>,
@@ -69,42 +74,42 @@ struct Hosted {
     left_over: Vec<(u16, RaftGroupId)>,
 }
 
-/// Why a node does not start; each message is one sentence.
+/// Why a node failed to start. Each message is one sentence.
 #[derive(Debug, thiserror::Error)]
 pub enum BootError {
-    /// The directory.
+    /// The data directory is unusable.
     #[error(transparent)]
     DataDir(#[from] DataDirError),
-    /// What is in it.
+    /// The data directory holds data of Kafka or of a development cluster.
     #[error(transparent)]
     Foreign(#[from] ForeignData),
-    /// Recovery.
+    /// A WAL stream could not be recovered.
     #[error(transparent)]
     Stream(#[from] StreamError),
-    /// The WAL.
+    /// A WAL operation failed.
     #[error(transparent)]
     Wal(#[from] WalError),
-    /// Raft.
+    /// A Raft group failed to start.
     #[error(transparent)]
     Group(#[from] GroupError),
-    /// The checkpoint after a change of the number of shards.
+    /// The checkpoint after a change of the shard count failed.
     #[error(transparent)]
     Checkpoint(#[from] CheckpointFailure),
-    /// Sockets.
+    /// A listener could not be opened.
     #[error("{0}")]
     Listen(String),
-    /// Metadata.
+    /// The metadata could not be restored or changed.
     #[error("{0}")]
     Metadata(String),
-    /// Another shard failed and has said why.
+    /// Another shard failed and has logged the reason.
     #[error("another shard could not start")]
     Aborted,
-    /// A signal: what a start has done so far is as after a crash.
-    #[error("the node was asked to stop while it started")]
+    /// A stop signal arrived. The data directory is left as after a crash.
+    #[error("the node was asked to stop during startup")]
     Stopped,
 }
 
-/// The whole life of one shard.
+/// Runs one shard from startup to shutdown.
 pub async fn shard_main(context: Context<Message>, node: Arc<NodeContext>) {
     let (id, count, mailbox) = (context.id, context.count, context.mailbox);
     let result = live(id, count, mailbox.clone(), node.clone()).await;
@@ -143,14 +148,14 @@ async fn live(
     if id == METADATA_SHARD {
         let mut stop = Box::pin(serving::stop_requested());
         let boot = pin!(lead_boot(&shard, &streams, hosted.left_over));
-        // A shard that could not start answers no call, and a majority may never come: what waits for them would wait
-        // for ever.
+        // A shard that failed to start responds to no call, and a majority may never form, so
+        // startup must be interruptible.
         match select(boot, select(pin!(shard.finished()), stop.as_mut())).await {
             Either::Left((booted, _)) => booted?,
             Either::Right((Either::Left(_), _)) => return Err(BootError::Aborted),
             Either::Right((Either::Right(_), _)) => return Err(BootError::Stopped),
         }
-        // In this order: who is told that the node is ready may stop it at once.
+        // Install the stop handler first: a supervisor may stop the node as soon as it is ready.
         serving::stop_in_order(&shard, stop);
         shard.node.set_ready(true);
         (shard.node.on_ready)(&shard.node);
@@ -177,7 +182,7 @@ impl Boot {
             (from, Message::Boot(message)) => Ok((from, *message)),
             (_, Message::Abort) => Err(BootError::Aborted),
             (from, _) => {
-                let text = format!("shard {from} called before this shard was up");
+                let text = format!("shard {from} sent a call before this shard had started");
                 Err(BootError::Metadata(text))
             }
         }
@@ -222,9 +227,10 @@ impl Boot {
         Ok(streams)
     }
 
-    /// Reads the own stream and those left over that fall to this shard.
+    /// Reads this shard's stream and the leftover streams assigned to it.
     ///
-    /// What it returns is durable: a group that moves supersedes an older copy in its new stream before it is whole there.
+    /// The result is durable, because a group that changes shards supersedes an older copy in its
+    /// new stream before it is completely written there.
     async fn recover(&self, streams: &[u16]) -> Result<(Start, Recovered), BootError> {
         let config = &self.node.config;
         let own = recovery::read_stream(&config.data_dir, self.id.0, config).await?;
@@ -247,7 +253,7 @@ impl Boot {
         Ok((start, Recovered { groups, logs }))
     }
 
-    /// Gives every Raft group to the shard that hosts it now; returns those of this shard.
+    /// Sends every Raft group to the shard that now hosts it. Returns this shard's groups.
     async fn exchange(&self, found: Recovered) -> Result<Hosted, BootError> {
         if self.id != METADATA_SHARD {
             self.send(METADATA_SHARD, BootMessage::Recovered(found));
@@ -289,12 +295,12 @@ impl Boot {
     }
 }
 
-/// Streams of shards that this start does not have.
+/// The streams of shards that no longer exist.
 fn left_over_streams(streams: &[u16], count: usize) -> impl Iterator<Item = u16> + '_ {
     streams.iter().copied().filter(move |s| usize::from(*s) >= count)
 }
 
-/// Steps 3 to 5, from the metadata shard.
+/// Runs steps 3 to 5 on the metadata shard.
 async fn lead_boot(
     shard: &Rc<Shard>,
     streams: &[u16],
@@ -314,7 +320,7 @@ async fn lead_boot(
         .bound
         .set(bound.iter().map(|listener| (listener.name.clone(), listener.address)).collect());
     shard.register_node(&bound).await?;
-    // The metadata are those of now: whoever is registered has applied all that was there before.
+    // The image is current: a registered node has applied everything before its registration.
     let image = shard.metadata_writer().latest();
     let mut moved_away = match is_new || runtime::mutant::is("strays-stay") {
         true => MovedAway::default(),
@@ -332,11 +338,11 @@ async fn lead_boot(
     for result in join_all(ready).await {
         result?;
     }
-    // Clients must not be told of epochs before those they know.
+    // Clients must never see a leader epoch lower than one that they already know.
     let known =
         shard.shards().map(|to| shard.on(to, |there| async move { there.leaders_in_logs() }));
     shard.clone().note_leaders(join_all(known).await.concat()).await;
-    // before that, which may need the space
+    // Deletions come first, because the next step may need the disk space.
     shard.clone().resume_deletions().await;
     settle(shard, streams, left_over).await?;
     if shard.node.goes_on_alone.load(Ordering::Relaxed) {
@@ -359,22 +365,23 @@ async fn lead_boot(
     Ok(())
 }
 
-/// After a change of the number of shards: what moved is made durable where it is hosted now, and what it left behind
-/// is removed. Without such a change only forgets what recovery kept.
+/// After a change of the shard count, makes relocated groups durable on their new shards and
+/// removes the old copies. Otherwise only drops the state that recovery kept.
 async fn settle(
     shard: &Rc<Shard>,
     streams: &[u16],
     left_over: Vec<(u16, RaftGroupId)>,
 ) -> Result<(), BootError> {
     let gone: Vec<u16> = left_over_streams(streams, shard.count).collect();
-    // A start that was interrupted may have moved the groups and not yet their logs.
+    // An interrupted start may have relocated the groups but not yet their logs.
     let carries = |there: Rc<Shard>| async move { there.carries_for_others() };
     let carried = join_all(shard.shards().map(|to| shard.on(to, carries))).await;
     if !gone.is_empty() || !left_over.is_empty() || carried.contains(&true) {
-        // Durable at the new home, then marked as gone at the old one, and only then may a checkpoint of the old one
-        // leave it out: at every crash point one whole copy is found, and no frame without a beginning.
+        // A group becomes durable in its new stream, is then marked as removed in the old one, and
+        // only then may the old stream's checkpoint omit it. So every crash point leaves one
+        // complete copy, and no frame whose predecessors are missing.
         settled_everywhere(shard).await?;
-        // Where a group is hosted, its new frames supersede an old copy in the same stream.
+        // On the hosting shard, a group's new frames supersede an old copy in the same stream.
         let elsewhere = |(stream, group): &(u16, RaftGroupId)| {
             !gone.contains(stream) && hosting_shard(*group, shard.count).0 != *stream
         };
@@ -396,17 +403,17 @@ async fn settle(
     Ok(())
 }
 
-/// Between attempts to write them on a full disk.
+/// Interval between checkpoint attempts on a full disk.
 const SPACE_AGAIN: Duration = Duration::from_secs(1);
 
-/// Writes a checkpoint on every shard; on a full disk as soon as there is space.
+/// Writes a checkpoint on every shard. On a full disk, retries until there is space.
 async fn store_everywhere(shard: &Rc<Shard>) -> Result<(), BootError> {
     loop {
         let stored = shard.shards().map(|to| shard.on(to, Shard::checkpoint_now));
         match join_all(stored).await.into_iter().find_map(Result::err) {
             None => return Ok(()),
             Some(error) if error.is_disk_full() => {
-                tracing::warn!(%error, "the start waits for space on the disk; make some");
+                tracing::warn!(%error, "startup is blocked by a full disk; free some space");
                 runtime::time::sleep(SPACE_AGAIN).await;
             }
             Some(error) => return Err(error.into()),
@@ -414,7 +421,7 @@ async fn store_everywhere(shard: &Rc<Shard>) -> Result<(), BootError> {
     }
 }
 
-/// Waits until every shard has made durable what it wrote so far.
+/// Waits until every shard's writes so far are durable.
 async fn settled_everywhere(shard: &Rc<Shard>) -> Result<(), BootError> {
     let settled = |there: Rc<Shard>| async move { there.raft.settled().await };
     for result in join_all(shard.shards().map(|to| shard.on(to, settled))).await {

@@ -1,4 +1,4 @@
-//! What all shards of a node share.
+//! State shared by all shards of a node.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -10,39 +10,40 @@ use super::{Addresses, Descriptors, Identity, SpacePlan};
 use crate::ids::NodeId;
 use crate::metrics::NodeMetrics;
 
-/// Read-only but for a few flags that only ever change once.
+/// The node's shared state. Read-only, except for a few flags and values that are set once.
 #[derive(Debug)]
 pub struct NodeContext {
-    /// As started.
+    /// The configuration at startup.
     pub config: NodeConfig,
     /// Counters of all shards.
     pub metrics: NodeMetrics,
     /// Set when every shard serves, cleared when the node stops.
     pub ready: Arc<AtomicBool>,
-    /// Who the data directory belongs to; known once shard 0 has opened it.
+    /// The identity in the data directory. Set once shard 0 has opened it.
     pub identity: OnceLock<Identity>,
-    /// The id that the nodes of a new cluster agreed on in this life.
+    /// The id that the nodes of a new cluster agreed on during this run.
     pub cluster_id: OnceLock<String>,
-    /// Where the node listens; resolved once, before any socket is opened.
+    /// The listener addresses, resolved once before any socket is opened.
     pub addresses: OnceLock<Addresses>,
-    /// Host and port of each listener as bound, in configuration order; known once shard 0 listens.
+    /// Name and bound address of each listener, in configuration order. Set once shard 0 listens.
     pub bound: OnceLock<Vec<(String, std::net::SocketAddr)>>,
-    /// The node goes on without all others, see `node/lost_majority.rs`; known once shard 0 has opened the directory.
+    /// The node is recovering from a lost majority (`node/lost_majority.rs`). Valid once shard 0
+    /// has opened the data directory.
     pub goes_on_alone: AtomicBool,
-    /// The sentence that ended the node.
+    /// The error that terminated the node.
     pub failure: OnceLock<String>,
     /// Connection limits, counted over all shards.
     pub connections: Arc<ConnectionLimits>,
-    /// What the process may have open; set before the shards start, plenty where nothing says otherwise.
+    /// The file descriptor budget. Set before the shards start; if unset, generous defaults apply.
     pub descriptors: OnceLock<Descriptors>,
-    /// Known once shard 0 has opened the data directory.
+    /// Set once shard 0 has opened the data directory.
     space: OnceLock<SpacePlan>,
     /// Called once, on shard 0, when the node is ready.
     pub on_ready: fn(&NodeContext),
 }
 
 impl NodeContext {
-    /// For a node with this configuration and `shards` shards.
+    /// Creates the context of a node with `shards` shards.
     pub fn new(config: NodeConfig, shards: usize, on_ready: fn(&NodeContext)) -> Arc<NodeContext> {
         let limits = &config.limits;
         let connections = ConnectionLimits::new(
@@ -67,7 +68,7 @@ impl NodeContext {
         })
     }
 
-    /// Keeps to what the process may have open.
+    /// Applies the file descriptor budget.
     pub fn limit_descriptors(&self, descriptors: Descriptors) {
         self.connections.leave_room(descriptors.connections);
         let _ = self.descriptors.set(descriptors);
@@ -89,14 +90,14 @@ impl NodeContext {
         NodeId(self.config.node_id)
     }
 
-    /// Keeps the first reason why the node ends, and says it.
+    /// Logs a fatal error, and records it if it is the first.
     pub fn fail(&self, reason: impl Into<String>) {
         let reason = reason.into();
         tracing::error!("{reason}");
         let _ = self.failure.set(reason);
     }
 
-    /// Says whether the node serves.
+    /// Sets whether the node is serving.
     pub fn set_ready(&self, ready: bool) {
         self.ready.store(ready, Ordering::Relaxed);
     }

@@ -7,8 +7,8 @@
 //! DIR/<topic>-<partition>/     Kafka's files
 //! ```
 //!
-//! Lives on: shard 0 while the node boots. Everything is written atomically (temporary file, sync, rename, sync of the
-//! directory), so a power cut leaves either the old or the new content.
+//! Runs on shard 0 during startup. Every file is written atomically (temporary file, sync, rename,
+//! directory sync), so a power failure leaves either the old or the new content.
 
 use std::path::{Path, PathBuf};
 
@@ -21,28 +21,29 @@ use crate::ids::TopicId;
 
 /// Name of Kafka's identity file.
 const META_PROPERTIES: &str = "meta.properties";
-/// Directory of what only Millrace reads; Kafka ignores names that are not of a partition.
+/// Directory of the files that only Millrace reads. Kafka ignores names that are not partitions.
 pub(super) const PRIVATE: &str = ".millrace";
-/// Says that the node has to do with others, also where its configuration does not: it may have been told once, as it began
-/// a cluster (`--standalone`).
+/// Marks the node as a cluster member. The configuration may not show that: `--standalone` is only
+/// given once, to bootstrap the cluster.
 const CLUSTERED: &str = "clustered";
-/// Names in it that begin so are of streams that are being removed.
+/// Name prefix of streams that are being removed.
 const REMOVED: &str = "removed-";
-/// What to do about a node whose WAL cannot be read; the end of a sentence.
-pub(super) const WITHOUT_WAL: &str = "; if other nodes have its partitions, start an empty node under another node.id and run \
-                                      `millrace cluster remove` for this one, else restore its data directory";
+/// The remedy for an unreadable WAL, appended to the error message.
+pub(super) const WITHOUT_WAL: &str = "; if other nodes have its partitions, start an empty node \
+    under another node.id and run `millrace cluster remove` for this one, else restore its data \
+    directory";
 
 /// Why a data directory cannot be used; each message is one sentence with the remedy.
 #[derive(Debug, thiserror::Error)]
 pub enum DataDirError {
-    /// The operating system refused.
+    /// A file system operation failed.
     #[error("cannot {action} {path}: {source}; check that the directory exists and is writable")]
     Io {
-        /// Verb.
+        /// The failed operation, as a verb.
         action: &'static str,
-        /// Where.
+        /// The file or directory.
         path: PathBuf,
-        /// Why.
+        /// The operating system's error.
         source: std::io::Error,
     },
     /// The directory belongs to another node.
@@ -58,37 +59,37 @@ pub enum DataDirError {
         /// node.id configured.
         expected: i32,
     },
-    /// A WAL stream that an earlier start had.
-    #[error("the WAL in {path} is gone{WITHOUT_WAL}")]
+    /// A WAL stream that existed at an earlier start is missing.
+    #[error("the WAL in {path} is missing{WITHOUT_WAL}")]
     StreamGone {
-        /// Its directory.
+        /// The stream's directory.
         path: PathBuf,
     },
     /// An identity file that does not parse.
-    #[error("{path} is damaged ({reason}); restore it from a backup or use an empty directory")]
+    #[error("{path} is corrupt ({reason}); restore it from a backup or use an empty directory")]
     Damaged {
-        /// Which file.
+        /// The identity file.
         path: PathBuf,
-        /// What is wrong.
+        /// Why parsing failed.
         reason: String,
     },
 }
 
-/// Who the directory belongs to.
+/// The cluster and node that a data directory belongs to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Identity {
-    /// 22 characters of URL-safe base64; empty as long as a new cluster has not agreed on it.
+    /// 22 characters of URL-safe base64. Empty until a new cluster has agreed on its id.
     pub cluster_id: String,
     /// `node.id`.
     pub node_id: i32,
-    /// `directory.id`: tells two directories of one node id apart.
+    /// `directory.id`, which distinguishes two directories with the same node id.
     pub directory: TopicId,
 }
 
 /// How a new directory gets its cluster id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Formation {
-    /// This node is the cluster: at random, now.
+    /// A single-node cluster generates a random id immediately.
     Alone,
     /// The nodes of the cluster agree on it; [`set_cluster_id`] writes it.
     Agreed,
@@ -109,12 +110,13 @@ pub fn checkpoint_path(dir: &Path, stream: u16) -> PathBuf {
     stream_dir(dir, stream).join("checkpoint")
 }
 
-/// Exists once the node has voted on metadata since `controller.quorum.voters` began to name it.
+/// A marker that exists once the node has been a metadata voter since it was added to
+/// `controller.quorum.voters`.
 pub fn voter_marker_path(dir: &Path) -> PathBuf {
     dir.join(PRIVATE).join("configured-voter")
 }
 
-/// The WAL streams that exist in `dir`; those beyond the number of shards are left over from another one.
+/// The WAL streams in `dir`. Those beyond the shard count are left over from a larger count.
 ///
 /// # Errors
 /// [`DataDirError::Io`].
@@ -131,15 +133,15 @@ pub async fn streams(dir: &Path) -> Result<Vec<u16>, DataDirError> {
     Ok(streams)
 }
 
-/// Before anything else in the directory: finishes removals of streams that the last life began, and makes the names of a
-/// new directory durable, up to the first one that was there before. What is in it is worth nothing without them.
+/// Runs before any other access. Finishes the stream removals that the previous run began. For a
+/// new directory, syncs it and its ancestors: its contents are not durable until its path is.
 async fn make_ready(dir: &Path) -> std::io::Result<()> {
     let private = dir.join(PRIVATE);
     let listed = fs::read_dir(&private).await?;
     let removed: Vec<_> = listed.iter().filter(|entry| entry.name.starts_with(REMOVED)).collect();
     if !removed.is_empty() {
-        // Who renamed them may have been killed before that was durable: a power cut must not bring the old names back
-        // with a part of what was there.
+        // The previous run may have been killed before the rename was durable. A power failure
+        // must not restore the old names with partial contents.
         fs::sync_dir(&private).await?;
     }
     for entry in removed {
@@ -148,7 +150,7 @@ async fn make_ready(dir: &Path) -> std::io::Result<()> {
     if !fs::exists(&dir.join(META_PROPERTIES)).await? {
         fs::sync_dir(dir).await?;
         for above in dir.ancestors().skip(1).filter(|above| !above.as_os_str().is_empty()) {
-            // Not every directory above can be opened, nor has to be new.
+            // An ancestor that cannot be opened is unlikely to be new.
             if fs::sync_dir(above).await.is_err() {
                 break;
             }
@@ -159,7 +161,7 @@ async fn make_ready(dir: &Path) -> std::io::Result<()> {
 
 /// Removes the stream of a shard that no longer exists; its groups are durable elsewhere.
 ///
-/// It loses its name first: a crash in the middle must not leave a stream of which only a part is there.
+/// The directory is renamed first, so that a crash cannot leave a partial stream.
 ///
 /// # Errors
 /// [`DataDirError::Io`].
@@ -190,7 +192,7 @@ pub async fn is_used(dir: &Path) -> Result<bool, DataDirError> {
     fs::exists(&path).await.map_err(|source| DataDirError::Io { action: "look for", path, source })
 }
 
-/// Whether the node that has this directory is one of a cluster. For the time before there are shards.
+/// Whether the directory belongs to a cluster member. Blocking; for use before the shards start.
 #[allow(clippy::disallowed_methods, reason = "the configuration is read before there is a runtime")]
 pub fn is_clustered(dir: &Path) -> bool {
     dir.join(PRIVATE).join(CLUSTERED).exists()
@@ -225,8 +227,8 @@ pub async fn open(
     Ok(identity)
 }
 
-/// Remembers that the node that has this directory is one of a cluster ([`is_clustered`]); before it has an identity, which
-/// would be taken for that of a node alone.
+/// Marks the directory as a cluster member's ([`is_clustered`]). Call this before the identity is
+/// written, or a crash would leave what looks like the directory of a single node.
 ///
 /// # Errors
 /// [`DataDirError::Io`].
@@ -242,7 +244,7 @@ pub async fn note_clustered(dir: &Path) -> Result<(), DataDirError> {
     noted.await.map_err(|source| DataDirError::Io { action: "write", path: path.clone(), source })
 }
 
-/// Writes down the cluster id that the nodes have agreed on.
+/// Stores the cluster id that the nodes have agreed on.
 ///
 /// # Errors
 /// [`DataDirError::Io`].
@@ -270,8 +272,8 @@ async fn write_identity(dir: &Path, identity: &Identity) -> Result<(), DataDirEr
     })
 }
 
-/// The identity that stands in the file, and whether it has to be written again: a directory of a node without
-/// `directory.id` gets one.
+/// Returns the identity in the file, and whether the file must be rewritten: a cluster member
+/// without a `directory.id` is assigned one.
 fn parse_identity(
     path: &Path,
     bytes: &[u8],
@@ -308,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_of_another_node_is_refused_by_name() {
+    fn another_nodes_directory_is_rejected_and_the_error_names_that_node() {
         let directory = TopicId([7; 16]);
         let text = format!("#\nversion=1\ncluster.id=abc\nnode.id=3\ndirectory.id={directory}\n");
         let identity = Identity { cluster_id: "abc".into(), node_id: 3, directory };
@@ -320,11 +322,11 @@ mod tests {
     }
 
     #[test]
-    fn only_a_node_of_a_larger_cluster_may_not_know_its_cluster_yet() {
+    fn only_a_member_of_a_multi_node_cluster_may_lack_a_cluster_id() {
         let text = "node.id=3\n";
         assert!(matches!(parse(text, Formation::Alone), Err(DataDirError::Damaged { .. })));
         let (identity, must_write) = parse(text, Formation::Agreed).unwrap();
         assert_eq!(identity.cluster_id, "");
-        assert!(must_write, "a node without a directory id gets one for good");
+        assert!(must_write, "a newly assigned directory id must be stored");
     }
 }

@@ -1,21 +1,22 @@
-//! How the descriptors that the process may have are shared out between segment files and connections.
+//! Divides the process's file descriptor limit between segment files and connections.
 //!
-//! Decided once, before the shards start. Without it a node whose limit is low would take connections until nothing is left
-//! for a WAL file or a segment; with it the connections that are too many are refused, and the log says what to raise.
+//! Computed once, before the shards start. Otherwise a node with a low limit would accept
+//! connections until no descriptor is left for a WAL file or a segment. With the budget, excess
+//! connections are rejected and the log names the limit to raise.
 
 /// Segment files that one shard keeps open where the limit allows it.
 const SEGMENT_FILES_MAX: usize = 1024;
-/// What each takes: large writes have one of their own, past the page cache.
+/// Descriptors per segment file: large writes use a second one that bypasses the page cache.
 const DESCRIPTORS_PER_FILE: usize = 2;
-/// Rings, WAL files, listeners, links to other nodes and files of checkpoints.
+/// Descriptors for rings, WAL files, listeners, peer connections and checkpoint files.
 const OTHERS_PER_SHARD: usize = 64;
 
-/// The share of each.
+/// The file descriptor budget of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Descriptors {
     /// Segment files that a shard may keep open.
     pub segment_files_per_shard: usize,
-    /// Connections of clients to the whole node.
+    /// Client connections that the whole node may accept.
     pub connections: usize,
 }
 
@@ -26,7 +27,7 @@ impl Default for Descriptors {
 }
 
 impl Descriptors {
-    /// Shares out `limit` descriptors among `shards` shards.
+    /// Divides `limit` descriptors among `shards` shards.
     pub fn share(limit: usize, shards: usize) -> Descriptors {
         let shards = shards.max(1);
         let files = SEGMENT_FILES_MAX.min(limit / 2 / shards / DESCRIPTORS_PER_FILE).max(1);
@@ -34,17 +35,17 @@ impl Descriptors {
         Descriptors { segment_files_per_shard: files, connections: limit.saturating_sub(taken) }
     }
 
-    /// What to say if there are fewer than `wanted` connections.
+    /// A warning if the limit allows fewer than `wanted` connections.
     pub fn shortage(limit: usize, shards: usize, wanted: usize) -> Option<String> {
         let connections = Descriptors::share(limit, shards).connections;
-        // with more of them each shard keeps more files, too
+        // With a higher limit, each shard also keeps more files open.
         let files =
             shards.saturating_mul(SEGMENT_FILES_MAX * DESCRIPTORS_PER_FILE + OTHERS_PER_SHARD);
         (connections < wanted).then(|| {
             format!(
-                "the limit of {limit} open files leaves room for {connections} of max.connections={wanted} \
-                 connections; set `LimitNOFILE={}` or more in the systemd unit or run `ulimit -n`, or lower \
-                 max.connections",
+                "the limit of {limit} open files leaves room for {connections} of \
+                 max.connections={wanted} connections; set `LimitNOFILE={}` or more in the systemd \
+                 unit or run `ulimit -n`, or lower max.connections",
                 wanted.saturating_add(files).next_power_of_two()
             )
         })
@@ -64,7 +65,7 @@ mod tests {
     }
 
     #[test]
-    fn a_low_limit_is_never_exceeded_by_all_together_and_the_remedy_suffices() {
+    fn the_budget_stays_within_a_low_limit_and_the_suggested_limit_suffices() {
         for limit in [1024, 1100, 4096, 10_000] {
             for shards in [1, 2, 4] {
                 let shared = Descriptors::share(limit, shards);

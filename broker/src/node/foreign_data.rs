@@ -1,38 +1,39 @@
-//! A data directory that Apache Kafka has filled is not taken over: its partitions would not be in our metadata, and new
-//! topics of the same names would run into them.
+//! Rejects a data directory that holds Apache Kafka's partitions. They would be missing from our
+//! metadata, and new topics with the same names would collide with them.
 //!
-//! Lives on: shard 0, before the directory is opened. A directory that Kafka has formatted and that holds no topic is
-//! taken, as `meta.properties` has the same form.
+//! Runs on shard 0, before the directory is opened. A directory that Kafka has formatted but that
+//! holds no topic is accepted, since `meta.properties` has the same format.
 
 use std::path::{Path, PathBuf};
 
 use runtime::fs;
 
-/// Why a directory of another broker is refused.
+/// Why another broker's directory is rejected.
 #[derive(Debug, thiserror::Error)]
 pub enum ForeignData {
-    /// Looking failed.
+    /// The directory could not be listed.
     #[error("cannot list {path}: {source}; check that the directory is readable")]
     Io {
-        /// Where.
+        /// The directory.
         path: PathBuf,
-        /// Why.
+        /// The operating system's error.
         source: std::io::Error,
     },
-    /// Partitions that are not ours.
+    /// The directory holds Kafka's partitions.
     #[error(
-        "{path} holds partitions of Apache Kafka, such as {example}; choose an empty directory and copy the topics over \
-         with a tool such as MirrorMaker"
+        "{path} holds partitions of Apache Kafka, such as {example}; choose an empty directory and \
+         copy the topics over with a tool such as MirrorMaker"
     )]
     Kafka {
         /// The directory.
         path: PathBuf,
-        /// One of them.
+        /// The name of one such partition.
         example: String,
     },
-    /// Directories of several nodes.
+    /// The directory holds the node directories of a development cluster.
     #[error(
-        "{path} holds the nodes of a cluster that `millrace dev -n` began; go on with -n {nodes}, or choose another directory"
+        "{path} holds the nodes of a cluster created by `millrace dev -n`; restart it with \
+         -n {nodes}, or choose another directory"
     )]
     Cluster {
         /// The directory.
@@ -42,13 +43,14 @@ pub enum ForeignData {
     },
 }
 
-/// Kafka's log of its own metadata.
+/// Kafka's metadata log.
 const KAFKA_METADATA: &str = "__cluster_metadata-0";
 
-/// What a node of `millrace dev -n` has in its directory, and no partition.
+/// A file that every node directory of `millrace dev -n` contains, and no partition directory.
 const NODE_FILE: &str = "server.properties";
 
-/// Refuses `dir` if it holds partitions and was never ours; `ours` is a name that each of our directories has.
+/// Rejects `dir` if it holds partitions and Millrace has never used it. `ours` names an entry that
+/// every Millrace data directory has.
 pub async fn refuse(dir: &Path, ours: &str) -> Result<(), ForeignData> {
     let failed = |source| ForeignData::Io { path: dir.to_owned(), source };
     if !fs::exists(dir).await.map_err(failed)?
@@ -80,7 +82,7 @@ mod tests {
     use super::is_partition;
 
     #[test]
-    fn partitions_are_told_from_what_else_kafka_leaves() {
+    fn partitions_are_distinguished_from_kafkas_other_files() {
         assert!(is_partition("orders-0") && is_partition("a-b-17"));
         assert!(!is_partition(super::KAFKA_METADATA) && !is_partition("lost+found"));
         assert!(!is_partition("orders-0.0123-delete") && !is_partition("-") && !is_partition("x"));

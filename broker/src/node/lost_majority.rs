@@ -1,15 +1,19 @@
-//! Going on after most nodes are lost for good: this node alone continues the cluster, from what it has.
+//! Recovery from the permanent loss of a majority: this node continues the cluster alone, from its
+//! local data.
 //!
-//! An operator asks for it on the data directory of the node that survives, which does not run (`millrace recover`). That
-//! only leaves a note. At the next start this node is the only member of every Raft group it has a replica of, all other
-//! nodes are expelled by records of the metadata log, and the note is removed once checkpoints of all shards say so. Until
-//! then every start does the same again.
+//! An operator runs `millrace recover` on the data directory of the stopped survivor, which only
+//! writes a marker file. At the next start, this node becomes the sole member of every Raft group
+//! that it has a replica of, and metadata records expel all other nodes. The marker is removed once
+//! the checkpoints of all shards reflect this. Until then, every start repeats the recovery.
 //!
-//! What is lost: whatever the others acknowledged without this node, in metadata and in partitions, and partitions that
-//! have no replica here, which stay offline until their topics are deleted. What is kept: everything this node had,
-//! committed or not. A partition that was moving here goes on with as much of it as had come: there is no other copy. Terms
-//! take a leap, so leader epochs do not go back. The others' directories must not come back (`Image::check_directory`); new
-//! nodes join as they join any cluster.
+//! Lost: all metadata and records that the other nodes acknowledged without this node, and the
+//! partitions without a replica here, which stay offline until their topics are deleted.
+//!
+//! Kept: everything on this node, committed or not. A partition that was being reassigned to this
+//! node continues with the data copied so far, since no other replica remains.
+//!
+//! Terms jump ahead, so leader epochs never decrease. The other nodes' directories must not rejoin
+//! (`Image::check_directory`); new nodes join in the usual way.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -30,32 +34,32 @@ use crate::ids::{METADATA_GROUP, NodeId, PartitionId, RaftGroupId};
 use crate::metadata::{Image, MetadataRecord, Move, PartitionRecord};
 use crate::shard::{Change, MetadataWriter, RecoveredLog, Shard, newest_logs, node_of};
 
-/// The note, beside the WAL streams.
+/// The marker file, next to the WAL streams.
 const NOTE: &str = "goes-on-alone";
-/// Partitions that are named one by one.
+/// Most partitions that the report lists by name.
 const NAMED_MAX: usize = 20;
-/// Producer ids that are left out.
+/// Producer ids to skip, because the lost nodes may have allocated them.
 const PRODUCER_IDS_UNHEARD: i64 = 1 << 32;
-/// Leader epochs that are left out for a partition that comes from a group which this node does not know: its leaders there
-/// may have had them.
+/// Leader epochs to skip for a partition whose source group this node does not know, because that
+/// group's leaders may have used them.
 const EPOCHS_UNHEARD: i32 = 1000;
 
-/// What a node has, for somebody who is to decide.
+/// A summary of the node's data, from which an operator decides whether to recover.
 #[derive(Debug)]
 pub struct Survey {
     cluster_id: String,
     node: NodeId,
     others: Vec<NodeId>,
-    /// Group, its voters, term and index of the last entry here, partitions.
+    /// Per group: id, voters, term and index of the last local entry, and partition count.
     groups: Vec<(RaftGroupId, Vec<NodeId>, u64, u64, usize)>,
-    /// Partitions that were moving here, each with the offset up to which it had come.
+    /// Partitions that were being reassigned to this node, each with the end offset of its copy.
     arriving: Vec<String>,
     /// Partitions without a replica here.
     lost: Vec<String>,
 }
 
 impl Survey {
-    /// Whether there is anything to give up.
+    /// True if there are no other nodes to abandon.
     pub fn is_alone(&self) -> bool {
         self.others.is_empty() && self.groups.iter().all(|(_, voters, ..)| *voters == [self.node])
     }
@@ -66,7 +70,7 @@ fn numbers(nodes: &[NodeId]) -> String {
     numbers.join(", ")
 }
 
-/// How many there are, and the first ones.
+/// The number of partitions, and the names of the first few.
 fn count_and_names(partitions: &[String]) -> (usize, String) {
     let named: Vec<&str> = partitions.iter().take(NAMED_MAX).map(String::as_str).collect();
     let more = if partitions.len() > NAMED_MAX { ", ..." } else { "" };
@@ -76,8 +80,8 @@ fn count_and_names(partitions: &[String]) -> (usize, String) {
 impl fmt::Display for Survey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "cluster {}, node {}", self.cluster_id, self.node.0)?;
-        writeln!(f, "given up for good: nodes {}", numbers(&self.others))?;
-        writeln!(f, "this node's copies, from which the cluster goes on:")?;
+        writeln!(f, "to be abandoned permanently: nodes {}", numbers(&self.others))?;
+        writeln!(f, "this node's replicas, from which the cluster continues:")?;
         for (group, voters, term, index, partitions) in &self.groups {
             let what = match *group {
                 METADATA_GROUP => "metadata".to_owned(),
@@ -88,24 +92,25 @@ impl fmt::Display for Survey {
         }
         writeln!(
             f,
-            "lost: whatever those nodes acknowledged behind these entries; compare them with those of any other node \
-             that survives, and go on with the one that has more"
+            "lost: everything those nodes acknowledged after these entries; if another node \
+             survives, compare its entries and recover from the node that has more"
         )?;
         if !self.arriving.is_empty() {
             let (count, named) = count_and_names(&self.arriving);
             writeln!(
                 f,
-                "kept as far as they had come: {count} partitions were moving to this node: {named}"
+                "kept as far as copied: {count} partitions were being reassigned to this node: \
+                 {named}"
             )?;
         }
         if !self.lost.is_empty() {
             let (count, named) = count_and_names(&self.lost);
-            writeln!(f, "lost altogether: {count} partitions have no copy here: {named}")?;
+            writeln!(f, "lost entirely: {count} partitions have no replica here: {named}")?;
         }
         write!(
             f,
-            "the data directories of the nodes that are given up must not be used again; new nodes join with \
-             controller.quorum.bootstrap.servers"
+            "the data directories of the abandoned nodes must not be used again; new nodes join \
+             with controller.quorum.bootstrap.servers"
         )
     }
 }
@@ -114,7 +119,7 @@ fn note(dir: &Path) -> PathBuf {
     dir.join(data_dir::PRIVATE).join(NOTE)
 }
 
-/// Looks at the data directory of a node that does not run.
+/// Inspects the data directory of a stopped node.
 ///
 /// # Errors
 /// [`BootError`].
@@ -189,7 +194,7 @@ fn judge(
     }
 }
 
-/// Leaves the note: the next start goes on without all other nodes.
+/// Writes the marker, so that the next start continues without all other nodes.
 ///
 /// # Errors
 /// [`BootError::DataDir`].
@@ -199,21 +204,21 @@ pub async fn give_up_others(config: &NodeConfig) -> Result<(), BootError> {
     written.map_err(|source| DataDirError::Io { action: "write", path, source }.into())
 }
 
-/// Whether the note is there.
+/// Whether the marker exists.
 pub(super) async fn is_asked_for(dir: &Path) -> Result<bool, DataDirError> {
     let path = note(dir);
     fs::exists(&path).await.map_err(|source| DataDirError::Io { action: "look for", path, source })
 }
 
-/// Says in the metadata that this node leads all its groups alone, and in checkpoints what they had, and removes the note.
-/// From then on it is a node like any other: groups to come may have other members.
+/// Records in the metadata that this node is the only voter of its groups, checkpoints every shard
+/// and removes the marker. Afterwards the node is ordinary: new groups may have other members.
 pub(super) async fn complete(shard: &Rc<Shard>) -> Result<(), BootError> {
     let came = join_all(shard.shards().map(|to| shard.on(to, Shard::copies_that_came))).await;
     let came: BTreeMap<PartitionId, i32> = came.into_iter().flatten().collect();
     let change = move |image: &Image| Change { records: records(image, &came), answer: () };
     let changed = shard.change_metadata(change);
     changed.await.map_err(|e| BootError::Metadata(e.to_string()))?;
-    // Before they have applied everything, they would wait for metadata that are lost.
+    // Groups must apply all their entries first, or they would wait for lost metadata.
     let ready = shard.shards().map(|to| shard.on(to, Shard::groups_ready));
     for result in join_all(ready).await {
         result?;
@@ -230,12 +235,12 @@ pub(super) async fn complete(shard: &Rc<Shard>) -> Result<(), BootError> {
     let io = |source| DataDirError::Io { action: "remove", path: path.clone(), source };
     removed.await.map_err(io)?;
     shard.node.goes_on_alone.store(false, Ordering::Relaxed);
-    tracing::warn!("all other nodes are given up; this node goes on with what it has");
+    tracing::warn!("abandoned all other nodes; this node continues from its local data");
     Ok(())
 }
 
-/// `came` are the partitions that were moving here and of which there is something, each with the newest leader epoch that
-/// is known of it.
+/// The records that make this node the whole cluster. `came` holds the partitions that were being
+/// reassigned here and have local data, each with its newest known leader epoch.
 fn records(image: &Image, came: &BTreeMap<PartitionId, i32>) -> Vec<MetadataRecord> {
     let me = image.node;
     let end_move = |(id, moving): (&PartitionId, &Move)| {
@@ -269,13 +274,13 @@ fn records(image: &Image, came: &BTreeMap<PartitionId, i32>) -> Vec<MetadataReco
     let end = |group| MetadataRecord::ChangeRaftGroup { group, voters: Vec::new() };
     records.extend(gone.map(end));
     records.extend(others.into_iter().map(|node| MetadataRecord::ExpelNode { node }));
-    // Those nodes may have given ids away that this one has not heard of.
+    // The lost nodes may have allocated producer ids that this node does not know about.
     let next = image.next_producer_id.saturating_add(PRODUCER_IDS_UNHEARD);
     records.push(MetadataRecord::ProducerIds { next });
     records
 }
 
-/// The partition in the group that it was moving to.
+/// The partition's record in the target group of its reassignment.
 fn taken_over(image: &Image, moving: &Move, epoch: i32) -> PartitionRecord {
     let term = Term(image.groups.get(&moving.to).map_or(0, |to| to.term));
     let epoch_base = EpochBase::adopt(epoch.saturating_add(EPOCHS_UNHEARD), term).0;
@@ -289,8 +294,8 @@ mod tests {
 
     const TOPIC: TopicId = TopicId([7; 16]);
 
-    /// Of four partitions that are on their way when nodes 2 and 3 are lost, three come to node 1, which has a part of the
-    /// first two, and one leaves it.
+    /// Four partitions are being reassigned when nodes 2 and 3 are lost: three to node 1, which has
+    /// part of the first two, and one away from it.
     fn image() -> Image {
         let (config, _) = NodeConfig::from_properties("node.id=1\nlog.dirs=/x").unwrap();
         let mut image = Image::empty("c", NodeId(1), 1, Arc::new(config.values));
@@ -318,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn partitions_that_were_moving_here_are_taken_over_if_anything_of_them_has_come() {
+    fn a_reassignment_to_this_node_completes_if_any_data_was_copied() {
         let mut image = image();
         let id = |index| PartitionId { topic: TOPIC, index };
         let came = BTreeMap::from([(id(0), 4), (id(1), 90)]);
@@ -328,8 +333,8 @@ mod tests {
         let group = |index| image.group_of(id(index)).unwrap().0;
         assert_eq!([0, 1, 2, 3].map(group), [2, 2, 1, 3]);
         assert!(image.moves.is_empty());
-        assert_eq!(image.voters(RaftGroupId(2)), [NodeId(1)], "it leads alone");
+        assert_eq!(image.voters(RaftGroupId(2)), [NodeId(1)], "node 1 is the only voter");
         let epoch = image.placement_by_id(id(1)).unwrap().leader_epoch;
-        assert!(epoch > 90, "clients have seen epoch 90, and are told {epoch}");
+        assert!(epoch > 90, "clients have seen epoch 90, but the new epoch is {epoch}");
     }
 }

@@ -1,6 +1,7 @@
-//! A node: its shards from the first byte of its data directory to the last answer.
+//! The lifecycle of a node, from opening its data directory to sending its last response.
 //!
-//! [`shard_main`] is the whole life of one shard; the binary runs it on a thread per core, the simulator in virtual time.
+//! [`shard_main`] runs one shard from startup to shutdown. The binary runs it on a thread per core,
+//! and the simulator runs it in virtual time.
 
 mod addresses;
 mod boot;

@@ -1,7 +1,7 @@
-//! Reading one WAL stream and its checkpoint back.
+//! Recovers one WAL stream and its checkpoint. Nothing is changed on disk.
 //!
-//! Lives on: the shard with the stream's number, or, for streams left over from a larger number of shards, the shard
-//! that their number falls on. Nothing is changed on disk.
+//! Runs on the shard with the stream's number. A stream left over from a larger shard count is read
+//! by the shard whose number is the stream's modulo the shard count.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -15,36 +15,36 @@ use storage::wal::{WalError, WalOptions, WalReader};
 use super::data_dir;
 use crate::shard::OwnerState;
 
-/// What one stream holds.
+/// The contents of one stream.
 pub struct RecoveredStream {
-    /// Raft groups, with the entries to apply again.
+    /// Raft groups, with the entries to replay.
     pub groups: Vec<RecoveredGroup>,
     /// Segments, by [name](crate::shard::newest_logs).
     pub logs: BTreeMap<String, LogCheckpoint>,
-    /// Metadata records and the index up to which they go.
+    /// A metadata snapshot as records, and the last index that it covers.
     pub metadata: Option<(Vec<u8>, u64)>,
-    /// The stream read to its end, ready to be continued.
+    /// The reader at the end of the stream, from which writing continues.
     pub reader: WalReader,
 }
 
-/// Why a stream cannot be read back.
+/// Why a stream cannot be recovered.
 #[derive(Debug, thiserror::Error)]
 pub enum StreamError {
-    /// The log itself.
+    /// The WAL cannot be read.
     #[error("{0}{remedy}", remedy = remedy(.0))]
     Wal(#[from] WalError),
-    /// What stands in it.
+    /// The Raft frames in the WAL are invalid.
     #[error(transparent)]
     Raft(#[from] RecoveryError),
-    /// The checkpoint.
+    /// The checkpoint cannot be read.
     #[error(transparent)]
     Checkpoint(#[from] CheckpointError),
-    /// What stands in the checkpoint.
-    #[error("the checkpoint of WAL stream {stream} is of another version: {reason}")]
+    /// The state in the checkpoint cannot be decoded.
+    #[error("the checkpoint of WAL stream {stream} has an incompatible version: {reason}")]
     Version {
-        /// Which stream.
+        /// The stream's number.
         stream: u16,
-        /// What does not parse.
+        /// The decoding error.
         reason: String,
     },
 }
@@ -57,7 +57,7 @@ fn remedy(error: &WalError) -> &'static str {
 }
 
 const WAL_BLOCK: u64 = storage::wal::FRAME_ALIGNMENT as u64;
-/// What a frame needs beside its payload, at most: the header, and the padding to whole blocks.
+/// Most bytes that a frame needs besides its payload: the header and the padding to whole blocks.
 const FRAME_OVERHEAD_MAX: usize = 2 * storage::wal::FRAME_ALIGNMENT;
 
 /// WAL settings of this node.
@@ -66,20 +66,21 @@ pub fn wal_options(config: &NodeConfig) -> WalOptions {
         WalBackend::IoUring => WriteBackend::IoUring,
         WalBackend::CommitThread => WriteBackend::CommitThread,
     };
-    // Configuration takes any number from 1 MiB on; the WAL wants whole blocks and files that do not shrink.
+    // The configuration accepts any size from 1 MiB up. The WAL needs whole blocks, and a first
+    // file that is no larger than the later ones.
     let file_bytes = config.wal_file_bytes & !(WAL_BLOCK - 1);
     let defaults = WalOptions::default();
     let first_file_bytes = defaults.first_file_bytes.min(file_bytes);
     WalOptions { file_bytes, first_file_bytes, backend, ..defaults }
 }
 
-/// These options with no entry that a file of the WAL has no room for, and no more memory for other members than the
-/// tail cache has.
+/// Caps `options` so that every entry fits in a WAL file, and the log kept in memory for other
+/// members is no larger than the tail cache.
 pub(crate) fn within_wal_files(options: RaftOptions, config: &NodeConfig) -> RaftOptions {
     let file = usize::try_from(wal_options(config).file_bytes).unwrap_or(usize::MAX);
     let entry_bytes_max = options.entry_bytes_max.min(file.saturating_sub(FRAME_OVERHEAD_MAX));
     let window_bytes_max = options.window_bytes_max.min(entry_bytes_max);
-    // What members that are behind may still ask for is as dear as what readers may.
+    // Entries kept for lagging members get the same memory bound as batches kept for consumers.
     let peer_log_bytes_max = options.peer_log_bytes_max.min(config.tail_cache_bytes);
     RaftOptions { entry_bytes_max, window_bytes_max, peer_log_bytes_max, ..options }
 }

@@ -1,4 +1,4 @@
-//! Listeners of a shard, and the orderly stop of a node.
+//! A shard's listeners, and the graceful shutdown of a node.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use super::{NodeContext, takeover};
 use crate::handlers::KafkaService;
 use crate::shard::Shard;
 
-/// How long the start waits for name servers to say which domain this host is in.
+/// Timeout of the DNS lookup of this host's domain at startup.
 const DOMAIN_LOOKUP_MAX: Duration = Duration::from_secs(10);
 
 /// The name that the node advertises by default: the host name, with its domain if it has one.
@@ -41,10 +41,11 @@ pub(super) async fn claim_peer_port(node: &NodeContext) -> Result<PortClaim, Str
 
 fn options(config: &NodeConfig) -> Options {
     let limits = &config.limits;
-    // Kafka's default of 50 loses connections in a storm that `connection_rate_max` spreads over seconds
+    // Kafka's default of 50 drops connections in a storm that `connection_rate_max` spreads over
+    // several seconds.
     let is_set = config.values.set_value("socket.listen.backlog.size").is_some();
     let backlog = if is_set { limits.backlog } else { Options::default().backlog };
-    // and its default of 100 KiB keeps a connection from growing its buffers with what is on the way
+    // Kafka's default of 100 KiB keeps socket buffers from growing with the data in flight.
     let if_set = |name, bytes| config.values.set_value(name).and(bytes);
     Options {
         frame_bytes_max: limits.frame_bytes_max,
@@ -81,7 +82,7 @@ impl Shard {
         Ok(bound)
     }
 
-    /// Begins to accept on `bound`, the addresses that shard 0 got.
+    /// Starts accepting on `bound`, the addresses that shard 0 bound.
     pub(super) fn open_listeners(self: Rc<Self>, bound: Vec<Listener>) -> Result<(), String> {
         if self.bound_server.borrow().is_none() {
             self.bind(&bound)?;
@@ -99,37 +100,37 @@ impl Shard {
         let running = self.running_server.take();
         if let Some(running) = running {
             let patience = self.node.config.stop_timeout;
-            // What groups are storing may wait for space on a full disk.
+            // The coordinators' pending appends may be blocked by a full disk.
             let groups = runtime::time::timeout(patience, self.clone().close_groups());
             let _ = futures_util::future::join(running.stop(patience), groups).await;
         }
     }
 }
 
-/// Leaves the directory as Kafka would.
+/// Writes the files that Kafka writes at a clean shutdown.
 async fn leave(shard: &Rc<Shard>) {
     let left = join_all(shard.shards().map(|to| shard.on(to, Shard::left_behind))).await;
     if let Err(error) = takeover::write(&shard.node.config.data_dir, left.concat()).await {
-        tracing::warn!(%error, "Kafka would have to recover these segments");
+        tracing::warn!(%error, "failed to write Kafka's clean shutdown files");
     }
 }
 
-/// Waits for SIGTERM, SIGINT or SIGHUP, which do not end the process by themselves from this call on.
+/// Waits for SIGTERM, SIGINT or SIGHUP. After this call, they no longer terminate the process.
 pub fn stop_requested() -> impl Future<Output = ()> {
     let requested = runtime::signal::stop_requested();
     async move {
         match requested.await {
             Ok(signal) => tracing::info!("{signal:?}: stopping"),
             Err(error) => {
-                tracing::warn!(%error, "signals cannot be received");
+                tracing::warn!(%error, "failed to install signal handlers");
                 std::future::pending::<()>().await;
             }
         }
     }
 }
 
-/// Once it is `requested`, stops the node in order: no new requests, answers to those that were accepted, everything
-/// durable and destaged, end.
+/// Shuts the node down gracefully once `requested` resolves: transfers leadership, stops accepting
+/// requests, responds to the accepted ones, flushes everything to segments and ends the shards.
 pub fn stop_in_order(shard: &Rc<Shard>, requested: impl Future<Output = ()> + 'static) {
     let shard = shard.clone();
     let stop = async move {

@@ -1,4 +1,4 @@
-//! Sizes that follow from the size of the data volume: WAL files, the flush backlog and the reserve.
+//! Sizes derived from the size of the data volume: WAL files, the flush backlog and the reserve.
 //!
 //! Computed once per start, when the data directory is opened. Configured values are used as they
 //! are. A shard holds up to about ten WAL files under load, so files of a 64th of its share of the
@@ -23,7 +23,7 @@ const RESERVE_BYTES_MIN: u64 = MIB;
 /// One entry takes at most this fraction of the volume, so that it fits into the default reserve.
 const ENTRY_SHARE: u64 = 2 * RESERVE_SHARE;
 
-/// See the module.
+/// The WAL file size, flush backlog and free-space reserve for one data volume.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SpacePlan {
     /// Size of a WAL file.

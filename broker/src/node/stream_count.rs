@@ -1,8 +1,10 @@
-//! How many WAL streams a data directory has at least, so that one which is gone is not taken for one to be begun.
+//! Records the minimum number of WAL streams in a data directory, so that a lost stream is not
+//! mistaken for a new one.
 //!
-//! A node that began it anew would have forgotten its votes and what it acknowledged, and would cut the segments of that
-//! stream's partitions to nothing. The note lies beside the directory of the streams, not in it. It is written once they
-//! exist, and goes before any of them does; without it nothing is checked.
+//! A node that recreated a lost stream would forget its votes and acknowledgements, and would
+//! truncate that stream's partitions to nothing. The count file is next to the streams' parent
+//! directory, not inside it. It is written after the streams exist and removed before any of them
+//! is. Without the file, nothing is checked.
 
 use std::io::ErrorKind;
 use std::path::Path;
@@ -13,7 +15,7 @@ use super::data_dir::{DataDirError, stream_dir};
 
 const NOTE: &str = "millrace-wal-streams";
 
-/// Fails with [`DataDirError::StreamGone`] if a stream that was noted is absent or empty.
+/// Fails with [`DataDirError::StreamGone`] if a recorded stream is absent or empty.
 pub async fn check(dir: &Path) -> Result<(), DataDirError> {
     for path in (0..noted(dir).await?).map(|stream| stream_dir(dir, stream)) {
         match fs::read_dir(&path).await {
@@ -27,7 +29,7 @@ pub async fn check(dir: &Path) -> Result<(), DataDirError> {
     Ok(())
 }
 
-/// Notes that the first `count` streams are durable. On a full disk that is left to the next start.
+/// Records that the first `count` streams are durable. A full disk defers this to the next start.
 pub async fn note(dir: &Path, count: usize) -> Result<(), DataDirError> {
     if usize::from(noted(dir).await?) == count {
         return Ok(());
@@ -41,7 +43,7 @@ pub async fn note(dir: &Path, count: usize) -> Result<(), DataDirError> {
     }
 }
 
-/// Removes the note, durably, before streams are.
+/// Durably removes the count file. Call this before removing streams.
 pub async fn forget(dir: &Path) -> Result<(), DataDirError> {
     let path = dir.join(NOTE);
     let removed = match fs::remove_file(&path).await {

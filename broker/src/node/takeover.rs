@@ -1,7 +1,7 @@
-//! What a clean stop leaves beside the partition directories so that Apache Kafka can start on them.
+//! The files that a clean shutdown writes so that Apache Kafka can start on the partitions.
 //!
-//! Lives on: shard 0, at the end of a stop and at the start. Millrace itself never reads these files; a crash leaves
-//! none, and Kafka then recovers the segments by itself.
+//! Runs on shard 0, at startup and at the end of a shutdown. Millrace never reads these files.
+//! After a crash the clean shutdown marker is absent, and Kafka recovers the segments itself.
 
 use std::path::Path;
 use std::rc::Rc;
@@ -11,11 +11,11 @@ use storage::checkpoint::kafka_files::{self, PartitionOffset};
 
 use crate::shard::Shard;
 
-/// One partition at the stop: topic, index, log start, end.
+/// A partition at shutdown: topic, index, log start offset and end offset.
 pub type Left = (String, i32, i64, i64);
 
 impl Shard {
-    /// The partitions of this shard that hold or held something.
+    /// The offsets of this shard's partitions that have ever held records.
     pub(super) async fn left_behind(self: Rc<Self>) -> Vec<Left> {
         let image = self.image();
         let left = |partition: Rc<crate::shard::Partition>| {
@@ -29,10 +29,10 @@ impl Shard {
     }
 }
 
-/// Writes the offset files and the mark of a clean stop.
+/// Writes the offset checkpoint files and the clean shutdown marker.
 ///
 /// # Errors
-/// [`CheckpointError`]: Kafka would have to recover the segments; nothing of ours is touched.
+/// [`CheckpointError`]. Kafka would then have to recover the segments; Millrace is unaffected.
 pub async fn write(dir: &Path, mut left: Vec<Left>) -> Result<(), CheckpointError> {
     left.sort();
     let offsets = |pick: fn(&Left) -> i64| -> Vec<PartitionOffset> {
@@ -48,7 +48,7 @@ pub async fn write(dir: &Path, mut left: Vec<Left>) -> Result<(), CheckpointErro
     kafka_files::write_clean_shutdown(dir, -1).await
 }
 
-/// Takes the mark away before anything is written.
+/// Removes the clean shutdown marker. Call this before anything is written.
 ///
 /// # Errors
 /// [`CheckpointError`].

@@ -1,6 +1,6 @@
 //! A partition on the shard that owns it: offsets, producer state, tail cache, waiters.
 //!
-//! Lives on: the shard that hosts the partition's Raft group; one owner, plain synchronous state changes.
+//! Owned by the shard that hosts the partition's Raft group. All state changes are synchronous.
 
 mod partition_state;
 mod producer_budget;

@@ -1,10 +1,14 @@
-//! Offsets and caches of one partition: what changes when a batch is proposed, committed, destaged or deleted.
+//! The offsets and caches of one partition, updated as batches are proposed, committed, flushed to
+//! segments and deleted.
 //!
-//! Source: Kafka's `UnifiedLog` for the meaning of the offsets. Pure state; the shard performs the effects.
+//! Source: Kafka's `UnifiedLog` for the meaning of the offsets. Pure state; the shard performs the
+//! effects.
 //!
-//! Invariants (checked in release):
-//! `log_start_offset <= high_watermark <= log_end_offset`; the tail cache ends at the high watermark;
-//! `destaged_end <= high_watermark`; leader epoch never goes back.
+//! Invariants (checked in release builds):
+//! - `log_start_offset <= high_watermark <= log_end_offset`
+//! - `destaged_end <= high_watermark`
+//! - The tail cache ends at the high watermark.
+//! - The leader epoch never decreases.
 
 use std::sync::Arc;
 
@@ -20,30 +24,30 @@ use super::tail_cache::{TailBatch, TailCache};
 use super::waiters::Waiters;
 use crate::ids::{PartitionId, RaftGroupId};
 
-/// What became of a batch.
+/// The result of proposing a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AppendOutcome {
-    /// It has been given these offsets.
+    /// The batch was assigned these offsets.
     Appended {
-        /// First.
+        /// Offset of the first record.
         base_offset: i64,
-        /// Last.
+        /// Offset of the last record.
         last_offset: i64,
     },
-    /// It stood in the log already.
+    /// The batch is already in the log.
     Duplicate(BatchSequence),
 }
 
-/// What the segments of a partition hold.
+/// The state of a partition as stored in its segments.
 #[derive(Debug, Default)]
 pub struct StoredLog {
-    /// Of the newest batch.
+    /// Leader epoch of the newest batch.
     pub leader_epoch: i32,
     /// First offset that may be read.
     pub log_start_offset: i64,
     /// Offset of the next batch.
     pub end: i64,
-    /// Where each leader epoch starts.
+    /// The start offset of each leader epoch.
     pub epochs: LeaderEpochs,
     /// Idempotent producers at `end`.
     pub producers: ProducerStates,
@@ -56,40 +60,40 @@ pub enum ReadStart {
     Cache(usize),
     /// The offset lies in segments.
     Segments,
-    /// Nothing committed at or behind the offset.
+    /// Nothing is committed at or after the offset.
     AtEnd,
     /// Outside `[log_start_offset, log_end_offset]`.
     OutOfRange,
 }
 
-/// See the module.
+/// The in-memory state of one replica of a partition.
 #[derive(Debug)]
 pub struct PartitionState {
-    /// Which.
+    /// The partition's id.
     pub id: PartitionId,
-    /// The Raft group that carries it.
+    /// The Raft group that replicates the partition.
     pub group: RaftGroupId,
     /// Resolved configs, replaced when they change.
     pub config: Arc<TopicConfig>,
     /// Kafka's leader epoch, stamped into every batch.
     pub leader_epoch: i32,
-    /// Idempotent producers, as proposed.
+    /// Idempotent producer state, including batches that are proposed but not committed.
     pub producers: ProducerStates,
-    /// Committed, not evicted.
+    /// Committed batches that have not been evicted.
     pub tail: TailCache,
-    /// Where each leader epoch starts.
+    /// The start offset of each leader epoch.
     pub epochs: LeaderEpochs,
-    /// Who waits.
+    /// Produce and fetch requests that wait on this partition.
     pub waiters: Waiters,
-    /// Batches are taken and read here: this node leads the group, and every shard can know it.
+    /// This node leads the group and has published that to every shard, so it serves as leader.
     pub leads: bool,
-    /// It is about to change its group and takes no batches.
+    /// The partition is about to change its Raft group and accepts no batches.
     pub sealed: bool,
-    /// It is being copied here, and this node is none of its replicas yet.
+    /// A reassignment is copying the partition to this node, which is not yet a replica.
     pub coming: bool,
-    /// Leader epoch as the image has it, also where another node leads.
+    /// The leader epoch in the metadata image, even if another node leads.
     told_epoch: i32,
-    /// How often leadership was lost, and the high watermark when it last was.
+    /// How often leadership was lost, and the high watermark at the last loss.
     lost: (u64, i64),
     log_start_offset: i64,
     /// Highest log start offset applied from the Raft log since the partition was opened.
@@ -100,7 +104,7 @@ pub struct PartitionState {
 }
 
 impl PartitionState {
-    /// A partition of `group` as its segments are.
+    /// Creates the state of a partition of `group` from its stored log.
     pub fn new(
         id: PartitionId,
         group: RaftGroupId,
@@ -108,7 +112,10 @@ impl PartitionState {
         stored: StoredLog,
     ) -> PartitionState {
         let StoredLog { leader_epoch, log_start_offset, end, epochs, producers } = stored;
-        assert!(log_start_offset <= end, "log start {log_start_offset} is behind end {end}");
+        assert!(
+            log_start_offset <= end,
+            "log start offset {log_start_offset} exceeds log end offset {end}"
+        );
         PartitionState {
             id,
             group,
@@ -131,7 +138,7 @@ impl PartitionState {
         }
     }
 
-    /// True if the log never held anything: a checkpoint need not name it.
+    /// True if the log has never held records, so a checkpoint can omit it.
     pub fn is_untouched(&self) -> bool {
         self.log_end_offset == 0 && self.log_start_offset == 0
     }
@@ -151,7 +158,7 @@ impl PartitionState {
         self.high_watermark
     }
 
-    /// First offset behind all that is stable; equal to the high watermark while no transaction is open.
+    /// The last stable offset, which equals the high watermark while no transaction is open.
     pub fn last_stable_offset(&self) -> i64 {
         self.high_watermark
     }
@@ -161,12 +168,13 @@ impl PartitionState {
         self.log_end_offset
     }
 
-    /// First committed offset that stands in no segment.
+    /// First offset that has not been flushed to a segment.
     pub fn destaged_end(&self) -> i64 {
         self.destaged_end
     }
 
-    /// Whether a batch is the next of a producer that is known, or stands in the log, or is judged whatever came before.
+    /// Whether the batch's outcome is independent of earlier rejected batches: it is the next batch
+    /// of a known producer, a duplicate, or from a fenced epoch.
     pub fn continues(&self, batch: &BatchHeader) -> bool {
         let (first, last) = (batch.base_sequence, batch.last_sequence());
         let judged = self.producers.check(batch.producer_id, batch.producer_epoch, first, last);
@@ -177,10 +185,10 @@ impl PartitionState {
         }
     }
 
-    /// Judges a batch and, if it is new, gives it the next offsets.
+    /// Checks a batch's sequence and, if the batch is new, assigns it the next offsets.
     ///
     /// # Errors
-    /// [`SequenceError`]; nothing has changed then.
+    /// [`SequenceError`]. The state is unchanged in that case.
     pub fn propose(
         &mut self,
         batch: &BatchHeader,
@@ -201,8 +209,8 @@ impl PartitionState {
         Ok(AppendOutcome::Appended { base_offset, last_offset })
     }
 
-    /// A committed batch arrives, in log order: it becomes readable. Returns false if segments hold it already
-    /// (a replay after a restart).
+    /// Applies a committed batch, in log order, and makes it readable. Returns false if the batch
+    /// is already in the segments (a replay after a restart).
     pub fn commit(&mut self, batch: &BatchHeader, bytes: Bytes, now_ms: i64) -> bool {
         let is_new = self.advance(batch, now_ms);
         if is_new {
@@ -212,8 +220,9 @@ impl PartitionState {
         is_new
     }
 
-    /// Committed batches that segments hold already, up to `end`: they become readable. The tail cache begins behind them
-    /// then, and holds nothing that is in no segment before. Returns the bytes that it held.
+    /// Applies committed batches up to `end` that are already in the segments, and makes them
+    /// readable. The tail cache is cleared, so that it restarts after them, unless it holds
+    /// unflushed batches. Returns the bytes freed.
     pub fn commit_stored<'a>(
         &mut self,
         batches: impl IntoIterator<Item = &'a BatchHeader>,
@@ -235,7 +244,8 @@ impl PartitionState {
         if last_offset < self.high_watermark {
             return false;
         }
-        // A batch without records stands for what compaction left out; some of that may have come as entries meanwhile.
+        // An empty batch covers offsets that compaction removed. Some of those may have arrived as
+        // Raft entries in the meantime.
         let base_offset = match batch.records_count {
             0 => base_offset.max(self.high_watermark),
             _ => base_offset,
@@ -254,19 +264,19 @@ impl PartitionState {
         true
     }
 
-    /// Tells waiters how far the high watermark got; called once per commit window.
+    /// Notifies waiters of the high watermark. Called once per commit window.
     pub fn announce(&mut self) {
         self.waiters.advanced(self.high_watermark);
     }
 
-    /// An entry of the Raft log moves the log start: whoever asked for it hears.
+    /// Applies a log start offset from the Raft log and completes the requests that wait for it.
     pub fn commit_log_start(&mut self, to: i64) {
         self.advance_log_start(to);
         self.replicated_log_start = self.replicated_log_start.max(to);
         self.waiters.log_start_moved(to);
     }
 
-    /// Moves the log start; offsets below it are gone. Returns whether it moved.
+    /// Advances the log start offset, which deletes the offsets below it. Returns whether it moved.
     pub fn advance_log_start(&mut self, to: i64) -> bool {
         let beyond = i64::from(runtime::mutant::is("log-start-too-far"));
         let to = (to + beyond).min(self.high_watermark);
@@ -278,8 +288,9 @@ impl PartitionState {
         moved
     }
 
-    /// Another node may lead now: what was proposed and is not committed may be replaced. What becomes of it comes by
-    /// [`PartitionState::commit`], as on any follower. Returns the first such batch of each producer.
+    /// Gives up leadership. Uncommitted batches may be replaced, so they are forgotten; any that
+    /// survive arrive through [`PartitionState::commit`], as on any follower. Returns each
+    /// producer's first uncommitted batch.
     pub fn retreat(&mut self) -> Vec<MissingBatch> {
         self.leads = false;
         self.lost = (self.lost.0 + 1, self.high_watermark);
@@ -291,8 +302,8 @@ impl PartitionState {
         self.producers.forget_from(self.high_watermark)
     }
 
-    /// Takes the producers that another replica knows at `end`, if this one ends there, too. Who leads knows them better:
-    /// also from batches that are on their way.
+    /// Adopts another replica's producer state at `end`, if this log also ends there. A leader
+    /// keeps its own state, which also covers batches in flight.
     pub fn adopt_producers(&mut self, end: i64, producers: ProducerStates) {
         if !self.leads && self.high_watermark == end && self.log_end_offset == end {
             self.producers = producers;
@@ -320,12 +331,12 @@ impl PartitionState {
         self.epochs.truncate_from_start(self.log_start_offset);
     }
 
-    /// Whether batches are taken here and now.
+    /// Whether this replica currently accepts batches.
     pub fn takes_batches(&self) -> bool {
         self.leads && (!self.sealed || runtime::mutant::is("sealed-takes-batches"))
     }
 
-    /// Another group has the partition from the end of its log on. Nothing is proposed and not committed then.
+    /// Switches to another Raft group at the log end offset. No batch may be uncommitted.
     pub fn change_group(&mut self, group: RaftGroupId) {
         if self.leads {
             let _ = self.retreat();
@@ -335,12 +346,14 @@ impl PartitionState {
         self.coming = false;
     }
 
-    /// Grows with each loss of leadership: a batch belongs to the tenure in which it was proposed.
+    /// The leadership generation, which grows with each loss of leadership. A batch belongs to the
+    /// generation in which it was proposed.
     pub fn tenure(&self) -> u64 {
         self.lost.0
     }
 
-    /// Whether a batch that was proposed in `tenure` and ends at `last_offset` is committed for sure.
+    /// Whether a batch proposed in this generation and ending at `last_offset` is known to be
+    /// committed.
     pub fn has_committed(&self, tenure: u64, last_offset: i64) -> bool {
         let (tenures, lost_at) = self.lost;
         match tenures - tenure {
@@ -350,7 +363,8 @@ impl PartitionState {
         }
     }
 
-    /// The image says that the partition is in this epoch, whoever leads: who waits here may have to go elsewhere.
+    /// Records the leader epoch from the metadata image, whichever node leads. Wakes waiting
+    /// fetches, which may have to go to another node.
     pub fn hear_epoch(&mut self, leader_epoch: i32) {
         if leader_epoch > self.told_epoch {
             self.told_epoch = leader_epoch;
@@ -363,7 +377,7 @@ impl PartitionState {
         self.told_epoch.max(self.leader_epoch)
     }
 
-    /// This shard leads in `leader_epoch` from the log end on.
+    /// Starts leading in `leader_epoch`, which begins at the log end offset.
     pub fn lead(&mut self, leader_epoch: i32) {
         if leader_epoch > self.leader_epoch || self.epochs.latest().is_none() {
             if runtime::mutant::is("new-leader-forgets-producers") {
@@ -374,7 +388,8 @@ impl PartitionState {
         }
     }
 
-    /// Segments hold everything below `end` now; more than is known here where a copy was cut short.
+    /// Records that the segments hold everything below `end`. After an interrupted catch-up, `end`
+    /// may exceed the high watermark.
     pub fn mark_destaged(&mut self, end: i64) {
         let end = end.min(self.high_watermark);
         self.destaged_end = self.destaged_end.max(end);

@@ -18,7 +18,7 @@ const HEADROOM_DIVISOR: usize = 16;
 /// Longest time for which a rejection may rest on an old count.
 const AUDIT_INTERVAL_MAX: Duration = Duration::from_secs(1);
 
-/// Counts producer states and decides when to admit and what to evict.
+/// Counts producer states, and decides when to admit new ones and which to evict.
 #[derive(Debug)]
 pub struct ProducerBudget {
     states_max: usize,

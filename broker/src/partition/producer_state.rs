@@ -1,10 +1,11 @@
 //! Idempotent producers of one partition: the last five batches of each, for deduplication.
 //!
-//! Source: Kafka's `ProducerStateManager`, `ProducerAppendInfo`, KIP-98, KIP-360. State advances when a batch is
-//! proposed; a checkpoint takes only what lies below a committed offset, so a crash never leaves the memory of a
-//! batch that never became durable.
+//! Source: Kafka's `ProducerStateManager`, `ProducerAppendInfo`, KIP-98, KIP-360. The state
+//! advances when a batch is proposed. A checkpoint includes only batches below a committed offset,
+//! so after a crash the state never refers to a batch that did not become durable.
 //!
-//! Invariants: at most [`BATCHES_MAX`] committed batches per producer, oldest first, offsets and sequences ascending.
+//! Invariants: at most [`BATCHES_MAX`] committed batches per producer, oldest first, with ascending
+//! offsets and sequences.
 //! The number of producers is bounded per shard (`producer_budget.rs`), not per partition.
 
 use std::collections::VecDeque;
@@ -13,10 +14,10 @@ use record::{BatchHeader, increment_sequence};
 use runtime::collections::HashMap;
 use serde::{Deserialize, Serialize};
 
-/// Batches remembered per producer, as many as a client may have in flight (`max.in.flight.requests`).
+/// Batches kept per producer: as many as a client may have in flight (`max.in.flight.requests`).
 pub const BATCHES_MAX: usize = 5;
 
-/// The producer fields of one batch and where it stands.
+/// The sequences and offsets of one batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BatchSequence {
     /// Sequence of its first record.
@@ -27,14 +28,14 @@ pub struct BatchSequence {
     pub base_offset: i64,
     /// Offset of its last record.
     pub last_offset: i64,
-    /// The batch's max timestamp, ms; a duplicate is answered with it.
+    /// The batch's max timestamp in ms, which is returned in the response to a duplicate.
     pub timestamp: i64,
 }
 
-/// What a partition tells of one producer.
+/// One producer of a partition, as DescribeProducers reports it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ActiveProducer {
-    /// Whose.
+    /// The producer's id.
     pub producer_id: i64,
     /// Newest epoch seen.
     pub epoch: i16,
@@ -44,28 +45,28 @@ pub struct ActiveProducer {
     pub last_timestamp: i64,
 }
 
-/// What to do with a batch that passed.
+/// The result of a successful sequence check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SequenceCheck {
-    /// Append it.
+    /// The batch is new and must be appended.
     Append,
-    /// It stands in the log already; answer with this.
+    /// The batch is already in the log; respond with these offsets.
     Duplicate(BatchSequence),
 }
 
-/// A batch of a producer that a partition does not have, or has no more.
+/// A producer's batch that the partition rejected or discarded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MissingBatch {
-    /// Whose.
+    /// The producer's id.
     pub producer_id: i64,
-    /// In this epoch.
+    /// The producer epoch of the batch.
     pub epoch: i16,
     /// Sequence of its first record.
     pub first_sequence: i32,
 }
 
 impl MissingBatch {
-    /// `batch`, which is not taken; `None` if it has no sequence.
+    /// Describes the rejected `batch`. Returns `None` if it has no producer id.
     pub fn of(batch: &BatchHeader) -> Option<MissingBatch> {
         batch.has_producer_id().then_some(MissingBatch {
             producer_id: batch.producer_id,
@@ -75,27 +76,27 @@ impl MissingBatch {
     }
 }
 
-/// Why a batch is refused.
+/// Why a batch is rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SequenceError {
     /// The producer was fenced by a newer epoch.
     #[error("producer {producer_id} has epoch {known}, the batch has {found}")]
     StaleEpoch {
-        /// Whose.
+        /// The producer's id.
         producer_id: i64,
         /// Newest epoch seen.
         known: i16,
         /// Epoch of the batch.
         found: i16,
     },
-    /// A gap or a repetition older than what is remembered.
+    /// A sequence gap, or a duplicate of a batch that is too old to be recognised.
     #[error("producer {producer_id}: expected sequence {expected}, the batch starts at {found}")]
     OutOfOrder {
-        /// Whose.
+        /// The producer's id.
         producer_id: i64,
         /// The only acceptable first sequence.
         expected: i32,
-        /// What came.
+        /// The batch's first sequence.
         found: i32,
     },
 }
@@ -109,17 +110,17 @@ struct Producer {
     batches: VecDeque<BatchSequence>,
 }
 
-/// See the module.
+/// The state of all idempotent producers of one partition.
 #[derive(Clone, Debug, Default)]
 pub struct ProducerStates {
     by_id: HashMap<i64, Producer>,
 }
 
 impl ProducerStates {
-    /// Judges a batch of an idempotent producer against what is known. Nothing changes.
+    /// Checks the epoch and sequence of an idempotent producer's batch. Changes no state.
     ///
     /// # Errors
-    /// [`SequenceError`]; a producer that is unknown here may start at any sequence (Kafka since 2.5).
+    /// [`SequenceError`]. An unknown producer may start at any sequence, as in Kafka since 2.5.
     pub fn check(
         &self,
         producer_id: i64,
@@ -156,13 +157,13 @@ impl ProducerStates {
         }
     }
 
-    /// Whether anything is known of a producer.
+    /// Whether the partition has state for this producer.
     pub fn knows(&self, producer_id: i64) -> bool {
         self.by_id.contains_key(&producer_id)
     }
 
-    /// Records a batch that was given its offsets. `committed_end` is the first offset not yet committed;
-    /// `now_ms` the broker's wall clock.
+    /// Records a batch that has been assigned offsets. `committed_end` is the first uncommitted
+    /// offset, and `now_ms` is the broker's wall clock.
     pub fn append(
         &mut self,
         producer_id: i64,
@@ -210,8 +211,8 @@ impl ProducerStates {
         active
     }
 
-    /// Forgets batches at and behind `end`: they were proposed and may never be committed. Returns the first one of each
-    /// producer that had any, in no particular order.
+    /// Forgets the batches at and after `end`, which were proposed and may never be committed.
+    /// Returns each producer's first such batch, in no particular order.
     pub fn forget_from(&mut self, end: i64) -> Vec<MissingBatch> {
         let mut forgotten = Vec::new();
         self.by_id.retain(|id, p| {
@@ -250,12 +251,12 @@ impl ProducerStates {
         before - self.by_id.len()
     }
 
-    /// When each producer was last heard of, ms, in no particular order.
+    /// The time of each producer's last append in ms, in no particular order.
     pub fn seen_ms(&self) -> impl Iterator<Item = i64> + '_ {
         self.by_id.values().map(|p| p.seen_ms)
     }
 
-    /// Producers known.
+    /// The number of producers.
     pub fn len(&self) -> usize {
         self.by_id.len()
     }
@@ -285,11 +286,11 @@ impl ProducerStates {
         postcard::to_allocvec(&all).expect("producer state has no unserialisable types")
     }
 
-    /// Reads what [`ProducerStates::snapshot`] wrote. Producers keep their age: if all counted as
+    /// Decodes a [`ProducerStates::snapshot`]. Producers keep their age: if all counted as
     /// active, a shard near its bound would reject new producers after every restart.
     ///
     /// # Errors
-    /// The sentence says what is wrong with the bytes.
+    /// A message that describes why the bytes cannot be decoded.
     pub fn restore(bytes: &[u8], now_ms: i64) -> Result<ProducerStates, String> {
         let mut states = ProducerStates::default();
         if bytes.is_empty() {
@@ -353,7 +354,7 @@ mod tests {
     }
 
     #[test]
-    fn a_snapshot_leaves_out_what_is_not_committed() {
+    fn a_snapshot_omits_uncommitted_batches() {
         let mut s = ProducerStates::default();
         s.append(1, 0, batch(0, 1, 0), 0, 0);
         s.append(1, 0, batch(1, 1, 1), 1, 0);
@@ -411,7 +412,7 @@ mod tests {
     }
 
     #[test]
-    fn silent_producers_expire() {
+    fn idle_producers_expire() {
         let mut s = ProducerStates::default();
         s.append(1, 0, batch(0, 1, 0), 0, 100);
         s.append(2, 0, batch(0, 1, 1), 0, 200);

@@ -1,11 +1,12 @@
-//! The newest committed batches of one partition, as slices of the payloads of the WAL frames that carried them.
+//! The newest committed batches of one partition, held as slices of their WAL frames' payloads.
 //!
-//! Reads at the tail never touch a file; destage takes batches from here. A batch leaves when it is destaged and the
-//! shard's budget asks for room. A slice pins its payload (a large frame itself, a copy of what is in a small one), and
-//! payloads are released oldest first because destage and eviction run in offset order.
+//! Reads at the tail never touch a file, and the flush to segments takes its batches from here. A
+//! batch is evicted once it is flushed and the shard's budget needs the space. A slice pins its
+//! payload (the frame itself if it is large, otherwise a copy). Payloads are released oldest first,
+//! because flushing and eviction run in offset order.
 //!
-//! Invariants: batches ascend without gaps (`b[i].last_offset + 1 == b[i + 1].base_offset` unless the log start moved
-//! past them); `destaged` counts a prefix.
+//! Invariants: batches ascend without gaps (`b[i].last_offset + 1 == b[i + 1].base_offset` unless
+//! the log start offset moved past them), and the flushed batches form a prefix.
 
 use std::collections::VecDeque;
 
@@ -22,18 +23,18 @@ pub struct TailBatch {
     pub bytes: Bytes,
 }
 
-/// See the module.
+/// The cached committed batches of one partition, in offset order.
 #[derive(Debug, Default)]
 pub struct TailCache {
     batches: VecDeque<TailBatch>,
-    /// Batches at the front that stand in segments too.
+    /// The number of batches at the front that are also in segments.
     destaged: usize,
     bytes: usize,
     destaged_bytes: usize,
 }
 
 impl TailCache {
-    /// Adds a batch behind the last one.
+    /// Appends a batch after the last one.
     pub fn push(&mut self, batch: TailBatch) {
         if let Some(last) = self.batches.back() {
             assert_eq!(
@@ -58,19 +59,19 @@ impl TailCache {
         self.bytes
     }
 
-    /// Bytes held that stand in no segment yet.
-    pub fn undestaged_bytes(&self) -> usize {
+    /// Bytes that have not been flushed to segments.
+    pub fn unflushed_bytes(&self) -> usize {
         self.bytes - self.destaged_bytes
     }
 
-    /// True when there is something to destage.
+    /// True if any batch has not been flushed.
     pub fn is_dirty(&self) -> bool {
         self.destaged < self.batches.len()
     }
 
-    /// Batches from the one that holds `offset` on, each whole, while their sum stays within `bytes_max`; the first
-    /// one in any case when `at_least_one`. Stops before the batch that holds `limit`. None if `offset` lies before
-    /// the cache.
+    /// Pushes whole batches to `out`, starting with the one that holds `offset`, up to `bytes_max`
+    /// in total. With `at_least_one`, the first batch may exceed that. Stops before the batch that
+    /// holds `limit`. Returns the bytes pushed, or `None` if `offset` precedes the cache.
     pub fn read(
         &self,
         offset: i64,
@@ -95,12 +96,12 @@ impl TailCache {
         Some(total)
     }
 
-    /// The batches that stand in no segment yet, oldest first.
+    /// The batches that have not been flushed to segments, oldest first.
     pub fn in_no_segment(&self) -> impl Iterator<Item = &TailBatch> {
         self.batches.range(self.destaged..)
     }
 
-    /// The same, at most about `bytes_max` (at least one).
+    /// The oldest unflushed batches, up to `bytes_max` but at least one.
     pub fn undestaged(&self, bytes_max: usize) -> Vec<TailBatch> {
         let mut total = 0;
         let mut out = Vec::new();
@@ -114,7 +115,7 @@ impl TailCache {
         out
     }
 
-    /// Everything below `end` stands in segments now.
+    /// Records that everything below `end` is in segments.
     pub fn mark_destaged(&mut self, end: i64) {
         while let Some(b) = self.batches.get(self.destaged) {
             if b.last_offset >= end {
@@ -125,7 +126,7 @@ impl TailCache {
         }
     }
 
-    /// Drops destaged batches from the front until `bytes` more are free; returns the bytes freed.
+    /// Drops flushed batches from the front until `bytes` are freed. Returns the bytes freed.
     pub fn evict(&mut self, bytes: usize) -> usize {
         let mut freed = 0;
         while freed < bytes && self.destaged > 0 {
@@ -143,7 +144,7 @@ impl TailCache {
         freed
     }
 
-    /// Drops everything, destaged or not: the partition is gone. Returns the bytes freed.
+    /// Drops all batches, flushed or not. Returns the bytes freed.
     pub fn clear(&mut self) -> usize {
         std::mem::take(self).bytes
     }
@@ -175,12 +176,12 @@ mod tests {
     }
 
     #[test]
-    fn what_a_cleared_cache_held_is_freed_once() {
+    fn clearing_frees_the_cached_bytes_once() {
         let mut c = cache(3);
         c.mark_destaged(2);
         assert_eq!((c.clear(), c.clear()), (30, 0));
         c.mark_destaged(6);
-        assert_eq!((c.evict(30), c.bytes(), c.undestaged_bytes()), (0, 0, 0));
+        assert_eq!((c.evict(30), c.bytes(), c.unflushed_bytes()), (0, 0, 0));
     }
 
     #[test]
@@ -197,12 +198,12 @@ mod tests {
     }
 
     #[test]
-    fn only_destaged_batches_are_evicted_and_counts_stay_true() {
+    fn only_flushed_batches_are_evicted_and_byte_counts_stay_correct() {
         let mut c = cache(4);
         assert_eq!(c.evict(1000), 0);
         c.mark_destaged(4);
         assert_eq!(c.undestaged(1000).len(), 2);
-        assert_eq!(c.undestaged_bytes(), 20);
+        assert_eq!(c.unflushed_bytes(), 20);
         assert_eq!(c.evict(15), 20);
         assert_eq!((c.bytes(), c.start()), (20, Some(4)));
         let mut out = Vec::new();

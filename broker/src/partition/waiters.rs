@@ -1,21 +1,21 @@
-//! Who waits for a partition: produce requests for their commit, fetches for new data.
+//! Requests that wait on a partition: produce requests for their commit, and fetches for new data.
 //!
-//! A produce request joins all its partitions in one [`ProduceJoin`]; each partition holds a ticket until its high
-//! watermark passes the ticket's last offset. A fetch long poll holds one [`FetchSignal`] that any of its partitions
-//! fires, once per commit window.
+//! A produce request joins all its partitions in one [`ProduceJoin`]. Each partition holds a ticket
+//! until its high watermark passes the ticket's last offset. A fetch long poll holds one
+//! [`FetchSignal`], which any of its partitions may fire, once per commit window.
 //!
-//! Ownership: tickets are dropped by the requester's end of life. A signal is forgotten when it fires and when its poll
-//! ends (`fetch/watch.rs`), whichever comes first: a partition without news remembers those who wait now, however many
-//! have waited before.
+//! Ownership: a ticket completes when it is dropped. A signal is removed when it fires or when its
+//! poll ends (`fetch/watch.rs`), whichever comes first. So an idle partition holds only the signals
+//! of current polls, however many have waited before.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::rc::Rc;
 use std::task::{Poll, Waker};
 
-/// Long polls that one partition remembers; beyond it the oldest is woken early (it reads again and re-registers).
+/// Most long polls per partition. Beyond it, the oldest is woken early and registers again.
 pub const FETCH_SIGNALS_MAX: usize = 10_000;
-/// Room for so many is kept while nobody waits.
+/// Queue capacity that is kept while no fetch waits.
 const FETCH_SIGNALS_KEPT: usize = 16;
 
 /// Completion of one produce request on this shard.
@@ -27,7 +27,7 @@ pub struct ProduceJoin {
 }
 
 impl ProduceJoin {
-    /// Nothing to wait for yet.
+    /// Creates a join without tickets.
     pub fn new() -> Rc<ProduceJoin> {
         Rc::new(ProduceJoin::default())
     }
@@ -53,7 +53,7 @@ impl ProduceJoin {
         self.open.get() > 0
     }
 
-    /// The requester's patience is over.
+    /// Marks the request as timed out and wakes it.
     pub fn expire(&self) {
         self.expired.set(true);
         if let Some(w) = self.waker.take() {
@@ -67,13 +67,13 @@ impl ProduceJoin {
 pub struct ProduceTicket(Rc<ProduceJoin>);
 
 impl ProduceTicket {
-    /// Takes one more part to wait for.
+    /// Adds one more part for `join` to wait for.
     pub fn take(join: &Rc<ProduceJoin>) -> ProduceTicket {
         join.open.set(join.open.get() + 1);
         ProduceTicket(join.clone())
     }
 
-    /// Whether its request was answered without it.
+    /// Whether the request has timed out and no longer waits for this ticket.
     pub fn is_expired(&self) -> bool {
         self.0.expired.get()
     }
@@ -91,7 +91,7 @@ impl Drop for ProduceTicket {
     }
 }
 
-/// Fired when any of the partitions it is registered with has news.
+/// Fires when any partition that it is registered with changes.
 #[derive(Debug)]
 pub struct FetchSignal {
     number: u64,
@@ -100,7 +100,7 @@ pub struct FetchSignal {
 }
 
 impl FetchSignal {
-    /// A signal that has not fired. Of two signals of a shard the later one has the larger number.
+    /// Creates an unfired signal. On each shard, `number` must grow with every new signal.
     pub fn new(number: u64) -> Rc<FetchSignal> {
         Rc::new(FetchSignal { number, fired: Cell::new(false), waker: RefCell::default() })
     }
@@ -131,7 +131,7 @@ impl FetchSignal {
 pub struct Waiters {
     produce: VecDeque<(i64, ProduceTicket)>,
     log_start: Vec<(i64, ProduceTicket)>,
-    /// By number, the oldest first.
+    /// Sorted by number, oldest first.
     fetch: VecDeque<Rc<FetchSignal>>,
 }
 
@@ -147,14 +147,14 @@ impl Waiters {
         self.log_start.push((offset, ticket));
     }
 
-    /// The log starts at `offset` now.
+    /// Completes the tickets that wait for a log start offset up to `offset`, and wakes fetches.
     pub fn log_start_moved(&mut self, offset: i64) {
         self.log_start.retain(|(to, _)| *to > offset);
         self.news();
     }
 
-    /// Fires `signal` at the next news, unless [`Waiters::forget`] comes before. Signals register as soon as they are
-    /// made, so each is the newest.
+    /// Fires `signal` at the next change, unless [`Waiters::forget`] is called first. Signals are
+    /// registered as soon as they are created, so each new one has the largest number.
     pub fn wait_news(&mut self, signal: &Rc<FetchSignal>) {
         if self.fetch.back().is_some_and(|last| last.number >= signal.number) {
             return;
@@ -167,7 +167,7 @@ impl Waiters {
         self.fetch.push_back(signal.clone());
     }
 
-    /// Nobody waits for this signal any more. Cheap for the oldest and the newest.
+    /// Removes a signal whose poll has ended. Cheap for the oldest and the newest.
     pub fn forget(&mut self, signal: &FetchSignal) {
         if let Ok(at) = self.fetch.binary_search_by_key(&signal.number, |other| other.number) {
             self.fetch.remove(at);
@@ -175,7 +175,7 @@ impl Waiters {
         self.give_back_room();
     }
 
-    /// Long polls that wait for news.
+    /// The number of waiting long polls.
     pub fn polls(&self) -> usize {
         self.fetch.len()
     }
@@ -194,13 +194,13 @@ impl Waiters {
         self.news();
     }
 
-    /// Something fetches report changed: wakes them.
+    /// Wakes all waiting fetches, because state that they report has changed.
     pub fn news(&mut self) {
         self.fetch.drain(..).for_each(|signal| signal.fire());
         self.give_back_room();
     }
 
-    /// The partition is going away: everybody is woken and finds that out.
+    /// Wakes all waiters, which then find that the partition or its leadership is gone.
     pub fn close(&mut self) {
         self.produce.clear();
         self.log_start.clear();
@@ -238,7 +238,7 @@ mod tests {
             assert!(!join.done().await);
             assert!(join.is_open());
             w.close();
-            assert!(join.done().await, "what completed late is complete");
+            assert!(join.done().await, "a late completion still counts");
         });
     }
 
@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn a_signal_that_nobody_waits_for_is_forgotten_among_others_and_leaves_no_room_behind() {
+    fn a_forgotten_signal_is_removed_without_firing_and_its_memory_is_released() {
         let mut w = Waiters::default();
         let signals: Vec<_> = (0..1_000).map(FetchSignal::new).collect();
         signals.iter().for_each(|s| w.wait_news(s));
