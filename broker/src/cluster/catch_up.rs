@@ -1,24 +1,28 @@
-//! Bringing a replica up to date that is behind what the leader's Raft log still holds.
+//! Catch-up of a replica that needs entries which the leader's Raft log no longer holds.
 //!
-//! Raft's snapshot is a descriptor only: up to which index a replica must have everything. What that is comes by calls to
-//! the shard that offers it:
+//! A Raft snapshot is only a descriptor: the index up to which the replica must have everything.
+//! The replica fetches the content by calls to the shard that offered the snapshot:
 //!
-//! - metadata: the image as records;
-//! - a data group: per partition the batches that this replica lacks. What it has is a prefix of the committed log, so
-//!   nothing is copied twice, and a copy that was cut short goes on where it stopped. Batches go to the segments as they
-//!   come, and no tail cache holds them. Where retention has removed what would come next, the copy begins anew at the
-//!   leader's log start; gaps that compaction left become batches without records.
+//! - For the metadata group, the image as records.
+//! - For a data group, the missing batches of each partition. The replica holds a prefix of the
+//!   committed log, so nothing is copied twice and an interrupted copy resumes where it stopped.
+//!   Batches go straight to the segments and bypass the tail cache. If retention has deleted the
+//!   next batches, the log is reset to the leader's log start offset. Gaps left by compaction
+//!   become batches without records.
 //!
-//! A partition that changes its group is copied alike (`moves/copying.rs`).
+//! A partition reassignment copies the same way (`reassignment/copying.rs`).
 //!
-//! Everything is in segments and in a checkpoint before Raft is told that its log begins behind it: a crash in between
-//! leaves a replica that knows more than its Raft log, which does no harm. One data group at a time is copied on a shard,
-//! in small pieces, and most of the time it pauses: producers go first. Where they are faster than that, later attempts
-//! pause less, and not at all while a group needs this replica for its majority (`catch_up/urgency.rs`). Records that are
-//! corrupt on every available replica are skipped (`corrupt_source.rs`). A copy may need newer metadata, so these wait for no turn.
+//! All copied data is in segments and in a checkpoint before the snapshot is installed in Raft. A
+//! crash in between leaves a replica that is ahead of its Raft log, which is harmless. A shard
+//! copies one data group at a time, in small chunks, and pauses most of the time to give producers
+//! priority. If producers outpace the copy, later attempts pause less; there are no pauses while a
+//! group needs this replica for its majority (`catch_up/urgency.rs`). Records that are corrupt on
+//! every available replica are skipped (`corrupt_source.rs`). A copy may need newer metadata, so
+//! the metadata group does not queue with the data groups.
 //!
-//! A copy can be overtaken: another leader has the entries after all, and this replica may lead before who offered the
-//! copy answers. Then it ends, and changes nothing of a partition that knows better.
+//! A copy can become obsolete: another leader may still have the entries, and this replica may even
+//! become leader before the source responds. The copy then ends, and leaves newer partition state
+//! unchanged.
 
 mod urgency;
 
@@ -34,27 +38,29 @@ use runtime::time::{Instant, sleep, timeout};
 use serde::{Deserialize, Serialize};
 use storage::log::BATCH_OFFSETS_MAX;
 
-use super::copied::Copied;
+use super::copy_buffer::Copied;
 use super::messages::{
     DAMAGED, DESCRIBE_GROUP, METADATA_SNAPSHOT, NOT_HERE, READ_BATCHES, decode_call, encode,
 };
-use super::moves::Side;
+use super::reassignment::Side;
 use super::offline_peers::skip_unavailable;
 use super::replica_reads::{CHUNK_BYTES, ReadBatches};
 use crate::ids::{METADATA_GROUP, NodeId, PartitionId, RaftGroupId, TopicId};
 use crate::metadata::encode_records;
 use crate::shard::{CheckpointFailure, Partition, Shard, node_of};
 
-/// For how many times as long as a piece took the copy of a group pauses behind it, attempt by attempt; then not at all.
+/// The pause after each chunk, as a multiple of its copy time, by attempt. Later attempts run
+/// unpaced.
 const PAUSES: [u32; 3] = [3, 1, 1];
-/// How long a call may take.
+/// Timeout of one call to a peer.
 const CALL_MAX: Duration = Duration::from_secs(10);
-/// How long the metadata that a copy needs are waited for.
+/// Longest wait for the metadata that a copy needs.
 const METADATA_MAX: Duration = Duration::from_secs(5);
-/// Between two attempts, and how many before the leader has to offer again.
+/// The delay between attempts, and their number before the leader has to offer a snapshot again.
 const RETRY_AFTER: Duration = Duration::from_millis(300);
 const ATTEMPTS: usize = 10;
-/// A round of a move that can wait: in a longer one, what was nearly complete would fall behind again.
+/// Time limit of a throttleable reassignment round. During a longer one, partitions that had nearly
+/// caught up would start to lag again.
 const ROUND_MAX: Duration = Duration::from_secs(2);
 
 /// The metadata up to an index.
@@ -64,17 +70,17 @@ pub(super) struct MetadataSnapshot {
     records: Vec<u8>,
 }
 
-/// What a replica has of a group.
+/// A replica's state of one data group.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct GroupState {
     /// Last entry applied.
     applied: u64,
-    /// Metadata that name all these partitions.
+    /// A metadata index at which all these partitions exist.
     metadata: u64,
     partitions: Vec<PartitionCopy>,
 }
 
-/// What a replica has of a partition.
+/// A replica's state of one partition.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct PartitionCopy {
     topic: TopicId,
@@ -100,28 +106,28 @@ impl PartitionCopy {
     }
 }
 
-/// Why a copy stopped; it goes on with the next offer.
+/// Why a copy stopped. It resumes with the next attempt or snapshot offer.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum CopyError {
-    #[error("the node that offers it is not known")]
+    #[error("the source node is unknown")]
     UnknownNode,
     #[error(transparent)]
     Call(#[from] CallError),
-    #[error("it waits for its throttle")]
+    #[error("the copy is throttled")]
     Throttled,
-    #[error("a replica that is out of sync goes first")]
+    #[error("catch-up of an out-of-sync replica has priority")]
     Overtaken,
-    #[error("others have their turn")]
+    #[error("the copy is paused")]
     Paused,
-    #[error("entries come after all")]
+    #[error("the replica caught up from log entries")]
     NotNeeded,
     #[error("the node has not started yet")]
     TooEarly,
     #[error("this node's disk is full")]
     NoSpace,
-    #[error("an answer cannot be read: {0}")]
+    #[error("failed to decode the response: {0}")]
     Answer(#[from] CallFailure),
-    #[error("metadata {0} did not come in time")]
+    #[error("timed out waiting for metadata index {0}")]
     Metadata(u64),
     #[error("{0}")]
     Damaged(String),
@@ -136,8 +142,9 @@ pub(crate) enum CopyError {
     Checkpoint(#[from] CheckpointFailure),
 }
 
-/// Which offer a copy up to `copied` meets. Where the group takes writes, the newest one is beyond it as a rule: then it is
-/// the one with which the copy began, and what came since is entries, or little to copy.
+/// The snapshot offer that a copy up to `copied` satisfies. In a group that accepts writes the
+/// newest offer is usually beyond that index. The result is then the offer that started the copy,
+/// and the rest arrives as entries or needs only a short copy.
 fn newest_met(
     newest: Option<SnapshotOffer>,
     begun: SnapshotOffer,
@@ -147,7 +154,7 @@ fn newest_met(
 }
 
 impl Shard {
-    /// A leader says that this replica cannot go on by entries.
+    /// Handles a leader's snapshot offer: this replica cannot catch up from log entries.
     pub(crate) fn snapshot_offered(self: &Rc<Self>, offer: SnapshotOffer) {
         let Some(cluster) = self.cluster() else { return };
         let group = offer.raft_group;
@@ -157,12 +164,12 @@ impl Shard {
         }
     }
 
-    /// Copies what a group lacks until its newest offer is met.
+    /// Copies a group's missing data until its newest snapshot offer is satisfied.
     async fn catch_up(self: Rc<Self>, group: RaftGroupId) {
         let Some(cluster) = self.cluster().cloned() else { return };
         let newest = || cluster.offers.borrow().get(&group).cloned();
         let _turn = match group {
-            // Whoever has a turn may be waiting for the metadata.
+            // The holder of the permit may be waiting for the metadata.
             METADATA_GROUP => None,
             _ => Some(cluster.copying.acquire(1).await),
         };
@@ -182,37 +189,38 @@ impl Shard {
             let is_newest = newest.as_ref().is_none_or(|newest| newest.start.index <= copied);
             let met = newest_met(newest, offer, copied);
             if let Err(error) = self.raft.install_snapshot(group, met.start) {
-                tracing::info!(%group, %error, "a copy is not needed");
+                tracing::info!(%group, %error, "snapshot not installed; catch-up is no longer needed");
                 break;
             }
-            tracing::info!(%group, took = ?began.elapsed(), is_newest, "a replica has caught up");
+            tracing::info!(%group, took = ?began.elapsed(), is_newest, "replica caught up");
             if is_newest {
                 break;
             }
-            // the leader may have let go of what follows: then the next attempt copies it, and pauses less
+            // The leader may have released the entries that follow. The next attempt then copies
+            // their data, with shorter pauses.
         }
-        // the leader offers again if it has to
+        // The leader repeats its offer if necessary.
         cluster.offers.borrow_mut().remove(&group);
     }
 
-    /// Whether a replica got as far by entries as it was offered by a copy.
+    /// Whether the replica has already reached the offered index through log entries.
     fn has_entries(&self, offer: &SnapshotOffer) -> bool {
         let status = self.raft.status(offer.raft_group);
         status.is_none_or(|status| status.committed >= offer.start.index)
     }
 
-    /// Answers [`METADATA_SNAPSHOT`].
+    /// Handles [`METADATA_SNAPSHOT`].
     pub(super) fn snapshot_metadata(&self) -> Vec<Bytes> {
         let writer = self.metadata_writer();
         let records = encode_records(&writer.latest().to_records());
         vec![encode(&MetadataSnapshot { index: writer.applied_index(), records })]
     }
 
-    /// Answers [`DESCRIBE_GROUP`].
+    /// Handles [`DESCRIBE_GROUP`].
     pub(super) fn describe_group(&self, body: &Bytes) -> Result<Vec<Bytes>, CallFailure> {
         let group = RaftGroupId(decode_call(body)?);
         let image = self.image();
-        let here = || CallFailure::new(NOT_HERE, format!("group {group} is not here"));
+        let here = || CallFailure::new(NOT_HERE, format!("group {group} is not available on this shard"));
         let status = self.raft.status(group).filter(|_| !self.is_held(group)).ok_or_else(here)?;
         let applied = self.applied(group).unwrap_or_default().max(status.log_start);
         let copy = |partition: Rc<Partition>| {
@@ -223,8 +231,8 @@ impl Shard {
         Ok(vec![encode(&GroupState { applied: applied.0, metadata: image.index, partitions })])
     }
 
-    /// Gets everything that `from` has of a group up to what it offers at least, durably; returns up to where. Attempts
-    /// count from 0.
+    /// Durably copies a group from node `from`, at least up to the offered index. Returns the index
+    /// reached. `attempt` counts from 0.
     async fn copy_group(
         self: &Rc<Self>,
         from: NodeId,
@@ -238,13 +246,14 @@ impl Shard {
             return self.copy_metadata(peer, index).await;
         }
         if !self.is_settled() {
-            // The checkpoint at the end would let go of what is in the WAL and not where it is hosted now.
+            // The final checkpoint would release WAL data that its new host shard has not stored
+            // yet.
             return Err(CopyError::TooEarly);
         }
         let state = self.call_peer(peer, DESCRIBE_GROUP, encode(&group.0)).await?;
         let state: GroupState = decode_call(&state)?;
         if state.applied < index.0 {
-            return Err(CopyError::Damaged(format!("it has entries up to {}", state.applied)));
+            return Err(CopyError::Damaged(format!("the source has only applied entries up to {}", state.applied)));
         }
         let known = async {
             while self.image().index < state.metadata {
@@ -292,7 +301,7 @@ impl Shard {
         let snapshot = self.call_peer(peer, METADATA_SNAPSHOT, Bytes::new()).await?;
         let snapshot: MetadataSnapshot = decode_call(&snapshot)?;
         if snapshot.index < offered.0 {
-            // it has started again, and knows less until somebody leads
+            // The source has restarted, and its state lags until the group has a leader.
             return Err(CopyError::Metadata(offered.0));
         }
         let writer = self.metadata_writer();
@@ -302,9 +311,9 @@ impl Shard {
         Ok(RaftIndex(snapshot.index))
     }
 
-    /// Gets what this replica lacks of a partition up to the end that `copy` tells. A copy that can wait stops when a
-    /// throttle says so or a group here has fallen behind, and goes on where it was. Behind each piece it pauses for `pause`
-    /// times as long as that took.
+    /// Copies this replica's missing batches of a partition, up to `copy.end`. With `can_wait`, the
+    /// copy stops when it is throttled or a group on this shard needs catch-up, and resumes later.
+    /// After each chunk it pauses for `pause` times the chunk's copy time.
     pub(super) async fn copy_partition(
         self: &Rc<Self>,
         peer: PeerId,
@@ -314,7 +323,7 @@ impl Shard {
     ) -> Result<(), CopyError> {
         let id = PartitionId { topic: copy.topic, index: copy.index };
         let Some(mut partition) = self.partition(id) else {
-            return Ok(()); // deleted meanwhile
+            return Ok(()); // The partition was deleted in the meantime.
         };
         if partition.state.borrow().high_watermark() < copy.log_start {
             let begin = self.begin_of_copy(peer, copy).await?;
@@ -324,7 +333,7 @@ impl Shard {
         }
         let mut copied = Copied::behind(&partition.state.borrow());
         let fetched = self.fetch_copy(peer, &partition, copy, &mut copied, can_wait, pause).await;
-        // also where it stopped: it goes on behind that
+        // Store the batches after an error too, so that the next attempt resumes after them.
         self.store_copied(&partition, copied.drain()).await?;
         fetched?;
         let now_ms = self.clock_ms();
@@ -341,7 +350,8 @@ impl Shard {
         Ok(())
     }
 
-    /// Fetches batches up to the end that `copy` tells, and writes them whenever enough have come; the rest is left.
+    /// Fetches batches up to `copy.end` and writes them whenever enough have accumulated. The
+    /// remainder stays in `copied`.
     async fn fetch_copy(
         self: &Rc<Self>,
         peer: PeerId,
@@ -372,7 +382,7 @@ impl Shard {
             let began = Instant::now();
             let piece = if can_wait { self.piece_max(id, Side::Follower) } else { usize::MAX };
             let bytes_max = CHUNK_BYTES.min(piece);
-            // the first batch may begin before the log start, where nobody reads
+            // The first batch may begin below the log start offset, where reads are rejected.
             let offset = copied.end.max(copy.log_start);
             let ask = ReadBatches { topic, index, offset, bytes_max, can_wait, end: copy.end };
             let bytes = match self.take_piece(peer, &ask, copied).await {
@@ -398,7 +408,8 @@ impl Shard {
         Ok(())
     }
 
-    /// Where the batch begins in which the log start lies: only whole batches are copied.
+    /// The base offset of the batch that contains the log start offset: only whole batches are
+    /// copied.
     async fn begin_of_copy(&self, peer: PeerId, copy: &PartitionCopy) -> Result<i64, CopyError> {
         if copy.log_start >= copy.end {
             return Ok(copy.log_start);
@@ -415,7 +426,7 @@ impl Shard {
         match BatchHeader::parse(&bytes) {
             Ok(first) => Ok(first.base_offset.min(offset)),
             Err(_) if bytes.is_empty() => Ok(offset),
-            Err(error) => Err(CopyError::Damaged(format!("a copied batch: {error}"))),
+            Err(error) => Err(CopyError::Damaged(format!("invalid copied batch: {error}"))),
         }
     }
 

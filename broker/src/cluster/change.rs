@@ -1,11 +1,12 @@
-//! Changing metadata on a node that does not lead the metadata group.
+//! Metadata changes on a node that does not lead the metadata group.
 //!
-//! The leader lends its turn: it takes its own turn on behalf of the other node and tells it the index of its newest
-//! entry. The other node waits until it has applied that, validates against the very same image, and sends the records.
-//! So what a request asks for is decided where it came in, by the code that decides on the leader, and no two changes
-//! cross. A turn that is not used within [`TURN_MAX`] is over; records that come later are refused.
+//! The leader grants a lease: it takes its metadata write lock on behalf of the other node and
+//! sends it the index of its newest entry. The other node waits until it has applied that index,
+//! validates the change against the same image, and sends the records. A request is thus validated
+//! on the node that received it, by the same code as on the leader, and changes never interleave.
+//! An unused lease expires after [`LEASE_TIMEOUT`]; records that arrive later are rejected.
 //!
-//! A change is answered when this node has applied it and every shard of it has the image.
+//! A change completes when this node has applied it and all its shards have the image.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -24,19 +25,19 @@ use crate::ids::{METADATA_GROUP, NodeId};
 use crate::metadata::{Image, decode_records, encode_records};
 use crate::shard::{Change, ChangeError, METADATA_SHARD, Shard, node_of};
 
-/// How long a lent turn waits for its records.
+/// How long the leader waits for the records of a lease.
 const TURN_MAX: Duration = Duration::from_secs(2);
-/// How long a call of this protocol may take: a turn may have to wait for others.
+/// Timeout of a call of this protocol; a lease request may queue for the write lock.
 const CALL_MAX: Duration = Duration::from_secs(5);
 /// How long a change waits for a leader.
 const PATIENCE: Duration = Duration::from_secs(15);
-/// Between two attempts.
+/// Delay between two attempts.
 const RETRY_AFTER: Duration = Duration::from_millis(50);
-/// Turns lent at the same time, most of which wait for their turn.
+/// Maximum number of concurrent leases, most of which are waiting for the write lock.
 const LENT_MAX: usize = 256;
 
 impl Shard {
-    /// Who leads the metadata group, as this node's replica sees it.
+    /// The leader of the metadata group, according to this node's replica.
     pub(crate) fn metadata_leader(&self) -> Option<NodeId> {
         if self.leads_metadata() {
             return Some(self.node.node_id());
@@ -47,7 +48,7 @@ impl Shard {
         }
     }
 
-    /// Carries out a change with a turn of the leader; on the metadata shard.
+    /// Performs a change under a lease from the leader; on the metadata shard.
     pub(crate) async fn change_by_leader<T: 'static>(
         self: &Rc<Self>,
         validate: impl FnOnce(&Image) -> Change<T> + 'static,
@@ -59,11 +60,11 @@ impl Shard {
             if self.changes_metadata() {
                 return self.change_in_turn(validate).await;
             }
-            if let Some((leader, turn)) = self.borrow_turn().await {
+            if let Some((leader, lease)) = self.borrow_turn().await {
                 let change = validate(&writer.latest());
                 let is_change = !change.records.is_empty();
                 let records = if is_change { encode_records(&change.records) } else { Vec::new() };
-                let index = self.use_turn(leader, turn, records).await;
+                let index = self.use_turn(leader, lease, records).await;
                 if is_change {
                     let applied = writer.wait_applied(index?);
                     timeout(CALL_MAX, applied).await.map_err(|_| ChangeError::NotController)?;
@@ -78,22 +79,22 @@ impl Shard {
         }
     }
 
-    /// A turn of the leader, with the metadata that belong to it applied here.
+    /// Acquires a lease from the leader and waits until the lease's metadata index is applied here.
     async fn borrow_turn(self: &Rc<Self>) -> Option<(NodeId, u64)> {
         let leader = self.metadata_leader().filter(|leader| *leader != self.node.node_id())?;
-        let turn = self.call_leader(leader, BEGIN_CHANGE, Bytes::new()).await.ok()?;
-        let turn: Turn = decode_call(&turn).ok()?;
-        timeout(TURN_MAX, self.metadata_writer().wait_applied(turn.index)).await.ok()?;
-        Some((leader, turn.number))
+        let lease = self.call_leader(leader, BEGIN_CHANGE, Bytes::new()).await.ok()?;
+        let lease: Turn = decode_call(&lease).ok()?;
+        timeout(TURN_MAX, self.metadata_writer().wait_applied(lease.index)).await.ok()?;
+        Some((leader, lease.number))
     }
 
     async fn use_turn(
         self: &Rc<Self>,
         leader: NodeId,
-        turn: u64,
+        lease: u64,
         records: Vec<u8>,
     ) -> Result<u64, ChangeError> {
-        let body = encode(&Commit { turn, records });
+        let body = encode(&Commit { lease, records });
         let index = self.call_leader(leader, COMMIT_CHANGE, body).await;
         let index = index.map_err(|_| ChangeError::NotController)?;
         decode_call(&index).map_err(|_| ChangeError::NotController)
@@ -110,9 +111,9 @@ impl Shard {
         cluster.peers.call(peer, method, vec![body], CALL_MAX).await
     }
 
-    /// Answers [`BEGIN_CHANGE`].
+    /// Handles [`BEGIN_CHANGE`].
     pub(super) async fn lend_turn(self: Rc<Self>) -> Result<Vec<Bytes>, CallFailure> {
-        let refused = || CallFailure::new(NOT_CONTROLLER, "this node does not lead the metadata");
+        let refused = || CallFailure::new(NOT_CONTROLLER, "this node is not the metadata leader");
         let cluster = self.cluster().ok_or_else(refused)?.clone();
         if !self.changes_metadata() || cluster.lent.borrow().len() >= LENT_MAX {
             return Err(refused());
@@ -124,16 +125,16 @@ impl Shard {
         let shard = self.clone();
         let serve = async move {
             let _turn = shard.metadata_writer().turn().await;
-            // the other node must know the members of the group, too
+            // The other node must also know the group's current membership.
             let seen = shard.see_all_metadata().await;
             if begun.send(seen).is_ok()
-                && let Ok(Ok((records, answer))) = timeout(TURN_MAX, records).await
+                && let Ok(Ok((records, reply))) = timeout(TURN_MAX, records).await
             {
                 let outcome = match records.is_empty() {
                     true => Ok(0),
                     false => shard.commit_records(&records, seen).await,
                 };
-                let _ = answer.send(outcome);
+                let _ = reply.send(outcome);
                 shard.publish_soon();
             }
             cluster.lent.borrow_mut().remove(&number);
@@ -145,14 +146,14 @@ impl Shard {
         }
     }
 
-    /// Answers [`COMMIT_CHANGE`].
+    /// Handles [`COMMIT_CHANGE`].
     pub(super) async fn take_change(
         self: Rc<Self>,
         body: Bytes,
     ) -> Result<Vec<Bytes>, CallFailure> {
-        let over = || CallFailure::new(TURN_IS_OVER, "the turn is over");
+        let over = || CallFailure::new(TURN_IS_OVER, "the metadata lease has expired");
         let commit: Commit = decode_call(&body)?;
-        let lent = self.cluster().and_then(|c| c.lent.borrow_mut().remove(&commit.turn));
+        let lent = self.cluster().and_then(|c| c.lent.borrow_mut().remove(&commit.lease));
         let records = match commit.records.is_empty() {
             true => Vec::new(),
             false => {

@@ -1,7 +1,7 @@
 //! Following `controller.quorum.voters` after the cluster has formed.
 //!
-//! The metadata log decides who votes. A node that its file newly names as a voter asks for its
-//! vote, once: a marker file records that, so that a restart does not undo a later
+//! The metadata log determines the voters. A node that its config file newly lists as a voter asks
+//! to be added, once: a marker file records that, so that a restart does not undo a later
 //! RemoveRaftVoter. Editing a file never removes a voter. Any remaining difference is logged.
 
 use std::rc::Rc;
@@ -41,8 +41,8 @@ pub(crate) async fn reconcile(shard: Rc<Shard>) {
         tracing::warn!(
             configured = list(&named),
             actual = list(&actual),
-            "controller.quorum.voters differs from the metadata voters; a node that is added to the \
-             list votes once it starts with that list, and any other change needs \
+            "controller.quorum.voters differs from the metadata voters; a node that is added to \
+             the list votes once it starts with that list, and any other change needs \
              kafka-metadata-quorum add-controller or remove-controller"
         );
     }

@@ -1,20 +1,20 @@
-//! What a copy has brought of a partition and is not written yet: whole batches without gaps, each checked.
+//! Buffers the batches that were copied from another replica until they are written.
 
 use bytes::Bytes;
 use record::{BatchBuilder, BatchError, BatchHeader, BatchView};
 
 use crate::partition::PartitionState;
 
-/// Bytes from which on they are written: such writes pass the page cache by, and use the same memory again and again.
+/// The buffer is written at this size: such writes bypass the page cache and reuse their memory.
 const ENOUGH_BYTES: usize = 256 << 10;
-/// Records that a batch without records may stand for.
+/// The most offsets that one batch without records can cover.
 pub(super) const GAP_MAX: i64 = i32::MAX as i64;
 
-/// See the module.
+/// Copied batches of one partition that are not written yet: whole, contiguous and validated.
 pub(crate) struct Copied {
-    /// Offset behind the last batch.
+    /// Offset after the last batch.
     pub end: i64,
-    /// Offset behind the last batch that was drained.
+    /// Offset after the last batch that was drained.
     pub written: i64,
     /// Leader epoch of the last batch.
     epoch: i32,
@@ -23,21 +23,21 @@ pub(crate) struct Copied {
 }
 
 impl Copied {
-    /// Goes on where the partition ends.
+    /// An empty buffer that starts at the partition's high watermark.
     pub fn behind(state: &PartitionState) -> Copied {
         let epoch = state.epochs.latest().map_or(0, |latest| latest.epoch);
         Copied::at(state.high_watermark(), epoch)
     }
 
-    /// Goes on at offset `end`, which is of this leader epoch.
+    /// An empty buffer that starts at offset `end`, in leader epoch `epoch`.
     pub fn at(end: i64, epoch: i32) -> Copied {
         Copied { end, written: end, epoch, batches: Vec::new(), bytes: 0 }
     }
 
-    /// Takes in those of the whole batches in `bytes` that lie below `limit` and are not here yet.
+    /// Appends the whole batches of `bytes` that are below `limit` and not yet present.
     ///
     /// # Errors
-    /// One of them is none, or damaged: those before it are taken.
+    /// A batch is malformed or corrupt. The batches before it are appended.
     pub fn take(&mut self, bytes: &Bytes, limit: i64) -> Result<(), BatchError> {
         let mut rest = bytes.clone();
         while !rest.is_empty() {
@@ -49,7 +49,8 @@ impl Copied {
                 break;
             }
             if header.records_count == 0 && header.base_offset < self.end {
-                // It stands for a gap of the other replica's, of which this one has a part.
+                // The batch covers a gap on the source, and this replica already has part of that
+                // range.
                 self.fill_gap(header.next_offset());
             } else if header.last_offset() >= self.end {
                 self.fill_gap(header.base_offset);
@@ -59,7 +60,7 @@ impl Copied {
         Ok(())
     }
 
-    /// Stands in for what compaction removed up to `to`.
+    /// Covers the offsets up to `to`, which compaction removed, with batches without records.
     pub fn fill_gap(&mut self, to: i64) {
         while self.end < to {
             let batch = without_records(self.end, (to - self.end).min(GAP_MAX), self.epoch);
@@ -80,12 +81,12 @@ impl Copied {
         self.epoch
     }
 
-    /// Whether it is worth a write.
+    /// Whether enough bytes have accumulated for a write.
     pub fn is_enough(&self) -> bool {
         self.bytes >= ENOUGH_BYTES
     }
 
-    /// What is to be written; nothing is left.
+    /// Removes and returns the batches to write.
     pub fn drain(&mut self) -> Vec<(BatchHeader, Bytes)> {
         (self.bytes, self.written) = (0, self.end);
         std::mem::take(&mut self.batches)
@@ -115,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn a_gap_that_begins_before_the_end_is_taken_from_there_on() {
+    fn a_gap_that_overlaps_the_end_is_trimmed() {
         let mut copied = Copied::at(15, 1);
         copied.take(&without_records(10, 10, 1), 30).unwrap();
         let [(taken, _)] = copied.drain()[..] else { panic!("one batch") };
@@ -123,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn batches_are_taken_once_without_gaps_and_below_the_limit() {
+    fn batches_are_appended_once_without_gaps_and_below_the_limit() {
         let mut copied = Copied::at(12, 1);
         let sent = [(10, 2), (12, 3), (20, 5), (25, 5)].map(|(at, n)| without_records(at, n, 3));
         let sent = Bytes::from(sent.concat());

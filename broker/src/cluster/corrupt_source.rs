@@ -1,11 +1,11 @@
 //! Lets a copy continue past a range that is corrupt on its source and available nowhere else.
 //!
-//! Lives on: the shard that receives the copy; the source answers [`RESUME_POINT`]. The range is
+//! Lives on: the shard that receives the copy; the source handles [`RESUME_POINT`]. The range is
 //! stored as missing (`shard/missing_range.rs`), never as a gap, and is queued for repair.
 //!
 //! Catch-up skips at once: its Raft group may have no majority without this replica, and no other
-//! copy is deleted. A reassignment ends with the deletion of the old replicas, so it first gives the
-//! disk and the other replicas time to produce the batches ([`SkipDelay`]).
+//! copy is deleted. A reassignment ends with the deletion of the old replicas, so it first gives
+//! the disk and the other replicas time to produce the batches ([`SkipDelay`]).
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use rpc::{CallFailure, PeerId};
 use runtime::time::Instant;
 
 use super::catch_up::CopyError;
-use super::copied::{Copied, GAP_MAX, without_records};
+use super::copy_buffer::{Copied, GAP_MAX, without_records};
 use super::messages::{NOT_HERE, RESUME_POINT, decode_call, encode};
 use super::replica_reads::ReadBatches;
 use crate::ids::PartitionId;
@@ -24,7 +24,7 @@ use crate::shard::{Partition, Shard};
 
 /// How long a reassignment retries when every live replica reports corruption.
 const CONFIRMED_DELAY: Duration = Duration::from_secs(3);
-/// The same while a live replica has not answered; it may be starting or catching up.
+/// The same while a live replica has not responded; it may be starting or catching up.
 const UNCONFIRMED_DELAY: Duration = Duration::from_secs(30);
 
 /// Since when the reassignment of one partition has been blocked by corruption.
@@ -45,7 +45,7 @@ impl SkipDelay {
 }
 
 impl Shard {
-    /// Answers [`RESUME_POINT`].
+    /// Handles [`RESUME_POINT`].
     pub(super) async fn find_resume_point(&self, body: Bytes) -> Result<Vec<Bytes>, CallFailure> {
         let (topic, index, offset) = decode_call(&body)?;
         let partition = self.partition(PartitionId { topic, index }).filter(|it| !it.begins.get());
@@ -72,7 +72,7 @@ impl Shard {
         delay.allows_skip(is_confirmed, self.image().offline.affects(partition.id), now)
     }
 
-    /// Advances `copied` past the corruption that `ask` ran into on `peer`. Returns the bytes copied.
+    /// Advances `copied` past the corruption that `ask` hit on `peer`. Returns the bytes copied.
     pub(super) async fn skip_corruption(
         self: &Rc<Self>,
         peer: PeerId,
@@ -103,8 +103,9 @@ impl Shard {
             source = peer.node,
             first_offset = start,
             last_offset = gap.last_offset(),
-            "copy skipped records that are corrupt on the source and on no other available replica; \
-             consumers get an error for them until a valid replica returns or they are deleted"
+            "copy skipped records that are corrupt on the source and on no other available \
+             replica; consumers get an error for them until a valid replica returns or they are \
+             deleted"
         );
         self.repair_soon(partition.id, start);
         Ok(0)
@@ -116,7 +117,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_reassignment_waits_longer_while_a_live_replica_has_not_answered() {
+    fn a_reassignment_waits_longer_while_a_live_replica_has_not_responded() {
         let since = Instant::now();
         let passed = |after| {
             [true, false].map(|it| SkipDelay { since }.allows_skip(it, false, since + after))

@@ -1,4 +1,4 @@
-//! Which entries a follower accepts while it is short of disk space or far behind with its segments.
+//! Which entries a follower accepts while it is short of disk space or has a large flush backlog.
 //!
 //! Lives on: every shard. The follower drops entries that carry produced batches; the leader sends
 //! them again. It accepts everything else whatever its size: offset commits and log start offsets.

@@ -1,10 +1,12 @@
-//! How a cluster comes into being and stays one: its id, who votes, and nodes that only listen.
+//! Cluster formation: the cluster id, the initial voters, and nodes that join as learners.
 //!
-//! The voters of `controller.quorum.voters` begin the metadata group alike (`founding.rs`). Without voters in the file, a node that is
-//! `standalone` begins it alone, and any other one finds the cluster by `controller.quorum.bootstrap.servers` and begins
-//! with the voters with which the group's log begins. Its first leader commits an id: that of its directory if it has
-//! one, else a random one. Each node writes down the id that it learns from the log; one whose directory has another id
-//! ends with one sentence. A node that does not vote joins as a learner: the leader adds it.
+//! All voters in `controller.quorum.voters` create the metadata group with the same membership
+//! (`founding.rs`). Without configured voters, a `standalone` node creates the group alone; any
+//! other node finds the cluster through `controller.quorum.bootstrap.servers` and starts from the
+//! group's initial voters. The first leader commits a cluster id: that of its data directory if
+//! there is one, else a random one. Each node stores the id that it learns from the log, and exits
+//! with an error if its directory has a different id. The leader adds each node that is not a voter
+//! as a learner.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -26,12 +28,13 @@ use crate::metadata::{FormatVersion, Image, MetadataRecord};
 use crate::node::{BootError, set_cluster_id};
 use crate::shard::{Change, METADATA_SHARD, Shard, node_of, replica_of};
 
-/// Before the cluster is begun again: something else came into the log in between.
+/// Delay before cluster formation is retried because another entry was appended first.
 const BEGIN_AGAIN: Duration = Duration::from_millis(100);
 
 impl Shard {
-    /// The first members of the metadata group: the voters of the file, or this node, or those of the cluster that it
-    /// joins; in that case it returns when the cluster is found.
+    /// The initial members of the metadata group: the configured voters, this node alone, or the
+    /// initial voters of the cluster that it joins. In the last case, waits until the cluster is
+    /// found.
     pub(crate) async fn first_metadata_members(self: &Rc<Self>) -> Result<Membership, BootError> {
         let quorum = &self.node.config.quorum;
         let me = self.node.node_id();
@@ -46,14 +49,15 @@ impl Shard {
         } else if !quorum.standalone {
             self.find_first_voters().await?
         } else if let Some(formed) = self.find_formed_cluster().await? {
-            // A node that lost its directory must not begin a second cluster.
+            // A node that lost its directory must not form a second cluster.
             formed
         } else {
             return Ok(of(vec![me]));
         };
         if formed == [me] {
             let text = format!(
-                "node.id={} began this cluster, and the directory that it had is not here; choose another node.id",
+                "node.id={} founded this cluster, but its data directory is missing; choose \
+                 another node.id",
                 me.0
             );
             return Err(BootError::Metadata(text));
@@ -61,7 +65,7 @@ impl Shard {
         Ok(of(formed))
     }
 
-    /// Answers [`WHO_LEADS`].
+    /// Handles [`WHO_LEADS`].
     ///
     /// [`WHO_LEADS`]: super::messages::WHO_LEADS
     pub(super) fn who_leads(&self) -> Known {
@@ -78,7 +82,7 @@ impl Shard {
             }
         }
         for (id, (host, port)) in &mut nodes {
-            // where it was found last: it may have moved since the metadata were written
+            // Prefer the last known address: it may have changed since the metadata was written.
             let state = self.cluster().and_then(|cluster| cluster.peers.node_state(id.0));
             if let Some(NodeAddress { host: at, port: on, .. }) = state.map(|state| state.address) {
                 (*host, *port) = (at, on);
@@ -91,7 +95,8 @@ impl Shard {
         }
     }
 
-    /// Publishes the newest image to all shards behind whatever runs now; in a cluster of one the change itself does.
+    /// Schedules publication of the newest image to all shards. On a standalone node the change
+    /// itself publishes it.
     pub(crate) fn publish_soon(&self) {
         if let Some(cluster) = self.cluster() {
             cluster.unpublished.notify_one();
@@ -108,7 +113,7 @@ impl Shard {
         }
     }
 
-    /// Writes down the id of the cluster once the metadata have it.
+    /// Stores the cluster id in the data directory once the metadata contains it.
     async fn learn_cluster_id(self: Rc<Self>) {
         let image = self.metadata_writer().latest();
         let node = &self.node;
@@ -148,14 +153,16 @@ impl Shard {
         }
     }
 
-    /// What a new leader of the metadata group does first.
+    /// Commits the cluster id and the metadata group, if missing; a new metadata leader's first
+    /// step.
     async fn begin_cluster(self: Rc<Self>) {
         let members = self.raft.status(METADATA_GROUP).map(|status| status.membership.voters);
         let voters: Vec<NodeId> = members.into_iter().flatten().filter_map(node_of).collect();
         let own = self.node.identity.get().map(|identity| identity.cluster_id.clone());
         let begin = move |image: &Image| {
             let mut records = Vec::new();
-            // A node that was alone knows its cluster's id from its directory; others learn it from the log.
+            // A formerly standalone node has the cluster id in its directory; others learn it from
+            // the log.
             let was_alone = image.nodes.values().all(|node| node.link.is_none());
             let is_formed = image.groups.contains_key(&METADATA_GROUP);
             if image.cluster_id.is_empty() || !is_formed || was_alone {
@@ -177,7 +184,8 @@ impl Shard {
         }
     }
 
-    /// Answers a node that does not vote and wants to learn the metadata.
+    /// Handles a join request: adds the node to the metadata group as a learner unless it is a
+    /// member.
     pub(super) fn take_in(self: &Rc<Self>, body: &Bytes) -> Result<Vec<Bytes>, CallFailure> {
         let refused = |reason: String| CallFailure::new(NOT_CONTROLLER, reason);
         let (join, supported): (Join, _) = decode_extended(body)?;
@@ -202,18 +210,18 @@ impl Shard {
             directory: Some(join.directory.0),
         };
         if let Some(cluster) = self.cluster() {
-            // it may have moved since it was last here
+            // The node's address may have changed since its last run.
             cluster.peers.set_node(join.node.0, address);
         }
         let status = self.raft.status(METADATA_GROUP);
         let status = status.filter(|_| self.leads_metadata());
         let status =
-            status.ok_or_else(|| refused("this node does not lead the metadata".into()))?;
+            status.ok_or_else(|| refused("this node is not the metadata leader".into()))?;
         if status.membership.learners.contains(&replica) && !self.has_joined(&join, &image) {
-            // What the leader knows of that replica would be believed of an empty one.
+            // The leader would apply the old replica's progress to the new, empty one.
             let change = ConfChange { changes: vec![MemberChange::Remove(replica)] };
             let _ = self.raft.propose_conf_change(METADATA_GROUP, &change);
-            return Err(refused("what another directory of this node left is let go first".into()));
+            return Err(refused("removing the learner of this node's previous directory".into()));
         }
         if let Some(cluster) = self.cluster() {
             cluster.joining.borrow_mut().insert(join.node, (Instant::now(), join.directory));
@@ -227,8 +235,8 @@ impl Shard {
             Ok(_) => Ok(Vec::new()),
             Err(ProposeError::TooManyMembers { count, .. }) => {
                 let reason = format!(
-                    "the cluster has {count} nodes and takes no more; remove one with `millrace \
-                     cluster remove`, then start this one again"
+                    "the cluster has {count} nodes, which is the maximum; remove one with \
+                     `millrace cluster remove`, then start this one again"
                 );
                 Err(CallFailure::new(TURNED_AWAY, reason))
             }
@@ -236,7 +244,7 @@ impl Shard {
         }
     }
 
-    /// Whether the replica that listens is that of this very directory.
+    /// Whether the existing learner belongs to the same data directory as the join request.
     fn has_joined(&self, join: &Join, image: &Image) -> bool {
         let link = image.nodes.get(&join.node).and_then(|node| node.link.as_ref());
         let joining = self.cluster().and_then(|it| it.joining.borrow().get(&join.node).copied());
@@ -246,7 +254,7 @@ impl Shard {
 }
 
 impl Cluster {
-    /// This node leads the metadata group now; on the metadata shard.
+    /// Called on the metadata shard when this node becomes the leader of the metadata group.
     pub(crate) fn begin_to_lead(self: &Rc<Self>, shard: &Rc<Shard>) {
         debug_assert_eq!(shard.id, METADATA_SHARD);
         self.heard.borrow_mut().clear();
@@ -255,7 +263,7 @@ impl Cluster {
     }
 }
 
-/// The 16 bytes of a cluster id, which may be any text of Kafka's.
+/// The 16-byte form of a cluster id; Kafka allows any string as an id.
 pub(super) fn cluster_bytes(id: &str) -> Option<[u8; 16]> {
     if id.is_empty() {
         return None;
@@ -265,7 +273,7 @@ pub(super) fn cluster_bytes(id: &str) -> Option<[u8; 16]> {
     {
         return Some(bytes);
     }
-    // an id of another form: its bytes, folded
+    // An id in any other format is hashed.
     let mut folded = [0u8; 16];
     for (i, byte) in id.bytes().enumerate() {
         folded[i % 16] = folded[i % 16].wrapping_mul(31).wrapping_add(byte);
@@ -299,7 +307,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_too_many_is_turned_away_with_what_to_do() {
+    fn a_node_over_the_member_limit_is_rejected_with_the_remedy() {
         on_a_shard(|bench| async move {
             let shard = &bench.shard;
             let nodes = MEMBERS_MAX as i32;

@@ -101,9 +101,9 @@ pub(super) async fn find_or_found(shard: &Rc<Shard>) -> Result<Beginning, BootEr
             warn_at = Instant::now() + WARNING_INTERVAL;
             tracing::warn!(
                 voters = [pending, foreign].concat().join(","),
-                "waiting for these voters: a new cluster needs all of controller.quorum.voters at its \
-                 first start, because a missing one may hold an existing cluster; start them, or, if \
-                 none of them has ever run, set millrace.quorum.found.with.majority=true"
+                "waiting for these voters: a new cluster needs all of controller.quorum.voters at \
+                 its first start, because a missing one may hold an existing cluster; start them, \
+                 or, if none of them has ever run, set millrace.quorum.found.with.majority=true"
             );
         }
         sleep(POLL_INTERVAL).await;

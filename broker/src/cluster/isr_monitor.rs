@@ -21,7 +21,8 @@ use crate::shard::{METADATA_SHARD, Shard, node_of, replica_of};
 
 /// The entry with which the first leader of a group begins: up to here a follower lacks no data.
 const FIRST_ENTRY: RaftIndex = RaftIndex(2);
-/// Checks after this node's start within which a leader offers a snapshot to a replica that needs one.
+/// Checks after this node's start within which a leader offers a snapshot to a replica that needs
+/// one.
 const OFFER_CHECKS: u64 = 20;
 
 /// The ISRs of the groups that one shard leads.

@@ -1,9 +1,9 @@
 //! Detects group leaders that have stopped announcing themselves to this node.
 //!
-//! Lives on: the metadata shard. Fencing needs a metadata majority and takes a session timeout, and a
-//! group without a majority elects no successor, so the image can name a dead leader indefinitely.
-//! The result feeds gauges and readiness only: clients may still reach a leader that this node
-//! cannot.
+//! Lives on: the metadata shard. Fencing needs a metadata majority and takes a session timeout, and
+//! a group without a majority elects no successor, so the image can name a dead leader
+//! indefinitely. The result feeds gauges and readiness only: clients may still reach a leader that
+//! this node cannot.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,12 +1,16 @@
-//! Who leads which group: each leader tells all nodes, at once when it begins and then again and again; and leadership
-//! that is handed over, to the preferred leader of a group or because the one that leads stops, is fenced, or has a full or
-//! slow disk.
+//! Leadership announcements and transfers.
 //!
-//! One announcement moves all partitions of a group. Telling it again heals a lost one, carries who is in sync, and brings
-//! nodes up to date that were away; a term that is older than what is known is not listened to.
+//! Each group leader announces itself to all nodes, once when it is elected and then periodically.
+//! One announcement covers all partitions of a group. Repetition compensates for lost messages,
+//! carries the ISR, and updates nodes that were offline. An announcement with an outdated term is
+//! ignored.
 //!
-//! The metadata shard tells the other nodes for all shards of its node: it has a connection to theirs anyway. If every
-//! shard made one, a few dozen large machines would be more than a metadata shard accepts.
+//! Leadership is transferred to a group's preferred leader, and away from a leader that is shutting
+//! down, is fenced, or has a full or slow disk.
+//!
+//! The metadata shard announces for all shards of its node, since it is already connected to the
+//! other metadata shards. If every shard connected, a few dozen large machines would exceed a
+//! metadata shard's connection limit.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -24,32 +28,33 @@ use crate::ids::{METADATA_GROUP, NodeId, RaftGroupId};
 use crate::metadata::{Image, LedGroup};
 use crate::shard::{METADATA_SHARD, Shard, node_of, replica_of};
 
-/// Between two rounds.
+/// The time between two rounds.
 const AGAIN: Duration = Duration::from_millis(500);
 /// Rounds for which a preferred leader must have been in sync before it gets its group back.
 const ROUNDS_IN_SYNC: u32 = 20;
-/// Rounds between the attempts of a node with a full disk to transfer leadership to one that has space.
+/// Rounds between the attempts of a node with a full disk to transfer leadership to one that has
+/// space.
 const ROUNDS_FULL: u32 = 4;
-/// Rounds for which a leader must have lacked on its disk what others had on theirs before it hands over. Nobody waits for
-/// that disk meanwhile, but what it has not written fills the memory.
+/// Rounds for which a leader's disk must lag the other replicas before it transfers leadership.
+/// Commits do not wait for that disk, but its unwritten entries fill memory.
 const ROUNDS_OUTRUN: u32 = 4;
-/// Rounds for which a leader must have been fenced before its followers ask it to hand over.
+/// Rounds for which a leader must be fenced before its followers request a leadership transfer.
 const ROUNDS_FENCED: u32 = 4;
-/// How long a node that stops waits for others to take over, and how often it looks.
+/// How long a stopping node waits for its leadership transfers, and how often it polls.
 const HAND_OVER_MAX: Duration = Duration::from_secs(2);
 const LOOK_AGAIN: Duration = Duration::from_millis(10);
-/// How long another node may take to hear that it is to hand a group over.
+/// Timeout of a leadership transfer request to another node.
 const ASK_MAX: Duration = Duration::from_secs(1);
 
 impl Shard {
-    /// Tells all other nodes that this one leads a group; behind the caller.
+    /// Announces to all other nodes, asynchronously, that this node leads a group.
     pub(crate) fn spread_leader(self: &Rc<Self>, led: LedGroup) {
         if self.cluster().is_some() {
             self.tell(METADATA_SHARD, move |there| there.spread_leaders(&[led]));
         }
     }
 
-    /// Tells all other nodes who leads groups; on the metadata shard.
+    /// Sends leadership announcements to all other nodes; on the metadata shard.
     fn spread_leaders(&self, led: &[LedGroup]) {
         debug_assert_eq!(self.id, METADATA_SHARD);
         let Some(cluster) = self.cluster().filter(|_| !led.is_empty()) else {
@@ -63,7 +68,8 @@ impl Shard {
         }
     }
 
-    /// Tells again and again what this shard leads; runs as long as the shard.
+    /// Periodically announces the groups that this shard leads, and transfers leadership where
+    /// necessary; runs as long as the shard.
     pub(super) async fn tell_leaders_for_ever(self: Rc<Self>) {
         let (mut rounds_full, mut rounds_outrun) = (0, 0);
         loop {
@@ -79,7 +85,7 @@ impl Shard {
                 rounds_full += 1;
             }
             self.succeed_fenced(&image, &statuses);
-            // Nobody is served before the metadata come that a group waits for here, however content Raft is.
+            // A group that waits for metadata here serves no clients, even if Raft is healthy.
             self.give_away(&image, &statuses, |status, _| self.is_held(status.raft_group));
             let mut led = Vec::new();
             for status in statuses.iter().filter(|status| is_led(status)) {
@@ -96,7 +102,7 @@ impl Shard {
             }
             rounds_outrun = if self.is_outrun(&image, &statuses) { rounds_outrun + 1 } else { 0 };
             if rounds_outrun == ROUNDS_OUTRUN {
-                // and only then again: nothing can be written while a group is handed over
+                // Restart the count: a group accepts no writes during a leadership transfer.
                 rounds_outrun = 0;
                 let keeps_up = |status: &GroupStatus, heir| self.rounds_behind(status, heir) == 0;
                 let may = |status: &GroupStatus, heir| {
@@ -105,7 +111,7 @@ impl Shard {
                 let groups = self.give_away(&image, &statuses, may);
                 tracing::info!(
                     groups,
-                    "this disk is slower than those of other replicas, which are to lead"
+                    "this disk is slower than those of other replicas; transferring leadership"
                 );
             }
             if !led.is_empty() {
@@ -122,7 +128,8 @@ impl Shard {
         }
     }
 
-    /// Takes in what a shard of this node leads, and keeps it for the next round: one message to each node has it all.
+    /// Records the groups that a local shard leads and keeps them for the next round, which sends
+    /// one message per node.
     async fn gather_leaders(self: Rc<Self>, led: Vec<LedGroup>) {
         if let Some(cluster) = self.cluster() {
             let by_group = led.iter().map(|led| (RaftGroupId(led.group), led.clone()));
@@ -151,8 +158,8 @@ impl Shard {
         }
     }
 
-    /// Who leads the groups that this shard hosts, where its replicas know more of it than the metadata. Until the
-    /// leader announces the ISR, only the leader is known to be in it.
+    /// The leaders of this shard's groups whose Raft term is newer than the image's. Until a leader
+    /// announces its ISR, only the leader is known to be in it.
     pub(crate) fn leaders_in_logs(&self) -> Vec<LedGroup> {
         let known = |status: GroupStatus| {
             let leader = match status.leadership.leadership {
@@ -206,11 +213,12 @@ impl Shard {
         }
     }
 
-    /// Takes over from leaders that are fenced: clients are told of none, but while its followers hear it no group elects
-    /// another. So it is where only the connection between it and the leader of the metadata is broken.
+    /// Takes over from fenced leaders. A fenced leader is hidden from clients, but its group elects
+    /// no other while the followers still hear from it. This happens when only its connection to
+    /// the metadata leader is broken.
     ///
-    /// Followers ask one after another, so that one is asked for at a time; who does not hear of metadata itself asks for
-    /// nothing.
+    /// Followers request the transfer in rotation, so there is one transferee at a time. A follower
+    /// that is itself cut off from the metadata leader makes no request.
     fn succeed_fenced(self: &Rc<Self>, image: &Image, statuses: &[GroupStatus]) {
         let Some(cluster) = self.cluster() else { return };
         let me = image.node;
@@ -238,7 +246,8 @@ impl Shard {
         cluster.rounds_fenced.replace(rounds);
     }
 
-    /// Whether others have had something of a group that this shard leads on their disks for a round, and this node has not.
+    /// Whether, in a group that this shard leads, the local disk lacks entries that were committed
+    /// a round ago.
     fn is_outrun(&self, image: &Image, statuses: &[GroupStatus]) -> bool {
         let me = replica_of(image.node);
         statuses.iter().any(|status| is_led(status) && self.rounds_behind(status, me) > 0)
@@ -250,7 +259,7 @@ impl Shard {
         self.cluster().map_or(0, |cluster| cluster.rounds_behind(group, term, replica))
     }
 
-    /// Gives all groups that other nodes can lead to them; the node stops.
+    /// Transfers leadership of every group that another node can lead; called at shutdown.
     pub(crate) async fn hand_over(self: Rc<Self>) {
         if self.cluster().is_none() {
             return;
@@ -264,7 +273,8 @@ impl Shard {
         }
     }
 
-    /// Asks others to lead what this shard leads, where `may` says so of a group and its heir; how many were asked.
+    /// Starts leadership transfers for the groups that this shard leads, to transferees that `may`
+    /// allows. Returns the number of transfers requested.
     fn give_away(
         &self,
         image: &Image,
@@ -281,7 +291,8 @@ impl Shard {
         asked
     }
 
-    /// Asks the leader of a data group to hand it over to another voter; whether that comes to something shows later.
+    /// Asks the leader of a data group to transfer leadership to another voter. Does not wait for
+    /// the transfer.
     pub(crate) async fn ask_to_hand_over(
         self: &Rc<Self>,
         leader: NodeId,
@@ -300,11 +311,11 @@ impl Shard {
         let body = vec![encode(&HandOver { group: group.0, to })];
         let peer = PeerId { node: leader.0, shard };
         if let Err(error) = cluster.peers.call(peer, HAND_OVER, body, ASK_MAX).await {
-            tracing::debug!(%group, leader = leader.0, %error, "leadership is not handed over");
+            tracing::debug!(%group, leader = leader.0, %error, "leadership transfer failed");
         }
     }
 
-    /// Answers [`HAND_OVER`].
+    /// Handles [`HAND_OVER`].
     pub(super) fn take_hand_over(&self, body: &Bytes) -> Result<Vec<Bytes>, CallFailure> {
         let HandOver { group, to } = decode_call(body)?;
         let group = RaftGroupId(group);
@@ -317,7 +328,7 @@ impl Shard {
 
     fn transfer(&self, group: RaftGroupId, to: ReplicaId) {
         if let Err(error) = self.raft.transfer_leadership(group, to) {
-            tracing::debug!(%group, %error, "leadership is not handed over");
+            tracing::debug!(%group, %error, "leadership transfer failed");
         }
     }
 }
@@ -339,7 +350,8 @@ impl Cluster {
         }
     }
 
-    /// For how many rounds a replica has lacked what was committed a round before, in a group that this shard leads.
+    /// For how many rounds a replica has lacked the previous round's committed entries, in a group
+    /// that this shard leads.
     fn rounds_behind(&self, group: RaftGroupId, term: u64, replica: ReplicaId) -> u32 {
         let seen = self.caught_up.borrow();
         let seen = seen.get(&group).filter(|seen| seen.term == term);
@@ -351,7 +363,8 @@ fn is_led(status: &GroupStatus) -> bool {
     matches!(status.leadership.leadership, Leadership::Ready | Leadership::Elected)
 }
 
-/// Of the eligible voters with the fewest offline replicas in the group, the one with the longest log.
+/// Of the eligible voters with the fewest offline replicas in the group, the one with the longest
+/// log.
 fn heir(
     status: &GroupStatus,
     image: &Image,

@@ -1,8 +1,9 @@
-//! Raft groups that carry nothing come to an end.
+//! Retires Raft groups that have no partitions.
 //!
-//! Each ordered list of nodes that ever had partitions is a group of its own, which beats and elects for as long as it is
-//! there. Those that no new partition would go to ([`left_over_groups`]) end when two looks in a row have found them so: a
-//! node that is away for a moment changes nothing.
+//! Every ordered replica list that ever had partitions is a group of its own, which sends
+//! heartbeats and holds elections for as long as it exists. A group that no new partition would be
+//! placed in ([`left_over_groups`]) is retired after two consecutive checks find it unused, so a
+//! brief node outage changes nothing.
 //!
 //! Lives on: the metadata shard of every node; acts where that node leads the metadata group.
 
@@ -16,11 +17,11 @@ use crate::ids::RaftGroupId;
 use crate::metadata::{Image, MetadataRecord, left_over_groups};
 use crate::shard::{Change, Shard};
 
-/// Between two looks.
+/// The time between two checks.
 const AGAIN: Duration = Duration::from_secs(5 * 60);
 
 impl Shard {
-    /// Ends groups that are left over; runs as long as the metadata shard.
+    /// Retires unused groups; runs as long as the metadata shard.
     pub(super) async fn end_groups_for_ever(self: Rc<Self>) {
         let mut before = BTreeSet::new();
         loop {
@@ -35,14 +36,14 @@ impl Shard {
             if due.is_empty() {
                 continue;
             }
-            tracing::info!(groups = due.len(), "raft groups without partitions end");
+            tracing::info!(groups = due.len(), "retiring raft groups without partitions");
             let end = move |image: &Image| {
                 let due = left_over_groups(image).into_iter().filter(|group| due.contains(group));
                 let end = |group| MetadataRecord::ChangeRaftGroup { group, voters: Vec::new() };
                 Change { records: due.map(end).collect(), answer: () }
             };
             if let Err(error) = self.change_metadata(end).await {
-                tracing::debug!(%error, "another leader ends groups");
+                tracing::debug!(%error, "failed to retire unused raft groups");
             }
         }
     }

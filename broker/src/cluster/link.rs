@@ -1,8 +1,8 @@
-//! Where a shard meets the shards of other nodes: Raft's messages, and what `messages.rs` names.
+//! A shard's connections to the shards of other nodes, for Raft and the messages in `messages.rs`.
 //!
-//! Lives on: every shard of a node of a cluster. A Raft message goes straight to the shard that hosts the group on the
-//! other node, so two replicas talk over one connection between the two cores that own them. Messages may be lost: Raft,
-//! heartbeats and announcements all repeat themselves.
+//! Lives on: every shard of a cluster node. A Raft message goes straight to the shard that hosts
+//! the group on the other node, so two replicas use one connection between the two cores that own
+//! them. Messages may be lost: Raft, heartbeats and announcements all retransmit.
 
 use std::collections::BTreeMap;
 use std::rc::{Rc, Weak};
@@ -38,7 +38,7 @@ const TICK: Duration = Duration::from_millis(50);
 /// Shortest time between two log lines about invalid Raft messages.
 const REJECTION_LOG_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Carries Raft's messages: what goes to one peer shard in one turn of the commit loop goes in one frame.
+/// Sends Raft messages, one frame per peer shard and iteration of the commit loop.
 pub(crate) struct PeerTransport {
     shard: Weak<Shard>,
     batches: BTreeMap<PeerId, MessageBatch>,
@@ -78,11 +78,11 @@ impl Transport for PeerTransport {
 fn send_batch(cluster: &Cluster, peer: PeerId, batch: &mut MessageBatch) {
     let (pieces, sum) = batch.take_body();
     if let Err(error) = cluster.peers.send(peer, RAFT, Body::with_sum(pieces, sum)) {
-        tracing::trace!(%peer, %error, "Raft messages are not sent");
+        tracing::trace!(%peer, %error, "failed to send Raft messages");
     }
 }
 
-/// What this shard does with what others send.
+/// Dispatches the messages and calls that this shard receives from peers.
 struct Receiver {
     shard: Weak<Shard>,
 }
@@ -110,7 +110,7 @@ impl Handler for Receiver {
                 task::spawn(Class::Latency, shard.note_leaders(told)).detach();
                 Ok(())
             }
-            other => Err(BadMessage(format!("a message of kind {other} has no place here"))),
+            other => Err(BadMessage(format!("unexpected message kind {other}"))),
         }
     }
 
@@ -172,7 +172,7 @@ impl Shard {
         Some(hosting_shard(group, usize::from(link.shards)))
     }
 
-    /// The connection to a shard of another node broke: groups that are led there may need another leader.
+    /// The connection to a peer shard broke: the groups that it leads may need a new leader.
     fn suspect(self: &Rc<Self>, peer: PeerId) {
         let node = NodeId(peer.node);
         self.tell(METADATA_SHARD, move |there| {
@@ -194,10 +194,10 @@ impl Shard {
         let is_removed = self.image().removed.contains_key(&NodeId(from.node));
         for (group, mut message) in messages {
             if node_of(ReplicaId(message.from)) != Some(NodeId(from.node)) {
-                self.reject_raft_message(from, group, "a message in the name of another node");
+                self.reject_raft_message(from, group, "the sender id is that of another node");
                 continue;
             }
-            // It may learn the metadata to register again; it neither leads nor votes.
+            // A removed node may replicate the metadata to register again, but cannot lead or vote.
             if is_removed && (group != METADATA_GROUP || !is_progress(&message)) {
                 continue;
             }
@@ -207,7 +207,7 @@ impl Shard {
             self.admit_entries(group, &mut message);
             match self.raft.step(group, message) {
                 Ok(()) | Err(StepError::NotMember { .. } | StepError::Stopped) => {}
-                // the group is not here yet, or not any more
+                // The group is not hosted here yet, or no longer.
                 Err(StepError::UnknownGroup(_)) => {}
                 Err(StepError::Malformed { reason, .. }) => {
                     self.reject_raft_message(from, group, reason);
@@ -229,7 +229,7 @@ impl Shard {
         }
     }
 
-    /// Begins to talk to other nodes; on every shard, before the metadata group is brought up.
+    /// Starts peer communication; on every shard, before the metadata group starts.
     pub(crate) async fn start_cluster(self: Rc<Self>) -> Result<(), String> {
         let node = &self.node;
         let identity = node.identity.get().expect("the data directory is open");
@@ -281,12 +281,13 @@ impl Shard {
         Ok(())
     }
 
-    /// Where the nodes are and which directories they have, as far as this one's log says; on the metadata shard, before
-    /// the metadata group is brought up. A voter that lost its directory has forgotten its vote and what it acknowledged, so
-    /// it must not be listened to from the first message on. An entry counts whether or not it is known to be committed.
+    /// The addresses and directory ids of the nodes, according to the local metadata log; on the
+    /// metadata shard, before the metadata group starts. A voter that lost its directory has
+    /// forgotten its vote and its acknowledged entries, so it must be rejected from its first
+    /// message on. Entries count whether or not they are known to be committed.
     fn nodes_in_log(&self) -> BTreeMap<NodeId, NodeAddress> {
         if self.id != METADATA_SHARD {
-            return BTreeMap::new(); // other shards host nothing before they have an image
+            return BTreeMap::new(); // Other shards host nothing until they have an image.
         }
         let writer = self.metadata_writer();
         let image = writer.latest();
@@ -326,7 +327,7 @@ impl Shard {
 }
 
 impl Cluster {
-    /// Takes over where nodes are, from a newer image.
+    /// Updates the peer addresses from a newer image.
     pub(crate) fn follow_nodes(&self, before: &Image, image: &Image) {
         for (id, node) in image.nodes.iter().filter(|(id, _)| **id != image.node) {
             let Some(link) = &node.link else { continue };
@@ -350,7 +351,7 @@ pub(super) fn address_of(link: &NodeLink) -> NodeAddress {
 
 #[cfg(test)]
 impl Shard {
-    /// For tests: from now on this is a shard of a node that is registered in a cluster, and reaches no other.
+    /// For tests: makes this a shard of a registered cluster node that reaches no other node.
     pub(crate) fn enter_cluster(self: &Rc<Self>) {
         let directory = self.node.identity.get().expect("the data directory is open").directory.0;
         let me = self.node.node_id().0;

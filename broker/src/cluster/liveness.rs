@@ -1,9 +1,10 @@
-//! Heartbeats: who is alive decides the leader of the metadata group.
+//! Heartbeats and fencing: the leader of the metadata group decides which nodes are alive.
 //!
-//! Every node's metadata shard tells it twice a second. Who is silent for `broker.session.timeout.ms` is fenced by a
-//! record: clients are not told of it and it gets no new replicas. Its replicas stay what they are; Raft goes on without
-//! them as long as there is a majority. A new leader gives everybody who is not fenced the whole time anew; whoever is
-//! comes back only by a heartbeat, or by a new registration, which has the whole time again.
+//! Every node's metadata shard sends it a heartbeat twice a second. A node that is silent for
+//! `broker.session.timeout.ms` is fenced by a metadata record: it is hidden from clients and gets
+//! no new replicas. Its replicas remain assigned; Raft continues without them as long as there is a
+//! majority. A new leader gives every unfenced node a full session timeout. A fenced node returns
+//! only by a heartbeat or by registering again, which also starts a full session timeout.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -19,11 +20,12 @@ use crate::ids::NodeId;
 use crate::metadata::{Image, MetadataRecord};
 use crate::shard::{Change, METADATA_SHARD, Shard};
 
-/// Between two heartbeats, if the file does not ask for more.
+/// The heartbeat interval, unless the config sets a shorter one.
 const BEAT: Duration = Duration::from_millis(500);
 
 impl Shard {
-    /// Beats, and judges who does not; runs as long as the metadata shard.
+    /// Sends heartbeats or, on the metadata leader, checks them; runs as long as the metadata
+    /// shard.
     pub(super) async fn beat_for_ever(self: Rc<Self>) {
         let Some(cluster) = self.cluster().cloned() else { return };
         let config = &self.node.config;
@@ -33,7 +35,7 @@ impl Shard {
                 self.judge(&cluster).await;
             } else {
                 let beat = encode(&Heartbeat { node: self.node.node_id() });
-                // one that is lost is followed by the next
+                // A lost heartbeat is not retried; the next one replaces it.
                 for node in self.heartbeat_targets() {
                     let peer = PeerId { node: node.0, shard: METADATA_SHARD };
                     let _ = cluster.peers.send(peer, HEARTBEAT, vec![beat.clone()]);
@@ -73,24 +75,25 @@ impl Shard {
             Change { records: fence.chain(unfence).collect(), answer: () }
         };
         if let Err(error) = self.change_metadata(change).await {
-            tracing::debug!(%error, "another leader judges who is alive");
+            tracing::debug!(%error, "failed to commit fencing changes");
         }
     }
 }
 
 impl Cluster {
-    /// A node is alive.
+    /// Records a heartbeat from `node`.
     pub(super) fn hear(&self, node: NodeId) {
         self.heard.borrow_mut().insert(node, Instant::now());
     }
 
-    /// Whom to fence and whom to unfence.
+    /// The nodes to fence and the nodes to unfence.
     fn verdicts(&self, image: &Image, patience: Duration) -> (Vec<NodeId>, Vec<NodeId>) {
         judge_all(&mut self.heard.borrow_mut(), image, patience, Instant::now())
     }
 }
 
-/// Whom to fence and whom to unfence, by when they were last heard of. A fenced node has a time only while it beats.
+/// The nodes to fence and to unfence, by their last heartbeats. A fenced node stays in `heard` only
+/// while it sends heartbeats.
 fn judge_all(
     heard: &mut BTreeMap<NodeId, Instant>,
     image: &Image,
@@ -107,7 +110,7 @@ fn judge_all(
         }
         let silent = now.saturating_duration_since(*heard.entry(*id).or_insert(now));
         if silent > patience {
-            tracing::warn!(node = id.0, ?silent, "a node is not heard of and gets fenced");
+            tracing::warn!(node = id.0, ?silent, "node session timed out; fencing it");
             fence.push(*id);
         }
     }
@@ -135,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_leader_unfences_nobody_but_whom_it_hears() {
+    fn a_new_leader_unfences_only_nodes_that_send_heartbeats() {
         let (mut heard, now) = (BTreeMap::new(), Instant::now());
         assert_eq!(judge_all(&mut heard, &image(true), PATIENCE, now), (vec![], vec![]));
         heard.insert(TWO, now);
@@ -143,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_silent_is_fenced_and_has_the_whole_time_again_when_it_registers() {
+    fn a_silent_node_is_fenced_and_gets_a_full_session_when_it_registers_again() {
         let (mut heard, start) = (BTreeMap::new(), Instant::now());
         assert_eq!(judge_all(&mut heard, &image(false), PATIENCE, start), (vec![], vec![]));
         let late = start + PATIENCE + BEAT;

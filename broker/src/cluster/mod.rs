@@ -1,28 +1,36 @@
-//! What makes several nodes one cluster: formation, registration, liveness, and what nodes tell each other.
+//! Clustering: formation, registration, liveness and the peer protocol.
 //!
-//! Lives on: every shard, in [`Cluster`], but only where the file names other nodes; a node that is alone has none of
-//! this. The metadata group's leader is the one who decides, each node's [`METADATA_SHARD`] speaks for its node:
+//! Lives on: every shard, in [`Cluster`], but only if the config names other nodes; a standalone
+//! node has none of this. The leader of the metadata group makes the decisions, and each node's
+//! [`METADATA_SHARD`] represents its node.
 //!
-//! - `formation.rs`: the voters begin the metadata group; its first leader gives the cluster its id, each node writes it
-//!   down, and a node of another cluster ends;
-//! - `founding.rs`, `configured_voters.rs`: what `controller.quorum.voters` means at the first start, and later;
+//! - `formation.rs`: the voters create the metadata group; its first leader assigns the cluster id,
+//!   each node stores it, and a node of another cluster exits;
+//! - `founding.rs`, `configured_voters.rs`: what `controller.quorum.voters` means at the first
+//!   start, and later;
 //! - `predecessor.rs`: a node that has founded a cluster in place of a running one stops;
-//! - `registration.rs`: a node says who and where it is, and is refused if its id belongs to another directory;
-//! - `voters.rs`: who votes on metadata, changed while the cluster runs; `quorum.rs`: how far each of them is;
+//! - `registration.rs`, `unregistration.rs`: a node registers its identity and addresses, and is
+//!   rejected if its id belongs to another directory;
+//! - `voters.rs`: adding and removing metadata voters at run time; `quorum.rs`: their progress;
 //! - `upgrade.rs`: a format version is finalized once every node supports it;
-//! - `liveness.rs`: heartbeats; who is silent for `broker.session.timeout.ms` is fenced, and unfenced when it is back;
+//! - `liveness.rs`: heartbeats; a node that is silent for `broker.session.timeout.ms` is fenced,
+//!   and unfenced when it returns;
 //! - `change.rs`: how a node that does not lead the metadata group changes metadata;
-//! - `leaders.rs`: who leads which group, told by each leader to all nodes, again and again;
-//! - `isr.rs`, `isr_monitor.rs`: which replicas are in sync; `leader_silence.rs`: leaders that stopped announcing;
-//! - `catch_up.rs`, `copied.rs`: a replica that is behind the Raft log gets what it lacks, durably, out of band;
-//! - `repair.rs`: a damaged segment is written anew; `replica_reads.rs`: batches that one replica asks of another;
+//! - `leaders.rs`: periodic leadership announcements, and leadership transfers;
+//! - `isr.rs`, `isr_monitor.rs`: which replicas are in sync; `leader_silence.rs`: leaders that
+//!   stopped announcing;
+//! - `catch_up.rs`, `copy_buffer.rs`: a replica that cannot catch up from the Raft log copies its
+//!   missing data, durably and out of band;
+//! - `repair.rs`: rewriting corrupt segments; `replica_reads.rs`: reading from another replica;
 //! - `corrupt_source.rs`: a copy continues past records that no replica can supply;
-//! - `offline_announcer.rs`, `offline_peers.rs`: announcing offline replicas, and what they need from their peers;
-//! - `moves`: a partition changes its group, and with it the nodes that have it;
-//! - `peer_disks.rs`, `entry_admission.rs`, `leader_log_start.rs`: how replicas cope with full disks;
-//! - `left_over_groups.rs`: groups that carry nothing end;
-//! - `link.rs`: Raft's messages between the shards that host the replicas, and the listener for peers;
-//! - `messages.rs`: the bytes of all that.
+//! - `offline_announcer.rs`, `offline_peers.rs`: announcing offline replicas, and what they need
+//!   from their peers;
+//! - `reassignment`: a partition changes its Raft group, and with it its replicas;
+//! - `peer_disks.rs`, `entry_admission.rs`, `leader_log_start.rs`: how replicas cope with full
+//!   disks;
+//! - `left_over_groups.rs`: retiring groups without partitions;
+//! - `link.rs`: the Raft transport between shards, and the peer listener;
+//! - `messages.rs`: the peer protocol's messages.
 //!
 //! [`METADATA_SHARD`]: crate::shard::METADATA_SHARD
 
@@ -30,7 +38,7 @@ mod catch_up;
 mod change;
 mod cluster_state;
 pub(crate) mod configured_voters;
-mod copied;
+mod copy_buffer;
 mod corrupt_source;
 mod entry_admission;
 mod formation;
@@ -44,7 +52,7 @@ mod left_over_groups;
 mod link;
 mod liveness;
 mod messages;
-mod moves;
+mod reassignment;
 mod offline_announcer;
 mod offline_peers;
 mod peer_disks;
@@ -60,7 +68,7 @@ mod voters;
 pub(crate) use catch_up::CopyError;
 pub use cluster_state::Cluster;
 use cluster_state::{CaughtUp, LentTurn};
-pub(crate) use copied::Copied;
+pub(crate) use copy_buffer::Copied;
 pub(crate) use link::PeerTransport;
 pub(crate) use offline_peers::{batch_start, fetch_from_peers, stored_elsewhere};
 pub(crate) use peer_disks::DiskReport;

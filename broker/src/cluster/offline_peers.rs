@@ -14,7 +14,7 @@ use rpc::{CallError, CallFailure, PeerId};
 use storage::log::BATCH_OFFSETS_MAX;
 
 use super::catch_up::CopyError;
-use super::copied::{Copied, GAP_MAX};
+use super::copy_buffer::{Copied, GAP_MAX};
 use super::messages::{CHECKPOINTED_ENDS, DAMAGED, NOT_HERE, RESUME_POINT, decode_call, encode};
 use super::replica_reads::ReadBatches;
 use crate::ids::{NodeId, PartitionId};

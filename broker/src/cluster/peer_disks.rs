@@ -1,8 +1,8 @@
 //! Which other nodes have a full disk, for decisions on leadership and on produce.
 //!
 //! Lives on: every shard has a copy; the metadata shard exchanges the reports. A node whose disk is
-//! full sends its report to all others once a second and gets theirs in return, so a healthy cluster
-//! exchanges nothing. Reports expire, which covers nodes that restart or leave.
+//! full sends its report to all others once a second and gets theirs in return, so a healthy
+//! cluster exchanges nothing. Reports expire, which covers nodes that restart or leave.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;

@@ -1,8 +1,9 @@
-//! How the metadata group is: who votes and who listens, and how far each of them is (Kafka's DescribeQuorum).
+//! The metadata group's voters and observers, and their progress (Kafka's DescribeQuorum).
 //!
-//! Lives on: the metadata shard. Its leader knows; another node asks it. Offsets are Raft indexes, told as Kafka tells
-//! them: the end of a log is the offset behind its last entry. A replica is caught up at the moment it answered for, as
-//! in Kafka's `LeaderState`: if it has now what was the end of the log when it was last heard of, it was caught up then.
+//! Lives on: the metadata shard. The leader has the state; other nodes ask it. Offsets are Raft
+//! indexes in Kafka's convention: the log end offset is the offset after the last entry. As in
+//! Kafka's `LeaderState`, a replica that has reached the log end of the time of its previous
+//! response counts as caught up at that time.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -17,19 +18,19 @@ use super::messages::{QUORUM, decode_call};
 use crate::ids::{METADATA_GROUP, NodeId, TopicId};
 use crate::shard::{Shard, node_of, replica_of};
 
-/// How long a leader that can answer is waited for.
+/// How long to wait for a leader that can respond.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// Between two attempts.
+/// Delay between two attempts.
 const RETRY_AFTER: Duration = Duration::from_millis(50);
 
-/// When the leader last heard of a replica of the metadata group.
+/// The leader's record of the last response from a replica of the metadata group.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Heard {
-    /// Wall clock of its last answer, ms.
+    /// Wall clock time of the last response, in ms.
     at: i64,
-    /// The end of the leader's log then.
+    /// The end of the leader's log at that time.
     end: u64,
-    /// Wall clock when it last had everything.
+    /// Wall clock time at which the replica was last caught up, in ms.
     caught_up: i64,
 }
 
@@ -43,23 +44,23 @@ pub(crate) struct QuorumReport {
     pub(crate) observers: Vec<ReplicaReport>,
 }
 
-/// One member of it.
+/// One member of the metadata group.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct ReplicaReport {
     pub(crate) node: NodeId,
     /// Zero if it is not registered.
     pub(crate) directory: TopicId,
-    /// Where other nodes meet it, if that is known.
+    /// Its peer address, if known.
     pub(crate) peer: Option<(String, u16)>,
     pub(crate) log_end: i64,
-    /// Wall clock, ms; -1: never.
+    /// Wall clock time of its last response, in ms; -1 for never.
     pub(crate) heard: i64,
-    /// Wall clock, ms; -1: never.
+    /// Wall clock time at which it was last caught up, in ms; -1 for never.
     pub(crate) caught_up: i64,
 }
 
 impl Shard {
-    /// The metadata group, as its leader sees it; nothing if none is found in time.
+    /// The metadata group as its leader sees it; `None` if no leader responds in time.
     pub(crate) async fn describe_quorum(self: Rc<Self>) -> Option<QuorumReport> {
         let give_up = Instant::now() + PATIENCE;
         loop {
@@ -80,7 +81,7 @@ impl Shard {
         }
     }
 
-    /// The same from here, if a majority confirms that this node leads: a leader that has lost its
+    /// The local report, if a majority confirms that this node leads: a leader that has lost its
     /// majority takes up to a second to step down.
     pub(super) async fn confirmed_quorum(&self) -> Option<QuorumReport> {
         self.raft.leads_now(METADATA_GROUP).await.then(|| self.report_quorum()).flatten()
@@ -141,7 +142,7 @@ impl Shard {
         })
     }
 
-    /// A node has sent Raft's messages of the metadata group, which this node may lead.
+    /// Records a node's progress after a Raft message of the metadata group, if this node leads it.
     pub(super) fn note_quorum(&self, from: NodeId) {
         let Some(cluster) = self.cluster() else { return };
         let Some(progress) = self.raft.progress(METADATA_GROUP) else { return };
@@ -169,7 +170,7 @@ impl Cluster {
     }
 }
 
-/// Kafka's offset behind an entry.
+/// The Kafka offset after the entry at `index`.
 fn offset(index: u64) -> i64 {
     i64::try_from(index).unwrap_or(i64::MAX - 1) + 1
 }

@@ -1,9 +1,10 @@
-//! A node says who and where it is, and learns what it missed.
+//! Node registration: a node publishes its identity and addresses, and catches up on metadata.
 //!
-//! Before anything else of it is served: it finds the leader of the metadata group, is added to those who are told of
-//! changes if it does not vote, and registers. Whom it asks: the voters of its file, the nodes that it knows from an
-//! earlier life, and whoever listens at `controller.quorum.bootstrap.servers`. Once its registration is applied here, it knows all metadata that were
-//! there before. A node id belongs to the directory that used it first: another directory is refused.
+//! Before it serves anything, a node finds the leader of the metadata group, joins as a learner
+//! unless it is a voter, and registers. It contacts the configured voters, the nodes known from its
+//! previous run, and `controller.quorum.bootstrap.servers`. Once its registration is applied
+//! locally, it has all earlier metadata. A node id belongs to the first data directory that used
+//! it; any other directory is rejected.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -23,16 +24,16 @@ use crate::node::BootError;
 use crate::node::host_name;
 use crate::shard::{Change, METADATA_SHARD, Shard, node_of};
 
-/// Between attempts to find the cluster.
+/// Delay between attempts to find the cluster.
 const RETRY_AFTER: Duration = Duration::from_millis(100);
-/// Between lines that say what is waited for.
+/// Interval between the warnings that the node is still waiting.
 const SAY_AGAIN: Duration = Duration::from_secs(10);
-/// How long a question to another node may take.
+/// Timeout of a call to another node.
 const QUESTION_MAX: Duration = Duration::from_secs(2);
 
-/// Why another node does not talk to this one, as a sentence.
+/// Why another node rejects this one, with a message for the operator.
 enum Turned {
-    /// One of the two belongs to another cluster.
+    /// The two nodes belong to different clusters.
     Foreign(String),
     /// This node cannot be part of the cluster.
     Away(String),
@@ -47,7 +48,7 @@ impl Turned {
 }
 
 impl Shard {
-    /// Becomes a node of the cluster; returns when it is registered and all earlier metadata are applied here.
+    /// Joins the cluster; returns when the node is registered and has applied all earlier metadata.
     pub(crate) async fn join_cluster(
         self: &Rc<Self>,
         endpoints: Vec<(String, String, String, u16)>,
@@ -76,7 +77,8 @@ impl Shard {
                     Ok(Err(refused)) => return Err(BootError::Metadata(refused)),
                     Err(error) => {
                         tracing::debug!(%error, "not registered yet");
-                        // the leader may have let go of a replica that was not registered
+                        // The leader may have removed this node's learner because it was not
+                        // registered.
                         self.look_for_leader().await?;
                     }
                 }
@@ -93,8 +95,8 @@ impl Shard {
                 }
                 tracing::warn!(
                     voters = voters.join(","),
-                    "waiting for a majority of the voters on metadata; check that they run, and that these are the \
-                     addresses of their controller listeners"
+                    "waiting for a majority of the metadata voters; check that they are running \
+                     and that these are the addresses of their controller listeners"
                 );
             }
             sleep(RETRY_AFTER).await;
@@ -116,7 +118,7 @@ impl Shard {
         }
     }
 
-    /// As configured, else at this host's name, as clients are told.
+    /// The advertised peer address; for a wildcard address, the host name, as for clients.
     async fn peer_address(&self) -> (String, u16) {
         match &self.node.config.quorum.peer_advertised {
             Some(address) if address.is_everywhere() => (host_name().await, address.port),
@@ -125,7 +127,8 @@ impl Shard {
         }
     }
 
-    /// Tells the others where this node is: it may have moved, and one that leads at once asks nobody.
+    /// Sends this node's address to the others: it may have changed, and a node that becomes leader
+    /// at once sends no other join request.
     async fn tell_where_it_is(self: Rc<Self>) {
         let join = self.join_request().await;
         let told = self.contacts().into_iter().map(|contact| self.ask(contact, JOIN, join.clone()));
@@ -141,19 +144,19 @@ impl Shard {
         ))
     }
 
-    /// Asks the others who leads, and the leader to be told of metadata. A voter of another cluster ends this node, and
-    /// so does one who knows this node's id as that of another directory.
+    /// Asks the other nodes for the leader, and asks the leader to replicate the metadata here.
+    /// Fails if the others belong to another cluster or know this node id with another directory.
     async fn look_for_leader(self: &Rc<Self>) -> Result<(), BootError> {
         let contacts = self.contacts();
         let (mut answered, mut foreign, mut away, mut last) = (0, 0, 0, None);
         for contact in &contacts {
             match self.ask(*contact, WHO_LEADS, Bytes::new()).await {
-                Ok(Some(answer)) => {
+                Ok(Some(response)) => {
                     answered += 1;
-                    if self.follow_hint(&answer).await? {
+                    if self.follow_hint(&response).await? {
                         return Ok(());
                     }
-                    // nobody leads: it has to know where its votes go
+                    // There is no leader: the peer needs this node's address to send its votes.
                     let _ = self.ask(*contact, JOIN, self.join_request().await).await;
                 }
                 Ok(None) => {}
@@ -166,7 +169,8 @@ impl Shard {
                 }
             }
         }
-        // It may be that node which is wrong here, or was away when this one was replaced.
+        // A single rejection is not conclusive: that peer may be misconfigured, or may have been
+        // offline when this node was replaced.
         let is_away = match self.knows_its_directory() {
             true => 2 * away > contacts.len(),
             false => away > answered,
@@ -181,7 +185,7 @@ impl Shard {
         Ok(())
     }
 
-    /// Whether the metadata that this node has are of a time when it was registered with this very directory.
+    /// Whether the local metadata has this node registered with its current data directory.
     fn knows_its_directory(&self) -> bool {
         let image = self.metadata_writer().latest();
         let link = image.nodes.get(&image.node).and_then(|node| node.link.as_ref());
@@ -189,14 +193,14 @@ impl Shard {
         link.is_some_and(|link| link.directory == identity.directory)
     }
 
-    async fn follow_hint(self: &Rc<Self>, answer: &Bytes) -> Result<bool, BootError> {
-        match decode_call::<Known>(answer) {
+    async fn follow_hint(self: &Rc<Self>, response: &Bytes) -> Result<bool, BootError> {
+        match decode_call::<Known>(response) {
             Ok(known) => self.join_leader(&known).await,
             Err(_) => Ok(false),
         }
     }
 
-    /// Asks the leader, if it is known, to be told of metadata. Voters are told anyway.
+    /// Asks the leader, if known, to replicate the metadata here. Voters receive it in any case.
     async fn join_leader(self: &Rc<Self>, known: &Known) -> Result<bool, BootError> {
         self.meet(known);
         let me = self.node.node_id();
@@ -207,7 +211,7 @@ impl Shard {
         }
     }
 
-    /// What those whom the file names know, as far as they answer.
+    /// Asks every configured voter and bootstrap server for its view of the metadata group.
     async fn ask_all_servers(self: &Rc<Self>) -> Vec<Result<Option<Known>, Turned>> {
         let Some(cluster) = self.cluster() else { return Vec::new() };
         let quorum = &self.node.config.quorum;
@@ -217,21 +221,22 @@ impl Shard {
         let asked = servers.map(|server| async move {
             let (host, port) = (server.host.as_str(), server.port);
             let asked = cluster.peers.call_address(host, port, WHO_LEADS, Vec::new(), QUESTION_MAX);
-            let answer = asked.await.map(|(_, answer)| answer);
-            let answer = self.judge_answer(&format!("the one at {server}"), answer)?;
-            Ok(answer.and_then(|answer| decode_call::<Known>(&answer).ok()))
+            let response = asked.await.map(|(_, response)| response);
+            let response = self.judge_answer(&format!("the node at {server}"), response)?;
+            Ok(response.and_then(|response| decode_call::<Known>(&response).ok()))
         });
         join_all(asked).await
     }
 
-    /// A node that decides alone would never meet those whom its file names, and not see that they are another cluster.
+    /// Fails if the configured servers belong to another cluster. A node that leads the metadata
+    /// group on its own would otherwise never contact them.
     async fn refuse_foreign_servers(self: &Rc<Self>) -> Result<(), BootError> {
         if self.cluster().is_none() || !self.leads_metadata() {
-            return Ok(()); // one that does not decide will ask them anyway
+            return Ok(()); // Any other node contacts them while it looks for the leader.
         }
         let mut foreign = None;
-        for answer in self.ask_all_servers().await {
-            match answer {
+        for response in self.ask_all_servers().await {
+            match response {
                 Ok(Some(_)) => return Ok(()),
                 Err(Turned::Foreign(sentence)) => foreign = Some(sentence),
                 Ok(None) | Err(Turned::Away(_)) => {}
@@ -240,13 +245,13 @@ impl Shard {
         foreign.map_or(Ok(()), |sentence| Err(BootError::Metadata(sentence)))
     }
 
-    /// The first voters of a cluster that is there already, for a voter with an empty directory.
+    /// The initial voters of an existing cluster, for a voter with an empty directory.
     pub(super) async fn find_formed_cluster(
         self: &Rc<Self>,
     ) -> Result<Option<Vec<NodeId>>, BootError> {
         let mut away = None;
-        for answer in self.ask_all_servers().await {
-            match answer {
+        for response in self.ask_all_servers().await {
+            match response {
                 Ok(Some(known)) if !known.first_voters.is_empty() => {
                     self.meet(&known);
                     return Ok(Some(known.first_voters));
@@ -258,7 +263,7 @@ impl Shard {
         away.map_or(Ok(None), |sentence| Err(BootError::Metadata(sentence)))
     }
 
-    /// Nodes that this one knows, and how to find them.
+    /// The other nodes that this node knows. Also sets their peer addresses where missing.
     fn contacts(&self) -> BTreeSet<NodeId> {
         let Some(cluster) = self.cluster() else { return BTreeSet::new() };
         let image = self.metadata_writer().latest();
@@ -275,13 +280,13 @@ impl Shard {
         voters.chain(linked).filter(|id| *id != image.node).collect()
     }
 
-    /// Notes where other nodes are, as one of them says.
+    /// Records the node addresses that a peer reported.
     fn meet(&self, known: &Known) {
         let Some(cluster) = self.cluster() else { return };
         let voters = &self.node.config.quorum.voters;
         for (id, host, port) in &known.nodes {
             let state = cluster.peers.node_state(id.0);
-            // One that cannot be reached may have moved; where voters are the file says.
+            // An unreachable node may have a new address, but voters keep their configured ones.
             let may_have_moved = |state: &rpc::NodeState| {
                 state.connected.is_empty() && voters.iter().all(|voter| voter.node_id != id.0)
             };
@@ -293,24 +298,26 @@ impl Shard {
         }
     }
 
-    /// What the first of `controller.quorum.bootstrap.servers` that answers knows. One that turns this node away may be wrong
-    /// itself: that counts where nobody answers and this node has nothing to go by either.
+    /// The view of the first of `controller.quorum.bootstrap.servers` that responds. A server that
+    /// rejects this node may itself be wrong, so a rejection counts only if no server responds and
+    /// the local metadata does not confirm this node's directory.
     async fn ask_bootstrap_servers(self: &Rc<Self>) -> Result<Option<Known>, BootError> {
         let Some(cluster) = self.cluster() else { return Ok(None) };
         let mut turned_away = None;
         for server in &self.node.config.quorum.bootstrap {
             let (host, port) = (server.host.as_str(), server.port);
             let asked = cluster.peers.call_address(host, port, WHO_LEADS, Vec::new(), QUESTION_MAX);
-            let answer = asked.await.map(|(peer, answer)| {
+            let response = asked.await.map(|(peer, response)| {
                 cluster.peers.prefer_address(peer.node, host, port);
-                answer
+                response
             });
-            match self.judge_answer(&server.to_string(), answer) {
-                Ok(Some(answer)) => {
-                    if let Ok(known) = decode_call::<Known>(&answer) {
+            match self.judge_answer(&server.to_string(), response) {
+                Ok(Some(response)) => {
+                    if let Ok(known) = decode_call::<Known>(&response) {
                         self.meet(&known);
                         if known.leader.is_none() {
-                            // both may have moved: it has to know where its votes go
+                            // Both addresses may have changed: the peer needs this node's to send
+                            // its votes.
                             let join = vec![self.join_request().await];
                             let told =
                                 cluster.peers.call_address(host, port, JOIN, join, QUESTION_MAX);
@@ -344,15 +351,16 @@ impl Shard {
                 let servers: Vec<String> = servers.map(ToString::to_string).collect();
                 tracing::warn!(
                     servers = servers.join(","),
-                    "waiting for a cluster: no node of one answers at controller.quorum.bootstrap.servers, which names \
-                     controller listeners; where there is none yet, its first node is started with --standalone"
+                    "waiting for a cluster: no cluster node responds at \
+                     controller.quorum.bootstrap.servers, which names controller listeners; to \
+                     create a new cluster, start its first node with --standalone"
                 );
             }
             sleep(RETRY_AFTER).await;
         }
     }
 
-    /// A question to a node; nothing if it has no answer now, an error if it never will.
+    /// Calls a node. Returns `None` for a transient failure and an error for a permanent rejection.
     async fn ask(
         self: &Rc<Self>,
         node: NodeId,
@@ -361,53 +369,54 @@ impl Shard {
     ) -> Result<Option<Bytes>, Turned> {
         let Some(cluster) = self.cluster() else { return Ok(None) };
         let peer = PeerId { node: node.0, shard: METADATA_SHARD };
-        let answer = cluster.peers.call(peer, method, vec![body], QUESTION_MAX).await;
-        self.judge_answer(&format!("node {}", node.0), answer)
+        let response = cluster.peers.call(peer, method, vec![body], QUESTION_MAX).await;
+        self.judge_answer(&format!("node {}", node.0), response)
     }
 
     fn judge_answer(
         &self,
         who: &str,
-        answer: Result<Bytes, CallError>,
+        response: Result<Bytes, CallError>,
     ) -> Result<Option<Bytes>, Turned> {
-        let refused = match answer {
-            Ok(answer) => return Ok(Some(answer)),
+        let refused = match response {
+            Ok(response) => return Ok(Some(response)),
             Err(CallError::Refused(refused)) => refused,
             Err(CallError::Failed(CallFailure { code: TURNED_AWAY, reason })) => {
                 return Err(Turned::Away(reason));
             }
             Err(error) => {
-                tracing::debug!(who, %error, "no answer");
+                tracing::debug!(peer = who, %error, "no response from peer");
                 return Ok(None);
             }
         };
         let (dir, me) = (self.node.config.data_dir.display(), self.node.node_id().0);
         match refused {
             Refusal::ForeignCluster => Err(Turned::Foreign(format!(
-                "{dir} belongs to another cluster than {who}; name the voters of its own cluster or \
-                 use an empty directory"
+                "{dir} belongs to another cluster than {who}; name the voters of its own cluster \
+                 or use an empty directory"
             ))),
             Refusal::UsedNodeId => Err(Turned::Away(format!(
                 "node.id={me} is used by a node with another data directory than {dir}; choose \
                  another id, or remove that node first"
             ))),
-            // a list of servers names this one, too
+            // The server list includes this node.
             Refusal::OwnNodeId => Ok(None),
             other => {
-                tracing::warn!(who, "refused: {other}");
+                tracing::warn!(peer = who, "peer rejected the connection: {other}");
                 Ok(None)
             }
         }
     }
 }
 
-/// Whether a node may register, as records.
+/// Validates a registration and returns its records.
 fn decide(image: &Image, record: BrokerRecord, is_broker: bool) -> Change<Result<(), String>> {
     let reject = |reason| Change { records: Vec::new(), answer: Err(reason) };
     if let Err(reason) = image.check_directory(record.node, record.directory) {
         return reject(reason);
     }
-    // Groups that another directory of this id had a replica of end here: an empty replica must not vote in them.
+    // Retire the unused groups in which an earlier directory of this node id had a replica: an
+    // empty replica must not vote in them.
     let is_new = image.removed.get(&record.node).is_some_and(|removed| {
         removed.node.link.as_ref().is_some_and(|link| link.directory != record.directory)
     });

@@ -1,9 +1,10 @@
-//! Segments that were found damaged or missing are written anew from other replicas.
+//! Rewrites corrupt or missing segments from other replicas.
 //!
-//! Lives on: the shard that owns the partition, in one background task while there is something to repair; leaders and
-//! followers alike. Consumers are served from another replica meanwhile (`replica_reads.rs`). What is to be repaired is
-//! known in memory only: after a start a reader or the scrubber finds it again. How files are replaced stands in
-//! `storage/log/src/log/repair.rs`.
+//! Lives on: the shard that owns the partition, on leaders and followers alike, in one background
+//! task that runs while repairs are pending. Meanwhile consumers are served from another replica
+//! (`replica_reads.rs`). The repair queue is in memory only: after a restart, a reader or the
+//! scrubber finds the corruption again. `storage/log/src/log/repair.rs` describes how files are
+//! replaced.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -18,37 +19,39 @@ use storage::log::ReadRequest;
 
 use super::Cluster;
 use super::catch_up::CopyError;
-use super::copied::Copied;
+use super::copy_buffer::Copied;
 use super::replica_reads::{CHUNK_BYTES, ReadBatches};
 use crate::ids::PartitionId;
 use crate::shard::{Partition, Shard};
 
-/// Segments of a shard that wait for their repair; others are found again later.
+/// Maximum number of segments awaiting repair on a shard; others are found again later.
 const DAMAGED_MAX: usize = 1024;
-/// The pause behind a round in which something failed doubles from the first to the longest. New damage ends it.
+/// The backoff after a round with a failure doubles within this range. Newly found corruption ends
+/// the wait.
 const RETRY_AFTER: Range<Duration> = Duration::from_secs(1)..Duration::from_secs(30);
-/// For how many times as long as a piece took a repair pauses behind it: producers go first.
+/// The pause after each chunk, as a multiple of its copy time; producers have priority.
 const PAUSE: u32 = 3;
 
-/// What the failed attempts to repair one segment leave for the next.
+/// State that is kept between failed attempts to repair one segment.
 #[derive(Default)]
 struct Attempts {
     /// The offsets that could not be fetched. They are tried first: a repair writes whole segments,
     /// which is wasted as long as no replica has these.
     unavailable: Option<Range<i64>>,
-    /// The operator has been told that no replica has a valid copy.
+    /// The error that no replica has a valid copy has been logged.
     is_reported: bool,
 }
 
 impl Shard {
-    /// Has repaired what the log itself knows to be damaged.
+    /// Schedules the repair of a segment that the log already knows to be corrupt, if any.
     pub(crate) fn repair_if_damaged(self: &Rc<Self>, partition: &Partition) {
         if let Some(base_offset) = partition.log.damaged_segment() {
             self.repair_soon(partition.id, base_offset);
         }
     }
 
-    /// Has the segment with this base offset repaired, if other nodes have the partition.
+    /// Schedules the repair of the segment with this base offset, if the partition has other
+    /// replicas.
     pub(crate) fn repair_soon(self: &Rc<Self>, id: PartitionId, base_offset: i64) {
         let Some(cluster) = self.cluster() else { return };
         let mut damaged = cluster.damaged.borrow_mut();
@@ -67,7 +70,8 @@ impl Shard {
         self.metrics.segments_to_repair.set(damaged.len() as u64);
     }
 
-    /// Ends, without a wait in between, when the last one is struck off.
+    /// Repairs segments until the queue is empty. There is no await between removing the last one
+    /// and returning.
     async fn repair_all(self: Rc<Self>, cluster: Rc<Cluster>) {
         let mut pause = RETRY_AFTER.start;
         let mut failed: BTreeMap<(PartitionId, i64), Attempts> = BTreeMap::new();
@@ -97,7 +101,8 @@ impl Shard {
                         } else if !std::mem::replace(&mut attempts.is_reported, true) {
                             tracing::error!(
                                 partition, base_offset, %error,
-                                "cannot repair a segment; start a replica with a valid copy, or delete the records"
+                                "cannot repair a segment; start a replica with a valid copy, or \
+                                 delete the records"
                             );
                         }
                         has_failed = true;
@@ -111,8 +116,9 @@ impl Shard {
         }
     }
 
-    /// Each round asks another replica first. Nothing is to do where the segment, the partition or its replicas are gone.
-    /// Returns the base offsets that need no repair any more.
+    /// Repairs one segment, trying a different replica first in each round. Does nothing if the
+    /// segment, the partition or its other replicas are gone. Returns the base offsets that no
+    /// longer need repair.
     async fn repair(
         self: &Rc<Self>,
         id: PartitionId,
@@ -158,13 +164,13 @@ impl Shard {
         self.metrics.segments_repaired.add(1);
         tracing::warn!(
             dir = %partition.log.dir().display(), base_offset, bytes, took = ?began.elapsed(),
-            "a damaged segment was repaired from another replica; check this node's disk"
+            "a corrupt segment was repaired from another replica; check this node's disk"
         );
         self.repair_if_damaged(&partition);
         Ok(done)
     }
 
-    /// The first batches of these offsets.
+    /// Fetches the first chunk of batches in `offsets`.
     async fn piece_of(
         &self,
         partition: &Partition,
@@ -185,8 +191,8 @@ impl Shard {
             bytes => bytes?,
         };
         if bytes == 0 {
-            // What is sound here is not given up for nothing.
-            return Err(CopyError::Damaged(format!("no batch came for offsets {offsets:?}")));
+            // Never replace valid local batches with an empty response.
+            return Err(CopyError::Damaged(format!("received no batch for offsets {offsets:?}")));
         }
         sleep(began.elapsed() * PAUSE).await;
         Ok(copied.drain().into_iter().map(|(_, batch)| batch).collect())

@@ -1,8 +1,8 @@
-//! Committed batches of a partition that one replica asks of another: to catch up, to move, to repair a segment, and for
-//! consumers meanwhile.
+//! Reads committed batches from another replica: for catch-up, reassignment and segment repair, and
+//! for consumers while a segment is corrupt.
 //!
-//! Lives on: the shards that own the partition. Whoever is asked answers from its own files alone, so that two replicas
-//! with the same damage do not ask each other in a circle.
+//! Lives on: the shards that own the partition. The source reads only its own files, so two
+//! replicas with the same corruption cannot forward a request in a loop.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -14,33 +14,34 @@ use serde::{Deserialize, Serialize};
 use storage::log::{self, ReadRequest};
 
 use super::catch_up::CopyError;
-use super::copied::Copied;
+use super::copy_buffer::Copied;
 use super::messages::{DAMAGED, LOG_START, NOT_HERE, READ_BATCHES, THROTTLED, decode_call, encode};
-use super::moves::Side;
+use super::reassignment::Side;
 use crate::fetch::ReadError;
 use crate::ids::{NodeId, PartitionId, TopicId};
 use crate::shard::Shard;
 
-/// Bytes asked for at a time, if one batch is not larger: what producers wait behind (scenario 20 of the benches).
+/// Bytes per request, unless one batch is larger. Producers may queue behind one such chunk
+/// (benchmark scenario 20).
 pub(super) const CHUNK_BYTES: usize = 128 << 10;
-/// How long one replica is waited for where there are others to ask.
+/// Timeout for one replica when there are others to try.
 const REPLICA_WAIT_MAX: Duration = Duration::from_secs(2);
 
-/// Batches from an offset on.
+/// A request for the batches from an offset on.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct ReadBatches {
     pub topic: TopicId,
     pub index: i32,
     pub offset: i64,
     pub bytes_max: usize,
-    /// The copy can wait for a throttle.
+    /// Whether the replication throttle applies.
     pub can_wait: bool,
-    /// Who does not know that everything before this offset is committed refuses.
+    /// The source rejects the request if its high watermark is below this offset.
     pub end: i64,
 }
 
 impl ReadBatches {
-    /// One piece, whatever throttles say.
+    /// A request for one chunk that ignores the throttle.
     pub fn at_once(id: PartitionId, offset: i64, end: i64) -> ReadBatches {
         let PartitionId { topic, index } = id;
         ReadBatches { topic, index, offset, bytes_max: CHUNK_BYTES, can_wait: false, end }
@@ -48,7 +49,7 @@ impl ReadBatches {
 }
 
 impl Shard {
-    /// Answers [`READ_BATCHES`].
+    /// Handles [`READ_BATCHES`].
     pub(super) async fn read_for_copy(
         self: Rc<Self>,
         body: Bytes,
@@ -57,8 +58,9 @@ impl Shard {
         let id = PartitionId { topic, index };
         let known = self.partition(id).map(|partition| partition.state.borrow().high_watermark());
         if let Some(known) = known.filter(|known| *known < end) {
-            // After a start a replica learns anew what is committed: an answer would say that nothing lies behind that.
-            let reason = format!("it is known up to {known} only, not {end}");
+            // After a restart a replica relearns its high watermark. A response would wrongly imply
+            // that no batches follow it.
+            let reason = format!("high watermark {known} is below the requested end {end}");
             return Err(CallFailure::new(NOT_HERE, reason));
         }
         if can_wait && !self.may_copy(id, Side::Leader) {
@@ -77,7 +79,7 @@ impl Shard {
         Ok(read)
     }
 
-    /// Answers [`LOG_START`].
+    /// Handles [`LOG_START`].
     pub(super) fn tell_log_start(&self, body: &Bytes) -> Result<Vec<Bytes>, CallFailure> {
         let (topic, index) = decode_call(body)?;
         let partition = self.partition(PartitionId { topic, index });
@@ -85,7 +87,7 @@ impl Shard {
         Ok(vec![encode(&start.ok_or_else(|| CallFailure::new(NOT_HERE, "no such partition"))?)])
     }
 
-    /// The lowest log start among the other replicas that answer.
+    /// The lowest log start offset among the other replicas that respond.
     pub(crate) async fn log_start_elsewhere(&self, id: PartitionId) -> Option<i64> {
         let mut starts: Vec<i64> = Vec::new();
         for replica in self.other_replicas(id) {
@@ -97,7 +99,7 @@ impl Shard {
         starts.into_iter().min()
     }
 
-    /// Committed batches that another replica has of a partition, as far as it knows them; nothing at its end.
+    /// Reads another replica's batches up to its high watermark; empty at the end of its log.
     pub(crate) async fn read_elsewhere(
         &self,
         from: PeerId,
@@ -107,11 +109,11 @@ impl Shard {
         self.call_peer(from, READ_BATCHES, encode(&ReadBatches::at_once(id, offset, 0))).await
     }
 
-    /// Serves a consumer from any other replica, where the read of this one's segments ended with `failed`.
+    /// Serves a consumer from any other replica after the local segment read returned `failed`.
     ///
     /// # Errors
-    /// `failed` if there is no other replica or all are damaged there. [`ReadError::Storage`], which clients repeat, while
-    /// one might still have the batches.
+    /// `failed` if there is no other replica or all are corrupt at that offset.
+    /// [`ReadError::Storage`], which clients retry, while a replica might still have the batches.
     pub(crate) async fn read_around(
         &self,
         id: PartitionId,
@@ -132,11 +134,13 @@ impl Shard {
         Err(failed)
     }
 
-    /// Takes in what a replica sends, or the others if it cannot read that any more: its segment may be damaged. Returns how
-    /// many bytes came; `copied` has got further.
+    /// Appends one chunk from `peer` to `copied`, or from another replica if `peer` cannot read it,
+    /// for example because its segment is corrupt. Returns the bytes received; on success `copied`
+    /// has advanced.
     ///
     /// # Errors
-    /// [`CopyError::Corrupt`] if `peer` reports corruption and no other replica supplies the batches.
+    /// [`CopyError::Corrupt`] if `peer` reports corruption and no other replica supplies the
+    /// batches.
     pub(super) async fn take_piece(
         &self,
         peer: PeerId,
@@ -153,11 +157,11 @@ impl Shard {
                 Ok(bytes) => match copied.take(&bytes, ask.end) {
                     _ if copied.end > before => return Ok(bytes.len()),
                     Ok(()) => {
-                        // compaction has removed everything up to the end
+                        // Compaction has removed everything up to the end.
                         copied.fill_gap(ask.end);
                         return Ok(bytes.len());
                     }
-                    Err(error) => CopyError::Damaged(format!("a copied batch: {error}")),
+                    Err(error) => CopyError::Damaged(format!("invalid copied batch: {error}")),
                 },
                 Err(CallError::Failed(failure)) if failure.code == DAMAGED => {
                     failed.get_or_insert(CopyError::Corrupt { offset: ask.offset, is_confirmed });
@@ -166,14 +170,14 @@ impl Shard {
                 Err(CallError::Failed(failure)) if failure.code == NOT_HERE => {
                     CallError::Failed(failure).into()
                 }
-                // it is asked again later
+                // The caller retries this peer later.
                 Err(error) if source == peer => return Err(error.into()),
                 Err(error) => error.into(),
             };
             is_confirmed &= !self.image().is_live(NodeId(source.node));
             failed.get_or_insert(error);
         }
-        Err(match failed.expect("somebody was asked") {
+        Err(match failed.expect("at least one replica was tried") {
             CopyError::Corrupt { offset, .. } => CopyError::Corrupt { offset, is_confirmed },
             error => error,
         })
@@ -194,7 +198,8 @@ impl Shard {
     }
 }
 
-/// What the limits of a read allow of another replica's batches; `None` if it sent none, or others than were asked for.
+/// Trims another replica's batches to the limits of a read; `None` if it sent no batches, or
+/// invalid or unrequested ones.
 fn within(bytes: &Bytes, request: ReadRequest) -> Option<log::ReadBatches> {
     let (mut end, mut next_offset) = (0, request.offset);
     for batch in record::batches(bytes) {
@@ -214,10 +219,10 @@ fn within(bytes: &Bytes, request: ReadRequest) -> Option<log::ReadBatches> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::copied::without_records;
+    use crate::cluster::copy_buffer::without_records;
 
     #[test]
-    fn a_consumer_gets_of_another_replica_what_its_limits_allow() {
+    fn a_read_from_another_replica_obeys_the_limits_of_the_consumer() {
         let batches = [10, 15, 20].map(|at| without_records(at, 5, 0));
         let (size, sent) = (batches[0].len(), Bytes::from(batches.concat()));
         let all =
@@ -228,7 +233,7 @@ mod tests {
         assert_eq!(got(ReadRequest { offset_end: 20, ..all }), Some((2, 20)));
         assert_eq!(got(ReadRequest { bytes_max: 1, ..all }), Some((0, 12)));
         assert_eq!(got(ReadRequest { bytes_max: 1, min_one_batch: true, ..all }), Some((1, 15)));
-        assert_eq!(got(ReadRequest { offset: 15, ..all }), None, "it sent older ones");
-        assert_eq!(within(&Bytes::new(), all), None, "it is not that far");
+        assert_eq!(got(ReadRequest { offset: 15, ..all }), None, "the source sent older batches");
+        assert_eq!(within(&Bytes::new(), all), None, "the source has not reached the offset");
     }
 }

@@ -1,9 +1,10 @@
-//! A node is forgotten: its registration goes, its id becomes free, and it is told nothing any more.
+//! Unregisters a node: its id becomes free and it no longer receives metadata.
 //!
-//! Lives on: the metadata shard of the node that was asked; decided like every change of metadata. What its directory
-//! was stays known, so that its replicas are never taken over by an empty directory of the same id
-//! ([`Image::check_directory`]): such a replica would have forgotten what it voted for and what it acknowledged. What was
-//! moving to it stays where it is, as if that had been cancelled, and Raft groups that have no partitions go with it.
+//! Lives on: the metadata shard of the node that received the request; validated like any metadata
+//! change. The node's directory id is remembered, so that an empty directory with the same node id
+//! never takes over its replicas ([`Image::check_directory`]): such a replica would have forgotten
+//! its votes and its acknowledged entries. Reassignments to the node are cancelled, and its Raft
+//! groups without partitions are retired.
 
 use std::rc::Rc;
 
@@ -11,19 +12,19 @@ use crate::ids::{NodeId, PartitionId};
 use crate::metadata::{Image, MetadataRecord};
 use crate::shard::{Change, ChangeError, Shard};
 
-/// Why a node stays registered.
+/// Why a node cannot be unregistered.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum UnregisterRefusal {
     #[error("Broker ID {node} is not currently registered")]
     Unknown { node: i32 },
     #[error("Broker ID {node} is alive; stop it before it is unregistered")]
     Alive { node: i32 },
-    #[error("Broker ID {node} votes on metadata; remove it from the controllers first")]
+    #[error("Broker ID {node} is a metadata voter; remove it from the controllers first")]
     Votes { node: i32 },
 }
 
 impl Shard {
-    /// Forgets a node; on the metadata shard.
+    /// Unregisters a node; on the metadata shard.
     pub(crate) async fn unregister(
         self: Rc<Self>,
         node: NodeId,
@@ -67,8 +68,8 @@ mod tests {
 
     const TOPIC: TopicId = TopicId([7; 16]);
 
-    /// Three nodes, of which node 3 is fenced. Of three partitions on node 1 the first goes to node 3, the second to
-    /// nodes 2 and 3, the third to node 2.
+    /// Three nodes, of which node 3 is fenced. Of three partitions on node 1, the first is being
+    /// reassigned to node 3, the second to nodes 2 and 3, and the third to node 2.
     fn image() -> Image {
         let (config, _) = config::NodeConfig::from_properties("node.id=1\nlog.dirs=/x").unwrap();
         let mut image = Image::empty("c", NodeId(1), 1, Arc::new(config.values));
@@ -104,14 +105,14 @@ mod tests {
     }
 
     #[test]
-    fn what_was_moving_to_a_node_that_is_forgotten_stays_where_it_is() {
+    fn unregistering_a_node_cancels_the_reassignments_to_it() {
         let mut image = image();
         let change = decide(&image, NodeId(3), false);
         assert_eq!(change.answer, Ok(()));
         change.records.iter().for_each(|record| image.apply(record).unwrap());
         let moving: Vec<i32> = image.moves.keys().map(|id| id.index).collect();
-        assert_eq!(moving, [2], "it goes on to node 2");
-        assert_eq!(image.voters(RaftGroupId(2)), [], "nobody is left who could be in it");
+        assert_eq!(moving, [2], "the reassignment to node 2 continues");
+        assert_eq!(image.voters(RaftGroupId(2)), [], "the unused group is retired");
         assert_eq!(image.voters(RaftGroupId(3)), []);
     }
 }

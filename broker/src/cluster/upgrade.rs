@@ -2,7 +2,7 @@
 //!
 //! Runs on the metadata shard. Support is polled over the peer connections and not recorded in the
 //! metadata log, because nodes of format version 1 abort on any record that they do not know; they
-//! answer the poll with "unknown method". A node that does not respond blocks the upgrade until it
+//! respond with "unknown method". A node that does not respond blocks the upgrade until it
 //! is back or unregistered. A node that restarts between the poll and the commit may run another
 //! binary, so the commit requires that no registration has changed.
 
@@ -61,7 +61,8 @@ pub(crate) enum UpgradeError {
     #[error("node {node} does not respond; start it, or remove it with `millrace cluster remove`")]
     Unreachable { node: i32 },
     #[error(
-        "node {node} has millrace.format.auto.finalize=false; finalize with `kafka-features upgrade --feature {}={}`",
+        "node {node} has millrace.format.auto.finalize=false; finalize with `kafka-features \
+         upgrade --feature {}={}`",
         FormatVersion::FEATURE,
         FormatVersion::LATEST
     )]

@@ -1,13 +1,14 @@
-//! Who votes on metadata, changed while the cluster runs (KIP-853), and who is told of them.
+//! Adds and removes metadata voters at run time (KIP-853), and removes obsolete learners.
 //!
-//! Lives on: the metadata shard of the metadata group's leader; other nodes ask it. Every node of the cluster that does
-//! not vote listens as a learner, so a voter that is added has the log already; the leader waits until it has all of it.
-//! A voter that is removed goes on listening, unless it is no node of the cluster any more. One voter comes or goes at a
-//! time, which needs no joint configuration: any two majorities before and after have a node in common. A second one that
-//! asks for its vote itself waits for a third node: with two voters the loss of either would stop the cluster.
+//! Lives on: the metadata shard of the metadata leader; other nodes forward to it. Every node that
+//! is not a voter is a learner, so a new voter already has the log; the leader waits until it has
+//! caught up. A removed voter stays a learner unless it is no longer registered. One voter is added
+//! or removed at a time, which needs no joint consensus: any majorities before and after the change
+//! overlap. A node that would add itself as the second voter waits for a third node: with two
+//! voters, the loss of either would stop the cluster.
 //!
-//! Refused beside what Kafka refuses: a removal after which too few of the remaining voters would answer. A leader that
-//! is to be removed hands over first, and the next leader removes it.
+//! In addition to Kafka's checks, a removal is rejected if too few of the remaining voters respond.
+//! A leader that is to be removed first transfers leadership, and the next leader removes it.
 
 use std::mem;
 use std::rc::Rc;
@@ -24,22 +25,22 @@ use crate::ids::{METADATA_GROUP, NodeId, TopicId};
 use crate::metadata::Image;
 use crate::shard::{METADATA_SHARD, Shard, node_of, replica_of};
 
-/// Longest that one change may take, whatever the request says.
+/// Upper limit for the timeout of a voter change.
 pub(crate) const CHANGE_MAX: Duration = Duration::from_secs(60);
-/// Between two looks at how far a change is.
+/// Interval for polling the progress of a change.
 const LOOK_AGAIN: Duration = Duration::from_millis(10);
-/// How long a leader that hands over waits for the next one.
+/// How long a leader waits for its leadership transfer.
 const HAND_OVER_MAX: Duration = Duration::from_secs(2);
-/// Between two attempts of a node to become a voter.
+/// Delay between a node's attempts to become a voter.
 const JOIN_AGAIN: Duration = Duration::from_secs(5);
-/// Between two looks of a node whether the cluster is better off with its vote.
+/// Interval at which a node checks whether it should become a voter.
 const LOOK_FOR_VOTE: Duration = Duration::from_millis(500);
-/// More voters make every change slower and save nobody.
+/// More voters slow down every change and add no useful fault tolerance.
 const VOTERS_MAX: usize = 5;
-/// How long a node that has joined may take to register before its replica is taken for left over.
+/// How long a node that has joined may take to register before its learner is removed.
 const JOINING_MAX: Duration = Duration::from_secs(30);
 
-/// One voter comes or goes.
+/// A request to add or remove one voter.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct VoterChange {
     pub(crate) add: bool,
@@ -48,13 +49,13 @@ pub(crate) struct VoterChange {
     pub(crate) timeout_ms: u64,
 }
 
-/// Why the voters are as they were.
+/// Why a voter change failed.
 #[derive(Clone, Debug, thiserror::Error, Serialize, Deserialize)]
 pub(crate) enum VoterRefusal {
-    #[error("this node does not lead the metadata")]
+    #[error("this node is not the metadata leader")]
     NotLeader,
     #[error(
-        "this node is a cluster of its own and meets no others; see controller.quorum.bootstrap.servers"
+        "this node is standalone and has no peers; see controller.quorum.bootstrap.servers"
     )]
     Alone,
     #[error("The voter id for {voter} is already part of the set of voters {voters}.")]
@@ -63,14 +64,14 @@ pub(crate) enum VoterRefusal {
     NotFound { voter: String, voters: String },
     #[error("node {node} is registered with directory {registered}, not {asked}")]
     OtherDirectory { node: i32, registered: String, asked: String },
-    #[error("of the voters that would remain ({remaining}) too few answer for a majority")]
+    #[error("too few of the remaining voters ({remaining}) respond to form a majority")]
     NoMajority { remaining: String },
     #[error("{0}")]
     TimedOut(String),
 }
 
 impl Shard {
-    /// Changes the voters, wherever their leader is; on the metadata shard.
+    /// Changes the voters, forwarding to the metadata leader if necessary; on the metadata shard.
     pub(crate) async fn change_voters(
         self: Rc<Self>,
         change: VoterChange,
@@ -96,7 +97,7 @@ impl Shard {
             match outcome {
                 Err(VoterRefusal::NotLeader) if Instant::now() < give_up => sleep(LOOK_AGAIN).await,
                 Err(VoterRefusal::NotLeader) => {
-                    let text = "no leader of the metadata has answered in time".to_owned();
+                    let text = "timed out waiting for the metadata leader".to_owned();
                     return Err(VoterRefusal::TimedOut(text));
                 }
                 outcome => return outcome,
@@ -104,7 +105,8 @@ impl Shard {
         }
     }
 
-    /// Takes this node among the voters, however often that has to be tried. Once: whoever takes its vote later means it.
+    /// Adds this node to the voters, retrying until it succeeds. Runs once, so that a later removal
+    /// is not undone.
     pub(crate) async fn join_voters(self: Rc<Self>) {
         let Some(identity) = self.node.identity.get().cloned() else { return };
         let me = self.node.node_id();
@@ -125,27 +127,27 @@ impl Shard {
             let (node, directory) = (me, identity.directory);
             let change = VoterChange { add: true, node, directory, timeout_ms };
             match self.clone().change_voters(change).await {
-                Ok(()) => return tracing::info!("this node votes on metadata now"),
+                Ok(()) => return tracing::info!("this node is now a metadata voter"),
                 Err(VoterRefusal::Duplicate { .. }) => return,
-                Err(error) => tracing::warn!(%error, "this node does not vote on metadata yet"),
+                Err(error) => tracing::warn!(%error, "failed to become a metadata voter; will retry"),
             }
             sleep(JOIN_AGAIN).await;
         }
     }
 
-    /// Why this node does not ask for its vote now.
+    /// The reason why this node should not become a voter yet, if any.
     fn is_better_without_vote(&self) -> Option<&'static str> {
         let voters = self.raft.status(METADATA_GROUP)?.membership.voters.len();
         match voters {
             1 if self.image().nodes.values().filter(|node| !node.fenced).count() < 3 => {
-                Some("this node votes on metadata once there is a third node")
+                Some("this node becomes a metadata voter once there is a third node")
             }
-            VOTERS_MAX.. => Some("this node votes on metadata once fewer than five others do"),
+            VOTERS_MAX.. => Some("this node becomes a metadata voter once there are fewer than five"),
             _ => None,
         }
     }
 
-    /// Answers [`CHANGE_VOTERS`].
+    /// Handles [`CHANGE_VOTERS`].
     pub(super) async fn take_voter_change(
         self: Rc<Self>,
         body: Bytes,
@@ -158,7 +160,7 @@ impl Shard {
     async fn change_voters_here(self: Rc<Self>, change: VoterChange) -> Result<(), VoterRefusal> {
         let Some(cluster) = self.cluster().cloned() else { return Err(VoterRefusal::Alone) };
         let limit = Duration::from_millis(change.timeout_ms).min(CHANGE_MAX);
-        let late = || VoterRefusal::TimedOut("another change of voters is on its way".to_owned());
+        let late = || VoterRefusal::TimedOut("another voter change is in progress".to_owned());
         let changed = async {
             let _turn = cluster.changing_voters.acquire(1).await;
             match change.add {
@@ -185,7 +187,8 @@ impl Shard {
         while !self.is_caught_up(change)? {
             if Instant::now() >= give_up {
                 return Err(VoterRefusal::TimedOut(format!(
-                    "node {} is not registered, or has not got the metadata yet; start it, and try again",
+                    "node {} is not registered, or has not caught up on metadata yet; start it, \
+                     and try again",
                     change.node.0
                 )));
             }
@@ -195,7 +198,7 @@ impl Shard {
         self.change_members(MemberChange::AddVoter(replica), has_come).await
     }
 
-    /// Whether a node has everything that is committed.
+    /// Whether a node has all committed entries.
     fn is_caught_up(&self, change: &VoterChange) -> Result<bool, VoterRefusal> {
         self.led_metadata()?;
         let image = self.metadata_writer().latest();
@@ -237,7 +240,7 @@ impl Shard {
         self.change_members(step, |members| !members.has_voter(replica)).await
     }
 
-    /// Refuses a removal that would stop the metadata group.
+    /// Rejects a removal that would leave the metadata group without a responding majority.
     fn check_majority_without(&self, replica: ReplicaId) -> Result<(), VoterRefusal> {
         let progress = self.raft.progress(METADATA_GROUP).ok_or(VoterRefusal::NotLeader)?;
         let others = progress.members.iter().filter(|m| m.voter && m.replica != replica);
@@ -252,7 +255,7 @@ impl Shard {
         Err(VoterRefusal::NoMajority { remaining: remaining.join(", ") })
     }
 
-    /// Hands the metadata group to the voter that lacks least.
+    /// Transfers leadership of the metadata group to the most up-to-date voter.
     async fn leave_lead(self: &Rc<Self>, members: &Membership) {
         let Some(progress) = self.raft.progress(METADATA_GROUP) else { return };
         let me = replica_of(self.node.node_id());
@@ -267,7 +270,7 @@ impl Shard {
         }
     }
 
-    /// Proposes one change of members and waits until it is in force.
+    /// Proposes one membership change and waits until it has taken effect.
     async fn change_members(
         self: &Rc<Self>,
         change: MemberChange,
@@ -295,12 +298,13 @@ impl Shard {
         status.ok_or(VoterRefusal::NotLeader)
     }
 
-    /// Lets go of replicas whose nodes are not of the cluster any more; the leader does so again and again.
+    /// Removes a learner whose node is no longer in the cluster; the leader calls this
+    /// periodically.
     pub(super) fn drop_left_learners(&self, image: &Image) {
         let Some(cluster) = self.cluster() else { return };
         let Ok(status) = self.led_metadata() else { return };
         if status.last_index.0 != self.metadata_writer().applied_index() {
-            return; // what is on its way may register one of them
+            return; // A pending entry may register one of them.
         }
         let mut joining = cluster.joining.borrow_mut();
         let is_joining = |node: &NodeId, (since, _): &mut (Instant, TopicId)| {
@@ -318,14 +322,14 @@ impl Shard {
         }
     }
 
-    /// Whether a node votes on metadata, as far as this node knows; on the metadata shard.
+    /// Whether a node is a metadata voter, as far as this node knows; on the metadata shard.
     pub(crate) fn is_metadata_voter(&self, node: NodeId) -> bool {
         let status = self.raft.status(METADATA_GROUP);
         status.is_some_and(|status| status.membership.has_voter(replica_of(node)))
     }
 }
 
-/// As Kafka writes one.
+/// Formats a voter like Kafka's `ReplicaKey`.
 fn key(node: NodeId, directory: TopicId) -> String {
     format!("ReplicaKey(id={}, directoryId={directory})", node.0)
 }

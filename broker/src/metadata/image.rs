@@ -1,11 +1,12 @@
-//! The metadata image: an immutable snapshot of everything the metadata log says, resolved for reading.
+//! The metadata image: an immutable snapshot of the metadata log's state, resolved for reading.
 //!
-//! Every shard holds an `Arc<Image>`. The metadata shard applies committed records to a copy and publishes it;
-//! an operation that changed metadata is answered only after every shard has acknowledged the new version.
-//! Topics are shared by `Arc` between versions, so a copy costs the map nodes, not the topics.
+//! Every shard holds an `Arc<Image>`. The metadata shard applies committed records to a copy and
+//! publishes it; an operation that changed metadata responds only after every shard has
+//! acknowledged the new version. Topics are shared by `Arc` between versions, so a copy costs the
+//! map nodes, not the topics.
 //!
-//! Invariants: `version` only grows; a topic name maps to at most one live incarnation; partitions of a topic are
-//! contiguous from 0; every partition's group exists.
+//! Invariants: `version` only grows; a topic name maps to at most one live incarnation; partitions
+//! of a topic are contiguous from 0; every partition's group exists.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,12 +18,12 @@ use runtime::time::Instant;
 
 use super::FormatVersion;
 use super::led_groups::RaftGroupView;
-use super::moves::Moves;
+use super::reassignment::Moves;
 use super::nodes::{RegisteredNode, RemovedNode};
 use super::record::{ConfigResource, MetadataRecord, PartitionRecord};
 use crate::ids::{METADATA_GROUP, NodeId, PartitionId, RaftGroupId, TopicId};
 
-/// See the module.
+/// One immutable version of the cluster metadata, as this node sees it.
 #[derive(Clone, Debug)]
 pub struct Image {
     /// Grows with every applied entry of the metadata log and every announcement of leadership.
@@ -37,13 +38,13 @@ pub struct Image {
     pub shards: usize,
     /// Registered nodes: rack and endpoints.
     pub nodes: BTreeMap<NodeId, RegisteredNode>,
-    /// Nodes that were and are not any more, until their ids are used again.
+    /// Unregistered nodes, until their ids are used again.
     pub removed: BTreeMap<NodeId, RemovedNode>,
-    /// Who leads the metadata group, as far as this node knows.
+    /// The leader of the metadata group, as far as this node knows.
     pub controller: Option<NodeId>,
-    /// Raft groups and who leads them.
+    /// Raft groups and their leaders.
     pub groups: BTreeMap<RaftGroupId, RaftGroupView>,
-    /// Groups whose leader may be gone, and since when; see `led_groups.rs`.
+    /// Groups whose leader is suspected to be down, and since when; see `group_leaders.rs`.
     pub doubted: BTreeMap<RaftGroupId, Instant>,
     /// Groups for which no leader has announced itself lately; see `cluster/leader_silence.rs`.
     pub silent_leaders: BTreeSet<RaftGroupId>,
@@ -53,13 +54,13 @@ pub struct Image {
     pub configs: Arc<BTreeMap<ConfigResource, BTreeMap<String, String>>>,
     /// First producer id not yet handed to a node.
     pub next_producer_id: i64,
-    /// Partitions that are changing their group.
+    /// Partition reassignments in progress.
     pub moves: Arc<Moves>,
     format_version: FormatVersion,
     by_name: BTreeMap<Arc<str>, Arc<Topic>>,
     by_id: BTreeMap<TopicId, Arc<Topic>>,
     defaults: Arc<BrokerValues>,
-    /// Without dynamic changes.
+    /// The defaults without dynamic changes.
     file_defaults: Arc<BrokerValues>,
 }
 
@@ -83,7 +84,7 @@ pub struct Topic {
 /// Everything a handler needs to know about one partition.
 #[derive(Clone, Debug)]
 pub struct PartitionPlacement {
-    /// Which.
+    /// The partition's id.
     pub id: PartitionId,
     /// Its Raft group.
     pub group: RaftGroupId,
@@ -95,17 +96,17 @@ pub struct PartitionPlacement {
     pub leader_epoch: i32,
     /// Replica list.
     pub replicas: Arc<[NodeId]>,
-    /// Those that have what is committed and are neither fenced nor offline.
+    /// Replicas that are in sync and neither fenced nor offline.
     pub in_sync: Arc<[NodeId]>,
 }
 
-/// A record that does not fit the image: the log is from another version or damaged.
+/// A record that contradicts the image: the log is from another version or corrupt.
 #[derive(Debug, thiserror::Error)]
 #[error("metadata record at version {version} does not fit: {problem}")]
 pub struct ImageError {
     /// Version of the image it was applied to.
     pub version: u64,
-    /// What does not fit.
+    /// Describes the contradiction.
     pub problem: String,
 }
 
@@ -150,7 +151,7 @@ impl Image {
         self.format_version
     }
 
-    /// What the node's file says.
+    /// The broker defaults from the node's config file.
     pub fn file_defaults(&self) -> &Arc<BrokerValues> {
         &self.file_defaults
     }
@@ -192,14 +193,14 @@ impl Image {
         })
     }
 
-    /// Which shard of this node owns a partition, for the hot paths: no reference is counted.
+    /// The shard of this node that owns a partition; for hot paths, it changes no reference count.
     pub fn locate(&self, topic: &Topic, index: i32) -> Option<(PartitionId, ShardId)> {
         let record = topic.partitions.get(usize::try_from(index).ok()?)?;
         let group = self.groups.get(&record.group)?;
         Some((PartitionId { topic: topic.id, index }, group.shard))
     }
 
-    /// Whether every partition of a topic has a leader; true of one that is not there.
+    /// Whether every partition of a topic has a leader; true for an unknown topic.
     pub fn has_leaders(&self, id: TopicId) -> bool {
         let led = |p: &PartitionRecord| {
             self.groups.get(&p.group).is_some_and(|group| group.leader.is_some())
@@ -229,7 +230,7 @@ impl Image {
             || self.topics().any(|topic| topic.partitions.iter().any(|at| at.group == group))
     }
 
-    /// Groups without partitions that name a node.
+    /// Groups without partitions in which `node` is a voter.
     pub fn unused_groups_of(&self, node: NodeId) -> Vec<RaftGroupId> {
         let named = self.groups.iter().filter(|(id, view)| {
             **id != METADATA_GROUP && view.voters.contains(&node) && !self.is_used(**id)
@@ -237,7 +238,7 @@ impl Image {
         named.map(|(id, _)| *id).collect()
     }
 
-    /// How many partitions have a replica on a node, whether or not it is there.
+    /// How many partitions have a replica on a node, whether or not the node is registered.
     pub fn replicas_on(&self, node: NodeId) -> usize {
         let names = |group: &RaftGroupId| {
             self.groups.get(group).is_some_and(|view| view.voters.contains(&node))
@@ -322,7 +323,7 @@ impl Image {
                 }
                 let known = self.groups.get_mut(group);
                 let view =
-                    known.ok_or_else(|| misfit(format!("raft group {group} is not there")))?;
+                    known.ok_or_else(|| misfit(format!("raft group {group} does not exist")))?;
                 view.voters = voters.clone().into();
                 view.isr = None;
             }
@@ -425,7 +426,8 @@ impl Image {
         if !refused.is_empty() {
             tracing::warn!("ignoring stored broker configs with invalid values: {refused:?}");
         }
-        // Of other nodes' configs there are many, and each topic's is resolved again.
+        // Skip changes to other nodes' configs: there are many, and this resolves every topic
+        // again.
         if defaults != *self.defaults {
             self.set_defaults(Arc::new(defaults));
         }
@@ -465,8 +467,8 @@ fn apply_changes(values: &mut BTreeMap<String, String>, changes: &[super::Config
     }
 }
 
-/// The shard of a node with `shards` shards that hosts `group`: the node-local table of the design as arithmetic, so
-/// that another number of shards at the next start spreads the same groups anew.
+/// The shard that hosts `group` on a node with `shards` shards. It is computed rather than stored,
+/// so a restart with a different shard count redistributes the same groups.
 pub fn hosting_shard(group: RaftGroupId, shards: usize) -> ShardId {
     match group.0.checked_sub(1) {
         Some(data) => ShardId((data % shards as u64) as u16),

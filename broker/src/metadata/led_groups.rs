@@ -1,8 +1,9 @@
-//! Raft groups in the image, and who leads them: the part that is told, not logged.
+//! Raft groups in the image and their leaders, which are announced rather than stored in the log.
 //!
-//! A leader whose connection to this node broke is in doubt until somebody tells who leads. Clients that lost it too ask at
-//! once; an answer that names it would send them to a dead node and make them wait before they ask again, so answers wait
-//! for a moment instead ([`DOUBT_MAX`]).
+//! A leader whose connection to this node broke is suspected until the next announcement for its
+//! group. Clients that also lost the leader ask for metadata at once. A response that named it
+//! would send them to a dead node and into their retry backoff, so responses are briefly delayed
+//! instead ([`DOUBT_MAX`]).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,42 +20,43 @@ use crate::ids::{NodeId, RaftGroupId};
 pub struct RaftGroupView {
     /// Voters in replica order.
     pub voters: Arc<[NodeId]>,
-    /// Who leads, if known.
+    /// The leader, if known.
     pub leader: Option<NodeId>,
     /// Term of that leader; 0 before the first election.
     pub term: u64,
-    /// Voters that have what is committed, as its leader says; absent if all have.
+    /// The ISR as announced by the leader; absent if all voters are in sync.
     pub isr: Option<Arc<[NodeId]>>,
     /// The shard that hosts the group on this node (node-local).
     pub shard: ShardId,
 }
 
-/// What the leader of a group tells of it.
+/// A leadership announcement for one group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LedGroup {
     /// Number of the group.
     pub group: u64,
-    /// Who leads; absent if that is being decided.
+    /// The leader; absent during an election.
     pub leader: Option<NodeId>,
-    /// In which term.
+    /// The Raft term.
     pub term: u64,
-    /// Voters that have what is committed; absent if all have.
+    /// The ISR; absent if all voters are in sync.
     pub isr: Option<Vec<NodeId>>,
 }
 
 impl RaftGroupView {
-    /// Voters that have what is committed.
+    /// The voters that are in sync.
     pub fn in_sync(&self) -> &Arc<[NodeId]> {
         self.isr.as_ref().unwrap_or(&self.voters)
     }
 }
 
-/// How long answers wait for another leader: elections that follow a broken connection take half of it.
+/// How long responses wait for a new leader. An election after a broken connection takes half of
+/// it.
 pub const DOUBT_MAX: Duration = Duration::from_millis(300);
 
 impl Image {
-    /// The connection to a shard of another node broke: what is led there is in doubt from now on. Returns whether that is
-    /// news; it is so once until the leader, or another one, tells that it leads.
+    /// Suspects the leaders on a peer shard whose connection broke. Returns whether any group is
+    /// newly suspected; a group stays suspected until its leader, or a new one, announces itself.
     pub fn doubt(&mut self, node: NodeId, shard: ShardId, now: Instant) -> bool {
         let shards = self.nodes.get(&node).and_then(|node| node.link.as_ref());
         let Some(shards) = shards.map(|link| usize::from(link.shards)) else { return false };
@@ -67,13 +69,13 @@ impl Image {
         self.doubted.len() > before
     }
 
-    /// How long an answer waits because leaders are in doubt.
+    /// How much longer a response must wait because a leader is suspected.
     pub fn doubt_left(&self, now: Instant) -> Option<Duration> {
         let ends = self.doubted.values().map(|since| *since + DOUBT_MAX);
         ends.max().map(|end| end.saturating_duration_since(now)).filter(|left| !left.is_zero())
     }
 
-    /// Whether that may be news: cheap, where most of what is told again and again is none.
+    /// Whether an announcement may change the image. A cheap filter: most are repetitions.
     pub fn may_note(&self, told: &LedGroup) -> bool {
         let id = RaftGroupId(told.group);
         self.groups.get(&id).is_none_or(|group| {
@@ -90,10 +92,13 @@ impl Image {
         view.and_then(|view| view.leader.take_if(|leader| *leader == self.node)).is_some()
     }
 
-    /// Takes in who leads a group, unless something newer is known; returns whether that is news. Only a voter can lead, and
-    /// no elections lead to a term far ahead: who says so is damaged, or lies, and nobody would be listened to after it.
+    /// Applies a leadership announcement unless newer state is known; returns whether the image
+    /// changed. Ignores a leader that is not a voter, and a term too far ahead for elections to
+    /// have reached: its sender is faulty or malicious, and accepting it would block all later
+    /// announcements.
     ///
-    /// A term has one leader (Raft thesis, section 3.4): who is known to lead in a term is not replaced in it.
+    /// A term has one leader (Raft thesis, section 3.4), so a known leader is not replaced in its
+    /// term.
     pub fn note_leader(&mut self, told: LedGroup) -> bool {
         let Some(group) = self.groups.get_mut(&RaftGroupId(told.group)) else {
             return false;
@@ -103,7 +108,8 @@ impl Image {
             return false;
         }
         let isr: Option<Arc<[NodeId]>> = match (told.leader, told.isr) {
-            // The end of a leadership brings no replica into sync; the next leader inherits the ISR.
+            // The end of a leadership brings no replica into sync; the next leader inherits the
+            // ISR.
             (None, None) => group.isr.clone(),
             (_, isr) => isr.map(Arc::from),
         };
@@ -157,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn a_term_keeps_its_leader_whoever_else_claims_it() {
+    fn a_second_leader_in_the_same_term_is_ignored() {
         let mut image = image();
         assert!(image.note_leader(told(1, 1, 2)));
         assert!(!image.note_leader(told(1, 2, 2)), "a deposed leader with the term of the next");
@@ -174,15 +180,15 @@ mod tests {
     }
 
     #[test]
-    fn who_cannot_lead_and_a_term_that_no_elections_lead_to_are_not_listened_to() {
+    fn announcements_of_non_voters_and_of_implausible_terms_are_ignored() {
         let mut image = image();
         assert!(!image.note_leader(told(1, 3, 2)), "no voter");
         assert!(!image.note_leader(told(1, 1, u64::MAX)));
-        assert!(image.note_leader(told(1, 1, 2)), "nothing is in its way");
+        assert!(image.note_leader(told(1, 1, 2)), "the ignored announcements had no effect");
     }
 
     #[test]
-    fn what_is_led_over_a_broken_connection_is_in_doubt_until_somebody_leads() {
+    fn a_leader_on_a_broken_connection_is_suspected_until_a_leader_is_announced() {
         runtime::block_on(async {
             let (mut image, now) = (image(), Instant::now());
             assert!(!image.doubt(NodeId(3), ShardId(0), now), "a node that leads nothing");
@@ -197,14 +203,14 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_that_tells_again_is_beyond_doubt_and_one_doubt_is_not_prolonged() {
+    fn an_announcement_clears_a_suspicion_and_a_suspicion_is_not_extended() {
         runtime::block_on(async {
             let (mut image, now) = (image(), Instant::now());
             assert!(image.doubt(NodeId(2), ShardId(0), now));
             let later = now + DOUBT_MAX;
             assert!(!image.doubt(NodeId(2), ShardId(0), later));
             assert_eq!(image.doubt_left(later), None);
-            assert!(image.note_leader(told(1, 2, 1)), "whoever waits shall look again");
+            assert!(image.note_leader(told(1, 2, 1)), "waiting requests must be woken");
             assert!(image.doubt(NodeId(2), ShardId(0), later));
             assert!(image.doubt_left(later).is_some());
         });

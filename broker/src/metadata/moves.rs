@@ -1,4 +1,5 @@
-//! Partitions on their way from one Raft group to another, in the image: what the metadata log says of each.
+//! The state of partition reassignments from one Raft group to another, as the metadata log records
+//! it.
 //!
 //! ```text
 //!            BeginMove            SealMove              FinishMove
@@ -12,12 +13,13 @@
 //!                          (none, in the old group)
 //! ```
 //!
-//! The metadata log alone decides which group has a partition: what the groups and nodes do about a move
-//! (`cluster/moves`) can be repeated and thrown away. A move is named by the entry that began it and a seal by the entry
-//! that set it, so what was found out under one is never used for another.
+//! The metadata log alone decides which group owns a partition, so the work that groups and nodes
+//! do for a reassignment (`cluster/reassignment`) can be repeated or discarded. A reassignment is
+//! identified by the entry that began it and a seal by the entry that set it, so a result obtained
+//! under one is never used for another.
 //!
-//! Both groups are hosted by the same shard on every node that is in both ([`Image::fits`]): there the partition stays
-//! where it is, with its files, and only says that it belongs to another group now.
+//! On every node that is in both groups, one shard hosts both ([`Image::fits`]). There the
+//! partition and its files stay in place, and only its group id changes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,13 +28,13 @@ use super::image::{Image, hosting_shard};
 use super::record::MetadataRecord;
 use crate::ids::{NodeId, PartitionId, RaftGroupId, TopicId};
 
-/// Moves in progress.
+/// Reassignments in progress.
 pub type Moves = BTreeMap<PartitionId, Move>;
 
-/// One partition on its way.
+/// The state of one partition's reassignment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Move {
-    /// The group that gets it.
+    /// The target group.
     pub to: RaftGroupId,
     /// Index of the entry that began it.
     pub id: u64,
@@ -40,14 +42,14 @@ pub struct Move {
     pub sealed: Option<u64>,
 }
 
-/// A move as Kafka shows it.
+/// A reassignment as Kafka reports it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reassignment {
-    /// Those that shall have it, then those that have it and shall not.
+    /// The target replicas, followed by the removing replicas.
     pub replicas: Vec<NodeId>,
-    /// Those that get it.
+    /// Replicas that the reassignment adds.
     pub adding: Vec<NodeId>,
-    /// Those that lose it.
+    /// Replicas that the reassignment removes.
     pub removing: Vec<NodeId>,
 }
 
@@ -65,19 +67,19 @@ impl Reassignment {
         Reassignment { replicas, adding, removing }
     }
 
-    /// Whether Kafka calls this a reassignment: another order alone is none.
+    /// Whether Kafka reports this as a reassignment; a change of order alone is not one.
     pub fn is_shown(&self) -> bool {
         !self.adding.is_empty() || !self.removing.is_empty()
     }
 }
 
 impl Image {
-    /// The move of a partition, if it is on its way.
+    /// The partition's reassignment, if one is in progress.
     pub fn move_of(&self, id: PartitionId) -> Option<&Move> {
         self.moves.get(&id)
     }
 
-    /// Whether a partition takes no batches because it is about to change its group.
+    /// Whether a partition rejects batches because it is about to change its group.
     pub fn is_sealed(&self, id: PartitionId) -> bool {
         self.move_of(id).is_some_and(|moving| moving.sealed.is_some())
     }
@@ -87,13 +89,13 @@ impl Image {
         self.groups.get(&group).map_or(&[], |view| &view.voters)
     }
 
-    /// A move as Kafka shows it; absent if the partition is not on its way.
+    /// The partition's reassignment as Kafka reports it, if one is in progress.
     pub fn reassignment(&self, id: PartitionId) -> Option<Reassignment> {
         let to = self.move_of(id)?.to;
         Some(Reassignment::between(self.voters(self.group_of(id)?), self.voters(to)))
     }
 
-    /// The replicas of a partition as clients are told, also of one that is on its way.
+    /// The replicas to report to clients, including the adding replicas of a reassignment.
     pub fn shown_replicas(&self, id: PartitionId, replicas: &Arc<[NodeId]>) -> Arc<[NodeId]> {
         match self.moves.is_empty() {
             true => replicas.clone(),
@@ -101,14 +103,15 @@ impl Image {
         }
     }
 
-    /// Whether a node gets a partition that it does not have.
+    /// Whether `node` is an adding replica of the partition.
     pub fn is_coming(&self, id: PartitionId, node: NodeId) -> bool {
         let Some(moving) = self.move_of(id) else { return false };
         let from = self.group_of(id).map_or(&[][..], |from| self.voters(from));
         self.voters(moving.to).contains(&node) && !from.contains(&node)
     }
 
-    /// Whether a partition can go from one group to the other: every node that is in both hosts them on one shard.
+    /// Whether a partition can be reassigned between these groups: every node that is in both must
+    /// host them on the same shard.
     pub fn fits(&self, from: RaftGroupId, to: RaftGroupId) -> bool {
         let both = self.voters(from).iter().filter(|node| self.voters(to).contains(node));
         both.into_iter().all(|node| {
@@ -133,7 +136,7 @@ impl Image {
             return Err(format!("partition {id:?} or raft group {to} does not exist"));
         }
         if self.moves.contains_key(&id) {
-            return Err(format!("partition {id:?} is on its way already"));
+            return Err(format!("partition {id:?} is already being reassigned"));
         }
         let moving = Move { to, id: began, sealed: None };
         Arc::make_mut(&mut self.moves).insert(id, moving);
@@ -142,13 +145,13 @@ impl Image {
 
     pub(super) fn seal_move(&mut self, id: PartitionId, at: Option<u64>) -> Result<(), String> {
         let moving = Arc::make_mut(&mut self.moves).get_mut(&id);
-        moving.ok_or_else(|| format!("partition {id:?} is not on its way"))?.sealed = at;
+        moving.ok_or_else(|| format!("partition {id:?} is not being reassigned"))?.sealed = at;
         Ok(())
     }
 
     pub(super) fn end_move(&mut self, id: PartitionId) -> Result<(), String> {
         let ended = Arc::make_mut(&mut self.moves).remove(&id);
-        ended.map(drop).ok_or_else(|| format!("partition {id:?} is not on its way"))
+        ended.map(drop).ok_or_else(|| format!("partition {id:?} is not being reassigned"))
     }
 
     pub(super) fn forget_moves(&mut self, topic: TopicId) {
@@ -178,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reassignment_shows_the_target_first_and_then_what_goes() {
+    fn a_reassignment_lists_the_target_replicas_before_the_removing_ones() {
         let shown = Reassignment::between(&ids(&[1, 2, 3]), &ids(&[4, 2, 5]));
         assert_eq!(shown.replicas, ids(&[4, 2, 5, 1, 3]));
         assert_eq!(shown.adding, ids(&[4, 5]));

@@ -1,4 +1,4 @@
-//! Nodes in the image: who is registered, where, and who of them is heard of.
+//! Nodes in the image: their registrations, addresses and fencing state.
 
 use std::sync::Arc;
 
@@ -13,33 +13,33 @@ pub struct RegisteredNode {
     pub rack: Option<Arc<str>>,
     /// Listener name, security protocol, host, port.
     pub endpoints: Arc<[(String, String, String, u16)]>,
-    /// Not heard of: clients are not told of it, and it gets no new replicas.
+    /// Its session has timed out: it is hidden from clients and gets no new replicas.
     pub fenced: bool,
-    /// How other nodes find it; absent in a cluster of one.
+    /// How other nodes reach it; absent for a standalone node.
     pub link: Option<NodeLink>,
     /// False for `process.roles=controller`: such a node serves no clients and gets no replicas.
     pub is_broker: bool,
 }
 
-/// What other nodes know of a node of a cluster.
+/// The part of a cluster node's registration that its peers use.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeLink {
     /// `directory.id`.
     pub directory: TopicId,
     /// Host and port for other nodes.
     pub peer: (Arc<str>, u16),
-    /// Its shards.
+    /// Its number of shards.
     pub shards: u16,
-    /// Metadata version of this life of the node.
+    /// The broker epoch: the metadata index of the node's latest registration.
     pub epoch: u64,
 }
 
-/// A node that was.
+/// A node that is no longer registered.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RemovedNode {
-    /// As it was.
+    /// Its last registration.
     pub node: RegisteredNode,
-    /// Its directory must not come back.
+    /// Its data directory must not rejoin the cluster.
     pub expelled: bool,
 }
 
@@ -108,37 +108,38 @@ impl Image {
         }
     }
 
-    /// Whether the cluster went on without a majority, so that topics may have been forgotten that were never deleted.
+    /// Whether the cluster was recovered without a majority, so that the metadata may lack topics
+    /// that were never deleted.
     pub fn may_have_forgotten(&self) -> bool {
         self.removed.values().any(|removed| removed.expelled)
     }
 
-    /// Whether a directory may be used with a node id, or one sentence why not.
+    /// Checks whether a data directory may be used with a node id.
     ///
     /// # Errors
-    /// The sentence.
+    /// A message for the operator that explains why not.
     pub fn check_directory(&self, id: NodeId, directory: TopicId) -> Result<(), String> {
         let node = id.0;
         let known = self.nodes.get(&id).and_then(|node| node.link.as_ref());
         if known.is_some_and(|known| known.directory != directory) {
             return Err(format!(
-                "node.id={node} is used by a node with another data directory; choose another id, or \
-                 remove that node first"
+                "node.id={node} is used by a node with another data directory; choose another id, \
+                 or remove that node first"
             ));
         }
         let Some(removed) = self.removed.get(&id) else { return Ok(()) };
         let is_same = removed.node.link.as_ref().is_none_or(|link| link.directory == directory);
         if is_same && removed.expelled {
             return Err(format!(
-                "node {node} was given up when the cluster was recovered without it, and what its data \
-                 directory holds may contradict the cluster; start it with an empty directory"
+                "node {node} was expelled when the cluster was recovered without it, and its data \
+                 directory may contradict the cluster; start it with an empty directory"
             ));
         }
         let replicas = self.replicas_on(id);
         if !is_same && replicas > 0 {
             return Err(format!(
-                "node.id={node} still stands for the replicas of {replicas} partitions that another \
-                 data directory had; move them to other nodes first, or choose another id"
+                "node.id={node} is still assigned replicas of {replicas} partitions that were in \
+                 another data directory; reassign them to other nodes first, or choose another id"
             ));
         }
         Ok(())
@@ -155,7 +156,7 @@ impl Image {
         self.nodes.iter().filter(|(_, node)| node.is_broker)
     }
 
-    /// Brokers that clients are told of.
+    /// Brokers that are not fenced, which are the ones reported to clients.
     pub fn live_nodes(&self) -> impl Iterator<Item = (&NodeId, &RegisteredNode)> {
         self.brokers().filter(|(_, node)| !node.fenced)
     }
@@ -165,7 +166,8 @@ impl Image {
         self.nodes.get(&node).is_some_and(|node| !node.fenced)
     }
 
-    /// Those of some replicas that are heard of; all of them if none is, since Kafka's ISR is never empty.
+    /// The live nodes among `replicas`; all of them if none is live, since Kafka's ISR is never
+    /// empty.
     pub(super) fn live_of(&self, replicas: &Arc<[NodeId]>) -> Arc<[NodeId]> {
         let live = || replicas.iter().copied().filter(|node| self.is_live(*node));
         match live().count() {
@@ -175,13 +177,13 @@ impl Image {
         }
     }
 
-    /// Whether a node is not heard of, or not registered any more.
+    /// Whether a node is fenced or not registered.
     pub fn is_fenced(&self, node: NodeId) -> bool {
         !self.is_live(node)
     }
 
-    /// Which node clients of `listener` are sent to with what concerns the metadata: their leader if it has that listener,
-    /// else this node, which passes it on.
+    /// The controller to report to clients of `listener`: the metadata leader if it is live and has
+    /// that listener, else this node, which forwards their requests.
     pub fn controller_node(&self, listener: &str) -> NodeId {
         let is_there =
             |node: &NodeId| self.is_live(*node) && self.nodes[node].endpoint(listener).is_some();
@@ -240,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fenced_node_is_in_no_isr_that_is_told_unless_all_are_fenced() {
+    fn a_fenced_node_is_not_in_the_reported_isr_unless_all_are_fenced() {
         let mut image = with_a_topic(MetadataRecord::Fence { node: THREE });
         let told = |image: &Image| image.placement(image.topic("t").unwrap(), 0).unwrap().in_sync;
         assert_eq!(*told(&image), [NodeId(1)]);
@@ -249,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn the_id_of_a_removed_node_waits_until_no_partition_stands_for_its_directory() {
+    fn a_new_directory_can_reuse_a_removed_node_id_only_once_it_has_no_replicas() {
         let mut image = with_a_topic(MetadataRecord::RemoveNode { node: THREE });
         let (old, new) = (TopicId([3; 16]), TopicId([4; 16]));
         assert_eq!(image.check_directory(THREE, old), Ok(()));
@@ -268,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn the_directory_of_an_expelled_node_does_not_come_back_and_snapshots_know_it() {
+    fn the_directory_of_an_expelled_node_is_rejected_even_after_a_snapshot() {
         let image = with_a_topic(MetadataRecord::ExpelNode { node: THREE });
         let again = self::image(&image.to_records());
         for image in [image, again] {

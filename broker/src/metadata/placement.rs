@@ -1,17 +1,19 @@
-//! Which Raft group carries a new partition.
+//! Chooses the Raft group of a new partition.
 //!
-//! A replica list is a group's list of voters, the preferred leader first. In a cluster of one the groups are there from
-//! the start. In a larger one they come into being with the first partition that needs them: for `r` replicas each live
-//! node leads one list ([`lists`]), and gets as many groups of that list as it has shards. So a node leads about as many
-//! groups as it has shards, whatever the number of topics. Behind the first node of a list the rack comes next that it has
-//! least of, so one rack has a majority of a list only where there are too few others. Registered nodes that are fenced
-//! come last, never first, and only if live ones are too few; the live ones must be a majority, without which the group
-//! could do nothing. Partitions go to no other groups by themselves: a list that an administrator dictates gets a group of
-//! its own if none has exactly these voters in this order.
+//! A replica list is a group's list of voters, with the preferred leader first. A standalone node
+//! creates its groups at startup. A cluster creates them with the first partition that needs them:
+//! for a replication factor, each live node leads one list ([`lists`]) and gets as many groups with
+//! that list as it has shards. A node thus leads about as many groups as it has shards, whatever
+//! the number of topics. Each further node of a list comes from the rack that the list uses least,
+//! so one rack holds a majority only if there are too few other racks. Fenced nodes come last,
+//! never first, and only if there are too few live ones; live nodes must be a majority, or the
+//! group could not commit. Automatic placement uses no other groups. A manual replica assignment
+//! gets a group of its own unless one has exactly those voters in that order.
 //!
-//! A topic's partitions are led by all nodes in turn, those with more shards more often; where that leaves a choice, the node
-//! that leads least has it, and on it the group with the fewest partitions. So nodes, shards and cores fill evenly whatever
-//! the order in which topics come and go, and one busy topic keeps all of them busy.
+//! A topic's partitions are spread over all nodes as leaders, in proportion to their shards. Ties
+//! go to the node that leads the fewest partitions overall, and on that node to the group with the
+//! fewest partitions. Nodes, shards and cores thus fill evenly whatever the order in which topics
+//! are created and deleted, and one busy topic uses all of them.
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,7 +25,7 @@ use super::image::{Image, Topic};
 use super::record::{MetadataRecord, PartitionRecord};
 use crate::ids::{METADATA_GROUP, NodeId, RaftGroupId};
 
-/// Places partitions of one change; counts what it placed. Leader epochs start at 0.
+/// Places the partitions of one change and tracks the load they add. Leader epochs start at 0.
 pub struct Placer<'a> {
     image: &'a Image,
     /// The groups of each list of voters with the number of their partitions, the fewest first.
@@ -31,11 +33,11 @@ pub struct Placer<'a> {
     newest: RaftGroupId,
     led: BTreeMap<NodeId, Led>,
     created: Vec<MetadataRecord>,
-    /// The lists for a number of replicas, which all have their groups.
+    /// The replica lists for each replication factor whose groups have been created.
     prepared: BTreeMap<usize, Arc<[Arc<[NodeId]>]>>,
 }
 
-/// Partitions that a node is preferred to lead.
+/// How many partitions have a node as their preferred leader.
 #[derive(Clone, Copy, Default)]
 struct Led {
     of_topic: usize,
@@ -43,7 +45,8 @@ struct Led {
 }
 
 impl<'a> Placer<'a> {
-    /// Counts the partitions of every data group: once per change, in the time that takes.
+    /// Counts the partitions of every data group. This takes linear time, so call it once per
+    /// change.
     pub fn new(image: &'a Image) -> Placer<'a> {
         let mut load: BTreeMap<RaftGroupId, usize> = BTreeMap::new();
         let partitions = image.topics().flat_map(|topic| topic.partitions.iter());
@@ -65,7 +68,7 @@ impl<'a> Placer<'a> {
         placer
     }
 
-    /// What is placed from now on belongs to this topic, or to one that is new.
+    /// Starts placing partitions of `topic`, or of a new topic if it is `None`.
     pub fn begin_topic(&mut self, topic: Option<&Topic>) {
         self.led.values_mut().for_each(|led| led.of_topic = 0);
         for partition in topic.iter().flat_map(|topic| topic.partitions.iter()) {
@@ -75,7 +78,7 @@ impl<'a> Placer<'a> {
         }
     }
 
-    /// A partition with this many replicas; none if there are not as many nodes.
+    /// Places a partition with this many replicas; `None` if there are too few nodes.
     pub fn place(&mut self, replicas: usize) -> Option<PartitionRecord> {
         let lists = match self.prepared.get(&replicas) {
             Some(lists) => lists.clone(),
@@ -86,7 +89,8 @@ impl<'a> Placer<'a> {
         self.place_in(list, |_| true)
     }
 
-    /// A partition on exactly these nodes, the first of which is preferred to lead; none if it cannot be.
+    /// Places a partition on exactly these nodes, with the first as preferred leader; `None` if
+    /// that is impossible.
     pub fn place_on(&mut self, nodes: &[NodeId]) -> Option<PartitionRecord> {
         if nodes.is_empty() {
             return None;
@@ -97,12 +101,13 @@ impl<'a> Placer<'a> {
         self.place_in(nodes, |_| true)
     }
 
-    /// The group with exactly these voters that a partition can go to from the group `from`: on every node that is in both,
-    /// one shard hosts both. None if it cannot be.
+    /// A group with exactly these voters to which a partition of group `from` can be reassigned: on
+    /// every node that is in both, one shard hosts both. `None` if that is impossible.
     pub fn place_move(&mut self, from: RaftGroupId, nodes: &[NodeId]) -> Option<RaftGroupId> {
         let image = self.image;
         let both = nodes.iter().filter(|node| image.voters(from).contains(node));
-        // Groups whose numbers differ by a multiple of all these nodes' shards are hosted alike.
+        // Groups whose numbers differ by a multiple of all these nodes' shard counts share their
+        // shards.
         let step = both.map(|node| image.shards_of(*node) as u64).fold(1, lcm);
         let fits = |id: RaftGroupId| id.0 % step == from.0 % step;
         let there = self.groups.get(nodes);
@@ -116,17 +121,19 @@ impl<'a> Placer<'a> {
         self.place_in(nodes, fits).map(|placed| placed.group)
     }
 
-    /// The groups that come into being with the partitions placed so far; they go before them.
+    /// Takes the records that create groups for the partitions placed so far. They must precede the
+    /// partitions' records.
     pub fn take_created(&mut self) -> Vec<MetadataRecord> {
         std::mem::take(&mut self.created)
     }
 
-    /// Nodes of a cluster of one are not linked: their groups are there.
+    /// Whether `node` is registered in a cluster. A standalone node is not; its groups already
+    /// exist.
     fn is_linked(&self, node: NodeId) -> bool {
         self.image.nodes.get(&node).is_some_and(|node| node.link.is_some())
     }
 
-    /// Gives every list of `replicas` nodes its groups.
+    /// Creates the missing groups of every replica list of `replicas` nodes.
     fn prepare(&mut self, replicas: usize) -> Arc<[Arc<[NodeId]>]> {
         let lists: Arc<[Arc<[NodeId]>]> =
             lists(self.image, replicas).into_iter().map(Arc::from).collect();
@@ -154,8 +161,8 @@ impl<'a> Placer<'a> {
         self.groups.entry(voters).or_default().insert((0, group));
     }
 
-    /// Whose turn it is to lead a partition: first the node that leads the smaller part of this topic for its shards, then
-    /// of everything.
+    /// Orders candidate leaders by the partitions they lead per shard: first of this topic, then of
+    /// all topics.
     fn by_leaders(&self, one: NodeId, other: NodeId) -> Ordering {
         let led = |node| self.led.get(&node).copied().unwrap_or_default();
         let (first, second) = (led(one), led(other));
@@ -183,8 +190,8 @@ impl<'a> Placer<'a> {
     }
 }
 
-/// Groups that have no partitions and get none by themselves: they were made for an administrator's list, or when other
-/// nodes were there.
+/// Groups that have no partitions and that automatic placement would not use: they were created for
+/// a manual assignment, or for a different set of nodes.
 pub fn left_over_groups(image: &Image) -> Vec<RaftGroupId> {
     let mut lists_of: BTreeMap<usize, Vec<Vec<NodeId>>> = BTreeMap::new();
     let mut is_left_over = |voters: &[NodeId]| {
@@ -210,8 +217,9 @@ fn lcm(one: u64, other: u64) -> u64 {
     one / a * other
 }
 
-/// The lists of `replicas` nodes, one that begins with each live node; none if there are too few nodes. Next in a list comes
-/// the node whose rack it names least, of those the next one around the ring.
+/// The replica lists of `replicas` nodes, one starting with each live node; none if there are too
+/// few nodes. Each further node comes from the rack that the list uses least; ties go to the next
+/// node around the ring.
 fn lists(image: &Image, replicas: usize) -> Vec<Vec<NodeId>> {
     let (live, fenced) = (ring(image, false), ring(image, true));
     let from_live = replicas.min(live.len());
@@ -233,8 +241,8 @@ fn lists(image: &Image, replicas: usize) -> Vec<Vec<NodeId>> {
     (0..live.len()).map(list_from).collect()
 }
 
-/// Nodes that are fenced, or the others, in a ring over which those of each rack are spread evenly: so they take turns in
-/// the lists of nodes in other racks.
+/// The fenced or the live brokers, in a ring over which each rack's nodes are spread evenly, so
+/// that they alternate in the lists of nodes in other racks.
 fn ring(image: &Image, fenced: bool) -> Vec<NodeId> {
     let mut racks: BTreeMap<Option<&str>, Vec<NodeId>> = BTreeMap::new();
     for (id, node) in image.brokers().filter(|(_, node)| node.fenced == fenced) {
@@ -250,8 +258,8 @@ fn ring(image: &Image, fenced: bool) -> Vec<NodeId> {
     ring.into_iter().map(|(_, id)| id).collect()
 }
 
-/// Places `count` partitions of one topic on `replicas` nodes each; none if there are too few nodes. The groups that this
-/// takes are created before.
+/// Places `count` partitions of one topic on `replicas` nodes each; `None` if there are too few
+/// nodes. Returns the records that create the necessary groups, and the partitions.
 pub fn place_partitions(
     image: &Image,
     count: usize,
@@ -310,7 +318,8 @@ mod tests {
         assert!(load.values().all(|count| *count == 2), "{load:?}");
     }
 
-    /// How many partitions each node gets to lead: a topic of this many, then one of one partition.
+    /// How many partitions each node leads, of a new topic with `partitions` and then of one with
+    /// one.
     fn led(image: &mut Image, partitions: usize, replicas: usize) -> [Vec<usize>; 2] {
         [partitions, 1].map(|partitions| {
             let (created, placed) = place_partitions(image, partitions, replicas).unwrap();
@@ -335,7 +344,7 @@ mod tests {
     }
 
     #[test]
-    fn replicas_lie_in_different_racks_also_where_those_are_not_equally_large() {
+    fn replicas_are_in_different_racks_even_if_the_racks_differ_in_size() {
         let racks = [[Some("a"), Some("a"), Some("b"), Some("b")], ["a", "b", "c", "a"].map(Some)];
         for (racks, replicas) in racks.iter().zip([2, 3]) {
             let image = cluster(racks, 1);
@@ -353,7 +362,7 @@ mod tests {
     }
 
     #[test]
-    fn groups_that_were_made_for_something_else_get_no_partitions_and_are_left_over() {
+    fn groups_outside_automatic_placement_get_no_partitions_and_are_left_over() {
         let mut image = cluster(&["a", "b", "c", "a"].map(Some), 1);
         let dictated = [ids(&[1, 4, 2]), ids(&[1, 2, 9])];
         for (group, voters) in (1..).map(RaftGroupId).zip(dictated) {
@@ -421,11 +430,11 @@ mod tests {
         image.apply(&MetadataRecord::Unfence { node: NodeId(2) }).unwrap();
         let mut placer = Placer::new(&image);
         placer.place(3).unwrap();
-        assert_eq!(created(&mut placer), [[1, 2, 3], [2, 3, 1]], "and the third is there");
+        assert_eq!(created(&mut placer), [[1, 2, 3], [2, 3, 1]], "the third list already has its group");
     }
 
     #[test]
-    fn a_move_goes_to_a_group_that_the_same_shard_hosts_on_nodes_of_both() {
+    fn a_reassignment_targets_a_group_on_the_same_shard_of_nodes_in_both_groups() {
         let mut image = cluster(&[None; 4], 3);
         let from = Placer::new(&image).place_on(&ids(&[1, 2])).map(|p| p.group).unwrap();
         let voters = ids(&[1, 2]);
@@ -446,7 +455,7 @@ mod tests {
     }
 
     #[test]
-    fn a_dictated_list_keeps_its_order_and_is_made_once() {
+    fn a_manual_assignment_keeps_its_order_and_its_group_is_created_once() {
         let image = cluster(&[None; 3], 1);
         let mut placer = Placer::new(&image);
         let first = placer.place_on(&ids(&[3, 1])).unwrap();

@@ -1,11 +1,12 @@
 //! Records of the metadata log, and the same records as a snapshot.
 //!
-//! An entry of raft group 0 carries one version byte and a list of records that take effect together. The byte is
-//! the lowest [`FormatVersion`] that has all of them, so a node that is too old names the version. A snapshot
-//! of the image is the list of records that recreates it, in the same encoding, so there is one format to read.
+//! An entry of raft group 0 carries one version byte and a list of records that take effect
+//! together. The byte is the lowest [`FormatVersion`] that has all of them, so a node that is too
+//! old can name the version it needs. A snapshot of the image is the list of records that recreates
+//! it, in the same encoding, so there is one format to read.
 //!
-//! Encoding: postcard (varint integers, enum variants by position). Variants are only ever appended, never
-//! reordered; fields are never removed from a variant.
+//! Encoding: postcard (varint integers, enum variants by position). Variants are only ever
+//! appended, never reordered; fields are never removed from a variant.
 
 use serde::{Deserialize, Serialize};
 
@@ -15,7 +16,7 @@ use crate::ids::{NodeId, RaftGroupId, TopicId, group_id};
 /// One change of cluster metadata.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MetadataRecord {
-    /// A node exists, or came back with other endpoints.
+    /// Registers a standalone node, or updates its endpoints.
     RegisterNode {
         /// Its `node.id`.
         node: NodeId,
@@ -24,7 +25,7 @@ pub enum MetadataRecord {
         /// Advertised endpoints: listener name, security protocol, host, port.
         endpoints: Vec<(String, String, String, u16)>,
     },
-    /// A Raft group exists from now on.
+    /// Creates a Raft group.
     CreateRaftGroup {
         /// Its id.
         #[serde(with = "group_id")]
@@ -43,7 +44,7 @@ pub enum MetadataRecord {
         /// Dynamic topic configs.
         configs: Vec<(String, String)>,
     },
-    /// More partitions behind the last one.
+    /// Appends partitions to a topic.
     AddPartitions {
         /// The topic.
         topic: TopicId,
@@ -57,7 +58,7 @@ pub enum MetadataRecord {
     },
     /// Dynamic configs of one resource change.
     AlterConfig {
-        /// Whose.
+        /// The resource whose configs change.
         resource: ConfigResource,
         /// Set (`Some`) or removed (`None`), by key.
         changes: Vec<ConfigChange>,
@@ -67,80 +68,80 @@ pub enum MetadataRecord {
         /// First id never handed out.
         next: i64,
     },
-    /// The cluster has a name; the first record of a cluster of several nodes.
+    /// Sets the cluster id; the first record of a cluster of several nodes.
     ClusterId {
         /// As in `meta.properties`.
         id: String,
     },
-    /// A node of a cluster exists, or came back.
+    /// Registers a broker of a cluster, at each of its starts.
     RegisterBroker(BrokerRecord),
-    /// A node is not heard of: clients are not told of it.
+    /// Fences a node whose session has timed out, which hides it from clients.
     Fence {
-        /// Which.
+        /// The node to fence.
         node: NodeId,
     },
-    /// A fenced node is back.
+    /// Unfences a node that sends heartbeats again.
     Unfence {
-        /// Which.
+        /// The node to unfence.
         node: NodeId,
     },
-    /// A node will not come back; what its directory was is remembered.
+    /// Unregisters a node; its directory id is remembered.
     RemoveNode {
-        /// Which.
+        /// The node to unregister.
         node: NodeId,
     },
-    /// A partition is to change its group; see `metadata/moves.rs`.
+    /// Starts the reassignment of a partition to another group; see `metadata/reassignment.rs`.
     BeginMove {
         /// Its topic.
         topic: TopicId,
         /// Its index.
         index: i32,
-        /// The group that gets it.
+        /// The target group.
         #[serde(with = "group_id")]
         to: RaftGroupId,
-        /// Which move it is: the index of the entry that began it; 0: of this one.
+        /// The reassignment's id: the index of the entry that began it; 0 means this entry.
         id: u64,
     },
-    /// The partition takes no batches until it has moved, or the seal is broken.
+    /// The partition rejects batches until its reassignment ends or it is unsealed.
     SealMove {
         /// Its topic.
         topic: TopicId,
         /// Its index.
         index: i32,
-        /// Index of the entry that sealed it; 0: of this one.
+        /// Index of the entry that sealed it; 0 means this entry.
         at: u64,
     },
-    /// The move goes back to copying; the partition takes batches again.
+    /// The reassignment returns to copying, and the partition accepts batches again.
     UnsealMove {
         /// Its topic.
         topic: TopicId,
         /// Its index.
         index: i32,
     },
-    /// The partition is with its new group.
+    /// Completes a reassignment: the partition belongs to its new group.
     FinishMove {
         /// Its topic.
         topic: TopicId,
         /// Its index.
         index: i32,
-        /// From now on.
+        /// Its new group and epoch base.
         partition: PartitionRecord,
     },
-    /// The partition stays where it is.
+    /// Cancels a reassignment: the partition stays in its old group.
     CancelMove {
         /// Its topic.
         topic: TopicId,
         /// Its index.
         index: i32,
     },
-    /// The same for a node that a recovery gave up: its directory must not come back, because its logs and those of
-    /// the cluster may contradict each other.
+    /// Unregisters a node that a recovery abandoned. Its data directory must not rejoin, because
+    /// its logs may contradict those of the cluster.
     ExpelNode {
-        /// Which.
+        /// The node to expel.
         node: NodeId,
     },
-    /// A Raft group has other voters now: one node after a recovery, or none because it has no partitions and is not needed.
-    /// The number of a group without voters is never used again.
+    /// Changes the voters of a Raft group: to one node after a recovery, or to none to retire an
+    /// unused group. The number of a retired group is never reused.
     ChangeRaftGroup {
         /// Its id.
         #[serde(with = "group_id")]
@@ -153,7 +154,7 @@ pub enum MetadataRecord {
         /// Every registered node supports it.
         version: FormatVersion,
     },
-    /// Registers a node that only votes on metadata: it has no client endpoints and no replicas.
+    /// Registers a node that is only a controller: it has no client endpoints and no replicas.
     RegisterController(BrokerRecord),
 }
 
@@ -168,7 +169,7 @@ impl MetadataRecord {
     }
 }
 
-/// A node of a cluster of several.
+/// The registration of a node in a cluster of several nodes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BrokerRecord {
     /// Its `node.id`.
@@ -181,9 +182,9 @@ pub struct BrokerRecord {
     pub directory: TopicId,
     /// Host and port for other nodes.
     pub peer: (String, u16),
-    /// Its shards, over which its replicas are spread.
+    /// The number of shards over which its replicas are spread.
     pub shards: u16,
-    /// Metadata version of this life of the node; 0: that of the entry which the record stands in.
+    /// The broker epoch: the index of the entry that registered this run; 0 means this entry.
     pub epoch: u64,
     /// Whether it is fenced (in snapshots).
     pub fenced: bool,
@@ -231,7 +232,8 @@ pub fn encode_records(records: &[MetadataRecord]) -> Vec<u8> {
 /// Decodes what [`encode_records`] wrote.
 ///
 /// # Errors
-/// The sentence says what is wrong; bytes come from checksummed frames, so this means a foreign version.
+/// A message that describes the problem. The bytes come from checksummed frames, so an error means
+/// that another version wrote them.
 pub fn decode_records(bytes: &[u8]) -> Result<Vec<MetadataRecord>, String> {
     match bytes.split_first() {
         Some((&version, rest)) if (1..=FormatVersion::LATEST.0).contains(&version) => {

@@ -1,4 +1,4 @@
-//! A replica that is behind, on a shard that reaches no other node.
+//! Catch-up of a lagging replica, on a shard that reaches no other node.
 
 use std::future::poll_fn;
 use std::pin::pin;
@@ -16,7 +16,7 @@ const GROUP: RaftGroupId = RaftGroupId(1);
 const OTHER: PeerId = PeerId { node: 3, shard: ShardId(0) };
 
 #[test]
-fn a_copy_that_ends_late_leaves_a_leader_the_producers_that_it_knows() {
+fn a_late_copy_does_not_overwrite_the_producer_state_of_a_leader() {
     on_a_shard(|bench| async move {
         let partition = bench.shard.partition(ID).unwrap();
         assert_eq!(bench.append_sequence(0).await, Ok(0));
@@ -24,13 +24,13 @@ fn a_copy_that_ends_late_leaves_a_leader_the_producers_that_it_knows() {
         let copy = PartitionCopy::of(&partition);
         assert_eq!(bench.append_sequence(1).await, Ok(1));
         bench.shard.copy_partition(OTHER, &copy, false, 0).await.unwrap();
-        assert_eq!(bench.append_sequence(1).await, Ok(1), "it is on its way already");
+        assert_eq!(bench.append_sequence(1).await, Ok(1), "a duplicate of a pending batch");
         assert_eq!(bench.append_sequence(2).await, Ok(2));
     });
 }
 
 #[test]
-fn a_replica_that_has_the_entries_after_all_asks_nobody_for_a_copy() {
+fn a_replica_that_already_has_the_entries_requests_no_copy() {
     on_a_shard(|bench| async move {
         let shard = &bench.shard;
         shard.enter_cluster();
@@ -49,7 +49,7 @@ fn a_replica_that_has_the_entries_after_all_asks_nobody_for_a_copy() {
 }
 
 #[test]
-fn a_copy_that_took_long_meets_the_offer_with_which_it_began_and_a_quick_one_the_newest() {
+fn a_slow_copy_satisfies_its_initial_offer_and_a_fast_one_the_newest() {
     let offer = |index| {
         let (term, membership) = (Term(2), Membership::of_voters([replica_of(NodeId(1))]));
         let start = LogStart { index: RaftIndex(index), term, membership };
@@ -60,11 +60,11 @@ fn a_copy_that_took_long_meets_the_offer_with_which_it_began_and_a_quick_one_the
 }
 
 #[test]
-fn what_stands_for_compacted_records_may_cover_some_that_came_as_entries() {
+fn a_compaction_gap_may_overlap_records_that_arrived_as_entries() {
     on_a_shard(|bench| async move {
         bench.write(0, 1_000).await;
         let partition = bench.shard.partition(ID).unwrap();
-        let gap = crate::cluster::copied::without_records(0, 5, 0);
+        let gap = crate::cluster::copy_buffer::without_records(0, 5, 0);
         let gap = BatchHeader::parse(&gap).unwrap();
         partition.state.borrow_mut().commit_stored([&gap], 5, 0);
         assert_eq!(partition.state.borrow().high_watermark(), 5);
@@ -72,7 +72,7 @@ fn what_stands_for_compacted_records_may_cover_some_that_came_as_entries() {
 }
 
 #[test]
-fn a_copy_ends_where_its_partition_goes_on_by_entries() {
+fn a_copy_stops_when_log_entries_advance_its_partition() {
     on_a_shard(|bench| async move {
         bench.shard.enter_cluster();
         let partition = bench.shard.partition(ID).unwrap();
@@ -82,12 +82,12 @@ fn a_copy_ends_where_its_partition_goes_on_by_entries() {
         let fetched = bench.shard.fetch_copy(OTHER, &partition, &copy, &mut copied, false, 0).await;
         assert!(matches!(fetched, Err(CopyError::NotNeeded)), "{fetched:?}");
         let begun = bench.shard.begin_anew(&partition, 1).await.unwrap();
-        assert!(Rc::ptr_eq(&begun, &partition), "nothing that it has goes");
+        assert!(Rc::ptr_eq(&begun, &partition), "existing data is kept");
     });
 }
 
 #[test]
-fn who_forgot_how_far_it_was_does_not_say_that_nothing_follows() {
+fn a_source_rejects_a_read_that_ends_above_its_high_watermark() {
     on_a_shard(|bench| async move {
         let ask = |end| {
             let (topic, bytes_max, can_wait) = (TOPIC, CHUNK_BYTES, false);

@@ -1,9 +1,9 @@
-//! A partition on its way to this shard, as far as the shard knows.
+//! The copy progress of a replica that a reassignment is adding to this shard.
 
-/// What the rounds of copying have found.
+/// The result of the last copy round.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::cluster) struct Arrival {
-    /// Of which move.
+    /// The id of the reassignment.
     pub(in crate::cluster) id: u64,
     /// The last round of copying reached the end of the leader's log quickly.
     pub(in crate::cluster) near: bool,

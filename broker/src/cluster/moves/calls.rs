@@ -1,4 +1,4 @@
-//! What nodes ask each other about moves, and the answers that need no waiting.
+//! The peer calls of a reassignment, and the handlers that respond without waiting.
 
 use std::rc::Rc;
 
@@ -16,14 +16,14 @@ use crate::ids::{NodeId, PartitionId, TopicId};
 use crate::metadata::Image;
 use crate::shard::{Shard, to_its_end};
 
-/// One move.
+/// Identifies one reassignment in a call.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) struct Moving {
     pub topic: TopicId,
     pub index: i32,
-    /// The entry that began it.
+    /// Index of the metadata entry that began it.
     pub id: u64,
-    /// The entry that sealed it; 0 if none did.
+    /// Index of the metadata entry that sealed it; 0 if it is not sealed.
     pub sealed: u64,
 }
 
@@ -33,18 +33,19 @@ impl Moving {
     }
 }
 
-/// Answer to [`SEAL_PARTITIONS`] for one partition.
+/// The response to [`SEAL_PARTITIONS`] for one partition.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) struct SealedAt {
     pub end: i64,
     pub leader_epoch: i32,
-    /// The old group's log up to this entry is all there is of the partition. A replica of both groups that has all
-    /// batches may still lack an entry behind them, which moves the log start.
+    /// The old group's log up to this entry contains everything about the partition. A replica in
+    /// both groups that has all batches may still lack a later entry that advances the log start
+    /// offset.
     pub entry: u64,
 }
 
 impl Shard {
-    /// Answers the calls about moves.
+    /// Handles the reassignment calls.
     pub(in crate::cluster) async fn answer_move(
         self: Rc<Self>,
         method: u16,
@@ -56,7 +57,8 @@ impl Shard {
             COMPLETE_COPIES => encode(&self.complete_copies(decode_call(&body)?).await),
             DESCRIBE_PARTITION => {
                 let copy = self.describe_led(decode_call(&body)?)?;
-                // With `memory` durability a leader has batches that a crash could take from it and not from a copy.
+                // With `memory` durability, a crash could lose batches on the leader that the copy
+                // keeps.
                 let settled = self.raft.settled().await;
                 settled.map_err(|error| CallFailure::new(NOT_HERE, error.to_string()))?;
                 encode(&copy)
@@ -66,7 +68,7 @@ impl Shard {
         Ok(vec![answer])
     }
 
-    /// Asks a shard of any node, also of this one.
+    /// Calls a shard of any node, including this one.
     pub(super) async fn ask_shard(
         self: &Rc<Self>,
         node: NodeId,
@@ -78,11 +80,11 @@ impl Shard {
             return self.call_peer(PeerId { node: node.0, shard }, method, body).await;
         }
         if usize::from(shard.0) >= self.count {
-            // The metadata say how many shards it had, until it registers with as many as it has now.
+            // The metadata has this node's previous shard count until it registers again.
             let failure = CallFailure::new(NOT_HERE, format!("there is no shard {shard} here"));
             return Err(CallError::Failed(failure));
         }
-        // As on any other node, it goes on to its end if the caller gives up.
+        // Like a remote call, the handler runs to completion even if the caller gives up.
         let here = self.clone();
         let work =
             async move { here.on(shard, move |there| there.answer_move(method, body)).await };
@@ -91,7 +93,7 @@ impl Shard {
         Ok(parts.pop().unwrap_or_default())
     }
 
-    /// Which of these have nearly everything here.
+    /// For each reassignment, whether the local replica has nearly caught up.
     fn near_copies(&self, asked: Vec<Moving>) -> Vec<bool> {
         let image = self.image();
         let arrivals = self.cluster().map(|cluster| cluster.arrivals.borrow());
@@ -101,7 +103,8 @@ impl Shard {
                 return false;
             }
             if !image.is_coming(id, image.node) {
-                // it is in both groups, and has to be at the end of the old one soon
+                // This node is in both groups, and must be able to reach the end of the old group's
+                // log soon.
                 return self.partition(id).is_some() && !self.is_far_behind(&image, id);
             }
             let arrival = arrivals.as_ref().and_then(|arrivals| arrivals.get(&id));
@@ -110,17 +113,17 @@ impl Shard {
         asked.iter().map(is_near).collect()
     }
 
-    /// Whether the group of a partition copies what it lacks here, or waits for metadata.
+    /// Whether the partition's group is catching up from a snapshot here, or waits for metadata.
     fn is_far_behind(&self, image: &Image, id: PartitionId) -> bool {
         let is_offered = |group| self.cluster().is_some_and(|cluster| cluster.lacks(group));
         image.group_of(id).is_some_and(|group| self.is_held(group) || is_offered(group))
     }
 
-    /// What this shard has of a partition that it leads.
+    /// The state of a partition that this shard leads.
     fn describe_led(&self, (topic, index): (TopicId, i32)) -> Result<PartitionCopy, CallFailure> {
         let partition = self.partition(PartitionId { topic, index });
         let partition = partition.filter(|partition| partition.state.borrow().leads);
-        let partition = partition.ok_or_else(|| CallFailure::new(NOT_HERE, "it is not led here"));
+        let partition = partition.ok_or_else(|| CallFailure::new(NOT_HERE, "not the leader"));
         partition.map(|partition| PartitionCopy::of(&partition))
     }
 }

@@ -1,7 +1,8 @@
-//! The nodes of the new group get the partition: rounds of copying, and the last one under the seal.
+//! Copies a partition to the adding replicas, in rounds; the last round runs under the seal.
 //!
-//! Lives on: every shard of a node of a cluster; one task copies what comes to the shard, partition after partition, and
-//! [`COMPLETE_COPIES`] copies the rest of what is sealed. Both copy from the leader of the old group.
+//! Lives on: every shard of a cluster node. One task copies the shard's adding replicas, one
+//! partition at a time, and [`COMPLETE_COPIES`] copies the remainder of sealed partitions. Both
+//! copy from the leader of the old group.
 //!
 //! [`COMPLETE_COPIES`]: crate::cluster::messages::COMPLETE_COPIES
 
@@ -21,18 +22,18 @@ use crate::ids::{PartitionId, RaftGroupId};
 use crate::metadata::Image;
 use crate::shard::Shard;
 
-/// Between two rounds.
+/// The time between two rounds.
 const AGAIN: Duration = Duration::from_millis(100);
-/// A round that took no longer leaves little for the last one.
+/// A replica has nearly caught up if a round took at most this long.
 const NEAR: Duration = Duration::from_millis(500);
-/// How long the metadata of a seal are waited for.
+/// Longest wait for the metadata entry of a seal.
 const METADATA_MAX: Duration = Duration::from_secs(2);
 /// How long the last round may take.
 const LAST_ROUND_MAX: Duration = Duration::from_secs(4);
 const LOOK_AGAIN: Duration = Duration::from_millis(10);
 
 impl Shard {
-    /// Copies what comes here; runs as long as the shard.
+    /// Copies this shard's adding replicas; runs as long as the shard.
     pub(in crate::cluster) async fn copy_arrivals_for_ever(self: Rc<Self>) {
         let Some(cluster) = self.cluster().cloned() else { return };
         loop {
@@ -54,15 +55,16 @@ impl Shard {
                     if let Some(arrival) = cluster.arrivals.borrow_mut().get_mut(&id) {
                         arrival.near = false;
                     }
-                    tracing::debug!(partition = ?id, %error, "a round of a move stopped");
+                    tracing::debug!(partition = ?id, %error, "reassignment copy round interrupted");
                 }
             }
         }
     }
 
-    /// Copies what the leader has of a partition that comes here; afterwards it may have more.
+    /// Copies a partition up to its leader's current end, which may advance in the meantime.
     ///
-    /// Not before the start of the node is over: until then it is not known which checkpoint has what of the partition.
+    /// Fails until the node has started: before that, it is not known which checkpoint holds which
+    /// part of the partition.
     async fn copy_round(self: &Rc<Self>, id: PartitionId, can_wait: bool) -> Result<(), CopyError> {
         if !self.is_settled() {
             return Err(CopyError::TooEarly);
@@ -92,7 +94,7 @@ impl Shard {
         let asked = encode(&(id.topic, id.index));
         let copy: PartitionCopy =
             decode_call(&self.call_peer(peer, DESCRIBE_PARTITION, asked).await?)?;
-        // A partition that is sealed takes nothing meanwhile.
+        // The round under the seal does not pause, because the partition is rejecting writes.
         let pause = u32::from(can_wait);
         self.copy_partition(peer, &copy, can_wait, pause).await?;
         if let Some(cluster) = self.cluster() {
@@ -102,13 +104,14 @@ impl Shard {
         Ok(())
     }
 
-    /// Whether no shard of this node has anything of a partition, nor files to take away.
+    /// Whether no shard of this node still has the partition, or files of it to remove.
     async fn has_left_everywhere(self: &Rc<Self>, id: PartitionId, index: u64) -> bool {
         self.all_shards(move |there| there.has_left(id, index)).await
     }
 
-    /// Whether these are here up to their ends, durably. Never before the start of the node is over: a checkpoint would let
-    /// go of groups that are in the WAL and not hosted yet, with their votes.
+    /// For each partition, whether it is durable here up to its sealed end. Always false until the
+    /// node has started: a checkpoint would release groups, and their votes, that are in the WAL
+    /// and not hosted yet.
     pub(super) async fn complete_copies(
         self: &Rc<Self>,
         asked: Vec<(Moving, SealedAt)>,
@@ -125,7 +128,7 @@ impl Shard {
         if complete.contains(&true)
             && let Err(error) = self.clone().checkpoint_now().await
         {
-            tracing::warn!(%error, "moved partitions are not durable yet");
+            tracing::warn!(%error, "failed to checkpoint reassigned partitions");
             complete.fill(false);
         }
         // An offline replica may rely on the replicas that the reassignment removes.
@@ -135,7 +138,8 @@ impl Shard {
         complete
     }
 
-    /// Which of these moves are sealed as the caller says, once this shard has the metadata that it needs to know.
+    /// For each reassignment, whether it has the seal that the caller names. First waits for the
+    /// metadata of those seals.
     async fn see_seals(&self, asked: &[Moving]) -> Vec<bool> {
         let newest = asked.iter().map(|moving| moving.sealed).max().unwrap_or_default();
         let known = async {
@@ -148,14 +152,14 @@ impl Shard {
         asked.iter().map(|moving| is_sealed_so(&image, moving)).collect()
     }
 
-    /// Whether a sealed partition gets to its end here in time.
+    /// Whether the local replica of a sealed partition reaches its end before `give_up`.
     async fn reach(self: &Rc<Self>, id: PartitionId, at: SealedAt, give_up: Instant) -> bool {
         let comes = self.image().is_coming(id, self.node.node_id());
         if runtime::mutant::is("moved-before-its-end") {
             return true;
         }
         loop {
-            // also if all batches are here: their producers must be, too
+            // Needed even if all batches are here: the producer state must be complete, too.
             let is_whole = match comes {
                 true => self.copy_round(id, false).await.is_ok(),
                 false => self.has_applied_for(id, at.entry),
@@ -171,14 +175,14 @@ impl Shard {
         }
     }
 
-    /// Whether the group that has the partition is applied here up to `entry`: the log start and what was deleted, too.
+    /// Whether the partition's group has applied `entry` here, including log start offset changes.
     fn has_applied_for(&self, id: PartitionId, entry: u64) -> bool {
         let group = self.partition(id).map(|partition| partition.state.borrow().group);
         let applied = group.and_then(|group| self.applied(group));
         applied.is_some_and(|applied| applied.0 >= entry)
     }
 
-    /// Where these sealed partitions end, if this shard leads them.
+    /// The ends of these sealed partitions; `None` for those that this shard does not lead.
     pub(super) async fn sealed_ends(self: &Rc<Self>, asked: Vec<Moving>) -> Vec<Option<SealedAt>> {
         let sealed = self.see_seals(&asked).await;
         let group = |moving: &Moving| {

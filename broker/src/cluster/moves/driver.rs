@@ -1,7 +1,8 @@
-//! The leader of the metadata group drives all moves: asks how far they are, and commits what comes next.
+//! The metadata leader drives all reassignments: it polls their progress and commits the next
+//! steps.
 //!
-//! Lives on: the metadata shard of every node; acts where that node leads the metadata group. It keeps nothing but what
-//! becomes of seals, and whose turn it is: another leader finds everything else out again.
+//! Lives on: the metadata shard of every node; acts where that node leads the metadata group. Its
+//! only state is the seal timers and a round-robin position; a new leader rediscovers the rest.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -23,22 +24,22 @@ use crate::ids::{NodeId, PartitionId, RaftGroupId};
 use crate::metadata::{Image, Move, Placer};
 use crate::shard::{Change, Shard};
 
-/// Between two rounds.
+/// The time between two rounds.
 const AGAIN: Duration = Duration::from_millis(100);
-/// Moves that are asked about in one round; the others wait for their turn.
+/// Reassignments polled in one round; the others wait for a later round.
 const MOVES_MAX: usize = 256;
-/// How long nodes may take to say how far copies are.
+/// Timeout of the poll for copy progress.
 const NEAR_MAX: Duration = Duration::from_secs(2);
-/// Partitions that are sealed at the same time.
+/// Maximum number of partitions that are sealed at the same time.
 const SEALED_AT_ONCE: usize = 16;
 
 /// A shard of a node.
 type Host = (NodeId, ShardId);
-/// What lasts from round to round.
+/// State that is kept between rounds.
 #[derive(Default)]
 struct Rounds {
     seals: Seals,
-    /// Moves that were asked about; the next round goes on behind them, so none that waits holds up others.
+    /// The round-robin position, so that stalled reassignments do not starve the others.
     turn: usize,
 }
 
@@ -47,7 +48,8 @@ fn moving(id: PartitionId, of: &Move) -> Moving {
 }
 
 impl Shard {
-    /// Drives all moves while this node leads the metadata group; runs as long as the metadata shard.
+    /// Drives all reassignments while this node leads the metadata group; runs as long as the
+    /// metadata shard.
     pub(in crate::cluster) async fn drive_moves_for_ever(self: Rc<Self>) {
         let mut rounds = Rounds::default();
         loop {
@@ -103,10 +105,10 @@ impl Shard {
             match step {
                 Step::Redirect => tracing::info!(
                     partition = ?id, to = %of.to,
-                    "a move begins anew with another group: a node has another number of shards now"
+                    "restarting reassignment with another group: a node's shard count changed"
                 ),
-                Step::Unseal => tracing::info!(partition = ?id, "a move takes too long and waits"),
-                step => tracing::debug!(partition = ?id, ?step, "a move goes on"),
+                Step::Unseal => tracing::info!(partition = ?id, "reassignment seal timed out; will retry"),
+                step => tracing::debug!(partition = ?id, ?step, "reassignment advances"),
             }
         }
         let change = move |image: &Image| {
@@ -117,11 +119,11 @@ impl Shard {
             Change { records: records.collect(), answer: () }
         };
         if let Err(error) = self.change_metadata(change).await {
-            tracing::debug!(%error, "another leader drives the moves");
+            tracing::debug!(%error, "failed to commit reassignment steps");
         }
     }
 
-    /// Which of these partitions are nearly copied to every node that gets them.
+    /// The partitions that have nearly caught up on every replica of their new group.
     async fn ask_near(
         self: &Rc<Self>,
         image: &Image,
@@ -137,7 +139,8 @@ impl Shard {
         in_all(image, by_host.into_values().zip(answers))
     }
 
-    /// The ends of those sealed partitions that every replica of the new group has all of, durably.
+    /// The ends of the sealed partitions that are complete and durable on every replica of the new
+    /// group.
     async fn ask_complete(
         self: &Rc<Self>,
         image: &Image,
@@ -154,14 +157,15 @@ impl Shard {
                 by_leader.entry((leader, shard)).or_default().push(moving(*id, of));
             }
         }
-        // Half of the time, or one silent node would leave the partitions of all others none for the second question.
+        // Use half of the timeout, or one silent node would leave no time for the second call, for
+        // any partition.
         let asked = by_leader.clone().into_iter().collect();
         let answers: Vec<Option<Vec<Option<SealedAt>>>> =
             self.ask_all(SEAL_PARTITIONS, asked, patience / 2).await;
         let ended = by_leader
             .into_values()
             .zip(answers)
-            .flat_map(|(asked, answer)| asked.into_iter().zip(answer.unwrap_or_default()));
+            .flat_map(|(asked, response)| asked.into_iter().zip(response.unwrap_or_default()));
         let ended: Vec<(Moving, SealedAt)> =
             ended.filter_map(|(moving, end)| Some((moving, end?))).collect();
         let by_host = self.by_target(image, &ended);
@@ -175,7 +179,7 @@ impl Shard {
         ended.iter().map(end).filter(|(id, _)| complete.contains(id)).collect()
     }
 
-    /// What to ask each shard that hosts a replica of a new group.
+    /// Groups the requests by the shards that host the replicas of the new groups.
     fn by_target<T: Clone>(
         &self,
         image: &Image,
@@ -201,7 +205,7 @@ impl Shard {
             .then(|| crate::metadata::hosting_shard(group, image.shards_of(node)))
     }
 
-    /// Asks all at once; nothing where no answer came in time.
+    /// Sends the calls concurrently; `None` for each that fails or times out.
     async fn ask_all<Q: Serialize, A: DeserializeOwned>(
         self: &Rc<Self>,
         method: u16,
@@ -209,29 +213,29 @@ impl Shard {
         patience: Duration,
     ) -> Vec<Option<A>> {
         let asks = asked.into_iter().map(|((node, shard), body)| async move {
-            let answer = timeout(patience, self.ask_shard(node, shard, method, encode(&body)));
-            let answer = answer.await.inspect_err(|_| {
-                tracing::debug!(node = node.0, "no answer about moves in time");
+            let response = timeout(patience, self.ask_shard(node, shard, method, encode(&body)));
+            let response = response.await.inspect_err(|_| {
+                tracing::debug!(node = node.0, "reassignment call timed out");
             });
-            let answer = answer.ok()?.inspect_err(|error| {
-                tracing::debug!(node = node.0, %error, "no answer about moves");
+            let response = response.ok()?.inspect_err(|error| {
+                tracing::debug!(node = node.0, %error, "reassignment call failed");
             });
-            decode_call(&answer.ok()?).ok()
+            decode_call(&response.ok()?).ok()
         });
         join_all(asks).await
     }
 }
 
-/// The partitions to which every node of the new group said yes: one that was not asked, because nobody knows it any more,
-/// has not.
+/// The partitions that every voter of the new group confirmed. A voter that was not asked because
+/// it is no longer registered has not confirmed.
 fn in_all<T>(
     image: &Image,
     answers: impl Iterator<Item = (Vec<(Moving, T)>, Option<Vec<bool>>)>,
 ) -> BTreeSet<PartitionId> {
     let mut yes: BTreeMap<PartitionId, usize> = BTreeMap::new();
-    for (asked, answer) in answers {
-        let answer = answer.filter(|answer| answer.len() == asked.len()).unwrap_or_default();
-        for ((moving, _), _) in asked.iter().zip(answer).filter(|(_, said)| *said) {
+    for (asked, response) in answers {
+        let response = response.filter(|response| response.len() == asked.len()).unwrap_or_default();
+        for ((moving, _), _) in asked.iter().zip(response).filter(|(_, said)| *said) {
             *yes.entry(moving.partition()).or_default() += 1;
         }
     }
@@ -248,7 +252,7 @@ mod tests {
     use crate::metadata::{MetadataRecord, PartitionRecord};
 
     #[test]
-    fn a_partition_is_in_its_new_group_only_if_every_voter_of_it_says_so() {
+    fn a_partition_is_complete_only_if_every_voter_of_its_new_group_confirms() {
         let (config, _) = config::NodeConfig::from_properties("node.id=1\nlog.dirs=/x").unwrap();
         let mut image = Image::empty("c", NodeId(1), 1, Arc::new(config.values));
         let (topic, from, to) = (TopicId([7; 16]), RaftGroupId(1), RaftGroupId(2));
@@ -273,7 +277,7 @@ mod tests {
         assert!(answered(&[Some(true), Some(true)]));
         assert!(!answered(&[Some(true), Some(false)]));
         assert!(!answered(&[Some(true), None]));
-        assert!(!answered(&[Some(true)]), "the other one is not registered any more");
+        assert!(!answered(&[Some(true)]), "the other voter is no longer registered");
         assert!(!answered(&[]));
     }
 }

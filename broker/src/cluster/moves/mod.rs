@@ -1,28 +1,32 @@
-//! A partition changes its Raft group, and with it the nodes that have it: copy, seal, adopt.
+//! Partition reassignment: a partition changes its Raft group, and with it its replicas.
 //!
-//! The metadata log says that a partition moves and how far that is (`metadata/moves.rs` draws the states). Everything
-//! here serves it and may be repeated, so a crash of any node at any point leaves a move that goes on, or can be
-//! cancelled:
+//! The metadata log records each reassignment and its state (`metadata/reassignment.rs` has the
+//! state diagram). Every step here can be repeated, so after a crash of any node at any point the
+//! reassignment continues or can be cancelled.
 //!
-//! 1. **Copy** (`copying.rs`): each node that gets the partition copies what its leader has committed, again and again,
-//!    as a replica that is behind does (`catch_up.rs`), paced, one partition at a time on a shard, no faster than an operator's
-//!    throttle (`throttle.rs`). The partition takes batches meanwhile.
-//! 2. **Seal**: when all replicas of the new group are nearly there, the leader of the metadata group (`driver.rs`) commits
-//!    `SealMove`. The old group's leader takes no batches any more, and commits an entry that no replica passes before
-//!    its image says the same: whoever leads the group later refuses batches, too. What is committed before that entry is
-//!    all there ever will be; it tells the end.
-//! 3. **Complete**: every replica of the new group has the partition up to exactly that end, with its producers and its log
-//!    start, and makes that durable by a checkpoint. As in Kafka all of them must: one that is away holds the move up. If
-//!    that takes too long (`seals.rs`), the seal is broken and the partition takes batches where it is.
-//! 4. **Adopt**: `FinishMove` names the group and a base for its leader epochs above all that the old group can have told.
-//!    From this entry on the partition is the new group's. Its leader puts the entry's index into the group's log before
-//!    the first batch (`shard/leadership.rs`), so a replica that has not heard of the move waits for it. Nodes that are
-//!    only in the old group drop the partition.
+//! 1. **Copy** (`copying.rs`): each adding replica repeatedly copies the leader's committed
+//!    batches, as a lagging replica does (`catch_up.rs`). The copy is paced, handles one partition
+//!    at a time per shard, and obeys the replication throttle (`throttle.rs`). The partition
+//!    accepts writes meanwhile.
+//! 2. **Seal**: when all replicas of the new group have nearly caught up, the metadata leader
+//!    (`driver.rs`) commits `SealMove`. The old group's leader stops accepting batches and commits
+//!    a barrier entry, which no replica passes until its image has the seal. Any later leader of
+//!    the group therefore rejects batches, too. The batches committed before the barrier are final
+//!    and define the partition's end offset.
+//! 3. **Complete**: every replica of the new group copies the partition up to exactly that offset,
+//!    with its producer state and log start offset, and makes it durable with a checkpoint. As in
+//!    Kafka, all replicas are required: an offline one blocks the reassignment. If this step takes
+//!    too long (`seals.rs`), the partition is unsealed and accepts writes in its old group.
+//! 4. **Adopt**: `FinishMove` names the new group and a leader epoch base above every epoch that
+//!    the old group can have published. From this entry on, the partition belongs to the new group.
+//!    Its leader writes the entry's index to the group's log before the first batch
+//!    (`shard/leadership.rs`), so a replica that has not seen the entry waits for it. Nodes that
+//!    are only in the old group drop the partition.
 //!
-//! A seal is named by its entry: an end that was found out under one is never used after another. Nodes that are in both
-//! groups copy nothing: the partition stays where it is.
+//! A seal is identified by its entry, so an end offset found under one seal is never used under
+//! another. Nodes that are in both groups copy nothing: the partition stays in place.
 //!
-//! Source: KIP-455 for what clients see; the way itself is our own.
+//! Source: KIP-455 for the client-visible behaviour; the protocol is our own.
 
 mod arrival;
 mod calls;

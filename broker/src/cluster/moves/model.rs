@@ -1,10 +1,10 @@
-//! Seeded runs: the states of a move against a model of two groups, four nodes and any order of events: produce, elections, metadata
-//! that reach nodes late, drivers that act on what they found out long ago, seals that are broken, moves that are
-//! cancelled.
+//! Seeded model test of the reassignment states, with two groups, three nodes and events in any
+//! order: produce, elections, delayed metadata, drivers that act on stale information, unsealing
+//! and cancellation.
 //!
-//! A group's log is modelled as committed when it is written; who leads is what matters here. What must hold:
-//! everything that was ever acknowledged precedes the first batch that the new group takes, the old group takes nothing
-//! after that, and leader epochs never go back.
+//! A group's log is modelled as committed when written; only leadership matters here. Invariants:
+//! every batch that the old group acknowledged precedes the first batch of the new group, the old
+//! group accepts nothing after that, and leader epochs never decrease.
 
 use std::sync::Arc;
 
@@ -24,10 +24,10 @@ const NEW: RaftGroupId = RaftGroupId(3);
 const VOTERS: [[i32; 2]; 2] = [[1, 2], [2, 3]];
 const NODES: usize = 3;
 
-/// What stands in a group's log.
+/// An entry of a group's log.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Entry {
-    /// A replica holds here until its image has this index.
+    /// A barrier: a replica waits here until its image has this index.
     Bar(u64),
     /// A batch of the partition, with its leader epoch.
     Batch(i32),
@@ -41,7 +41,7 @@ struct Group {
 }
 
 impl Group {
-    /// Whether a node whose image has `index` gets past all bars.
+    /// Whether a node whose image has `index` passes all barriers.
     fn passes(&self, index: u64) -> bool {
         self.log.iter().all(|entry| !matches!(entry, Entry::Bar(bar) if *bar > index))
     }
@@ -50,14 +50,14 @@ impl Group {
 struct World {
     /// The metadata after each entry.
     metadata: Vec<Image>,
-    /// How many of them each node knows.
+    /// How many metadata entries each node has applied.
     known: [usize; NODES],
     groups: [Group; 2],
     /// Batches of the partition on each node.
     has: [usize; NODES],
-    /// All that were acknowledged, with their epochs.
+    /// The leader epoch of every acknowledged batch.
     acknowledged: Vec<i32>,
-    /// What drivers have decided and not committed yet.
+    /// Steps that drivers have decided and not committed yet.
     decided: Vec<(Move, Step)>,
 }
 
@@ -68,7 +68,7 @@ fn node(index: usize) -> NodeId {
 impl World {
     fn new() -> World {
         let (config, _) =
-            NodeConfig::from_properties("node.id=1\nlog.dirs=/x").expect("a good file");
+            NodeConfig::from_properties("node.id=1\nlog.dirs=/x").expect("a valid config");
         let mut image = Image::empty("c", NodeId(1), 2, Arc::new(config.values));
         let mut records: Vec<MetadataRecord> = (0..NODES).map(register).collect();
         for (group, voters) in [OLD, NEW].into_iter().zip(VOTERS) {
@@ -95,10 +95,10 @@ impl World {
     }
 
     fn newest(&self) -> &Image {
-        self.metadata.last().expect("there is one")
+        self.metadata.last().expect("there is an initial image")
     }
 
-    /// What a node knows, with who leads as it stands now.
+    /// A node's image, with the current leaders.
     fn image(&self, at: usize) -> Image {
         self.told(&self.metadata[self.known[at] - 1])
     }
@@ -122,7 +122,8 @@ impl World {
         self.metadata.push(image);
     }
 
-    /// The leader of the group that a node believes in takes a batch, if it does.
+    /// Produces one batch to a node, which accepts it if it leads the partition's group in its
+    /// image.
     fn produce(&mut self, at: usize) {
         let image = self.image(at);
         let which = usize::from(image.group_of(ID) == Some(NEW));
@@ -138,10 +139,10 @@ impl World {
             let moved = self.groups[1].log.iter().any(|entry| matches!(entry, Entry::Batch(_)));
             assert!(!moved, "both groups take batches");
         }
-        // a leader has everything of its group; all that came before must be among it
+        // A leader has its group's whole log, and must also have every earlier batch.
         let from_old = self.batches(0);
         let has = if which == 1 { self.has[at] + self.batches(1) } else { from_old };
-        assert_eq!(has, self.acknowledged.len(), "an acknowledged batch is not here");
+        assert_eq!(has, self.acknowledged.len(), "an acknowledged batch is missing");
         self.groups[which].log.push(Entry::Batch(epoch));
         self.acknowledged.push(epoch);
     }
@@ -150,13 +151,13 @@ impl World {
         self.groups[group].log.iter().filter(|entry| matches!(entry, Entry::Batch(_))).count()
     }
 
-    /// Another voter leads a group.
+    /// Elects a voter as the leader of a group.
     fn elect(&mut self, which: usize, voter: usize) {
         self.groups[which].leader = VOTERS[which][voter] as usize - 1;
         self.groups[which].term += 1;
     }
 
-    /// Somebody drives the move on what the newest metadata say, and commits later.
+    /// A driver decides a step from the newest metadata; the step is committed later.
     fn drive(&mut self, seal_is_old: bool) {
         let image = self.told(self.newest());
         let Some(moving) = image.move_of(ID).copied() else { return };
@@ -168,7 +169,7 @@ impl World {
         }
     }
 
-    /// The end of the sealed partition, after every replica of the new group got there.
+    /// The end of the sealed partition, once every replica of the new group has reached it.
     fn complete(&mut self, moving: &Move) -> Option<End> {
         let leader = self.groups[0].leader;
         let image = self.image(leader);
@@ -230,7 +231,7 @@ impl World {
         }
     }
 
-    /// Everything reaches everybody, and nobody interferes any more.
+    /// Runs the reassignment to completion, with all metadata delivered and no further faults.
     fn settle(&mut self) {
         self.ask(false);
         for _ in 0..8 {
@@ -257,7 +258,7 @@ fn register(at: usize) -> MetadataRecord {
     })
 }
 
-/// xorshift64*, so that a seed names a run.
+/// xorshift64*, so that a seed determines a run.
 struct Choices(u64);
 
 impl Choices {
@@ -269,7 +270,7 @@ impl Choices {
     }
 }
 
-/// Whether the run went through a broken seal, and through a move that was cancelled.
+/// Returns whether the run included an unsealing, and whether it included a cancellation.
 fn run(seed: u64) -> (bool, bool) {
     let mut choices = Choices(seed.wrapping_mul(2) + 1);
     let mut world = World::new();
@@ -277,10 +278,10 @@ fn run(seed: u64) -> (bool, bool) {
         world.event(choices.next());
     }
     world.settle();
-    assert_eq!(world.newest().group_of(ID), Some(NEW), "seed {seed}: the move does not end");
+    assert_eq!(world.newest().group_of(ID), Some(NEW), "seed {seed}: the reassignment is stuck");
     let before = world.acknowledged.len();
     (0..NODES).for_each(|at| world.produce(at));
-    assert_eq!(world.acknowledged.len(), before + 1, "seed {seed}: one node and no other serves");
+    assert_eq!(world.acknowledged.len(), before + 1, "seed {seed}: exactly one node must serve");
     let moves = || world.metadata.windows(2).map(|two| (two[0].move_of(ID), two[1].move_of(ID)));
     let unsealed = moves().any(|(one, two)| {
         one.is_some_and(|one| one.sealed.is_some()) && two.is_some_and(|two| two.sealed.is_none())
@@ -292,21 +293,21 @@ fn run(seed: u64) -> (bool, bool) {
 }
 
 #[test]
-fn whatever_happens_in_between_nothing_acknowledged_is_lost() {
+fn no_order_of_events_loses_an_acknowledged_batch() {
     let runs: Vec<(bool, bool)> = (0..4_000).map(run).collect();
-    assert!(runs.iter().any(|(unsealed, _)| *unsealed), "no run broke a seal");
-    assert!(runs.iter().any(|(_, cancelled)| *cancelled), "no run cancelled a move");
+    assert!(runs.iter().any(|(unsealed, _)| *unsealed), "no run unsealed the partition");
+    assert!(runs.iter().any(|(_, cancelled)| *cancelled), "no run cancelled a reassignment");
 }
 
-/// Node 2, which has the partition and keeps it, comes back with another number of shards.
+/// Node 2, which is in both groups, restarts with a different number of shards.
 #[test]
-fn a_move_goes_on_to_another_group_where_a_node_came_back_with_other_shards() {
+fn a_reassignment_is_redirected_when_a_node_restarts_with_another_shard_count() {
     let mut world = World::new();
     world.ask(false);
     let first = world.newest().move_of(ID).copied().expect("it has begun");
     let MetadataRecord::RegisterBroker(broker) = register(1) else { unreachable!() };
     let broker = BrokerRecord { shards: 4, epoch: 2, ..broker };
-    // a third group of other voters, so that the next number is none that fits
+    // Add a third group with other voters, so that the next group number does not fit.
     let voters = vec![NodeId(1)];
     world.commit(vec![
         MetadataRecord::RegisterBroker(broker),
@@ -318,10 +319,10 @@ fn a_move_goes_on_to_another_group_where_a_node_came_back_with_other_shards() {
     let step = steps::next(&image, ID, &first, &seen);
     world.commit(steps::records(&image, &mut Placer::new(&image), ID, &first, step));
     let image = world.newest();
-    let second = image.move_of(ID).expect("it still moves");
-    assert_ne!(second.id, first.id, "what was found out for the first one is not used");
+    let second = image.move_of(ID).expect("it is still being reassigned");
+    assert_ne!(second.id, first.id, "results of the first reassignment are not reused");
     assert!(image.fits(OLD, second.to), "{second:?}");
     assert_eq!(image.voters(second.to), image.voters(NEW));
     let late = steps::records(image, &mut Placer::new(image), ID, &first, step);
-    assert_eq!(late, [], "whoever decided the same comes too late");
+    assert_eq!(late, [], "a stale duplicate of the step has no effect");
 }

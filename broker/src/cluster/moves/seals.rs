@@ -1,11 +1,13 @@
-//! How long a partition may be sealed, and how long it takes batches again before it is sealed anew.
+//! How long a partition may stay sealed, and the backoff before it is sealed again.
 //!
-//! A move whose last round does not come to an end, because a disk is slow or a node has too much to do, must not keep
-//! its partition from producers: a seal is broken after [`SEALED_MAX`], and the partition then rests for twice as long.
-//! Each further seal of the same move may last twice as long as the one before, up to [`LONGER_MAX`] times, so a move over
-//! a slow disk ends, too; and no partition is sealed for longer than a third of the time.
+//! A last copy round that does not finish, because of a slow disk or an overloaded node, must not
+//! block producers. The partition is unsealed after [`SEALED_MAX`] and then accepts writes for
+//! twice as long. Each further seal of the same reassignment may last twice as long as the previous
+//! one, up to a factor of [`LONGER_MAX`], so a reassignment on a slow disk also completes. No
+//! partition is sealed for more than a third of the time.
 //!
-//! Lives on: the metadata shard of the node that leads the metadata group. Another leader knows nothing of what was broken.
+//! Lives on: the metadata shard of the metadata leader. A new leader does not know of earlier
+//! timeouts.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,23 +17,24 @@ use runtime::time::Instant;
 use crate::ids::PartitionId;
 use crate::metadata::{Image, Move};
 
-/// How long the first seal of a move may last.
+/// Timeout of the first seal of a reassignment.
 const SEALED_MAX: Duration = Duration::from_secs(5);
-/// So many times longer may a later one.
+/// The largest factor by which the timeout of a later seal grows.
 const LONGER_MAX: u32 = 4;
-/// So many times as long as it was sealed a partition rests.
+/// The backoff after unsealing, as a multiple of the seal's timeout.
 const REST: u32 = 2;
-/// A round of questions takes no less, whatever is left of the seal.
+/// The minimum timeout of a round of calls, however little is left of the seal.
 const ROUND_MIN: Duration = Duration::from_millis(500);
 
-/// Seals of one move that were broken.
+/// The seal timeouts of one reassignment.
 #[derive(Clone, Copy, Debug)]
 struct Broken {
     times: u32,
     rests_until: Instant,
 }
 
-/// See the module. Moves are told apart by partition and by the entry that began them.
+/// Seal deadlines and backoffs, keyed by partition and by the index of the entry that set the seal
+/// or began the reassignment.
 #[derive(Default)]
 pub(super) struct Seals {
     /// When each seal was first seen.
@@ -45,7 +48,7 @@ impl Seals {
         *self = Seals::default();
     }
 
-    /// Follows the moves of `image`: forgets those that have ended, and sees new seals.
+    /// Updates from `image`: forgets reassignments that have ended, and notes new seals.
     pub(super) fn follow(&mut self, image: &Image, now: Instant) {
         let of = |id: &PartitionId| image.move_of(*id);
         self.since.retain(|(id, at), _| of(id).is_some_and(|moving| moving.sealed == Some(*at)));
@@ -62,24 +65,24 @@ impl Seals {
         SEALED_MAX * 2_u32.saturating_pow(broken).min(LONGER_MAX)
     }
 
-    /// When the seal of a move is to be broken; `None` if it has none.
+    /// When the seal of a reassignment times out; `None` if it is not sealed.
     fn ends(&self, id: PartitionId, moving: &Move) -> Option<Instant> {
         let since = self.since.get(&(id, moving.sealed?))?;
         Some(*since + self.longest(id, moving))
     }
 
-    /// Whether the seal of a move has lasted for too long.
+    /// Whether the seal of a reassignment has timed out.
     pub(super) fn is_overdue(&self, id: PartitionId, moving: &Move, now: Instant) -> bool {
         self.ends(id, moving).is_some_and(|ends| now > ends)
     }
 
-    /// How long nodes may take to say how far `sealed` partitions are.
+    /// The timeout for the calls that complete the `sealed` partitions.
     pub(super) fn patience(&self, sealed: &[(PartitionId, Move)], now: Instant) -> Duration {
         let last = sealed.iter().filter_map(|(id, moving)| self.ends(*id, moving)).max();
         last.map_or(ROUND_MIN, |last| (last - now).max(ROUND_MIN))
     }
 
-    /// The seal of a move is broken.
+    /// Records that a seal timed out, and starts the backoff.
     pub(super) fn broke(&mut self, id: PartitionId, moving: &Move, now: Instant) {
         let rests_until = now + self.longest(id, moving) * REST;
         let before = self.broken.get(&(id, moving.id)).map_or(0, |broken| broken.times);
@@ -87,7 +90,7 @@ impl Seals {
         self.broken.insert((id, moving.id), broken);
     }
 
-    /// Whether a partition is to take batches for a while before it is sealed again.
+    /// Whether the partition is in its backoff and must not be sealed yet.
     pub(super) fn rests(&self, id: PartitionId, moving: &Move, now: Instant) -> bool {
         let broken = self.broken.get(&(id, moving.id));
         broken.is_some_and(|broken| now < broken.rests_until)
@@ -115,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn a_seal_that_lasts_too_long_is_broken_and_the_partition_rests() {
+    fn a_seal_times_out_and_the_reassignment_backs_off() {
         let (mut seals, begin) = (Seals::default(), Instant::now());
         let mut at = begin;
         let mut sealed_for = Vec::new();
@@ -141,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_broken_of_one_move_is_nothing_to_the_next() {
+    fn seal_timeouts_of_one_reassignment_do_not_affect_the_next() {
         let (mut seals, now) = (Seals::default(), Instant::now());
         let sealed = moving(Some(11));
         seals.follow(&image(Some(sealed)), now);
@@ -151,6 +154,6 @@ mod tests {
         assert!(!seals.rests(ID, &next, now));
         seals.follow(&image(Some(next)), now);
         seals.follow(&image(Some(moving(None))), now);
-        assert!(!seals.rests(ID, &moving(None), now), "its lines are gone");
+        assert!(!seals.rests(ID, &moving(None), now), "the backoff was forgotten");
     }
 }

@@ -1,53 +1,55 @@
-//! What comes next for a move: decisions without I/O, from what the metadata say and what nodes answered.
+//! Decides the next step of a reassignment from the metadata and the nodes' responses, without I/O.
 //!
-//! What was decided is decided again against the newest image when it is committed ([`records`]): a move may have ended, a
-//! seal been broken, a node come back with other shards meanwhile.
+//! A step is validated again against the newest image when it is committed ([`records`]): in the
+//! meantime the reassignment may have ended or been unsealed, or a node may have restarted with a
+//! different number of shards.
 
 use raft_group::{EpochBase, Term};
 
 use crate::ids::{PartitionId, RaftGroupId};
 use crate::metadata::{Image, MetadataRecord, Move, PartitionRecord, Placer};
 
-/// Elections of the old group that nobody here has heard of may have raised its leader epoch. The new group begins this
-/// much above what is known.
+/// Elections in the old group that this node has not seen may have raised the leader epoch. The new
+/// group starts this far above the highest known epoch.
 const EPOCHS_UNHEARD: i32 = 16;
 
-/// The end of a sealed partition, as its leader said.
+/// The end of a sealed partition, as reported by its leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct End {
-    /// Of the log; all before it is committed, and nothing follows.
+    /// The log end offset: everything before it is committed, and nothing follows.
     pub offset: i64,
-    /// Of the leader that said so.
+    /// The epoch of the leader that reported it.
     pub leader_epoch: i32,
 }
 
-/// What is known of a move.
+/// The observed progress of a reassignment.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Seen {
-    /// Every replica of the new group is nearly there, and the partition may be sealed.
+    /// Every replica of the new group has nearly caught up, and the partition may be sealed.
     pub near: bool,
-    /// Under the seal of the move; every replica of the new group has all of it, durably.
+    /// The end under the current seal, if every replica of the new group is durable up to it.
     pub complete: Option<End>,
-    /// The seal has lasted for too long.
+    /// The seal has timed out.
     pub is_overdue: bool,
 }
 
-/// What comes next.
+/// The next step of a reassignment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Step {
-    /// Nothing yet.
+    /// Do nothing yet.
     Wait,
-    /// Take no more batches.
+    /// Stop accepting batches.
     Seal,
-    /// Take batches again.
+    /// Accept batches again.
     Unseal,
-    /// The new group has it.
+    /// The new group adopts the partition.
     Finish(End),
-    /// It cannot go there any more, but to another group of the same voters: a node has other shards now.
+    /// Restart with another group of the same voters: the target no longer fits, because a node's
+    /// shard count has changed.
     Redirect,
 }
 
-/// The next step of a move.
+/// Decides the next step of a reassignment.
 pub(super) fn next(image: &Image, id: PartitionId, moving: &Move, seen: &Seen) -> Step {
     let fits = image.group_of(id).is_some_and(|from| image.fits(from, moving.to));
     if !fits {
@@ -63,8 +65,8 @@ pub(super) fn next(image: &Image, id: PartitionId, moving: &Move, seen: &Seen) -
     }
 }
 
-/// The records that carry out `step` of the very move that it was decided for; none if the metadata say otherwise now.
-/// The groups that they need come first; `placer` is of the same image.
+/// The records that perform `step`, or none if the reassignment has changed since `decided_for`.
+/// Records that create groups come first. `placer` must be built from the same image.
 pub(super) fn records(
     image: &Image,
     placer: &mut Placer<'_>,
@@ -94,7 +96,7 @@ pub(super) fn records(
     }
 }
 
-/// The partition in its new group: its leader epoch goes on above all that was told of it.
+/// The partition's record in its new group, with a leader epoch above all published ones.
 fn adopted(image: &Image, id: PartitionId, to: RaftGroupId, end: End) -> Option<PartitionRecord> {
     let told = image.placement_by_id(id)?.leader_epoch;
     let last = told.max(end.leader_epoch).saturating_add(EPOCHS_UNHEARD);

@@ -1,9 +1,11 @@
-//! How fast moving partitions may be copied (KIP-73): the rates that `kafka-reassign-partitions --throttle` sets.
+//! The replication throttle for reassignments (KIP-73), set by
+//! `kafka-reassign-partitions --throttle`.
 //!
-//! Lives on: every shard, with its share of the node's rate. What was copied is a debt that the rate pays off; while there
-//! is more than the next moment pays, nothing more is copied. So a piece may be larger than what a second allows, and
-//! another rate takes effect at once. Only rounds of a move that can wait are throttled: not the last one under the seal, nor a
-//! replica that catches up.
+//! Lives on: every shard, with its share of the node's rate. The throttle is a token bucket that
+//! can go into debt: copied bytes add debt, the rate pays it off, and copying stops while the debt
+//! exceeds what is paid before the next round. A chunk may therefore exceed one second's quota, and
+//! a rate change takes effect at once. The last round under the seal and replica catch-up are not
+//! throttled.
 
 use std::cell::Cell;
 
@@ -16,17 +18,17 @@ use crate::shard::Shard;
 /// Which side of a copy this node is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::cluster) enum Side {
-    /// Others copy from here.
+    /// Other nodes copy from this one.
     Leader,
-    /// This node copies.
+    /// This node copies from another.
     Follower,
 }
 
-/// Seconds. A round of a move that finds too much debt ends, and the next one begins about so much later: less would leave the
-/// rate unused.
+/// In seconds. A throttled round ends, and the next one begins about this much later. Allowing less
+/// debt would leave part of the rate unused.
 const UNTIL_NEXT_ROUND: f64 = 0.1;
 
-/// What was copied and is not paid off.
+/// A token bucket that counts the copied bytes which the rate has not paid off yet.
 #[derive(Debug, Default)]
 pub(in crate::cluster) struct Debt {
     bytes: Cell<f64>,
@@ -34,7 +36,7 @@ pub(in crate::cluster) struct Debt {
 }
 
 impl Debt {
-    /// Whether something may be copied now.
+    /// Whether more bytes may be copied now.
     fn is_paid(&self, rate: f64, now: Instant) -> bool {
         if let Some(since) = self.since.replace(Some(now)) {
             let paid = now.saturating_duration_since(since).as_secs_f64() * rate;
@@ -66,12 +68,12 @@ impl Shard {
         is_throttled.then(|| rate as f64 / self.count as f64)
     }
 
-    /// Bytes of this partition that may be copied at a time; a batch is copied whole.
+    /// The maximum chunk size for this partition; a batch is always copied whole.
     pub(in crate::cluster) fn piece_max(&self, id: PartitionId, side: Side) -> usize {
         self.copy_rate(id, side).map_or(usize::MAX, |rate| (rate as usize).max(1))
     }
 
-    /// Whether a piece of this partition may be copied now.
+    /// Whether a chunk of this partition may be copied now.
     pub(in crate::cluster) fn may_copy(&self, id: PartitionId, side: Side) -> bool {
         let (Some(rate), Some(cluster)) = (self.copy_rate(id, side), self.cluster()) else {
             return true;
@@ -79,7 +81,7 @@ impl Shard {
         cluster.debt(side).is_paid(rate, Instant::now())
     }
 
-    /// A piece of this partition was copied.
+    /// Charges a copied chunk of this partition to the throttle.
     pub(in crate::cluster) fn has_copied(&self, id: PartitionId, side: Side, bytes: usize) {
         if let (Some(_), Some(cluster)) = (self.copy_rate(id, side), self.cluster()) {
             cluster.debt(side).add(bytes);
@@ -95,7 +97,7 @@ mod tests {
     use runtime::time::Instant;
 
     #[test]
-    fn a_debt_is_paid_off_at_the_rate_and_another_rate_counts_at_once() {
+    fn the_bucket_refills_at_the_rate_and_a_new_rate_applies_at_once() {
         let (debt, start) = (Debt::default(), Instant::now());
         assert!(debt.is_paid(1000.0, start));
         debt.add(5000);
