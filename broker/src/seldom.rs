@@ -1,4 +1,4 @@
-//! Keeps a line of the log seldom that every request could repeat.
+//! Rate-limits a log message that every request could trigger.
 //!
 //! Lives on: one shard.
 
@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use runtime::time::Instant;
 
-/// When a line was last said.
+/// Remembers when a message was last logged.
 #[derive(Debug, Default)]
 pub struct Seldom(Cell<Option<Instant>>);
 
 impl Seldom {
-    /// Whether the line may be said now, because it was not within `every`; it then counts as said.
+    /// Returns true, and counts the message as logged, if it was not logged within `every`.
     pub fn is_due(&self, every: Duration) -> bool {
         let now = Instant::now();
         let due = self.0.get().is_none_or(|said| now.saturating_duration_since(said) >= every);

@@ -1,8 +1,9 @@
-//! What a batch must have to be acknowledged, and whether it has that when its request is answered.
+//! The conditions for acknowledging a batch, and their check just before the response.
 //!
-//! Lives on: the shard that owns the partition. A request is answered when its last part is done, and by then the
-//! partition of an earlier part may have lost its lead, left the shard and come back. An offset below the high watermark
-//! therefore proves nothing by itself: another leader may have given it to other records.
+//! Lives on: the shard that owns the partition. A request completes when its last part does. By
+//! then the partition of an earlier part may have lost leadership, left the shard and returned. An
+//! offset below the high watermark therefore proves nothing by itself: another leader may have
+//! assigned it to other records.
 
 use std::rc::Rc;
 
@@ -15,20 +16,22 @@ use super::{AppendAnswer, AppendError, AppendPart, Appended, Partition, Shard};
 use crate::ids::RaftGroupId;
 use crate::partition::{ProduceJoin, ProduceTicket};
 
-/// Where and when a batch was given its offsets.
+/// The circumstances in which a batch was assigned its offsets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Proposal {
-    /// Of the partition on this shard.
+    /// The incarnation of the partition on this shard.
     pub incarnation: u64,
-    /// Losses of leadership of that incarnation before it.
+    /// The leadership generation: how often that incarnation had lost leadership.
     pub tenure: u64,
-    /// What its acknowledgement waits for if that is not the commit: group, copies, index of the entry.
+    /// Group, required replica acknowledgements and entry index; `None` to wait for the commit
+    /// only.
     pub copies: Option<(RaftGroupId, Copies, u64)>,
 }
 
 impl Shard {
-    /// What the acknowledgement of a batch waits for if not for the commit; an error if `min.insync.replicas` cannot be
-    /// had now. A group of one replica is always in sync, and so costs no look.
+    /// The replica acknowledgements that a batch needs, or `None` if it just waits for the commit.
+    /// Fails if fewer than `min.insync.replicas` replicas are in sync. A group of one replica is
+    /// always in sync and needs no check.
     pub(super) fn copies_wanted(
         &self,
         group: RaftGroupId,
@@ -71,8 +74,8 @@ impl Shard {
         }
     }
 
-    /// What is not acknowledged after the wait was cut short by the request's timeout, by the end of the partition or of
-    /// this node's leadership.
+    /// Turns each result that cannot be acknowledged into an error. The wait may have been cut
+    /// short by the request's timeout, the removal of the partition or the loss of leadership.
     pub(super) fn check_acknowledged(&self, parts: &[AppendPart], answers: &mut [AppendAnswer]) {
         for (part, (_, answer)) in parts.iter().zip(answers) {
             let Ok(appended) = answer else { continue };
@@ -86,7 +89,7 @@ impl Shard {
         }
     }
 
-    /// What a batch lacks to be acknowledged.
+    /// The reason why a batch cannot be acknowledged, if any.
     fn missing(&self, partition: &Partition, appended: &Appended) -> Option<AppendError> {
         let Proposal { incarnation, tenure, copies } = appended.proposal;
         if partition.incarnation != incarnation {

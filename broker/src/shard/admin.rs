@@ -1,9 +1,9 @@
-//! What a shard remembers between administrative requests: its block of producer ids, and topics being created on
-//! demand.
+//! State that a shard keeps between administrative requests: its block of producer ids, and the
+//! topics being auto-created.
 //!
-//! Lives on: every shard. Producer ids are taken from the metadata log in blocks, so that a new producer costs a
-//! commit only once in `PRODUCER_ID_BLOCK` times; what is left of a block is lost with the process (Kafka's
-//! `ProducerIdManager`).
+//! Lives on: every shard. Producer ids are allocated from the metadata log in blocks, so only one
+//! new producer in `PRODUCER_ID_BLOCK` costs a commit. The rest of a block is lost when the process
+//! exits (Kafka's `ProducerIdManager`).
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
@@ -15,15 +15,15 @@ use runtime::sync::Semaphore;
 use super::{Change, ChangeError, Shard};
 use crate::metadata::MetadataRecord;
 
-/// Ids that a shard takes at a time.
+/// The number of ids that a shard allocates at a time.
 const PRODUCER_ID_BLOCK: i64 = 1000;
-/// Topics that one shard creates on demand at a time; others are created when they are asked for again.
+/// The most topics that a shard auto-creates at a time; others are created on a later request.
 const CREATING_MAX: usize = 1000;
 
-/// See the module.
+/// A shard's producer id block and pending topic auto-creations.
 pub struct Admin {
     producer_ids: Cell<(i64, i64)>,
-    /// One block is taken at a time.
+    /// Serializes block allocations.
     refill: Semaphore,
     creating: RefCell<BTreeSet<String>>,
 }
@@ -39,7 +39,7 @@ impl Default for Admin {
 }
 
 impl Admin {
-    /// Marks topics as being created; returns those that were not, within the bound.
+    /// Marks topics as being created, up to the limit; returns the newly marked ones.
     pub fn begin_creating<'a>(&self, names: impl Iterator<Item = &'a str>) -> Vec<String> {
         let mut creating = self.creating.borrow_mut();
         let mut begun = Vec::new();
@@ -54,7 +54,7 @@ impl Admin {
         begun
     }
 
-    /// They are created, or cannot be.
+    /// Unmarks topics whose creation has succeeded or failed.
     pub fn end_creating(&self, names: &[String]) {
         let mut creating = self.creating.borrow_mut();
         for name in names {
@@ -77,7 +77,7 @@ impl Admin {
 }
 
 impl Shard {
-    /// A producer id that no producer ever had. Durable in the sense that it is never given again.
+    /// Allocates a producer id that is never handed out again, even after a restart.
     ///
     /// # Errors
     /// [`ChangeError`].
@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn an_id_is_given_once_and_an_empty_block_gives_none() {
+    fn an_id_is_allocated_once_and_an_empty_block_yields_none() {
         let admin = Admin::default();
         assert_eq!(admin.take_producer_id(), None);
         admin.set_producer_ids(7..9);

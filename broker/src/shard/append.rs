@@ -1,15 +1,18 @@
-//! Appending batches to the partitions of this shard: validate, give offsets, copy into the open window, wait.
+//! Appends batches to this shard's partitions: validate, assign offsets, copy into the open window,
+//! wait.
 //!
-//! Lives on: the shard that owns the partitions. Everything up to the copy is synchronous. The payload is copied exactly
-//! once, into the WAL frame of the Raft group's open window; base offset and leader epoch are stamped there.
+//! Lives on: the shard that owns the partitions. Everything up to the copy is synchronous. The
+//! payload is copied exactly once, into the WAL frame of the Raft group's open window; base offset
+//! and leader epoch are stamped there.
 //!
-//! Order: requests that share a partition get their places in the order in which they came, clients' and coordinators'
-//! alike. A batch for which there is no room takes the turn of its partition and waits; who comes later queues behind it,
-//! on that partition only. So a client that fills windows delays nobody whose batch still fits.
+//! Order: requests that share a partition, from clients and coordinators alike, get their offsets
+//! in arrival order. A batch that finds no room takes its partition's append lock and waits; later
+//! batches queue after it, on that partition only. So a client that fills windows does not delay
+//! other partitions whose batches still fit.
 //!
-//! When [`Shard::append`] returns, everything it reports as appended is durable as the topic asks (`disk`: synced;
-//! `memory`: in the page cache of a majority), and with `acks=all` on `min.insync.replicas` voters. Cost: no allocation per
-//! batch beyond the waiter.
+//! When [`Shard::append`] returns, every batch it reports as appended is as durable as the topic
+//! requires (`disk`: synced; `memory`: in the page cache of a majority), and with `acks=all` it is
+//! on `min.insync.replicas` voters. Cost: no allocation per batch beyond the waiter.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -33,68 +36,68 @@ use crate::entry::{self, ItemKind};
 use crate::ids::PartitionId;
 use crate::partition::{AppendOutcome, MissingBatch, ProduceJoin, ProduceTicket, SequenceError};
 
-/// A request that takes longer to be judged, because it has many large batches, lets others have their turns.
+/// A request whose many large batches take longer than this to validate yields to other tasks.
 const TURN_MAX: Duration = Duration::from_millis(2);
 
-/// How long a batch waits for room when its request has no timeout (`acks=0`), and at least.
+/// How long a batch waits for room if its request has no timeout (`acks=0`), and the minimum wait.
 const ROOM_WAIT_DEFAULT: Duration = Duration::from_secs(30);
 const ROOM_WAIT_MIN: Duration = Duration::from_secs(1);
 
 /// One batch for one partition.
 #[derive(Clone, Debug)]
 pub struct AppendPart {
-    /// The caller's number for it.
+    /// The caller's number for this part.
     pub slot: u32,
-    /// Where to.
+    /// The target partition.
     pub partition: PartitionId,
     /// Exactly one record batch as sent.
     pub records: Bytes,
-    /// An earlier batch of its producer that was refused on the way here.
+    /// An earlier batch of the same producer that the connection's shard rejected.
     pub missing: Option<MissingBatch>,
 }
 
-/// Who appends.
+/// The source of an append.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Origin {
     /// A Produce request of this version.
     Client {
-        /// Decides about zstd.
+        /// Determines whether zstd is allowed.
         api_version: i16,
-        /// The client waits for all replicas that are in sync (`acks=all`).
+        /// The client waits for all in-sync replicas (`acks=all`).
         all: bool,
     },
     /// A coordinator of this node; the batch is trusted.
     Coordinator,
 }
 
-/// A batch that stands in the log.
+/// A batch that is in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Appended {
-    /// Offset of its first record; the original one if it was repeated.
+    /// Offset of its first record; for a duplicate, the offset of the original.
     pub base_offset: i64,
     /// Offset of its last record.
     pub last_offset: i64,
-    /// Broker time for LogAppendTime topics and repeated batches, else -1.
+    /// Broker time for LogAppendTime topics and duplicate batches, otherwise -1.
     pub log_append_time_ms: i64,
     /// First offset of the log.
     pub log_start_offset: i64,
     pub(super) proposal: Proposal,
 }
 
-/// Why a batch is not in the log.
+/// The reason why an append failed.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum AppendError {
     /// The partition is not (or no longer) on this shard.
     #[error("the partition does not exist here")]
     UnknownPartition,
-    /// No leader here right now.
+    /// This node is not the leader right now.
     #[error("this node does not lead the partition")]
     NotLeader,
-    /// Fewer replicas are in sync than the topic asks for (`min.insync.replicas`).
+    /// Fewer replicas are in sync than the topic requires (`min.insync.replicas`).
     #[error("fewer replicas are in sync than min.insync.replicas")]
     NotEnoughReplicas,
-    /// It is committed, but fewer replicas got it in time than the topic asks for.
-    #[error("fewer replicas than min.insync.replicas got the batch in time")]
+    /// The batch is committed, but fewer replicas than the topic requires stored it in time.
+    #[error("fewer replicas than min.insync.replicas stored the batch in time")]
     NotEnoughReplicasAfterAppend,
     /// The disk is nearly full; retriable.
     #[error("the data directory's file system is nearly full")]
@@ -102,23 +105,23 @@ pub enum AppendError {
     /// This node's replica is offline; retriable.
     #[error("the replica on this node is offline")]
     Offline,
-    /// The bytes are not acceptable.
+    /// The batch failed validation.
     #[error(transparent)]
     Batch(#[from] BatchRefusal),
-    /// Idempotence.
+    /// The batch failed the idempotent producer's sequence or epoch check.
     #[error(transparent)]
     Sequence(#[from] SequenceError),
-    /// Larger than a segment of the topic can be (`segment.bytes`).
+    /// The batch is larger than the topic's `segment.bytes`.
     #[error("a batch of {bytes} bytes does not fit into a segment")]
     TooLarge {
-        /// Its size.
+        /// The size of the batch.
         bytes: usize,
     },
-    /// Not committed within the request's timeout; it may be later.
+    /// Not committed within the request's timeout; it may still commit later.
     #[error("the batch was not committed in time")]
     TimedOut,
-    /// An earlier batch of its producer was refused and has not come again.
-    #[error("an earlier batch of the producer was refused and has to come first")]
+    /// An earlier batch of the same producer was rejected and has not been retried yet.
+    #[error("an earlier batch of the producer was rejected and must be retried first")]
     TooEarly,
     /// The shard is at `millrace.producer.ids.max` and has no idle state to evict; retriable.
     #[error("the broker has too many active idempotent producers (millrace.producer.ids.max)")]
@@ -128,12 +131,12 @@ pub enum AppendError {
     Stopping,
 }
 
-/// A batch that is not in the log, with what the answer tells of the log.
+/// A failed append, with the log start offset for the response.
 #[derive(Clone, Debug)]
 pub struct Refused {
-    /// Why.
+    /// The reason.
     pub error: AppendError,
-    /// First offset of the log where Kafka tells it: when the log itself judged the batch. Else -1.
+    /// The log start offset if Kafka's log layer would have rejected the batch, otherwise -1.
     pub log_start_offset: i64,
 }
 
@@ -143,7 +146,7 @@ impl From<AppendError> for Refused {
     }
 }
 
-/// Answer for one part, with its slot.
+/// The result for one part, with its slot.
 pub type AppendAnswer = (u32, Result<Appended, Refused>);
 
 enum Attempt {
@@ -151,7 +154,7 @@ enum Attempt {
     NoRoom,
 }
 
-/// One request on its way in.
+/// The state shared by the parts of one append request.
 struct Request<'a> {
     origin: Origin,
     now_ms: i64,
@@ -160,8 +163,8 @@ struct Request<'a> {
 }
 
 impl Shard {
-    /// Appends all parts and, if there is `patience`, waits that long until they are committed. Answers in the order of
-    /// the parts.
+    /// Appends all parts and, if a timeout is given, waits up to that long for them to commit.
+    /// Returns the results in the order of the parts.
     pub async fn append(
         self: &Rc<Self>,
         parts: Vec<AppendPart>,
@@ -184,7 +187,7 @@ impl Shard {
             answers.push((part.slot, answer));
         }
         if !waiting.is_empty() {
-            // polled in order: each takes its place in the queue of its partition before anybody else runs
+            // Polled in order, so each part joins its partition's queue before any other task runs.
             let one_at_a_time = is_late.then(|| Semaphore::new(1));
             let pace = one_at_a_time.as_ref();
             let (queued, limit) = (Instant::now(), patience.unwrap_or(ROOM_WAIT_DEFAULT));
@@ -203,11 +206,12 @@ impl Shard {
             patience = patience.map(|patience| patience.saturating_sub(queued.elapsed()));
         }
         self.bound_producers();
-        // While one part waited for room, what was appended before may have been lost with the lead: nothing is open then.
+        // While one part waited for room, earlier parts may have been lost with the leadership. The
+        // join is then complete, but the results must still be checked.
         if let Some(patience) = patience.filter(|_| !answers_early(origin))
             && (!waiting.is_empty() || join.is_open())
         {
-            self.patience.watch(&join, patience);
+            self.produce_timeouts.watch(&join, patience);
             if !join.done().await {
                 self.copies.borrow_mut().forget_expired();
             }
@@ -216,7 +220,7 @@ impl Shard {
         answers
     }
 
-    /// Appends a part if nobody waits before it on its partition and there is room.
+    /// Appends a part if there is room and no earlier batch is waiting on its partition.
     fn append_now(
         self: &Rc<Self>,
         part: &AppendPart,
@@ -236,7 +240,7 @@ impl Shard {
         }
     }
 
-    /// Appends a part when it is its turn and there is room.
+    /// Appends a part once it holds the partition's append lock and there is room.
     async fn append_in_turn(
         self: &Rc<Self>,
         part: &AppendPart,
@@ -253,7 +257,7 @@ impl Shard {
                 self.room().await;
             }
             let partition = self.partition(part.partition);
-            // before the batch is judged once more; on a full disk it is refused
+            // Checked first to avoid validating the batch again. On a full disk it is rejected.
             let may_wait = !self.disk_full.get() || request.origin == Origin::Coordinator;
             if may_wait && partition.as_ref().is_some_and(|p| self.lacks_room(p, part)) {
                 self.raft.window_closed().await;
@@ -279,7 +283,7 @@ impl Shard {
         self.is_backlogged() && !self.disk_full.get()
     }
 
-    /// Whether the window has no room for a batch of this size now, but will have.
+    /// Whether the window is temporarily too full for this batch.
     fn lacks_room(&self, partition: &Partition, part: &AppendPart) -> bool {
         let (group, durability) = {
             let state = partition.state.borrow();
@@ -294,7 +298,7 @@ impl Shard {
         }
     }
 
-    /// Why this shard does not have a partition.
+    /// The error for a partition that this shard does not have.
     pub(super) fn not_here(&self, id: PartitionId) -> AppendError {
         match self.is_elsewhere(id) {
             true => AppendError::NotLeader,
@@ -373,7 +377,7 @@ impl Shard {
         match window.check_room(entry::ITEM_HEADER_BYTES + stored.len()) {
             Ok(()) => {}
             Err(WindowFull::Later { .. }) => return Ok(Attempt::NoRoom),
-            // No config of the topic allows more. A client that is told MESSAGE_TOO_LARGE splits the batch.
+            // No topic config allows more. A client that gets MESSAGE_TOO_LARGE splits the batch.
             Err(WindowFull::Never { bytes, bytes_max }) => {
                 return Err(BatchRefusal::TooLarge { size: bytes, max: bytes_max }.into());
             }
@@ -395,7 +399,7 @@ impl Shard {
             validated.patch(copy);
             record::stamp(copy, base_offset, state.leader_epoch);
         }
-        // An older batch that is repeated stands in the log already, or in this window.
+        // The original of a duplicate batch is already in the log or in this window.
         let index = match window.is_empty() {
             true => window.ticket().index.0 - 1,
             false => window.ticket().index.0,
@@ -435,7 +439,7 @@ impl Shard {
     }
 }
 
-/// Whether the client sends the batch again, and the log does not have it.
+/// Whether the batch is not in the log and the client will retry it.
 fn will_come_again(error: &AppendError) -> bool {
     match error {
         AppendError::UnknownPartition
@@ -444,7 +448,7 @@ fn will_come_again(error: &AppendError) -> bool {
         | AppendError::TooManyProducers
         | AppendError::Offline
         | AppendError::DiskFull => true,
-        // the one before it is noted
+        // The earlier batch is already recorded.
         AppendError::TooEarly
         | AppendError::NotEnoughReplicasAfterAppend
         | AppendError::Batch(_)
@@ -455,7 +459,7 @@ fn will_come_again(error: &AppendError) -> bool {
     }
 }
 
-/// A mutant of what clients are told; see [`mutant`].
+/// A mutant that acknowledges clients' batches before they are durable; see [`mutant`].
 fn answers_early(origin: Origin) -> bool {
     origin != Origin::Coordinator && mutant::is("acknowledged-before-durable")
 }

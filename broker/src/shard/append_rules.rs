@@ -1,6 +1,7 @@
-//! What a batch must be to be appended: the rules of its topic, as `record` judges by them.
+//! Translates a topic's config into the rules by which `record` validates a batch.
 //!
-//! Lives on: the shard that owns the partition; pure but for the scratch space in which batches are decompressed.
+//! Lives on: the shard that owns the partition. Pure, except for the scratch space in which batches
+//! are decompressed.
 
 use bytes::Bytes;
 use config::{CompressionType, TimestampType, TopicConfig};
@@ -25,7 +26,7 @@ impl Shard {
     }
 }
 
-/// Kafka refuses some batches before it looks at the log, and tells no log start then.
+/// Kafka rejects some batches before they reach the log, and then reports no log start offset.
 pub(super) fn is_judged_by_the_log(refusal: &BatchRefusal) -> bool {
     !matches!(
         refusal,

@@ -1,4 +1,4 @@
-//! Requests that wait, for room or for their commit: one shard whose commit loop runs only when a test lets it.
+//! Requests that wait for room or for their commit, on a shard whose commit loop the test drives.
 
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -27,7 +27,7 @@ fn part(slot: u32, index: i32, bytes: usize) -> AppendPart {
 }
 
 impl Bench {
-    /// Begins a request that waits for its commit.
+    /// Starts a request that waits for its commit.
     async fn produce(&self, parts: Vec<AppendPart>) -> Answers {
         let (shard, origin) = (self.shard.clone(), Origin::Client { api_version: 9, all: true });
         let patience = Some(Duration::from_secs(60));
@@ -43,7 +43,7 @@ impl Bench {
         self.shard.leadership_changed(change);
     }
 
-    /// Begins to append a batch of this size to each of these partitions.
+    /// Starts appending a batch of this size to each of these partitions.
     async fn append(&self, indexes: &[i32], bytes: usize) -> (Answers, Option<Vec<i64>>) {
         let parts = (0..).zip(indexes).map(|(slot, index)| part(slot, *index, bytes)).collect();
         let (shard, origin) = (self.shard.clone(), Origin::Client { api_version: 9, all: true });
@@ -52,7 +52,7 @@ impl Bench {
         (answers, done)
     }
 
-    /// Appends one record of producer 7 to partition 0; its place in the log, or the error.
+    /// Appends one record of producer 7 to partition 0; returns its offset or the error code.
     pub(crate) async fn append_sequence(&self, base_sequence: i32) -> Result<i64, ErrorCode> {
         let fields = ProducerFields { producer_id: 7, producer_epoch: 0, base_sequence };
         let mut batch = BatchBuilder::new().producer(fields);
@@ -70,7 +70,7 @@ impl Bench {
         partition.state.borrow().log_end_offset()
     }
 
-    /// Lets everything go on until these are answered; their base offsets.
+    /// Runs the commit loop until the request completes; returns its base offsets.
     async fn offsets(&self, answers: &mut Answers) -> Vec<i64> {
         loop {
             if let Some(done) = offsets_now(answers).await {
@@ -82,7 +82,7 @@ impl Bench {
     }
 }
 
-/// The base offsets if everything has its place.
+/// The base offsets, if every part has been appended.
 async fn offsets_now(answers: &mut Answers) -> Option<Vec<i64>> {
     let done = poll_fn(|cx| match answers.as_mut().poll(cx) {
         Poll::Ready(done) => Poll::Ready(Some(done)),
@@ -102,7 +102,7 @@ fn a_batch_that_waits_for_room_holds_back_its_own_partition_and_no_other() {
         let (mut behind, now) = bench.append(&[0], 10).await;
         assert_eq!(now, None, "it would fit, but it came later");
         let (_, other) = bench.append(&[1], 10).await;
-        assert_eq!(other, Some(vec![0]), "nobody waits on this partition");
+        assert_eq!(other, Some(vec![0]), "no batch waits on this partition");
         assert_eq!(bench.offsets(&mut large).await, [1]);
         assert_eq!(bench.offsets(&mut behind).await, [2]);
     });
@@ -115,18 +115,18 @@ fn requests_that_share_a_partition_keep_their_order_on_each_of_them() {
         let (mut first, now) = bench.append(&[0, 1], 2 * MIB).await;
         assert_eq!((now, bench.log_end(1)), (None, 0), "neither part fits");
         let (mut second, now) = bench.append(&[1, 0], 10).await;
-        assert_eq!((now, bench.log_end(1)), (None, 0), "the first request is before it on both");
+        assert_eq!((now, bench.log_end(1)), (None, 0), "it queues after the first on both");
         assert_eq!(bench.offsets(&mut first).await, [1, 0]);
         assert_eq!(bench.offsets(&mut second).await, [1, 2]);
     });
 }
 
 #[test]
-fn what_was_lost_with_the_lead_while_a_neighbour_waited_for_room_is_not_acknowledged() {
+fn a_part_lost_with_leadership_while_another_waited_for_room_is_not_acknowledged() {
     on_a_shard(|bench| async move {
         let _large = bench.append(&[0], 7 * MIB).await;
         let both = bench.produce(vec![part(0, 1, 10), part(1, 0, 2 * MIB)]).await;
-        assert_eq!(bench.log_end(1), 1, "the first part has its place");
+        assert_eq!(bench.log_end(1), 1, "the first part is appended");
         bench.lose_the_lead();
         let answers = bench.run_with(both).await;
         assert!(answers.iter().all(|(_, answer)| answer.is_err()), "{answers:?}");
@@ -134,12 +134,12 @@ fn what_was_lost_with_the_lead_while_a_neighbour_waited_for_room_is_not_acknowle
 }
 
 #[test]
-fn what_was_lost_with_the_lead_is_not_acknowledged_by_a_new_replica_of_its_partition() {
+fn a_batch_lost_with_leadership_is_not_acknowledged_by_a_new_replica_of_its_partition() {
     on_a_shard(|bench| async move {
         bench.join_a_cluster();
         let answers = bench.produce(vec![part(0, 0, 10)]).await;
         bench.lose_the_lead();
-        // the next leader has written other records at that offset, and deleted them
+        // The next leader has written other records at that offset, and deleted them.
         let partition = bench.shard.partition(PartitionId { topic: TOPIC, index: 0 }).unwrap();
         bench.run_with(bench.shard.begin_anew(&partition, 5)).await.unwrap();
         let answer = answers.await.remove(0).1.map_err(|refused| refused.error.code());
@@ -148,7 +148,7 @@ fn what_was_lost_with_the_lead_is_not_acknowledged_by_a_new_replica_of_its_parti
 }
 
 #[test]
-fn a_producer_that_waits_while_its_partition_moves_away_is_sent_to_the_leader() {
+fn a_pending_produce_gets_not_leader_when_its_partition_is_reassigned() {
     on_a_shard(|bench| async move {
         bench.join_a_cluster();
         let answers = bench.produce(vec![part(0, 0, 10)]).await;
@@ -159,7 +159,7 @@ fn a_producer_that_waits_while_its_partition_moves_away_is_sent_to_the_leader() 
 }
 
 #[test]
-fn a_deletion_of_records_that_waits_while_its_partition_moves_away_is_not_acknowledged() {
+fn a_pending_delete_records_is_not_acknowledged_when_its_partition_is_reassigned() {
     on_a_shard(|bench| async move {
         bench.join_a_cluster();
         bench.write(0, 1_000).await;
@@ -173,7 +173,7 @@ fn a_deletion_of_records_that_waits_while_its_partition_moves_away_is_not_acknow
 }
 
 #[test]
-fn a_request_that_gives_up_waiting_makes_way() {
+fn a_cancelled_request_unblocks_the_next_one() {
     on_a_shard(|bench| async move {
         let _large = bench.append(&[0], 7 * MIB).await;
         let (given_up, now) = bench.append(&[0], 2 * MIB).await;
@@ -186,12 +186,12 @@ fn a_request_that_gives_up_waiting_makes_way() {
 }
 
 #[test]
-fn a_batch_that_follows_a_refused_one_is_refused_until_that_one_has_come_again() {
+fn a_batch_after_a_rejected_one_is_rejected_until_that_one_is_retried() {
     on_a_shard(|bench| async move {
         bench.shard.disk_full.set(true);
         assert_eq!(bench.append_sequence(0).await, Err(ErrorCode::KafkaStorageError));
         bench.shard.disk_full.set(false);
-        // nothing is known of the producer, so it might begin anywhere
+        // The producer is unknown, so it could start at any sequence.
         assert_eq!(bench.append_sequence(1).await, Err(ErrorCode::NotLeaderOrFollower));
         assert_eq!(bench.append_sequence(0).await, Ok(0));
         assert_eq!(bench.append_sequence(1).await, Ok(1));
@@ -201,14 +201,14 @@ fn a_batch_that_follows_a_refused_one_is_refused_until_that_one_has_come_again()
         assert_eq!(bench.append_sequence(2).await, Err(ErrorCode::KafkaStorageError));
         bench.shard.disk_full.set(false);
         assert_eq!(bench.append_sequence(3).await, Err(ErrorCode::NotLeaderOrFollower));
-        assert_eq!(bench.append_sequence(1).await, Ok(1), "it stands there");
+        assert_eq!(bench.append_sequence(1).await, Ok(1), "it is a duplicate");
         assert_eq!(bench.append_sequence(2).await, Ok(2));
         assert_eq!(bench.append_sequence(3).await, Ok(3));
     });
 }
 
 #[test]
-fn a_batch_that_follows_one_lost_with_the_lead_waits_for_it() {
+fn a_batch_after_one_lost_with_leadership_waits_for_it() {
     on_a_shard(|bench| async move {
         assert_eq!(bench.append_sequence(0).await, Ok(0));
         bench.lose_the_lead();
@@ -216,14 +216,14 @@ fn a_batch_that_follows_one_lost_with_the_lead_waits_for_it() {
         assert!(!partition.state.borrow().leads);
         partition.state.borrow_mut().leads = true;
         assert_eq!(bench.append_sequence(1).await, Err(ErrorCode::NotLeaderOrFollower));
-        // the log has it all the same
+        // The batch commits nevertheless.
         bench.run_until(|| bench.log_end(0) == 1).await;
         assert_eq!(bench.append_sequence(1).await, Ok(1));
     });
 }
 
 #[test]
-fn a_batch_for_memory_waits_for_those_for_the_disk_before_it() {
+fn a_memory_durability_batch_waits_for_earlier_disk_durability_batches() {
     on_a_shard(|bench| async move {
         let (_, first) = bench.append(&[0], 10).await;
         let partition = bench.shard.partition(PartitionId { topic: TOPIC, index: 0 }).unwrap();

@@ -1,7 +1,7 @@
-//! What happens on a shard when entries become durable: the state machine side of its Raft groups.
+//! Applies durable entries on a shard: the state machine of its Raft groups.
 //!
-//! Lives on: every shard; called by the commit loop of `raft_group`, in log order, never while the Raft state is
-//! borrowed. Waiters are woken once per entry and partition, not once per batch.
+//! Lives on: every shard; called by the commit loop of `raft_group`, in log order, never while the
+//! Raft state is borrowed. Waiters are woken once per entry and partition, not once per batch.
 
 use std::rc::{Rc, Weak};
 
@@ -23,16 +23,17 @@ pub struct Applier {
 }
 
 impl Applier {
-    /// For `shard`.
+    /// An applier for `shard`.
     pub fn new(shard: &Rc<Shard>) -> Applier {
         Applier { shard: Rc::downgrade(shard) }
     }
 }
 
-/// Applies the items of one payload of a group; `early` takes only those that ask for memory durability.
+/// Applies the items of one payload; with `early`, only those with memory durability.
 ///
-/// A replica that was away may get what a group had of a partition that has left it since. Such a batch is in the copy
-/// that the partition's group of now has, and if the partition is coming back it must not get in between.
+/// A replica that was offline may receive batches of a partition that has since left the group.
+/// They are skipped: the partition's current group has a copy of them, and they must not interleave
+/// with that copy if the partition is being reassigned back.
 fn apply_items(shard: &Rc<Shard>, group: RaftGroupId, payload: &Bytes, early: bool) {
     let mut touched = shard.touched.take();
     for item in entry::items(payload) {
@@ -56,16 +57,16 @@ fn apply_items(shard: &Rc<Shard>, group: RaftGroupId, payload: &Bytes, early: bo
     shard.touched.replace(touched);
 }
 
-/// A small batch leaves its frame: a slice of it would keep 4 KiB in memory.
+/// Copies a small batch out of its frame, because a slice would keep 4 KiB in memory.
 fn unpinned(batch: Bytes) -> Bytes {
     const SMALL: usize = 2048;
     if batch.len() < SMALL { Bytes::copy_from_slice(&batch) } else { batch }
 }
 
-/// True if something became visible.
+/// Returns whether anything became visible.
 ///
-/// Where a topic changed from `disk` to `memory`, batches before this one may still wait for their sync: it comes with them
-/// when all of it is committed.
+/// After a topic changes from `disk` to `memory`, earlier batches may still await their sync. This
+/// batch is then applied with them, on commit.
 fn apply_item(shard: &Rc<Shard>, partition: &Rc<Partition>, item: Item, early: bool) -> bool {
     let mut state = partition.state.borrow_mut();
     match item.kind {

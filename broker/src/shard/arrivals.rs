@@ -1,13 +1,15 @@
-//! Partitions that come to this shard from other nodes, and those that leave it.
+//! Replicas that a reassignment adds to this shard or removes from it.
 //!
-//! Lives on: every shard of a node of a cluster. A partition comes when its move names a group that this shard hosts, on a
-//! node that does not have it (`metadata/moves.rs`). Until the move is finished it belongs to its old group, serves
-//! nobody, and is filled by `cluster/moves`; it is in checkpoints like every other partition, so a copy goes on after a
-//! restart where the last checkpoint left it.
+//! Lives on: every shard of a cluster node. A replica is *adding* when its reassignment targets a
+//! group that this shard hosts, on a node that does not have the partition. Until the reassignment
+//! completes, the replica belongs to its old group, serves no client, and is filled by copying from
+//! other nodes. It is checkpointed like any other partition, so after a restart the copy resumes
+//! from the last checkpoint.
 //!
-//! A partition leaves when the image places it elsewhere: it is dropped at once, a checkpoint forgets it, its directory is
-//! renamed, its files go in the background. Its directory has the same name wherever on the node it lives, so nothing is opened while any shard
-//! has something of that name to take away ([`Shard::has_left`]).
+//! A replica is removed when the image places the partition elsewhere: it is dropped at once, a
+//! checkpoint omits it, its directory is renamed, and its files are deleted in the background. The
+//! directory has the same name whichever shard owns it, so the partition is not opened while any
+//! shard still has files of that name to remove ([`Shard::has_left`]).
 
 use std::rc::Rc;
 use std::sync::atomic::Ordering;
@@ -23,20 +25,20 @@ use crate::ids::PartitionId;
 use crate::metadata::Image;
 use crate::partition::{PartitionState, StoredLog};
 
-/// Between two looks whether the start of the node is over, and between attempts at a checkpoint.
+/// The interval for polling whether startup is complete, and the delay between checkpoint attempts.
 const LOOK_AGAIN: Duration = Duration::from_millis(50);
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 impl Shard {
-    /// Whether a partition that this node does not have yet is on its way to this shard.
+    /// Whether a partition that this node does not have yet is being reassigned to this shard.
     pub(crate) fn comes_here(&self, image: &Image, id: PartitionId) -> bool {
         let moving = image.move_of(id).filter(|_| image.is_coming(id, image.node));
         let to = moving.and_then(|moving| image.groups.get(&moving.to));
         to.is_some_and(|to| to.shard == self.id)
     }
 
-    /// Opens a partition that comes here, as the last checkpoint left it or empty. Whoever calls this knows that no shard of
-    /// the node has files of that name.
+    /// Opens an adding replica, from the last checkpoint or empty. The caller ensures that no shard
+    /// of this node has files of that name.
     pub(crate) fn open_arrival(self: &Rc<Self>, image: &Image, id: PartitionId) {
         if self.partition(id).is_some() {
             return;
@@ -50,11 +52,11 @@ impl Shard {
         }
     }
 
-    /// Opens what was on its way when the node ended, while what the checkpoint kept of it is known; when every shard has
-    /// what it has.
+    /// Opens the replicas that were being added when the node stopped, while their checkpointed
+    /// state is still available. Called once every shard has opened its own partitions.
     ///
-    /// What has left during this start and comes again is not what the checkpoint says: its files go. It is opened empty
-    /// when they have gone.
+    /// A replica that was removed during this startup and is being added again does not match the
+    /// checkpoint. Its files are deleted, and it is opened empty afterwards.
     pub(crate) async fn open_recovered_arrivals(self: Rc<Self>) {
         let image = self.image();
         let index = image.index;
@@ -68,8 +70,8 @@ impl Shard {
         }
     }
 
-    /// What was on its way to this shard and of which something has come, each with the newest leader epoch that is known of
-    /// it.
+    /// The adding replicas of this shard that have received data, each with its latest known leader
+    /// epoch.
     pub(crate) async fn copies_that_came(self: Rc<Self>) -> Vec<(PartitionId, i32)> {
         let came = |partition: Rc<Partition>| {
             let state = partition.state.borrow();
@@ -88,12 +90,14 @@ impl Shard {
         Some(partition)
     }
 
-    /// Takes the directories of partitions that left out of the way, behind whoever installs the image.
+    /// Removes the directories of removed replicas in the background, so as not to delay the image.
     ///
-    /// A checkpoint that does not name them is durable first: a node that ends in between and gets such a partition back
-    /// would take the old one at its word, and claim batches whose files are gone.
+    /// A checkpoint that omits them is made durable first. Otherwise a node that crashes in between
+    /// and gets such a partition back would trust the old checkpoint and claim batches whose files
+    /// are gone.
     ///
-    /// While the cluster is recovered without its majority nobody else has what leaves: it is kept under another name.
+    /// During a recovery from a lost majority no other node has the data, so the directories are
+    /// kept under another name.
     pub(super) fn delete_left(self: &Rc<Self>, left: Vec<Rc<Partition>>) {
         if !left.is_empty() {
             let is_last_copy = self.node.goes_on_alone.load(Ordering::Relaxed);
@@ -108,7 +112,7 @@ impl Shard {
             sleep(LOOK_AGAIN).await;
         }
         while let Err(error) = self.clone().checkpoint_now().await {
-            tracing::warn!(%error, "files of moved partitions stay for now");
+            tracing::warn!(%error, "failed to checkpoint before removing reassigned replicas; will retry");
             sleep(RETRY_AFTER).await;
         }
         // Another shard may have hosted some of them before the number of shards changed.
@@ -122,23 +126,25 @@ impl Shard {
         }
     }
 
-    /// Whether this shard knows the metadata up to `index`, and has nothing of a partition, nor files of it to take away.
+    /// Whether this shard has the metadata up to `index`, and neither the partition nor files of it
+    /// that await removal.
     pub(super) fn is_gone(&self, id: PartitionId, index: u64) -> bool {
         let leaving = self.cluster().is_some_and(|c| c.leaving.borrow().contains(&id));
         self.image().index >= index && self.partition(id).is_none() && !leaving
     }
 
-    /// As [`Shard::is_gone`], and so has its checkpoint: a partition that is opened empty must not be what a checkpoint of
-    /// an earlier life says after the next crash.
+    /// Like [`Shard::is_gone`], but the shard's checkpoint must omit the partition too. Otherwise a
+    /// partition that is opened empty would be restored from a stale checkpoint after a crash.
     pub(crate) async fn has_left(self: Rc<Self>, id: PartitionId, index: u64) -> bool {
         self.is_gone(id, index) && self.has_forgotten().await && self.is_gone(id, index)
     }
 
-    /// Replaces a partition of which nothing is wanted any more by an empty one that begins at `start`; not if it got that
-    /// far by itself meanwhile.
+    /// Replaces a partition whose data is obsolete with an empty one that begins at `start`, unless
+    /// it has reached that offset meanwhile.
     ///
-    /// In this order: a checkpoint that says so is durable, then the files go. A crash before leaves the partition as it
-    /// was; one in between leaves files that the checkpoint does not know, and they are removed when the log is used.
+    /// The checkpoint that records the reset is made durable before the files are deleted. A crash
+    /// before it leaves the partition unchanged. A crash in between leaves files unknown to the
+    /// checkpoint, which are removed when the log is next used.
     pub(crate) async fn begin_anew(
         self: &Rc<Self>,
         partition: &Rc<Partition>,
@@ -172,7 +178,7 @@ impl Shard {
             Ok(())
         };
         let gone = gone.await;
-        // After an error the first write cuts the old files.
+        // After an error, the first write truncates the old files.
         anew.begins.set(false);
         gone.map(|()| anew)
     }
@@ -214,7 +220,7 @@ mod tests {
     use crate::shard::bench::{TOPIC, on_a_shard};
 
     #[test]
-    fn a_partition_that_begins_anew_is_left_alone_until_its_old_files_are_gone() {
+    fn a_reset_partition_is_not_compacted_until_its_old_files_are_deleted() {
         on_a_shard(|bench| async move {
             let shard = &bench.shard;
             bench.join_a_cluster();
@@ -246,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn what_leaves_while_the_cluster_is_recovered_is_kept_under_another_name() {
+    fn a_replica_removed_during_cluster_recovery_is_kept_under_another_name() {
         on_a_shard(|bench| async move {
             let (shard, cluster) = (&bench.shard, bench.join_a_cluster());
             let elsewhere = PartitionRecord { group: RaftGroupId(2), epoch_base: 0 };
@@ -264,7 +270,7 @@ mod tests {
                 ];
                 bench.change(&moved).await;
                 assert!(shard.partition(id).is_none());
-                // the recovery is over before the files go
+                // The recovery ends before the files are removed.
                 shard.node.goes_on_alone.store(false, Ordering::Relaxed);
                 bench.run_until(|| cluster.leaving.borrow().is_empty()).await;
                 let listed = fs::read_dir(dir.parent().unwrap()).await.unwrap();

@@ -1,5 +1,5 @@
-//! For tests: one shard of a node that is alone, whose commit loop runs only when a test lets it; or two, for what they
-//! say to each other.
+//! Test fixture: one shard of a standalone node, whose commit loop the test drives; or two shards,
+//! to test the messages between them.
 
 use std::cell::RefCell;
 use std::future::poll_fn;
@@ -30,7 +30,7 @@ use crate::node::{Identity, NodeContext};
 pub(crate) const TOPIC: TopicId = TopicId([7; 16]);
 pub(crate) const MIB: usize = 1 << 20;
 
-/// Hears of no other node.
+/// An RPC handler that ignores messages and rejects calls.
 struct Nobody;
 
 impl Handler for Nobody {
@@ -67,7 +67,7 @@ impl Bench {
         bench
     }
 
-    /// Puts these into the metadata as one entry, and into force.
+    /// Applies these records as one metadata entry and publishes the image.
     pub(crate) async fn change(&self, records: &[MetadataRecord]) {
         change(&self.shard, records).await;
     }
@@ -91,7 +91,7 @@ impl Bench {
         partition.is_some_and(|partition| partition.state.borrow().leads)
     }
 
-    /// Makes the node one of a cluster whose other nodes are away, and ends its start.
+    /// Makes the node part of a cluster whose other nodes are offline, and completes its startup.
     pub(crate) fn join_a_cluster(&self) -> Rc<Cluster> {
         let options = rpc::Options::new(1, [1; 16], self.shard.id, 1);
         let cluster = Cluster::new(Rc::new(rpc::Peers::new(options, Rc::new(Nobody))));
@@ -101,7 +101,7 @@ impl Bench {
         cluster
     }
 
-    /// Lets the commit loop go on until something is so.
+    /// Runs the commit loop until the condition holds.
     pub(crate) async fn run_until(&self, is_so: impl Fn() -> bool) {
         while !is_so() {
             poll_fn(|cx| {
@@ -113,7 +113,7 @@ impl Bench {
         }
     }
 
-    /// Lets the commit loop go on until `work` ends.
+    /// Runs the commit loop until `work` completes.
     pub(crate) async fn run_with<T>(&self, work: impl Future<Output = T>) -> T {
         let mut work = pin!(work);
         poll_fn(|cx| {
@@ -124,7 +124,7 @@ impl Bench {
     }
 }
 
-/// What tells that partition 0 is another node's now.
+/// The records that reassign partition 0 to another node.
 pub(crate) fn moved_away() -> Vec<MetadataRecord> {
     let (topic, index, to) = (TOPIC, 0, RaftGroupId(2));
     let partition = PartitionRecord { group: to, epoch_base: 0 };
@@ -135,7 +135,7 @@ pub(crate) fn moved_away() -> Vec<MetadataRecord> {
     ]
 }
 
-/// A shard that has what is left in `dir` and knows no topic.
+/// A shard that recovers from `dir` and knows no topic.
 async fn empty_shard(context: Context<Message>, dir: &Path) -> Rc<Shard> {
     let file = format!("node.id=1\nlog.dirs={}", dir.display());
     let (config, _) = NodeConfig::from_properties(&file).unwrap();
@@ -151,7 +151,7 @@ async fn empty_shard(context: Context<Message>, dir: &Path) -> Rc<Shard> {
     shard
 }
 
-/// A topic of two partitions, which the shards share.
+/// Creates a topic with two partitions, spread over the shards.
 async fn create_topic(shard: &Rc<Shard>) {
     let groups = (1..=shard.count as u64).map(RaftGroupId);
     let mut records: Vec<_> = groups
@@ -183,7 +183,7 @@ where
     on_a_shard_in(tempfile::tempdir().unwrap().path(), test);
 }
 
-/// Runs a test on a shard that finds what another one left in `dir`.
+/// Runs a test on a shard that recovers the files that an earlier one left in `dir`.
 pub(crate) fn on_a_shard_in<F>(dir: &Path, test: fn(Bench) -> F)
 where
     F: Future<Output = ()> + 'static,
@@ -201,7 +201,8 @@ where
     assert!(done.load(Ordering::Acquire));
 }
 
-/// Runs a test on the first of two shards. Each has the partition with its number, in which nothing is ever committed.
+/// Runs a test on the first of two shards. Each owns the partition with its number; nothing is ever
+/// committed.
 pub(crate) fn on_two_shards<F>(test: fn(Rc<Shard>) -> F)
 where
     F: Future<Output = ()> + 'static,

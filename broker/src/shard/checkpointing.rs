@@ -1,11 +1,13 @@
-//! Checkpoints of a shard: after one, the WAL before it is free, and a start replays only what is behind it.
+//! Shard checkpoints: each frees the WAL before it, and a restart replays only the WAL after it.
 //!
-//! Lives on: every shard, in the destage task and at a clean stop. Order, which makes every crash point safe:
-//! note what is applied -> destage it -> sync the segments -> write the checkpoint -> let the Raft logs and the WAL go.
+//! Lives on: every shard, in the segment flush task and at a clean shutdown. This order makes every
+//! crash point safe: record the applied indexes -> flush to segments -> sync the segments -> write
+//! the checkpoint -> release the Raft logs and the WAL.
 //!
-//! Logs that this shard's stream held at the start but that another shard hosts now (another number of shards) are
-//! carried along until every shard has written a checkpoint of its own: a crash in between loses no log's state. Of two
-//! states of one log the one that ends later is right, since logs only grow.
+//! After a change of the shard count, this shard's stream may hold logs that another shard hosts
+//! now. They are carried along until every shard has written its own checkpoint, so a crash in
+//! between loses no log's state. Of two states of one log, the one that ends later wins, since logs
+//! only grow.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -27,21 +29,21 @@ use crate::ids::{METADATA_GROUP, PartitionId, TopicId};
 use crate::metadata::encode_records;
 use crate::node::checkpoint_path;
 
-/// WAL files in use beyond which a checkpoint is due, in multiples of one file.
+/// A checkpoint is due when more than this many WAL files are in use.
 const WAL_FILES_MAX: u64 = 4;
-/// Logs are synced one by one for this part of the checkpoint interval at most.
+/// Logs are synced one by one for at most this fraction of the checkpoint interval.
 const ONE_BY_ONE_SHARE: u32 = 10;
 
-/// Why there is no new checkpoint; the old one stays valid.
+/// The reason why a checkpoint failed; the previous one stays valid.
 #[derive(Debug, thiserror::Error)]
 pub enum CheckpointFailure {
-    /// Segments.
+    /// Writing or syncing segments failed.
     #[error(transparent)]
     Log(#[from] LogError),
-    /// Raft.
+    /// The Raft groups could not be checkpointed.
     #[error(transparent)]
     Group(#[from] GroupError),
-    /// The file.
+    /// Reading or writing the checkpoint file failed.
     #[error(transparent)]
     File(#[from] CheckpointError),
 }
@@ -61,7 +63,7 @@ impl CheckpointFailure {
         }
     }
 
-    /// Whether there was no space.
+    /// Whether the cause is a full disk.
     pub fn is_disk_full(&self) -> bool {
         match self {
             CheckpointFailure::Log(error) => error.is_disk_full(),
@@ -82,7 +84,7 @@ pub struct OwnerState {
     pub snapshot_index: u64,
 }
 
-/// Name of a partition in a checkpoint: topic id and index, so that a topic of the same name is another log.
+/// A partition's name in a checkpoint. It uses the topic id, so a recreated topic is another log.
 pub fn log_name(id: PartitionId) -> String {
     format!("{}-{}", id.topic, id.index)
 }
@@ -94,7 +96,7 @@ pub fn parse_log_name(name: &str) -> Option<PartitionId> {
 }
 
 impl Shard {
-    /// Never before everything that moved is settled: a checkpoint leaves out what is hosted elsewhere.
+    /// Never due before startup has settled, because a checkpoint omits logs hosted elsewhere.
     pub(super) fn checkpoint_is_due(&self) -> bool {
         if !self.settled.get() {
             return false;
@@ -108,26 +110,26 @@ impl Shard {
         self.wal.live_bytes() > WAL_FILES_MAX * self.node.space().wal_file_bytes
     }
 
-    /// Writes a checkpoint of everything applied so far. The caller holds the maintenance turn.
+    /// Writes a checkpoint of everything applied so far. The caller holds the maintenance lock.
     pub(super) async fn checkpoint(self: &Rc<Self>, pace: Pace) -> Result<(), CheckpointFailure> {
         self.checkpoint_and(Leave::Open, pace).await
     }
 
-    /// Takes the maintenance turn and writes a checkpoint.
+    /// Takes the maintenance lock and writes a checkpoint.
     pub(crate) async fn checkpoint_now(self: Rc<Self>) -> Result<(), CheckpointFailure> {
         let _turn = self.maintenance.acquire(1).await;
         self.checkpoint(Pace::Hurried).await
     }
 
-    /// The last checkpoint, at a clean stop: segments are closed as Kafka closes them.
+    /// The last checkpoint, at a clean shutdown: segments are closed as Kafka closes them.
     pub(crate) async fn final_checkpoint(self: &Rc<Self>) -> Result<(), CheckpointFailure> {
         let _turn = self.maintenance.acquire(1).await;
         self.checkpoint_and(Leave::Closed, Pace::Hurried).await
     }
 
-    /// Makes a metadata image durable that was copied as a whole. While the node starts, groups that are in the WAL may not
-    /// be hosted yet, and a checkpoint of what is hosted would let them go: then the last checkpoint stays but for the
-    /// metadata group, and the WAL as it is.
+    /// Makes a metadata image durable that was installed from a snapshot. During startup, groups in
+    /// the WAL may not be hosted yet, and a regular checkpoint would release them. In that case
+    /// only the metadata group is updated in the last checkpoint, and the WAL is kept.
     pub(crate) async fn checkpoint_metadata(self: &Rc<Self>) -> Result<(), CheckpointFailure> {
         if self.settled.get() {
             return self.clone().checkpoint_now().await;
@@ -143,7 +145,7 @@ impl Shard {
         Ok(())
     }
 
-    /// The image, as records, and the index up to which the metadata log made it.
+    /// The applied index of the metadata log, and the image encoded as records.
     fn metadata_snapshot(&self) -> Option<(u64, Vec<u8>)> {
         (self.id == METADATA_SHARD).then(|| {
             let writer = self.metadata_writer();
@@ -170,7 +172,7 @@ impl Shard {
             }
         };
         if let Some((index, _)) = &snapshot {
-            // after a snapshot the image may be ahead of what Raft has handed out
+            // After a snapshot, the image may be ahead of the entries that Raft has delivered.
             let delivered = self.raft.status(METADATA_GROUP).map_or(0, |s| s.delivered.0);
             applied.insert(METADATA_GROUP, RaftIndex((*index).min(delivered)));
         }
@@ -200,8 +202,9 @@ impl Shard {
         Ok(())
     }
 
-    /// Has the last checkpoint say where logs begin by now, so that what lies before can be deleted. Needs no space, for a
-    /// disk without any: nothing gets into segments there, and a new checkpoint would need that.
+    /// Writes the current log start offsets into the last checkpoint, so that older segments can be
+    /// deleted. Needs no free space: on a full disk nothing can be flushed to segments, which a new
+    /// checkpoint would require.
     pub(super) async fn amend_checkpoint(self: &Rc<Self>) -> Result<(), CheckpointFailure> {
         let _turn = self.maintenance.acquire(1).await;
         let path = checkpoint_path(&self.node.config.data_dir, self.id.0);
@@ -229,7 +232,8 @@ impl Shard {
         Ok(())
     }
 
-    /// Syncs logs ahead of a checkpoint while there is time: requests would wait behind all that are synced side by side.
+    /// Syncs logs one at a time ahead of a checkpoint, while there is time. Syncing them all
+    /// concurrently would delay requests.
     async fn sync_one_by_one(&self, pace: Pace) -> Result<(), LogError> {
         let mut dirty = self.owned();
         dirty.retain(|partition| !partition.is_offline() && partition.log.is_dirty());
@@ -274,12 +278,13 @@ impl Shard {
         Ok(logs)
     }
 
-    /// What the checkpoints of this shard's streams held; to be carried along until [`Shard::drop_carried`].
+    /// Keeps the logs from the checkpoints of this shard's streams until [`Shard::drop_carried`].
     pub(crate) fn carry(&self, logs: BTreeMap<String, LogCheckpoint>) {
         self.carried_logs.replace(logs);
     }
 
-    /// Whether it carries logs that it does not host: they may be in no other checkpoint yet.
+    /// Whether this shard carries logs that it does not host; they may be in no other checkpoint
+    /// yet.
     pub(crate) fn carries_for_others(&self) -> bool {
         let carried = self.carried_logs.borrow();
         carried
@@ -288,12 +293,12 @@ impl Shard {
             .any(|id| self.partition(id).is_none())
     }
 
-    /// Whether the start of the node is over, and with it the time of [`Shard::carry`].
+    /// Whether node startup is complete, so that no logs are carried any more ([`Shard::carry`]).
     pub(crate) fn is_settled(&self) -> bool {
         self.settled.get()
     }
 
-    /// Whether the checkpoint of this shard names nothing but what is here; one is written if it has to be.
+    /// Whether this shard's checkpoint lists only partitions that it owns; writes one if necessary.
     pub(super) async fn has_forgotten(self: &Rc<Self>) -> bool {
         if !self.settled.get() {
             return false;
@@ -301,13 +306,13 @@ impl Shard {
         if !self.forgot.get()
             && let Err(error) = self.clone().checkpoint_now().await
         {
-            tracing::warn!(%error, "nothing moves here before there is a checkpoint");
+            tracing::warn!(%error, "checkpoint failed; reassignments to this node wait for one");
             return false;
         }
         true
     }
 
-    /// Every shard has written a checkpoint: each log's state is where it is hosted.
+    /// Called once every shard has written a checkpoint, so each log's state is with its host.
     pub(crate) fn drop_carried(&self) {
         self.settled.set(true);
         self.carried_logs.take();
@@ -332,8 +337,8 @@ fn owner(group: &GroupCheckpoint, snapshot: &Option<(u64, Vec<u8>)>) -> (u64, Ow
     (group.raft_group.0, owner)
 }
 
-/// Records that came since the destage may be deleted already: the log start lies behind what the segments hold then.
-/// Both come again by the replay.
+/// Records appended since the flush may already be deleted, which puts the log start offset past
+/// the end of the segments. Replay restores both the records and the offset.
 fn within_segments(state: LogState) -> LogState {
     LogState { log_start_offset: state.log_start_offset.min(state.end_offset), ..state }
 }
@@ -349,8 +354,9 @@ fn log_checkpoint(partition: &Rc<Partition>, state: LogState) -> LogCheckpoint {
     LogCheckpoint { state, blob: Bytes::from(extra) }
 }
 
-/// Of two states of one log the one in which more has happened is right. Nothing of this ever goes back; a segment that
-/// was rolled because it grew old changes neither end nor start, and may be deleted as soon as that is checkpointed.
+/// Whether `one` is a later state of the log than `other`. None of these fields ever decreases. The
+/// active segment counts because a time-based roll changes neither end nor start, and the old
+/// segment may be deleted as soon as the roll is checkpointed.
 fn is_newer(one: &LogState, other: &LogState) -> bool {
     let age = |log: &LogState| {
         (log.end_offset, log.log_start_offset, log.active.base_offset, log.cleaned_offset)
@@ -366,7 +372,7 @@ pub fn keep_newer(logs: &mut BTreeMap<String, LogCheckpoint>, name: String, log:
     }
 }
 
-/// The logs of several checkpoints, each once.
+/// The newest state of each log in several checkpoints.
 pub fn newest_logs(
     all: impl IntoIterator<Item = (String, LogCheckpoint)>,
 ) -> BTreeMap<PartitionId, RecoveredLog> {
@@ -377,7 +383,7 @@ pub fn newest_logs(
     let parse = |(name, log): (String, LogCheckpoint)| {
         let id = parse_log_name(&name);
         if id.is_none() {
-            tracing::warn!("a checkpoint names a log `{name}`, which is not of a partition");
+            tracing::warn!("ignoring checkpointed log `{name}`: not a partition name");
         }
         Some((id?, RecoveredLog { state: log.state, extra: log.blob.to_vec() }))
     };
@@ -391,7 +397,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_checkpoint_has_no_log_that_starts_behind_its_end() {
+    fn a_checkpoint_has_no_log_that_starts_after_its_end() {
         let deleted = LogState { log_start_offset: 63, ..LogState::new(0, 0) };
         assert_eq!(within_segments(deleted).log_start_offset, 0);
         let whole = LogState { end_offset: 70, ..deleted };
@@ -399,7 +405,7 @@ mod tests {
     }
 
     #[test]
-    fn a_log_name_reads_back_and_of_two_states_the_later_wins() {
+    fn a_log_name_round_trips_and_the_later_of_two_states_wins() {
         let id = PartitionId { topic: TopicId([0xfe; 16]), index: 12 };
         assert_eq!(parse_log_name(&log_name(id)), Some(id));
         assert_eq!(parse_log_name("orders-3"), None);
@@ -413,7 +419,7 @@ mod tests {
     }
 
     #[test]
-    fn of_two_states_with_one_end_the_one_wins_that_has_begun_a_segment_there() {
+    fn of_two_states_with_the_same_end_the_one_with_a_rolled_segment_wins() {
         let id = PartitionId { topic: TopicId([7; 16]), index: 0 };
         let before = LogState { end_offset: 56, ..LogState::new(0, 0) };
         let rolled = LogState { active: ActiveState::new(56, 0), closed_bytes: 15_900, ..before };

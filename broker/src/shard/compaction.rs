@@ -1,13 +1,14 @@
-//! Compacting partitions whose topic asks for it: `__consumer_offsets` and users' compacted topics.
+//! Compacts the partitions of compacted topics, including `__consumer_offsets`.
 //!
-//! Lives on: every shard, one background task every `log.cleaner.backoff.ms`, one partition at a time. Appends and reads
-//! go on meanwhile. Only what is committed and closed is compacted; the rule when is Kafka's
-//! `min.cleanable.dirty.ratio`. It goes on while the disk is full: what it writes is given back if there is no space for
-//! all of it, and for a topic that is only compacted nothing else makes space.
+//! Lives on: every shard, one background task every `log.cleaner.backoff.ms`, one partition at a
+//! time. Appends and reads continue meanwhile. Only committed, closed segments are compacted, when
+//! Kafka's `min.cleanable.dirty.ratio` calls for it. Compaction continues on a full disk: its
+//! output is removed if it does not fit, and nothing else frees space for a compact-only topic.
 //!
-//! `max.compaction.lag.ms` counts from the oldest record that was not compacted, wherever it is. An overdue record is
-//! flushed, its segment closed and a checkpoint written in the same round, also if the partition gets no more writes.
-//! Rounds are more frequent while a topic has a short lag, because people use it as an erasure deadline.
+//! `max.compaction.lag.ms` counts from the oldest record that was not compacted, wherever it is. An
+//! overdue record is flushed, its segment closed and a checkpoint written in the same round, even
+//! if the partition gets no more writes. Rounds are more frequent while a topic has a short lag,
+//! because people use it as an erasure deadline.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -42,7 +43,7 @@ impl Shard {
                 }
                 for partition in shard.owned() {
                     if let Err(error) = shard.compact_if_due(&partition).await {
-                        tracing::warn!(partition = ?partition.id, %error, "not compacted for now");
+                        tracing::warn!(partition = ?partition.id, %error, "compaction failed; will retry");
                         shard.suspect_files(&partition, &error);
                     }
                     shard.repair_if_damaged(&partition);
@@ -53,8 +54,8 @@ impl Shard {
         task::spawn(Class::Background, run).detach();
     }
 
-    /// Makes overdue records compactible: in closed segments that a checkpoint knows. All partitions share one flush and
-    /// one checkpoint.
+    /// Makes overdue records compactible by moving them into closed, checkpointed segments. All
+    /// partitions share one flush and one checkpoint.
     async fn close_overdue_segments(self: &Rc<Self>) -> Result<(), CheckpointFailure> {
         let mut partitions = self.owned();
         partitions.retain(|partition| lag_ms_max(partition).is_some());
@@ -127,7 +128,7 @@ impl Shard {
         let freed = compacted.bytes_before.saturating_sub(compacted.bytes_after);
         self.metrics.compacted_bytes.add(freed);
         if compacted.segments_before > 0 {
-            // readers would still get from memory what is deleted
+            // Otherwise readers would still get the removed records from the tail cache.
             let held = partition.state.borrow_mut().tail.trim(compacted.cleaned_offset);
             self.tail_shrank(held);
         }

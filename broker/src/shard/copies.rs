@@ -1,22 +1,24 @@
-//! Acknowledgements that do not wait for the commit of an entry, but for less or for more.
+//! Produce acknowledgements that wait for less or for more than the commit of an entry.
 //!
-//! - Less: a topic of `memory` durability with several voters. A majority *holds* the entry in its page cache; disks follow
-//!   within milliseconds. Readers see it when it is committed, as always.
-//! - More: `min.insync.replicas` above a majority. The entry is committed, and may be read, but an `acks=all` request
-//!   waits until as many voters have it on disk.
+//! - Less: a topic with `memory` durability and several voters. A majority *holds* the entry in its
+//!   page cache; the disks follow within milliseconds. Readers still see it only once it is
+//!   committed.
+//! - More: `min.insync.replicas` above a majority. The entry is committed and readable, but an
+//!   `acks=all` request waits until that many voters have it on disk.
 //!
-//! Lives on: every shard, of the groups that it leads. Indexes of a group come in order, so each line is a queue. All of
-//! it ends with the leadership: whoever waits is woken and told that another node leads.
+//! Lives on: every shard, for the groups that it leads. A group's indexes advance in order, so each
+//! requirement has a queue. When leadership is lost, all waiters are woken and get a not-leader
+//! error.
 //!
-//! Bound: one ticket per part of a request that is being answered; those of requests that gave up are swept out
-//! ([`CopyWaiters::forget_expired`]).
+//! Bound: one ticket per part of a pending request. Tickets of timed-out requests are removed by
+//! [`CopyWaiters::forget_expired`].
 
 use std::collections::{BTreeMap, VecDeque};
 
 use crate::ids::RaftGroupId;
 use crate::partition::ProduceTicket;
 
-/// Which copies a batch must have.
+/// The replica acknowledgements that a batch needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Copies {
     /// In the page cache of a majority.
@@ -25,19 +27,20 @@ pub(super) enum Copies {
     Durable(usize),
 }
 
-/// Up to where a group has such copies, and who waits for what is behind.
+/// The index up to which a group meets one requirement, and the waiters for later indexes.
 #[derive(Default)]
 struct Line {
     reached: u64,
     waiting: VecDeque<(u64, ProduceTicket)>,
 }
 
-/// See the module.
+/// Produce requests that wait for replica acknowledgements, by group and requirement.
 #[derive(Default)]
 pub(super) struct CopyWaiters(BTreeMap<(RaftGroupId, Copies), Line>);
 
 impl CopyWaiters {
-    /// Completes a ticket once the group has these copies of everything up to `index`; false if it has them.
+    /// Completes a ticket once the group meets the requirement up to `index`. Returns false,
+    /// without taking a ticket, if it already does.
     pub(super) fn wait(
         &mut self,
         group: RaftGroupId,
@@ -54,7 +57,7 @@ impl CopyWaiters {
         true
     }
 
-    /// The group has these copies of everything up to `index`.
+    /// Records that the group meets the requirement up to `index`, and completes those waiters.
     pub(super) fn reached(&mut self, group: RaftGroupId, copies: Copies, index: u64) {
         let Some(line) = self.0.get_mut(&(group, copies)) else { return };
         line.reached = line.reached.max(index);
@@ -63,17 +66,17 @@ impl CopyWaiters {
         }
     }
 
-    /// Whether the group is known to have these copies of everything up to `index`.
+    /// Whether the group is known to meet the requirement up to `index`.
     pub(super) fn has(&self, group: RaftGroupId, copies: Copies, index: u64) -> bool {
         self.0.get(&(group, copies)).is_some_and(|line| line.reached >= index)
     }
 
-    /// This shard does not lead the group any more.
+    /// Wakes all waiters of a group that this shard no longer leads.
     pub(super) fn forget(&mut self, group: RaftGroupId) {
         self.0.retain(|(of, _), _| *of != group);
     }
 
-    /// Somebody's patience was over.
+    /// Removes the tickets of requests that have timed out.
     pub(super) fn forget_expired(&mut self) {
         for line in self.0.values_mut() {
             line.waiting.retain(|(_, ticket)| !ticket.is_expired());
@@ -89,7 +92,7 @@ mod tests {
     const GROUP: RaftGroupId = RaftGroupId(3);
 
     #[test]
-    fn each_line_completes_in_order_and_for_itself() {
+    fn each_queue_completes_in_order_and_independently() {
         let mut waiters = CopyWaiters::default();
         let (held, durable) = (ProduceJoin::new(), ProduceJoin::new());
         assert!(waiters.wait(GROUP, Copies::Held, 5, || ProduceTicket::take(&held)));
@@ -100,13 +103,13 @@ mod tests {
         assert!(!held.is_open() && durable.is_open());
         assert!(waiters.has(GROUP, Copies::Held, 5) && !waiters.has(GROUP, Copies::Held, 6));
         assert!(!waiters.has(GROUP, Copies::Durable(3), 5));
-        assert!(!waiters.wait(GROUP, Copies::Held, 5, || unreachable!("it is there")));
+        assert!(!waiters.wait(GROUP, Copies::Held, 5, || unreachable!("already reached")));
         waiters.reached(GROUP, Copies::Durable(3), 9);
         assert!(!durable.is_open());
     }
 
     #[test]
-    fn the_end_of_leadership_wakes_everybody_and_forgets_what_was_reached() {
+    fn losing_leadership_wakes_all_waiters_and_clears_the_progress() {
         let mut waiters = CopyWaiters::default();
         let (mine, other) = (ProduceJoin::new(), ProduceJoin::new());
         waiters.wait(GROUP, Copies::Durable(3), 7, || ProduceTicket::take(&mine));
@@ -118,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn who_gave_up_is_not_kept_while_a_voter_is_away() {
+    fn timed_out_waiters_are_removed_while_a_voter_is_offline() {
         let mut waiters = CopyWaiters::default();
         let (gone, patient) = (ProduceJoin::new(), ProduceJoin::new());
         waiters.wait(GROUP, Copies::Durable(3), 7, || ProduceTicket::take(&gone));

@@ -1,11 +1,12 @@
-//! Moving committed batches from the tail cache into segments: later, in large writes, without a sync.
+//! Flushes committed batches from the tail cache to segments: deferred, in large writes, unsynced.
 //!
-//! Lives on: every shard, one task that also writes the checkpoints, so the two never run side by side.
-//! It sleeps without a timer while there is nothing to do.
+//! Lives on: every shard, one task that also writes the checkpoints, so the two never run
+//! concurrently. It sleeps without a timer while there is nothing to do.
 //!
-//! Memory: a committed batch pins its WAL frame until it is destaged and evicted, and the Raft log pins it too until it
-//! is released. Both are let go here. `pinned` counts frames, not batches: a small commit costs a whole 4 KiB frame.
-//! Produce waits when more than the budget is pinned and not yet in segments.
+//! Memory: a committed batch pins its WAL frame until it is flushed and evicted, and the Raft log
+//! pins the frame until it is released. Both happen here. `pinned` counts frames, not batches: a
+//! small commit costs a whole 4 KiB frame. Produce waits while the pinned, unflushed bytes exceed
+//! the budget.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -26,31 +27,31 @@ use super::offline::backfill_spills;
 use super::pace::Pace;
 use super::{CheckpointFailure, Partition, Shard};
 
-/// Bytes of one partition that go to its segments in one write, in a hurry and without. They are gathered in one turn of the
-/// shard. In a hurry a mebibyte at a time took 7 % of the throughput (scenario 4 of the benches).
+/// Bytes per segment write of one partition, unthrottled and throttled. They are gathered without
+/// yielding. Unthrottled writes of 1 MiB cost 7% of the throughput (benchmark scenario 4).
 const WRITE_BYTES: usize = 4 << 20;
 const CALM_WRITE_BYTES: usize = 384 << 10;
-/// Most partitions that are written at a time, and what they may have to write together.
+/// The most partitions that are written concurrently, and the limit on their combined bytes.
 const SIDE_BY_SIDE: usize = 32;
 const SIDE_BY_SIDE_BYTES: usize = 256 << 10;
-/// Pause before a failed destage (a full disk) is tried again.
+/// The delay before a failed flush (a full disk) is retried.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
-/// Most writes whose batches may still be cached: the list of them is memory, too.
+/// The most writes whose batches stay cached; the list of them takes memory too.
 const CACHED_WRITES_MAX: usize = 1 << 16;
 /// A commit pins at least one unit of the WAL.
 const FRAME_BYTES_MIN: usize = 4096;
 
-/// What waits for destage on one shard.
+/// The state of one shard's segment flush task.
 #[derive(Default)]
 pub struct Destage {
     dirty: RefCell<Vec<Rc<Partition>>>,
-    /// Destaged and still cached, oldest first.
+    /// Writes whose batches are flushed and still cached, oldest first.
     cached: RefCell<VecDeque<(Rc<Partition>, usize)>>,
     /// Frame bytes committed and not known to be in segments.
     pub(super) pinned: Cell<usize>,
     /// Last entry applied of each group.
     applied: RefCell<BTreeMap<RaftGroupId, RaftIndex>>,
-    /// Segments hold what no checkpoint knows.
+    /// Segments have changed since the last checkpoint.
     owed: Cell<bool>,
     wake: Notify,
     room: Notify,
@@ -65,19 +66,19 @@ impl Destage {
         self.pinned.set(self.pinned.get() + bytes.max(FRAME_BYTES_MIN));
     }
 
-    /// Before something comes: the interval begins now.
+    /// Called before work is added, so that the checkpoint interval starts now.
     fn wake_if_idle(&self) {
         if self.is_idle() {
             self.wake.notify_one();
         }
     }
 
-    /// Nothing waits for destage or a checkpoint.
+    /// Whether neither a flush nor a checkpoint is pending.
     fn is_idle(&self) -> bool {
         self.pinned.get() == 0 && !self.is_dirty() && !self.owed.get()
     }
 
-    /// `partition` has batches that no segment holds.
+    /// Records that `partition` has unflushed batches.
     pub fn mark_dirty(&self, partition: &Rc<Partition>) {
         if !partition.queued.replace(true) {
             self.wake_if_idle();
@@ -90,30 +91,31 @@ impl Destage {
         self.applied.borrow().clone()
     }
 
-    /// True if there is something to destage.
+    /// Whether any partition has unflushed batches.
     pub fn is_dirty(&self) -> bool {
         !self.dirty.borrow().is_empty()
     }
 
-    /// Segments have changed: a checkpoint is due after an interval, although nothing else comes. Until then nothing
-    /// that was closed since the last one is deleted or compacted, and the WAL is not let go.
+    /// Schedules a checkpoint after one interval, even without further writes, because segments
+    /// have changed. Until then, segments closed since the last checkpoint are neither deleted nor
+    /// compacted, and the WAL is not released.
     pub fn owe_checkpoint(&self) {
         self.wake_if_idle();
         self.owed.set(true);
     }
 
-    /// A checkpoint is durable.
+    /// Records that a checkpoint is durable.
     pub fn checkpointed(&self) {
         self.owed.set(false);
         self.checkpoint.notify_waiters();
     }
 
-    /// The last one says now where logs begin.
+    /// Signals that the last checkpoint was amended with the current log start offsets.
     pub fn checkpoint_amended(&self) {
         self.checkpoint.notify_waiters();
     }
 
-    /// Waits for it, or for the last one to say where logs begin.
+    /// Waits until a checkpoint is written or amended.
     pub async fn next_checkpoint(&self) {
         self.checkpoint.notified().await;
     }
@@ -126,22 +128,22 @@ impl Destage {
     }
 }
 
-/// Partitions that are being moved into segments. What is left of them when this is dropped is to be moved later: an error
-/// ended the work, or whoever waited for it gave up.
+/// The partitions of a flush in progress. If it fails or is cancelled, dropping this marks the
+/// remaining ones dirty again.
 struct InWork<'a> {
     destage: &'a Destage,
     left: Vec<Rc<Partition>>,
 }
 
 impl<'a> InWork<'a> {
-    /// All that are dirty. What comes in meanwhile makes them dirty again.
+    /// Takes all dirty partitions. Batches committed meanwhile make them dirty again.
     fn take(destage: &'a Destage) -> InWork<'a> {
         let left = std::mem::take(&mut *destage.dirty.borrow_mut());
         left.iter().for_each(|partition| partition.queued.set(false));
         InWork { destage, left }
     }
 
-    /// The first of those that are left were moved, or not.
+    /// Takes the results for the first remaining partitions, and removes those that succeeded.
     fn done(&mut self, moved: Vec<Result<(), LogError>>) -> Result<(), LogError> {
         let (mut moved, mut failed) = (moved.into_iter(), None);
         self.left.retain(|_| match moved.next() {
@@ -162,25 +164,26 @@ impl Drop for InWork<'_> {
     }
 }
 
-/// How many partitions, the first one at least, have so little to move that their writes go side by side: a small one is
-/// mostly waiting for another thread.
+/// How many leading partitions (at least one) have so little to flush that they are written
+/// concurrently. A small write mostly waits for another thread.
 fn how_many_together(dirty: &[Rc<Partition>]) -> usize {
     let mut bytes = 0;
     let small = dirty.iter().take(SIDE_BY_SIDE).take_while(|partition| {
-        bytes += partition.state.borrow().tail.undestaged_bytes();
+        bytes += partition.state.borrow().tail.unflushed_bytes();
         bytes <= SIDE_BY_SIDE_BYTES
     });
     small.count().max(1)
 }
 
 impl Shard {
-    /// Last entry of a group that was applied here.
+    /// The last entry of a group that was applied on this shard.
     pub(crate) fn applied(&self, group: RaftGroupId) -> Option<RaftIndex> {
         self.destage.applied.borrow().get(&group).copied()
     }
 
-    /// Committed batches came in past the Raft log: they go to the segments, and what the tail cache held before them goes.
-    /// Nobody waits for them at the end of the log, and caching them would drop what others read.
+    /// Writes committed batches that bypassed the Raft log directly to the segments, and drops the
+    /// older batches from the tail cache. They are not cached: no reader waits for them at the log
+    /// end, and they would evict batches that are being read.
     pub(crate) async fn store_copied(
         self: &Rc<Self>,
         partition: &Rc<Partition>,
@@ -196,7 +199,7 @@ impl Shard {
         let (headers, batches): (Vec<BatchHeader>, Vec<Bytes>) = batches.into_iter().unzip();
         let log = partition.flush_log();
         let stored = log.append(&batches, &[]).await;
-        // a part of them, perhaps
+        // The append may have stored only some of the batches.
         let end = log.end_offset();
         let headers = headers.iter().take_while(|batch| batch.last_offset() < end);
         let now_ms = self.producer_bound.clock_ms();
@@ -220,7 +223,7 @@ impl Shard {
         }
     }
 
-    /// Wakes the background task if enough has gathered. Called after every entry.
+    /// Wakes the flush task if enough has accumulated. Called after every entry.
     pub(super) fn destage_if_due(&self) {
         self.metrics.undestaged_bytes.set(self.destage.pinned.get() as u64);
         if self.destage.pinned.get() >= self.destage_threshold() {
@@ -232,30 +235,31 @@ impl Shard {
         self.node.space().backlog_bytes_max / 4
     }
 
-    /// True while produce must wait for destage.
+    /// Whether produce must wait for a flush.
     pub(crate) fn is_backlogged(&self) -> bool {
         self.destage.pinned.get() > self.node.space().backlog_bytes_max
     }
 
-    /// True while this node's replicas take small entries only. Later than producers wait: a leader that is ahead in its
-    /// own destage would send what is refused here.
+    /// Whether this node's replicas accept only small entries. The threshold is above the one for
+    /// producers, because a leader with a smaller backlog would keep sending entries that are
+    /// rejected here.
     pub(crate) fn is_far_backlogged(&self) -> bool {
         self.destage.pinned.get() / 2 > self.node.space().backlog_bytes_max
     }
 
-    /// Waits until destage has made room.
+    /// Waits until a flush has made room.
     pub(crate) async fn room(&self) {
         self.destage.wake.notify_one();
         self.destage.room.notified().await;
     }
 
-    /// Has those who wait for room look again: on a full disk there will be none.
+    /// Wakes the appends that wait for room, because a full disk will not make any.
     pub(super) fn destage_is_stuck(&self) {
         self.destage.room.notify_waiters();
         self.raft.wake_who_waits_for_room();
     }
 
-    /// Starts the task.
+    /// Starts the flush task.
     pub(super) fn run_destage(self: &Rc<Self>) {
         let shard = self.clone();
         let run = async move {
@@ -270,16 +274,18 @@ impl Shard {
                     shard.make_room().await;
                 }
                 if !std::mem::replace(&mut stuck, true) {
-                    tracing::warn!(%error, "batches stay in the WAL; tried again until they can be moved");
+                    tracing::warn!(%error, "failed to flush to segments; batches stay in the WAL; will retry");
                 }
                 time::sleep(RETRY_AFTER).await;
             }
         };
-        // Producers wait for it when much has gathered, and readers of a backlog would leave it no time in the other class.
+        // Producers wait for this task when the backlog is large, and consumers of old data would
+        // starve it in the background class.
         task::spawn(Class::Latency, run).detach();
     }
 
-    /// Returns when enough has gathered, or when something has waited for a checkpoint interval.
+    /// Returns when enough has accumulated, or when work has been pending for a checkpoint
+    /// interval.
     async fn wait_for_destage(&self) {
         while self.destage.is_idle() {
             self.destage.wake.notified().await;
@@ -309,28 +315,28 @@ impl Shard {
 
     fn end_if_fatal(&self, error: &CheckpointFailure) {
         if error.is_fatal() {
-            self.node.fail(format!("{error}; the WAL has what was acknowledged"));
+            self.node.fail(format!("{error}; acknowledged records are safe in the WAL"));
             runtime::shards::fail_stop("segments cannot be synced");
         }
     }
 
-    /// A write found no space. If retention waits for a checkpoint, the last one will do: what is deleted then may be all the
-    /// space that comes.
+    /// Handles a write that found no space. If retention is waiting for a checkpoint, amends the
+    /// last one: the segments deleted as a result may be the only space that can be freed.
     async fn make_room(self: &Rc<Self>) {
         self.found_disk_full();
         self.wal.give_back_spares();
         if self.settled.get() && self.destage.owed.get() {
             if let Err(error) = self.amend_checkpoint().await {
                 self.end_if_fatal(&error);
-                tracing::debug!(%error, "what retention wants to delete stays for now");
+                tracing::debug!(%error, "failed to amend the checkpoint; retention is delayed");
             }
-            // whatever came of it: there will be no other one, and retention has more to look at
+            // Even after a failure: no other checkpoint will come, and retention has more to check.
             self.destage.checkpoint_amended();
         }
     }
 
-    /// Moves everything applied so far into segments, lets the Raft logs go, evicts the oldest cached batches.
-    /// Returns the last entry of each group that is in segments now.
+    /// Flushes everything applied so far to segments, releases the Raft payloads and evicts the
+    /// oldest cached batches. Returns the last flushed entry of each group.
     pub(super) async fn destage_all(
         self: &Rc<Self>,
         pace: Pace,
@@ -363,7 +369,7 @@ impl Shard {
         Ok(applied)
     }
 
-    /// Moves what waits, slowly. A checkpoint behind it finds little to do.
+    /// Flushes pending batches at a throttled pace, which leaves little for the next checkpoint.
     pub(crate) async fn destage_calmly(self: &Rc<Self>) -> Result<(), LogError> {
         let _turn = self.maintenance.acquire(1).await;
         self.destage_all(Pace::Calm).await.map(drop)
@@ -374,7 +380,8 @@ impl Shard {
         partition: &Rc<Partition>,
         pace: Pace,
     ) -> Result<(), LogError> {
-        // what comes behind it has its own turn, or a steady stream would let none end
+        // Later batches wait for the next pass; otherwise a steady stream would never let this one
+        // end.
         let until = partition.state.borrow().high_watermark();
         let log = partition.flush_log();
         while partition.state.borrow().destaged_end() < until {
@@ -398,7 +405,7 @@ impl Shard {
             partition.state.borrow_mut().mark_destaged(log.end_offset());
             self.metrics.destaged_bytes.add(bytes as u64);
             self.destage.cached.borrow_mut().push_back((partition.clone(), bytes));
-            // What is small goes side by side, and needs no pause.
+            // Small writes run concurrently and need no pause.
             if is_calm && bytes >= SIDE_BY_SIDE_BYTES {
                 self.pause_behind(began.elapsed(), pace).await;
             } else {
@@ -408,7 +415,8 @@ impl Shard {
         Ok(())
     }
 
-    /// Drops the oldest destaged batches until the tail caches fit half of the budget, and the list of them its bound.
+    /// Evicts the oldest flushed batches until the tail caches fit half of the budget and the list
+    /// of cached writes is within its limit.
     fn evict(&self) {
         let budget = self.node.config.tail_cache_bytes / 2;
         while self.tail_bytes.get() > budget
@@ -432,7 +440,7 @@ mod tests {
     use crate::shard::bench::on_a_shard;
 
     #[test]
-    fn what_was_being_moved_is_moved_later_if_whoever_waits_for_it_gives_up() {
+    fn a_cancelled_flush_leaves_its_partitions_dirty_for_the_next_one() {
         on_a_shard(|bench| async move {
             for index in [0, 1] {
                 bench.write(index, 1_000).await;
@@ -442,7 +450,7 @@ mod tests {
             };
             let mut patience = 0;
             while ends() != [1, 1] {
-                assert!(bench.shard.destage.is_dirty(), "given up after {patience} polls");
+                assert!(bench.shard.destage.is_dirty(), "cancelled after {patience} polls");
                 patience += 1;
                 let mut work = Box::pin(bench.shard.destage_calmly());
                 for _ in 0..patience {
@@ -453,7 +461,7 @@ mod tests {
                     time::sleep(Duration::from_micros(100)).await;
                 }
             }
-            assert!(patience > 1, "nobody gave up");
+            assert!(patience > 1, "no flush was cancelled");
         });
     }
 }

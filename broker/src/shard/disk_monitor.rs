@@ -4,10 +4,11 @@
 //! |---|---|---|
 //! | normal | at least the reserve | |
 //! | full | below the reserve | produce gets a retriable error; deleted files are removed at once |
-//! | scarce | below a quarter of it | followers also drop produced batches (`cluster/entry_admission.rs`) |
+//! | scarce | below a quarter of it | followers also drop produced batches |
 //!
 //! Batches that still wait to be flushed to segments count as used space. A write that fails with
 //! ENOSPC makes the disk scarce at once: another program may take the reserve between two checks.
+//! See `cluster/entry_admission.rs` for followers.
 //!
 //! Lives on: shard 0, which notifies the others. It checks once a second, and whenever a shard has
 //! written a part of the reserve. Kafka has no counterpart: its broker exits on a full disk.
@@ -225,8 +226,8 @@ impl Shard {
 
     /// On a full disk, releases the WAL files that a checkpoint makes unnecessary.
     ///
-    /// Files kept for reuse are deleted only if they are what fills the disk. Otherwise produce would
-    /// resume, the WAL would grow back, and the state would flap.
+    /// Files kept for reuse are deleted only if they are what fills the disk. Otherwise produce
+    /// would resume, the WAL would grow back, and the state would flap.
     pub(super) async fn release_wal_space(self: &Rc<Self>) {
         if !self.disk_full.get() || !self.is_settled() {
             return;
@@ -242,14 +243,14 @@ impl Shard {
         }
     }
 
-    /// Reports a WAL without a next file for as long as that lasts, or the next check would end the state.
+    /// Keeps reporting a WAL that has no next file; otherwise the next check would end the state.
     pub(super) fn tell_if_wal_is_full(self: &Rc<Self>) {
         if self.wal.lacks_space() && self.disk_monitor.wal_full_reports.is_due(CHECK_INTERVAL / 2) {
             self.found_disk_full();
         }
     }
 
-    /// A write failed with ENOSPC: rejects produce until a whole check interval passes without another.
+    /// Handles ENOSPC on a write: rejects produce until a check interval passes without another.
     pub(super) fn found_disk_full(self: &Rc<Self>) {
         self.tell(METADATA_SHARD, |there| {
             there.disk_monitor.write_failed.set(true);

@@ -1,4 +1,4 @@
-//! The Raft groups of a shard: brought up at boot, created when metadata names a new one.
+//! Hosts the Raft groups of a shard: recovers them at boot, and creates those that metadata adds.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -20,7 +20,8 @@ use crate::metadata::{
 };
 use crate::node::{BootError, host_name};
 
-/// How often, and how far apart, a new group's preferred leader asks for votes before it leaves that to time.
+/// How often, and at what interval, a new group's preferred leader campaigns before it falls back
+/// to the election timeout.
 const ATTEMPTS_TO_BEGIN: u32 = 20;
 const BETWEEN_ATTEMPTS: Duration = Duration::from_millis(25);
 
@@ -30,7 +31,8 @@ pub(crate) fn replica_of(node: NodeId) -> ReplicaId {
 }
 
 impl Shard {
-    /// Starts what runs as long as the shard: the receiver of messages and the commit loop.
+    /// Starts the tasks that live as long as the shard, such as the mailbox receiver and the commit
+    /// loop.
     pub(crate) fn run_background(self: &Rc<Self>) {
         task::spawn(Class::Latency, Router::receive(self.clone())).detach();
         let shard = self.clone();
@@ -49,13 +51,13 @@ impl Shard {
         self.resolve_connection_overrides();
     }
 
-    /// Keeps groups found in a WAL until metadata says what is in them.
+    /// Keeps the groups found in a WAL until metadata says which are hosted here.
     pub(crate) fn keep_recovered(&self, groups: Vec<RecoveredGroup>) {
         let mut recovered = self.recovered.borrow_mut();
         recovered.extend(groups.into_iter().map(|g| (g.raft_group, g)));
     }
 
-    /// What the metadata log that was found in the WAL says behind an index, committed or not.
+    /// The records after an index in the metadata log recovered from the WAL, committed or not.
     pub(crate) fn recovered_metadata(&self, behind: u64) -> Vec<MetadataRecord> {
         let recovered = self.recovered.borrow();
         let entries = recovered.get(&METADATA_GROUP).into_iter().flat_map(RecoveredGroup::entries);
@@ -64,8 +66,8 @@ impl Shard {
         payloads.filter_map(|(.., payload)| decode_records(payload).ok()).flatten().collect()
     }
 
-    /// Brings up the metadata group with everything it had; on the metadata shard, once. Returns whether it never existed
-    /// here.
+    /// Starts the metadata group from its recovered state; once, on the metadata shard. Returns
+    /// whether the group is new on this node.
     pub(crate) async fn bring_up_metadata(self: &Rc<Self>) -> Result<bool, BootError> {
         let is_new = !self.recovered.borrow().contains_key(&METADATA_GROUP);
         let first = match is_new {
@@ -81,7 +83,7 @@ impl Shard {
         Ok(is_new)
     }
 
-    /// Returns whether the group never existed here.
+    /// Recovers or creates a group. Returns whether it is new on this node.
     fn bring_up(&self, group: RaftGroupId, first: Membership) -> Result<bool, GroupError> {
         let recovered = self.recovered.borrow_mut().remove(&group);
         let me = replica_of(self.node.node_id());
@@ -101,10 +103,10 @@ impl Shard {
         }
     }
 
-    /// Hosts every group of `image` that falls to this shard and is not here yet.
+    /// Hosts every group of `image` that is assigned to this shard and not hosted yet.
     ///
-    /// A node of a cluster hosts none before it is registered: until then its image may be older than what its data
-    /// groups were told to wait for in an earlier life.
+    /// A cluster node hosts none before it is registered: until then its image may be older than
+    /// the one that its data groups required before the restart.
     pub(super) fn host_groups(self: &Rc<Self>, image: &Image) {
         if self.owns_nothing_yet() {
             return;
@@ -116,13 +118,13 @@ impl Shard {
             if group != METADATA_GROUP && !is_mine {
                 self.led.borrow_mut().remove(&group);
                 if let Err(error) = self.raft.remove_group(group) {
-                    tracing::debug!(%group, %error, "a raft group is not removed");
+                    tracing::debug!(%group, %error, "failed to remove a raft group");
                 }
             }
         }
         for (group, view) in &image.groups {
             let is_mine = view.shard == self.id && view.voters.contains(&image.node);
-            // An image of the last life may be published before the metadata group is brought up.
+            // An image from before the restart may be published before the metadata group starts.
             let is_metadata = *group == METADATA_GROUP;
             if is_metadata || !is_mine || self.raft.status(*group).is_some() {
                 continue;
@@ -135,19 +137,20 @@ impl Shard {
                 }
                 Ok(_) => {}
                 Err(error) => {
-                    self.node.fail(format!("raft group {group} cannot be brought up: {error}"));
-                    runtime::shards::fail_stop("a raft group cannot be brought up");
+                    self.node.fail(format!("failed to start raft group {group}: {error}"));
+                    runtime::shards::fail_stop("failed to start a raft group");
                 }
             }
         }
     }
 
-    /// The node is registered and knows all metadata that were there before, in `image`. Single nodes host from the first
-    /// image on.
+    /// Starts hosting once the node is registered and `image` contains all earlier metadata. A
+    /// standalone node hosts from its first image.
     ///
-    /// Every shard begins with the same image, and then follows to the newest as always: no shard opens what another one
-    /// still has to give up. Nothing is moved into segments before: left-over directories are still looked at until then
-    /// ([`Shard::rename_strays`]), and one that is being made looks like them.
+    /// Every shard starts from the same image and then advances to the newest as usual, so no shard
+    /// opens a partition that another has yet to release. Nothing is flushed to segments earlier:
+    /// the scan for stray directories ([`Shard::rename_strays`]) runs until then, and would mistake
+    /// a directory that is being created for a stray one.
     pub(crate) async fn begin_to_host(self: Rc<Self>, image: Arc<Image>) {
         if let Some(cluster) = self.cluster() {
             cluster.set_registered();
@@ -164,23 +167,24 @@ impl Shard {
         super::offline::start(&self);
     }
 
-    /// Marks groups as gone that ended while this node was away: they are in its WAL and nobody hosts them. A checkpoint
-    /// leaves them out, and the next start would find frames that nothing explains; so the marks are durable before there
-    /// is one.
+    /// Marks groups as removed that were deleted while this node was offline: they are in its WAL,
+    /// but no shard hosts them. A checkpoint omits them, and the next start would find frames of an
+    /// unknown group, so the marks are made durable before any checkpoint.
     pub(super) async fn forget_ended(&self) {
         let ended = self.recovered.take();
         for group in ended.keys() {
             if let Err(error) = self.raft.forget_copy(*group) {
-                tracing::debug!(%group, %error, "a raft group that ended is not forgotten");
+                tracing::debug!(%group, %error, "failed to mark a deleted raft group as removed");
             }
         }
         if !ended.is_empty() {
-            // a WAL that fails ends the node
+            // A WAL failure stops the node.
             let _ = self.raft.settled().await;
         }
     }
 
-    /// The preferred leader of a new group asks for votes as soon as the others have created it, too.
+    /// Makes the preferred leader of a new group campaign until the other voters have created it
+    /// too.
     async fn begin_group(self: Rc<Self>, group: RaftGroupId) {
         for _ in 0..ATTEMPTS_TO_BEGIN {
             let leader = self.raft.status(group).map(|status| status.leadership.leadership);
@@ -192,11 +196,11 @@ impl Shard {
         }
     }
 
-    /// Waits until every group hosted here leads and has applied what it had.
+    /// Waits until every single-voter group hosted here has a leader and has applied its log.
     pub(crate) async fn groups_ready(self: Rc<Self>) -> Result<(), GroupError> {
         let image = self.image();
         let me = self.node.node_id();
-        // With other voters it is not this node's alone whether there is a leader.
+        // With other voters, an election does not depend on this node alone.
         let is_mine = |id: &RaftGroupId, view: &RaftGroupView| {
             let decides = *id != METADATA_GROUP || self.cluster().is_none();
             decides && view.shard == self.id && *view.voters == [me]
@@ -276,7 +280,7 @@ mod tests {
     const GROUP: RaftGroupId = RaftGroupId(2);
 
     #[test]
-    fn a_group_that_ended_while_its_node_was_away_is_found_once_and_then_marked_as_gone() {
+    fn a_group_deleted_while_its_node_was_offline_is_recovered_once_and_marked_as_removed() {
         let dir = tempfile::tempdir().unwrap();
         on_a_shard_in(dir.path(), |bench| async move {
             let members = Membership::of_voters([1, 2].map(|node| replica_of(NodeId(node))));

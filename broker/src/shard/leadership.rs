@@ -1,16 +1,20 @@
-//! Whether this node leads a Raft group: what follows from gaining and losing it, and entries that wait for metadata.
+//! Handles gaining and losing leadership of a Raft group, and defers entries that need newer
+//! metadata.
 //!
 //! Lives on: every shard; called in log order, like `apply.rs`.
 //!
-//! A partition takes and gives batches ([`PartitionState::leads`]) only when its group's new leader has applied all that
-//! was before its term *and* the shard's image says so: the leader epoch that goes into batches comes from the image.
-//! When leadership is lost, what is proposed and not committed is taken back at once, and everybody who waits for it is
-//! told that its outcome is unknown.
+//! A partition accepts and serves batches ([`PartitionState::leads`]) only when its group's new
+//! leader has applied all entries before its term *and* the shard's image names it as leader,
+//! because the leader epoch stamped into batches comes from the image. When leadership is lost,
+//! uncommitted proposals are rolled back at once, and their waiters learn that the outcome is
+//! unknown.
 //!
-//! Metadata and data travel in different logs. A follower may get batches of a partition before it knows the partition.
-//! So a leader whose metadata are newer than what it told last puts their index into the group's log first (a `Control`
-//! entry of 8 bytes), and a replica that has not got that far holds the group until it has. In a cluster of one neither is
-//! needed nor done, nor where a node goes on alone: newer metadata than its own are lost.
+//! Metadata and data travel in different logs, so a follower may receive batches of a partition
+//! that it does not know yet. A leader whose metadata is newer than the index it last announced
+//! therefore first writes the new index to the group's log (a `Control` entry of 8 bytes). A
+//! replica with older metadata defers the group's entries until it catches up. A standalone node
+//! skips both steps. So does a node that recovers from a lost majority, since any newer metadata is
+//! lost.
 //!
 //! [`PartitionState::leads`]: crate::partition::PartitionState
 
@@ -31,14 +35,15 @@ use super::{AppendError, METADATA_SHARD, Partition, Shard};
 use crate::ids::{METADATA_GROUP, NodeId, PartitionId, RaftGroupId};
 use crate::metadata::{Image, LedGroup};
 
-/// How long an entry that bars older images may take, and how often it is looked for.
+/// The timeout for a metadata barrier entry, and the interval for polling whether it is applied.
 const BAR_MAX: Duration = Duration::from_secs(3);
 const LOOK_AGAIN: Duration = Duration::from_millis(5);
 
-/// Bytes that may wait on a shard. Beyond that a group that waits takes no more entries; they come again, or by a copy.
+/// The most deferred bytes on a shard. Beyond that, a waiting group accepts no more entries; they
+/// are resent or copied later.
 const HELD_BYTES_MAX: usize = 64 << 20;
 
-/// What waits, in log order.
+/// An event that is deferred, in log order.
 pub(super) enum Held {
     Entry(Committed),
     Leadership(LeadershipChange),
@@ -48,26 +53,26 @@ pub(super) enum Held {
 pub(super) struct HeldGroup {
     until: u64,
     waiting: VecDeque<Held>,
-    /// Sum of what waits.
+    /// The total size of the deferred events.
     bytes: usize,
 }
 
 impl Held {
     fn bytes(&self) -> usize {
         match self {
-            // a small one pins a whole frame
+            // A small entry pins a whole frame.
             Held::Entry(committed) => committed.payload.len().max(FRAME_ALIGNMENT),
             Held::Leadership(_) => 0,
         }
     }
 }
 
-/// The node whose replica this is.
+/// The node that holds this replica.
 pub(crate) fn node_of(replica: ReplicaId) -> Option<NodeId> {
     replica.node().and_then(|node| i32::try_from(node).ok()).map(NodeId)
 }
 
-/// The metadata index that a `Control` entry of a data group asks for.
+/// The metadata index that a `Control` entry of a data group requires.
 fn required_metadata(committed: &Committed) -> Option<u64> {
     if committed.raft_group == METADATA_GROUP || committed.kind != EntryKind::Control {
         return None;
@@ -76,20 +81,20 @@ fn required_metadata(committed: &Committed) -> Option<u64> {
 }
 
 impl Shard {
-    /// Whether `image` says that this node leads `group`, in the term in which it does.
+    /// Whether `image` names this node as the leader of `group`, in the term that it leads in.
     pub(crate) fn leads_as_told(&self, image: &Image, group: RaftGroupId) -> bool {
         let told = image.groups.get(&group);
         told.is_some_and(|told| told.leader == Some(image.node) && self.leads_in(group, told.term))
     }
 
-    /// Whether this shard has taken in that it leads `group` in `term`, and not yet that it does no more. That is taken in
-    /// behind the entries before it; the group itself may be in the term of the next leader already, above all when this
-    /// node wakes up after it got no CPU for a while.
+    /// Whether the last leadership change that this shard applied made it leader of `group` in
+    /// `term`. Changes are applied in order with the entries, so the group itself may already be in
+    /// a later term, especially after this node was starved of CPU.
     pub(crate) fn leads_in(&self, group: RaftGroupId, term: u64) -> bool {
         self.led.borrow().get(&group) == Some(&term)
     }
 
-    /// Whether a partition that is not on this shard exists: another node has it.
+    /// Whether a partition that is not on this shard exists, and is therefore on another node.
     pub(crate) fn is_elsewhere(&self, id: PartitionId) -> bool {
         let image = self.image();
         let topic = image.topic_by_id(id.topic);
@@ -128,14 +133,14 @@ impl Shard {
         of_group.waiting.push_back(held);
     }
 
-    /// Whether a group waits for metadata, and so much waits here that it takes no more entries.
+    /// Whether a group waits for metadata and so much is deferred that it accepts no more entries.
     pub(crate) fn holds_enough(&self, group: RaftGroupId) -> bool {
         let held = self.held.borrow();
         let bytes = || held.values().map(|of_group| of_group.bytes).sum::<usize>();
         held.contains_key(&group) && bytes() >= HELD_BYTES_MAX
     }
 
-    /// Applies what waited for the image that is now in force.
+    /// Applies the deferred events that were waiting for the current image.
     pub(super) fn apply_held(self: &Rc<Self>) {
         let index = self.image().index;
         let due = |group: &HeldGroup| group.until <= index;
@@ -162,7 +167,8 @@ impl Shard {
         }
     }
 
-    /// Makes sure that replicas know the partition before they get its first batch; false: there is no room for it now.
+    /// Ensures that replicas know the partition before they apply its first batch. Returns false if
+    /// the Raft log has no room for the entry now.
     pub(super) fn bind_metadata(
         &self,
         partition: &Partition,
@@ -186,15 +192,16 @@ impl Shard {
         }
     }
 
-    /// Puts an entry into a group's log that holds every later leader until it has this shard's image, and waits until all
-    /// before it is applied here. Returns its index; none if this node does not lead the group, or not for long enough.
+    /// Writes a barrier entry that blocks every later leader of the group until it has this shard's
+    /// image, and waits until the entry is applied here. Returns its index, or `None` if this node
+    /// is not the leader, loses leadership or times out.
     pub(crate) async fn bar_older_images(&self, group: RaftGroupId) -> Option<RaftIndex> {
         let cluster = self.cluster()?;
         let index = self.image().index;
         let ticket = match self.raft.propose(group, EntryKind::Control, &index.to_le_bytes()) {
             Ok(ticket) => ticket,
             Err(error) => {
-                tracing::debug!(%group, %error, "no entry that bars older images");
+                tracing::debug!(%group, %error, "failed to propose a metadata barrier");
                 return None;
             }
         };
@@ -208,7 +215,7 @@ impl Shard {
         (timeout(BAR_MAX, applied).await.is_ok() && leads()).then_some(ticket.index)
     }
 
-    /// Leadership of a group changed here, in order with its entries.
+    /// Applies a leadership change of a group, in order with its entries.
     pub(super) fn leadership_changed(self: &Rc<Self>, change: LeadershipChange) {
         match change.raft_group {
             METADATA_GROUP => self.metadata_leadership_changed(change),
@@ -221,7 +228,7 @@ impl Shard {
     }
 
     fn lead_group(self: &Rc<Self>, group: RaftGroupId, term: u64) {
-        tracing::debug!(%group, term, shard = %self.id, "leads a group");
+        tracing::debug!(%group, term, shard = %self.id, "became group leader");
         self.led.borrow_mut().insert(group, term);
         if let Some(cluster) = self.cluster() {
             cluster.bind_metadata(group, 0);
@@ -229,7 +236,7 @@ impl Shard {
         self.begin_isr(group);
         let shard = self.clone();
         let announce = async move {
-            // Here first: whoever hears of it elsewhere may come at once.
+            // Locally first: a client that learns of it from another node may connect at once.
             shard.announce_leader(shard.led_group(&shard.image(), group, term)).await;
             if shard.leads_in(group, term) {
                 shard.spread_leader(shard.led_group(&shard.image(), group, term));
@@ -242,7 +249,7 @@ impl Shard {
         if self.led.borrow_mut().remove(&group).is_none() {
             return;
         }
-        tracing::debug!(%group, term, shard = %self.id, "leads a group no more");
+        tracing::debug!(%group, term, shard = %self.id, "lost group leadership");
         let now = Instant::now();
         for partition in self.owned() {
             let mut state = partition.state.borrow_mut();
@@ -303,7 +310,7 @@ mod tests {
     use crate::shard::bench::on_a_shard;
 
     const GROUP: RaftGroupId = RaftGroupId(2);
-    /// A metadata index that the shard has not got to.
+    /// A metadata index that the shard has not reached.
     const NEWER: u64 = 100;
 
     fn entry(raft_group: RaftGroupId, index: u64, payload: &[u8]) -> Committed {
@@ -319,7 +326,7 @@ mod tests {
     }
 
     #[test]
-    fn a_group_that_waits_for_metadata_takes_so_much_and_no_more_until_they_come() {
+    fn a_group_that_waits_for_metadata_defers_a_bounded_number_of_bytes() {
         on_a_shard(|bench| async move {
             let (shard, mut applier) = (&bench.shard, Applier::new(&bench.shard));
             applier.apply(entry(GROUP, 2, &NEWER.to_le_bytes()));
@@ -334,7 +341,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_goes_on_alone_waits_for_no_metadata_that_it_never_got() {
+    fn a_node_recovering_from_a_lost_majority_does_not_wait_for_lost_metadata() {
         on_a_shard(|bench| async move {
             let needs = entry(GROUP, 2, &NEWER.to_le_bytes());
             assert!(bench.shard.must_hold(&needs));

@@ -18,7 +18,8 @@ use crate::partition::{ProduceJoin, ProduceTicket};
 
 /// Least time allowed for the steps that Kafka performs before it consults the request's timeout.
 const LOCAL_TIMEOUT_MIN: Duration = Duration::from_secs(30);
-/// How long retention waits for room in the Raft log before it leaves a partition to its next check.
+/// How long retention waits for room in the Raft log before it leaves a partition to its next
+/// check.
 const RETENTION_WAIT_MAX: Duration = Duration::from_millis(100);
 
 /// A failed DeleteRecords on one partition.
@@ -38,9 +39,9 @@ impl From<LookupError> for DeleteRecordsError {
 }
 
 impl Shard {
-    /// Moves the log start offset to `before` (-1: the high watermark) and returns it once it is durable.
+    /// Moves the log start offset to `before` (-1: the high watermark) and returns it once durable.
     ///
-    /// As in Kafka, `timeout` only limits the wait for other replicas, and the deletion proceeds after it.
+    /// As in Kafka, `timeout` only limits the wait for other replicas; the deletion still proceeds.
     ///
     /// # Errors
     /// [`DeleteRecordsError`].
@@ -100,8 +101,8 @@ impl Shard {
 
     /// Proposes the log start offset that retention calls for, without waiting for the commit.
     ///
-    /// A start offset that did not come from the Raft log is proposed too: earlier releases advanced
-    /// it on each replica separately.
+    /// A start offset that did not come from the Raft log is proposed too: earlier releases
+    /// advanced it on each replica separately.
     pub(super) async fn replicate_log_start(&self, partition: &Rc<Partition>, expired: i64) {
         let propose = async {
             while self.still_has(partition) {

@@ -1,7 +1,7 @@
-//! Questions about offsets of partitions of this shard.
+//! Offset lookups in the partitions of this shard.
 //!
-//! Lives on: the shard that owns the partitions. Source: Kafka's `Partition.fetchOffsetForTimestamp`,
-//! `lastOffsetForLeaderEpoch`.
+//! Lives on: the shard that owns the partitions. Source: Kafka's
+//! `Partition.fetchOffsetForTimestamp` and `lastOffsetForLeaderEpoch`.
 
 use std::rc::Rc;
 
@@ -11,7 +11,7 @@ use crate::partition::{ActiveProducer, PartitionState};
 
 /// Special timestamps of ListOffsets.
 pub mod timestamp {
-    /// End of what may be read.
+    /// The end of the readable log.
     pub const LATEST: i64 = -1;
     /// Log start.
     pub const EARLIEST: i64 = -2;
@@ -19,7 +19,7 @@ pub mod timestamp {
     pub const MAX: i64 = -3;
     /// Log start on local disks.
     pub const EARLIEST_LOCAL: i64 = -4;
-    /// End of what was tiered.
+    /// The end of the tiered part of the log.
     pub const LATEST_TIERED: i64 = -5;
     /// First offset not yet tiered.
     pub const EARLIEST_PENDING_UPLOAD: i64 = -6;
@@ -41,7 +41,7 @@ impl FoundOffset {
     pub const NONE: FoundOffset = FoundOffset { offset: -1, timestamp: -1, leader_epoch: -1 };
 }
 
-/// Why a question has no answer.
+/// The reason why a lookup failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LookupError {
     /// Not on this shard.
@@ -59,7 +59,7 @@ pub enum LookupError {
     /// Compacted topics keep their records.
     #[error("records of a compacted topic cannot be deleted")]
     PolicyViolation,
-    /// No leader here.
+    /// This node is not the leader.
     #[error("this node does not lead the partition")]
     NotLeader,
     /// A segment cannot be read.
@@ -71,7 +71,7 @@ pub enum LookupError {
 }
 
 impl Shard {
-    /// Answers one ListOffsets question. `timestamp` is valid for the request's version.
+    /// Looks up one partition for ListOffsets. `timestamp` is valid for the request's version.
     ///
     /// # Errors
     /// [`LookupError`].
@@ -101,7 +101,7 @@ impl Shard {
         if partition.is_offline() {
             return Err(LookupError::Storage);
         }
-        // what came while the segments were searched may have been found there
+        // The search may have found batches that were committed while it ran.
         let limit = limit(&partition.state.borrow());
         let found = found.map_err(|error| {
             self.found_unreadable(&partition, &error);
@@ -110,7 +110,7 @@ impl Shard {
         Ok(found.filter(|f| f.offset < limit).unwrap_or(FoundOffset::NONE))
     }
 
-    /// Answers OffsetForLeaderEpoch: the epoch found and its end offset, -1 where undefined.
+    /// Serves OffsetForLeaderEpoch: the epoch found and its end offset, -1 where undefined.
     ///
     /// # Errors
     /// [`LookupError`].
@@ -136,7 +136,8 @@ impl Shard {
         Ok(state.producers.active())
     }
 
-    /// Whether a majority says that this node leads the group of a partition; costs a round of heartbeats.
+    /// Whether a majority confirms that this node leads the partition's group; costs a heartbeat
+    /// round.
     pub(crate) async fn still_leads(&self, id: PartitionId) -> bool {
         if self.cluster().is_none() {
             return true;
@@ -194,7 +195,7 @@ mod tests {
     const PARTITION: PartitionId = PartitionId { topic: TOPIC, index: 0 };
 
     #[test]
-    fn a_batch_that_moves_to_the_segments_during_a_search_is_found() {
+    fn a_batch_that_is_flushed_to_segments_during_a_search_is_found() {
         on_a_shard(|bench| async move {
             let newest = || bench.shard.list_offset(PARTITION, timestamp::MAX, -1, false);
             bench.write(0, 1_000).await;
@@ -209,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn a_deletion_that_comes_first_behind_a_move_waits_where_the_move_is_not_known_yet() {
+    fn a_deletion_right_after_a_reassignment_requires_its_metadata_on_replicas() {
         on_a_shard(|bench| async move {
             let (shard, group) = (&bench.shard, RaftGroupId(2));
             shard.enter_cluster();
@@ -231,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn a_partition_that_another_node_has_is_told_from_one_that_does_not_exist() {
+    fn a_partition_on_another_node_is_distinguished_from_an_unknown_one() {
         on_a_shard(|bench| async move {
             assert_eq!(bench.shard.active_producers(PARTITION), Ok(Vec::new()));
             bench.shard.partitions.borrow_mut().clear();

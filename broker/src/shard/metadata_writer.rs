@@ -1,14 +1,16 @@
-//! Changing cluster metadata: validate against the newest image, commit to raft group 0, publish to every shard.
+//! Changes cluster metadata: validate against the newest image, commit to Raft group 0, publish to
+//! every shard.
 //!
-//! Lives on: the shard that hosts raft group 0 ([`METADATA_SHARD`]); other shards reach it by a call.
+//! Lives on: the shard that hosts Raft group 0 ([`METADATA_SHARD`]); other shards call it.
 //!
-//! Contract: one change at a time (Kafka's controller is single-threaded too). A change is answered after its records
-//! are durable and every shard of this node has installed an image that contains them, so that a client that was told
-//! "created" finds the topic on any connection. The metadata log is small: a change costs one commit and one copy of
-//! the image's maps. On a node that does not lead the group, the leader lends its turn (`cluster/change.rs`); validation
-//! runs where the request came in, against the same image.
+//! Contract: one change at a time (Kafka's controller is single-threaded too). A change completes
+//! after its records are durable and every shard of this node has installed an image that contains
+//! them, so a client that created a topic finds it on any connection. The metadata log is small: a
+//! change costs one commit and one copy of the image's maps. A node that does not lead the group
+//! leases the write lock from the leader (`cluster/change.rs`); validation runs on the node that
+//! received the request, against the same image.
 //!
-//! Who leads which group is in the image too, but not in the log: it changes without a turn.
+//! Group leaders are in the image too, but not in the log: they change without the lock.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -30,40 +32,41 @@ use crate::metadata::{Image, LedGroup, MetadataRecord, decode_records, encode_re
 /// The shard of every node that hosts raft group 0.
 pub const METADATA_SHARD: ShardId = ShardId(0);
 
-/// What a validation decided: records to commit (none if refused) and the answer for the caller.
+/// The outcome of a validation: the records to commit (none if rejected) and the caller's result.
 pub struct Change<T> {
-    /// Take effect together, or not at all.
+    /// Applied atomically.
     pub records: Vec<MetadataRecord>,
-    /// Handed back once the records are in force everywhere.
+    /// Returned once every shard of this node has installed the records.
     pub answer: T,
 }
 
-/// Why a change did not happen.
+/// The reason why a metadata change failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum ChangeError {
-    /// No leader of the metadata group has carried it out, or it is not known whether one has.
-    #[error("the leader of the metadata group has not carried it out")]
+    /// No leader of the metadata group committed the change, or the outcome is unknown.
+    #[error("the leader of the metadata group did not confirm the change")]
     NotController,
     /// The node is stopping.
     #[error("the node is stopping")]
     Stopping,
 }
 
-/// State of the metadata shard beside the image.
+/// The newest image and the pending changes, on the metadata shard.
 pub struct MetadataWriter {
     one_at_a_time: Semaphore,
     latest: RefCell<Arc<Image>>,
     applied_index: Cell<u64>,
     applied: Notify,
-    /// Entries on their way, by index: their term, and who wants to know whether they are the ones applied there.
+    /// Proposed entries by index: their term, and a sender for whether that entry was applied
+    /// there.
     expected: RefCell<BTreeMap<u64, (u64, oneshot::Sender<bool>)>>,
-    /// Leaders of groups that the image does not have yet, the last told of each.
+    /// The last announced leader of each group that the image does not have yet.
     early: RefCell<BTreeMap<u64, LedGroup>>,
 }
 
-/// How long a change waits for the entries before it.
+/// How long a change waits for earlier entries to be applied.
 const SEE_MAX: Duration = Duration::from_secs(2);
-/// Groups of which the leader is kept before they are known; leaders tell again.
+/// The most unknown groups whose leader is remembered; leaders repeat their announcements.
 const EARLY_MAX: usize = 1024;
 
 impl MetadataWriter {
@@ -84,10 +87,10 @@ impl MetadataWriter {
         self.latest.borrow().clone()
     }
 
-    /// Begins with a snapshot instead of an empty image: the entries up to `index` are in it.
+    /// Starts from a snapshot that covers the entries up to `index`, instead of an empty image.
     ///
     /// # Errors
-    /// One sentence if the snapshot is of another version or contradicts itself.
+    /// A message if the snapshot is of another version or is inconsistent.
     pub fn restore(&self, records: &[u8], index: u64) -> Result<(), String> {
         let mut image = (*self.latest()).clone();
         for record in decode_records(records)? {
@@ -100,10 +103,11 @@ impl MetadataWriter {
         Ok(())
     }
 
-    /// Takes a snapshot of a newer state in place of the image. Who leads what is not in it and stays.
+    /// Replaces the image with a newer snapshot. Group leaders are not in snapshots and are kept.
     ///
     /// # Errors
-    /// One sentence if the snapshot is of another version or contradicts itself; nothing has changed then.
+    /// A message if the snapshot is of another version or is inconsistent; the image is then
+    /// unchanged.
     pub fn replace(&self, records: &[u8], index: u64) -> Result<(), String> {
         if index <= self.applied_index.get() {
             return Ok(());
@@ -132,7 +136,8 @@ impl MetadataWriter {
         Ok(())
     }
 
-    /// Applies one committed entry of the metadata log. A damaged entry is fatal: its frame's checksum held.
+    /// Applies a committed metadata entry. An invalid one is fatal, since its frame's checksum
+    /// matched.
     pub fn apply(&self, index: u64, term: u64, payload: &Bytes) {
         if index <= self.applied_index.get() {
             return;
@@ -150,7 +155,8 @@ impl MetadataWriter {
         self.passed(index, term);
     }
 
-    /// Keeps who leads a group that this node's metadata do not name yet: a majority may elect before all know it.
+    /// Remembers the leader of a group that this node does not know yet: a majority may elect one
+    /// before all nodes have the metadata.
     fn keep_early(&self, led: LedGroup) {
         let mut early = self.early.borrow_mut();
         if early.len() < EARLY_MAX || early.contains_key(&led.group) {
@@ -158,7 +164,7 @@ impl MetadataWriter {
         }
     }
 
-    /// Takes in who leads the groups that `image` names now.
+    /// Moves the remembered leaders of groups that `image` now contains into it.
     fn note_early(&self, image: &mut Image) {
         let mut early = self.early.borrow_mut();
         early.retain(|group, led| {
@@ -170,8 +176,8 @@ impl MetadataWriter {
         });
     }
 
-    /// Applies an entry without records. The image is that of this index then: other nodes may have it from a snapshot that
-    /// ends here, and ask for it in the logs of their groups.
+    /// Applies an entry without records. The image still advances to this index: other nodes may
+    /// have it from a snapshot that ends here, and require it in the logs of their groups.
     pub fn advance(&self, index: u64, term: u64) {
         if index <= self.applied_index.get() {
             return;
@@ -183,7 +189,7 @@ impl MetadataWriter {
         self.passed(index, term);
     }
 
-    /// Everything up to `index` is in the image.
+    /// Records that the image covers everything up to `index`, and notifies the waiters.
     fn passed(&self, index: u64, term: u64) {
         if index <= self.applied_index.get() {
             return;
@@ -200,19 +206,19 @@ impl MetadataWriter {
         self.applied.notify_waiters();
     }
 
-    /// This node no longer leads: what is on its way may be lost.
+    /// Fails all pending proposals, which may be lost now that this node no longer leads.
     pub fn lost_leadership(&self) {
         for (_, (_, waiting)) in self.expected.take() {
             let _ = waiting.send(false);
         }
     }
 
-    /// The next change is the holder's.
+    /// Acquires the lock that serializes metadata changes.
     pub async fn turn(&self) -> Permit {
         self.one_at_a_time.acquire(1).await
     }
 
-    /// Changes what is not in the log.
+    /// Changes parts of the image that are not in the log.
     pub fn annotate(&self, change: impl FnOnce(&mut Image) -> bool) -> bool {
         let mut image = (*self.latest()).clone();
         let changed = change(&mut image);
@@ -237,7 +243,7 @@ impl MetadataWriter {
 }
 
 impl Shard {
-    /// Runs `validate` against the newest image on the metadata shard and carries out what it decides.
+    /// Runs `validate` against the newest image on the metadata shard and commits its records.
     ///
     /// # Errors
     /// [`ChangeError`]; then nothing changed.
@@ -249,7 +255,8 @@ impl Shard {
         self.on(METADATA_SHARD, move |shard| async move { shard.change_here(validate).await }).await
     }
 
-    /// The same on the metadata shard; `validate` may look at what is only there.
+    /// [`Shard::change_metadata`] on the metadata shard itself; `validate` may read its local
+    /// state.
     pub(crate) async fn change_here<T: 'static>(
         self: &Rc<Self>,
         validate: impl FnOnce(&Image) -> Change<T> + 'static,
@@ -264,7 +271,7 @@ impl Shard {
         self.change_in_turn(validate).await
     }
 
-    /// The same on a node that leads the metadata group; the caller has the turn.
+    /// [`Shard::change_metadata`] on the leader of the metadata group; the caller holds the lock.
     pub(crate) async fn change_in_turn<T>(
         self: &Rc<Self>,
         validate: impl FnOnce(&Image) -> Change<T>,
@@ -282,31 +289,33 @@ impl Shard {
         self.raft.status(METADATA_GROUP).map_or(0, |status| status.last_index.0)
     }
 
-    /// Waits until all that stands in this node's log of the metadata is applied, for so long as that may take. Returns up
-    /// to where it is.
+    /// Waits, with a timeout, until this node's whole metadata log is applied. Returns the applied
+    /// index.
     pub(crate) async fn see_all_metadata(&self) -> u64 {
         let writer = self.metadata_writer();
         let _ = timeout(SEE_MAX, writer.wait_applied(self.last_metadata_index())).await;
         writer.applied_index()
     }
 
-    /// Whether this node's replica of the metadata group leads and has applied what was before it.
+    /// Whether this node leads the metadata group and has applied the entries of earlier terms.
     pub(crate) fn leads_metadata(&self) -> bool {
         let status = self.raft.status(METADATA_GROUP);
         status.is_some_and(|status| status.leadership.leadership == Leadership::Ready)
     }
 
-    /// Whether a change can be proposed here: a leader that hands over refuses it until another one leads.
+    /// Whether a change can be proposed here; a leader rejects changes during a leadership
+    /// transfer.
     pub(crate) fn changes_metadata(&self) -> bool {
         let status = self.raft.status(METADATA_GROUP);
         status.is_some_and(|it| it.leadership.leadership == Leadership::Ready && !it.hands_over)
     }
 
-    /// Commits records that were validated when everything up to `seen` was applied; the caller has the turn. Returns their
-    /// index.
+    /// Commits records that were validated at the applied index `seen`, and returns their index.
+    /// The caller holds the lock.
     ///
-    /// Nothing may stand behind that: a leader is ready a moment before the last entries of its predecessor are applied, and
-    /// one that lost the lead and has it again has entries of another in its log.
+    /// The log must have no entry after `seen`. A leader is ready shortly before its predecessor's
+    /// last entries are applied, and one that lost and regained leadership has another leader's
+    /// entries in its log.
     pub(crate) async fn commit_records(
         self: &Rc<Self>,
         records: &[MetadataRecord],
@@ -314,8 +323,8 @@ impl Shard {
     ) -> Result<u64, ChangeError> {
         let writer = self.metadata_writer();
         if let Err(error) = writer.latest().check(records) {
-            // Once it is committed, every node would end on it, and again at each start.
-            tracing::error!(%error, "a change of metadata that contradicts them is refused");
+            // Once committed, the entry would crash every node, and again at each start.
+            tracing::error!(%error, "rejected a change that is inconsistent with the metadata");
             return Err(ChangeError::NotController);
         }
         let payload = encode_records(records);
@@ -325,7 +334,7 @@ impl Shard {
             }
             match self.raft.propose(METADATA_GROUP, EntryKind::Control, &payload) {
                 Ok(ticket) => break ticket,
-                // Produce fills the WAL faster than the disk takes it: this waits for its turn like a batch.
+                // Produce fills the WAL faster than the disk writes it: wait for room like a batch.
                 Err(ProposeError::Backlog { .. }) => self.raft.window_closed().await,
                 Err(_) => return Err(ChangeError::NotController),
             }
@@ -338,7 +347,7 @@ impl Shard {
         }
     }
 
-    /// Records that this node leads a group, and tells every shard.
+    /// Records that this node leads a group, and publishes that to every shard.
     pub async fn announce_leader(self: &Rc<Self>, told: LedGroup) {
         let note = move |shard: Rc<Shard>| async move {
             shard.metadata_writer().annotate(|image| image.note_leader(told));
@@ -347,12 +356,12 @@ impl Shard {
         self.on(METADATA_SHARD, note).await;
     }
 
-    /// Takes in who leads groups, as their leaders say; on the metadata shard.
+    /// Records the announcements of group leaders; on the metadata shard.
     pub(crate) async fn note_leaders(self: Rc<Self>, told: Vec<LedGroup>) {
         let writer = self.metadata_writer();
         let latest = writer.latest();
         if !told.iter().any(|led| latest.may_note(led)) {
-            return; // a copy of the image would be for nothing
+            return; // avoids a needless copy of the image
         }
         let note = |image: &mut Image| {
             let mut changed = false;
@@ -369,7 +378,7 @@ impl Shard {
         }
     }
 
-    /// Hands the newest image to every shard and waits until each has installed it.
+    /// Sends the newest image to every shard and waits until each has installed it.
     pub async fn publish_metadata(self: &Rc<Self>) {
         let image = self.metadata_writer().latest();
         let calls = self.shards().map(|to| {
@@ -392,7 +401,7 @@ mod tests {
     }
 
     #[test]
-    fn an_image_has_the_index_of_the_last_entry_whether_that_had_records_or_came_by_a_snapshot() {
+    fn an_image_has_the_index_of_the_last_entry_even_if_empty_or_from_a_snapshot() {
         let group = RaftGroupId(1);
         let create = MetadataRecord::CreateRaftGroup { group, voters: vec![NodeId(1)] };
         let applied = writer();
@@ -403,6 +412,6 @@ mod tests {
         copied.replace(&records, applied.applied_index()).unwrap();
         assert_eq!((applied.latest().index, copied.latest().index), (2, 2));
         applied.advance(1, 1);
-        assert_eq!(applied.latest().index, 2, "an entry that comes again is none");
+        assert_eq!(applied.latest().index, 2, "a repeated entry is ignored");
     }
 }

@@ -1,7 +1,7 @@
 //! Records a range of committed offsets that a replica could not copy, so that its log continues.
 //!
-//! Lives on: the shard that owns the partition. The range becomes a placeholder segment: reads of it
-//! fail, unlike reads of a gap that compaction left, and `cluster/repair.rs` replaces it when a
+//! Lives on: the shard that owns the partition. The range becomes a placeholder segment: reads of
+//! it fail, unlike reads of a gap that compaction left, and `cluster/repair.rs` replaces it when a
 //! replica with valid batches is available.
 
 use std::rc::Rc;
@@ -13,8 +13,8 @@ use super::pace::Pace;
 use super::{Partition, Shard};
 
 impl Shard {
-    /// Appends the offsets of `gap`, a batch without records, as missing. Returns false, and changes
-    /// nothing, if Raft entries have advanced the partition meanwhile.
+    /// Appends the offsets of `gap`, a batch without records, as missing. Returns false, and
+    /// changes nothing, if Raft entries have advanced the partition meanwhile.
     pub(crate) async fn store_missing(
         self: &Rc<Self>,
         partition: &Rc<Partition>,

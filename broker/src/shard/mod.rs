@@ -1,7 +1,8 @@
 //! One shard of the node: the partitions, Raft groups and connections of one core.
 //!
-//! Everything here lives on one thread. State is private to its owner and changed in synchronous code; async code
-//! performs effects. No borrow is held across an await. Other shards are reached by [`Shard::on`] only.
+//! Everything here lives on one thread. State is private to its owner and changed in synchronous
+//! code; async code performs effects. No borrow is held across an await. Other shards are reached
+//! by [`Shard::on`] only.
 
 mod acknowledgement;
 mod admin;
@@ -93,9 +94,9 @@ use crate::node::recovery::within_wal_files;
 use crate::partition::PartitionState;
 use crate::seldom::Seldom;
 
-/// How long a stop waits at least for what was accepted to become durable.
+/// The minimum time that a shutdown waits for accepted batches to become durable.
 const FLUSH_TIME_MIN: Duration = Duration::from_secs(5);
-/// Most bytes that one compressed batch may become while it is validated.
+/// The most bytes that one batch may decompress to during validation.
 const DECOMPRESSED_BYTES_MAX: usize = 256 << 20;
 
 /// The Raft groups of a shard on its WAL.
@@ -103,43 +104,44 @@ pub type Raft = RaftShard<Wal>;
 
 /// A partition and its segments.
 pub struct Partition {
-    /// Which.
+    /// The topic id and partition index.
     pub id: PartitionId,
     /// Offsets and caches.
     pub state: RefCell<PartitionState>,
     /// Segments.
     pub log: Rc<Log>,
-    /// Tells it from those of the same id that this shard had before: they left, or were replaced.
+    /// Distinguishes it from earlier partitions with the same id that were removed or replaced.
     incarnation: u64,
     /// Takes the place of `log` for new batches while the replica is offline.
     spill: RefCell<Option<offline::Spill>>,
-    /// It waits for destage.
+    /// Set while the partition is queued for a flush to segments.
     queued: Cell<bool>,
-    /// Its directory still has the files of the one that it replaces: nobody is to look at them ([`Shard::begin_anew`]).
+    /// Set while the directory still has the files of the partition that this one replaces; they
+    /// must not be accessed ([`Shard::begin_anew`]).
     pub(crate) begins: Cell<bool>,
-    /// An image of this metadata index or a later one has it.
+    /// The metadata index from which images contain this partition.
     created_at: Cell<u64>,
-    /// Held by the request that waits for room for a batch: it is not overtaken on this partition.
+    /// Held by a request that waits for room, so that later batches cannot overtake it.
     append_turn: Semaphore,
 }
 
-/// See the module.
+/// The state of one core: its partitions, Raft groups, WAL and connections.
 pub struct Shard {
     /// This shard's number.
     pub id: ShardId,
-    /// Shards of the node.
+    /// The number of shards of the node.
     pub count: usize,
-    /// What all shards of the node share, read-only.
+    /// Read-only state shared by all shards of the node.
     pub node: Arc<NodeContext>,
-    /// What this shard counts.
+    /// This shard's metrics.
     pub metrics: Arc<ShardMetrics>,
     /// Raft groups hosted here.
     pub raft: Rc<Raft>,
     /// Fetch sessions of connections accepted here.
     pub sessions: RefCell<FetchSessions>,
-    /// What administrative requests need from one to the next.
+    /// State kept between administrative requests.
     pub admin: Admin,
-    /// Produce is refused while this is set.
+    /// Produce is rejected while this is set.
     pub disk_full: Cell<bool>,
     /// Followers drop produced batches while this is set.
     pub disk_scarce: Cell<bool>,
@@ -150,46 +152,46 @@ pub struct Shard {
     pub groups: Groups,
     pub(crate) router: Router,
     patience: Patience,
-    /// Who waits for copies, of groups that this shard leads.
+    /// Requests that wait for replica acknowledgements in the groups that this shard leads.
     copies: RefCell<CopyWaiters>,
-    /// Batches that will come again, and what must wait for them.
+    /// Rejected batches that clients will retry; later batches must wait for them.
     refused: RefCell<RefusedBatches<PartitionId>>,
-    /// The same, of partitions that this node did not know.
+    /// The same, for partitions that this node did not know.
     unplaced: RefCell<RefusedBatches<Unplaced>>,
     pub(crate) scratch: RefCell<Scratch>,
-    /// Room for answers that fetches are reading, see `fetch/answer_room.rs`.
+    /// Bytes reserved for the responses that fetches are currently reading.
     pub(crate) answers_read: Cell<usize>,
-    /// What fetches wait for here.
+    /// The watches of fetches that wait for data on this shard.
     pub(crate) watches: RefCell<HashMap<WatchId, Watch>>,
     /// On shard 0: rate-limits the log of unsupported requests.
     pub(crate) unsupported: RefCell<crate::handlers::UnsupportedLog>,
     pub(crate) bound_server: RefCell<Option<Server>>,
     pub(crate) running_server: RefCell<Option<RunningServer>>,
-    /// Partitions with news of the entry that is being applied; empty between entries.
+    /// Partitions changed by the entry that is being applied; empty between entries.
     touched: RefCell<Vec<Rc<Partition>>>,
     /// Groups that this node leads and may append to, with the term.
     led: RefCell<BTreeMap<RaftGroupId, u64>>,
-    /// What this shard has of a cluster of several nodes.
+    /// This shard's cluster state; unset on a standalone node.
     cluster: OnceCell<Rc<Cluster>>,
     /// Entries of groups that wait for metadata.
     held: RefCell<BTreeMap<RaftGroupId, HeldGroup>>,
     /// Groups found in a WAL that metadata has not named yet.
     pub(crate) recovered: RefCell<BTreeMap<RaftGroupId, RecoveredGroup>>,
-    /// The commit loop has ended in order.
+    /// Notified when the commit loop has ended cleanly.
     pub(crate) committed: Notify,
     finish: Cell<bool>,
     finish_notify: Notify,
     image: RefCell<Arc<Image>>,
-    /// Another image came into force.
+    /// Notified when a new image is installed.
     installed: Notify,
     partitions: RefCell<HashMap<PartitionId, Rc<Partition>>>,
-    /// How many have been opened.
+    /// The number of partitions opened so far.
     incarnations: Cell<u64>,
-    /// As altered while the node runs.
+    /// The node config, including dynamic changes.
     settings: RefCell<Rc<NodeConfig>>,
     metadata_writer: OnceCell<MetadataWriter>,
     watch_number: Cell<u64>,
-    /// When the log last said that a segment cannot be read.
+    /// Rate-limits the log line about unreadable segments.
     pub(crate) unreadable_said: Seldom,
     /// Rate-limits the log line about invalid Raft messages.
     pub(crate) rejected_message_log: Seldom,
@@ -197,16 +199,16 @@ pub struct Shard {
     tail_bytes: Cell<usize>,
     destage: Destage,
     pub(crate) offline: offline::OfflineState,
-    /// Destage, checkpoints and retention take turns; a log guards its own compaction.
+    /// Serializes segment flushes, checkpoints and retention; a log guards its own compaction.
     maintenance: Semaphore,
     log_store: Rc<LogStore>,
     wal: Rc<Wal>,
     recovered_logs: RefCell<Arc<BTreeMap<PartitionId, RecoveredLog>>>,
     carried_logs: RefCell<BTreeMap<String, LogCheckpoint>>,
     last_checkpoint: Cell<Instant>,
-    /// What moved at the start of the node is durable where it is hosted now.
+    /// Logs that changed shards at startup are durable on their new shards.
     settled: Cell<bool>,
-    /// A checkpoint has been written since: it names nothing that recovery found and nobody opened.
+    /// A checkpoint was written after settling, so it lists no recovered log that was not opened.
     forgot: Cell<bool>,
 }
 
@@ -296,24 +298,24 @@ impl Shard {
         (0..self.count as u16).map(ShardId)
     }
 
-    /// Makes everything accepted durable; the last thing before [`Shard::finish`].
-    /// Returns whether segments and checkpoint are durable too.
+    /// Makes everything accepted durable; the last step before [`Shard::finish`]. Returns whether
+    /// the segments and the checkpoint are durable too.
     pub(crate) async fn flush(self: Rc<Self>) -> bool {
         self.raft.stop();
-        let patience = self.node.config.stop_timeout.max(FLUSH_TIME_MIN);
-        if timeout(patience, self.committed.notified()).await.is_err() {
+        let time_limit = self.node.config.stop_timeout.max(FLUSH_TIME_MIN);
+        if timeout(time_limit, self.committed.notified()).await.is_err() {
             tracing::warn!(
-                "the WAL takes nothing more (a full disk?): what was not acknowledged is given up"
+                "WAL writes are stalled (disk full?): abandoning unacknowledged writes"
             );
             return false;
         }
         if !self.is_settled() {
-            tracing::info!("stopped before the start was over: the next start replays the WAL");
+            tracing::info!("stopped before startup completed: the next start replays the WAL");
             return false;
         }
         let done = self.final_checkpoint().await;
         if let Err(error) = &done {
-            tracing::warn!(%error, "no last checkpoint: the next start replays the WAL");
+            tracing::warn!(%error, "final checkpoint failed: the next start replays the WAL");
         }
         done.is_ok()
     }
@@ -331,13 +333,13 @@ impl Shard {
         }
     }
 
-    /// Tail caches hold `bytes` more.
+    /// Records that the tail caches grew by `bytes`.
     pub(crate) fn tail_grew(&self, bytes: usize) {
         self.tail_bytes.set(self.tail_bytes.get() + bytes);
         self.metrics.tail_cache_bytes.set(self.tail_bytes.get() as u64);
     }
 
-    /// Tail caches hold `bytes` less.
+    /// Records that the tail caches shrank by `bytes`.
     pub(crate) fn tail_shrank(&self, bytes: usize) {
         self.tail_bytes.set(self.tail_bytes.get() - bytes);
         self.metrics.tail_cache_bytes.set(self.tail_bytes.get() as u64);
@@ -348,7 +350,7 @@ impl Shard {
         runtime::time::wall_clock_ms()
     }
 
-    /// The image in force on this shard.
+    /// The image currently installed on this shard.
     pub fn image(&self) -> Arc<Image> {
         self.image.borrow().clone()
     }
@@ -366,7 +368,7 @@ impl Shard {
         self.metadata_writer.get().expect("only the metadata shard writes metadata")
     }
 
-    /// What this shard has of a cluster of several nodes; nothing on a node that is alone.
+    /// This shard's cluster state; `None` on a standalone node.
     pub(crate) fn cluster(&self) -> Option<&Rc<Cluster>> {
         self.cluster.get()
     }
@@ -375,7 +377,7 @@ impl Shard {
         let _ = self.cluster.set(cluster);
     }
 
-    /// A number for a watch of this shard, larger than all before it.
+    /// The next watch number of this shard; the numbers increase.
     pub fn next_watch(&self) -> u64 {
         self.watch_number.replace(self.watch_number.get() + 1)
     }

@@ -1,10 +1,10 @@
-//! Which partitions this shard owns: they follow the metadata image.
+//! Keeps the set of partitions that this shard owns in line with the metadata image.
 //!
-//! Lives on: every shard. Creating a partition touches no file (segments appear with the first destage); deleting one
-//! closes its waiters at once and removes its files in the background.
+//! Lives on: every shard. Creating a partition touches no file (segments appear with the first
+//! flush); deleting one closes its waiters at once and removes its files in the background.
 //!
-//! A node of a cluster owns none before it is registered: what it learns on the way there may be old, or change which
-//! shard has what ([`Shard::begin_to_own`]).
+//! A cluster node owns no partition before it is registered: the metadata that it replays until
+//! then may be stale, or may change which shard owns a partition ([`Shard::begin_to_own`]).
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -18,9 +18,10 @@ use crate::ids::{PartitionId, TopicId};
 use crate::metadata::{Image, Topic};
 
 impl Shard {
-    /// Makes `image` the one in force, if it is newer: creates, reconfigures and drops partitions.
+    /// Installs `image` if it is newer: creates, reconfigures and drops partitions.
     ///
-    /// When it returns, the directories of dropped partitions are out of the way of new topics of the same name.
+    /// On return, the directories of deleted partitions no longer block new topics of the same
+    /// name.
     pub async fn install(self: Rc<Self>, image: Arc<Image>) {
         if image.version <= self.image().version {
             return;
@@ -48,7 +49,7 @@ impl Shard {
         }
     }
 
-    /// Opens every partition that `image` says is this shard's.
+    /// Opens every partition that `image` assigns to this shard.
     pub(super) fn begin_to_own(self: &Rc<Self>, image: &Image) {
         for topic in image.topics() {
             let left = self.adopt_topic(image, topic);
@@ -61,8 +62,8 @@ impl Shard {
         self.cluster().is_some_and(|cluster| !cluster.is_registered())
     }
 
-    /// Creates, reconfigures and drops partitions from one image to the next. Returns those that left this shard, and
-    /// those that are deleted.
+    /// Creates, reconfigures and drops partitions from one image to the next. Returns those that
+    /// were reassigned away from this shard, and those that were deleted.
     pub(super) fn follow_topics(
         self: &Rc<Self>,
         before: &Image,
@@ -82,12 +83,12 @@ impl Shard {
         (left, deleted)
     }
 
-    /// Whether the partition has neither gone nor been replaced by one that begins anew.
+    /// Whether the partition has been neither removed nor replaced by a reset.
     pub(crate) fn still_has(&self, partition: &Rc<Partition>) -> bool {
         self.partition(partition.id).is_some_and(|now| Rc::ptr_eq(&now, partition))
     }
 
-    /// Returns the partitions that are not this shard's any more.
+    /// Opens or updates a topic's partitions. Returns those that this shard no longer owns.
     fn adopt_topic(self: &Rc<Self>, image: &Image, topic: &Arc<Topic>) -> Vec<Rc<Partition>> {
         let mut left = Vec::new();
         for index in 0..topic.partitions.len() as i32 {
@@ -132,9 +133,10 @@ impl Shard {
         left
     }
 
-    /// Whether a partition that is placed elsewhere is here because it is on its way to this shard. One that was at home
-    /// here and comes back has left in between, also if one image tells of both moves: it goes as it does where each move
-    /// is heard of, and the copy begins with nothing of before.
+    /// Whether a partition that is placed elsewhere stays because it is being reassigned to this
+    /// shard. A replica that was reassigned away and back is removed in between, even if one image
+    /// covers both reassignments. It then behaves as on a node that saw each of them, and the copy
+    /// starts empty.
     fn stays_as_arrival(&self, image: &Image, id: PartitionId) -> bool {
         let is_arrival = |partition: Rc<Partition>| partition.state.borrow().coming;
         self.comes_here(image, id) && self.partition(id).is_none_or(is_arrival)
@@ -149,11 +151,11 @@ impl Shard {
         removed
     }
 
-    /// Deletes the files of partitions that are not here any more.
+    /// Deletes the files of partitions that this shard no longer owns.
     pub(super) async fn delete_logs(&self, gone: &[Rc<Partition>]) {
         let logs: Vec<_> = gone.iter().map(|partition| partition.log.clone()).collect();
         if let Err(error) = self.log_store.delete_all(&logs).await {
-            tracing::warn!(%error, "files of deleted partitions stay until the next start");
+            tracing::warn!(%error, "failed to delete partition files; will retry at the next start");
         }
     }
 
@@ -164,7 +166,8 @@ impl Shard {
             let held = {
                 let mut state = partition.state.borrow_mut();
                 state.waiters.close();
-                // A destage under way may put the partition back among the cached ones: it must find nothing to evict.
+                // A flush in progress may list the partition as cached again; it must find nothing
+                // to evict.
                 state.tail.clear()
             };
             self.tail_shrank(held);
@@ -187,8 +190,9 @@ impl Shard {
         }
     }
 
-    /// Waits until this shard knows who leads every partition of these topics, for at most `patience`: a topic that is
-    /// told to be there can be used. Groups that are new with it elect first.
+    /// Waits, up to the timeout, until this shard knows the leader of every partition of these
+    /// topics, so that a topic reported as created is usable. Groups created with the topic must
+    /// hold an election first.
     pub(crate) async fn leaders_known(&self, topics: &[TopicId], patience: Duration) {
         let known = async {
             loop {
@@ -232,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn a_partition_that_left_and_comes_back_in_one_image_begins_anew() {
+    fn a_partition_reassigned_away_and_back_in_one_image_is_reset() {
         on_a_shard(|bench| async move {
             let shard = &bench.shard;
             shard.enter_cluster();
@@ -243,14 +247,14 @@ mod tests {
             let leads = shard.partition(ID).is_some_and(|there| there.state.borrow().leads);
             assert!(!leads, "another node has it");
 
-            // as soon as its files are gone
+            // As happens once its files are gone.
             shard.open_arrival(&shard.image(), ID);
             bench.change(&[finish(HERE)]).await;
             let moved = shard.image().index;
             bench.run_until(|| bench.leads(0)).await;
             bench.write(0, 2_000).await;
             let bound = shard.cluster().unwrap().bound_metadata(HERE);
-            assert_eq!(bound, moved, "its first batch waits where the move is not known yet");
+            assert_eq!(bound, moved, "its first batch requires the reassignment's metadata");
         });
     }
 }

@@ -1,10 +1,10 @@
-//! Timeouts of produce requests without a timer each.
+//! Times out produce requests without one timer per request.
 //!
-//! Lives on: every shard. A commit takes a fraction of a millisecond; a request's timeout is usually 30 s. So waiting
-//! requests are only noted here, and one pass every [`PASS_EVERY`] ends those whose time is over: a timeout is up to that
-//! much late, which Kafka's own purgatory does not promise better.
+//! Lives on: every shard. A commit takes a fraction of a millisecond, while a request's timeout is
+//! usually 30 s. So waiting requests are only listed here, and a sweep every [`PASS_EVERY`] expires
+//! the overdue ones. A timeout may be that much late; Kafka's purgatory promises no better.
 //!
-//! Bound: one note per request in the last pass interval, 24 bytes each plus the request's join.
+//! Bound: one entry per request of the last sweep interval, 24 bytes each plus the request's join.
 
 use std::cell::RefCell;
 use std::rc::{Rc, Weak};
@@ -15,20 +15,20 @@ use runtime::time::{self, Instant};
 
 use crate::partition::ProduceJoin;
 
-/// Interval of the pass; also the precision of a timeout.
+/// The interval between sweeps, and thus the precision of a timeout.
 const PASS_EVERY: Duration = Duration::from_millis(100);
 
-/// A deadline and who waits until then.
+/// A deadline and the request that waits until then.
 type Waiting = (Instant, Weak<ProduceJoin>);
 
-/// See the module.
+/// The deadlines of a shard's pending produce requests.
 #[derive(Default)]
 pub struct Patience {
     waiting: Rc<RefCell<Vec<Waiting>>>,
 }
 
 impl Patience {
-    /// Expires `join` if it is still open after `patience`.
+    /// Expires `join` if it is still open after the timeout.
     pub fn watch(&self, join: &Rc<ProduceJoin>, patience: Duration) {
         let mut waiting = self.waiting.borrow_mut();
         let asleep = waiting.is_empty();
@@ -41,7 +41,7 @@ impl Patience {
     }
 }
 
-/// Runs until nobody waits; an idle shard has no timer.
+/// Runs until no request is waiting, so an idle shard has no timer.
 async fn pass(waiting: Rc<RefCell<Vec<Waiting>>>) {
     loop {
         time::sleep(PASS_EVERY).await;

@@ -18,7 +18,8 @@ use crate::seldom::Seldom;
 
 /// Shortest time between two log lines of one kind.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
-/// Producers that a partition keeps at least while it is copied: the source may have a larger bound.
+/// The fewest producers that a partition keeps while it is copied: the source may have a larger
+/// bound.
 const COPIED_PRODUCERS_MIN: usize = 50_000;
 
 /// A shard's budget, with the clock that ages its producer states.

@@ -1,20 +1,22 @@
-//! Batches of idempotent producers that were refused and will come again: what follows them must wait for them.
+//! Tracks rejected batches that idempotent producers will retry, so later batches wait for them.
 //!
-//! A client has several batches of a partition on their way. If the first is refused, because another node leads, and the
-//! second arrives when this node does, there is a gap in the sequences. Told OUT_OF_ORDER_SEQUENCE_NUMBER, librdkafka
-//! raises its producer epoch and sends everything unanswered under new sequences, so that records whose answer was lost
-//! stand there twice; and a producer that is not known yet may begin at any sequence, so its second batch would be taken
-//! before its first. Kafka has both. Here the second is refused as the first was, with an error that clients repeat,
-//! until the first has come again.
+//! A client has several batches of a partition in flight. If the first is rejected because another
+//! node leads, and the second arrives once this node leads, the sequences have a gap. On
+//! OUT_OF_ORDER_SEQUENCE_NUMBER, librdkafka bumps its producer epoch and resends all unacknowledged
+//! batches with new sequences, which duplicates records whose response was lost. And an unknown
+//! producer may start at any sequence, so its second batch would be accepted before its first.
+//! Kafka has both problems. Here the second batch is rejected like the first, with a retriable
+//! error, until the first has been retried.
 //!
-//! Lives on: every shard. Written where a batch is refused and where leadership is lost, read where a batch does not
-//! continue what its partition has; a batch that does costs one look at whether the list is empty, which it is
-//! [`MEMORY`] after the last refusal. What is refused because this node does not know the topic yet is noted on the shard
-//! of the connection, and told to the partition's shard with the next batch of that producer. Where a partition goes to
-//! another shard, what is noted goes with it.
+//! Lives on: every shard. Written when a batch is rejected or leadership is lost; it takes effect
+//! when a batch does not continue its producer's sequence. In the normal case a batch costs one
+//! check that the table is empty, which it is [`MEMORY`] after the last rejection. A batch rejected
+//! because this node does not know the topic yet is recorded on the connection's shard, and passed
+//! to the partition's shard with that producer's next batch. When a partition moves to another
+//! shard, its entries move with it.
 //!
-//! Bound: one line for each producer and partition, [`LINES_MAX`] in each list, each for [`MEMORY`]. A client that gave its
-//! batch up and goes on behind it is told of the gap after that time.
+//! Bound: one entry per producer and partition, [`LINES_MAX`] per table, each kept for [`MEMORY`].
+//! A client that abandons a batch and continues after it gets the sequence error after that time.
 
 use std::hash::{BuildHasher, Hash};
 use std::rc::Rc;
@@ -31,24 +33,24 @@ use crate::ids::PartitionId;
 use crate::metadata::Image;
 use crate::partition::MissingBatch;
 
-/// How long a refused batch holds back what follows it: as long as a client waits for an answer
-/// (`request.timeout.ms` of Kafka's clients), so for longer than two batches can be on their way together.
+/// How long a rejected batch holds back later ones. This is the `request.timeout.ms` of Kafka's
+/// clients, so it exceeds the time that two batches can be in flight together.
 const MEMORY: Duration = Duration::from_secs(30);
 
-/// 56 bytes each.
+/// The most entries per table, 56 bytes each.
 const LINES_MAX: usize = 16_384;
 
-/// See the module.
+/// The earliest rejected batch of each partition and producer that has not been retried yet.
 pub(crate) struct RefusedBatches<K> {
     lines: HashMap<(K, i64), (MissingBatch, Instant)>,
-    /// When the last line was written.
+    /// When the last entry was written.
     newest: Instant,
 }
 
-/// A partition that is not known, as a request names it.
+/// An unknown partition, as a request names it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Unplaced {
-    /// A hash of the topic's name or id, by the hasher of the list.
+    /// A hash of the topic's name or id, computed with the table's hasher.
     topic: u64,
     index: i32,
 }
@@ -60,7 +62,7 @@ impl<K> Default for RefusedBatches<K> {
 }
 
 impl<K: Copy + Eq + Hash> RefusedBatches<K> {
-    /// A batch is not in the log and will come again.
+    /// Records a batch that is not in the log and will be retried.
     pub(super) fn note(&mut self, partition: K, missing: MissingBatch, now: Instant) {
         let key = (partition, missing.producer_id);
         if let Some((known, since)) = self.lines.get(&key)
@@ -77,7 +79,7 @@ impl<K: Copy + Eq + Hash> RefusedBatches<K> {
         self.newest = now;
     }
 
-    /// Whether an earlier batch of this producer was refused and has not come again.
+    /// Whether an earlier batch of this producer was rejected and has not been retried.
     pub(super) fn hold_back(&mut self, partition: K, batch: &BatchHeader) -> bool {
         !self.lines.is_empty()
             && !mutant::is("gap-behind-a-refusal")
@@ -94,7 +96,7 @@ impl<K: Copy + Eq + Hash> RefusedBatches<K> {
             && now - *since < MEMORY
     }
 
-    /// A batch of its producer stands in the log.
+    /// Clears the producer's entry if `batch`, which is now in the log, supersedes it.
     pub(super) fn took(&mut self, partition: K, batch: &BatchHeader) {
         if self.lines.is_empty() {
             return;
@@ -108,14 +110,14 @@ impl<K: Copy + Eq + Hash> RefusedBatches<K> {
         }
     }
 
-    /// The earlier batch of this producer, which is forgotten here.
+    /// Removes and returns the rejected batch of this producer.
     fn take(&mut self, partition: K, batch: &BatchHeader, now: Instant) -> Option<MissingBatch> {
         self.expire(now);
         let (missing, since) = self.lines.remove(&(partition, batch.producer_id))?;
         (now - since < MEMORY).then_some(missing)
     }
 
-    /// Takes out what `elsewhere` says has another owner now.
+    /// Removes and returns the entries for which `elsewhere` names a new owner.
     fn leave<T>(&mut self, elsewhere: impl Fn(&K) -> Option<T>) -> Vec<(T, K, MissingBatch)> {
         let mut left = Vec::new();
         self.lines.retain(|(partition, _), (missing, _)| match elsewhere(partition) {
@@ -144,19 +146,20 @@ impl<K: Copy + Eq + Hash> RefusedBatches<K> {
 }
 
 impl Shard {
-    /// A partition of `topic`, which is its name or its id.
+    /// The key for a partition of `topic`, which is a topic name or id.
     pub(crate) fn unplaced(&self, topic: impl Hash, index: i32) -> Unplaced {
         Unplaced { topic: self.unplaced.borrow().lines.hasher().hash_one(topic), index }
     }
 
-    /// A batch for a partition that this node does not know is refused, and will come again.
+    /// Records a batch that was rejected because this node does not know its partition.
     pub(crate) fn note_unplaced(&self, at: Unplaced, records: &[u8]) {
         if let Some(missing) = sequence_of(records).as_ref().and_then(MissingBatch::of) {
             self.unplaced.borrow_mut().note(at, missing, Instant::now());
         }
     }
 
-    /// What [`Shard::note_unplaced`] noted of the producer of this batch. It is told once: to the shard of the partition.
+    /// Takes the entry that [`Shard::note_unplaced`] recorded for this batch's producer. It is
+    /// passed once, to the partition's shard.
     pub(crate) fn take_unplaced(
         &self,
         at: impl FnOnce() -> Unplaced,
@@ -169,7 +172,7 @@ impl Shard {
         self.unplaced.borrow_mut().take(at, &batch, Instant::now())
     }
 
-    /// Requests for some partitions go to other shards from this image on, which must know what was refused here.
+    /// Sends the entries of partitions that `image` assigns to other shards to those shards.
     pub(super) fn refused_follow(self: &Rc<Self>, image: &Image) {
         if self.refused.borrow().lines.is_empty() {
             return;
@@ -180,7 +183,7 @@ impl Shard {
         }
     }
 
-    /// A batch that came to this shard is refused, and will come again: to the shard that has the partition by now.
+    /// Records a rejected batch that will be retried, on the shard that now owns its partition.
     pub(super) fn note_refused(self: &Rc<Self>, part: &AppendPart) {
         if let Some(missing) = sequence_of(&part.records).as_ref().and_then(MissingBatch::of) {
             let owner = self.image().shard_of(part.partition).unwrap_or(self.id);
@@ -199,7 +202,8 @@ fn sequence_of(records: &[u8]) -> Option<BatchHeader> {
     BatchHeader::parse_prefix(records).ok()
 }
 
-/// Whether `sequence` comes after `other`; they wrap, and no client has half of them on their way.
+/// Whether `sequence` comes after `other`. Sequences wrap, and no client has half of them in
+/// flight.
 fn is_behind(sequence: i32, other: i32) -> bool {
     let distance = sequence.wrapping_sub(other) & i32::MAX;
     (1..i32::MAX / 2).contains(&distance)
@@ -228,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn what_follows_a_refused_batch_waits_until_that_one_stands() {
+    fn batches_after_a_rejected_one_are_held_back_until_it_is_appended() {
         let now = Instant::now();
         let mut refused = RefusedBatches::default();
         refused.note(AT, missing(7, 0, 10), now);
@@ -245,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn an_earlier_batch_that_is_refused_takes_the_place_of_a_later_one() {
+    fn an_earlier_rejected_batch_replaces_a_later_one() {
         let now = Instant::now();
         let mut refused = RefusedBatches::default();
         refused.note(AT, missing(7, 0, i32::MAX), now);
@@ -256,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn another_epoch_is_another_stream() {
+    fn each_producer_epoch_has_its_own_sequence() {
         let now = Instant::now();
         let mut refused = RefusedBatches::default();
         refused.note(AT, missing(7, 0, 10), now);
@@ -268,11 +272,11 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_that_never_comes_again_is_forgotten() {
+    fn a_batch_that_is_never_retried_expires() {
         let now = Instant::now();
         let mut refused = RefusedBatches::default();
         refused.note(AT, missing(7, 0, 10), now);
-        // what waits behind it does not make it younger
+        // Rejecting a later batch does not renew the entry.
         refused.note(AT, missing(7, 0, 11), now + MEMORY / 2);
         assert!(refused.hold_back_at(AT, &batch(7, 0, 12, 1), now + MEMORY / 2));
         assert!(!refused.hold_back_at(AT, &batch(7, 0, 12, 1), now + MEMORY));
@@ -280,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_refused_of_a_partition_goes_where_the_partition_goes() {
+    fn rejected_batches_follow_their_partition_to_another_shard() {
         let now = Instant::now();
         let mut refused = RefusedBatches::default();
         let other = PartitionId { index: 1, ..AT };
@@ -293,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flood_of_producers_takes_the_place_of_the_oldest() {
+    fn a_flood_of_producers_evicts_the_oldest_entries() {
         let begin = Instant::now();
         let mut refused = RefusedBatches::default();
         let at = |i: i64| begin + Duration::from_micros(u64::try_from(i).unwrap());
@@ -307,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_without_a_sequence_is_not_noted() {
+    fn a_batch_without_a_sequence_is_not_recorded() {
         assert_eq!(MissingBatch::of(&batch(-1, -1, -1, 1)), None);
     }
 

@@ -5,8 +5,9 @@
 //!
 //! Only the leader applies `retention.ms` and `retention.bytes`. It proposes the new log start
 //! offset through the Raft log (`log_start.rs`), and every replica deletes its own segments before
-//! that offset, so a new leader never serves records that its predecessor had purged. A sole replica
-//! skips the Raft log and records the offset in its checkpoint, which works without any free space.
+//! that offset, so a new leader never serves records that its predecessor had purged. A sole
+//! replica skips the Raft log and records the offset in its checkpoint, which works without any
+//! free space.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
@@ -157,8 +158,8 @@ impl Shard {
         self.tail_shrank(freed);
     }
 
-    /// Deletes the segments before a partition's log start offset and expires its producers. Returns
-    /// whether more segments can be deleted after the next checkpoint.
+    /// Deletes the segments before a partition's log start offset and expires its producers.
+    /// Returns whether more segments can be deleted after the next checkpoint.
     pub(super) async fn retain(self: &Rc<Self>, partition: &Rc<Partition>) -> bool {
         if partition.begins.get() || partition.is_offline() {
             return false;
@@ -210,7 +211,7 @@ mod tests {
     use super::*;
     use crate::shard::bench::on_a_shard;
 
-    /// Fills a few segments with one key, which a checkpoint knows.
+    /// Fills a few checkpointed segments with records of one key.
     async fn fill(log: &Log) {
         let config = LogConfig { segment_bytes: 1_000, ..(*log.config()).clone() };
         log.set_config(Rc::new(config));
@@ -240,13 +241,13 @@ mod tests {
             let checked = time::timeout(patience, shard.advance_log_starts()).await;
             checked.expect("it does not wait");
             let retained = time::timeout(patience, shard.retain(partition)).await;
-            assert!(!retained.expect("it does not wait"), "the log has its turn later");
+            assert!(!retained.expect("it does not wait"), "the log is trimmed later");
             let checkpoint = time::timeout(patience, shard.clone().checkpoint_now());
-            checkpoint.await.expect("nothing is in its way").expect("it is written");
-            compaction.await.expect("it goes on");
+            checkpoint.await.expect("it is not blocked").expect("it is written");
+            compaction.await.expect("compaction completes");
             shard.advance_log_starts().await;
             let waits = shard.retain(partition).await;
-            assert!(waits, "all of it is old: it goes after the next checkpoint");
+            assert!(waits, "all segments expired and are deleted after the next checkpoint");
         });
     }
 }

@@ -1,11 +1,13 @@
-//! Calls from shard to shard: a closure travels to the owner, its result travels back.
+//! Calls between shards: a closure is sent to the owning shard, and its result is sent back.
 //!
-//! Lives on: every shard, one [`Router`] each; owned by the shard. A request that touches several shards makes one
-//! call per shard and joins the answers, so the number of messages does not depend on the number of partitions.
+//! Lives on: every shard, which owns one [`Router`]. A request that touches several shards makes
+//! one call per shard and joins the results, so the number of messages does not depend on the
+//! number of partitions.
 //!
-//! Contract: a call to the own shard runs at once, without a message. Calls from one shard to another start in the
-//! order in which they were made, with or without an answer; their answers come in any order. Neither side waits to send (no deadlock):
-//! the number of open calls is bounded by the callers (connections in flight), and counted.
+//! Contract: a call to the caller's own shard runs at once, without a message. Calls from one shard
+//! to another start in the order in which they were made, with or without a reply; replies arrive
+//! in any order. Sending never blocks, so it cannot deadlock. The number of open calls is bounded
+//! by the callers (connections in flight), and counted.
 
 use std::any::Any;
 use std::cell::{Cell, RefCell};
@@ -24,24 +26,24 @@ use crate::node::BootMessage;
 /// Work for the shard that receives it.
 pub type RemoteCall = Box<dyn FnOnce(&Rc<Shard>) + Send>;
 
-/// What travels between shards.
+/// A message between shards.
 pub enum Message {
     /// Run this on the shard that receives it.
     Call(RemoteCall),
-    /// Something of the boot sequence; never after it.
+    /// A step of the boot sequence; never sent after boot.
     Boot(Box<BootMessage>),
-    /// The node cannot go on: stop without another write.
+    /// The node cannot continue: stop without another write.
     Abort,
     /// The result of a call this shard made.
     Reply {
-        /// Which call.
+        /// The id of the call.
         call: u64,
         /// Its result, of the type that the caller knows.
         value: Box<dyn Any + Send>,
     },
 }
 
-/// See the module.
+/// A shard's mailbox and its calls that await a reply.
 pub struct Router {
     id: ShardId,
     mailbox: Mailbox<Message>,
@@ -55,12 +57,12 @@ impl Router {
         Router { id, mailbox, next_call: Cell::new(0), open: RefCell::default() }
     }
 
-    /// Calls without an answer yet.
+    /// The number of calls that await a reply.
     pub fn open_calls(&self) -> usize {
         self.open.borrow().len()
     }
 
-    /// Receives messages for ever; spawned once per shard.
+    /// Runs the receive loop; spawned once per shard.
     pub async fn receive(shard: Rc<Shard>) {
         loop {
             let (_, message) = shard.router.mailbox.recv().await;
@@ -68,7 +70,7 @@ impl Router {
                 Message::Call(call) => call(&shard),
                 Message::Reply { call, value } => shard.router.complete(call, value),
                 Message::Abort => shard.finish(),
-                Message::Boot(_) => tracing::warn!("a boot message after boot is ignored"),
+                Message::Boot(_) => tracing::warn!("ignoring a boot message after boot"),
             }
         }
     }
@@ -81,7 +83,7 @@ impl Router {
     }
 }
 
-/// Runs `work` on this shard to its end, also if the caller gives up waiting for it.
+/// Runs `work` to completion on this shard, even if the caller is cancelled.
 pub(crate) async fn to_its_end<T: 'static>(work: impl Future<Output = T> + 'static) -> T {
     let (tx, rx) = oneshot::channel();
     let run = async move {
@@ -92,7 +94,7 @@ pub(crate) async fn to_its_end<T: 'static>(work: impl Future<Output = T> + 'stat
 }
 
 impl Shard {
-    /// Whether every shard of this node says so; all are asked.
+    /// Runs `f` on every shard of this node and returns whether all returned true.
     pub(crate) async fn all_shards<F, Fut>(self: &Rc<Self>, f: F) -> bool
     where
         F: FnOnce(Rc<Shard>) -> Fut + Clone + Send + 'static,
@@ -104,8 +106,9 @@ impl Shard {
 
     /// Runs `f` on shard `to` and returns its result; at once if that is this shard.
     ///
-    /// What `f` does before it returns its future is done when a later [`Shard::tell`] runs there.
-    /// The future may be dropped: the remote part then still runs to its end, its result is discarded.
+    /// The synchronous part of `f` completes before a later [`Shard::tell`] runs on that shard. The
+    /// future may be dropped: the remote part still runs to completion, and its result is
+    /// discarded.
     pub async fn on<T, F, Fut>(self: &Rc<Self>, to: ShardId, f: F) -> T
     where
         T: Send + 'static,
@@ -133,7 +136,7 @@ impl Shard {
         *value.downcast::<T>().expect("a reply has the type of its call")
     }
 
-    /// Runs the plain function `f` on shard `to` without waiting for it; at once if that is this shard.
+    /// Runs the synchronous `f` on shard `to` without waiting; at once if that is this shard.
     pub fn tell(self: &Rc<Self>, to: ShardId, f: impl FnOnce(&Rc<Shard>) + Send + 'static) {
         if to == self.id {
             return f(self);

@@ -1,7 +1,8 @@
-//! Finds corruption that no consumer reads, by verifying every segment of the shard in the background.
+//! Finds corruption that no consumer reads, by verifying the shard's segments in the background.
 //!
-//! Lives on: every shard, one task, for leaders and followers alike. A pass visits each partition up
-//! to the end offset that it has when its turn comes. Corrupt segments go to `cluster/repair.rs`.
+//! Lives on: every shard, one task, for leaders and followers alike. A pass scans each partition up
+//! to the end offset that it has when the pass reaches it. Corrupt segments go to
+//! `cluster/repair.rs`.
 //!
 //! Progress is not stored. Each pass begins at a random partition, so a node that restarts more
 //! often than it completes a pass still covers all partitions over time.

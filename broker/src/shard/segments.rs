@@ -1,7 +1,7 @@
-//! The files of a partition: how its log is opened, searched by time, and deleted.
+//! The files of a partition: opening its log, searching it by timestamp, and resuming deletions.
 //!
-//! Lives on: the shard that owns the partition. Opening touches no file; what the segments hold is known from the last
-//! checkpoint, and the WAL replays the rest.
+//! Lives on: the shard that owns the partition. Opening touches no file: the last checkpoint
+//! describes the segments, and the WAL replays the rest.
 
 use std::cell::{Cell, RefCell};
 use std::cmp::Reverse;
@@ -27,10 +27,10 @@ use crate::metadata::{PartitionPlacement, Topic};
 use crate::node::NodeContext;
 use crate::partition::{PartitionState, ProducerStates, StoredLog};
 
-/// What the checkpoint kept of a partition.
+/// The checkpointed state of a partition.
 #[derive(Clone, Debug)]
 pub struct RecoveredLog {
-    /// Its segments.
+    /// The state of its segments.
     pub state: LogState,
     /// The broker's part, see [`PartitionExtra`].
     pub extra: Vec<u8>,
@@ -68,7 +68,7 @@ pub(super) fn log_store(node: &NodeContext) -> Rc<LogStore> {
 }
 
 impl Shard {
-    /// Keeps what the checkpoints hold until metadata says which partitions are here.
+    /// Keeps the checkpointed logs until metadata says which partitions this shard owns.
     pub(crate) fn keep_recovered_logs(&self, logs: Arc<BTreeMap<PartitionId, RecoveredLog>>) {
         self.recovered_logs.replace(logs);
     }
@@ -125,7 +125,7 @@ impl Shard {
         partition
     }
 
-    /// The next incarnation of a partition that metadata has from the index `created_at` on.
+    /// The next incarnation of a partition that is in the metadata from index `created_at` on.
     pub(super) fn new_partition(
         &self,
         state: PartitionState,
@@ -145,29 +145,29 @@ impl Shard {
         })
     }
 
-    /// Many logs are synced together from then on. Before anything is written.
+    /// Enables syncing many logs together. Must be called before anything is written.
     pub(crate) async fn open_file_system(&self) {
         let opened = self.log_store.open_file_system(&self.node.config.data_dir).await;
         if let Err(error) = opened {
-            tracing::warn!(%error, "segments are synced one by one");
+            tracing::warn!(%error, "failed to open the file system; syncing segments one by one");
         }
     }
 
-    /// Removes what an earlier life had begun to delete; once per node.
+    /// Finishes the deletions that a previous run began; once per node.
     pub(crate) async fn resume_deletions(self: Rc<Self>) {
         let resumed = self.log_store.resume_deletions(&self.node.config.data_dir).await;
         if let Err(error) = resumed {
-            tracing::warn!(%error, "directories of deleted topics stay");
+            tracing::warn!(%error, "failed to remove directories of deleted topics");
         }
     }
 
-    /// The settings that segments obey.
+    /// The log config for a topic.
     pub(super) fn log_config(&self, topic: &TopicConfig, has_replicas: bool) -> Rc<LogConfig> {
         let expiration = self.settings().producer_id_expiration.as_millis();
         Rc::new(LogConfig {
             segment_bytes: u32::try_from(topic.segment_bytes).unwrap_or(u32::MAX),
             segment_ms: match topic.cleanup_policy.compact {
-                // or what is overdue would stay in the segment that is written
+                // Otherwise overdue records would stay in the active segment.
                 true => topic.segment_ms.min(topic.max_compaction_lag_ms),
                 false => topic.segment_ms,
             },
@@ -193,9 +193,11 @@ impl Partition {
         self.log.dir().file_name().unwrap_or_default().to_string_lossy().into_owned()
     }
 
-    /// The first record at or behind the log start with at least this timestamp, in segments or in the cache.
+    /// The first record at or after the log start with at least this timestamp, in segments or in
+    /// the cache.
     ///
-    /// The cache is searched first, here and below: what moves to the segments meanwhile is found in one or both.
+    /// The cache is searched first, here and below, so a batch that is flushed meanwhile is found
+    /// in one or both.
     pub(super) async fn offset_for_timestamp(
         &self,
         timestamp: i64,
@@ -231,8 +233,8 @@ fn found(hit: TimestampHit) -> FoundOffset {
     FoundOffset { offset, timestamp, leader_epoch }
 }
 
-/// The largest timestamp of these batches and the first one that has it. Headers say so: of many compressed batches one is
-/// opened.
+/// The largest timestamp of these batches and the first batch that has it. Reads only headers, so
+/// that just one of many compressed batches has to be decompressed.
 fn first_of_largest_timestamp<'a>(
     batches: impl Iterator<Item = &'a Bytes>,
 ) -> Option<(i64, Bytes)> {
@@ -247,8 +249,8 @@ fn first_of_largest_timestamp<'a>(
     newest.map(|(timestamp, batch)| (timestamp, batch.clone()))
 }
 
-/// The first record of a stored batch whose timestamp and offset fit; batches whose largest timestamp lies below
-/// `at_least` are not opened.
+/// The first record of a stored batch whose timestamp and offset satisfy `fits`. A batch whose
+/// largest timestamp is below `at_least` is not decompressed.
 fn first_record(
     batch: &Bytes,
     at_least: i64,
@@ -281,7 +283,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn of_recent_batches_the_first_with_the_largest_timestamp_is_opened_and_no_other() {
+    fn only_the_first_cached_batch_with_the_largest_timestamp_is_selected() {
         let batch = |timestamps: &[i64]| {
             let mut batch = BatchBuilder::new();
             for at in timestamps {

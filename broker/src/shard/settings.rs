@@ -1,8 +1,9 @@
-//! The node's settings as they are now: the start-up file under what was altered while the node runs.
+//! The node's current settings: the config file, overridden by dynamic broker configs.
 //!
-//! Lives on: every shard; changed when an image brings other broker configs. What topics inherit (retention, sizes) is
-//! resolved by the image itself; here is what no topic has: connection limits, the cleaner's pause, the expiry of
-//! producers. Source: Kafka's `DynamicBrokerConfig`.
+//! Lives on: every shard; updated when an image changes the broker configs. The image itself
+//! resolves the values that topics inherit (retention, sizes). This module covers node-level
+//! values: connection limits, the cleaner's backoff, producer expiry. Source: Kafka's
+//! `DynamicBrokerConfig`.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -20,7 +21,7 @@ use crate::metadata::Image;
 const PAUSE_PER_PARTITION: Duration = Duration::from_micros(100);
 
 impl Shard {
-    /// The settings in force. What is not dynamic stands in `node.config` too.
+    /// The current settings. Static ones are also in `node.config`.
     pub(crate) fn settings(&self) -> Rc<NodeConfig> {
         self.settings.borrow().clone()
     }
@@ -31,7 +32,7 @@ impl Shard {
         period.max(PAUSE_PER_PARTITION * partitions)
     }
 
-    /// Pauses between two passes for a dynamic period. A new value applies to the pause in progress.
+    /// Pauses between two passes for a dynamic period. A new value applies to the current pause.
     pub(super) async fn sleep_for_setting(&self, period: impl Fn(&NodeConfig) -> Duration) {
         let started = Instant::now();
         loop {
@@ -48,7 +49,7 @@ impl Shard {
         self.installed.notified().await;
     }
 
-    /// Takes over broker configs that `image` has and `before` had not.
+    /// Applies the broker configs that changed from `before` to `image`.
     pub(super) fn follow_settings(self: &Rc<Self>, before: &Image, image: &Image) {
         if Arc::ptr_eq(before.defaults(), image.defaults()) {
             return;
@@ -56,7 +57,7 @@ impl Shard {
         let settings = match NodeConfig::with_values((**image.defaults()).clone()) {
             Ok(settings) => settings,
             Err(error) => {
-                return tracing::warn!(%error, "altered broker configs contradict each other and wait");
+                return tracing::warn!(%error, "dynamic broker configs are inconsistent; not applying them");
             }
         };
         if self.id == METADATA_SHARD {

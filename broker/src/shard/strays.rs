@@ -1,23 +1,26 @@
-//! Partition directories that no partition of this node has any more.
+//! Stray directories: partition directories that belong to no partition of this node any more.
 //!
-//! - Of topics that are gone: a crash between the commit of a topic's deletion and the renames of its directories leaves
-//!   them, and the next start would keep them for ever. Kafka calls them stray partitions.
-//! - Of partitions that other nodes have now: they moved while this node was away.
+//! - Deleted topics: a crash between the commit of a deletion and the renaming of the directories
+//!   leaves them, and later starts would keep them forever. Kafka calls them stray partitions.
+//! - Partitions that were reassigned to other nodes while this node was offline.
 //!
-//! Lives on: the metadata shard, once per start, with the image in which this node is registered: everything committed
-//! before is in it. A node of a cluster has opened no partition then, and opens what that very image says
-//! ([`Shard::begin_to_host`]), so nothing judged here is in use.
+//! Lives on: the metadata shard, once per start, with the image in which this node is registered,
+//! which contains everything committed earlier. A cluster node has opened no partition by then, and
+//! opens exactly those of that image ([`Shard::begin_to_host`]), so no directory checked here is in
+//! use.
 //!
-//! A directory goes only if its `partition.metadata` names what is not this node's; without that file only if it holds
-//! nothing. One that has the name of a partition of this node is left to that partition (`Log::prepare`) if a checkpoint
-//! names it. A partition that moved may come back, and then a checkpoint must not speak of files that are gone: so
-//! its directory goes after checkpoints that do not name it, and until then it is not opened here.
+//! A directory is removed only if its `partition.metadata` names a partition that this node does
+//! not have; without that file, only if it holds no data. One that has the name of a partition of
+//! this node is left to that partition (`Log::prepare`) if a checkpoint lists it. A reassigned
+//! partition may return, and no checkpoint may then refer to deleted files. So its directory is
+//! removed only after checkpoints that omit it, and until then the partition is not opened here.
 //!
-//! One that was on its way here when the node ended is kept for that, and goes if the partition does not come any more: its
-//! topic may be deleted before this start has opened it ([`Shard::add_lost_arrivals`]).
+//! The directory of a replica that was being added when the node stopped is kept, and removed if
+//! the replica is no longer being added: its topic may be deleted before this start opens it
+//! ([`Shard::add_lost_arrivals`]).
 //!
-//! Where the cluster was recovered without its majority, a topic or a move may be unknown although nobody deleted or undid
-//! it: such directories are kept under another name, and said.
+//! After a recovery from a lost majority, a topic or a reassignment may be unknown although it was
+//! never deleted or cancelled. Such directories are kept under another name, and logged.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -35,33 +38,34 @@ use super::{Partition, Shard};
 use crate::ids::{PartitionId, TopicId};
 use crate::metadata::{Image, Topic};
 
-/// Between attempts at checkpoints that do not name what moved away.
+/// The delay between attempts at checkpoints that omit the reassigned partitions.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
-/// Directories of partitions that other nodes have now.
+/// Directories of partitions that were reassigned to other nodes.
 #[derive(Default)]
 pub(crate) struct MovedAway {
     dirs: BTreeMap<PartitionId, PathBuf>,
-    /// Those that were on their way here when the node ended.
+    /// Directories of replicas that were being added when the node stopped.
     arrivals: BTreeMap<PartitionId, PathBuf>,
     doomed: bool,
 }
 
 impl Shard {
-    /// Renames what belongs to no topic, so that it is removed with other deleted directories, and keeps what belongs to
-    /// other nodes' partitions from being opened: [`Shard::delete_moved_away`] takes it.
+    /// Renames directories of unknown topics, so that they are removed with other deleted ones.
+    /// Partitions that were reassigned away are blocked from opening and returned for
+    /// [`Shard::delete_moved_away`].
     pub(crate) async fn rename_strays(self: &Rc<Self>, image: &Image) -> MovedAway {
         let dir = &self.node.config.data_dir;
         let looked = self.look_for_strays(image, dir).await;
         looked.unwrap_or_else(|error| {
-            tracing::warn!(%error, "directories of deleted topics may stay");
+            tracing::warn!(%error, "failed to clean up stray partition directories");
             MovedAway::default()
         })
     }
 
     async fn look_for_strays(&self, image: &Image, dir: &Path) -> Result<MovedAway, LogError> {
         let listed = fs::read_dir(dir).await.map_err(|error| unreadable(dir, &error))?;
-        // The records of a recovery that is under way come later.
+        // The records of a recovery in progress are not in the image yet.
         let recovers = self.node.goes_on_alone.load(Ordering::Relaxed);
         let doomed = !recovers && !image.may_have_forgotten();
         let (mut strays, mut dirs, mut arrivals) = (Vec::new(), BTreeMap::new(), BTreeMap::new());
@@ -107,8 +111,9 @@ impl Shard {
         is_mine.then_some(id)
     }
 
-    /// Whether the directory that has the name of a partition is unfinished, or an earlier topic's. The partition would
-    /// replace it with its first write, but may be deleted before. What a checkpoint names is not looked at.
+    /// Whether the directory with a partition's name is incomplete or belongs to an earlier topic.
+    /// The partition would replace it on its first write, but may be deleted before that.
+    /// Directories that a checkpoint lists are not checked.
     async fn is_left_over(&self, id: PartitionId, dir: &Path) -> bool {
         if self.recovered_logs.borrow().contains_key(&id) {
             return false;
@@ -120,8 +125,8 @@ impl Shard {
         }
     }
 
-    /// Adds what was on its way here when the node ended, does not come any more, and was opened by no shard of this start;
-    /// whoever has opened something takes it away himself.
+    /// Collects the replicas that were being added when the node stopped, no longer are, and that
+    /// no shard has opened since. A shard that has opened one removes it itself.
     pub(crate) async fn add_lost_arrivals(self: &Rc<Self>, moved: &mut MovedAway) {
         let Some(cluster) = self.cluster() else { return };
         for (id, dir) in std::mem::take(&mut moved.arrivals) {
@@ -144,25 +149,25 @@ impl Shard {
             })
     }
 
-    /// Puts the files of partitions aside that the recovered cluster does not have here.
+    /// Sets aside the files of partitions that the recovered cluster does not place on this node.
     pub(super) async fn keep_logs(&self, left: &[Rc<Partition>]) {
         let logs: Vec<_> = left.iter().map(|partition| partition.log.clone()).collect();
         match self.log_store.keep_aside(&logs).await {
             Ok(kept) => kept.iter().for_each(|dir| say_kept(dir)),
             Err(error) => {
-                tracing::warn!(%error, "files of moved partitions stay until the next start")
+                tracing::warn!(%error, "failed to remove reassigned replicas; will retry at the next start")
             }
         }
     }
 
-    /// Takes the directories of partitions that moved away out of the way, when the start is over; behind the caller.
+    /// Removes the directories of reassigned partitions in the background, after startup.
     pub(crate) fn delete_moved_away(self: &Rc<Self>, moved: MovedAway) {
         if !moved.dirs.is_empty() {
             task::spawn(Class::Background, self.clone().forget_moved_away(moved)).detach();
         }
     }
 
-    /// Waits until no shard's checkpoint names what is not here any more.
+    /// Waits until every shard's checkpoint lists only partitions that the shard owns.
     pub(super) async fn forgotten_everywhere(self: &Rc<Self>) {
         let forgotten = |there: Rc<Shard>| async move { there.has_forgotten().await };
         while !self.all_shards(forgotten).await {
@@ -179,11 +184,11 @@ impl Shard {
             Ok(kept) if aside == Aside::Stray => kept.iter().for_each(|dir| say_kept(dir)),
             Ok(_) => tracing::info!(
                 partitions = dirs.len(),
-                "partitions moved to other nodes while this one was away: their files are removed"
+                "removing files of partitions that were reassigned while this node was offline"
             ),
-            // They stay barred: what comes back would take these files for its own.
+            // They stay blocked: a returning partition would mistake these files for its own.
             Err(error) => {
-                tracing::warn!(%error, "files of moved partitions stay until the next start");
+                tracing::warn!(%error, "failed to remove reassigned replicas; will retry at the next start");
                 return;
             }
         }
@@ -191,14 +196,14 @@ impl Shard {
     }
 }
 
-/// Whether it is here or on its way here.
+/// Whether this node has a replica of the partition or is adding one.
 fn is_of_this_node(image: &Image, topic: &Topic, id: PartitionId) -> bool {
     let placement = image.placement(topic, id.index);
     placement.is_some_and(|placement| placement.replicas.contains(&image.node))
         || image.is_coming(id, image.node)
 }
 
-/// What Kafka keeps of its own where it has formatted the directory.
+/// Kafka's own metadata log, in a data directory that Kafka has formatted.
 const KAFKA_METADATA: &str = "__cluster_metadata";
 
 /// Topic and partition of a directory that is not being deleted.
@@ -213,7 +218,7 @@ async fn rename(strays: &[PathBuf], aside: Aside) -> Result<(), LogError> {
     for (dir, renamed) in strays.iter().zip(put_aside(strays, aside).await?) {
         match renamed {
             Some(kept) if aside == Aside::Stray => say_kept(&kept),
-            Some(_) => tracing::info!(dir = %dir.display(), "its topic was deleted: it is removed"),
+            Some(_) => tracing::info!(dir = %dir.display(), "removing the directory of a deleted topic"),
             None => {}
         }
     }
@@ -223,7 +228,7 @@ async fn rename(strays: &[PathBuf], aside: Aside) -> Result<(), LogError> {
 fn say_kept(dir: &Path) {
     tracing::warn!(
         dir = %dir.display(),
-        "the recovered cluster does not know these records as this node's: they are kept there; delete them if they are not wanted"
+        "kept records that the recovered cluster does not assign to this node; delete if unwanted"
     );
 }
 
@@ -246,7 +251,7 @@ mod tests {
     use crate::shard::bench::{TOPIC, moved_away, on_a_shard};
 
     #[test]
-    fn what_was_on_its_way_here_goes_with_its_topic_though_nothing_has_opened_it() {
+    fn an_unopened_adding_replica_is_removed_with_its_topic() {
         on_a_shard(|bench| async move {
             let (shard, cluster) = (&bench.shard, bench.join_a_cluster());
             let (here, index) = (RaftGroupId(1), 0);
@@ -257,7 +262,7 @@ mod tests {
             bench.write(1, 1_000).await;
             shard.destage_calmly().await.unwrap();
 
-            // as an earlier life has left it
+            // The directory as a previous run left it.
             let data_dir = &shard.node.config.data_dir;
             let file = "partition.metadata";
             let owner = fs::read(data_dir.join("t-1").join(file)).await.unwrap();
@@ -265,7 +270,7 @@ mod tests {
             fs::create_dir_all(&dir).await.unwrap();
             fs::write_atomic(dir.join(file), &owner).await.unwrap();
             let mut moved = shard.rename_strays(&shard.image()).await;
-            assert!(fs::exists(&dir).await.unwrap(), "it is on its way here");
+            assert!(fs::exists(&dir).await.unwrap(), "the replica is being added");
 
             bench.change(&[MetadataRecord::DeleteTopic { topic: TOPIC }]).await;
             shard.add_lost_arrivals(&mut moved).await;
@@ -278,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_left_over_under_the_name_of_a_partition_does_not_outlast_it() {
+    fn a_stale_directory_with_the_name_of_a_partition_does_not_outlast_it() {
         on_a_shard(|bench| async move {
             let shard = &bench.shard;
             bench.join_a_cluster();
@@ -299,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn directories_of_partitions_are_told_from_others() {
+    fn partition_directories_are_distinguished_from_others() {
         assert_eq!(partition_of("a-b-17"), Some(("a-b", 17)));
         assert_eq!(partition_of("t--1"), Some(("t-", 1)), "a topic may end with a dash");
         for other in ["t", "-3", "t-x", "t-0.0123-delete", "lost+found", "__cluster_metadata-0"] {

@@ -83,7 +83,8 @@ pub(in crate::shard) async fn backfill_spills(shard: &Shard) -> Result<(), LogEr
         }
         let before: Vec<i64> = selectors.values().map(|(_, selector)| selector.next).collect();
         scan_wal(shard, &mut selectors).await?;
-        // Raft may rewrite old entries after newer ones, so only a scan without progress shows a gap.
+        // Raft may rewrite old entries after newer ones, so only a scan without progress shows a
+        // gap.
         for ((partition, selector), before) in selectors.values().zip(before) {
             if selector.next == before && missing_from(partition).is_some() {
                 skip_gap(shard, partition, selector)?;

@@ -23,7 +23,8 @@ use crate::shard::{METADATA_SHARD, Partition, Shard, replica_of};
 
 /// The pause between two rounds while a replica is offline.
 const INTERVAL: Duration = Duration::from_millis(250);
-/// The least pause between two attempts to transfer leadership: a group accepts no writes during one.
+/// The least pause between two attempts to transfer leadership: a group accepts no writes during
+/// one.
 const TRANSFER_INTERVAL: Duration = Duration::from_secs(2);
 /// Partitions whose files are checked per checkpoint interval, and the shortest such interval.
 const CHECKS_PER_ROUND: usize = 256;
