@@ -17,7 +17,7 @@ pub enum AlterOp {
 }
 
 impl AlterOp {
-    /// The operation of that wire code.
+    /// Decodes an operation from its wire code.
     pub fn from_wire(code: i8) -> Result<AlterOp, InvalidConfig> {
         match code {
             0 => Ok(Self::Set),
@@ -37,7 +37,7 @@ pub struct Alteration {
     pub value: Option<String>,
 }
 
-/// What Kafka refuses before it looks at the resource: a key twice, a value that is null.
+/// The checks that Kafka runs before it looks at the resource: duplicate keys and null values.
 pub fn check_shape(alterations: &[Alteration]) -> Result<(), InvalidConfig> {
     let mut seen = BTreeSet::new();
     if !alterations.iter().all(|a| seen.insert(a.name.as_str())) {
@@ -51,7 +51,8 @@ pub fn check_shape(alterations: &[Alteration]) -> Result<(), InvalidConfig> {
     }
 }
 
-/// Only lists can be appended to and subtracted from; Kafka says so before anything else about a resource.
+/// Checks that APPEND and SUBTRACT apply only to lists. Kafka reports this before any other error
+/// about the resource.
 pub fn check_lists(
     alterations: &[Alteration],
     is_list: impl Fn(&str) -> bool,
@@ -133,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn append_to_a_number_is_refused_with_kafkas_words() {
+    fn append_to_a_number_is_rejected_with_kafkas_message() {
         let append = alteration("retention.ms", AlterOp::Append, Some("1"));
         let error = run(&[], &[append]).unwrap_err();
         let text = "Can't APPEND to key retention.ms because its type is not LIST.";

@@ -1,7 +1,7 @@
 //! The text of every broker key, in Kafka's layers: per node, cluster-wide default, file, default.
 //!
-//! Everything in here was parsed and validated on its way in, so that the typed getters cannot
-//! fail for a name in the tables. Dynamic layers come from the metadata log.
+//! Every value was parsed and validated when it was stored, so the typed getters cannot fail for a
+//! known key. The dynamic layers come from the metadata log.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -45,18 +45,18 @@ impl BrokerValues {
         }
     }
 
-    /// The value in force as text: the highest layer that has the key, else its default.
+    /// The effective value as text: from the highest layer that has the key, else the default.
     pub fn get(&self, name: &str) -> Option<&str> {
         self.set_value(name).or_else(|| broker_key(name)?.default)
     }
 
-    /// The value in force if any layer sets it.
+    /// The effective value, if any layer sets it.
     pub fn set_value(&self, name: &str) -> Option<&str> {
         let layers = [&self.dynamic_node, &self.dynamic_default, &self.file];
         layers.into_iter().find_map(|layer| layer.get(name)).map(String::as_str)
     }
 
-    /// What the file says, if a config provider resolved the value of `name`.
+    /// The placeholder as written in the file, if a config provider resolved the value of `name`.
     pub fn placeholder(&self, name: &str) -> Option<&str> {
         self.placeholders.get(name).map(String::as_str)
     }
@@ -98,8 +98,8 @@ impl BrokerValues {
         }
     }
 
-    /// Replaces the dynamic layers by what the metadata log holds. Values that do not parse
-    /// (written by another release) are left out and returned by name.
+    /// Replaces the dynamic layers with those from the metadata log. Values that do not parse
+    /// (written by another release) are skipped, and their keys are returned.
     pub fn set_dynamic(
         &mut self,
         cluster: &BTreeMap<String, String>,

@@ -1,8 +1,8 @@
-//! Answers of `DescribeConfigs`, entry for entry as Kafka's `ConfigHelper` makes them.
+//! `DescribeConfigs` results, identical entry for entry to those of Kafka's `ConfigHelper`.
 //!
-//! Sources and synonyms follow Kafka also where that surprises: an entry's synonyms begin at the
-//! first layer that has the entry's own name, so a `log.retention.hours` in the file is not shown
-//! as a synonym of `retention.ms`, although its value is in force.
+//! Sources and synonyms follow Kafka even where that is surprising: an entry's synonyms begin at
+//! the first layer that has the entry's own name, so a `log.retention.hours` in the file is not
+//! shown as a synonym of `retention.ms`, although its value is in effect.
 
 use std::collections::BTreeMap;
 
@@ -85,7 +85,7 @@ impl BrokerValues {
     fn describe_key(&self, name: &str) -> ConfigEntry {
         let base = name.strip_prefix("listener.name.").and_then(|rest| rest.split_once('.'));
         let key = broker_key(name).or_else(|| broker_key(base?.1));
-        // The node has no use for such a value, so it can only be somebody else's secret.
+        // The node does not use such a value, so it is probably a secret meant for a plug-in.
         let is_unused = |key: &Key| key.meaning != Meaning::Applied || key.name != name;
         let is_provided = self.placeholder(name).is_some();
         let sensitive = key.is_none_or(|key| key.is_sensitive() || is_provided && is_unused(key));
@@ -106,8 +106,8 @@ impl BrokerValues {
         }
     }
 
-    /// What sets `name` or one of its broker synonyms, highest layer first, from the first entry
-    /// that bears the name itself.
+    /// The settings of `name` and its broker synonyms, highest layer first, starting at the first
+    /// entry with that exact name.
     fn synonyms(&self, name: &str, sensitive: bool) -> Vec<Synonym> {
         let family = broker_synonyms(name);
         let shown = |text: &str| (!sensitive).then(|| text.to_owned());

@@ -81,7 +81,7 @@ fn warning(name: &str, text: &str) -> Option<Warning> {
     Some(Warning::no_effect(vec![name.to_owned()], reason))
 }
 
-/// Kafka takes key stores only per listener, and security settings only per broker.
+/// Kafka accepts key stores only per listener, and security settings only per broker.
 fn check_scope(scope: DynamicScope, name: &str, key: &Key) -> Result<(), InvalidConfig> {
     let starts = |prefixes: &[&str]| prefixes.iter().any(|prefix| key.name.starts_with(prefix));
     let has_prefix = name != key.name;

@@ -1,5 +1,5 @@
-//! Errors, by whose fault they are: a value that somebody sent or wrote ([`InvalidConfig`]), or a
-//! node that cannot be started as configured ([`ConfigError`]).
+//! Config errors: an invalid value in a request or file ([`InvalidConfig`]), and a node that cannot
+//! start as configured ([`ConfigError`]).
 
 use thiserror::Error;
 
@@ -7,8 +7,8 @@ use crate::properties::PropertiesError;
 use crate::providers::PlaceholderError;
 use crate::unknown_key::UnknownKey;
 
-/// A config that is refused; the messages are Kafka's, and belong to `INVALID_CONFIG` except
-/// where [`InvalidConfig::is_request_error`] says `INVALID_REQUEST`.
+/// A rejected config, with Kafka's messages. The error code is `INVALID_CONFIG`, or
+/// `INVALID_REQUEST` if [`InvalidConfig::is_request_error`] is true.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum InvalidConfig {
     #[error("Invalid value {value} for configuration {name}: {reason}")]
@@ -36,7 +36,7 @@ pub enum InvalidConfig {
 }
 
 impl InvalidConfig {
-    /// Whether Kafka answers INVALID_REQUEST (42) instead of INVALID_CONFIG (40).
+    /// Whether Kafka returns INVALID_REQUEST (42) instead of INVALID_CONFIG (40).
     pub fn is_request_error(&self) -> bool {
         matches!(
             self,

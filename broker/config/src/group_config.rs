@@ -62,7 +62,7 @@ impl GroupOverrides {
     }
 }
 
-/// The values in force for one group, by name.
+/// The effective values of one group, by key name.
 #[derive(Clone, Debug, PartialEq)]
 pub struct GroupConfig(BTreeMap<&'static str, Value>);
 

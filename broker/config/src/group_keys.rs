@@ -1,5 +1,5 @@
-//! The dynamic group keys of Kafka 4.3 and 4.4 (class `GroupConfig`, resource type 32) and the broker
-//! key that each inherits from.
+//! The dynamic group keys of Kafka 4.3 and 4.4 (class `GroupConfig`, resource type 32) and the
+//! broker key that each inherits from.
 
 use crate::key::{Key, boolean, int, list, long, string};
 use crate::validator::Validator::{AtLeast, OneOf, ShareOffsetReset};

@@ -1,9 +1,9 @@
-//! What is known about one configuration key, and the small language in which the tables are
-//! written: `long("log.retention.ms").high().dynamic().applied("...")`.
+//! The definition of a configuration key, and the builder that the tables are written with:
+//! `long("log.retention.ms").high().dynamic().applied("...")`.
 
 use crate::validator::Validator;
 
-/// Type of a value; `wire` is the number that `DescribeConfigs` answers.
+/// The type of a value; `wire` is the code that `DescribeConfigs` returns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KeyType {
     Boolean = 1,
@@ -22,7 +22,7 @@ impl KeyType {
         self as i8
     }
 
-    /// Kafka's name of the type, as it stands in its error messages.
+    /// Kafka's name of the type, as used in its error messages.
     pub fn name(self) -> &'static str {
         match self {
             Self::Boolean => "BOOLEAN",
@@ -50,14 +50,14 @@ pub enum Importance {
 pub enum Meaning {
     /// The value is used.
     Applied,
-    /// The value is accepted, shown and not used; the sentence says why.
+    /// The value is accepted and described but not used, for the given reason.
     NoEffect(&'static str),
-    /// Starting with any other value than the default would weaken what the operator asked for
-    /// (an authoriser that is not there), so the node does not start.
+    /// Any value other than the default stops startup, because ignoring it would weaken a
+    /// protection that the operator configured (an authorizer, for example).
     Refused(&'static str),
 }
 
-/// One key: Kafka's facts and our meaning.
+/// One key: Kafka's definition and its meaning in Millrace.
 #[derive(Clone, Copy, Debug)]
 pub struct Key {
     pub name: &'static str,

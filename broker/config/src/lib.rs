@@ -1,15 +1,15 @@
 //! Configuration of a node, its topics and its consumer groups.
 //!
-//! A pure crate: it reads text and maps, and returns values or errors. Every key of Apache Kafka
-//! 4.3 and 4.4 is known here, with its type, default, validator and what it means to Millrace; keys of our
-//! own begin with `millrace.`.
+//! A pure crate: it reads text and maps, and returns values or errors. It knows every key of Apache
+//! Kafka 4.3 and 4.4, with its type, default, validator and meaning in Millrace. Millrace's own
+//! keys begin with `millrace.`.
 //!
 //! - [`Loader`] reads a `server.properties`: providers, unknown keys, rules across keys.
 //! - [`NodeConfig`] is what the broker is started with: typed fields, plus the text of every key
 //!   for `DescribeConfigs`.
 //! - [`TopicConfig`] is the typed view of one topic: its overrides on top of the broker's values.
 //! - [`TopicOverrides`] is what the metadata log stores per topic; it validates and alters.
-//! - [`ConfigEntry`] is one answer of `DescribeConfigs`.
+//! - [`ConfigEntry`] is one entry of a `DescribeConfigs` response.
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests read their tables"))]
 
 mod alter;

@@ -1,8 +1,9 @@
 //! `listeners`, `advertised.listeners` and `listener.security.protocol.map` as one list.
 //!
-//! Controller listeners of a combined-roles Kafka file are recognised by
-//! `controller.listener.names` and left out: clients have no use for them (`quorum.rs` has). Invariant: every
-//! listener has a unique name and speaks PLAINTEXT, the only protocol of this release.
+//! The controller listeners of a combined-roles Kafka file are recognized by
+//! `controller.listener.names` and omitted: they serve no clients, and `quorum.rs` handles them.
+//! Invariant: every listener has a unique name and uses PLAINTEXT, the only protocol of this
+//! release.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv6Addr};
@@ -10,8 +11,8 @@ use std::net::{IpAddr, Ipv6Addr};
 use crate::broker_values::BrokerValues;
 use crate::error::ConfigError;
 
-/// Where a socket listens or what clients are told. An empty host means every interface to
-/// listen on, and the host name to advertise.
+/// A bind address or an advertised address. An empty host means every interface when binding, and
+/// the machine's host name when advertising.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Endpoint {
     pub host: String,
@@ -33,7 +34,7 @@ impl Endpoint {
         Some(Endpoint { host: host.to_owned(), port: port.parse().ok().filter(|_| is_valid)? })
     }
 
-    /// Whether it stands for every interface of a host, to which nobody can connect from elsewhere.
+    /// Whether this is a wildcard address, which remote clients cannot connect to.
     pub fn is_everywhere(&self) -> bool {
         let is_wildcard = |ip: IpAddr| ip.to_canonical().is_unspecified();
         self.host.is_empty() || self.host.parse().is_ok_and(is_wildcard)
@@ -45,7 +46,7 @@ pub struct Listener {
     /// Upper case, as Kafka compares them.
     pub name: String,
     pub bind: Endpoint,
-    /// `None`: tell clients the bound address, or the host's name where that is every interface.
+    /// `None` advertises the bound address, or the machine's host name for a wildcard address.
     pub advertised: Option<Endpoint>,
 }
 
@@ -62,8 +63,8 @@ pub(crate) fn resolve(values: &BrokerValues) -> Result<Vec<Listener>, ConfigErro
             continue;
         }
         if endpoint.is_everywhere() && !endpoint.host.is_empty() {
-            let reason = "clients cannot connect to the meta-address; name a host, or leave it \
-                          empty for the name of this one"
+            let reason = "clients cannot connect to a wildcard address; name a host, or leave it \
+                          empty to use this machine's host name"
                 .to_owned();
             return Err(ConfigError::BadListener { name: ADVERTISED, value: text, reason });
         }
@@ -83,11 +84,11 @@ pub(crate) fn resolve(values: &BrokerValues) -> Result<Vec<Listener>, ConfigErro
             Some("PLAINTEXT") => {}
             Some(protocol) => {
                 return Err(bad(format!(
-                    "{protocol} is not part of this release, and a node that was asked for it does \
-                     not listen in the clear instead; use a PLAINTEXT listener"
+                    "{protocol} is not part of this release, and the node does not fall back to \
+                     plaintext; use a PLAINTEXT listener"
                 )));
             }
-            None => return Err(bad(format!("{PROTOCOLS} does not say what {name} speaks"))),
+            None => return Err(bad(format!("{PROTOCOLS} has no entry for {name}"))),
         }
         if listeners.iter().any(|l| l.name == name) {
             return Err(bad("each listener must have a different name".to_owned()));
@@ -117,7 +118,7 @@ pub(crate) fn resolve(values: &BrokerValues) -> Result<Vec<Listener>, ConfigErro
     Ok(listeners)
 }
 
-/// Where a combined-roles Kafka file puts the controller, if it names a listener for it.
+/// The bind address of the controller listener, if one is configured.
 pub(crate) fn controller(values: &BrokerValues) -> Result<Option<Endpoint>, ConfigError> {
     let controllers = upper(values.list("controller.listener.names"));
     let listeners = parse_list(values, LISTENERS)?;
@@ -128,15 +129,15 @@ pub(crate) fn controller(values: &BrokerValues) -> Result<Option<Endpoint>, Conf
         None => Ok(Some(endpoint)),
         Some(protocol) => {
             let reason = format!(
-                "{protocol} is not part of this release, and nodes that were asked for it do not \
-                 meet in the clear instead; map {name} to PLAINTEXT"
+                "{protocol} is not part of this release, and traffic between nodes does not fall \
+                 back to plaintext; map {name} to PLAINTEXT"
             );
             Err(ConfigError::BadListener { name: LISTENERS, value, reason })
         }
     }
 }
 
-/// What `advertised.listeners` says of the controller listener.
+/// The controller listener's entry in `advertised.listeners`.
 pub(crate) fn advertised_controller(
     values: &BrokerValues,
 ) -> Result<Option<Endpoint>, ConfigError> {
@@ -156,7 +157,7 @@ fn protocol_map(
     controllers: &[String],
 ) -> Result<BTreeMap<String, String>, ConfigError> {
     let mut map = BTreeMap::new();
-    // Kafka maps controller names to PLAINTEXT by itself when nothing else is said
+    // Kafka maps controller listeners to PLAINTEXT by default.
     map.extend(controllers.iter().map(|name| (name.clone(), "PLAINTEXT".to_owned())));
     let text = values.get(PROTOCOLS).unwrap_or_default();
     for pair in text.split(',').map(str::trim).filter(|pair| !pair.is_empty()) {
@@ -238,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn controller_listeners_are_left_out() {
+    fn controller_listeners_are_omitted() {
         let text = "listeners=PLAINTEXT://:9092,CONTROLLER://:9093\n\
                     controller.listener.names=CONTROLLER\n\
                     advertised.listeners=PLAINTEXT://localhost:9092,CONTROLLER://localhost:9093\n";
@@ -254,13 +255,13 @@ mod tests {
     }
 
     #[test]
-    fn a_listener_that_asks_for_tls_or_sasl_is_refused() {
+    fn a_tls_or_sasl_listener_is_rejected() {
         let text = "listeners=OUTSIDE://:9092\nlistener.security.protocol.map=OUTSIDE:SASL_SSL";
         let message = listeners(text).unwrap_err().to_string();
         assert!(message.contains("SASL_SSL is not part of this release"), "{message}");
         assert!(listeners("listeners=SSL://:9092").is_err());
         let unmapped = listeners("listeners=OUTSIDE://:9092").unwrap_err().to_string();
-        assert!(unmapped.contains("does not say what OUTSIDE speaks"), "{unmapped}");
+        assert!(unmapped.contains("has no entry for OUTSIDE"), "{unmapped}");
     }
 
     #[test]

@@ -32,7 +32,7 @@ const PLUGIN_PREFIXES: &[&str] = &[
 pub struct Loader<'a> {
     /// `KEY=VALUE` pairs in properties syntax, which take precedence over the file.
     pub overrides: &'a [String],
-    /// Whether every unknown key stops the start.
+    /// Whether any unknown key stops startup.
     pub strict: bool,
     pub source: &'a dyn ProviderSource,
 }

@@ -18,7 +18,7 @@ use crate::topic_config::Durability;
 use crate::warning::Warning;
 use crate::working_range;
 
-/// Place of the shards in the system's real-time class.
+/// Real-time scheduling of the shards.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Realtime {
     Never,
@@ -27,11 +27,11 @@ pub enum Realtime {
     Priority(u8),
 }
 
-/// Bound of the time in which the host's CPUs wake up.
+/// The limit on the wake-up latency of the host's CPUs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CpuLatency {
     OfHost,
-    /// None at all while synced writes come in, where the host grants it.
+    /// Zero latency while there are synced writes, if the host allows it.
     WhileWriting,
     AtMost(Duration),
 }
@@ -48,7 +48,7 @@ pub enum LogFormat {
     Json,
 }
 
-/// Bounds of the network side; each is on by default.
+/// Network limits; each is enabled by default.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Limits {
     pub frame_bytes_max: usize,
@@ -90,24 +90,25 @@ impl Limits {
 #[derive(Clone, Debug, PartialEq)]
 pub struct NodeConfig {
     pub node_id: i32,
-    /// False for `process.roles=controller`: the node only votes on metadata and has no `listeners`.
+    /// False for `process.roles=controller`: the node is only a metadata voter and has no
+    /// `listeners`.
     pub is_broker: bool,
     pub rack: Option<String>,
     /// Consumers are sent to a replica in their rack (`replica.selector.class`).
     pub rack_aware_reads: bool,
     pub listeners: Vec<Listener>,
-    /// Who decides about metadata, and where nodes meet.
+    /// The metadata voters and this node's peer addresses.
     pub quorum: Quorum,
     /// Whether a new format version may be finalized without a request.
     pub auto_finalize_format: bool,
     pub heartbeat_interval: Duration,
-    /// A node that is silent for longer is fenced.
+    /// A node that sends no heartbeat for longer is fenced.
     pub session_timeout: Duration,
-    /// A replica that has not had everything committed for longer is out of sync.
+    /// A replica that has not caught up with the committed records for longer is out of sync.
     pub replica_lag_max: Duration,
-    /// Producers wait while an in-sync replica lacks more committed bytes of a Raft group.
+    /// Producers wait while an in-sync replica lags by more committed bytes of a Raft group.
     pub replica_lag_bytes_max: usize,
-    /// Whether preferred leaders get their groups back.
+    /// Whether leadership returns to preferred leaders automatically.
     pub prefer_leaders: bool,
     pub data_dir: PathBuf,
     /// 0: one per core that the process may use.
@@ -119,16 +120,16 @@ pub struct NodeConfig {
     pub spin: Duration,
     pub cpu_latency: CpuLatency,
     pub realtime: Realtime,
-    /// Of topics that do not set their own.
+    /// The default for topics that do not set their own.
     pub durability: Durability,
     pub wal_backend: WalBackend,
     pub wal_file_bytes: u64,
     /// Per shard.
     pub tail_cache_bytes: usize,
     pub checkpoint_interval: Duration,
-    /// Changed logs from which on a checkpoint syncs their file system.
+    /// The number of changed logs at which a checkpoint syncs the whole file system.
     pub checkpoint_together_from: usize,
-    /// Unset: what the shards need.
+    /// `None` derives the reserve from the volume size and the number of shards.
     pub disk_reserve_bytes: Option<u64>,
     pub retention_check_interval: Duration,
     /// Per node; 0 disables the scrubber.
@@ -136,7 +137,7 @@ pub struct NodeConfig {
     pub scrub_interval: Duration,
     pub cleaner_enabled: bool,
     pub cleaner_backoff: Duration,
-    /// Bytes per second of moving partitions that are throttled: from this node, and to it.
+    /// Throttled reassignment rates in bytes per second: outbound, then inbound.
     pub leader_copy_rate: u64,
     pub follower_copy_rate: u64,
     pub metrics_listen: Option<String>,
@@ -158,7 +159,7 @@ pub struct NodeConfig {
     pub offset_metadata_bytes_max: usize,
     pub offsets_retention: Duration,
     pub offsets_retention_check_interval: Duration,
-    /// A commit that is not durable by then is answered; it may become durable later.
+    /// An offset commit that is not durable by then fails; it may still become durable later.
     pub offsets_commit_timeout: Duration,
     pub limits: Limits,
     /// The text of every key, for `DescribeConfigs` and for resolving topics.
@@ -310,21 +311,21 @@ fn node_id(values: &mut BrokerValues) -> Result<i32, ConfigError> {
             return refused(
                 "broker.id",
                 other,
-                format!("node.id={id} says otherwise; remove `broker.id`"),
+                format!("conflicts with node.id={id}; remove `broker.id`"),
             );
         }
         (None, None) => {
             return Err(ConfigError::Missing { name: "node.id", example: "1" });
         }
     };
-    // As Kafka does: either name shows the id.
+    // As in Kafka, both keys report the id.
     for name in ["node.id", "broker.id"] {
         values.file.entry(name.to_owned()).or_insert_with(|| id.to_string());
     }
     Ok(id)
 }
 
-/// Of Kafka's replica selectors there are the two that it comes with; others would be Java code.
+/// Only Kafka's two built-in replica selectors are supported; any other would be Java code.
 fn selects_by_rack(values: &BrokerValues) -> Result<bool, ConfigError> {
     const PACKAGE: &str = "org.apache.kafka.common.replica.";
     let class = values.text("replica.selector.class").unwrap_or_default();
@@ -358,7 +359,7 @@ fn limits(v: &Reader<'_>) -> Limits {
         frame_bytes_max: v.size("socket.request.max.bytes"),
         frame_timeout: v.millis("millrace.frame.timeout.ms"),
         idle_timeout: match v.integer("connections.max.idle.ms") {
-            // as Kafka does: a connection may be silent for ever
+            // As in Kafka, a negative value disables the idle timeout.
             ..0 => Duration::MAX,
             _ => v.millis("connections.max.idle.ms"),
         },

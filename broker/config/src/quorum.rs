@@ -1,39 +1,41 @@
-//! `controller.quorum.voters`, `controller.quorum.bootstrap.servers` and the listener for other nodes: who decides about
-//! metadata, how a node finds them, and where nodes meet.
+//! `controller.quorum.voters`, `controller.quorum.bootstrap.servers` and the peer listener: which
+//! nodes are metadata voters, how a node finds them, and where it listens for other nodes.
 //!
-//! A node whose file names neither is a cluster of one: it opens no socket for other nodes. So is the only voter, unless
-//! it has a controller listener, at which brokers can join it.
-//! A voter's address is where its peers connect, which in a combined-roles Kafka file is the controller listener. With
-//! bootstrap servers the voters are not in the file but in the cluster: it begins with one node, the one that is told so
-//! (`millrace.quorum.standalone`, whatever else its file says, or no server but itself), and others join it.
+//! A node that sets neither key is a single-node cluster and opens no peer socket. So is a sole
+//! voter, unless it has a controller listener through which brokers can join.
+//!
+//! A voter's address is the one that its peers connect to: in a combined-roles Kafka file, the
+//! controller listener. With bootstrap servers the voter set is stored in the cluster, not in the
+//! file. One node bootstraps the cluster and the others join it. That node either sets
+//! `millrace.quorum.standalone`, whatever else its file says, or lists only itself as a server.
 
 use crate::broker_values::BrokerValues;
 use crate::error::ConfigError;
 use crate::listeners::{self, Endpoint, Listener};
 
-/// A node that votes on metadata.
+/// A metadata voter.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Voter {
     pub node_id: i32,
     pub address: Endpoint,
 }
 
-/// What the file says about other nodes.
+/// The quorum and peer settings from the file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Quorum {
-    /// In order of their ids; empty for a cluster of one, and where the cluster says who votes.
+    /// Sorted by id; empty for a single-node cluster and for a dynamic quorum.
     pub voters: Vec<Voter>,
-    /// Where a node asks that knows no other one.
+    /// The addresses to contact when this node knows no other node.
     pub bootstrap: Vec<Endpoint>,
-    /// With an empty directory this node begins a cluster, as its only voter.
+    /// With an empty data directory this node bootstraps a cluster as its only voter.
     pub standalone: bool,
-    /// An empty voter begins a cluster without waiting for all other voters.
+    /// A voter with an empty data directory bootstraps the cluster without waiting for all voters.
     pub founds_with_majority: bool,
-    /// A node that does not vote on metadata takes itself among the voters (KIP-853).
+    /// A node that is not a metadata voter adds itself to the voters (KIP-853).
     pub auto_join: bool,
-    /// Where this node listens for others; absent in a cluster of one.
+    /// The bind address for other nodes; `None` in a single-node cluster.
     pub peer_listener: Option<Endpoint>,
-    /// Where others reach it; at this host's name where it stands for every interface.
+    /// The address that other nodes connect to; a wildcard stands for this machine's host name.
     pub peer_advertised: Option<Endpoint>,
 }
 
@@ -43,11 +45,11 @@ const STANDALONE: &str = "millrace.quorum.standalone";
 const AUTO_JOIN: &str = "controller.quorum.auto.join.enable";
 const ROLES: &str = "process.roles";
 const PEER_LISTENER: &str = "millrace.peer.listener";
-/// Distance of a broker-only node's peer port from that of its first listener.
+/// The offset of a broker-only node's peer port from the port of its first listener.
 const PEER_PORT_DISTANCE: u16 = 1000;
 
 impl Quorum {
-    /// Whether this node has to do with others.
+    /// Whether this node communicates with other nodes.
     pub fn is_clustered(&self) -> bool {
         !self.voters.is_empty() || !self.bootstrap.is_empty()
     }
@@ -126,7 +128,8 @@ pub(crate) fn resolve(
     })
 }
 
-/// Whether a node that names no other node listens for brokers. `voter` is its own entry in the voters.
+/// Whether a node that lists no other node listens for brokers. `voter` is its own entry in the
+/// voters.
 fn accepts_brokers(values: &BrokerValues, voter: Option<&Endpoint>, clients: &[Listener]) -> bool {
     // A single node whose controller listener cannot be served still starts, without it.
     let controller = listeners::controller(values).ok().flatten().is_some_and(|it| it.port != 0);
@@ -161,7 +164,8 @@ fn bootstrap_servers(values: &BrokerValues) -> Result<Vec<Endpoint>, ConfigError
     servers.map(parse).collect()
 }
 
-/// A node without a controller listener: the voter's port if it is one, else next to the clients' port.
+/// The peer address of a node without a controller listener: its voter port if it is a voter, else
+/// a fixed offset from the client port.
 fn beside(bind: &Endpoint, voter: Option<&Endpoint>) -> Endpoint {
     let port = voter.map_or(bind.port.wrapping_add(PEER_PORT_DISTANCE), |voter| voter.port);
     Endpoint { host: bind.host.clone(), port }
@@ -218,7 +222,7 @@ mod tests {
                              controller.listener.names=CONTROLLER\n";
 
     #[test]
-    fn a_node_that_votes_alone_is_a_cluster_of_one() {
+    fn a_sole_voter_is_a_single_node_cluster() {
         assert_eq!(quorum("").unwrap(), Quorum::default());
         assert_eq!(quorum("controller.quorum.voters=2@127.0.0.1:0").unwrap(), Quorum::default());
     }
@@ -242,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn the_controller_listener_of_a_kafka_file_is_where_nodes_meet() {
+    fn the_controller_listener_is_the_peer_listener() {
         let text = format!("{LISTENERS}controller.quorum.voters=3@c:3,1@a:1,2@b:2\n");
         let quorum = quorum(&text).unwrap();
         assert!(quorum.is_clustered());
@@ -253,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_without_controller_listener_meets_others_beside_its_clients() {
+    fn without_a_controller_listener_the_peer_port_is_derived_from_the_client_port() {
         let text = "listeners=PLAINTEXT://10.0.0.7:9092\ncontroller.quorum.voters=1@a:1\n";
         let beside = quorum(text).unwrap();
         assert_eq!(beside.peer_listener.unwrap().to_string(), "10.0.0.7:10092");
@@ -263,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_asks_for_a_vote_by_itself_unless_it_is_a_broker_only() {
+    fn auto_join_applies_unless_the_node_is_broker_only() {
         let text =
             "controller.quorum.bootstrap.servers=a:1\ncontroller.quorum.auto.join.enable=true\n";
         let asks = |roles: &str| quorum(&format!("{text}{roles}")).unwrap().auto_join;
@@ -273,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_names_only_itself_begins_a_cluster_and_any_other_joins_one() {
+    fn a_node_that_lists_only_itself_bootstraps_a_cluster_and_any_other_joins_one() {
         let servers =
             |servers: &str| format!("{LISTENERS}controller.quorum.bootstrap.servers={servers}\n");
         let first = quorum(&servers("localhost:19092")).unwrap();
@@ -285,12 +289,12 @@ mod tests {
         let told = servers("localhost:19092,b:19092") + "millrace.quorum.standalone=true\n";
         assert!(quorum(&told).unwrap().standalone);
         let voters = servers("b:19092") + "controller.quorum.voters=1@b:19092,2@c:1\n";
-        assert!(!quorum(&voters).unwrap().standalone, "the file says who votes");
+        assert!(!quorum(&voters).unwrap().standalone, "the file lists the voters");
         assert!(quorum(&servers("b")).unwrap_err().to_string().contains("bootstrap.servers"));
     }
 
     #[test]
-    fn a_node_that_is_told_to_begin_a_cluster_takes_in_others_whatever_else_its_file_says() {
+    fn a_standalone_node_accepts_peers_regardless_of_its_other_settings() {
         for more in ["", "controller.quorum.voters=2@127.0.0.1:19092\n"] {
             let told = format!("{LISTENERS}{more}millrace.quorum.standalone=true\n");
             let quorum = quorum(&told).unwrap();
@@ -300,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_controller_listener_advertises_is_where_others_come() {
+    fn the_advertised_controller_listener_is_the_advertised_peer_address() {
         let text = "listeners=PLAINTEXT://:9092,CONTROLLER://:9093\ncontroller.listener.names=CONTROLLER\n\
                     advertised.listeners=PLAINTEXT://a:9092,CONTROLLER://a:19093\n\
                     controller.quorum.bootstrap.servers=a:19093\n";
@@ -310,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn voters_that_cannot_be_are_refused_by_name() {
+    fn invalid_voters_are_rejected_with_the_key_name() {
         for bad in ["1@a", "a:1", "-1@a:1", "1@a:x", "1@a:1,1@b:2", "1@a:1:2"] {
             let message = quorum(&format!("controller.quorum.voters={bad}")).unwrap_err();
             assert!(message.to_string().contains("controller.quorum.voters"), "{message}");

@@ -1,6 +1,6 @@
-//! Replicas that a throttle is for (KIP-73): `*`, or a list of `partition:node`.
+//! The replicas that a throttle applies to (KIP-73): `*`, or a list of `partition:node`.
 
-/// Replicas of one topic.
+/// The throttled replicas of one topic.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum ThrottledReplicas {
     #[default]
@@ -11,7 +11,7 @@ pub enum ThrottledReplicas {
 }
 
 impl ThrottledReplicas {
-    /// From parts that were validated; what names no partition of ours names none.
+    /// Parses validated list entries; an entry whose numbers are out of range is skipped.
     pub(crate) fn parse(parts: &[String]) -> ThrottledReplicas {
         match parts {
             [] => ThrottledReplicas::None,
@@ -44,7 +44,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_names_partitions_on_nodes_and_a_star_all() {
+    fn a_list_matches_its_replicas_and_a_star_matches_all() {
         let listed = parse(&["0:1", "2:3", "99999999999:1"]);
         assert!(listed.contains(0, 1) && listed.contains(2, 3));
         assert!(!listed.contains(0, 3) && !listed.contains(1, 1));

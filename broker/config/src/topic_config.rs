@@ -1,4 +1,4 @@
-//! One topic's settings in force: its overrides, else the broker's, else the defaults.
+//! A topic's effective settings: its overrides, else the broker's values, else the defaults.
 //!
 //! Resolved once per change and shared by reference; nothing on a hot path looks up text.
 
@@ -16,7 +16,7 @@ pub enum Durability {
     Memory,
 }
 
-/// Both false keeps everything for ever.
+/// If both are false, all data is kept forever.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CleanupPolicy {
     pub delete: bool,
@@ -52,7 +52,7 @@ pub struct TopicConfig {
     pub index_interval_bytes: u64,
     /// -1 or less: no limit.
     pub retention_bytes: i64,
-    /// -1: for ever.
+    /// -1: no limit.
     pub retention_ms: i64,
     pub file_delete_delay_ms: i64,
     pub max_message_bytes: usize,
@@ -64,13 +64,13 @@ pub struct TopicConfig {
     pub min_insync_replicas: i32,
     pub compression: CompressionType,
     pub timestamp_type: TimestampType,
-    /// How much older and newer than now a record may be dated.
+    /// How far a record's timestamp may be before and after the broker's time.
     pub timestamp_before_max_ms: i64,
     pub timestamp_after_max_ms: i64,
-    /// Whose copies to others, and from others, have a rate while they move.
+    /// The replicas whose reassignment traffic is throttled: outbound, then inbound.
     pub leader_throttled: ThrottledReplicas,
     pub follower_throttled: ThrottledReplicas,
-    /// Text of every key in force, for `DescribeConfigs`, in the order of the table.
+    /// The effective text of every key, for `DescribeConfigs`, in table order.
     texts: Vec<(&'static str, Option<String>)>,
 }
 

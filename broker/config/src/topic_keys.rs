@@ -9,19 +9,19 @@ use crate::validator::Validator::{
 
 const TIERED: &str = "Tiered storage is not part of this release.";
 const BY_MAJORITY: &str =
-    "A majority elects leaders, and only replicas that have everything committed can win.";
-const FLUSH: &str = "Syncing is set by millrace.durability.";
+    "Leaders are elected by a majority, and only a replica with all committed records can win.";
+const FLUSH: &str = "Syncing is controlled by millrace.durability.";
 
 #[rustfmt::skip]
 const KEYS: &[Key] = &[
     int("segment.bytes").default("1073741824").valid(AtLeast(1_048_576))
-        .applied("A segment that reaches this size is closed and a new one begun."),
+        .applied("Size at which the active segment is rolled."),
     long("segment.ms").default("604800000").valid(AtLeast(1))
-        .applied("A segment of this age is closed even if it is small."),
+        .applied("Age at which the active segment is rolled even if it is not full."),
     long("segment.jitter.ms").default("0").valid(AtLeast(0))
-        .no_effect("Segments are closed one after the other by the one task of their shard, so there is no rush to spread."),
+        .no_effect("One task per shard rolls segments sequentially, so there is no burst to spread out."),
     int("segment.index.bytes").default("10485760").valid(AtLeast(4))
-        .applied("Largest index file; a full index closes the segment."),
+        .applied("Maximum size of an index file; a full index rolls the segment."),
     long("flush.messages").default("9223372036854775807").valid(AtLeast(1))
         .no_effect(FLUSH),
     long("flush.ms").default("9223372036854775807").valid(AtLeast(0))
@@ -33,9 +33,9 @@ const KEYS: &[Key] = &[
     int("max.message.bytes").default("1048588").valid(AtLeast(0))
         .applied("Largest record batch that is accepted, as compressed by the client."),
     int("index.interval.bytes").default("4096").valid(AtLeast(0))
-        .applied("An index entry is written for every so many bytes of log."),
+        .applied("Bytes of log between index entries."),
     long("delete.retention.ms").default("86400000").valid(AtLeast(0))
-        .applied("How long deletion markers survive after they were compacted once."),
+        .applied("How long tombstones are retained after their first compaction."),
     long("min.compaction.lag.ms").default("0").valid(AtLeast(0))
         .applied("Records younger than this are not compacted."),
     long("max.compaction.lag.ms").default("9223372036854775807").valid(AtLeast(1))
@@ -43,7 +43,7 @@ const KEYS: &[Key] = &[
     long("file.delete.delay.ms").default("60000").valid(AtLeast(0))
         .applied("Time between taking a segment out of the log and deleting its files."),
     double("min.cleanable.dirty.ratio").default("0.5").valid(BetweenDouble(0.0, 1.0))
-        .applied("Share of dirty bytes from which a log is worth compacting."),
+        .applied("Minimum ratio of dirty bytes at which a log is compacted."),
     list("cleanup.policy").default("delete").valid(EachOneOf(&["compact", "delete"]))
         .applied("What happens to old data: delete, compact, both, or neither if the list is empty."),
     boolean("unclean.leader.election.enable").default("false")
@@ -61,15 +61,15 @@ const KEYS: &[Key] = &[
     boolean("preallocate").default("false")
         .no_effect("Segments are written in large pieces from the WAL and need no preallocation."),
     string("message.timestamp.type").default("CreateTime").valid(OneOf(&["CreateTime", "LogAppendTime"]))
-        .applied("Whether stored time stamps are the client's or the time of appending."),
+        .applied("Whether stored timestamps are the producer's create time or the log append time."),
     long("message.timestamp.before.max.ms").default("9223372036854775807").valid(AtLeast(0))
-        .applied("Records older than this when they arrive are refused."),
+        .applied("Records whose timestamp is further in the past than this on arrival are rejected."),
     long("message.timestamp.after.max.ms").default("3600000").valid(AtLeast(0))
-        .applied("Records dated further in the future than this are refused."),
+        .applied("Records whose timestamp is further in the future than this on arrival are rejected."),
     list("leader.replication.throttled.replicas").default("").valid(ThrottledReplicas)
-        .applied("Partitions (partition:node) whose copies to others are throttled while they move."),
+        .applied("Replicas (partition:node) whose outbound reassignment traffic is throttled."),
     list("follower.replication.throttled.replicas").default("").valid(ThrottledReplicas)
-        .applied("Partitions (partition:node) whose copies from others are throttled while they move."),
+        .applied("Replicas (partition:node) whose inbound reassignment traffic is throttled."),
     boolean("remote.storage.enable").default("false")
         .no_effect(TIERED),
     long("local.retention.ms").default("-2").valid(AtLeast(-2))

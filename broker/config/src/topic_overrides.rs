@@ -1,4 +1,4 @@
-//! What a topic sets for itself: validated text by key, as stored in the metadata log.
+//! A topic's overrides: validated text by key, as stored in the metadata log.
 //!
 //! A request is validated before it is proposed. Stored overrides are never validated again:
 //! another release may have accepted them. Source: `LogConfig.validate`,
@@ -21,8 +21,8 @@ const TIERED: &str = "remote.storage.enable";
 pub struct TopicOverrides(BTreeMap<String, String>);
 
 impl TopicOverrides {
-    /// The configs of CreateTopics or of the old AlterConfigs. Of a key given twice the last
-    /// counts; a null value is an error.
+    /// Validates the configs of CreateTopics or the legacy AlterConfigs. For a duplicate key the
+    /// last value wins; a null value is an error.
     pub fn from_request<'a>(
         pairs: impl IntoIterator<Item = (&'a str, Option<&'a str>)>,
     ) -> Result<TopicOverrides, InvalidConfig> {
@@ -73,7 +73,7 @@ impl TopicOverrides {
     }
 
     fn validate(&self, is_new: impl Fn(&str) -> bool) -> Result<(), InvalidConfig> {
-        // Kafka looks at all names before any value
+        // Kafka checks all names before any value.
         let mut known = Vec::new();
         for (name, text) in self.iter().filter(|(name, _)| is_new(name)) {
             let unknown = || InvalidConfig::UnknownTopicConfig { name: name.to_owned() };

@@ -1,8 +1,8 @@
 //! A key of the file that is in no table: a vendor's, one that Kafka has removed, or a typo.
 //!
 //! Kafka ignores such keys, so real files are full of them. Most only cause a warning. A key stops
-//! the start where ignoring it could expose or delete data: an unknown `millrace.*` key, and a near
-//! miss of a security, retention or data-directory key.
+//! startup if ignoring it could expose or delete data: an unknown `millrace.*` key, or a near miss
+//! of a security, retention or data-directory key.
 
 use std::fmt;
 
@@ -72,7 +72,7 @@ const REMOVED: &[(&str, Option<&str>)] = &[
 pub struct UnknownKey {
     pub name: String,
     hint: Hint,
-    /// Whether the key stops the start even without `--strict`.
+    /// Whether the key stops startup even without `--strict`.
     pub(crate) is_critical: bool,
 }
 
@@ -94,7 +94,7 @@ impl UnknownKey {
         matches!(&self.hint, Hint::Nearest(nearest) if nearest == key)
     }
 
-    /// The sentence that stops the start.
+    /// The error message when the key stops startup.
     pub(crate) fn error_message(&self) -> String {
         let name = printable(&self.name);
         match &self.hint {

@@ -1,4 +1,4 @@
-//! Validators with the very messages of Kafka's `ConfigDef`, so that clients read what they know.
+//! Validators with the exact messages of Kafka's `ConfigDef`, which clients already know.
 
 use crate::connection_overrides::ConnectionOverrides;
 use crate::error::InvalidConfig;
@@ -28,8 +28,8 @@ pub enum Validator {
 }
 
 impl Validator {
-    /// Checks a parsed value. A value of another type than the validator expects passes: the
-    /// tables' test proves that none is paired so.
+    /// Checks a parsed value. A value of a type that the validator does not expect passes; the
+    /// table tests show that no key has such a mismatch.
     pub(crate) fn check(&self, name: &str, value: &Value) -> Result<(), InvalidConfig> {
         match self.complaint(name, value) {
             None => Ok(()),
@@ -90,7 +90,7 @@ enum Complaint {
     Value(String),
     /// The same, but about one part of a list.
     Part(String, String),
-    /// A message of its own.
+    /// A complete message.
     Whole(String),
 }
 

@@ -93,7 +93,7 @@ fn parse_double(text: &str) -> Option<f64> {
         }
         _ => {}
     }
-    // Rust also takes "inf", "nan" and their kin; Java does not.
+    // Rust also accepts "inf", "nan" and similar spellings; Java does not.
     let numeric = body.chars().all(|c| c.is_ascii_digit() || "+-.eE".contains(c));
     body.parse().ok().filter(|_| numeric)
 }
@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_take_blanks_and_a_plus_sign_but_nothing_else() {
+    fn numbers_allow_only_blanks_and_a_plus_sign() {
         let key = long("k");
         for (text, value) in
             [(" 5 ", 5), ("+7", 7), ("-1", -1), ("\t9223372036854775807", i64::MAX)]

@@ -1,4 +1,4 @@
-//! Files as people have them: keys that are in no table, and the encodings that editors write.
+//! Real-world files: unknown keys, and the encodings that editors write.
 
 use config::{Loader, NodeConfig, decode_properties};
 
@@ -40,14 +40,14 @@ fn unknown_keys_are_named_in_one_warning_with_the_nearest_known_key() {
 }
 
 #[test]
-fn strict_mode_refuses_every_unknown_key_and_reports_them_together() {
+fn strict_mode_rejects_every_unknown_key_and_reports_them_together() {
     let message = load(&HARMLESS.join("\n"), true).unwrap_err();
     assert!(message.starts_with(&format!("{} lines are wrong", HARMLESS.len())), "{message}");
     assert!(load("num.io.threads=4\nlog.remote.copy.lag.ms=5", true).is_ok(), "both are known");
 }
 
 #[test]
-fn a_near_miss_of_a_critical_key_is_refused() {
+fn a_near_miss_of_a_critical_key_is_rejected() {
     for (name, meant) in [
         ("millrace.shard", "millrace.shards"),
         ("log.retention.hour", "log.retention.hours"),
@@ -72,7 +72,7 @@ fn a_near_miss_of_a_critical_key_is_refused() {
 }
 
 #[test]
-fn zookeeper_clusters_and_policy_classes_are_refused() {
+fn zookeeper_clusters_and_policy_classes_are_rejected() {
     for line in [
         "zookeeper.connect=zk:2181",
         "process.roles=broker\nzookeeper.connect=zk:2181",

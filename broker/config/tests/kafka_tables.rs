@@ -1,6 +1,6 @@
-//! Our tables against Kafka 4.3.1's own: `keys.txt` was printed from its `ConfigDef`s,
-//! `topic_values.tsv` holds what its `LogConfig.validate` said to each line, and the `describe_*`
-//! files what `kafka-configs --describe --all` answered.
+//! Compares our key tables with Kafka 4.3.1's. `keys.txt` was printed from its `ConfigDef`s,
+//! `topic_values.tsv` holds the result of its `LogConfig.validate` for each line, and the
+//! `describe_*` files hold the output of `kafka-configs --describe --all`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,11 +16,11 @@ const DESCRIBE_GROUP: &str = include_str!("kafka_4_3/describe_group.txt");
 const DESCRIBE_BROKER: &str = include_str!("kafka_4_3/describe_broker.txt");
 const COMBINED: &str = include_str!("kafka_4_3/combined.properties");
 
-/// Limits that Kafka leaves open and Millrace does not.
+/// Limits that are unbounded by default in Kafka but not in Millrace.
 const OWN_DEFAULTS: [&str; 3] =
     ["max.connections", "max.connections.per.ip", "max.connection.creation.rate"];
 
-/// Dynamic in Kafka, read at the start here.
+/// Dynamic in Kafka, but read only at startup in Millrace.
 const AT_START: [&str; 2] = ["listeners", "listener.security.protocol.map"];
 
 fn validator_text(key: &Key) -> String {
@@ -57,7 +57,7 @@ fn row(table: &str, key: &Key) -> String {
 fn kafka_rows(table: &str) -> BTreeSet<String> {
     let prefix = format!("{table}|");
     let rows = KEYS.lines().filter(|line| line.starts_with(&prefix));
-    // validators that Kafka prints so and that refuse nothing a file can say
+    // Kafka prints these validators, but they reject nothing that a file can contain.
     rows.map(|row| row.replace("non-empty string", "non-empty"))
         .map(|row| row.replace("|non-null string|", "||").replace("|non-empty list|", "||"))
         .collect()
@@ -113,7 +113,7 @@ fn the_same_broker_keys_are_dynamic() {
 }
 
 #[test]
-fn every_default_passes_its_own_validator_and_every_key_says_what_it_does() {
+fn every_default_passes_its_validator_and_every_key_is_documented() {
     let keys = broker_keys().chain(topic_keys()).chain(group_keys());
     for key in keys {
         assert!(key.doc.len() > 10, "{} has no documentation", key.name);
@@ -128,7 +128,7 @@ fn every_default_passes_its_own_validator_and_every_key_says_what_it_does() {
 }
 
 #[test]
-fn topic_values_are_judged_with_kafkas_words() {
+fn topic_values_are_validated_with_kafkas_messages() {
     for line in TOPIC_VALUES.lines() {
         let (input, verdict) = line.split_once('\t').unwrap();
         let pairs = input.split('|').map(|pair| pair.split_once('=').unwrap());
@@ -138,7 +138,7 @@ fn topic_values_are_judged_with_kafkas_words() {
         };
         let kafka = verdict.split_once("Exception: ").map_or(verdict, |(_, message)| message);
         if input.contains("remote.storage.enable=true") {
-            // refused by the controller, after what this file shows
+            // Kafka's controller rejects this after the validation that the file records.
             assert!(ours.starts_with("Tiered Storage functionality is disabled"), "{ours}");
             continue;
         }
@@ -214,7 +214,7 @@ fn a_broker_is_described_as_kafka_describes_it() {
 }
 
 #[test]
-fn keys_of_other_releases_and_features_are_never_applied_in_silence() {
+fn keys_of_unsupported_features_are_marked_as_having_no_effect() {
     for key in broker_keys() {
         let prefixes = ["ssl.", "sasl.", "remote.", "group.share.", "transaction.state"];
         if prefixes.iter().any(|prefix| key.name.starts_with(prefix)) {

@@ -89,7 +89,7 @@ fn a_provider_reads_only_what_its_parameter_allows() {
 }
 
 #[test]
-fn another_provider_class_is_refused() {
+fn another_provider_class_is_rejected() {
     let message = error("config.providers=vault\nconfig.providers.vault.class=com.example.Vault");
     assert!(message.contains("only Kafka's env, file and directory providers"), "{message}");
 }

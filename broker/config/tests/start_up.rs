@@ -1,4 +1,4 @@
-//! What a person meets who starts a node with a file.
+//! The values, warnings and errors that an operator gets when starting a node from a file.
 
 use std::time::Duration;
 
@@ -79,7 +79,7 @@ fn defaults_are_kafkas_and_our_own_limits_are_on() {
 }
 
 #[test]
-fn what_the_host_grants_for_latency_is_taken_unless_the_file_says_otherwise() {
+fn latency_tuning_is_used_where_the_host_allows_it_unless_configured_otherwise() {
     let node = |line: &str| {
         let (node, warnings) = NodeConfig::from_properties(&format!("node.id=1\n{line}")).unwrap();
         assert!(warnings.is_empty(), "{warnings:?}");
@@ -120,12 +120,12 @@ fn one_warning_is_given_per_reason() {
 }
 
 #[test]
-fn what_is_set_and_has_no_effect_is_said() {
+fn a_setting_without_effect_produces_a_warning() {
     let said = |line: &str| {
         let (_, warnings) = NodeConfig::from_properties(&format!("node.id=1\n{line}")).unwrap();
         warnings.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n")
     };
-    // a setting that works, under a prefix for which it does not
+    // A supported setting under an unsupported listener prefix.
     let one_listener = said("listener.name.plaintext.max.connections=5");
     assert!(one_listener.starts_with("listener.name.plaintext.max.connections has no effect"));
     let directories = said("log.dirs=/a,/b");
@@ -144,7 +144,7 @@ fn what_is_set_and_has_no_effect_is_said() {
 }
 
 #[test]
-fn nodes_that_were_asked_to_talk_in_secret_do_not_start_talking_in_the_clear() {
+fn secure_peer_protocols_are_rejected_instead_of_falling_back_to_plaintext() {
     let cluster = "node.id=1\ncontroller.quorum.voters=1@a:1,2@b:1,3@c:1\n\
                    listeners=PLAINTEXT://:9092,CONTROLLER://:1\n\
                    controller.listener.names=CONTROLLER\n";
@@ -153,12 +153,12 @@ fn nodes_that_were_asked_to_talk_in_secret_do_not_start_talking_in_the_clear() {
     for protocol in ["SSL", "SASL_SSL", "SASL_PLAINTEXT"] {
         assert!(error(&format!("{cluster}{map}{protocol}")).contains(protocol));
         let between = format!("node.id=1\nsecurity.inter.broker.protocol={protocol}");
-        assert!(error(&between).contains("in the clear"));
+        assert!(error(&between).contains("is plaintext"));
     }
 }
 
 #[test]
-fn a_negative_idle_time_lets_connections_be_silent_for_ever() {
+fn a_negative_idle_time_disables_the_idle_timeout() {
     let idle = |value: i64| {
         let file = format!("node.id=1\nconnections.max.idle.ms={value}");
         NodeConfig::from_properties(&file).unwrap().0.limits.idle_timeout
@@ -168,9 +168,9 @@ fn a_negative_idle_time_lets_connections_be_silent_for_ever() {
 }
 
 #[test]
-fn bad_values_missing_ids_and_contradictions_are_refused() {
+fn bad_values_missing_ids_and_contradictions_are_rejected() {
     assert!(error("").contains("node.id is required"));
-    assert!(error("node.id=1\nbroker.id=2").contains("node.id=1 says otherwise"));
+    assert!(error("node.id=1\nbroker.id=2").contains("conflicts with node.id=1"));
     assert!(error("node.id=x").contains("Not a number of type INT"));
     assert!(error("node.id=1\nprocess.roles=controller").contains("broker,controller"));
     assert!(error("node.id=1\nnum.partitions=0").contains("Value must be at least 1"));
@@ -181,7 +181,7 @@ fn bad_values_missing_ids_and_contradictions_are_refused() {
 }
 
 #[test]
-fn a_node_that_was_asked_to_check_access_does_not_start_without_checking() {
+fn a_node_configured_with_an_authorizer_does_not_start() {
     let message = error("node.id=1\nauthorizer.class.name=org.apache.kafka.Standard");
     assert!(message.contains("this release has no authorizer"), "{message}");
     assert!(NodeConfig::from_properties("node.id=1\nauthorizer.class.name=").is_ok());
@@ -208,7 +208,7 @@ fn retention_and_roll_take_the_finest_unit_that_is_set() {
 }
 
 #[test]
-fn a_topic_is_as_durable_as_the_node_says_unless_it_says_itself() {
+fn a_topic_inherits_the_nodes_durability_unless_it_overrides_it() {
     assert_eq!(topic("", &[]).durability, Durability::Disk);
     assert_eq!(topic("millrace.durability=memory", &[]).durability, Durability::Memory);
     let own = [("millrace.durability", "disk")];

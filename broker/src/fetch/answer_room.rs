@@ -1,10 +1,12 @@
-//! Room for the records of answers, which the clients of a shard share.
+//! The memory budget for the records in fetch responses, shared by all clients of a shard.
 //!
-//! Lives on: the shard that accepted the connections. What clients have not read yet stays in memory, and a fetch may be
-//! answered with less than it asks for (KIP-74): each gets what the others leave. What is being read counts like what
-//! waits to be sent, or all that begin at the same time would find the same room.
+//! Runs on the shard that accepted the connections. A response stays in memory until its client has
+//! read it, and a fetch may return less than it asks for (KIP-74), so each fetch gets what the
+//! others leave. Reads in progress count like unsent responses; otherwise concurrent fetches would
+//! all see the same free budget.
 //!
-//! Bound: the server's `unsent_bytes_shard_max`, and beyond it [`ANSWER_BYTES_MIN`], or one batch, for each connection.
+//! Bound: the server's `unsent_bytes_shard_max`, plus [`ANSWER_BYTES_MIN`] or one batch per
+//! connection.
 
 use std::cell::Cell;
 
@@ -12,28 +14,31 @@ use server::RunningServer;
 
 use crate::shard::Shard;
 
-/// Every fetch may have so much, whatever others hold: slow readers do not bring the shard to a standstill.
+/// The budget that every fetch gets regardless of the others, so that slow consumers cannot stall
+/// the shard.
 pub const ANSWER_BYTES_MIN: usize = 1 << 20;
 
-/// What the shards that read for one answer may take together is this part of the room.
+/// The shards that read for one response may together reserve the free budget divided by this.
 const SHARED_PART: usize = 4;
 
-/// Room for one answer that is being read; given back when dropped, right before the answer counts as unsent.
+/// The budget reserved for one response while its records are read. Released on drop, just before
+/// the response starts to count as unsent.
 pub struct AnswerRoom<'a> {
     bytes_max: usize,
     of_each_shard: usize,
-    /// What it takes of all such room of the shard.
+    /// The bytes that this reservation adds to the shard's total.
     takes: usize,
     taken: &'a Cell<usize>,
 }
 
 impl AnswerRoom<'_> {
-    /// Record bytes that the answer may have.
+    /// Maximum record bytes in the response.
     pub fn bytes_max(&self) -> usize {
         self.bytes_max
     }
 
-    /// Record bytes that each shard may read for it. They read side by side, and what is too much together is dropped after.
+    /// Maximum record bytes that each shard may read. Shards read concurrently, and any excess in
+    /// their total is dropped afterwards.
     pub fn of_each_shard(&self) -> usize {
         self.of_each_shard
     }
@@ -46,8 +51,9 @@ impl Drop for AnswerRoom<'_> {
 }
 
 impl Shard {
-    /// Room for an answer of `asked` bytes that `shards` read together, or for less. It takes no more than the limits of the
-    /// partitions come to: clients ask for 50 MiB of one partition that may give one.
+    /// Reserves up to `asked` bytes for a response that `shards` shards read together. Never
+    /// reserves more than the sum of the partition limits: clients commonly ask for 50 MiB from a
+    /// single partition that is limited to 1 MiB.
     pub fn answer_room(&self, asked: usize, of_partitions: usize, shards: usize) -> AnswerRoom<'_> {
         let server = self.running_server.borrow();
         let left = server.as_ref().map_or(usize::MAX, RunningServer::unsent_bytes_left);
@@ -64,7 +70,8 @@ fn take(
 ) -> AnswerRoom<'_> {
     let free = left.saturating_sub(taken.get());
     let bytes_max = asked.min(free.max(ANSWER_BYTES_MIN));
-    // Most of what several shards read side by side is dropped: they may not take all room for it.
+    // Most of what several shards read concurrently is dropped, so they get only part of the
+    // budget.
     let share = if shards > 1 { free / SHARED_PART / shards } else { free };
     let of_each_shard = bytes_max.min(share.max(ANSWER_BYTES_MIN));
     let takes = of_each_shard.saturating_mul(shards).min(of_partitions);
@@ -77,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn answers_that_are_read_side_by_side_share_the_room_and_each_gets_a_little() {
+    fn concurrent_responses_share_the_budget_and_each_gets_the_minimum() {
         const MIB: usize = 1 << 20;
         let taken = Cell::new(0);
         let take = |asked, of_partitions| take(&taken, 100 * MIB, asked, of_partitions, 1);
@@ -95,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn shards_that_read_for_one_answer_share_the_room() {
+    fn shards_that_read_for_one_response_share_the_budget() {
         const MIB: usize = 1 << 20;
         let taken = Cell::new(0);
         let room = take(&taken, 160 * MIB, 60 * MIB, usize::MAX, 4);

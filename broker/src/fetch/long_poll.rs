@@ -1,9 +1,10 @@
-//! A fetch over the shards: read everywhere, answer or wait, read again.
+//! A fetch across shards: read from all of them, then respond, or wait and read again.
 //!
-//! Lives on: the shard that accepted the connection. One message per shard for a read, one per remote shard for a wait
-//! and one to end it. Answered is when Kafka's `DelayedFetch` would: enough bytes, any error, divergence or better
-//! replica, or the deadline; and when more is there than the limits or the place where it lies let one read have, since
-//! waiting brings no more of that.
+//! Runs on the shard that accepted the connection. A read costs one message per shard; a wait costs
+//! one per remote shard, and one more to end it. The fetch completes when Kafka's `DelayedFetch`
+//! would: on enough bytes, any error, a diverging epoch, a preferred read replica, or the deadline.
+//! It also completes when more data exists than one read can return (because of the limits or a
+//! segment boundary), since waiting would not add to the response.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -21,17 +22,18 @@ use crate::shard::Shard;
 /// The parts of a fetch by owning shard.
 pub type Plan = BTreeMap<ShardId, Rc<[ReadPart]>>;
 
-/// What a fetch has read.
+/// The result of a fetch.
 pub struct Fetched {
-    /// In no particular order; slots tell.
+    /// In no particular order; each result carries its slot.
     pub answers: Vec<ReadAnswer>,
-    /// Record bytes that the answer may have: as many as asked for, or less where others leave no more room.
+    /// Maximum record bytes in the response: the requested limit, or less if the shard's budget is
+    /// short.
     pub bytes_max: usize,
 }
 
-/// Reads the plan until the answer is due.
+/// Reads the planned partitions, repeating until the fetch can complete.
 ///
-/// `gone` resolves when the client is gone; the fetch then ends early.
+/// `gone` resolves when the client disconnects, which ends the fetch early.
 pub async fn fetch(
     shard: &Rc<Shard>,
     plan: &Plan,
@@ -63,7 +65,7 @@ pub async fn fetch(
     }
 }
 
-/// Who waits for more reads all of it again, and holds nothing meanwhile.
+/// A waiting fetch holds no records; it reads everything again when it wakes up.
 fn drop_records((_, answer): &mut ReadAnswer) {
     if let Ok(read) = answer {
         read.records = Vec::new();
@@ -71,7 +73,7 @@ fn drop_records((_, answer): &mut ReadAnswer) {
     }
 }
 
-/// Who has waited for a follower in vain asks the leader.
+/// If a follower has not reached the fetch offset in time, redirects the consumer to the leader.
 fn without_those_ahead((slot, answer): ReadAnswer) -> ReadAnswer {
     match answer {
         Ok(read) if read.is_ahead => (slot, Err(ReadError::NotAvailable)),
@@ -112,11 +114,11 @@ async fn read_on(
         return shard.read_parts(parts, &limits).await;
     }
     let parts = parts.to_vec();
-    // The deadline is of this shard's clock; reading does not look at it.
+    // The deadline is on this shard's clock, which is harmless: reads do not check it.
     shard.on(to, move |there| async move { there.read_parts(&parts, &limits).await }).await
 }
 
-/// Resolves at the first news from any shard of the plan, or after `wait`. May be dropped before.
+/// Resolves at the first update from any shard of the plan, or after `wait`. Safe to cancel.
 async fn wait_for_news(shard: &Rc<Shard>, plan: &Plan, answers: &[ReadAnswer], wait: Duration) {
     let slots = answers.iter().map(|(slot, _)| *slot as usize + 1).max().unwrap_or(0);
     let mut high_watermarks = vec![-1; slots];
@@ -134,7 +136,7 @@ async fn wait_for_news(shard: &Rc<Shard>, plan: &Plan, answers: &[ReadAnswer], w
     let _ = runtime::time::timeout(wait, select_all(news)).await;
 }
 
-/// The watches of one wait; they end with it, whatever ends it.
+/// Guard that ends the watches of one wait, however the wait ends.
 struct Watches<'a> {
     shard: &'a Rc<Shard>,
     plan: &'a Plan,
@@ -157,7 +159,7 @@ mod tests {
     use super::*;
     use crate::shard::bench::{TOPIC, on_a_shard, on_two_shards};
 
-    /// A partition on each of these shards, from its beginning.
+    /// Reads one partition on each of these shards, from offset 0.
     fn plan(shards: &[u16]) -> Plan {
         let part = |shard: &u16| {
             let index = i32::from(*shard);
@@ -185,7 +187,7 @@ mod tests {
         }
     }
 
-    /// Watches that last on a shard, and polls that its partition remembers.
+    /// The number of active watches on a shard, and of polls registered with its partition.
     async fn remembered(shard: &Rc<Shard>, on: u16) -> (usize, usize) {
         let count = move |there: Rc<Shard>| async move {
             let partition = PartitionId { topic: TOPIC, index: i32::from(on) };
@@ -196,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn polls_that_are_over_leave_nothing_behind_on_an_idle_partition() {
+    fn finished_polls_leave_no_state_on_an_idle_partition() {
         on_a_shard(|bench| async move {
             let (shard, plan) = (&bench.shard, plan(&[0]));
             for _ in 0..3 {
@@ -210,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn a_client_that_leaves_ends_its_watch_on_another_shard_even_one_that_has_just_begun() {
+    fn a_disconnect_ends_a_remote_watch_even_if_it_has_just_started() {
         on_two_shards(|shard| async move {
             let plan = plan(&[0, 1]);
             let leaves = async {

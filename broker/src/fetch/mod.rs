@@ -1,6 +1,6 @@
-//! Fetch: sessions (KIP-227), planning by shard, long poll, answer.
+//! Fetch: sessions (KIP-227), planning by shard, long polling and reading.
 //!
-//! Lives on: the shard that accepted the connection; partitions are read on the shards that own them.
+//! Runs on the shard that accepted the connection; partitions are read on the shards that own them.
 
 mod answer_room;
 mod long_poll;

@@ -1,21 +1,23 @@
-//! Which replica a consumer better reads from (KIP-392): one in its own rack.
+//! Selects the preferred read replica (KIP-392): one in the consumer's own rack.
 //!
-//! Decided where the request came in, from the image. Source: Kafka's `ReplicaManager.findPreferredReadReplica` and
-//! `RackAwareReplicaSelector`: the leader if it is in the client's rack, else a replica there that is in sync; if there is
-//! none, the leader. Of several, the one with the largest id, as Kafka has it for replicas that are equally far.
+//! Decided from the metadata image on the shard that received the request. Source: Kafka's
+//! `ReplicaManager.findPreferredReadReplica` and `RackAwareReplicaSelector`. The choice is the
+//! leader if it is in the client's rack, else an in-sync replica in that rack, else the leader.
+//! Among several candidates the largest id wins, as in Kafka for equally caught-up replicas.
 
 use crate::ids::NodeId;
 use crate::metadata::{Image, Topic};
 
-/// What a consumer says of itself.
+/// The consumer's rack and listener.
 pub struct Reader<'a> {
-    /// `client.rack`; empty if it has none.
+    /// `client.rack`; empty if unset.
     pub rack: &'a str,
-    /// The listener that it came by.
+    /// The listener that the consumer connected to.
     pub listener: &'a str,
 }
 
-/// The replica in the reader's rack that it better reads from, if this node leads the partition and is elsewhere.
+/// The in-sync replica in the consumer's rack, if this node leads the partition and is in another
+/// rack.
 pub fn preferred_replica(
     image: &Image,
     topic: &Topic,
@@ -48,7 +50,7 @@ mod tests {
     use crate::ids::{RaftGroupId, TopicId};
     use crate::metadata::{BrokerRecord, LedGroup, MetadataRecord, PartitionRecord};
 
-    /// Nodes 1, 2, ... in these racks; one topic on all of them, led by node 1, which this is.
+    /// Nodes 1, 2, ... in these racks, and one topic on all of them. The local node, 1, leads.
     fn image(racks: &[&str]) -> Image {
         let (config, _) = NodeConfig::from_properties("node.id=1\nlog.dirs=/x").unwrap();
         let mut image = Image::empty("c", NodeId(1), 1, Arc::new(config.values));
@@ -93,17 +95,17 @@ mod tests {
     }
 
     #[test]
-    fn a_reader_is_sent_to_the_replica_in_its_rack() {
+    fn a_consumer_is_redirected_to_the_replica_in_its_rack() {
         let image = image(&["a", "b", "c"]);
         assert_eq!(prefers(&image, "b"), Some(2));
         assert_eq!(prefers(&image, "c"), Some(3));
-        assert_eq!(prefers(&image, "a"), None, "the leader is there");
-        assert_eq!(prefers(&image, "d"), None, "nobody is there");
-        assert_eq!(prefers(&image, ""), None, "it has no rack");
+        assert_eq!(prefers(&image, "a"), None, "the leader is in that rack");
+        assert_eq!(prefers(&image, "d"), None, "no replica is in that rack");
+        assert_eq!(prefers(&image, ""), None, "the consumer has no rack");
     }
 
     #[test]
-    fn who_is_fenced_or_not_in_sync_is_not_preferred() {
+    fn a_fenced_or_out_of_sync_replica_is_not_preferred() {
         let mut image = image(&["a", "b", "b"]);
         assert_eq!(prefers(&image, "b"), Some(3));
         image.apply(&MetadataRecord::Fence { node: NodeId(3) }).unwrap();
@@ -113,14 +115,14 @@ mod tests {
     }
 
     #[test]
-    fn only_the_leader_sends_readers_elsewhere() {
+    fn only_the_leader_redirects_consumers() {
         let mut image = image(&["a", "b", "c"]);
         lead(&mut image, 2, 2, None);
         assert_eq!(prefers(&image, "c"), None);
     }
 
     #[test]
-    fn a_leader_without_a_rack_sends_readers_to_theirs() {
+    fn a_leader_without_a_rack_redirects_consumers_to_their_rack() {
         let image = image(&["", "b"]);
         assert_eq!(prefers(&image, "b"), Some(2));
         assert_eq!(prefers(&image, ""), None);

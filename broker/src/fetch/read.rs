@@ -1,14 +1,16 @@
-//! Reading partitions of this shard.
+//! Reads the partitions of this shard.
 //!
-//! Lives on: the shard that owns the partitions. Tail reads are slices of WAL frames, never copied; older offsets come
-//! from segments in one buffer per partition, or from another replica where those cannot be read.
+//! Runs on the shard that owns the partitions. Tail reads are slices of WAL frames and are never
+//! copied. Older offsets come from segments, in one buffer per partition, or from another replica
+//! if the local segments are unreadable.
 //!
-//! A follower is read up to the high watermark that it knows (KIP-392). A reader that comes from the leader may be ahead of
-//! it for a moment, and waits for it; who is still ahead when its time is over is told OFFSET_NOT_AVAILABLE and goes back to
-//! the leader, which alone knows where the log ends.
+//! A follower serves reads up to the high watermark that it knows (KIP-392). A consumer redirected
+//! by the leader may briefly be ahead of the follower, and waits for it. If it is still ahead at
+//! the deadline, it gets OFFSET_NOT_AVAILABLE and returns to the leader, which alone knows where
+//! the log ends.
 //!
-//! Limits (KIP-74): the first partition with data returns at least one whole batch whatever the limits say; every
-//! other batch fits both its partition's limit and what is left of the request's.
+//! Limits (KIP-74): the first partition with data returns at least one whole batch regardless of
+//! the limits; every other batch fits both its partition's limit and the rest of the request's.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -24,79 +26,81 @@ use crate::ids::{NodeId, PartitionId};
 use crate::partition::{PartitionState, ReadStart};
 use crate::shard::{Partition, Shard};
 
-/// The log does not say more often than this that a segment cannot be read.
+/// Minimum interval between log messages about unreadable segments.
 const BETWEEN_UNREADABLE: Duration = Duration::from_secs(1);
 
 /// One partition of a fetch.
 #[derive(Clone, Copy, Debug)]
 pub struct ReadPart {
-    /// The caller's number for it.
+    /// The caller's index for this partition, returned with the result.
     pub slot: u32,
-    /// Which.
+    /// The partition to read.
     pub partition: PartitionId,
-    /// First offset wanted.
+    /// The fetch offset.
     pub offset: i64,
-    /// Limit of this partition; absent if the client gave a negative one, which is an error once there is data.
+    /// The partition's byte limit. `None` if the client sent a negative one, which is an error once
+    /// there is data.
     pub bytes_max: Option<usize>,
     /// The client's leader epoch, -1 to skip the check.
     pub current_leader_epoch: i32,
     /// Epoch of the last record the client has, -1 to skip the check.
     pub last_fetched_epoch: i32,
-    /// Where the client better reads if this node leads the partition.
+    /// The preferred read replica, used if this node leads the partition.
     pub preferred: Option<NodeId>,
 }
 
 /// Limits of a whole fetch.
 #[derive(Clone, Copy, Debug)]
 pub struct ReadLimits {
-    /// Record bytes of the answer.
+    /// Maximum record bytes in the response.
     pub bytes_max: usize,
-    /// Wait until this many bytes are there.
+    /// The fetch waits until this many bytes are available.
     pub bytes_min: usize,
     /// Only up to the last stable offset.
     pub read_committed: bool,
-    /// Any replica will do, as of version 11; else the leader alone.
+    /// Whether a follower may serve the read (Fetch v11 and later).
     pub from_any_replica: bool,
-    /// Answer by then in any case.
+    /// The latest time to respond.
     pub deadline: Instant,
 }
 
-/// What a partition has.
+/// The result of reading one partition.
 #[derive(Clone, Debug)]
 pub struct Read {
     /// First uncommitted offset.
     pub high_watermark: i64,
     /// First unstable offset.
     pub last_stable_offset: i64,
-    /// First offset.
+    /// First offset in the log.
     pub log_start_offset: i64,
     /// Whole batches, in order.
     pub records: Vec<Bytes>,
-    /// Their sum.
+    /// Total size of `records`.
     pub bytes: usize,
-    /// The client's log is not a prefix of ours: the epoch they share and where it ends.
+    /// Set if the client's log is not a prefix of ours: the last common epoch and its end offset.
     pub diverging: Option<(i32, i64)>,
     /// The replica to read from instead; nothing was read here.
     pub preferred: Option<NodeId>,
-    /// This follower has not got to the offset yet.
+    /// This follower has not reached the fetch offset yet.
     pub is_ahead: bool,
-    /// More is there behind what was read: the limits kept it back, or it lies in another segment or in memory.
+    /// More data follows the records read: it exceeded the limits, or is in another segment or in
+    /// the tail cache.
     pub has_more: bool,
 }
 
-/// Why a partition is not read.
+/// Why a partition could not be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReadError {
-    /// Not on this shard (any more).
+    /// The partition is not, or no longer, on this shard.
     #[error("the partition does not exist here")]
     UnknownPartition,
-    /// Another node leads it.
+    /// Another node leads the partition.
     #[error("this node does not lead the partition")]
     NotLeader,
-    /// Outside the log.
+    /// The fetch offset is outside the log.
     #[error("the offset is outside of the log")]
     OutOfRange,
-    /// Behind what this follower knows to be committed.
+    /// The fetch offset is above this follower's high watermark.
     #[error("the offset is not known to be committed here")]
     NotAvailable,
     /// The client's leader epoch is old.
@@ -108,7 +112,7 @@ pub enum ReadError {
     /// A segment cannot be read.
     #[error("a segment cannot be read")]
     Storage,
-    /// A segment holds something else than was written to it.
+    /// A segment's contents differ from what was written.
     #[error("a segment is corrupt")]
     Corrupt,
     /// The partition's limit is below zero.
@@ -116,7 +120,7 @@ pub enum ReadError {
     NegativeLimit,
 }
 
-/// Answer for one part, with its slot.
+/// The slot of one [`ReadPart`] and its result.
 pub type ReadAnswer = (u32, Result<Read, ReadError>);
 
 impl Shard {
@@ -214,7 +218,7 @@ impl Shard {
         Ok(read)
     }
 
-    /// Reads for a consumer from the segments on, until it finds records.
+    /// Reads for a consumer, starting in the segments and continuing until it finds records.
     async fn read_stored(
         self: &Rc<Self>,
         partition: &Rc<Partition>,
@@ -231,7 +235,7 @@ impl Shard {
                 Err(failed @ (ReadError::Corrupt | ReadError::Storage))
                     if !mutant::is("other-replicas-not-read") =>
                 {
-                    // Boxed: the future of every fetch would be larger for it.
+                    // Boxed to keep the future of every fetch small.
                     Box::pin(self.read_around(partition.id, next, failed)).await?
                 }
                 read => read?,
@@ -240,7 +244,7 @@ impl Shard {
         Ok(stored)
     }
 
-    /// Committed batches of a partition from `offset` on, as this replica has them; also where this node does not lead.
+    /// Reads this replica's committed batches from `offset` on, whether or not this node leads.
     pub(crate) async fn read_committed_batches(
         self: &Rc<Self>,
         id: PartitionId,
@@ -292,7 +296,8 @@ impl Shard {
         }
     }
 
-    /// Has damage repaired. Says so once a second and shard at most: a consumer may ask for the same record again and again.
+    /// Handles a failed segment read and schedules the repair of any corruption. Logs at most once
+    /// per second and shard, because a consumer may retry the same offset indefinitely.
     pub(crate) fn found_unreadable(self: &Rc<Self>, partition: &Partition, error: &LogError) {
         self.metrics.segment_read_errors.add(1);
         self.suspect_files(partition, error);
@@ -300,7 +305,7 @@ impl Shard {
             self.repair_soon(partition.id, base_offset);
         }
         if self.unreadable_said.is_due(BETWEEN_UNREADABLE) {
-            tracing::error!(partition = partition.name(), %error, "a segment cannot be read");
+            tracing::error!(partition = partition.name(), %error, "failed to read segment");
         }
     }
 }
@@ -315,7 +320,7 @@ fn read_cached(partition: &Partition, request: &ReadRequest) -> Option<ReadBatch
     Some(ReadBatches { bytes: batches.concat().into(), next_offset })
 }
 
-/// Where the last of these batches ends.
+/// The offset after the last of these batches.
 fn end_offset(batches: &[Bytes]) -> Option<i64> {
     let last = BatchHeader::parse_prefix(batches.last()?).ok()?;
     Some(last.next_offset())
@@ -340,7 +345,7 @@ fn facts(state: &PartitionState) -> Read {
 fn check_epochs(state: &PartitionState, part: &ReadPart) -> Result<(), ReadError> {
     let epoch = if state.leads { state.leader_epoch } else { state.told_epoch() };
     match part.current_leader_epoch {
-        // Kafka's fetch takes any negative epoch for none, unlike its lookups.
+        // Unlike its offset lookups, Kafka's fetch treats any negative epoch as unset.
         e if e < 0 => Ok(()),
         _ if mutant::is("old-leader-epoch-served") => Ok(()),
         e if e < epoch => Err(ReadError::FencedEpoch),
@@ -349,8 +354,8 @@ fn check_epochs(state: &PartitionState, part: &ReadPart) -> Result<(), ReadError
     }
 }
 
-/// KIP-595's truncation check, as Kafka's `Partition.readRecords` answers it: an epoch that is not known at all is
-/// "out of range", only a known one that ends before the fetch offset diverges.
+/// KIP-595's truncation check, as in Kafka's `Partition.readRecords`: an unknown epoch is out of
+/// range; only a known epoch that ends before the fetch offset diverges.
 fn diverging(state: &PartitionState, part: &ReadPart) -> Result<Option<(i32, i64)>, ReadError> {
     if part.last_fetched_epoch < 0 {
         return Ok(None);

@@ -1,15 +1,16 @@
 //! Incremental fetch sessions (KIP-227; Kafka's `FetchSessionCache`, `FetchContext`).
 //!
-//! Lives on: each shard keeps the sessions of the connections it accepted. A session belongs to the node, not to a
-//! connection: a client that comes back on another shard brings its session with it (`session_move.rs`). Pure state.
+//! Each shard caches the sessions of the connections it accepted. A session belongs to the node,
+//! not to a connection, so it migrates when its client reconnects to another shard
+//! (`session_migration.rs`). This module does no I/O.
 //!
-//! Bounds: [`FetchSessions::new`] takes the slots of this shard; all its sessions together have [`PARTITIONS_MAX`]
-//! partitions. A full cache evicts sessions that were unused for [`EVICTION_MS`]; otherwise the fetch is served without a
-//! session (session id 0). A session that comes from another shard, or grows, and finds no room is dropped, upon which its
-//! client opens a new one.
+//! Bounds: [`FetchSessions::new`] takes this shard's number of slots, and its sessions hold at most
+//! [`PARTITIONS_MAX`] partitions in total. A full cache evicts sessions that have been idle for
+//! [`EVICTION_MS`]; if there are none, the fetch is served without a session (session id 0). A
+//! session that migrates or grows and does not fit is dropped, and its client opens a new one.
 //!
-//! Invariants: an incremental request changes the session only if its epoch matched; a partition moves to the end of
-//! the order when it returned records, so none starves.
+//! Invariants: an incremental request changes the session only if its epoch matches; a partition
+//! that returned records moves to the end of the order, so no partition starves.
 
 use runtime::collections::HashMap;
 
@@ -18,18 +19,18 @@ use crate::ids::TopicId;
 
 /// `min.incremental.fetch.session.eviction.ms`.
 pub const EVICTION_MS: u64 = 120_000;
-/// Partitions of all sessions of a shard, about 100 bytes each.
+/// Maximum partitions in all sessions of a shard; each takes about 100 bytes.
 const PARTITIONS_MAX: usize = 500_000;
-/// No topic has a longer name. A session remembers what does not exist, too, but not that.
+/// Maximum length of a topic name. Sessions also cache unknown topics, but never longer names.
 const NAME_BYTES_MAX: usize = 249;
 
-/// Why a session request is refused; the whole answer carries the error.
+/// Why a session request is rejected; becomes the response's top-level error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SessionError {
     /// No such session on this shard.
     #[error("fetch session id is not known")]
     NotFound,
-    /// Not the next epoch.
+    /// The request's session epoch is not the expected one.
     #[error("fetch session epoch is not the next one")]
     InvalidEpoch,
     /// The session names topics by id and the request by name, or the other way round.
@@ -42,24 +43,24 @@ pub enum SessionError {
 pub enum FetchContext {
     /// Without a session.
     Sessionless(Partitions),
-    /// All partitions are given; a session is opened with the answer if there is room.
+    /// The request lists all partitions; the response opens a session if the cache has space.
     Full {
-        /// As asked.
+        /// The requested partitions.
         partitions: Partitions,
         /// The request names topics by id.
         uses_topic_ids: bool,
     },
-    /// The session's partitions.
+    /// An incremental fetch of an existing session's partitions.
     Incremental {
-        /// Session.
+        /// The session id.
         id: i32,
-        /// A copy of the session's partitions in order.
+        /// The session's partitions in order, lent to this request.
         partitions: Partitions,
     },
 }
 
 impl FetchContext {
-    /// What to read, in order.
+    /// The partitions to read, in order.
     pub fn partitions(&self) -> &Partitions {
         match self {
             FetchContext::Sessionless(p) => p,
@@ -68,7 +69,7 @@ impl FetchContext {
         }
     }
 
-    /// The answer mentions only partitions with news.
+    /// Whether the response includes only the partitions that changed.
     pub fn is_incremental(&self) -> bool {
         matches!(self, FetchContext::Incremental { .. })
     }
@@ -79,13 +80,13 @@ pub(super) struct Session {
     epoch: i32,
     used_ms: u64,
     uses_topic_ids: bool,
-    /// Empty while a request has them.
+    /// Empty while lent to a request.
     partitions: Partitions,
-    /// How many a request has.
+    /// The number of partitions lent to a request.
     lent: usize,
 }
 
-/// A [`Session`] on its way to another shard.
+/// A [`Session`] in a form that can be sent to another shard.
 #[derive(Debug)]
 pub(super) struct SessionParts {
     epoch: i32,
@@ -103,17 +104,18 @@ pub struct FetchSessions {
 }
 
 impl FetchSessions {
-    /// At most `slots` sessions (`max.incremental.fetch.session.cache.slots` over the shards).
+    /// A cache of at most `slots` sessions: this shard's share of
+    /// `max.incremental.fetch.session.cache.slots`.
     pub fn new(slots: usize) -> FetchSessions {
         FetchSessions { slots, partitions_max: PARTITIONS_MAX, by_id: HashMap::default() }
     }
 
-    /// Sessions open.
+    /// The number of open sessions.
     pub fn len(&self) -> usize {
         self.by_id.len()
     }
 
-    /// True without sessions.
+    /// Whether no session is open.
     pub fn is_empty(&self) -> bool {
         self.by_id.is_empty()
     }
@@ -121,7 +123,7 @@ impl FetchSessions {
     /// Resolves a request. `named` are the partitions it lists, `forgotten` those it drops.
     ///
     /// # Errors
-    /// [`SessionError`]; the session is then as before, or gone if it has grown beyond the room that there is.
+    /// On a [`SessionError`] the session is unchanged, or dropped if it has outgrown the cache.
     pub fn open(
         &mut self,
         session_id: i32,
@@ -144,7 +146,7 @@ impl FetchSessions {
         if session.uses_topic_ids != uses_topic_ids {
             return Err(SessionError::TopicIds);
         }
-        // One request at a time: each holds all partitions while it waits.
+        // One request at a time: a waiting request holds all of the session's partitions.
         if session.epoch != session_epoch || session.lent > 0 {
             return Err(SessionError::InvalidEpoch);
         }
@@ -169,8 +171,8 @@ impl FetchSessions {
         Ok(FetchContext::Incremental { id: session_id, partitions })
     }
 
-    /// Decides, for an incremental answer, which of its partitions are mentioned, and remembers what is told. The session
-    /// gets its partitions back.
+    /// Records an incremental response in the session and returns the partitions to it. The result
+    /// says, for each partition, whether the response must include it.
     pub fn tell<'a>(
         &mut self,
         id: i32,
@@ -187,8 +189,8 @@ impl FetchSessions {
         }
     }
 
-    /// Opens a session for a full fetch whose answer is known. Returns its id, or 0 without room.
-    /// `random` picks the id.
+    /// Opens a session for a completed full fetch. Returns the session id, drawn from `random`, or
+    /// 0 if the cache is full.
     pub fn create(
         &mut self,
         mut partitions: Partitions,
@@ -215,30 +217,30 @@ impl FetchSessions {
         id
     }
 
-    /// Whether this shard keeps that session.
+    /// Whether this shard caches the session.
     pub fn contains(&self, id: i32) -> bool {
         self.by_id.contains_key(&id)
     }
 
-    /// Gives a session away, unless a request has its partitions.
+    /// Removes a session for migration, unless a request holds its partitions.
     pub(super) fn take(&mut self, id: i32) -> Option<Session> {
         self.by_id.get(&id).filter(|session| session.lent == 0)?;
         self.by_id.remove(&id)
     }
 
-    /// Keeps a session that another shard gave away, if there is room.
+    /// Inserts a session migrated from another shard, if it fits.
     pub(super) fn put(&mut self, id: i32, session: Session, now_ms: u64) {
         if self.make_room(session.partitions.len(), now_ms) {
             self.by_id.insert(id, session);
         }
     }
 
-    /// Partitions of all sessions.
+    /// The number of partitions in all sessions.
     fn partitions(&self) -> usize {
         self.by_id.values().map(|session| session.partitions.len() + session.lent).sum()
     }
 
-    /// Makes room for one more session of so many partitions, if old ones can go for it.
+    /// Evicts idle sessions until a new one of this size fits. Returns whether it does.
     fn make_room(&mut self, partitions: usize, now_ms: u64) -> bool {
         while self.by_id.len() >= self.slots || self.partitions() + partitions > self.partitions_max
         {
@@ -262,7 +264,7 @@ impl FetchSessions {
 }
 
 impl Session {
-    /// What it is made of, without what is bound to this thread.
+    /// Converts the session into a form without thread-bound state.
     pub(super) fn into_parts(self) -> SessionParts {
         let Session { epoch, used_ms, uses_topic_ids, partitions, .. } = self;
         let part = |(key, cached): (PartitionKey, CachedPartition)| {
@@ -272,7 +274,7 @@ impl Session {
         SessionParts { epoch, used_ms, uses_topic_ids, partitions }
     }
 
-    /// The session again, on another shard.
+    /// Rebuilds the session on the receiving shard.
     pub(super) fn from_parts(parts: SessionParts) -> Session {
         let SessionParts { epoch, used_ms, uses_topic_ids, partitions } = parts;
         let partition = |(topic_id, topic_name, index, cached): (TopicId, String, i32, _)| {
@@ -307,7 +309,7 @@ mod tests {
         Told { high_watermark, log_start_offset: 0, bytes, notable: false, failed: false }
     }
 
-    /// The next request of the client.
+    /// Sends the client's next incremental request.
     fn ask(sessions: &mut FetchSessions, id: i32) -> Partitions {
         let epoch = sessions.by_id[&id].epoch;
         let context = sessions.open(id, epoch, false, Partitions::default(), &[], 0).unwrap();
@@ -315,7 +317,7 @@ mod tests {
         partitions
     }
 
-    /// Answers the next request with this about one partition.
+    /// Responds to the next request with this state of one partition.
     fn tell_one(sessions: &mut FetchSessions, id: i32, index: i32, told: Told) -> bool {
         let partitions = ask(sessions, id);
         sessions.tell(id, partitions, [(&key(index), told)]) == [true]
@@ -345,7 +347,7 @@ mod tests {
     }
 
     #[test]
-    fn a_session_serves_one_request_at_a_time_and_stays_where_it_is_meanwhile() {
+    fn a_session_serves_one_request_at_a_time_and_cannot_migrate_meanwhile() {
         let mut s = FetchSessions::new(2);
         let id = opened(&mut s, &[0, 1]);
         let partitions = ask(&mut s, id);
@@ -358,12 +360,12 @@ mod tests {
     }
 
     #[test]
-    fn an_incremental_answer_mentions_only_news() {
+    fn an_incremental_response_includes_only_changed_partitions() {
         let mut s = FetchSessions::new(2);
         let id = opened(&mut s, &[0, 1]);
         assert!(!tell_one(&mut s, id, 0, told(5, 0)));
         assert!(tell_one(&mut s, id, 0, told(6, 0)), "the watermark moved");
-        assert!(tell_one(&mut s, id, 0, told(6, 10)), "records are news");
+        assert!(tell_one(&mut s, id, 0, told(6, 10)), "records count as a change");
         let error = Told { notable: true, failed: true, ..told(6, 0) };
         assert!(tell_one(&mut s, id, 0, error));
         assert!(
@@ -397,7 +399,7 @@ mod tests {
         assert_eq!(order(&context), [1, 3, 4]);
     }
 
-    /// Work for each partition that grows with their number would not end.
+    /// An implementation that is quadratic in the number of partitions would not finish.
     #[test]
     fn very_many_partitions_return_records_at_once_and_are_forgotten_at_once() {
         let all: Vec<i32> = (0..200_000).collect();
@@ -420,7 +422,7 @@ mod tests {
     }
 
     #[test]
-    fn a_session_that_moves_keeps_its_epoch_order_and_what_was_told() {
+    fn a_migrated_session_keeps_its_epoch_order_and_sent_offsets() {
         let (mut here, mut there) = (FetchSessions::new(1), FetchSessions::new(1));
         let id = opened(&mut there, &[0, 1]);
         tell_one(&mut there, id, 0, told(6, 10));
@@ -430,11 +432,11 @@ mod tests {
         let partitions = ask(&mut here, id);
         assert_eq!(partitions.keys().map(|key| key.index).collect::<Vec<_>>(), [1, 0]);
         let mentioned = here.tell(id, partitions, [(&key(0), told(6, 0))]);
-        assert_eq!(mentioned, [false], "it was told before");
+        assert_eq!(mentioned, [false], "the offsets were already sent");
     }
 
     #[test]
-    fn a_session_that_comes_to_a_full_cache_is_dropped() {
+    fn a_session_that_migrates_to_a_full_cache_is_dropped() {
         let (mut here, mut there) = (FetchSessions::new(1), FetchSessions::new(1));
         here.create(named(&[0]), &[told(0, 0)], false, 0, || 5);
         let id = opened(&mut there, &[0]);
@@ -443,7 +445,7 @@ mod tests {
     }
 
     #[test]
-    fn all_sessions_together_have_so_many_partitions_and_no_more() {
+    fn the_total_number_of_cached_partitions_is_bounded() {
         let mut s = FetchSessions { partitions_max: 4, ..FetchSessions::new(9) };
         let id = opened(&mut s, &[0, 1, 2]);
         let answers = [told(0, 0); 2];
@@ -459,7 +461,7 @@ mod tests {
     }
 
     #[test]
-    fn names_that_no_topic_can_have_are_not_kept() {
+    fn overlong_topic_names_are_not_cached() {
         let long = || {
             let name = "n".repeat(NAME_BYTES_MAX + 1);
             let key = PartitionKey { topic_name: name.into(), ..key(0) };
@@ -473,7 +475,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_cache_gives_no_session_until_one_is_old() {
+    fn a_full_cache_opens_no_session_until_one_can_be_evicted() {
         let mut s = FetchSessions::new(1);
         opened(&mut s, &[0]);
         assert_eq!(s.create(named(&[1]), &[told(0, 0)], false, 1, || 9), 0);

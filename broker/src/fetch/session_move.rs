@@ -1,9 +1,10 @@
-//! Fetch sessions follow their client from shard to shard.
+//! Migrates fetch sessions between shards to follow their clients.
 //!
-//! A session id means the same on every connection of a node (KIP-227), and which shard accepts a connection is up to the
-//! kernel. So a request whose session is not here asks the other shards for it: one message per shard, only in the first
-//! request of a connection that goes on with an older session. Ids are drawn at random from 31 bits; should two shards
-//! have drawn the same one, each keeps its own.
+//! A session id is valid on every connection of a node (KIP-227), but the kernel decides which
+//! shard accepts a connection. A request whose session is not on this shard therefore asks the
+//! others for it. That costs one message per shard, and only in the first request of a connection
+//! that resumes an older session. Ids are 31 random bits; if two shards draw the same id, each
+//! keeps its own session.
 
 use std::rc::Rc;
 
@@ -13,7 +14,7 @@ use super::session::Session;
 use crate::shard::Shard;
 
 impl Shard {
-    /// Brings the session here, if another shard has it.
+    /// Migrates the session to this shard, if another shard has it.
     pub async fn bring_session(self: &Rc<Self>, id: i32) {
         if id == 0 || self.count == 1 || self.sessions.borrow().contains(id) {
             return;

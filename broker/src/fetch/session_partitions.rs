@@ -1,7 +1,7 @@
-//! The partitions of a fetch in the order in which they are answered, and what a session changes in them.
+//! The partitions of a fetch in response order, and how a session updates them.
 //!
-//! Lives on: the shard that accepted the connection. Pure state. Cost: each function passes over all partitions once and
-//! never once for each partition, since the shard answers nobody else meanwhile.
+//! Runs on the shard that accepted the connection and does no I/O. No function is quadratic in the
+//! number of partitions, because the shard serves no other request while it runs.
 
 use std::rc::Rc;
 
@@ -12,35 +12,35 @@ use crate::ids::TopicId;
 /// Names a partition the way the request did: by topic id (v13 and later) or by name.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct PartitionKey {
-    /// Zero when named.
+    /// Zero when the request used names.
     pub topic_id: TopicId,
     /// Empty when the request used ids.
     pub topic_name: Rc<str>,
-    /// Index.
+    /// The partition index.
     pub index: i32,
 }
 
-/// What the client wants of one partition, and what it was told last.
+/// The client's fetch parameters for one partition, and the offsets last sent to it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CachedPartition {
     /// Next offset to read.
     pub fetch_offset: i64,
     /// `partition_max_bytes`.
     pub bytes_max: i32,
-    /// Client's idea of the leader epoch, -1 if none.
+    /// The leader epoch known to the client, -1 if none.
     pub current_leader_epoch: i32,
     /// Epoch of the last fetched record, -1 if none.
     pub last_fetched_epoch: i32,
-    /// High watermark in the last answer; -1 forces the next answer to mention the partition.
+    /// High watermark in the last response; -1 forces the partition into the next response.
     pub told_high_watermark: i64,
-    /// Log start offset in the last answer.
+    /// Log start offset in the last response.
     pub told_log_start_offset: i64,
-    /// The last answer had records of it.
+    /// Whether the last response had records of this partition.
     returned_records: bool,
 }
 
 impl CachedPartition {
-    /// A partition as a request names it, nothing told yet.
+    /// A newly requested partition, for which nothing has been sent yet.
     pub fn asked(
         fetch_offset: i64,
         bytes_max: i32,
@@ -58,7 +58,7 @@ impl CachedPartition {
         }
     }
 
-    /// Remembers what it is told; whether there is news in it.
+    /// Records the state being sent and returns whether the response must include the partition.
     fn tell(&mut self, told: &Told) -> bool {
         let news = told.bytes > 0
             || told.notable
@@ -75,31 +75,32 @@ impl CachedPartition {
     }
 }
 
-/// Partitions in answering order.
+/// Partitions in response order.
 pub type Partitions = IndexMap<PartitionKey, CachedPartition, hash::Fixed>;
 
 /// A hasher without a random seed.
 pub mod hash {
-    /// See the module.
+    /// Builds the standard hasher with fixed keys, which keeps simulations deterministic.
     pub type Fixed = std::hash::BuildHasherDefault<std::hash::DefaultHasher>;
 }
 
-/// What the answer says of one partition, as far as the session must remember it.
+/// The part of a partition's response that the session tracks.
 #[derive(Clone, Copy, Debug)]
 pub struct Told {
-    /// High watermark in the answer.
+    /// High watermark in the response.
     pub high_watermark: i64,
-    /// Log start offset in the answer.
+    /// Log start offset in the response.
     pub log_start_offset: i64,
     /// Bytes of records.
     pub bytes: usize,
-    /// Error, diverging epoch or preferred replica: mention in any case.
+    /// The partition has an error, a diverging epoch or a preferred replica, so it is always
+    /// included.
     pub notable: bool,
     /// The error code is not NONE.
     pub failed: bool,
 }
 
-/// Takes in what an incremental request names, and drops what it forgets.
+/// Adds or updates the partitions listed in an incremental request and removes the forgotten ones.
 pub(super) fn update(partitions: &mut Partitions, named: Partitions, forgotten: &[PartitionKey]) {
     for (key, asked) in named {
         match partitions.get_mut(&key) {
@@ -124,7 +125,8 @@ pub(super) fn update(partitions: &mut Partitions, named: Partitions, forgotten: 
     partitions.retain(|_, _| stays.next().unwrap_or(true));
 }
 
-/// Remembers what an answer says, and has those that returned records follow the others. Whether there is news of each.
+/// Records a response and moves the partitions that returned records to the end of the order.
+/// Returns, for each partition, whether the response must include it.
 pub(super) fn tell<'a>(
     partitions: &mut Partitions,
     answer: impl IntoIterator<Item = (&'a PartitionKey, Told)>,

@@ -1,9 +1,10 @@
-//! Waiting for news of partitions of this shard, for a fetch that any shard of the node has accepted.
+//! Watches this shard's partitions for updates, on behalf of a fetch accepted by any shard.
 //!
-//! Lives on: the shard that owns the partitions. A watch has no timer: who asked for it ends it, and always does.
+//! Runs on the shard that owns the partitions. A watch has no timer: the fetch that started it
+//! always ends it.
 //!
-//! Invariant: a partition remembers only watches that last. One that ends, by news or because its fetch has ended, takes
-//! itself out of all its partitions; many polls of an idle partition leave nothing behind.
+//! Invariant: a partition holds only active watches. A watch that ends, on an update or with its
+//! fetch, unregisters from all its partitions, so repeated polls of an idle partition leak nothing.
 
 use std::rc::Rc;
 
@@ -13,21 +14,23 @@ use crate::ids::PartitionId;
 use crate::partition::FetchSignal;
 use crate::shard::Shard;
 
-/// The shard that accepted the fetch, and its number for the watch.
+/// The shard that accepted the fetch, and that shard's sequence number for the watch.
 pub type WatchId = (ShardId, u64);
 
-/// What a fetch waits for on this shard.
+/// The partitions that a fetch waits for on this shard.
 pub struct Watch {
     signal: Rc<FetchSignal>,
-    /// With the high watermarks that the reader saw.
+    /// Each partition with the high watermark that the fetch saw.
     parts: Vec<(PartitionId, i64)>,
 }
 
 impl Shard {
-    /// Begins to watch `parts`. Resolves at the first news of them, at once where the high watermark has moved past what
-    /// the reader saw or the partition is gone, and after [`Shard::end_watch`].
+    /// Starts watching `parts`. Resolves at their first update or after [`Shard::end_watch`];
+    /// resolves immediately if a high watermark has changed since the fetch saw it or a partition
+    /// is gone.
     ///
-    /// The watch lasts from the call on, not from the first poll: an end that is sent behind it finds it.
+    /// The watch is registered by the call, not by the first poll, so an end message sent right
+    /// after it always finds it.
     pub fn watch(
         self: Rc<Self>,
         id: WatchId,
@@ -53,7 +56,7 @@ impl Shard {
         }
     }
 
-    /// Ends a watch, if it lasts.
+    /// Ends a watch if it is still active.
     pub fn end_watch(&self, id: WatchId) {
         let Some(Watch { signal, parts }) = self.watches.borrow_mut().remove(&id) else {
             return;

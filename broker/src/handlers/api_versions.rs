@@ -7,7 +7,7 @@ use protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 use super::Call;
 use crate::metadata::FormatVersion;
 
-/// From this version on a client names its software.
+/// First version in which a client sends its software name and version.
 const SOFTWARE_NAME_FROM: i16 = 3;
 
 /// The features of this node with their finalized levels. Clients act on `transaction.version`
@@ -24,7 +24,7 @@ pub(super) fn features(format: FormatVersion) -> [Feature; 2] {
     ]
 }
 
-/// Answers a request of a served version.
+/// Handles an ApiVersions request of a supported version.
 pub async fn handle(call: Call, request: ApiVersionsRequest) -> ApiVersionsResponse {
     let names = [&request.client_software_name, &request.client_software_version];
     if call.version() >= SOFTWARE_NAME_FROM && !names.iter().all(|name| is_software_name(name)) {

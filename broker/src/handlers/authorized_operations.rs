@@ -1,6 +1,8 @@
-//! Bits of `authorized_operations` where nothing is forbidden: all operations that the resource type knows.
+//! The `authorized_operations` bit sets without an authorizer: every operation that the resource
+//! type supports.
 //!
-//! Source: Kafka's `AclEntry.supportedOperations`. What was not asked for is `i32::MIN`, the default of the messages.
+//! Source: Kafka's `AclEntry.supportedOperations`. If the client did not request the field, it
+//! keeps its default, `i32::MIN`.
 
 const CREATE: i32 = 1 << 5;
 const DELETE: i32 = 1 << 6;
@@ -13,11 +15,11 @@ const IDEMPOTENT_WRITE: i32 = 1 << 12;
 const READ: i32 = 1 << 3;
 const WRITE: i32 = 1 << 4;
 
-/// On a topic.
+/// All operations on a topic.
 pub const TOPIC: i32 =
     READ | WRITE | CREATE | DELETE | ALTER | DESCRIBE | DESCRIBE_CONFIGS | ALTER_CONFIGS;
 
-/// On the cluster.
+/// All operations on the cluster.
 pub const CLUSTER: i32 = CREATE
     | ALTER
     | DESCRIBE

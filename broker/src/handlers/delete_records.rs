@@ -1,7 +1,8 @@
-//! DeleteRecords (key 21): moves log starts (KIP-107). An answer means the new start is durable.
+//! DeleteRecords (key 21): advances log start offsets (KIP-107). A successful response means that
+//! the new offset is durable.
 //!
-//! As in Kafka a topic that is named again is answered in one place, of a partition that is named again the last offset
-//! counts, and a topic without partitions is not answered.
+//! As in Kafka, duplicate topics are merged in the response, the last offset of a duplicate
+//! partition wins, and a topic without partitions is omitted.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,7 +18,7 @@ use super::Call;
 use super::scatter::scatter;
 use crate::error_codes::KafkaCode;
 
-/// Answers a request.
+/// Handles a DeleteRecords request.
 pub async fn handle(call: Call, request: DeleteRecordsRequest) -> DeleteRecordsResponse {
     let image = call.shard.image();
     let timeout = Duration::from_millis(request.timeout_ms.max(0) as u64);
@@ -47,7 +48,7 @@ pub async fn handle(call: Call, request: DeleteRecordsRequest) -> DeleteRecordsR
         topics.push(result.with_partitions(partitions));
     }
     let done = scatter(&call.shard, orders, move |shard, parts| async move {
-        // side by side: they share commits
+        // Run concurrently, so that they share commits.
         let moves = parts.into_iter().map(|(place, (id, before))| {
             let moved = shard.delete_records(id, before, timeout);
             async move { (place, moved.await) }

@@ -1,4 +1,5 @@
-//! DescribeCluster (key 60): the nodes as the requester's listener shows them (KIP-700, KIP-919, KIP-1073).
+//! DescribeCluster (key 60): the nodes and their endpoints on the client's listener (KIP-700,
+//! KIP-919, KIP-1073).
 
 use protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use protocol::messages::{BrokerId, DescribeClusterRequest, DescribeClusterResponse};
@@ -9,7 +10,8 @@ use super::{Call, authorized_operations};
 const BROKERS: i8 = 1;
 const CONTROLLERS: i8 = 2;
 
-/// Answers a request. A node is always asked as a broker: it has no controller of its own to show.
+/// Handles a DescribeCluster request. Client listeners are always broker endpoints, never
+/// controller endpoints.
 pub async fn handle(call: Call, request: DescribeClusterRequest) -> DescribeClusterResponse {
     match request.endpoint_type {
         BROKERS => {}

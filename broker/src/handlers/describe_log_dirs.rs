@@ -1,8 +1,8 @@
-//! DescribeLogDirs (key 35, KIP-113, KIP-827): the data directory, its room, and the bytes of the partitions in it.
+//! DescribeLogDirs (key 35, KIP-113, KIP-827): the data directory, its free space and the sizes of
+//! its partitions.
 //!
-//! A node has one directory. A partition's bytes are those of its batches, also of those that were committed in the last
-//! moments and stand in the WAL alone.
-//! Source: Kafka's `ReplicaManager.describeLogDirs`.
+//! A node has one directory. A partition's size is that of its batches, including recently
+//! committed ones that are still only in the WAL. Source: Kafka's `ReplicaManager.describeLogDirs`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -18,7 +18,7 @@ use super::Call;
 use crate::ids::PartitionId;
 use crate::shard::Shard;
 
-/// Answers a request.
+/// Handles a DescribeLogDirs request.
 pub async fn handle(call: Call, request: DescribeLogDirsRequest) -> DescribeLogDirsResponse {
     let shard = &call.shard;
     let dir = &shard.node.config.data_dir;
@@ -66,9 +66,9 @@ async fn topics(
 }
 
 fn sizes(shard: &Rc<Shard>) -> Vec<(PartitionId, u64)> {
-    // A write from the tail into a segment that is under way counts in both.
+    // Bytes that are being flushed from the tail cache to a segment are counted twice.
     let size = |partition: Rc<crate::shard::Partition>| {
-        let tail = partition.state.borrow().tail.undestaged_bytes();
+        let tail = partition.state.borrow().tail.unflushed_bytes();
         (partition.id, partition.log.bytes() + tail as u64)
     };
     shard.owned().into_iter().map(size).collect()

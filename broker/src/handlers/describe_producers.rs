@@ -1,8 +1,11 @@
-//! DescribeProducers (key 61, KIP-664): the producers that a partition knows, with the last batch of each.
+//! DescribeProducers (key 61, KIP-664): a partition's active producers, with the last batch of
+//! each.
 //!
-//! A partition that is named again is answered once, or a small request could ask for any number of producers.
+//! A duplicate partition appears once in the response; otherwise a small request could cause an
+//! arbitrarily large response.
 //!
-//! No producer has a transaction open, so start offset and coordinator epoch are -1, as Kafka says it of idempotent ones.
+//! No producer has an open transaction, so the transaction start offset and coordinator epoch are
+//! -1, as Kafka reports for idempotent producers.
 
 use std::collections::BTreeSet;
 
@@ -18,7 +21,7 @@ use super::topics::is_valid_name;
 use crate::error_codes::KafkaCode;
 use crate::partition::ActiveProducer;
 
-/// Answers a request.
+/// Handles a DescribeProducers request.
 pub async fn handle(call: Call, request: DescribeProducersRequest) -> DescribeProducersResponse {
     let image = call.shard.image();
     let (mut questions, mut seen) = (Vec::new(), BTreeSet::new());
@@ -37,7 +40,7 @@ pub async fn handle(call: Call, request: DescribeProducersRequest) -> DescribePr
                 None if !is_valid_name(&topic.name) => ErrorCode::InvalidTopicException,
                 None => ErrorCode::UnknownTopicOrPartition,
             };
-            // Kafka has words where the topic is at fault, none where a partition of it is
+            // Kafka sends a message with a topic error, but not with a partition error.
             let words = known.is_none().then(|| StrBytes::from_string(error.name().to_owned()));
             partitions.push(partition(*index, error).with_error_message(words));
         }

@@ -1,7 +1,8 @@
-//! DescribeQuorum (key 55): who votes on metadata and how far each replica of them is (KIP-595, KIP-836, KIP-853).
+//! DescribeQuorum (key 55): the metadata voters and observers, with the progress of each (KIP-595,
+//! KIP-836, KIP-853).
 //!
-//! Any node answers, as a Kafka broker forwards the request to the leader. Only `__cluster_metadata-0` can be asked for,
-//! alone, as in `KafkaRaftClient.handleDescribeQuorumRequest`.
+//! Any node handles the request, just as any Kafka broker forwards it to the leader. The request
+//! must name exactly `__cluster_metadata-0`, as in `KafkaRaftClient.handleDescribeQuorumRequest`.
 
 use protocol::messages::describe_quorum_request::TopicData as AskedTopic;
 use protocol::messages::describe_quorum_response::{
@@ -15,12 +16,12 @@ use crate::cluster::{QuorumReport, ReplicaReport};
 use crate::shard::METADATA_SHARD;
 
 const TOPIC: &str = "__cluster_metadata";
-/// Kafka's name for the listener where voters meet.
+/// Kafka's name for the listener between voters.
 const CONTROLLER: &str = "CONTROLLER";
-/// From this version on messages, directories and nodes are told.
+/// First version with error messages, directory ids and node endpoints.
 const NODES_FROM: i16 = 2;
 
-/// Answers a request.
+/// Handles a DescribeQuorum request.
 pub async fn handle(call: Call, request: DescribeQuorumRequest) -> DescribeQuorumResponse {
     let version = call.version();
     if !asks_for_metadata(&request.topics) {
@@ -98,12 +99,12 @@ fn refuse(topics: &[AskedTopic], error: ErrorCode, version: i16) -> DescribeQuor
     DescribeQuorumResponse::default().with_topics(topics.iter().map(topic).collect())
 }
 
-/// What a person who asks for another partition is told.
+/// The error message sent with `error`.
 fn words(error: ErrorCode) -> &'static str {
     match error {
         ErrorCode::UnknownTopicOrPartition => {
             "Only partition 0 of __cluster_metadata has a quorum to describe."
         }
-        _ => "This node does not know the leader of the metadata group; ask again.",
+        _ => "The leader of the metadata group is not known on this node; retry.",
     }
 }

@@ -1,7 +1,8 @@
 //! DescribeTopicPartitions (key 75): partitions of topics by name, in pages (KIP-966).
 //!
-//! Source: Kafka's `DescribeTopicPartitionsRequestHandler`. Topics are sorted by name; a page begins at the cursor and
-//! ends where the limit is reached, with a cursor to the first partition that is not in it.
+//! Source: Kafka's `DescribeTopicPartitionsRequestHandler`. Topics are sorted by name. A page
+//! starts at the cursor and ends at the limit, with a cursor to the first partition of the next
+//! page.
 
 use std::collections::BTreeSet;
 
@@ -19,7 +20,7 @@ use super::{Call, authorized_operations};
 use crate::ids::NodeId;
 use crate::metadata::{INTERNAL_TOPICS, Image, Topic};
 
-/// Answers a request.
+/// Handles a DescribeTopicPartitions request.
 pub async fn handle(
     call: Call,
     request: DescribeTopicPartitionsRequest,
@@ -29,7 +30,7 @@ pub async fn handle(
         return refuse(&request, ErrorCode::InvalidRequest);
     };
     if request.cursor.is_none() && names.contains("") {
-        // Kafka takes it for the topic of a cursor, and there is none
+        // Kafka treats an empty name as the cursor's topic, and fails as there is no cursor.
         return refuse(&request, ErrorCode::UnknownServerError);
     }
     let limit_max = call.shard.node.config.limits.topic_partitions_page_max;
@@ -38,7 +39,7 @@ pub async fn handle(
     page(&image, names, request.cursor.as_ref(), limit, request.topics.is_empty())
 }
 
-/// The topics from the cursor on; absent if the cursor is not one of the request's own.
+/// The topic names from the cursor on; `None` if the cursor is invalid for this request.
 fn names<'a>(
     image: &'a Image,
     request: &'a DescribeTopicPartitionsRequest,

@@ -1,10 +1,11 @@
-//! ElectLeaders (key 43): leadership given back to preferred replicas (KIP-183, KIP-460).
+//! ElectLeaders (key 43): returns leadership to preferred replicas (KIP-183, KIP-460).
 //!
-//! Partitions of a Raft group have one replica list and one leader, so electing for one of them elects for all of its
-//! group. The preferred replica is the first of the list. Where another one leads, that one is asked to hand the group
-//! over, and the answer waits until this node has heard that it is done. An unclean election never happens: a group
-//! whose majority is there elects by itself, and is waited for; without a majority only an operator can decide that
-//! what may be lost is lost (`millrace recover`), so the answer is ELIGIBLE_LEADERS_NOT_AVAILABLE.
+//! The partitions of a Raft group share one replica list and one leader, so an election for one
+//! partition applies to its whole group. The preferred replica is the first in the list. If another
+//! replica leads, it is asked to transfer leadership, and the response waits until this node has
+//! seen the transfer. Unclean elections never happen. A group with a live majority elects a leader
+//! on its own, and the request waits for that. Without a majority only an operator can accept the
+//! possible data loss (`millrace recover`), so the error is ELIGIBLE_LEADERS_NOT_AVAILABLE.
 //!
 //! Source of the errors: `ReplicationControlManager.electLeaders`.
 
@@ -24,43 +25,44 @@ use crate::metadata::{Image, PartitionRecord, RaftGroupView, Topic};
 
 const PREFERRED: i8 = 0;
 const UNCLEAN: i8 = 1;
-/// From this version on the whole request can fail.
+/// First version with a top-level error code.
 const ERROR_FROM: i16 = 1;
-/// How long elections are waited for, whatever the request says: Kafka's answer does not depend on its time either.
+/// Minimum wait for elections, whatever the request's timeout; Kafka's result does not depend on
+/// the timeout either.
 const WAIT_MIN: Duration = Duration::from_secs(2);
-/// The same, at most.
+/// Maximum wait for elections.
 const WAIT_MAX: Duration = Duration::from_secs(30);
-/// Between two looks at who leads.
+/// Interval between checks of the current leaders.
 const LOOK_AGAIN: Duration = Duration::from_millis(10);
-/// A hand-over that came to nothing is asked for again; Raft gives one up after an election timeout.
+/// Interval between retries of a leadership transfer; Raft aborts one after an election timeout.
 const ASK_AGAIN: Duration = Duration::from_millis(1500);
 
-/// What is to be done for a partition.
+/// The action to take for a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Verdict {
-    /// Nothing; this is the answer.
+    /// No action; respond with this code.
     Done(ErrorCode),
-    /// The group's leader hands it over to the preferred one.
+    /// Transfer the group's leadership to the preferred replica.
     HandOver(RaftGroupId),
-    /// The group is electing.
+    /// Wait for the group's ongoing election.
     Await(RaftGroupId),
 }
 
-/// A topic that was asked for, perhaps with no partitions.
+/// A requested topic, possibly without partitions.
 struct AskedTopic {
     name: TopicName,
     partitions: Vec<Asked>,
 }
 
-/// A partition that was asked for.
+/// A requested partition.
 struct Asked {
     index: i32,
     verdict: Verdict,
-    /// More than the name of the error.
+    /// Replaces the error's default message.
     message: Option<String>,
 }
 
-/// Answers a request.
+/// Handles an ElectLeaders request.
 pub async fn handle(call: Call, request: ElectLeadersRequest) -> ElectLeadersResponse {
     let kind = request.election_type;
     if kind != PREFERRED && kind != UNCLEAN {
@@ -133,9 +135,9 @@ fn judge(image: &Image, id: RaftGroupId, group: &RaftGroupView, kind: i8) -> Ver
     }
 }
 
-/// Carries out what was decided, and waits for it.
+/// Starts the leadership transfers and waits for them and for ongoing elections.
 async fn elect(call: &Call, asked: &[AskedTopic], limit: Duration) {
-    // by group, with the time from which on its leader may be asked
+    // Per group, the earliest time for the next transfer request; `None` to only wait.
     let mut waiting: BTreeMap<RaftGroupId, Option<Instant>> = BTreeMap::new();
     for one in asked.iter().flat_map(|topic| &topic.partitions) {
         match one.verdict {
@@ -175,7 +177,7 @@ fn is_elected(image: &Image, group: &RaftGroupView, by_preference: bool) -> bool
     }
 }
 
-/// Partitions that have the desired leader already are left out if all were asked for, as Kafka does.
+/// As in Kafka, a request for all partitions omits those that already have the desired leader.
 fn answer(image: &Image, asked: Vec<AskedTopic>, asks_all: bool) -> ElectLeadersResponse {
     let result = |one: Asked| {
         let error = outcome(image, one.verdict);
@@ -209,7 +211,7 @@ fn outcome(image: &Image, verdict: Verdict) -> ErrorCode {
     }
 }
 
-/// Kafka's own words for these errors.
+/// Kafka's messages for these errors.
 fn text_of(error: ErrorCode) -> Option<&'static str> {
     match error {
         ErrorCode::ElectionNotNeeded => Some("Leader election not needed for topic partition."),
@@ -253,7 +255,7 @@ mod tests {
 
     const GROUP: RaftGroupId = RaftGroupId(4);
 
-    /// A group of nodes 2, 1 and 3, with this leader; `fenced` are not heard of, and not in sync.
+    /// A group of nodes 2, 1 and 3 with this leader; the `fenced` nodes are also out of sync.
     fn image(leader: Option<i32>, fenced: &[i32]) -> Image {
         let (config, _) = NodeConfig::from_properties("node.id=1\nlog.dirs=/x").unwrap();
         let mut image = Image::empty("c", NodeId(1), 1, Arc::new(config.values));
@@ -284,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn a_preferred_replica_gets_its_group_if_it_is_alive_and_in_sync() {
+    fn leadership_is_transferred_to_a_live_in_sync_preferred_replica() {
         let not_there = Verdict::Done(ErrorCode::PreferredLeaderNotAvailable);
         assert_eq!(judged(Some(1), &[], PREFERRED), Verdict::HandOver(GROUP));
         assert_eq!(judged(Some(1), &[2], PREFERRED), not_there);
@@ -294,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unclean_election_waits_for_a_majority_and_never_does_without() {
+    fn an_unclean_election_requires_a_majority() {
         let needless = Verdict::Done(ErrorCode::ElectionNotNeeded);
         assert_eq!(judged(Some(1), &[2], UNCLEAN), needless);
         assert_eq!(judged(Some(2), &[2], UNCLEAN), Verdict::Await(GROUP));

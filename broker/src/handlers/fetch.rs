@@ -1,7 +1,8 @@
-//! Fetch (key 1): the hot path out.
+//! Fetch (key 1): the consumer hot path.
 //!
-//! session -> plan by shard -> read, or wait and read -> what the answer mentions -> one vectored answer with record
-//! bytes attached. Source: Kafka's `KafkaApis.handleFetchRequest`, `FetchSession`, KIP-74, KIP-227, KIP-392, KIP-516.
+//! Steps: resolve the session, plan by shard, read (waiting if needed), select the partitions to
+//! include, and write one vectored response with the record bytes attached. Source: Kafka's
+//! `KafkaApis.handleFetchRequest`, `FetchSession`, KIP-74, KIP-227, KIP-392, KIP-516.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -24,18 +25,18 @@ use crate::metadata::Image;
 
 /// Consumers may read from followers from this version on.
 const ANY_REPLICA_FROM: i16 = 11;
-/// What a fetch that waits holds for each partition, about.
+/// Approximate memory that a waiting fetch holds per partition.
 const PARTITION_BYTES: usize =
     size_of::<(PartitionKey, CachedPartition)>() + size_of::<Answer>() + size_of::<ReadPart>();
 
-/// One partition of the answer.
+/// One partition of the response.
 struct Answer {
     key: PartitionKey,
     result: Result<Read, ErrorCode>,
 }
 
-/// Answers a request. While it waits for records it holds what it names, and not the bytes in which that came: there may
-/// be a hundred MiB more that nobody reads.
+/// Handles a Fetch request. While waiting for records it holds only the parsed partitions, not the
+/// request frame, which may carry another 100 MiB of ignored bytes.
 pub async fn handle(mut call: Call, body: Bytes, mut charge: Charge) -> Reply {
     let partitions_max = call.shard.node.config.limits.request_partitions_max;
     let request = match FetchRequestView::parse(body, call.version(), partitions_max) {
@@ -93,10 +94,11 @@ fn open_session(call: &Call, request: &FetchRequestView) -> Result<FetchContext,
     opened.map_err(|e| e.code())
 }
 
-/// What to read where, and an answer for each partition in their order, which stands where nothing is read.
+/// Plans the reads by shard. Also returns one response per partition, in order, which is final for
+/// partitions that are not read.
 ///
-/// A partition that nobody knows is set aside, as in Kafka: the others are waited for all the same, or a consumer that
-/// has a deleted one among them would ask without a pause.
+/// As in Kafka, an unknown partition does not end the wait for the others; otherwise a consumer
+/// assigned a deleted partition would poll in a busy loop.
 fn prepare(
     call: &Call,
     request: &FetchRequestView,
@@ -109,7 +111,7 @@ fn prepare(
     let selects = call.shard.node.config.rack_aware_reads && !reader.rack.is_empty();
     for (slot, (key, asked)) in partitions.iter().enumerate() {
         let located = match locate(&image, request, key) {
-            // Replicas follow by Raft, so whoever fetches as one is no replica of this partition.
+            // Replicas replicate through Raft, so a follower fetch never comes from a replica.
             Ok(_) if request.replica_id >= 0 => Err(ErrorCode::NotLeaderOrFollower),
             located => located,
         };
@@ -137,7 +139,7 @@ fn prepare(
     let bytes_max = request.max_bytes.clamp(0, i32::MAX) as usize;
     let of_node = &call.shard.node.config.limits;
     let bytes_max = bytes_max.min(of_node.fetch_bytes_max);
-    // Nobody sees that a client is gone which has sent another request behind this one.
+    // Capped because a disconnect goes unnoticed if the client has pipelined another request.
     let wait = Duration::from_millis(request.max_wait_ms.max(0) as u64).min(of_node.idle_timeout);
     let limits = ReadLimits {
         bytes_max,
@@ -152,7 +154,7 @@ fn prepare(
 /// From this version on clients know KAFKA_STORAGE_ERROR.
 const STORAGE_ERROR_FROM: i16 = 6;
 
-/// Reads as planned, waiting as the request asks.
+/// Executes the plan, waiting as the request specifies.
 async fn read(
     call: &Call,
     plan: &Plan,
@@ -164,7 +166,7 @@ async fn read(
         fetch::fetch(&call.shard, plan, limits, call.connection.gone()).await;
     for (slot, result) in read {
         answers[slot as usize].result = result.map_err(|error| match error.code() {
-            // Clients of that time know no such error and would give up.
+            // Older clients do not know this error and would treat it as fatal.
             ErrorCode::KafkaStorageError if call.version() < STORAGE_ERROR_FROM => {
                 ErrorCode::NotLeaderOrFollower
             }
@@ -176,9 +178,9 @@ async fn read(
     }
 }
 
-/// Shards read side by side, each within the whole limit and each with one batch beyond the limits (KIP-74); what is too
-/// much together, or beyond the limits of a later partition, is left for the next fetch. Answers are in the order of
-/// `partitions`.
+/// Enforces the limits across shards. Shards read concurrently, each up to the whole limit and each
+/// with one batch that may exceed it (KIP-74). Records beyond the total limit, or beyond a later
+/// partition's limit, are left for the next fetch. `answers` is in the order of `partitions`.
 fn trim(answers: &mut [Answer], partitions: &Partitions, bytes_max: usize) {
     let mut total = 0;
     for (answer, asked) in answers.iter_mut().zip(partitions.values()) {
@@ -288,7 +290,7 @@ fn write_partition(
         high_watermark: read.high_watermark,
         last_stable_offset: read.last_stable_offset,
         log_start_offset: read.log_start_offset,
-        // Where nothing was read they are not told either, as Kafka does.
+        // Null if nothing was read, as in Kafka.
         aborted_transactions: (committed && was_read).then_some(&[][..]),
         preferred_read_replica: read.preferred.map_or(-1, |node| node.0),
         records: &read.records,
@@ -300,14 +302,15 @@ fn write_partition(
     read.bytes
 }
 
-/// The answer to a session that cannot be used.
+/// The response for a fetch session error.
 fn session_error(call: &Call, code: ErrorCode) -> Reply {
     let (version, correlation_id) = (call.version(), call.header.correlation_id);
     let writer = FetchResponseWriter::new(version, correlation_id, 0, code, 0, 0);
     Reply::segments(writer.finish(&[]))
 }
 
-/// The answer to a request that is wrong as a whole: below version 13 every partition carries the error too.
+/// The response to a wholly invalid request. Before version 13 each partition carries the error
+/// too.
 fn refuse_whole(call: &Call, request: &FetchRequestView, code: ErrorCode) -> Reply {
     let (version, correlation_id) = (call.version(), call.header.correlation_id);
     let topics = if version < 13 { request.topic_count() } else { 0 };

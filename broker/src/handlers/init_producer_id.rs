@@ -1,14 +1,15 @@
 //! InitProducerId (key 22): ids for idempotent producers (KIP-98, KIP-360).
 //!
-//! A producer without a transactional id always gets a new id with epoch 0, whatever it had before. A transactional
-//! id is answered UNSUPPORTED_VERSION, which a client reports at once instead of trying again.
+//! A producer without a transactional id always gets a new id with epoch 0, regardless of its
+//! previous one. A request with a transactional id gets UNSUPPORTED_VERSION, which clients report
+//! immediately instead of retrying.
 
 use protocol::ErrorCode;
 use protocol::messages::{InitProducerIdRequest, InitProducerIdResponse, ProducerId};
 
 use super::Call;
 
-/// Answers a request.
+/// Handles an InitProducerId request.
 pub async fn handle(call: Call, request: InitProducerIdRequest) -> InitProducerIdResponse {
     match request.transactional_id.as_deref().map(|id| &**id) {
         _ if (request.producer_id.0 == -1) != (request.producer_epoch == -1) => {
@@ -20,7 +21,7 @@ pub async fn handle(call: Call, request: InitProducerIdRequest) -> InitProducerI
             Ok(id) => InitProducerIdResponse::default()
                 .with_producer_id(ProducerId(id))
                 .with_producer_epoch(0),
-            // What it may be: older Java clients give up for good at any other error (KAFKA-14417).
+            // Older Java clients treat any other error as fatal (KAFKA-14417).
             Err(_) => refuse(ErrorCode::CoordinatorLoadInProgress),
         },
     }

@@ -1,6 +1,7 @@
-//! Who leads instead (KIP-951): told with NOT_LEADER_OR_FOLLOWER and FENCED_LEADER_EPOCH in answers to Produce and Fetch,
-//! so that a client need not ask for metadata first. Nothing is told where this node knows no other leader; one that leads
-//! again in a later epoch tells of itself.
+//! Current-leader hints (KIP-951), sent with NOT_LEADER_OR_FOLLOWER and FENCED_LEADER_EPOCH in
+//! Produce and Fetch responses so that clients need not refresh metadata first. No hint is sent if
+//! this node knows no other leader, except that a node that leads again in a later epoch names
+//! itself.
 
 use protocol::ErrorCode;
 use protocol::produce::{CurrentLeader, NodeEndpoint};
@@ -8,7 +9,7 @@ use protocol::produce::{CurrentLeader, NodeEndpoint};
 use crate::ids::NodeId;
 use crate::metadata::{Image, Topic};
 
-/// Collects the leaders that an answer names.
+/// Collects the leaders named in one response.
 pub struct LeaderHints<'a> {
     image: &'a Image,
     listener: &'a str,
@@ -16,12 +17,12 @@ pub struct LeaderHints<'a> {
 }
 
 impl<'a> LeaderHints<'a> {
-    /// For an answer on a connection of `listener`.
+    /// Creates the hints for a response on a connection to `listener`.
     pub fn new(image: &'a Image, listener: &'a str) -> LeaderHints<'a> {
         LeaderHints { image, listener, named: Vec::new() }
     }
 
-    /// The leader to tell with `code`, if that helps.
+    /// The leader to send with `code`, if a hint would help the client.
     pub fn hint(
         &mut self,
         topic: Option<&Topic>,
@@ -45,7 +46,7 @@ impl<'a> LeaderHints<'a> {
         Some(CurrentLeader { leader_id: leader.0, leader_epoch: placement.leader_epoch })
     }
 
-    /// Where those who were named are.
+    /// The endpoints of the leaders named so far.
     pub fn endpoints(&self) -> Vec<NodeEndpoint<'a>> {
         let endpoint = |id: &NodeId| {
             let node = self.image.nodes.get(id)?;

@@ -1,8 +1,9 @@
 //! ListOffsets (key 2): offsets by timestamp, and the special timestamps.
 //!
-//! Source: Kafka's `ReplicaManager.fetchOffset`, KIP-405, KIP-734, KIP-1005, KIP-1075. A special timestamp below its
-//! version, or an unknown negative one, is UNSUPPORTED_VERSION; a partition named twice is INVALID_REQUEST, once. A topic
-//! that is named again is answered in one place, one without partitions not at all.
+//! Source: Kafka's `ReplicaManager.fetchOffset`, KIP-405, KIP-734, KIP-1005, KIP-1075. A special
+//! timestamp that the request version does not support, or an unknown negative one, gets
+//! UNSUPPORTED_VERSION. A duplicate partition gets one INVALID_REQUEST. Duplicate topics are merged
+//! in the response, and a topic without partitions is omitted.
 
 use std::collections::BTreeMap;
 
@@ -18,10 +19,10 @@ use super::scatter::scatter;
 use crate::error_codes::KafkaCode;
 use crate::shard::{FoundOffset, timestamp};
 
-/// First version that tells the leader epoch.
+/// First version that returns the leader epoch.
 const LEADER_EPOCH_FROM: i16 = 4;
 
-/// Answers a request.
+/// Handles a ListOffsets request.
 pub async fn handle(call: Call, request: ListOffsetsRequest) -> ListOffsetsResponse {
     let (version, isolation) = (call.version(), request.isolation_level);
     let image = call.shard.image();
@@ -79,7 +80,7 @@ pub async fn handle(call: Call, request: ListOffsetsRequest) -> ListOffsetsRespo
     ListOffsetsResponse::default().with_topics(topics)
 }
 
-/// What is asked of each partition, and how often it is named.
+/// Each partition's first entry in the request, and its number of entries.
 type AskedPartitions<'a> = BTreeMap<i32, (&'a ListOffsetsPartition, u32)>;
 
 fn by_name(request: &ListOffsetsRequest) -> BTreeMap<&TopicName, AskedPartitions<'_>> {

@@ -1,9 +1,9 @@
 //! Metadata (key 3): nodes, topics, leaders; creates topics on demand.
 //!
-//! Answered from the image of this shard alone, without waiting for anybody, but for a moment while a leader is in doubt.
-//! A topic that is created on demand is answered UNKNOWN_TOPIC_OR_PARTITION and created behind the answer, as in Kafka:
-//! every client asks again, and some rely on it. Source: Kafka's `KafkaApis.handleTopicMetadataRequest`,
-//! `MetadataRequest.getErrorResponse`.
+//! Served from this shard's metadata image alone, without waiting, except briefly while a leader is
+//! in doubt. As in Kafka, an auto-created topic gets UNKNOWN_TOPIC_OR_PARTITION and is created in
+//! the background: every client retries, and some rely on this. Source: Kafka's
+//! `KafkaApis.handleTopicMetadataRequest`, `MetadataRequest.getErrorResponse`.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -26,10 +26,10 @@ use crate::shard::Shard;
 const IDS_FROM: i16 = 12;
 /// LISTENER_NOT_FOUND is known from this version on.
 const LISTENER_NOT_FOUND_FROM: i16 = 6;
-/// Cluster operations stand in these versions; later ones are DescribeCluster's.
+/// Versions that carry the cluster's authorized operations; later clients use DescribeCluster.
 const CLUSTER_OPERATIONS: std::ops::RangeInclusive<i16> = 8..=10;
 
-/// Answers a request.
+/// Handles a Metadata request.
 pub async fn handle(call: Call, request: MetadataRequest) -> MetadataResponse {
     if let Err(error) = check(&request, call.version()) {
         return refuse(&request, error);
@@ -74,7 +74,7 @@ enum Wanted<'a> {
     Names(BTreeSet<&'a str>),
 }
 
-/// Which topics: ids beat names, each counts once.
+/// The requested topics, without duplicates. Ids take precedence over names.
 fn wanted(request: &MetadataRequest, version: i16) -> Wanted<'_> {
     let Some(topics) = &request.topics else {
         return Wanted::All;
@@ -125,7 +125,8 @@ fn refuse(request: &MetadataRequest, error: ErrorCode) -> MetadataResponse {
         .with_error_code(error.code())
 }
 
-/// Creates what does not exist behind the answer, each topic once at a time on this shard.
+/// Creates missing topics in the background, with at most one creation per topic in flight on this
+/// shard.
 fn create_missing(shard: &Rc<Shard>, image: &Image, names: BTreeSet<&str>) {
     let missing =
         names.into_iter().filter(|name| image.topic(name).is_none() && is_valid_name(name));
@@ -141,7 +142,7 @@ fn create_missing(shard: &Rc<Shard>, image: &Image, names: BTreeSet<&str>) {
     task::spawn(Class::Latency, create).detach();
 }
 
-/// The image as one connection may see it.
+/// The metadata image as seen from one connection.
 struct View<'a> {
     image: &'a Image,
     listener: &'a str,
@@ -189,7 +190,7 @@ impl View<'_> {
         self.with_operations(answer)
     }
 
-    /// What the caller may do is told of a topic that does not exist, too.
+    /// Adds the authorized operations, which are also reported for a nonexistent topic.
     fn with_operations(&self, mut answer: MetadataResponseTopic) -> MetadataResponseTopic {
         if let Some(operations) = self.topic_operations {
             answer.topic_authorized_operations = operations;
@@ -247,7 +248,7 @@ mod tests {
     use crate::ids::RaftGroupId;
     use crate::metadata::{LedGroup, MetadataRecord, PartitionRecord};
 
-    /// Nodes 1 and 2, of which node 2 leads and has no listener but the one inside.
+    /// Nodes 1 and 2. Node 2 is the leader and has only the INSIDE listener.
     fn image() -> Image {
         let (config, _) = NodeConfig::from_properties("node.id=1\nlog.dirs=/x").expect("good");
         let mut image = Image::empty("c", NodeId(1), 1, Arc::new(config.values));
@@ -272,14 +273,14 @@ mod tests {
             },
         ];
         for record in &records {
-            image.apply(record).expect("a record that fits");
+            image.apply(record).expect("a valid record");
         }
         image.note_leader(LedGroup { group: 1, leader: Some(NodeId(2)), term: 1, isr: None });
         image
     }
 
     #[test]
-    fn a_client_is_told_the_addresses_of_its_own_listener_and_leaders_without_one_are_an_error() {
+    fn a_client_gets_its_listeners_endpoints_and_a_leader_without_one_is_an_error() {
         let image = image();
         let told = |listener, version| {
             let view = View { image: &image, listener, version, topic_operations: None };

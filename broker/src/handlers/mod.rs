@@ -1,8 +1,8 @@
-//! Answers to requests, one file per API: decode, plan by shard, execute, encode.
+//! Request handlers, one file per API: decode, plan by shard, execute, encode.
 //!
-//! Lives on: the shard that accepted the connection; partitions, groups and metadata are reached by calls to the
-//! shards that own them. A handler never fails: what goes wrong is an error code in its answer. A request that does
-//! not parse closes the connection, as in Kafka.
+//! Handlers run on the shard that accepted the connection and reach partitions, groups and metadata
+//! through calls to the owning shards. A handler never fails: a problem becomes an error code in
+//! its response. A request that does not parse closes the connection, as in Kafka.
 
 mod api_versions;
 mod authorized_operations;

@@ -10,7 +10,7 @@ use super::Call;
 use super::scatter::scatter;
 use crate::error_codes::KafkaCode;
 
-/// Answers a request.
+/// Handles an OffsetForLeaderEpoch request.
 pub async fn handle(
     call: Call,
     request: OffsetForLeaderEpochRequest,

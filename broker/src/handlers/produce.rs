@@ -1,10 +1,12 @@
-//! Produce (key 0): the hot path in.
+//! Produce (key 0): the producer hot path.
 //!
-//! parse a view (records untouched) -> resolve partitions -> one message per owning shard (none if it is this one) ->
-//! wait for the commit -> write the answer. Source: Kafka's `KafkaApis.handleProduceRequest`, `ReplicaManager`.
+//! Steps: parse a view (records untouched), resolve partitions, send one message per owning shard
+//! (none for the local shard), wait for the commit, and write the response. Source: Kafka's
+//! `KafkaApis.handleProduceRequest`, `ReplicaManager`.
 //!
-//! Where Kafka is bad for its users this does better: a partition named twice in one request is refused (Kafka drops one
-//! of the batches in silence), and null records are answered (Kafka never answers).
+//! Two deliberate differences from Kafka: a partition listed twice in one request is rejected
+//! (Kafka silently drops one of the batches), and null records get a response (Kafka never
+//! responds).
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -32,17 +34,17 @@ const IDS_FROM: i16 = 13;
 /// The client id that may write internal topics.
 const ADMIN_CLIENT_ID: &str = "__admin_client";
 
-/// What became of one partition of the request.
+/// The outcome for one partition of the request.
 enum Outcome {
-    /// Refused before it got to its shard.
-    Refused(ErrorCode),
-    /// Given to its shard; the answer is pending.
+    /// Rejected before it reached its shard.
+    Rejected(ErrorCode),
+    /// Sent to its shard; the result is pending.
     Sent,
-    /// The shard's answer.
+    /// The shard's result.
     Done(Result<Appended, Refused>),
 }
 
-/// Answers a request.
+/// Handles a Produce request.
 pub async fn handle(call: Call, body: Bytes) -> Reply {
     let partitions_max = call.shard.node.config.limits.request_partitions_max;
     let request = match ProduceRequestView::parse(body, call.version(), partitions_max) {
@@ -71,13 +73,13 @@ pub async fn handle(call: Call, body: Bytes) -> Reply {
 
 fn failure(outcome: &Outcome) -> Option<ErrorCode> {
     match outcome {
-        Outcome::Refused(code) => Some(*code),
+        Outcome::Rejected(code) => Some(*code),
         Outcome::Done(Err(e)) => Some(e.error.code()),
         Outcome::Sent | Outcome::Done(Ok(_)) => None,
     }
 }
 
-/// What is said of acks that do not exist: Kafka looks at topics and at the form of batches first.
+/// The error for an invalid `acks` value. Kafka checks the topic and the batch format first.
 fn of_form(records: &[u8], api_version: i16) -> ErrorCode {
     match record::validate_form(records, api_version) {
         Ok(_) => ErrorCode::InvalidRequiredAcks,
@@ -118,12 +120,12 @@ fn plan(call: &Call, request: &ProduceRequestView) -> (Vec<Outcome>, PartsByShar
                     if code.is_retriable() {
                         call.shard.note_unplaced(at(), &records);
                     }
-                    Outcome::Refused(code)
+                    Outcome::Rejected(code)
                 }
                 Ok(_) if !(-1..=1).contains(&request.acks) => {
-                    Outcome::Refused(of_form(&records, call.version()))
+                    Outcome::Rejected(of_form(&records, call.version()))
                 }
-                Ok((id, _)) if named.again(id) => Outcome::Refused(ErrorCode::InvalidRequest),
+                Ok((id, _)) if named.again(id) => Outcome::Rejected(ErrorCode::InvalidRequest),
                 Ok((id, shard)) => {
                     let missing = call.shard.take_unplaced(at, &records);
                     let part = AppendPart { slot, partition: id, records, missing };
@@ -140,7 +142,7 @@ fn plan(call: &Call, request: &ProduceRequestView) -> (Vec<Outcome>, PartsByShar
     (outcomes, parts)
 }
 
-/// Partitions that the request has named so far; allocates from the second one on.
+/// The partitions seen so far in the request; allocates only from the second one on.
 #[derive(Default)]
 struct Named {
     first: Option<PartitionId>,
@@ -160,12 +162,12 @@ impl Named {
     }
 }
 
-/// Reasons that concern every partition alike.
+/// Errors that apply to every partition of the request.
 fn refuse_whole(request: &ProduceRequestView) -> Option<ErrorCode> {
     if request.transactional_id().is_some() {
         return Some(ErrorCode::InvalidTxnState);
     }
-    // as in `KafkaApis.handleProduceRequest`: records of a transaction need one
+    // As in `KafkaApis.handleProduceRequest`: transactional records need a transactional id.
     let mut records = request.topics().flat_map(|topic| topic.partitions());
     let is_transactional = records.any(|of| of.records.is_some_and(|records| begins_one(&records)));
     is_transactional.then_some(ErrorCode::TransactionalIdAuthorizationFailed)
@@ -260,16 +262,16 @@ fn write_partition(
             return writer.partition(&PartitionOutcome { log_append_time_ms, ..success });
         }
         Outcome::Done(Err(refused)) => refused,
-        Outcome::Refused(code) => {
+        Outcome::Rejected(code) => {
             return writer.partition(&PartitionOutcome::failure(index, *code));
         }
-        Outcome::Sent => unreachable!("a shard answers every part it is given"),
+        Outcome::Sent => unreachable!("a shard returns a result for every part"),
     };
     let log_start_offset = *log_start_offset;
     let failure = PartitionOutcome::failure(index, error.code());
     let failure = PartitionOutcome { log_start_offset, current_leader, ..failure };
     if matches!(error, AppendError::TooManyProducers) {
-        // Its code alone would point to replication.
+        // The error code alone would suggest a replication problem.
         let message = error.to_string();
         return writer.partition(&PartitionOutcome { error_message: Some(&message), ..failure });
     }

@@ -1,8 +1,9 @@
-//! AddRaftVoter and RemoveRaftVoter (keys 80 and 81): who votes on metadata (KIP-853).
+//! AddRaftVoter and RemoveRaftVoter (keys 80 and 81): change the metadata voters (KIP-853).
 //!
-//! Any node takes them and asks the leader of the metadata group, as a Kafka broker forwards them. The addresses in an
-//! addition are not used: a node says itself, when it registers, where others meet it. An answer always waits until the
-//! change is committed, also if version 1 asks for an earlier one.
+//! Any node accepts these requests and forwards them to the leader of the metadata group, as a
+//! Kafka broker does. The endpoints in AddRaftVoter are ignored, because a node announces its peer
+//! address when it registers. The response always waits for the change to commit, even if a version
+//! 1 request asks for an earlier one.
 
 use protocol::messages::{
     AddRaftVoterRequest, AddRaftVoterResponse, RemoveRaftVoterRequest, RemoveRaftVoterResponse,
@@ -15,13 +16,13 @@ use crate::error_codes::KafkaCode;
 use crate::ids::{NodeId, TopicId};
 use crate::shard::METADATA_SHARD;
 
-/// A removal names no time; what an administrator's client waits for an answer.
+/// RemoveRaftVoter has no timeout field; this matches the admin client's request timeout.
 const REMOVAL_MS: u64 = 30_000;
 
-/// What a request ends with; nothing if it was carried out.
+/// The error code and message, or `None` on success.
 type Outcome = Option<(ErrorCode, String)>;
 
-/// Answers AddRaftVoter.
+/// Handles an AddRaftVoter request.
 pub async fn add(call: Call, request: AddRaftVoterRequest) -> AddRaftVoterResponse {
     let change = VoterChange {
         add: true,
@@ -38,7 +39,7 @@ pub async fn add(call: Call, request: AddRaftVoterRequest) -> AddRaftVoterRespon
     }
 }
 
-/// Answers RemoveRaftVoter.
+/// Handles a RemoveRaftVoter request.
 pub async fn remove(call: Call, request: RemoveRaftVoterRequest) -> RemoveRaftVoterResponse {
     let change = VoterChange {
         add: false,

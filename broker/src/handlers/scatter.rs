@@ -1,4 +1,4 @@
-//! One question, many partitions, several shards: one message per shard, answers in the order of the question.
+//! Scatter-gather over partitions: one message per shard, with results in request order.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -8,7 +8,8 @@ use runtime::shards::ShardId;
 
 use crate::shard::Shard;
 
-/// Runs `f` once on each shard that has parts, with all its parts, and returns one answer per part in the order given.
+/// Runs `f` once on each shard that has parts, with all its parts. Returns one result per part, in
+/// the order given.
 pub async fn scatter<P, A, F, Fut>(shard: &Rc<Shard>, parts: Vec<(ShardId, P)>, f: F) -> Vec<A>
 where
     P: Send + 'static,
@@ -29,10 +30,10 @@ where
     });
     let mut answers: Vec<Option<A>> = (0..count).map(|_| None).collect();
     for (places, got) in join_all(calls).await {
-        assert_eq!(places.len(), got.len(), "a shard answers every part it is given");
+        assert_eq!(places.len(), got.len(), "a shard returns a result for every part");
         for (place, answer) in places.into_iter().zip(got) {
             answers[place] = Some(answer);
         }
     }
-    answers.into_iter().map(|a| a.expect("every part has an answer")).collect()
+    answers.into_iter().map(|a| a.expect("every part has a result")).collect()
 }

@@ -1,8 +1,8 @@
-//! UnregisterBroker (key 64): a node that does not come back is forgotten (KIP-631).
+//! UnregisterBroker (key 64): removes a node that will not return (KIP-631).
 //!
-//! Its id is free then, for a directory that has never been used with it. What Kafka lets happen and Millrace refuses: a
-//! node that is alive, which would go on serving what it has, and a voter of the metadata group, whose vote a new
-//! directory under the same id must not inherit (RemoveRaftVoter comes first).
+//! The node's id can then be reused with a new data directory. Unlike Kafka, Millrace rejects two
+//! cases: a live node, which would keep serving its data, and a metadata voter, whose vote a new
+//! directory with the same id must not inherit (RemoveRaftVoter must come first).
 
 use protocol::messages::{UnregisterBrokerRequest, UnregisterBrokerResponse};
 use protocol::{ErrorCode, StrBytes};
@@ -12,7 +12,7 @@ use crate::error_codes::KafkaCode;
 use crate::ids::NodeId;
 use crate::shard::METADATA_SHARD;
 
-/// Answers a request.
+/// Handles an UnregisterBroker request.
 pub async fn handle(call: Call, request: UnregisterBrokerRequest) -> UnregisterBrokerResponse {
     let node = NodeId(request.broker_id.0);
     let outcome = call.shard.on(METADATA_SHARD, move |there| there.unregister(node)).await;

@@ -1,7 +1,7 @@
 //! UpdateFeatures (key 57): levels of features finalized for the whole cluster (KIP-584, KIP-778).
 //!
-//! Only `millrace.format.version` can change, and only upwards; any other update must name the level
-//! that is finalized already. The order of the checks is that of Kafka's
+//! Only `millrace.format.version` can change, and only upwards; any other update must name the
+//! level that is already finalized. The order of the checks is that of Kafka's
 //! `FeatureControlManager.updateFeature`.
 
 use protocol::messages::update_features_request::FeatureUpdateKey;
@@ -15,13 +15,13 @@ use crate::cluster::upgrade::{self, Trigger, UpgradeError};
 use crate::metadata::FormatVersion;
 use crate::shard::METADATA_SHARD;
 
-/// The first and the last kind of change that a request names.
+/// The lowest and highest valid upgrade types.
 const UPGRADE: i8 = 1;
 const UNSAFE_DOWNGRADE: i8 = 3;
-/// Up to this version the answer names each feature.
+/// Last version whose response has a result per feature.
 const RESULTS_TO: i16 = 1;
 
-/// Answers a request.
+/// Handles an UpdateFeatures request.
 pub async fn handle(call: Call, request: UpdateFeaturesRequest) -> UpdateFeaturesResponse {
     let response = answer(&request, call.version(), call.shard.image().format_version());
     let updates = request.feature_updates.iter();
@@ -72,7 +72,7 @@ fn answer(
     UpdateFeaturesResponse::default().with_error_message(None).with_results(results)
 }
 
-/// Why a feature stays at its level; nothing if that is the level asked for, or a valid upgrade.
+/// Why an update is rejected; `None` for the current level or a valid upgrade.
 fn refusal(update: &FeatureUpdateKey, version: i16, format: FormatVersion) -> Option<String> {
     let (name, level) = (&*update.feature, update.max_version_level);
     // Before version 1 a request only says whether it may be a downgrade.
@@ -89,7 +89,7 @@ fn refusal(update: &FeatureUpdateKey, version: i16, format: FormatVersion) -> Op
             _ => format!("This node supports versions 1 to {}.", feature.max_level),
         },
         Some(feature) => {
-            format!("This cluster has the feature at level {} alone.", feature.finalized_level)
+            format!("This cluster supports only level {} of the feature.", feature.finalized_level)
         }
     };
     Some(format!("Invalid update version {level} for feature {name}. {reason}"))
@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_level_that_is_finalized_already_is_taken() {
+    fn only_the_finalized_level_is_accepted() {
         let level = features(FormatVersion::V1)[0].finalized_level;
         let taken = asked("metadata.version", level, UPGRADE, 1);
         assert_eq!((taken.error_code, taken.error_message, taken.results.len()), (0, None, 1));

@@ -1,4 +1,4 @@
-//! All tables as one.
+//! Lookup across all broker key tables.
 
 use std::sync::LazyLock;
 
@@ -28,7 +28,7 @@ pub fn broker_keys() -> impl Iterator<Item = &'static Key> {
     TABLES.into_iter().flatten()
 }
 
-/// The key of that name. Listener-prefixed names are not looked through.
+/// Looks up a key by exact name; listener prefixes are not stripped.
 pub fn broker_key(name: &str) -> Option<&'static Key> {
     static BY_NAME: LazyLock<Vec<&Key>> = LazyLock::new(|| {
         let mut keys: Vec<&Key> = broker_keys().collect();

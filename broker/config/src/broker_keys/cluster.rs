@@ -16,23 +16,23 @@ pub(super) const KEYS: &[Key] = &[
     string("broker.rack")
         .applied("Rack of this node, reported in metadata and used when replicas are placed."),
     boolean("delete.topic.enable").default("true").high()
-        .applied("Whether topics may be deleted; otherwise DeleteTopics answers TOPIC_DELETION_DISABLED."),
+        .applied("Whether topics may be deleted; otherwise DeleteTopics returns TOPIC_DELETION_DISABLED."),
     boolean("unstable.api.versions.enable").default("false").high().internal()
         .no_effect(UNSTABLE),
     boolean("unstable.feature.versions.enable").default("false").high().internal()
         .no_effect(UNSTABLE),
     list("process.roles").required().valid(EachOneOf(&["broker", "controller"])).high()
-        .applied("Roles of this process. A node that is only a controller votes on metadata, serves no clients and hosts no replicas."),
+        .applied("Roles of this process. A dedicated controller is a metadata voter that serves no clients and hosts no replicas."),
     int("node.id").required().valid(AtLeast(0)).high()
         .applied("Identity of this node in the cluster; clients see it as the broker id."),
     int("initial.broker.registration.timeout.ms").default("60000")
         .no_effect(JOINING),
     int("broker.heartbeat.interval.ms").default("2000")
-        .applied("Most time between two heartbeats of a node to the leader of the metadata group; Millrace sends one every 500 ms at least."),
+        .applied("Maximum time between a node's heartbeats to the leader of the metadata group; Millrace sends one at least every 500 ms."),
     int("broker.session.timeout.ms").default("9000")
-        .applied("A node whose heartbeats stay away for so long is fenced: clients are not told of it, and it gets no new replicas."),
+        .applied("A node that sends no heartbeat for this long is fenced: it is hidden from clients and gets no new replicas."),
     list("controller.listener.names").required().high()
-        .applied("Listeners that Kafka reserves for controllers. The first of them is where the nodes meet; a node whose file names no voters and no bootstrap servers opens no socket for them."),
+        .applied("Listeners that Kafka reserves for controllers. The first one carries the traffic between nodes; a node configured without voters or bootstrap servers opens no socket for them."),
     long("controller.performance.sample.period.ms").default("60000").valid(AtLeast(100)).internal()
         .no_effect(METADATA_GROUP),
     long("controller.performance.always.log.threshold.ms").default("2000").valid(AtLeast(0)).internal()
@@ -64,19 +64,19 @@ pub(super) const KEYS: &[Key] = &[
     int("controller.socket.timeout.ms").default("30000")
         .no_effect(LINKS),
     int("default.replication.factor").default("1")
-        .applied("Replicas of a topic created without a count."),
+        .applied("Replication factor of topics that are created without one."),
     int("num.partitions").default("1").valid(AtLeast(1))
-        .applied("Partitions of a topic created without a count."),
+        .applied("Partition count of topics that are created without one."),
     boolean("auto.create.topics.enable").default("true").high()
-        .applied("Whether asking for the metadata of an unknown topic may create it."),
+        .applied("Whether a Metadata request for an unknown topic may create it."),
     class("create.topic.policy.class.name").low()
         .refused(POLICY),
     class("alter.config.policy.class.name").low()
         .refused(POLICY),
     list("controller.quorum.voters").default("").high()
-        .applied("The nodes that vote on metadata, as id@host:port pairs, the same on every node. Without it, or with this node alone, the node is a cluster of one."),
+        .applied("The metadata voters, as id@host:port pairs; must be the same on every node. If unset, or if it lists only this node, the node forms a single-node cluster."),
     list("controller.quorum.bootstrap.servers").default("").high()
-        .applied("Where nodes of the cluster are met, as host:port pairs. A node with an empty directory finds the cluster there and joins it; one that names only itself begins a cluster that others can join."),
+        .applied("Peer addresses of nodes in the cluster, as host:port pairs. A node with an empty data directory uses them to find and join the cluster; a node that lists only itself bootstraps a new cluster that others can join."),
     int("controller.quorum.election.timeout.ms").default("1000").valid(AtLeast(0)).high()
         .no_effect(METADATA_GROUP),
     int("controller.quorum.fetch.timeout.ms").default("2000").valid(AtLeast(0)).high()
@@ -90,7 +90,7 @@ pub(super) const KEYS: &[Key] = &[
     int("controller.quorum.retry.backoff.ms").default("20").valid(AtLeast(0)).low()
         .no_effect(METADATA_GROUP),
     boolean("controller.quorum.auto.join.enable").default("false").low()
-        .applied("A node with the controller role that joined by controller.quorum.bootstrap.servers takes itself among the voters on metadata."),
+        .applied("Whether a node with the controller role that joined through controller.quorum.bootstrap.servers adds itself to the metadata voters."),
     int("controller.quorum.fetch.snapshot.max.bytes").default("1048576").valid(AtLeast(1)).low()
         .no_effect(METADATA_GROUP),
     int("controller.quorum.fetch.max.bytes").default("1048576").valid(AtLeast(1)).low()

@@ -18,7 +18,7 @@ pub(super) const KEYS: &[Key] = &[
     int("group.coordinator.append.linger.ms").default("-1").valid(AtLeast(-1))
         .no_effect(COORDINATOR_LOG),
     int("offsets.commit.timeout.ms").default("5000").valid(AtLeast(1)).high()
-        .applied("How long a commit may wait to become durable before its client is told to try again."),
+        .applied("How long an offset commit may wait to become durable before the client gets a retriable error."),
     int("offsets.load.buffer.size").default("5242880").valid(AtLeast(1)).high()
         .no_effect(COORDINATOR_LOG),
     short("offsets.topic.replication.factor").default("3").valid(AtLeast(1)).high()
@@ -32,11 +32,11 @@ pub(super) const KEYS: &[Key] = &[
     int("group.coordinator.cached.buffer.max.bytes").default("1048588").valid(AtLeast(524_288)).dynamic()
         .no_effect(COORDINATOR_LOG),
     int("offset.metadata.max.bytes").default("4096").high()
-        .applied("Longest metadata string of a committed offset."),
+        .applied("Maximum size of the metadata string of a committed offset."),
     int("offsets.retention.minutes").default("10080").valid(AtLeast(1)).high()
-        .applied("Committed offsets are forgotten this long after their group became empty."),
+        .applied("Committed offsets expire this long after their group becomes empty."),
     long("offsets.retention.check.interval.ms").default("600000").valid(AtLeast(1)).high()
-        .applied("How often expired offsets are looked for."),
+        .applied("Interval between checks for expired offsets."),
     int("group.min.session.timeout.ms").default("6000")
         .applied("Shortest session timeout that a member of a classic group may ask for."),
     int("group.max.session.timeout.ms").default("1800000")
@@ -44,7 +44,7 @@ pub(super) const KEYS: &[Key] = &[
     int("group.initial.rebalance.delay.ms").default("3000")
         .applied("How long the first rebalance of an empty classic group waits for more members."),
     int("group.max.size").default("2147483647").valid(AtLeast(1))
-        .applied("Members that a classic group may have."),
+        .applied("Maximum number of members in a classic group."),
     int("group.consumer.session.timeout.ms").default("45000").valid(AtLeast(1))
         .no_effect(CONSUMER_PROTOCOL),
     int("group.consumer.min.session.timeout.ms").default("45000").valid(AtLeast(1))

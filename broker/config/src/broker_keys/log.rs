@@ -1,4 +1,4 @@
-//! The partition log: segments, retention, flushing, cleaning and time stamps.
+//! The partition log: segments, retention, flushing, cleaning and timestamps.
 //! Names, types, defaults and validators are those of Kafka 4.3.1 (class `KafkaConfig`).
 
 use super::reasons::{
@@ -30,13 +30,13 @@ pub(super) const KEYS: &[Key] = &[
     double("log.cleaner.io.buffer.load.factor").default("0.9").dynamic()
         .no_effect(CLEANER),
     long("log.cleaner.backoff.ms").default("15000").valid(AtLeast(0)).dynamic()
-        .applied("Pause of the cleaner when nothing is dirty."),
+        .applied("How long the cleaner sleeps when there are no logs to compact."),
     double("log.cleaner.min.cleanable.ratio").default("0.5").valid(BetweenDouble(0.0, 1.0)).dynamic()
-        .applied("Share of dirty bytes from which a log is worth compacting."),
+        .applied("Minimum ratio of dirty bytes at which a log is compacted."),
     boolean("log.cleaner.enable").default("true")
         .applied("Whether compaction runs."),
     long("log.cleaner.delete.retention.ms").default("86400000").valid(AtLeast(0)).dynamic()
-        .applied("How long deletion markers survive after they were compacted once."),
+        .applied("How long tombstones are retained after their first compaction."),
     long("log.cleaner.min.compaction.lag.ms").default("0").valid(AtLeast(0)).dynamic()
         .applied("Records younger than this are not compacted."),
     long("log.cleaner.max.compaction.lag.ms").default("9223372036854775807").valid(AtLeast(1)).dynamic()
@@ -44,35 +44,35 @@ pub(super) const KEYS: &[Key] = &[
     list("log.dir").default("/tmp/kafka-logs").high()
         .applied("Directory for data, used when log.dirs is unset."),
     list("log.dirs").high()
-        .applied("Directories for data. A node uses the first; the others are not touched."),
+        .applied("Data directories. A node uses only the first and does not touch the others."),
     list("cordoned.log.dirs").default("").dynamic()
         .no_effect(ONE_DIRECTORY),
     int("log.segment.bytes").default("1073741824").valid(AtLeast(1_048_576)).high().dynamic()
-        .applied("A segment that reaches this size is closed and a new one begun."),
+        .applied("Size at which the active segment is rolled."),
     long("log.roll.ms").high().dynamic()
-        .applied("A segment of this age is closed even if it is small; wins over log.roll.hours."),
+        .applied("Age at which the active segment is rolled even if it is not full; takes precedence over log.roll.hours."),
     int("log.roll.hours").default("168").valid(AtLeast(1)).high()
-        .applied("A segment of this age is closed even if it is small."),
+        .applied("Age at which the active segment is rolled even if it is not full."),
     long("log.roll.jitter.ms").high().dynamic()
         .no_effect(JITTER),
     int("log.roll.jitter.hours").default("0").valid(AtLeast(0)).high()
         .no_effect(JITTER),
     long("log.retention.ms").high().dynamic()
-        .applied("Age at which closed segments are deleted, -1 for never; wins over minutes and hours."),
+        .applied("Age at which closed segments are deleted, -1 for never; takes precedence over log.retention.minutes and log.retention.hours."),
     int("log.retention.minutes").high()
-        .applied("Age at which closed segments are deleted; wins over hours."),
+        .applied("Age at which closed segments are deleted; takes precedence over log.retention.hours."),
     int("log.retention.hours").default("168").high()
         .applied("Age at which closed segments are deleted."),
     long("log.retention.bytes").default("-1").high().dynamic()
         .applied("Size per partition above which the oldest segments are deleted, -1 for no limit."),
     long("log.retention.check.interval.ms").default("300000").valid(AtLeast(1))
-        .applied("How often retention looks for segments to delete."),
+        .applied("Interval between checks for segments to delete."),
     list("log.cleanup.policy").default("delete").valid(EachOneOf(&["compact", "delete"])).dynamic()
         .applied("What happens to old data: delete it, compact it by key, or both."),
     int("log.index.size.max.bytes").default("10485760").valid(AtLeast(4)).dynamic()
-        .applied("Largest index file; a full index closes the segment."),
+        .applied("Maximum size of an index file; a full index rolls the segment."),
     int("log.index.interval.bytes").default("4096").valid(AtLeast(0)).dynamic()
-        .applied("An index entry is written for every so many bytes of log."),
+        .applied("Bytes of log between index entries."),
     long("log.flush.interval.messages").default("9223372036854775807").valid(AtLeast(1)).high().dynamic()
         .no_effect(FLUSH),
     long("log.segment.delete.delay.ms").default("60000").valid(AtLeast(0)).high().dynamic()
@@ -90,11 +90,11 @@ pub(super) const KEYS: &[Key] = &[
     int("num.recovery.threads.per.data.dir").default("2").valid(AtLeast(1)).high().dynamic()
         .no_effect(THREADS),
     string("log.message.timestamp.type").default("CreateTime").valid(OneOf(&["CreateTime", "LogAppendTime"])).dynamic()
-        .applied("Whether stored time stamps are the client's or the time of appending."),
+        .applied("Whether stored timestamps are the producer's create time or the log append time."),
     long("log.message.timestamp.before.max.ms").default("9223372036854775807").valid(AtLeast(0)).dynamic()
-        .applied("Records older than this when they arrive are refused."),
+        .applied("Records whose timestamp is further in the past than this on arrival are rejected."),
     long("log.message.timestamp.after.max.ms").default("3600000").valid(AtLeast(0)).dynamic()
-        .applied("Records dated further in the future than this are refused."),
+        .applied("Records whose timestamp is further in the future than this on arrival are rejected."),
     long("log.dir.failure.timeout.ms").default("30000").valid(AtLeast(1)).low()
         .no_effect(ONE_DIRECTORY),
     long("log.initial.task.delay.ms").default("30000").valid(AtLeast(0)).low().internal()

@@ -7,21 +7,21 @@ use crate::validator::Validator::{AtLeast, Between, OneOf};
 #[rustfmt::skip]
 pub(super) const KEYS: &[Key] = &[
     int("millrace.shards").default("0").valid(Between(0, 1024)).high()
-        .applied("Shards of this node, each a thread on a core of its own; 0 takes every core the process may use."),
+        .applied("Number of shards, each a thread on its own core; 0 uses every core available to the process."),
     boolean("millrace.shards.pin")
         .applied("Whether each shard is pinned to one CPU; unset: only if there are as many shards as CPUs that the process may use."),
     string("millrace.io.backend").default("auto").valid(OneOf(&["auto", "io_uring", "epoll"]))
         .applied("How shards perform I/O: io_uring, or epoll with blocking I/O threads, with the same guarantees; auto uses io_uring where the host allows it and epoll, with a warning, elsewhere."),
     int("millrace.shards.spin.us").default("0").valid(Between(0, 1_000_000))
-        .applied("How long an idle shard polls before it sleeps. It takes the whole core, so it is worth setting on dedicated ones only."),
+        .applied("How long an idle shard polls before it sleeps. Polling occupies the whole core, so set it only on dedicated cores."),
     int("millrace.shards.realtime.priority").default("-1").valid(Between(-1, 99))
-        .applied("Priority of the shards in the system's real-time class (SCHED_FIFO), so that nothing else delays their waking up; one that runs 2 ms without a sleep is in the ordinary class until its next sleep. -1 takes priority 1 if the host grants it, and leaves it to shards that use no more than a quarter of their CPU; 0 leaves them in the ordinary class."),
+        .applied("Real-time (SCHED_FIFO) priority of the shards, so that other processes do not delay their wake-ups. A shard that runs for 2 ms without sleeping drops to normal scheduling until its next sleep. -1 uses priority 1 if the host allows it, and only for shards that use at most a quarter of their CPU; 0 disables real-time scheduling."),
     int("millrace.cpu.latency.us").default("-1").valid(Between(-2, 1_000_000))
-        .applied("How long CPUs of this host may take to wake up while the node runs (the kernel's PM QoS, /dev/cpu_dma_latency): 0 keeps idle CPUs polling, which shortens every synced write and costs power on the whole host. -1 does so only while at least 20 synced writes come in a second, and only if this user may write to the device; -2 leaves it to the host."),
+        .applied("Maximum wake-up latency of the host's CPUs while the node runs (the kernel's PM QoS, /dev/cpu_dma_latency). 0 keeps idle CPUs polling, which speeds up every synced write but costs power on the whole host. -1 does so only while there are at least 20 synced writes per second, and only if the device is writable; -2 keeps the host's setting."),
     boolean("millrace.quorum.standalone").default("false")
-        .applied("With an empty directory and controller.quorum.bootstrap.servers: begin a new cluster with this node as its only voter, as kafka-storage format --standalone does."),
+        .applied("With an empty data directory and controller.quorum.bootstrap.servers: bootstrap a new cluster with this node as its only voter, as kafka-storage format --standalone does."),
     boolean("millrace.quorum.found.with.majority").default("false")
-        .applied("With an empty directory: begin a new cluster with a majority of controller.quorum.voters instead of waiting for all of them. Safe only if the missing voters have never run."),
+        .applied("With an empty data directory: bootstrap a new cluster with a majority of controller.quorum.voters instead of waiting for all of them. Safe only if the missing voters have never run."),
     boolean("millrace.format.auto.finalize").default("true")
         .applied("Whether a new format version is finalized as soon as every node supports it. False on any node keeps the current version, and with it the option to roll back, until kafka-features upgrades millrace.format.version."),
     string("millrace.peer.listener")
@@ -29,19 +29,19 @@ pub(super) const KEYS: &[Key] = &[
     string("millrace.durability").default("disk").valid(OneOf(&["disk", "memory"])).high().dynamic()
         .applied("Durability of topics that do not set their own: disk acknowledges what is synced; memory acknowledges what is in the page cache, as Kafka does, and syncs milliseconds later."),
     string("millrace.wal.backend").default("commit_thread").valid(OneOf(&["commit_thread", "io_uring"]))
-        .applied("Who writes the WAL: a thread per shard that blocks (or the shard itself while it has nothing else to do and the disk is fast), or the shard's io_uring, whose synced writes wait for a worker of the kernel on the core that the disk interrupts."),
+        .applied("How the WAL is written. commit_thread uses a blocking thread per shard (or the shard itself while it is idle and the disk is fast); io_uring uses the shard's ring, whose synced writes wait for a kernel worker on the core that handles the disk's interrupts."),
     long("millrace.wal.file.bytes").default("134217728").valid(Between(1 << 20, 1 << 34))
-        .applied("Largest size of a WAL file; if unset, a 64th of the data volume per shard where that is less, and at least 2 MiB. The first has 4 MiB, each new one twice as much as the one before. Files are zeroed once, then written in place and recycled. A batch fits into a file of the size set here, and has 32 MiB at most, whatever max.message.bytes says."),
+        .applied("Maximum size of a WAL file; if unset, 1/64 of the data volume per shard where that is smaller, but at least 2 MiB. The first file is 4 MiB, and each new one is twice the size of the previous. Files are zeroed once, then written in place and recycled. A batch must fit into a file of this size and is limited to 32 MiB, regardless of message.max.bytes."),
     long("millrace.tail.cache.bytes").default("134217728").valid(AtLeast(1 << 20))
-        .applied("Recent batches that each shard keeps in memory for readers and for destaging."),
+        .applied("Bytes of recent batches that each shard keeps in memory for consumers and for flushing to segments."),
     long("millrace.replica.lag.max.bytes").default("16777216").valid(Between(1 << 10, 1 << 32))
-        .applied("Committed bytes of one Raft group that an in-sync replica may lack before producers wait for it. A replica that stalls or is much slower than the others leaves the ISR instead."),
+        .applied("Committed bytes of one Raft group by which an in-sync replica may lag before producers wait for it. A replica that stalls or is much slower than the others leaves the ISR instead."),
     long("millrace.checkpoint.interval.ms").default("10000").valid(AtLeast(100))
-        .applied("How often each shard syncs its segments and lets WAL files go."),
+        .applied("How often each shard syncs its segments and releases WAL files."),
     int("millrace.checkpoint.syncfs.partitions").default("256").valid(AtLeast(1))
-        .applied("Changed partitions of a shard from which on a checkpoint or a stop syncs the file system of the data directory once instead of each file. It then waits for what other programs write there, too; where it is shared with such, a large number keeps to single syncs."),
+        .applied("Number of changed partitions on a shard at which a checkpoint or shutdown syncs the data directory's whole file system once instead of each file. That also waits for other programs' writes, so on a shared file system set a large value to keep per-file syncs."),
     long("millrace.disk.reserve.bytes").default("-1").valid(AtLeast(-1)).high()
-        .applied("Free space below which produce requests get a retriable error while everything else goes on; -1: an eighth of the data volume up to 256 MiB, or one WAL file for each shard if that is more."),
+        .applied("Free space below which produce requests get a retriable error while all other requests are still served; -1: an eighth of the data volume up to 256 MiB, or one WAL file per shard if that is more."),
     long("millrace.scrub.bytes.per.second").default("8388608").valid(AtLeast(0))
         .applied("Rate at which this node reads its segments in the background to find corruption, shared equally by its shards; 0 disables the scrubber."),
     long("millrace.scrub.interval.ms").default("3600000").valid(AtLeast(100))
@@ -49,27 +49,27 @@ pub(super) const KEYS: &[Key] = &[
     string("millrace.metrics.listen").high()
         .applied("Address (host:port) of the HTTP port for Prometheus metrics and health; unset for none."),
     string("millrace.log.format").default("text").valid(OneOf(&["text", "json"])).low()
-        .applied("Form of the node's own log."),
+        .applied("Format of the node's log output."),
     string("millrace.log.level").default("info").low()
-        .applied("What the node logs, as a tracing filter: info, or warn,broker=debug."),
+        .applied("Log level as a tracing filter, such as info or warn,broker=debug."),
     int("millrace.login.timeout.ms").default("10000").valid(AtLeast(1))
         .no_effect(LOGIN),
     int("millrace.login.frame.max.bytes").default("65536").valid(AtLeast(1024))
         .no_effect(LOGIN),
     int("millrace.frame.timeout.ms").default("30000").valid(AtLeast(1))
-        .applied("A frame that has begun must be complete within this time."),
+        .applied("Maximum time to receive a request frame after its first byte."),
     int("millrace.connection.requests.max").default("64").valid(AtLeast(1))
-        .applied("Requests of one connection that are worked on at once; more are not read yet."),
+        .applied("Maximum requests in flight per connection; further requests are not read until one completes."),
     long("millrace.connection.unsent.bytes").default("16777216").valid(AtLeast(65_536))
-        .applied("Answers that one connection may leave unread before its requests are no longer read."),
+        .applied("Maximum unsent response bytes per connection; above it the connection's requests are not read."),
     long("millrace.request.memory.bytes").default("268435456").valid(AtLeast(1 << 20)).high()
         .applied("Memory per shard for requests in flight; above it sockets are not read."),
     int("millrace.request.partitions.max").default("200000").valid(AtLeast(1))
-        .applied("Partitions that one Produce or Fetch request may name; one that names more closes its connection. Far above what clients need: a consumer names everything it reads from a node in its first request."),
+        .applied("Maximum partitions in one Produce or Fetch request; a request with more closes its connection. The default is far above what clients need, although a consumer's first request lists every partition that it reads from a node."),
     int("millrace.producer.ids.max").default("250000").valid(AtLeast(1))
         .applied("Idempotent producer states that a shard keeps, one per producer and partition. Near the bound the longest idle are evicted, but none within millrace.producer.retry.window.ms; if none is that idle, new producers get a retriable error."),
     long("millrace.producer.retry.window.ms").default("600000").valid(AtLeast(1))
         .applied("How long after its last batch a producer's state is safe from eviction. Keep it above the delivery.timeout.ms of all clients."),
     int("millrace.stop.timeout.ms").default("10000").valid(AtLeast(0))
-        .applied("How long a stop waits for requests that were accepted."),
+        .applied("How long a shutdown waits for accepted requests to complete."),
 ];

@@ -18,35 +18,35 @@ pub(super) const KEYS: &[Key] = &[
     long("socket.connection.setup.timeout.max.ms").default("30000")
         .no_effect(LINKS),
     int("max.incremental.fetch.session.cache.slots").default("1000").valid(AtLeast(0))
-        .applied("Fetch sessions that a node keeps, with half a million partitions for each shard; who finds no room is served without a session."),
+        .applied("Maximum fetch sessions that a node caches, with at most 500,000 partitions per shard; when the cache is full, fetches are served without a session."),
     int("fetch.max.bytes").default("57671680").valid(AtLeast(1_024))
         .applied("Upper bound of one fetch response, whatever the client asks for."),
     int("max.request.partition.size.limit").default("2000").valid(AtLeast(1))
-        .applied("Partitions in one page of DescribeTopicPartitions."),
+        .applied("Maximum partitions in one page of DescribeTopicPartitions."),
     list("listeners").default("PLAINTEXT://:9092").high()
-        .applied("Addresses to listen on, as NAME://host:port; an empty host means every interface. Read at the start only."),
+        .applied("Addresses to listen on, as NAME://host:port; an empty host means every interface. Read only at startup."),
     list("advertised.listeners").high()
-        .applied("Addresses told to clients, by listener name; the listeners themselves when unset."),
+        .applied("Addresses advertised to clients, by listener name; defaults to listeners."),
     string("listener.security.protocol.map").default("SASL_SSL:SASL_SSL,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT").low()
-        .applied("Which security protocol each listener name speaks. This release speaks PLAINTEXT. Read at the start only."),
+        .applied("The security protocol of each listener name. This release supports only PLAINTEXT. Read only at startup."),
     int("socket.send.buffer.bytes").default("102400").high()
-        .applied("SO_SNDBUF of client sockets. Unset or -1 leaves it to the system, which lets it grow with the connection."),
+        .applied("SO_SNDBUF of client sockets. If unset or -1, the operating system tunes it automatically."),
     int("socket.receive.buffer.bytes").default("102400").high()
-        .applied("SO_RCVBUF of client sockets. Unset or -1 leaves it to the system, which lets it grow with the connection."),
+        .applied("SO_RCVBUF of client sockets. If unset or -1, the operating system tunes it automatically."),
     int("socket.request.max.bytes").default("104857600").valid(AtLeast(1)).high()
         .applied("Largest request frame; a larger one closes the connection."),
     int("socket.listen.backlog.size").default("50").valid(AtLeast(1))
         .applied("Length of the queue of connections not yet accepted, per listener and shard; 1024 when unset."),
     int("max.connections.per.ip").default("1000").valid(AtLeast(0)).dynamic()
-        .applied("Connections from one address at once. Kafka sets no limit unless asked; Millrace does."),
+        .applied("Maximum concurrent connections from one address. Unlike Kafka, Millrace has a limit by default."),
     string("max.connections.per.ip.overrides").default("").valid(HostCounts).dynamic()
         .applied("Limits for single addresses or host names, as host:count pairs."),
     int("max.connections").default("10000").valid(AtLeast(0)).dynamic()
-        .applied("Connections that a node serves at once. Kafka sets no limit unless asked; Millrace does."),
+        .applied("Maximum concurrent connections per node. Unlike Kafka, Millrace has a limit by default."),
     int("max.connection.creation.rate").default("500").valid(AtLeast(0)).dynamic()
-        .applied("New connections per second and shard. Kafka sets no limit unless asked; Millrace does."),
+        .applied("Maximum new connections per second and shard. Unlike Kafka, Millrace has a limit by default."),
     long("connections.max.idle.ms").default("600000")
-        .applied("Connections that are silent for this long are closed. A Fetch request waits no longer either."),
+        .applied("Connections that are idle for this long are closed. Also caps the wait of a Fetch request."),
     int("queued.max.requests").default("500").valid(AtLeast(1)).high()
         .no_effect(THREADS),
     long("queued.max.request.bytes").default("-1")

@@ -1,5 +1,6 @@
-//! Keys that Kafka takes only dynamically, or for quota entities; in a file the latter do nothing there
-//! either. Kept so that every name of Kafka is known (classes `DynamicConfig`, `QuotaConfig`).
+//! Keys that Kafka accepts only dynamically or for quota entities; the latter have no effect in a
+//! Kafka properties file either. Listed so that every Kafka key is known (classes `DynamicConfig`,
+//! `QuotaConfig`).
 
 use super::reasons::{ONE_DIRECTORY, QUOTAS};
 use crate::key::{Key, double, int, long};
@@ -8,9 +9,9 @@ use crate::validator::Validator::AtLeast;
 #[rustfmt::skip]
 pub(super) const KEYS: &[Key] = &[
     long("leader.replication.throttled.rate").default("9223372036854775807").valid(AtLeast(0)).dynamic().internal()
-        .applied("Bytes per second that other nodes copy from here of moving partitions that leader.replication.throttled.replicas names."),
+        .applied("Maximum bytes per second that this node sends to reassign the replicas listed in leader.replication.throttled.replicas."),
     long("follower.replication.throttled.rate").default("9223372036854775807").valid(AtLeast(0)).dynamic().internal()
-        .applied("Bytes per second copied to here of moving partitions that follower.replication.throttled.replicas names."),
+        .applied("Maximum bytes per second that this node receives to reassign the replicas listed in follower.replication.throttled.replicas."),
     long("replica.alter.log.dirs.io.max.bytes.per.second").default("9223372036854775807").valid(AtLeast(0)).dynamic().internal()
         .no_effect(ONE_DIRECTORY),
     long("producer_byte_rate").default("9223372036854775807").internal()

@@ -15,7 +15,7 @@ pub(super) const KEYS: &[Key] = &[
     boolean("controlled.shutdown.enable").default("true")
         .no_effect(HANDED_OVER),
     long("replica.lag.time.max.ms").default("30000").high()
-        .applied("A replica that has not had everything committed for so long is out of sync."),
+        .applied("A replica that has not caught up with the committed records for this long is out of sync."),
     int("replica.socket.timeout.ms").default("30000").high()
         .no_effect(LINKS),
     int("replica.socket.receive.buffer.bytes").default("65536").high()
@@ -35,7 +35,7 @@ pub(super) const KEYS: &[Key] = &[
     long("replica.high.watermark.checkpoint.interval.ms").default("5000").high()
         .no_effect(COMMIT_INDEX),
     boolean("auto.leader.rebalance.enable").default("true").high()
-        .applied("Whether a preferred leader gets its partitions back some seconds after it is in sync again."),
+        .applied("Whether a preferred leader regains leadership a few seconds after it is back in sync."),
     long("leader.imbalance.check.interval.seconds").default("300").valid(AtLeast(1)).high()
         .no_effect(GIVEN_BACK),
     long("unclean.leader.election.interval.ms").default("300000").valid(AtLeast(1)).internal()
@@ -45,7 +45,7 @@ pub(super) const KEYS: &[Key] = &[
     string("inter.broker.listener.name")
         .no_effect(MEETING),
     string("replica.selector.class")
-        .applied("With org.apache.kafka.common.replica.RackAwareReplicaSelector consumers that name their rack (client.rack) read from a replica there. Java classes of others cannot be loaded."),
+        .applied("With org.apache.kafka.common.replica.RackAwareReplicaSelector, consumers that set client.rack read from a replica in that rack. Custom Java classes cannot be loaded."),
     int("min.insync.replicas").default("1").valid(AtLeast(1)).high().dynamic()
         .applied("Replicas that must have an acks=all batch before it is acknowledged."),
     int("replication.quota.window.num").default("11").valid(AtLeast(1)).low()

@@ -20,7 +20,7 @@ pub(super) const KEYS: &[Key] = &[
     boolean("transaction.partition.verification.enable").default("true").low().dynamic()
         .no_effect(TRANSACTIONS),
     int("producer.id.expiration.ms").default("86400000").valid(AtLeast(1)).low().dynamic()
-        .applied("State of an idle producer is forgotten after this time."),
+        .applied("The state of an idle producer expires after this time."),
     int("producer.id.expiration.check.interval.ms").default("600000").valid(AtLeast(1)).low().internal()
         .no_effect(PACED),
     int("transactional.id.expiration.ms").default("604800000").valid(AtLeast(1)).high()

@@ -1,9 +1,12 @@
-//! AlterConfigs (key 33) and IncrementalAlterConfigs (key 44, KIP-339): one change of overrides, asked for in two ways.
+//! AlterConfigs (key 33) and IncrementalAlterConfigs (key 44, KIP-339): two ways to change
+//! overrides.
 //!
-//! The old API gives all overrides of a resource, the new one what to do with each key. Both are a list of alterations,
-//! on an empty map or on what is stored; all of a resource is done or nothing. What is wrong in several ways is answered
-//! as Kafka would: the shape of the request, then the node it is for, then operations that a key does not allow, then
-//! the name of the resource, then values, then whether it exists (`ConfigAdminManager`, `ConfigurationControlManager`).
+//! The legacy API replaces all overrides of a resource; the incremental API has an operation per
+//! key. Both become a list of alterations, applied to an empty map or to the stored one, and
+//! atomically per resource. A request with several problems gets the error that Kafka would return.
+//! The order of checks is: request shape, target node, operations that a key does not allow,
+//! resource name, values, existence of the resource (`ConfigAdminManager`,
+//! `ConfigurationControlManager`).
 
 use std::collections::BTreeMap;
 
@@ -25,24 +28,24 @@ use crate::handlers::Call;
 use crate::metadata::{ConfigChange, ConfigResource, Image, MetadataRecord};
 use crate::shard::Change;
 
-/// Brokers, consumer groups and client metrics subscriptions with overrides of their own.
+/// Maximum number of brokers, consumer groups and client metrics subscriptions with overrides.
 const RESOURCES_MAX: usize = 100_000;
-/// Memory of their names and overrides.
+/// Maximum total size of those resources' names and overrides.
 const RESOURCES_BYTES_MAX: usize = 64 << 20;
-/// Overrides of one resource, with the names and values that only plug-ins know.
+/// Maximum overrides per resource, including keys that only plug-ins know.
 const OVERRIDES_MAX: usize = 1_000;
 
-/// One resource as either request names it.
+/// The requested change to one resource, from either API.
 #[derive(Clone, Debug)]
 pub(super) struct Asked {
     pub(super) kind: i8,
     pub(super) name: StrBytes,
-    /// What is stored goes first.
+    /// Whether the stored overrides are discarded first.
     pub(super) replaces: bool,
     pub(super) alterations: Result<Vec<Alteration>, InvalidConfig>,
 }
 
-/// What became of one resource.
+/// The result for one resource.
 #[derive(Clone, Debug)]
 pub(super) struct Answered {
     kind: i8,
@@ -50,12 +53,13 @@ pub(super) struct Answered {
     pub(super) refusal: Option<Refusal>,
 }
 
-/// What is stored of resources other than topics, with what a request has added so far. Looked up when it is first needed.
+/// Count and bytes of the stored non-topic resources, including the request's changes so far.
+/// Computed on first use.
 #[derive(Default)]
 struct Stored(Option<(usize, usize)>);
 
 impl Stored {
-    /// Puts one resource in the place of its older self, if there is room.
+    /// Accounts for replacing one resource's overrides; fails if that exceeds a limit.
     fn replace(
         &mut self,
         image: &Image,
@@ -74,12 +78,12 @@ impl Stored {
             ),
         };
         if count_after > (*count).max(RESOURCES_MAX) {
-            let message = format!("{RESOURCES_MAX} groups and subscriptions have configs already.");
+            let message = format!("Only {RESOURCES_MAX} groups and subscriptions can have configs.");
             return Err(Refusal::new(ErrorCode::PolicyViolation, message));
         }
         if bytes_after > (*bytes).max(RESOURCES_BYTES_MAX) {
             let message = format!(
-                "The configs of all groups and subscriptions have {RESOURCES_BYTES_MAX} bytes at most."
+                "Group and subscription configs may total at most {RESOURCES_BYTES_MAX} bytes."
             );
             return Err(Refusal::new(ErrorCode::PolicyViolation, message));
         }
@@ -96,7 +100,7 @@ fn bytes_of(resource: &ConfigResource, values: &BTreeMap<String, String>) -> usi
     name + values.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>()
 }
 
-/// Answers AlterConfigs.
+/// Handles an AlterConfigs request.
 pub async fn replace(call: Call, request: AlterConfigsRequest) -> AlterConfigsResponse {
     let asked = request.resources.into_iter().map(|resource| Asked {
         kind: resource.resource_type,
@@ -124,7 +128,7 @@ pub async fn replace(call: Call, request: AlterConfigsRequest) -> AlterConfigsRe
     AlterConfigsResponse::default().with_responses(responses.collect())
 }
 
-/// Answers IncrementalAlterConfigs.
+/// Handles an IncrementalAlterConfigs request.
 pub async fn change(
     call: Call,
     request: IncrementalAlterConfigsRequest,
@@ -152,7 +156,7 @@ pub(super) fn incremental(request: IncrementalAlterConfigsRequest) -> Vec<Asked>
     asked.collect()
 }
 
-/// An operation that does not exist is worse than anything but a request of the wrong shape.
+/// An unknown operation takes precedence over every error except a malformed request.
 fn alterations(configs: Vec<AlterableConfig>) -> Result<Vec<Alteration>, InvalidConfig> {
     let mut unknown = None;
     let mut alteration = |config: AlterableConfig| Alteration {
@@ -190,7 +194,8 @@ async fn alter(call: &Call, asked: Vec<Asked>, validate_only: bool) -> Vec<Answe
     }
 }
 
-/// Which resources of a request can be changed, as records and answers. One that is named again is answered once.
+/// Validates a request and returns its metadata records and results. A duplicate resource gets one
+/// result.
 pub(super) fn decide(image: &Image, asked: &[Asked], validate_only: bool) -> Change<Vec<Answered>> {
     let (mut records, mut answer, mut stored) = (Vec::new(), Vec::new(), Stored::default());
     let mut times: BTreeMap<(i8, &str), usize> = BTreeMap::new();
@@ -227,7 +232,7 @@ fn altered(
     warnings: &mut Vec<Warning>,
 ) -> Result<Option<MetadataRecord>, Refusal> {
     let alterations = asked.alterations.as_ref().map_err(|error| match asked.kind {
-        // the broker itself looks at its own, and names what it does not know
+        // In Kafka the broker validates its own configs, and reports an unknown operation.
         resource::BROKER => Refusal::invalid_request(error.to_string()),
         _ => Refusal::from(error.clone()),
     })?;
@@ -282,7 +287,7 @@ fn altered(
     Ok(difference(target, before, after))
 }
 
-/// Keys that no table knows are stored for plug-ins, as in Kafka, but not through the old API.
+/// As in Kafka, unknown keys are stored for plug-ins, except through the legacy API.
 fn alter_broker(
     image: &Image,
     scope: DynamicScope,

@@ -1,6 +1,8 @@
-//! Subscriptions to client metrics (KIP-714) as configs: kept and shown, without effect while no receiver exists.
+//! Client metrics subscriptions (KIP-714) as configs. They are stored and described, but have no
+//! effect because there is no metrics receiver.
 //!
-//! Source: Kafka's `ClientMetricsConfigs`. A wrong selector is INVALID_CONFIG, everything else INVALID_REQUEST.
+//! Source: Kafka's `ClientMetricsConfigs`. An invalid selector is INVALID_CONFIG; any other error
+//! is INVALID_REQUEST.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +16,7 @@ const INTERVAL: &str = "interval.ms";
 const MATCH: &str = "match";
 const METRICS: &str = "metrics";
 const INTERVAL_MS: std::ops::RangeInclusive<i32> = 100..=3_600_000;
-/// What a selector may look at.
+/// The client attributes that a selector may match.
 const SELECTORS: [&str; 6] = [
     "client_instance_id",
     "client_id",
@@ -25,14 +27,14 @@ const SELECTORS: [&str; 6] = [
 ];
 const SELECTOR_BYTES_MAX: usize = 64 << 10;
 
-/// Keys with their default and the wire's number of their type.
+/// Each key with its default and the wire code of its type.
 pub(super) const KEYS: [(&str, &str, i8); 3] =
     [(INTERVAL, "300000", 3), (MATCH, "", 7), (METRICS, "", 7)];
 
-/// Where a value that was set comes from.
+/// The config source reported for a value that was set.
 pub(super) const SOURCE: i8 = 7;
 
-/// The map after the alterations, or what is wrong with them. Nothing can be appended to or subtracted from.
+/// Applies and validates the alterations. These keys do not support APPEND or SUBTRACT.
 pub(super) fn altered(
     stored: &BTreeMap<String, String>,
     alterations: &[Alteration],
@@ -83,7 +85,7 @@ fn check_selector(selector: &str) -> Result<(), Refusal> {
     match selector.split_once('=') {
         Some((name, pattern)) if SELECTORS.contains(&name.trim()) => {
             let long = pattern.len() > SELECTOR_BYTES_MAX;
-            // read, not compiled: that may take long, and nothing is matched yet
+            // Parsed but not compiled: compiling can be slow, and nothing is matched yet.
             match !long && Parser::new().parse(pattern.trim()).is_ok() {
                 true => Ok(()),
                 false => invalid(format!("Illegal regular expression in {selector}")),
@@ -104,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn values_are_judged_as_kafka_judges_them() {
+    fn values_are_validated_as_in_kafka() {
         for (name, value) in [
             (INTERVAL, "1000"),
             (METRICS, "*"),

@@ -1,4 +1,5 @@
-//! DescribeConfigs (key 32): values in force, where they come from, what they mean (KIP-133, KIP-226, KIP-569).
+//! DescribeConfigs (key 32): effective values with their sources and documentation (KIP-133,
+//! KIP-226, KIP-569).
 
 use std::collections::BTreeSet;
 
@@ -15,17 +16,18 @@ use super::{client_metrics, resource};
 use crate::handlers::Call;
 use crate::metadata::{ConfigResource, Image};
 
-/// Values in one answer, some hundred bytes each: ten bytes of a request ask for dozens of them. Long ones count as several.
+/// Maximum values in one response. Each takes a few hundred bytes, and ten request bytes can ask
+/// for dozens of them. A long value counts as several.
 const VALUES_MAX: usize = 1_000_000;
 const VALUE_BYTES: usize = 256;
 
-/// Answers a request.
+/// Handles a DescribeConfigs request.
 pub async fn handle(call: Call, request: DescribeConfigsRequest) -> DescribeConfigsResponse {
     describe(&call.shard.image(), &request, VALUES_MAX).await
 }
 
-/// The resources of a request in their order, until so many values were looked up. Others have their turns meanwhile: tools
-/// ask for all topics at once.
+/// Describes the requested resources in order, until `values_max` values have been looked up.
+/// Yields between resources, because tools request all topics at once.
 pub(super) async fn describe(
     image: &Image,
     request: &DescribeConfigsRequest,
@@ -39,7 +41,7 @@ pub(super) async fn describe(
         let entries = types.clone().and_then(|()| match values < values_max {
             true => entries(image, asked),
             false => Err(Refusal::invalid_request(format!(
-                "An answer has about {values_max} values at most; ask for fewer resources at once."
+                "A response is limited to about {values_max} values; request fewer resources."
             ))),
         });
         values += entries.as_ref().map_or(0, Vec::len);
@@ -51,13 +53,13 @@ pub(super) async fn describe(
     DescribeConfigsResponse::default().with_results(results)
 }
 
-/// As how many values a long one counts beside itself.
+/// How many additional values a long value counts as.
 fn weight(config: &DescribeConfigsResourceResult) -> usize {
     let bytes = config.value.as_ref().map_or(0, |value| value.len());
     bytes * (1 + config.synonyms.len()) / VALUE_BYTES
 }
 
-/// A type that nobody knows spoils the whole request.
+/// An unknown resource type fails the whole request.
 fn check_types(request: &DescribeConfigsRequest) -> Result<(), Refusal> {
     let mut types = request.resources.iter().map(|asked| asked.resource_type);
     match types.find(|kind| !resource::is_known(*kind)) {
@@ -92,7 +94,7 @@ fn entries(image: &Image, asked: &DescribeConfigsResource) -> Result<Vec<ConfigE
         resource::BROKER_LOGGER if name.is_empty() => {
             Err(Refusal::invalid_request("Broker id must not be empty"))
         }
-        // loggers are Java classes in Kafka; here are none whose level a request could change
+        // Kafka's loggers are Java classes; Millrace has none whose level a request could change.
         resource::BROKER_LOGGER => match resource::broker(name)? {
             Some(id) if id == image.node => Ok(Vec::new()),
             _ => Err(Refusal::invalid_request(format!(
@@ -128,7 +130,7 @@ impl Show {
                 .with_error_code(refusal.error.code())
                 .with_error_message(Some(StrBytes::from_string(refusal.message))),
             Ok(entries) => {
-                // no keys are all keys, as in Kafka
+                // An empty key list means all keys, as in Kafka.
                 let keys = asked.configuration_keys.as_deref().filter(|keys| !keys.is_empty());
                 let keys: Option<BTreeSet<&str>> =
                     keys.map(|keys| keys.iter().map(|key| &**key).collect());

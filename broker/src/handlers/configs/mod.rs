@@ -1,7 +1,8 @@
-//! Configs of topics, brokers and groups: reading and changing them.
+//! Describes and alters the configs of topics, brokers and groups.
 //!
-//! Tables, validation and layers are the crate `config`'s; here are the resources they belong to. Reading uses the
-//! image of the own shard; changing validates on the metadata shard against the newest one.
+//! The `config` crate has the key tables, validation and layers; this module maps them to
+//! resources. Describing uses the local shard's metadata image; altering validates on the metadata
+//! shard against the latest image.
 
 pub mod alter_configs;
 mod client_metrics;

@@ -19,8 +19,8 @@ pub(in crate::handlers) fn check_topic(
     if checked == before.check_inherited(image.defaults()) { Ok(()) } else { checked }
 }
 
-/// Nodes of the first format abort on a topic key that they do not know, and cannot describe a group
-/// that has one.
+/// Nodes of the first format abort on a topic key that they do not know, and cannot describe a
+/// group that has one.
 pub(super) fn check_format(
     image: &Image,
     overrides: &BTreeMap<String, String>,

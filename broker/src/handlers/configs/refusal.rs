@@ -1,9 +1,9 @@
-//! Why a config is not read or changed.
+//! The error for a config resource that cannot be described or altered.
 
 use config::InvalidConfig;
 use protocol::{ErrorCode, StrBytes};
 
-/// A code and a sentence, as answers carry them.
+/// An error code and message, as carried in a response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Refusal {
     pub error: ErrorCode,
@@ -19,7 +19,7 @@ impl Refusal {
         Refusal::new(ErrorCode::InvalidRequest, message)
     }
 
-    /// Kafka has no words for an error it did not expect.
+    /// Like Kafka, sends no message with UNKNOWN_SERVER_ERROR.
     pub fn wire_message(self) -> Option<StrBytes> {
         (self.error != ErrorCode::UnknownServerError).then(|| StrBytes::from_string(self.message))
     }

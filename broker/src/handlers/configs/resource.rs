@@ -1,4 +1,4 @@
-//! What a config belongs to, as requests name it: a type number and a name.
+//! Config resources, which requests identify by a type code and a name.
 
 use config::KeyType;
 use protocol::ErrorCode;
@@ -8,7 +8,7 @@ use crate::handlers::topics::is_valid_name;
 use crate::ids::NodeId;
 use crate::metadata::{ConfigResource, Image, Topic};
 
-/// Numbers of the resource types.
+/// Wire codes of the resource types.
 pub(super) const TOPIC: i8 = 2;
 pub(super) const BROKER: i8 = 4;
 pub(super) const BROKER_LOGGER: i8 = 8;
@@ -30,7 +30,7 @@ pub(super) fn topic<'a>(image: &'a Image, name: &str) -> Result<&'a Topic, Refus
     }
 }
 
-/// A node by the text of its id; no name means all of them.
+/// Parses a broker id; an empty name means the cluster-wide default.
 pub(super) fn broker(name: &str) -> Result<Option<NodeId>, Refusal> {
     if name.is_empty() {
         return Ok(None);
@@ -41,24 +41,25 @@ pub(super) fn broker(name: &str) -> Result<Option<NodeId>, Refusal> {
     })
 }
 
-/// A valid name of a topic that does not exist: its configs are judged before that is said.
+/// Whether this is a valid name of a nonexistent topic. Its configs are validated before the
+/// missing topic is reported.
 pub(super) fn is_missing_topic(image: &Image, kind: i8, name: &str) -> bool {
     kind == TOPIC && is_valid_name(name) && image.topic(name).is_none()
 }
 
-/// Whether a key of such a resource takes a list, to which can be appended.
+/// Whether a key of this resource type is a list, and so supports APPEND and SUBTRACT.
 pub(super) fn is_list(kind: i8, name: &str) -> bool {
     let key = match kind {
         TOPIC => config::topic_key(name),
         BROKER => config::broker_key(name),
         GROUP => config::group_key(name),
-        // Kafka lets nobody append to those of client metrics, although two are lists
+        // Kafka allows no APPEND on client metrics keys, although two of them are lists.
         _ => None,
     };
     key.is_some_and(|key| key.key_type == KeyType::List)
 }
 
-/// Whether any request may name this type.
+/// Whether this is a known resource type.
 pub(super) fn is_known(kind: i8) -> bool {
     [TOPIC, BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP].contains(&kind)
 }

@@ -1,4 +1,4 @@
-//! What changing configs decides and what is told of them, on an image without a node around it.
+//! Tests of altering and describing configs, on a metadata image without a running node.
 
 use std::sync::Arc;
 
@@ -46,7 +46,7 @@ fn image() -> Image {
 
 fn apply(image: &mut Image, records: Vec<MetadataRecord>) {
     for record in records {
-        image.apply(&record).expect("a record that fits");
+        image.apply(&record).expect("a valid record");
     }
 }
 
@@ -64,7 +64,7 @@ fn resource(kind: i8, name: &str, configs: &[(&str, i8, &str)]) -> AlterConfigsR
         .with_configs(configs.collect())
 }
 
-/// The error codes of the answers, after what was decided took effect.
+/// Applies the request to the image and returns the error codes of the response.
 fn alter(image: &mut Image, resources: Vec<AlterConfigsResource>) -> Vec<i16> {
     let request = IncrementalAlterConfigsRequest::default().with_resources(resources);
     let change = decide(image, &incremental(request), false);
@@ -91,7 +91,7 @@ fn operations_of_one_request_take_effect_together_or_not_at_all() {
 }
 
 #[test]
-fn resources_are_refused_one_by_one_and_a_repeated_one_once() {
+fn resources_are_rejected_individually_and_a_duplicate_only_once() {
     let mut image = image();
     let set = [("retention.ms", SET, "1")];
     let asked = vec![
@@ -111,7 +111,7 @@ fn resources_are_refused_one_by_one_and_a_repeated_one_once() {
 }
 
 #[test]
-fn an_unknown_operation_has_kafkas_answer() {
+fn an_unknown_operation_gets_kafkas_error_code() {
     let mut image = image();
     let codes = alter(&mut image, vec![resource(TOPIC, "t", &[("retention.ms", 4, "1")])]);
     assert_eq!(codes, [-1]);
@@ -131,7 +131,7 @@ fn a_cluster_wide_broker_config_reaches_topics_that_do_not_set_their_own() {
 }
 
 #[test]
-fn groups_and_client_metrics_keep_what_they_are_given() {
+fn group_and_client_metrics_overrides_are_stored() {
     let mut image = image();
     let group = [("consumer.session.timeout.ms", SET, "50000")];
     let metrics = [("interval.ms", SET, "1000")];
@@ -161,12 +161,12 @@ fn the_old_api_replaces_all_overrides_of_a_resource() {
     assert_eq!(overrides, [("retention.ms", "5")], "max.message.bytes is gone");
     asked[0].kind = BROKER;
     asked[0].name = text("");
-    let refusal = decide(&image, &asked, false).answer[0].refusal.clone().expect("refused");
-    assert_eq!(refusal.error.code(), 40, "retention.ms is no key of a broker");
+    let refusal = decide(&image, &asked, false).answer[0].refusal.clone().expect("rejected");
+    assert_eq!(refusal.error.code(), 40, "retention.ms is not a broker key");
 }
 
 #[test]
-fn an_operation_that_a_key_does_not_allow_is_told_before_anything_about_the_resource() {
+fn a_disallowed_operation_is_reported_before_resource_errors() {
     let mut image = image();
     let append = [("retention.ms", APPEND, "1")];
     let asked = vec![
@@ -243,7 +243,7 @@ fn a_dynamic_broker_config_without_effect_is_stored_and_described() {
     assert_eq!(alter(&mut image, vec![resource(BROKER, "1", &live)]), [0]);
 }
 
-/// For each of these resources the error code, and how many configs it has; `keys` is what is asked for.
+/// The error code and number of configs for each resource, when `keys` are requested.
 fn described(
     image: &Image,
     resources: &[(i8, &'static str)],
@@ -265,7 +265,7 @@ fn described(
 }
 
 #[test]
-fn who_names_no_keys_is_told_all_of_them() {
+fn an_empty_key_list_describes_all_keys() {
     let image = image();
     for kind in [(TOPIC, "t"), (CLIENT_METRICS, "m")] {
         let told = |keys| described(&image, &[kind], keys, usize::MAX)[0];
@@ -279,11 +279,11 @@ fn who_names_no_keys_is_told_all_of_them() {
 }
 
 #[test]
-fn an_answer_tells_so_many_values_and_no_more() {
+fn the_number_of_values_in_a_response_is_bounded() {
     let image = image();
     let (topic, one) = ((TOPIC, "t"), Some(&["retention.ms"][..]));
     let invalid = ErrorCode::InvalidRequest.code();
     let all = described(&image, &[topic], None, usize::MAX)[0].1;
     let told = described(&image, &[topic; 3], one, all + 1);
-    assert_eq!(told, [(0, 1), (0, 1), (invalid, 0)], "all of a topic are looked up for one");
+    assert_eq!(told, [(0, 1), (0, 1), (invalid, 0)], "one key costs a lookup of all topic keys");
 }

@@ -1,4 +1,4 @@
-//! Texts and errors between the wire and the coordinator.
+//! Converts strings and errors between wire types and coordinator types.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use runtime::task;
 
 use crate::error_codes::KafkaCode;
 
-/// A text of a request, to be kept and sent to another shard.
+/// Copies a request string so that it can be stored and sent to another shard.
 pub(super) fn text(wire: &str) -> Arc<str> {
     Arc::from(wire)
 }
@@ -19,7 +19,7 @@ pub(super) fn nullable_text(wire: &Option<StrBytes>) -> Option<Arc<str>> {
     wire.as_ref().map(|wire| text(wire))
 }
 
-/// A text for an answer.
+/// Converts a string for a response.
 pub(super) fn wire(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
 }
@@ -40,19 +40,19 @@ pub(super) fn code_of(error: Option<GroupError>) -> i16 {
     error.map_or(ErrorCode::None, |error| error.code()).code()
 }
 
-/// A coordinator answers each request in kind.
+/// Called when a coordinator's response type does not match the request.
 ///
 /// # Panics
-/// Always: an answer of another kind is a defect of the coordinator.
+/// Always: a mismatch is a bug in the coordinator.
 pub(super) fn wrong_kind(response: &coordinator::Response) -> ! {
-    panic!("a coordinator answered in another kind: {response:?}")
+    panic!("unexpected response type from coordinator: {response:?}")
 }
 
-/// Groups that one request asks about side by side.
+/// Maximum number of groups that one request queries concurrently.
 const SIDE_BY_SIDE: usize = 100;
 
-/// Asks about each of these, some side by side; the answers in their order. A request may name very many, and other
-/// connections of the shard are served in between.
+/// Queries each item with bounded concurrency and returns the results in order. Yields between
+/// rounds, so that a request for very many groups does not starve the shard's other connections.
 pub(super) async fn ask_each<T, A, F>(
     things: impl IntoIterator<Item = T>,
     ask: impl Fn(T) -> F,
@@ -69,7 +69,7 @@ where
     answers
 }
 
-/// Group ids in their first appearance, without repeats.
+/// The distinct group ids, in order of first appearance.
 pub(super) fn distinct(ids: &[GroupId]) -> Vec<Arc<str>> {
     let mut seen = std::collections::BTreeSet::new();
     ids.iter().map(|id| text(id)).filter(|id| seen.insert(id.clone())).collect()

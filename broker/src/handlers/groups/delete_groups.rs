@@ -9,7 +9,7 @@ use protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse};
 use super::convert::{ask_each, code_of, distinct, group_id, wrong_kind};
 use crate::handlers::Call;
 
-/// Answers a request; a group that is named twice is answered once.
+/// Handles a DeleteGroups request. A duplicate group gets one result.
 pub async fn handle(call: Call, request: DeleteGroupsRequest) -> DeleteGroupsResponse {
     let deleted = async |id| {
         let (id, error) = delete(&call, id).await;

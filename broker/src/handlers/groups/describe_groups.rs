@@ -16,7 +16,8 @@ const UNKNOWN_IS_ERROR_FROM: i16 = 6;
 /// READ, DELETE, DESCRIBE, DESCRIBE_CONFIGS and ALTER_CONFIGS as bits of their operation codes.
 const ALL_OPERATIONS: i32 = 1 << 3 | 1 << 6 | 1 << 8 | 1 << 10 | 1 << 11;
 
-/// Answers a request; a group that is named twice is answered once, or a small request could ask for any number of members.
+/// Handles a DescribeGroups request. A duplicate group gets one result; otherwise a small request
+/// could cause an arbitrarily large response.
 pub async fn handle(call: Call, request: DescribeGroupsRequest) -> DescribeGroupsResponse {
     let operations = request.include_authorized_operations.then_some(ALL_OPERATIONS);
     let described = async |id| answer(&describe(&call, id).await, call.version(), operations);

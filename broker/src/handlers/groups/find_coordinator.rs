@@ -1,7 +1,8 @@
 //! FindCoordinator (key 10): which node coordinates a group.
 //!
-//! The first question creates `__consumer_offsets`; it is answered when every shard knows the topic, so that clients
-//! need not ask twice. Transactions are not served yet, which is said at once instead of "try again".
+//! The first request creates `__consumer_offsets` and responds once every shard knows the topic, so
+//! clients need not retry. Transactions are not supported yet, so a lookup of a transaction
+//! coordinator gets a non-retriable error.
 
 use std::sync::Arc;
 
@@ -17,15 +18,15 @@ const KEY_TYPE_GROUP: i8 = 0;
 /// First version that asks for several keys.
 const BATCHED_FROM: i16 = 4;
 
-/// Where a coordinator is, or why that is not known.
+/// The coordinator's node, host and port, or an error code and message.
 type Found = Result<(NodeId, String, u16), (ErrorCode, &'static str)>;
 
-/// Answers a request.
+/// Handles a FindCoordinator request.
 pub async fn handle(call: Call, request: FindCoordinatorRequest) -> FindCoordinatorResponse {
     if request.key_type == KEY_TYPE_GROUP
         && let Err(error) = call.shard.ensure_offsets_topic().await
     {
-        tracing::warn!(%error, "the topic of the coordinators cannot be created");
+        tracing::warn!(%error, "failed to create the offsets topic");
     }
     call.shard.leaders_beyond_doubt().await;
     if call.version() >= BATCHED_FROM {
@@ -66,7 +67,7 @@ fn coordinator(key: &str, found: Found) -> Coordinator {
 
 fn find(call: &Call, key_type: i8, key: &str) -> Found {
     if key_type != KEY_TYPE_GROUP {
-        return Err((ErrorCode::InvalidRequest, "only group coordinators are served"));
+        return Err((ErrorCode::InvalidRequest, "only group coordinators are supported"));
     }
     let unavailable = (ErrorCode::CoordinatorNotAvailable, "the coordinator is not available");
     let image = call.shard.image();

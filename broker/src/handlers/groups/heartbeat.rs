@@ -6,7 +6,7 @@ use protocol::messages::{HeartbeatRequest, HeartbeatResponse};
 use super::convert::{code_of, nullable_text, text, wrong_kind};
 use crate::handlers::Call;
 
-/// Answers a request.
+/// Handles a Heartbeat request.
 pub async fn handle(call: Call, request: HeartbeatRequest) -> HeartbeatResponse {
     let question = coordinator::HeartbeatRequest {
         group_id: text(&request.group_id),
@@ -18,7 +18,7 @@ pub async fn handle(call: Call, request: HeartbeatRequest) -> HeartbeatResponse 
     let error = match asked {
         Ok(Response::Heartbeat(error)) => error,
         Ok(other) => wrong_kind(&other),
-        // sessions begin anew after loading: the member has nothing to worry about
+        // Session timeouts restart after loading, so the member need not act.
         Err(GroupError::CoordinatorLoadInProgress) => None,
         Err(error) => Some(error),
     };

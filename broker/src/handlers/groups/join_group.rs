@@ -9,14 +9,14 @@ use server::Charge;
 use super::convert::{code_of, nullable_text, nullable_wire, text, wire, wrong_kind};
 use crate::handlers::Call;
 
-/// From here on a dynamic member has to come back with the id it is given (KIP-394).
+/// First version in which a dynamic member must rejoin with its assigned id (KIP-394).
 const KNOWN_MEMBER_ID_FROM: i16 = 4;
 /// First version in which the protocol may be null.
 const NULLABLE_PROTOCOL_FROM: i16 = 7;
-/// From here on a static leader may be told to skip the assignment (KIP-814).
+/// First version in which a static leader may skip the assignment (KIP-814).
 const SKIP_ASSIGNMENT_FROM: i16 = 9;
 
-/// Answers a request; that may take as long as a rebalance.
+/// Handles a JoinGroup request, which may take as long as a rebalance.
 pub async fn handle(call: Call, request: JoinGroupRequest, held: Charge) -> JoinGroupResponse {
     let version = call.version();
     let question = question(&call, request);
@@ -49,7 +49,8 @@ pub async fn handle(call: Call, request: JoinGroupRequest, held: Charge) -> Join
         .with_members(joined.members.iter().map(member).collect())
 }
 
-/// Nothing of the request is left but the metadata of the protocols, until the coordinator has copied them.
+/// Consumes the request. Only the protocol metadata still references the request's buffer, until
+/// the coordinator copies it.
 fn question(call: &Call, request: JoinGroupRequest) -> coordinator::JoinGroupRequest {
     let version = call.version();
     let uuid = Uuid::from_bytes(runtime::random::uuid_bytes());

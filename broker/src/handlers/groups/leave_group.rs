@@ -10,7 +10,7 @@ use crate::handlers::Call;
 /// First version that names several members.
 const BATCHED_FROM: i16 = 3;
 
-/// Answers a request.
+/// Handles a LeaveGroup request.
 pub async fn handle(call: Call, request: LeaveGroupRequest) -> LeaveGroupResponse {
     let is_batched = call.version() >= BATCHED_FROM;
     let members = match is_batched {

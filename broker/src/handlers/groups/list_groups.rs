@@ -1,4 +1,4 @@
-//! ListGroups (key 16): every coordinator of the node is asked.
+//! ListGroups (key 16): queries every coordinator on this node.
 
 use coordinator::{GroupError, Request, Response};
 use futures_util::future::join_all;
@@ -8,10 +8,10 @@ use protocol::messages::{ListGroupsRequest, ListGroupsResponse};
 use super::convert::{code_of, group_id, text, wire, wrong_kind};
 use crate::handlers::Call;
 
-/// The only type of group there is.
+/// The only supported group type.
 const CLASSIC: &str = "classic";
 
-/// Answers a request.
+/// Handles a ListGroups request.
 pub async fn handle(call: Call, request: ListGroupsRequest) -> ListGroupsResponse {
     let types = &request.types_filter;
     if !types.is_empty() && !types.iter().any(|name| name.trim().eq_ignore_ascii_case(CLASSIC)) {

@@ -1,7 +1,8 @@
-//! Consumer group requests: each becomes a question to the coordinator that owns the group.
+//! Consumer group requests, each forwarded to the coordinator that owns the group.
 //!
-//! Lives on: the shard that accepted the connection. What needs the metadata image (do topics and partitions exist, which
-//! name has an id) is decided here; everything about groups is decided by the coordinator.
+//! Runs on the shard that accepted the connection. Checks that need the metadata image (whether
+//! topics and partitions exist, resolving topic ids) happen here; the coordinator makes all
+//! decisions about groups.
 
 mod convert;
 pub mod delete_groups;

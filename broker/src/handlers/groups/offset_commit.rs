@@ -1,9 +1,9 @@
 //! OffsetCommit (key 8).
 //!
-//! Topics and partitions that do not exist are answered here; the rest goes to the coordinator in one question. If
-//! anything was refused, a topic is answered once, else as it was asked, which is how Kafka puts its answer together. Offsets
-//! are stored with the id of their topic, so that they end with it (KIP-848's topic ids, written for all versions as by
-//! Kafka 4.3).
+//! Unknown topics and partitions are rejected here; the rest goes to the coordinator in one
+//! request. As in Kafka, duplicate topics are merged in the response if anything was rejected, and
+//! otherwise keep the request's layout. Offsets are stored with their topic id, so that they are
+//! deleted with the topic (KIP-848's topic ids, written for all versions as in Kafka 4.3).
 
 use std::collections::BTreeMap;
 
@@ -25,12 +25,12 @@ use crate::metadata::Image;
 
 /// First version in which topics are named by id.
 const TOPIC_IDS_FROM: i16 = 10;
-/// From here on a missing group is named as such.
+/// First version that reports a missing group as GROUP_ID_NOT_FOUND.
 const NAMES_MISSING_GROUP_FROM: i16 = 9;
-/// Versions that can carry a retention; -1 means the broker's.
+/// Versions that can carry a retention time; -1 means the broker's default.
 const RETENTION_VERSIONS: std::ops::RangeInclusive<i16> = 2..=4;
 
-/// Answers a request.
+/// Handles an OffsetCommit request.
 pub async fn handle(call: Call, request: OffsetCommitRequest) -> OffsetCommitResponse {
     let version = call.version();
     let image = call.shard.image();
@@ -75,7 +75,7 @@ pub async fn handle(call: Call, request: OffsetCommitRequest) -> OffsetCommitRes
     OffsetCommitResponse::default().with_topics(refused.with(answered))
 }
 
-/// What to ask about those partitions of a topic that exist; the others are refused.
+/// Builds the coordinator request for a topic's existing partitions and rejects the others.
 fn question(
     image: &Image,
     topic: &OffsetCommitRequestTopic,
@@ -139,10 +139,10 @@ fn to_answer(question: &coordinator::OffsetCommitTopic) -> OffsetCommitResponseT
     at(&topic_name(&question.name), id, partitions.collect())
 }
 
-/// Topics of an answer, each once (Kafka's `OffsetCommitResponse.Builder`).
+/// Response topics with duplicates merged (Kafka's `OffsetCommitResponse.Builder`).
 struct Merged {
     topics: Vec<OffsetCommitResponseTopic>,
-    /// By id where a request has ids, else by name.
+    /// Index into `topics`, by topic id if the request has ids, else by name.
     places: BTreeMap<([u8; 16], TopicName), usize>,
     by_id: bool,
 }
@@ -164,7 +164,8 @@ impl Merged {
         }
     }
 
-    /// What the coordinator said stays as it was asked, unless something was refused before.
+    /// Adds the coordinator's results. They keep the request's layout unless something was
+    /// rejected.
     fn with(mut self, answered: Vec<OffsetCommitResponseTopic>) -> Vec<OffsetCommitResponseTopic> {
         if self.topics.is_empty() {
             return answered;

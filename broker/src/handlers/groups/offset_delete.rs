@@ -13,7 +13,7 @@ use super::convert::{code_of, text, topic_name, wrong_kind};
 use crate::error_codes::KafkaCode;
 use crate::handlers::Call;
 
-/// Answers a request.
+/// Handles an OffsetDelete request.
 pub async fn handle(call: Call, request: OffsetDeleteRequest) -> OffsetDeleteResponse {
     let image = call.shard.image();
     let exists = |name: &str, index: i32| {
@@ -46,7 +46,7 @@ pub async fn handle(call: Call, request: OffsetDeleteRequest) -> OffsetDeleteRes
     if deleted.error.is_some() {
         return OffsetDeleteResponse::default().with_error_code(code_of(deleted.error));
     }
-    // as asked, unless something was refused before: then each topic once
+    // Keep the request's layout, unless something was rejected: then merge duplicate topics.
     let merges = !refused.topics.is_empty();
     for result in deleted.topics {
         let partitions = result.partitions.into_iter().map(|(index, e)| (index, code_of(e)));
@@ -58,7 +58,7 @@ pub async fn handle(call: Call, request: OffsetDeleteRequest) -> OffsetDeleteRes
     OffsetDeleteResponse::default().with_topics(refused.topics)
 }
 
-/// Topics of an answer, each once (Kafka's `OffsetDeleteResponse.Builder`).
+/// Response topics with duplicates merged (Kafka's `OffsetDeleteResponse.Builder`).
 #[derive(Default)]
 struct Merged {
     topics: Vec<OffsetDeleteResponseTopic>,

@@ -1,5 +1,6 @@
-//! OffsetFetch (key 9). Versions up to 7 ask about one group, later ones about several, each on its own shard. A group that
-//! is named twice is answered once, or a small request could ask for any number of offsets.
+//! OffsetFetch (key 9). Versions up to 7 query one group; later versions query several, each on its
+//! own shard. A duplicate group gets one result; otherwise a small request could cause an
+//! arbitrarily large response.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -26,7 +27,7 @@ const TOPIC_IDS_FROM: i16 = 10;
 /// First version with an error code for the whole group.
 const GROUP_ERROR_FROM: i16 = 2;
 
-/// Answers a request.
+/// Handles an OffsetFetch request.
 pub async fn handle(call: Call, request: OffsetFetchRequest) -> OffsetFetchResponse {
     if call.version() >= BATCHED_FROM {
         let mut seen = BTreeSet::new();
@@ -50,7 +51,7 @@ pub async fn handle(call: Call, request: OffsetFetchRequest) -> OffsetFetchRespo
     as_single(call.version(), fetched, asked)
 }
 
-/// The answer of the older versions, from that of the newer ones.
+/// Converts a per-group result into the single-group response of older versions.
 fn as_single(
     version: i16,
     fetched: OffsetFetchResponseGroup,
@@ -118,7 +119,8 @@ async fn fetch_group(call: &Call, group: OffsetFetchRequestGroup) -> OffsetFetch
     answer.with_topics(topics)
 }
 
-/// Java's consumers up to 3.8 end at COORDINATOR_NOT_AVAILABLE here, so Kafka says NOT_COORDINATOR instead.
+/// Java consumers up to 3.8 treat COORDINATOR_NOT_AVAILABLE as fatal here, so Kafka sends
+/// NOT_COORDINATOR instead.
 fn as_told(error: GroupError) -> GroupError {
     match error {
         GroupError::CoordinatorNotAvailable => GroupError::NotCoordinator,
@@ -126,14 +128,14 @@ fn as_told(error: GroupError) -> GroupError {
     }
 }
 
-/// A topic as it was asked about.
+/// A requested topic.
 struct Asked {
     topic: OffsetFetchRequestTopics,
-    /// Its name and id; absent for an id that nobody knows.
+    /// The topic's name and id; `None` for an unknown id.
     known: Option<(Arc<str>, [u8; 16])>,
 }
 
-/// A name need not exist: then nothing is committed. An id must.
+/// An unknown topic name simply has no committed offsets; an unknown topic id is an error.
 fn resolve(image: &Image, topic: OffsetFetchRequestTopics, by_id: bool) -> Asked {
     let known = if by_id {
         let id = TopicId(*topic.topic_id.as_bytes());
@@ -151,7 +153,7 @@ impl Asked {
         Some(OffsetFetchTopic { name, topic_id, partitions: self.topic.partition_indexes.clone() })
     }
 
-    /// Takes the next of `fetched` if this topic was a question.
+    /// Consumes the next item of `fetched` if this topic was sent to the coordinator.
     fn answer(
         self,
         fetched: &mut impl Iterator<Item = coordinator::FetchedTopic>,
@@ -173,7 +175,8 @@ impl Asked {
     }
 }
 
-/// With ids, topics that are gone cannot be named any more and are left out.
+/// One topic of a response for all topics. With topic ids, deleted topics have no id and are
+/// omitted.
 fn answer_of_all(
     image: &Image,
     topic: coordinator::FetchedTopic,

@@ -7,10 +7,10 @@ use server::Charge;
 use super::convert::{code_of, nullable_text, nullable_wire, text, wrong_kind};
 use crate::handlers::Call;
 
-/// From here on a client must say which protocol it follows.
+/// First version in which a client must send its protocol type and name.
 const PROTOCOL_MANDATORY_FROM: i16 = 5;
 
-/// Answers a request; a follower waits for the leader's assignment.
+/// Handles a SyncGroup request. A follower waits for the leader's assignment.
 pub async fn handle(call: Call, request: SyncGroupRequest, held: Charge) -> SyncGroupResponse {
     let names_protocol = request.protocol_type.is_some() && request.protocol_name.is_some();
     if call.version() >= PROTOCOL_MANDATORY_FROM && !names_protocol {
@@ -24,7 +24,7 @@ pub async fn handle(call: Call, request: SyncGroupRequest, held: Charge) -> Sync
     let synced = match asked {
         Ok(Response::SyncGroup(synced)) => synced,
         Ok(other) => wrong_kind(&other),
-        // Java's client throws at that error here; at this one it joins again.
+        // The Java client throws on this error here, but rejoins on REBALANCE_IN_PROGRESS.
         Err(GroupError::CoordinatorLoadInProgress) => {
             coordinator::SyncGroupResponse::failed(GroupError::RebalanceInProgress)
         }
@@ -37,7 +37,8 @@ pub async fn handle(call: Call, request: SyncGroupRequest, held: Charge) -> Sync
         .with_assignment(synced.assignment)
 }
 
-/// Nothing of the request is left but the assignments, until the coordinator has them.
+/// Consumes the request. Only the assignments still reference the request's buffer, until the
+/// coordinator takes them.
 fn question(request: SyncGroupRequest) -> coordinator::SyncGroupRequest {
     let mut assignments = request.assignments;
     if runtime::mutant::is("two-members-on-one-partition")

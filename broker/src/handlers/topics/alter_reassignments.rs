@@ -1,7 +1,9 @@
-//! AlterPartitionReassignments (key 45): partitions change their replicas (KIP-455; KIP-860 for the replication factor).
+//! AlterPartitionReassignments (key 45): changes the replicas of partitions (KIP-455; KIP-860 for
+//! the replication factor).
 //!
-//! Answered when the moves stand in the metadata log; `cluster/moves` carries them out. A list that names the replicas
-//! which a partition has takes back what was begun. Source: Kafka's `ReplicationControlManager.alterPartitionReassignments`.
+//! Responds once the reassignments are in the metadata log; `cluster/moves` executes them. A target
+//! equal to the partition's current replicas cancels an ongoing reassignment. Source: Kafka's
+//! `ReplicationControlManager.alterPartitionReassignments`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,7 +24,7 @@ use crate::ids::{NodeId, PartitionId, RaftGroupId};
 use crate::metadata::{Image, MetadataRecord, Placer};
 use crate::shard::Change;
 
-/// Answers a request.
+/// Handles an AlterPartitionReassignments request.
 pub async fn handle(
     call: Call,
     request: AlterPartitionReassignmentsRequest,
@@ -36,18 +38,19 @@ pub async fn handle(
     })
 }
 
-/// What becomes of the moves of a partition.
+/// The change to a partition's reassignment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Plan {
-    /// It stays, or what was begun goes on.
+    /// Keep the ongoing reassignment.
     Keep,
-    /// It goes back.
+    /// Cancel the ongoing reassignment, if any.
     Cancel,
-    /// It goes to this group.
+    /// Reassign the partition to this Raft group.
     To(RaftGroupId),
 }
 
-/// Which partitions move, as records and answers. If a request names one twice, the last word counts.
+/// Validates a request and returns its metadata records and response. For a duplicate partition the
+/// last entry wins.
 pub(super) fn decide(
     image: &Image,
     request: &AlterPartitionReassignmentsRequest,
@@ -76,7 +79,8 @@ pub(super) fn decide(
         let response = ReassignableTopicResponse::default().with_name(topic.name.clone());
         responses.push(response.with_partitions(partitions));
     }
-    // `QuorumController` answers a request for nothing before it reads what is allowed, with what an answer has by default.
+    // `QuorumController` returns a default response to an empty request, without echoing
+    // `allow_replication_factor_change`.
     let answer = match request.topics.is_empty() {
         true => AlterPartitionReassignmentsResponse::default()
             .with_error_message(Some(StrBytes::from_static_str(""))),
@@ -88,7 +92,7 @@ pub(super) fn decide(
     Change { records: records(image, &mut placer, &plans), answer }
 }
 
-/// Kafka lets the client find words for the one error that is no fault of the request.
+/// The error message to send. Kafka sends none with NO_REASSIGNMENT_IN_PROGRESS.
 fn words(refusal: Refusal) -> Option<StrBytes> {
     let has_none = refusal.error == ErrorCode::NoReassignmentInProgress;
     refusal.wire_message().filter(|_| !has_none)

@@ -1,4 +1,4 @@
-//! Replica lists that an administrator dictates, and what is said when a partition cannot be placed.
+//! Manual replica assignments, and the errors for partitions that cannot be placed.
 
 use std::collections::BTreeSet;
 
@@ -23,7 +23,7 @@ pub(super) fn place(
                  cordoned"
             ),
             false => format!(
-                "{} of {registered} broker(s) can be reached, which is no majority of the replicas",
+                "{} of {registered} broker(s) are reachable, less than a majority of the replicas",
                 image.live_nodes().count()
             ),
         };
@@ -47,7 +47,8 @@ pub(super) fn place_on(
     })
 }
 
-/// Checks one dictated replica list. `replicas` is what the others of the topic have.
+/// Validates one manual replica list. `replicas` is the replica count of the topic's other
+/// partitions.
 pub(super) fn check_replicas(
     image: &Image,
     list: &[BrokerId],

@@ -1,7 +1,7 @@
-//! Topics that come into being because somebody asked for them (`auto.create.topics.enable`).
+//! Automatic topic creation (`auto.create.topics.enable`).
 //!
-//! They get the broker's defaults; the broker's own topics get what their coordinators need, as Kafka's
-//! `AutoTopicCreationManager` gives them.
+//! Topics get the broker's defaults. Internal topics get the settings that their coordinators need,
+//! as in Kafka's `AutoTopicCreationManager`.
 
 use std::rc::Rc;
 
@@ -15,12 +15,12 @@ use crate::groups::OFFSETS_TOPIC;
 use crate::metadata::Image;
 use crate::shard::Shard;
 
-/// Creates what can be created; the rest is answered with an error to whoever asks again.
+/// Creates the topics. Failures are only logged; later Metadata requests keep getting an error.
 pub async fn auto_create(shard: &Rc<Shard>, names: &[String]) {
     if names.iter().any(|name| name == OFFSETS_TOPIC)
         && let Err(error) = shard.ensure_offsets_topic().await
     {
-        tracing::debug!(%error, "the offsets topic was not created on demand");
+        tracing::debug!(%error, "failed to auto-create the offsets topic");
     }
     let node = shard.node.clone();
     let others = names.iter().filter(|name| *name != OFFSETS_TOPIC);
@@ -31,10 +31,10 @@ pub async fn auto_create(shard: &Rc<Shard>, names: &[String]) {
         Ok(topics) => {
             for topic in topics.iter().filter(|topic| topic.error_code != 0) {
                 let (name, code) = (&**topic.name, topic.error_code);
-                tracing::debug!(name, code, "a topic was not created on demand");
+                tracing::debug!(name, code, "failed to auto-create topic");
             }
         }
-        Err(error) => tracing::debug!(%error, "no topic was created on demand"),
+        Err(error) => tracing::debug!(%error, "failed to auto-create topics"),
     }
 }
 

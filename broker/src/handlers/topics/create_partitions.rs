@@ -16,7 +16,7 @@ use crate::handlers::Call;
 use crate::metadata::{Image, MetadataRecord, PartitionRecord, Placer, Topic};
 use crate::shard::Change;
 
-/// Answers a request.
+/// Handles a CreatePartitions request.
 pub async fn handle(call: Call, request: CreatePartitionsRequest) -> CreatePartitionsResponse {
     let names: Vec<_> = request.topics.iter().map(|t| t.name.clone()).collect();
     let patience = leader_patience(request.timeout_ms);
@@ -33,7 +33,7 @@ pub async fn handle(call: Call, request: CreatePartitionsRequest) -> CreateParti
         Err(error) => {
             let refused = names.into_iter().map(|name| {
                 let refusal = Refusal::new(error.code(), error.to_string());
-                answer(CreatePartitionsTopicResult::default().with_name(name), Err(refusal))
+                with_outcome(CreatePartitionsTopicResult::default().with_name(name), Err(refusal))
             });
             refused.collect()
         }
@@ -41,7 +41,7 @@ pub async fn handle(call: Call, request: CreatePartitionsRequest) -> CreateParti
     CreatePartitionsResponse::default().with_results(results)
 }
 
-/// Which topics of a request can grow, as records and answers.
+/// Validates a request and returns its metadata records and results.
 pub(super) fn decide(
     image: &Image,
     request: &CreatePartitionsRequest,
@@ -57,12 +57,12 @@ pub(super) fn decide(
             Some(1) => plan(image, &mut placer, asked, &mut room),
             Some(0) | None => continue,
             Some(count) => {
-                *count = 0; // answered once
+                *count = 0; // A duplicate topic gets one result.
                 Err(Refusal::new(ErrorCode::InvalidRequest, "Duplicate topic name."))
             }
         };
         let result = CreatePartitionsTopicResult::default().with_name(asked.name.clone());
-        results.push(answer(
+        results.push(with_outcome(
             result,
             plan.map(|(topic, partitions)| {
                 if !request.validate_only {
@@ -78,7 +78,7 @@ pub(super) fn decide(
     Change { records, answer: results }
 }
 
-fn answer(
+fn with_outcome(
     result: CreatePartitionsTopicResult,
     outcome: Result<(), Refusal>,
 ) -> CreatePartitionsTopicResult {
@@ -136,13 +136,13 @@ fn plan<'a>(
     Ok((topic, partitions?))
 }
 
-/// How many partitions a count adds.
+/// Validates the new partition count and returns the number of partitions to add.
 fn check_count(topic: &Topic, count: i32) -> Result<usize, Refusal> {
     let now = topic.partitions.len();
     let message = match usize::try_from(count) {
         Ok(count) if count > now && *topic.name == *OFFSETS_TOPIC => format!(
-            "The topic {OFFSETS_TOPIC} keeps its {now} partition(s): groups are spread over them, and \
-             committed offsets would not be found among more."
+            "The topic {OFFSETS_TOPIC} must keep its {now} partition(s): groups are assigned by \
+             partition count, so committed offsets would no longer be found."
         ),
         Ok(count) if count > now && count > partitions_max(&topic.name) => format!(
             "The name of topic {} is too long for more than {} partition(s): the name of a \

@@ -1,7 +1,7 @@
 //! CreateTopics (key 19; KIP-4, KIP-464, KIP-525).
 //!
-//! An answer means that every shard of this node knows the topic and, as a rule, who leads it. Checks come in Kafka's
-//! order, since the first one that fails is the answer.
+//! A successful response means that every shard of this node knows the topic and, normally, its
+//! leaders. Checks run in Kafka's order, because the first failure determines the error.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,10 +21,10 @@ use crate::ids::TopicId;
 use crate::metadata::{Image, MetadataRecord, PartitionRecord, Placer};
 use crate::shard::Change;
 
-/// Kafka's own metadata log; nobody may have a topic of that name.
+/// The name of Kafka's metadata log, which no topic may use.
 const CLUSTER_METADATA: &str = "__cluster_metadata";
 
-/// Answers a request.
+/// Handles a CreateTopics request.
 pub async fn handle(call: Call, request: CreateTopicsRequest) -> CreateTopicsResponse {
     let node = call.shard.node.clone();
     let names: Vec<_> = request.topics.iter().map(|t| t.name.clone()).collect();
@@ -48,7 +48,7 @@ pub async fn handle(call: Call, request: CreateTopicsRequest) -> CreateTopicsRes
     CreateTopicsResponse::default().with_topics(topics)
 }
 
-/// Which topics of a request can be created, as records and answers.
+/// Validates a request and returns its metadata records and results.
 pub(super) fn decide(
     image: &Image,
     config: &NodeConfig,
@@ -211,7 +211,7 @@ fn place_as_assigned(
 
 impl Plan {
     fn describe(&self, image: &Image, result: CreatableTopicResult) -> CreatableTopicResult {
-        // our own keys are shown where they are set: clients know Kafka's list
+        // Millrace's own keys are shown only if set, because clients expect Kafka's list.
         let is_shown = |entry: &ConfigEntry| {
             !entry.name.starts_with("millrace.") || entry.source == ConfigSource::DynamicTopic
         };

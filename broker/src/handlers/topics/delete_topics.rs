@@ -14,12 +14,12 @@ use crate::ids::TopicId;
 use crate::metadata::{Image, MetadataRecord, Topic};
 use crate::shard::Change;
 
-/// Topics stand in a list of states from this version on.
+/// First version that lists topics as `DeleteTopicState` entries.
 const STATES_FROM: i16 = 6;
 /// TOPIC_DELETION_DISABLED is known from this version on.
 const DISABLED_FROM: i16 = 3;
 
-/// Answers a request.
+/// Handles a DeleteTopics request.
 pub async fn handle(call: Call, request: DeleteTopicsRequest) -> DeleteTopicsResponse {
     let version = call.version();
     let asked = match version >= STATES_FROM {
@@ -50,7 +50,8 @@ fn refuse_all(asked: &[DeleteTopicState], refusal: &Refusal) -> DeleteTopicsResp
     DeleteTopicsResponse::default().with_responses(responses.collect())
 }
 
-/// Topics named twice are refused once; of a name and an id of the same topic the later one is.
+/// A duplicate topic gets one error. If a topic is given by both name and id, the later entry is
+/// rejected.
 pub(super) fn decide(
     image: &Image,
     asked: &[DeleteTopicState],
@@ -63,7 +64,7 @@ pub(super) fn decide(
         *times.entry(key(state)).or_default() += 1;
     }
     for state in asked {
-        // who gives both or neither is told so each time
+        // An entry with both a name and an id, or with neither, gets its own error each time.
         let is_named = state.name.is_some() == state.topic_id.is_nil();
         let is_repeated = is_named && times[&key(state)] > 1;
         if is_repeated && !repeated.insert(key(state)) {

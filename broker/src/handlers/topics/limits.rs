@@ -1,15 +1,15 @@
-//! What one request may ask for, and how long it waits.
+//! Size and time limits for requests that create partitions.
 
 use std::time::Duration;
 
-/// Partitions that one request may create.
+/// Maximum number of partitions that one request may create.
 pub const NEW_PARTITIONS_MAX: usize = 10_000;
 
-/// How long an answer waits at most until the leaders of new partitions are known: groups that came into being with them
-/// elect within a fraction of it, unless a majority is away.
+/// Maximum time that a response waits for the leaders of new partitions. New Raft groups elect a
+/// leader in a fraction of it, unless a majority is offline.
 const LEADERS_MAX: Duration = Duration::from_secs(1);
 
-/// The same for a request with this timeout.
+/// How long a request with this timeout waits for the leaders of new partitions.
 pub fn leader_patience(timeout_ms: i32) -> Duration {
     LEADERS_MAX.min(Duration::from_millis(timeout_ms.max(0) as u64))
 }

@@ -1,7 +1,8 @@
-//! ListPartitionReassignments (key 46): partitions that change their replicas (KIP-455).
+//! ListPartitionReassignments (key 46): ongoing reassignments (KIP-455).
 //!
-//! Answered from the image of this shard. Topics and partitions that do not exist, and those that stay where they are, are
-//! left out. Source: Kafka's `ReplicationControlManager.listPartitionReassignments`.
+//! Served from this shard's metadata image. Unknown topics and partitions, and those that are not
+//! being reassigned, are omitted. Source: Kafka's
+//! `ReplicationControlManager.listPartitionReassignments`.
 
 use protocol::StrBytes;
 use protocol::messages::list_partition_reassignments_response::{
@@ -15,7 +16,7 @@ use crate::handlers::Call;
 use crate::ids::{NodeId, PartitionId};
 use crate::metadata::{Image, Topic};
 
-/// Answers a request.
+/// Handles a ListPartitionReassignments request.
 pub async fn handle(
     call: Call,
     request: ListPartitionReassignmentsRequest,
@@ -47,7 +48,7 @@ pub(super) fn list(
     ListPartitionReassignmentsResponse::default().with_error_message(None).with_topics(topics)
 }
 
-/// The moves of a topic, if there are any.
+/// The ongoing reassignments of a topic, if any.
 fn ongoing(
     image: &Image,
     topic: &Topic,

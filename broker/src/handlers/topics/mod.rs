@@ -1,8 +1,8 @@
-//! Topics: their names, where their partitions go, and the requests that create, grow and delete them.
+//! Topic names, replica placement, and the requests that create, grow and delete topics.
 //!
-//! Validation runs on the metadata shard against the newest image, all topics of a request in one change: what is
-//! valid takes effect together, what is not is answered topic by topic. Source: Kafka's `ControllerApis` and
-//! `ReplicationControlManager`.
+//! Validation runs on the metadata shard against the latest image, with all topics of a request in
+//! one change: the valid ones take effect together, and each invalid one gets its own error.
+//! Source: Kafka's `ControllerApis` and `ReplicationControlManager`.
 
 pub mod alter_reassignments;
 mod assignment;

@@ -1,4 +1,4 @@
-//! Which names a topic may have. Source: Kafka's `Topic.validate` and `Topic.hasCollision`.
+//! Topic name validation. Source: Kafka's `Topic.validate` and `Topic.hasCollision`.
 
 use super::Refusal;
 use crate::metadata::{Image, Topic};
@@ -21,12 +21,13 @@ pub fn is_valid_name(name: &str) -> bool {
     check_name(name).is_ok()
 }
 
-/// A name in a sentence that may be said of each of many partitions: one that no topic can have is left out.
+/// The name to echo in an error message. An overlong name is replaced, because the message may be
+/// repeated for many partitions.
 pub fn as_said_back(name: &str) -> &str {
-    if name.len() > NAME_LENGTH_MAX { "(too long a name)" } else { name }
+    if name.len() > NAME_LENGTH_MAX { "(name too long)" } else { name }
 }
 
-/// Says what is wrong with a name.
+/// Validates a topic name.
 pub(super) fn check_name(name: &str) -> Result<(), Refusal> {
     let is_legal = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'.' | b'_' | b'-');
     let problem = if name.is_empty() {
@@ -46,7 +47,8 @@ pub(super) fn check_name(name: &str) -> Result<(), Refusal> {
     Err(Refusal::new(ErrorCode::InvalidTopicException, message))
 }
 
-/// Refuses a name that differs from an existing topic's in `.` and `_` alone: metric names would collide.
+/// Rejects a name that differs from an existing topic's only in `.` and `_`, because their metric
+/// names would collide.
 pub(super) fn check_collision(image: &Image, name: &str) -> Result<(), Refusal> {
     if image.topic(name).is_some() {
         return Ok(());
@@ -60,8 +62,9 @@ pub(super) fn check_collision(image: &Image, name: &str) -> Result<(), Refusal> 
     }
 }
 
-/// The topic that is called `begin` and then `rest`, but for `.` and `_` in the latter. Follows what existing names begin
-/// with instead of looking at each of them: a request may have thousands of names, and so may a first word.
+/// Finds the topic named `begin` followed by `rest`, treating `.` and `_` in `rest` as equal.
+/// Follows existing prefixes instead of scanning all topics: a request may have thousands of names,
+/// and thousands of topics may share a first word.
 fn colliding<'a>(image: &'a Image, begin: &str, rest: &str) -> Option<&'a Topic> {
     let Some((word, rest)) = rest.split_once(['.', '_']) else {
         return image.topic(&format!("{begin}{rest}")).map(|topic| &**topic);
@@ -78,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_judged_as_kafka_judges_them() {
+    fn names_are_validated_as_in_kafka() {
         let longest = "x".repeat(NAME_LENGTH_MAX);
         for good in ["a", "A.b_c-9", "...", "__x", &longest] {
             assert!(is_valid_name(good), "{good}");

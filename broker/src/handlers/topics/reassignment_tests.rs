@@ -1,4 +1,4 @@
-//! Decisions about reassignments, without a node. The codes are Kafka's.
+//! Tests of reassignment requests, without a running node. The error codes are Kafka's.
 
 use std::sync::Arc;
 
@@ -52,13 +52,13 @@ fn image() -> Image {
 fn apply(image: &mut Image, records: Vec<MetadataRecord>) {
     image.index += 1;
     for record in records {
-        image.apply(&record).expect("a record that fits");
+        image.apply(&record).expect("a valid record");
     }
 }
 
 type Asked<'a> = (i32, Option<&'a [i32]>);
 
-/// The codes of the answers, after what was decided took effect.
+/// Applies the request to the image and returns the error codes of the response.
 fn alter(image: &mut Image, topic: &str, allow: bool, asked: &[Asked<'_>]) -> Vec<ErrorCode> {
     let partitions = asked.iter().map(|(index, replicas)| {
         let replicas = replicas.map(|ids| ids.iter().copied().map(BrokerId).collect());
@@ -97,7 +97,7 @@ fn listed(image: &Image, asked: Option<&[i32]>) -> Vec<Listed> {
 }
 
 #[test]
-fn a_move_is_listed_until_it_is_cancelled() {
+fn a_reassignment_is_listed_until_it_is_cancelled() {
     use ErrorCode::{NoReassignmentInProgress, None as Done};
     let mut image = image();
     assert_eq!(alter(&mut image, "t", true, &[(0, Some(&[3, 1])), (2, Some(&[4]))]), [Done, Done]);
@@ -106,7 +106,7 @@ fn a_move_is_listed_until_it_is_cancelled() {
     assert_eq!(listed(&image, None), [first.clone(), second]);
     assert_eq!(listed(&image, Some(&[0, 1, 9])), [first]);
     let id = PartitionId { topic: TOPIC, index: 0 };
-    let moving = *image.move_of(id).expect("it moves");
+    let moving = *image.move_of(id).expect("a reassignment");
     assert!(image.fits(image.group_of(id).expect("placed"), moving.to));
     let codes = alter(&mut image, "t", true, &[(0, None), (1, None), (2, None)]);
     assert_eq!(codes, [Done, NoReassignmentInProgress, Done]);
@@ -115,26 +115,26 @@ fn a_move_is_listed_until_it_is_cancelled() {
 }
 
 #[test]
-fn another_target_takes_the_place_of_the_first_and_the_own_list_ends_a_move() {
+fn a_new_target_replaces_the_first_and_the_current_replicas_cancel_it() {
     use ErrorCode::None as Done;
     let mut image = image();
     let id = PartitionId { topic: TOPIC, index: 1 };
     assert_eq!(alter(&mut image, "t", true, &[(1, Some(&[3, 4]))]), [Done]);
-    let first = *image.move_of(id).expect("it moves");
+    let first = *image.move_of(id).expect("a reassignment");
     assert_eq!(alter(&mut image, "t", true, &[(1, Some(&[3, 4]))]), [Done]);
-    assert_eq!(image.move_of(id), Some(&first), "the same again changes nothing");
+    assert_eq!(image.move_of(id), Some(&first), "repeating the target changes nothing");
     assert_eq!(alter(&mut image, "t", true, &[(1, Some(&[4, 3]))]), [Done]);
-    let second = *image.move_of(id).expect("it moves");
+    let second = *image.move_of(id).expect("a reassignment");
     assert!(second.id > first.id && second.to != first.to);
     assert_eq!(alter(&mut image, "t", true, &[(1, Some(&[1, 2]))]), [Done]);
     assert_eq!(image.move_of(id), None);
-    // one request, twice the same partition: the last word counts
+    // The same partition twice in one request: the last entry wins.
     assert_eq!(alter(&mut image, "t", true, &[(1, Some(&[3])), (1, Some(&[4]))]), [Done, Done]);
     assert_eq!(listed(&image, None), [(1, vec![4, 1, 2], vec![4], vec![1, 2])]);
 }
 
 #[test]
-fn another_order_alone_is_carried_out_and_not_listed() {
+fn reordering_replicas_is_executed_but_not_listed() {
     let mut image = image();
     let codes = alter(&mut image, "t", false, &[(0, Some(&[2, 1]))]);
     assert_eq!(codes, [ErrorCode::None]);
@@ -144,7 +144,7 @@ fn another_order_alone_is_carried_out_and_not_listed() {
 }
 
 #[test]
-fn what_cannot_be_is_refused_with_kafkas_codes() {
+fn invalid_reassignments_are_rejected_with_kafkas_codes() {
     use ErrorCode::{
         InvalidReplicaAssignment, InvalidReplicationFactor, None as Done, UnknownTopicOrPartition,
     };
@@ -166,21 +166,21 @@ fn what_cannot_be_is_refused_with_kafkas_codes() {
     assert_eq!(alter(&mut image, "nope", true, &[(0, None)]), [UnknownTopicOrPartition]);
     let codes = alter(&mut image, "t", false, &[(0, Some(&[3])), (0, Some(&[3, 4]))]);
     assert_eq!(codes, [InvalidReplicationFactor, Done]);
-    // while it moves, the factor is that of the target
+    // During a reassignment the replication factor is that of the target.
     assert_eq!(alter(&mut image, "t", true, &[(0, Some(&[1, 2, 3]))]), [Done]);
     let codes = alter(&mut image, "t", false, &[(0, Some(&[3, 4])), (0, Some(&[2, 3, 4]))]);
     assert_eq!(codes, [InvalidReplicationFactor, Done]);
 }
 
 #[test]
-fn a_snapshot_of_the_metadata_has_the_moves_and_a_deleted_topic_none() {
+fn reassignments_survive_a_metadata_snapshot_and_end_with_their_topic() {
     let mut image = image();
     alter(&mut image, "t", true, &[(0, Some(&[3, 1])), (2, Some(&[4]))]);
     apply(&mut image, vec![MetadataRecord::SealMove { topic: TOPIC, index: 2, at: 0 }]);
     let (config, _) = NodeConfig::from_properties("node.id=1\nlog.dirs=/x").expect("a good file");
     let mut copy = Image::empty("c", NodeId(1), 2, Arc::new(config.values));
     copy.index = 99;
-    image.to_records().iter().for_each(|record| copy.apply(record).expect("it fits"));
+    image.to_records().iter().for_each(|record| copy.apply(record).expect("a valid record"));
     assert_eq!(copy.moves, image.moves);
     apply(&mut image, vec![MetadataRecord::DeleteTopic { topic: TOPIC }]);
     assert!(image.moves.is_empty());

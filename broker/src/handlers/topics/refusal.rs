@@ -1,8 +1,8 @@
-//! Why one topic or partition of a request gets nothing: a code and a sentence, as answers carry them.
+//! The error for one topic or partition of a request.
 
 use protocol::{ErrorCode, StrBytes};
 
-/// See the module.
+/// An error code and message, as carried in a response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Refusal {
     pub error: ErrorCode,
@@ -14,7 +14,7 @@ impl Refusal {
         Refusal { error, message: message.into() }
     }
 
-    /// Kafka has no words for an error it did not expect.
+    /// Like Kafka, sends no message with UNKNOWN_SERVER_ERROR.
     pub fn wire_message(self) -> Option<StrBytes> {
         (self.error != ErrorCode::UnknownServerError).then(|| StrBytes::from_string(self.message))
     }

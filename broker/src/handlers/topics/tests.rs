@@ -1,4 +1,4 @@
-//! What creating, growing and deleting topics decide, on an image without a node around it.
+//! Tests of creating, growing and deleting topics, on a metadata image without a running node.
 
 use std::sync::Arc;
 
@@ -38,7 +38,7 @@ fn image() -> Image {
 
 fn apply(image: &mut Image, records: Vec<MetadataRecord>) {
     for record in records {
-        image.apply(&record).expect("a record that fits");
+        image.apply(&record).expect("a valid record");
     }
 }
 
@@ -53,7 +53,7 @@ fn topic(text: &str, partitions: i32) -> CreatableTopic {
         .with_replication_factor(-1)
 }
 
-/// The error codes of the answers, after what was decided took effect.
+/// Applies the request to the image and returns the error codes of the response.
 fn create(image: &mut Image, topics: Vec<CreatableTopic>) -> Vec<i16> {
     let change =
         create_topics::decide(image, &config(), CreateTopicsRequest::default().with_topics(topics));
@@ -98,7 +98,7 @@ fn partitions_fill_the_groups_evenly_over_topics_of_all_sizes() {
 }
 
 #[test]
-fn names_that_repeat_collide_or_exist_are_refused_one_by_one() {
+fn duplicate_colliding_and_existing_names_are_rejected_individually() {
     let mut image = image();
     let asked = ["twice", "good.x", "twice", "bad name", "__cluster_metadata"];
     let codes = create(&mut image, asked.iter().map(|name| topic(name, 1)).collect());
@@ -116,7 +116,7 @@ fn names_that_repeat_collide_or_exist_are_refused_one_by_one() {
 }
 
 #[test]
-fn counts_factors_and_configs_are_judged_as_kafka_judges_them() {
+fn counts_factors_and_configs_are_validated_as_in_kafka() {
     let mut image = image();
     let with_config = |key: &'static str, value: &'static str| {
         let config = CreatableTopicConfig::default()
@@ -141,7 +141,7 @@ fn counts_factors_and_configs_are_judged_as_kafka_judges_them() {
 }
 
 #[test]
-fn a_dictated_assignment_is_taken_or_refused_whole() {
+fn a_manual_assignment_is_accepted_or_rejected_as_a_whole() {
     let mut image = image();
     let assigned = |text: &str, lists: &[(i32, &[i32])]| {
         let assignments = lists.iter().map(|(index, nodes)| {
@@ -168,7 +168,7 @@ fn a_dictated_assignment_is_taken_or_refused_whole() {
 }
 
 #[test]
-fn validating_alone_changes_nothing() {
+fn validate_only_changes_nothing() {
     let image = image();
     let request =
         CreateTopicsRequest::default().with_topics(vec![topic("a", 3)]).with_validate_only(true);
@@ -185,7 +185,7 @@ fn topics_only_grow() {
     assert_eq!(codes, [0, 37, 37, 37, 37, -1]);
     assert_eq!(grow(&mut image, "nope", 9), 3);
     assert_eq!(image.topic("a").expect("there").partitions.len(), 4);
-    // or groups would be looked for where they are not
+    // Growing the offsets topic would map groups to the wrong partitions.
     create(&mut image, vec![topic("__consumer_offsets", 2)]);
     assert_eq!(grow(&mut image, "__consumer_offsets", 3), 37);
 }
