@@ -1,5 +1,5 @@
-//! Writes a partition directory as a node of ours would leave it after a clean stop, so that Kafka's
-//! tools, and Kafka itself, can be tried on it.
+//! Writes a partition directory as Millrace leaves it after a clean shutdown, so that Kafka and its
+//! tools can be tested against it.
 //!
 //! `kafka_partition DATA_DIR TOPIC TOPIC_ID [RECORDS]`: writes `DATA_DIR/TOPIC-0` with that many
 //! records (default 10 000; key and value are the offset as text) over several segments, all

@@ -1,4 +1,4 @@
-//! Compaction against a model, whole and interrupted at every step.
+//! Compaction checked against a model, both run to completion and interrupted at every step.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -16,7 +16,7 @@ use storage::log::{Dirty, Log, LogError, LogState, ReadRequest};
 
 /// Key and value of a record.
 type Change = (u8, Option<u16>);
-/// The same behind its offset.
+/// Offset, key and value of a record.
 type Read = (i64, u8, Option<u16>);
 
 async fn append(log: &Log, changes: &[Change], codec: Codec) {
@@ -67,7 +67,7 @@ fn collect(bytes: &[u8], decompressor: &mut Decompressor, found: &mut Vec<Read>)
     }
 }
 
-/// What a reader of the whole log ends up with.
+/// The latest value of each key, as seen by a consumer of the whole log.
 fn latest(records: &[Read]) -> BTreeMap<u8, u16> {
     let mut latest = BTreeMap::new();
     for (_, key, value) in records {
@@ -93,7 +93,7 @@ proptest! {
     })]
 
     #[test]
-    fn the_latest_values_stay_and_old_ones_go(
+    fn the_latest_values_are_retained_and_old_ones_removed(
         rounds in prop::collection::vec(
             prop::collection::vec(
                 prop::collection::vec((0..12u8, prop::option::weighted(0.8, any::<u16>())), 1..6),
@@ -136,7 +136,7 @@ proptest! {
     }
 }
 
-/// Polls `compact` a number of times and then lets it go, as a crash would.
+/// Polls `compact` a number of times and then drops it, as a crash would.
 async fn compact_until(log: &Log, polls: usize) -> bool {
     let mut compact = Box::pin(log.compact(NOW, i64::MAX, MAP_BYTES));
     let mut left = polls;
@@ -168,7 +168,7 @@ fn a_compaction_that_is_interrupted_anywhere_loses_nothing() {
             let state = checkpoint(&log).await;
             let before = latest(&records(&log).await);
             finished = compact_until(&log, polls).await;
-            // What was handed to the kernel runs to its end.
+            // Lets the operations already submitted to the kernel complete.
             runtime::fs::sync_dir(&dir).await.unwrap();
             drop(log);
             let log = open(&dir, state);
@@ -186,13 +186,13 @@ fn a_compaction_that_is_interrupted_anywhere_loses_nothing() {
     });
 }
 
-/// A log whose first compaction was interrupted when it was committed: its state, its files, all that could be read, and
-/// the name of the segment that waits to be swapped in.
+/// Interrupts a compaction just after its commit point. Returns the log's state, its files, its
+/// records before that compaction, and the name of the segment that waits to be swapped in.
 async fn committed_compaction(scratch: &Scratch) -> (LogState, Image, Vec<Read>, String) {
     for polls in 1.. {
         let dir = scratch.path().join(format!("t-{polls}"));
         let log = open(&dir, LogState::new(0, NOW));
-        // every second record stays, so that two segments and more fit into one
+        // Every second record is retained, so that two or more segments fit into one.
         for at in 0..60u16 {
             let key = if at % 2 == 0 { at as u8 } else { 100 };
             append(&log, &[(key, Some(at))], Codec::None).await;
@@ -215,7 +215,7 @@ async fn committed_compaction(scratch: &Scratch) -> (LogState, Image, Vec<Read>,
     unreachable!("polls never end")
 }
 
-/// Where each batch of these begins.
+/// The start position of each batch in `bytes`.
 fn batch_starts(bytes: &[u8]) -> Vec<usize> {
     let mut at = 0;
     let starts = record::batches(bytes).map(|batch| {
@@ -228,7 +228,7 @@ fn batch_starts(bytes: &[u8]) -> Vec<usize> {
 }
 
 #[test]
-fn a_committed_compaction_that_was_damaged_costs_what_it_lost_and_nothing_else() {
+fn a_corrupt_swap_file_loses_only_the_corrupt_records() {
     runtime::block_on(async {
         let scratch = Scratch::new();
         let (state, image, all, name) = committed_compaction(&scratch).await;
@@ -241,11 +241,11 @@ fn a_committed_compaction_that_was_damaged_costs_what_it_lost_and_nothing_else()
             ("the last length", Box::new(move |bytes| bytes[last + 9] ^= 0x40)),
             ("an offset, far away", Box::new(move |bytes| bytes[second] ^= 0x40)),
             ("an offset, back", Box::new(move |bytes| bytes[last..last + 8].fill(0))),
-            ("cut between batches", Box::new(move |bytes| bytes.truncate(last))),
-            ("cut to nothing", Box::new(|bytes| bytes.clear())),
+            ("truncated between batches", Box::new(move |bytes| bytes.truncate(last))),
+            ("truncated to nothing", Box::new(|bytes| bytes.clear())),
         ];
         for (number, (what, damage)) in damages.iter().enumerate() {
-            let dir = scratch.path().join(format!("damaged-{number}"));
+            let dir = scratch.path().join(format!("corrupt-{number}"));
             let mut image = image.clone();
             damage(image.get_mut(&name).unwrap());
             put_image(&dir, &image).await;
@@ -255,7 +255,7 @@ fn a_committed_compaction_that_was_damaged_costs_what_it_lost_and_nothing_else()
             let next = checkpoint(&log).await;
             for again in 0..2 {
                 let (read, lost) = readable(&log).await;
-                assert!(lost, "{what}: a reader is told, look {again}");
+                assert!(lost, "{what}: reads report the loss, pass {again}");
                 assert!(read.iter().all(|record| all.contains(record)), "{what}");
                 let active = all.iter().filter(|(at, ..)| *at >= state.active.base_offset);
                 assert!(active.clone().count() > 0);
@@ -272,7 +272,7 @@ fn a_committed_compaction_that_was_damaged_costs_what_it_lost_and_nothing_else()
     });
 }
 
-/// All records that can be read, and whether a reader is told somewhere that something is lost.
+/// All readable records, and whether any read reported corruption.
 async fn readable(log: &Log) -> (Vec<Read>, bool) {
     let (mut found, mut lost) = (Vec::new(), false);
     let mut offset = log.log_start_offset();
@@ -356,7 +356,7 @@ fn segments_that_became_small_are_merged_and_then_nothing_changes() {
                 return;
             }
         }
-        panic!("compaction never comes to rest");
+        panic!("compaction does not converge");
     });
 }
 
@@ -374,8 +374,8 @@ fn segments_with_more_keys_than_the_memory_holds_are_compacted_to_the_end_in_sev
         let mut passes = 0;
         while log.dirty(NOW).await.unwrap().bytes > 0 {
             passes += 1;
-            assert!(passes <= 80, "it comes to no end");
-            // four keys
+            assert!(passes <= 80, "compaction does not finish");
+            // The map has room for four keys.
             log.compact(NOW, i64::MAX, 200).await.unwrap();
         }
         assert!(passes > 10, "{passes}");
@@ -387,7 +387,7 @@ fn segments_with_more_keys_than_the_memory_holds_are_compacted_to_the_end_in_sev
 }
 
 #[test]
-fn a_batch_that_produce_accepts_can_be_compacted_and_looked_into_however_large_it_becomes() {
+fn a_batch_that_produce_accepts_can_be_compacted_and_searched_at_any_decompressed_size() {
     runtime::block_on(async {
         let scratch = Scratch::new();
         let log = open(&scratch.path().join("t-0"), LogState::new(0, NOW));
@@ -404,7 +404,7 @@ fn a_batch_that_produce_accepts_can_be_compacted_and_looked_into_however_large_i
             append(&log, &[(b'a', Some(value))], Codec::None).await;
         }
         checkpoint(&log).await;
-        let hit = log.offset_for_timestamp(NOW).await.unwrap().expect("it is found");
+        let hit = log.offset_for_timestamp(NOW).await.unwrap().expect("the record is found");
         assert_eq!(hit.offset, 0);
         let compacted = log.compact(NOW, i64::MAX, MAP_BYTES).await.unwrap();
         assert!(compacted.bytes_after < 1_000, "{compacted:?}");
@@ -412,7 +412,7 @@ fn a_batch_that_produce_accepts_can_be_compacted_and_looked_into_however_large_i
 }
 
 #[test]
-fn nothing_at_or_behind_the_stable_offset_is_touched() {
+fn nothing_at_or_after_the_stable_offset_is_touched() {
     runtime::block_on(async {
         let scratch = Scratch::new();
         let log = open(&scratch.path().join("t-0"), LogState::new(0, NOW));
@@ -428,7 +428,7 @@ fn nothing_at_or_behind_the_stable_offset_is_touched() {
 }
 
 #[test]
-fn what_is_younger_than_the_lag_is_not_touched_and_what_is_older_than_the_other_is_due() {
+fn compaction_respects_the_minimum_and_maximum_lag() {
     runtime::block_on(async {
         let scratch = Scratch::new();
         let log = open(&scratch.path().join("t-0"), LogState::new(0, NOW));
@@ -456,7 +456,7 @@ fn what_is_younger_than_the_lag_is_not_touched_and_what_is_older_than_the_other_
 }
 
 #[test]
-fn the_last_batch_of_a_producer_stays_as_a_header_until_the_producer_has_expired() {
+fn the_last_batch_of_a_producer_is_kept_empty_until_the_producer_expires() {
     const DAY_MS: i64 = 24 * 3600 * 1000;
     runtime::block_on(async {
         let scratch = Scratch::new();

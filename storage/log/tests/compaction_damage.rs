@@ -1,4 +1,4 @@
-//! Compaction of a log of which something was lost: what is damaged stays as it is, what is behind it is compacted.
+//! Compaction of a corrupt log: corrupt segments are left unchanged and later ones are compacted.
 
 use crate::compacted::{KEPT_MS, MAP_BYTES, NOW, open};
 use crate::scratch::{Image, Scratch, put_image, take_image};
@@ -37,12 +37,12 @@ fn before(image: &Image, offset: i64) -> Image {
     image.iter().filter(|(name, _)| is_before(name)).map(|(n, b)| (n.clone(), b.clone())).collect()
 }
 
-/// Where the closed segments begin.
+/// The base offsets of the segments.
 fn bases(image: &Image) -> Vec<i64> {
     image.keys().filter_map(|name| name.strip_suffix(".log")?.parse().ok()).collect()
 }
 
-/// First offsets of the batches with records from `offset` on.
+/// The headers of the non-empty batches from `offset` on.
 async fn batches(log: &Log, mut offset: i64) -> Vec<BatchHeader> {
     let mut found = Vec::new();
     while offset < log.end_offset() {
@@ -57,13 +57,13 @@ async fn batches(log: &Log, mut offset: i64) -> Vec<BatchHeader> {
 }
 
 #[test]
-fn a_damaged_segment_and_those_before_it_stay_and_what_is_behind_is_compacted() {
+fn compaction_skips_a_corrupt_segment_and_earlier_ones_and_compacts_later_ones() {
     runtime::block_on(async {
         type Damage = fn(&mut Vec<u8>);
         let damages: [(&str, Damage); 3] = [
             ("a length", |bytes| bytes[9] ^= 0x40),
             ("a bit of a value", |bytes| *bytes.last_mut().unwrap() ^= 0x01),
-            ("cut within a batch", |bytes| bytes.truncate(bytes.len() - 10)),
+            ("truncated within a batch", |bytes| bytes.truncate(bytes.len() - 10)),
         ];
         for (what, damage) in damages {
             let scratch = Scratch::new();
@@ -102,15 +102,15 @@ fn a_damaged_segment_and_those_before_it_stay_and_what_is_behind_is_compacted() 
             append(&log, record("a", Some("v"), None), &[]).await;
             log.compact(NOW + 100 * KEPT_MS, i64::MAX, MAP_BYTES).await.unwrap();
             let left = batches(&log, behind).await;
-            assert!(left.iter().all(|header| header.base_offset != 80), "{what}: it is over");
+            assert!(left.iter().all(|header| header.base_offset != 80), "{what}: expired");
         }
     });
 }
 
 #[test]
-fn aborted_records_never_win_because_the_list_of_aborts_was_damaged() {
+fn a_corrupt_transaction_index_never_lets_aborted_records_supersede_committed_ones() {
     runtime::block_on(async {
-        // cut at the end of an entry, cut within one, gone, and with an entry that cannot be read
+        // The index is truncated after an entry, truncated within one, missing, or invalid.
         for damage in 0..4 {
             let scratch = Scratch::new();
             let dir = scratch.path().join("t-0");
@@ -129,7 +129,7 @@ fn aborted_records_never_win_because_the_list_of_aborts_was_damaged() {
                 let abort = EndTxnMarker { commit: false, coordinator_epoch: 0 };
                 append(&log, abort.batch(producer_id, 0, NOW).unwrap(), &[aborted]).await;
             }
-            // of a producer that wrote nothing: a marker alone
+            // A marker without an index entry, from a producer that wrote no records.
             let abort = EndTxnMarker { commit: false, coordinator_epoch: 0 };
             append(&log, abort.batch(9, 0, NOW).unwrap(), &[]).await;
             for _ in 0..30 {
@@ -150,17 +150,17 @@ fn aborted_records_never_win_because_the_list_of_aborts_was_damaged() {
             let log = open(&dir, state);
             for _ in 0..2 {
                 let compacted = log.compact(NOW, i64::MAX, MAP_BYTES).await;
-                compacted.unwrap_or_else(|error| panic!("damage {damage}: {error}"));
+                compacted.unwrap_or_else(|error| panic!("case {damage}: {error}"));
             }
             let left = batches(&log, 0).await;
-            assert!(left.iter().any(|header| header.base_offset == 0), "damage {damage}: {left:?}");
-            assert!(left.len() < 30, "damage {damage}: what is behind is compacted: {left:?}");
+            assert!(left.iter().any(|header| header.base_offset == 0), "case {damage}: {left:?}");
+            assert!(left.len() < 30, "case {damage}: later segments are compacted: {left:?}");
         }
     });
 }
 
 #[test]
-fn a_marker_of_a_producer_that_wrote_nothing_is_no_damage() {
+fn a_marker_of_a_producer_that_wrote_nothing_is_not_corruption() {
     runtime::block_on(async {
         let scratch = Scratch::new();
         let log = open(&scratch.path().join("t-0"), LogState::new(0, NOW));

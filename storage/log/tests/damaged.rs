@@ -1,4 +1,4 @@
-//! Files that hold less, or something else, than the checkpoint vouches for: the log goes on, and says what is lost.
+//! Truncated and corrupt log files: the log keeps accepting appends, and reads report the loss.
 
 use std::path::PathBuf;
 use std::rc::Rc;
@@ -36,7 +36,7 @@ fn lost_indexes_are_rebuilt_as_they_were() {
     });
 }
 
-/// A log of six batches of one record in one segment, and what it left at a checkpoint.
+/// A log of six one-record batches in one segment, with its state and files at a checkpoint.
 struct Left {
     scratch: Scratch,
     store: Rc<LogStore>,
@@ -64,10 +64,10 @@ impl Left {
     }
 
     fn file(&mut self, suffix: &str) -> &mut Vec<u8> {
-        self.image.get_mut(&format!("{FIRST}{suffix}")).expect("it is there")
+        self.image.get_mut(&format!("{FIRST}{suffix}")).expect("data exists")
     }
 
-    /// The log after the image has taken the place of its directory.
+    /// Replaces the log's directory with the image and opens the log.
     async fn opened(&self) -> Rc<Log> {
         put_image(&self.dir(), &self.image).await;
         open(&self.store, &self.dir(), small(), self.state)
@@ -88,22 +88,23 @@ impl Left {
 }
 
 #[test]
-fn a_segment_that_became_shorter_goes_on_at_its_end_and_says_what_is_lost() {
+fn a_truncated_segment_reports_the_loss_and_the_log_accepts_appends() {
     runtime::block_on(async {
-        // cut at the end of a batch, within one, and to nothing
+        // Truncated after a batch, within a batch, and to zero length.
         for batches in [5, 3, 0] {
             for beyond in [0, 1, 100] {
                 let mut left = Left::behind().await;
                 let size = left.state.active.log_bytes as usize / 6;
                 left.file(".log").truncate(batches * size + beyond);
                 let log = left.opened().await;
-                log.append(&[], &[]).await.expect("the log goes on");
+                log.append(&[], &[]).await.expect("append succeeds");
                 for whole in 0..batches as i64 {
                     let request = ReadRequest { bytes_max: 1, ..everything(whole) };
-                    let read = log.read(request).await.expect("it is there");
+                    let read = log.read(request).await.expect("data exists");
                     assert_eq!(read.bytes, left.model.batches[whole as usize].bytes);
                 }
-                // of the batch that was cut the header may be there, for the reader's checksum to refuse
+                // The truncated batch may still have its header; only its checksum reveals the
+                // loss.
                 for offset in batches as i64 + i64::from(beyond == 100)..6 {
                     let lost = log.read(everything(offset)).await;
                     assert!(matches!(lost, Err(LogError::Corrupt { .. })), "{lost:?}");
@@ -115,9 +116,9 @@ fn a_segment_that_became_shorter_goes_on_at_its_end_and_says_what_is_lost() {
 }
 
 #[test]
-fn a_segment_that_kept_its_length_but_not_its_end_is_closed_and_the_log_goes_on() {
+fn a_segment_with_a_zeroed_tail_is_rolled_and_the_log_accepts_appends() {
     runtime::block_on(async {
-        // how many batches are left, with and without an index that leads to the last of them
+        // The number of intact batches, with and without an index that leads to the last one.
         for batches in [5, 3, 0] {
             for indexed in [true, false] {
                 let mut left = Left::behind().await;
@@ -138,14 +139,14 @@ fn a_segment_that_kept_its_length_but_not_its_end_is_closed_and_the_log_goes_on(
 }
 
 #[test]
-fn a_partition_directory_that_is_gone_begins_anew_behind_what_it_held() {
+fn a_missing_partition_directory_is_recreated_at_the_log_end_offset() {
     runtime::block_on(async {
         let mut left = Left::behind().await;
         left.image.clear();
         let dir = left.dir();
         runtime::fs::remove_dir_all(&dir).await.unwrap();
         let log = open(&left.store, &dir, small(), left.state);
-        log.append(&[], &[]).await.expect("the log goes on");
+        log.append(&[], &[]).await.expect("append succeeds");
         let lost = log.read(everything(0)).await;
         assert!(matches!(lost, Err(LogError::Corrupt { .. })), "{lost:?}");
         left.goes_on(&log, 6).await;
@@ -153,7 +154,7 @@ fn a_partition_directory_that_is_gone_begins_anew_behind_what_it_held() {
 }
 
 #[test]
-fn a_closed_segment_that_ends_early_or_is_gone_is_not_passed_over() {
+fn a_truncated_or_missing_closed_segment_is_not_skipped() {
     runtime::block_on(async {
         let mut left = Left::behind().await;
         let log = left.opened().await;
@@ -164,7 +165,7 @@ fn a_closed_segment_that_ends_early_or_is_gone_is_not_passed_over() {
         let bases: Vec<i64> = logs.collect();
         assert!(bases.len() > 2, "{bases:?}");
         let second = format!("{:020}.log", bases[1]);
-        // the last batch, all of them, and the file
+        // Removes the last batch, all batches, or the file.
         let whole = image[&second].len();
         let size = whole / (bases[2] - bases[1]) as usize;
         for bytes in [Some(whole - size), Some(0), None] {
@@ -183,11 +184,11 @@ fn a_closed_segment_that_ends_early_or_is_gone_is_not_passed_over() {
 }
 
 #[test]
-fn a_damaged_batch_does_not_stop_a_segment_from_being_closed() {
+fn a_corrupt_batch_does_not_prevent_a_roll() {
     runtime::block_on(async {
         let mut left = Left::behind().await;
         let size = left.state.active.log_bytes as usize / 6;
-        // the length of the third batch
+        // Corrupts the length of the third batch.
         left.file(".log")[2 * size + 9] ^= 0x40;
         let log = left.opened().await;
         left.goes_on(&log, 6).await;
@@ -199,7 +200,7 @@ fn a_damaged_batch_does_not_stop_a_segment_from_being_closed() {
 }
 
 #[test]
-fn indexes_of_a_damaged_segment_are_rebuilt_as_far_as_it_can_be_read() {
+fn indexes_of_a_corrupt_segment_are_rebuilt_up_to_the_corruption() {
     runtime::block_on(async {
         let mut left = Left::behind().await;
         let size = left.state.active.log_bytes as usize / 6;
@@ -207,15 +208,15 @@ fn indexes_of_a_damaged_segment_are_rebuilt_as_far_as_it_can_be_read() {
         left.file(".index").clear();
         left.file(".timeindex").clear();
         let log = left.opened().await;
-        log.append(&[], &[]).await.expect("the log goes on");
-        let first = log.read(everything(3)).await.expect("what is before the damage is read");
+        log.append(&[], &[]).await.expect("append succeeds");
+        let first = log.read(everything(3)).await.expect("earlier batches are readable");
         assert!(left.model.from(3).starts_with(&first.bytes));
         left.goes_on(&log, 6).await;
     });
 }
 
 #[test]
-fn leader_epochs_that_cannot_be_read_are_begun_anew() {
+fn an_unreadable_leader_epoch_checkpoint_is_reset() {
     runtime::block_on(async {
         let mut left = Left::behind().await;
         left.image.insert("leader-epoch-checkpoint".to_owned(), b"0\nfour\n".to_vec());
@@ -237,9 +238,9 @@ fn aborted(at: i64) -> AbortedTransaction {
 }
 
 #[test]
-fn a_list_of_aborted_transactions_that_became_shorter_says_so_and_the_log_goes_on() {
+fn a_truncated_transaction_index_reports_corruption_and_the_log_accepts_appends() {
     runtime::block_on(async {
-        // cut at the end of an entry, within one, to nothing, and away
+        // Truncated after an entry, within an entry, to zero length, and removed.
         for left_bytes in [Some(34), Some(50), Some(0), None] {
             let scratch = Scratch::new();
             let (store, dir) = (store(), scratch.path().join("t-0"));
@@ -260,13 +261,13 @@ fn a_list_of_aborted_transactions_that_became_shorter_says_so_and_the_log_goes_o
             let mut image = take_image(&dir).await;
             let name = format!("{base:020}.txnindex");
             match left_bytes {
-                Some(bytes) => image.get_mut(&name).expect("it is there").truncate(bytes),
+                Some(bytes) => image.get_mut(&name).expect("data exists").truncate(bytes),
                 None => drop(image.remove(&name)),
             }
             put_image(&dir, &image).await;
 
             let log = open(&store, &dir, small(), state);
-            log.append(&[], &[]).await.expect("the log goes on");
+            log.append(&[], &[]).await.expect("append succeeds");
             let before = log.aborted_transactions(0, base).await.unwrap();
             assert_eq!(before, transactions[..base as usize]);
             let lost = log.aborted_transactions(base, 12).await;

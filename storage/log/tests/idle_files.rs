@@ -1,4 +1,4 @@
-//! Descriptors of logs that nobody uses any more.
+//! File descriptors of idle logs.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -17,8 +17,8 @@ fn store() -> Rc<LogStore> {
 }
 
 async fn write(log: &Log, offset: i64) {
-    log.append(&[batch(offset, &[NOW], 200, Codec::None)], &[]).await.expect("it is written");
-    log.sync().await.expect("it is durable");
+    log.append(&[batch(offset, &[NOW], 200, Codec::None)], &[]).await.expect("write succeeds");
+    log.sync().await.expect("sync succeeds");
 }
 
 /// Waits until no file is open.
@@ -32,7 +32,7 @@ async fn all_closed(store: &LogStore) {
 }
 
 #[test]
-fn a_log_that_nobody_uses_holds_no_descriptor_and_goes_on_when_it_is_used_again() {
+fn an_idle_log_holds_no_descriptor_and_reopens_its_files_on_use() {
     runtime::block_on(async {
         let scratch = Scratch::new();
         let store = store();
@@ -42,17 +42,17 @@ fn a_log_that_nobody_uses_holds_no_descriptor_and_goes_on_when_it_is_used_again(
             write(&log, offset).await;
         }
         all_closed(&store).await;
-        assert!(!log.read(everything(0)).await.expect("it is there").bytes.is_empty());
+        assert!(!log.read(everything(0)).await.expect("data exists").bytes.is_empty());
         all_closed(&store).await;
         write(&log, 10).await;
         all_closed(&store).await;
-        let last = log.read(everything(10)).await.expect("it is there").bytes;
+        let last = log.read(everything(10)).await.expect("data exists").bytes;
         assert_eq!(last, batch(10, &[NOW], 200, Codec::None));
     });
 }
 
 #[test]
-fn a_log_whose_directory_was_removed_while_nobody_used_it_goes_on_once_its_files_are_doubted() {
+fn a_log_whose_directory_was_removed_while_idle_recovers_after_a_recheck() {
     runtime::block_on(async {
         let scratch = Scratch::new();
         let store = store();
@@ -60,12 +60,12 @@ fn a_log_whose_directory_was_removed_while_nobody_used_it_goes_on_once_its_files
         let log = model::open(&store, &dir, LogConfig::default(), LogState::new(0, NOW));
         write(&log, 0).await;
         all_closed(&store).await;
-        runtime::fs::remove_dir_all(&dir).await.expect("it is there");
+        runtime::fs::remove_dir_all(&dir).await.expect("data exists");
         let next = batch(1, &[NOW], 200, Codec::None);
         log.append(std::slice::from_ref(&next), &[]).await.expect_err("there is no directory");
         log.doubt_files();
         write(&log, 1).await;
-        assert_eq!(log.read(everything(1)).await.expect("it is there").bytes, next);
+        assert_eq!(log.read(everything(1)).await.expect("data exists").bytes, next);
         let lost = log.read(everything(0)).await;
         assert!(matches!(lost, Err(LogError::Corrupt { .. })), "{lost:?}");
     });

@@ -122,7 +122,7 @@ fn a_partition_written_with_restarts_in_between_is_the_same() {
             if at % 3 != 2 {
                 state = log.sync().await.unwrap();
             } else {
-                // Lost: the next opening replays it.
+                // This append is not synced, so the next open replays it.
                 log.append(&batches[at..(at + 1).min(batches.len())], &[]).await.unwrap();
                 let log = open(&dir, &kafkas, state);
                 log.append(&batches[..=at], &[]).await.unwrap();
@@ -142,7 +142,7 @@ fn a_partition_written_with_restarts_in_between_is_the_same() {
 }
 
 #[test]
-fn what_kafka_wrote_is_read_back() {
+fn a_partition_written_by_kafka_is_readable() {
     runtime::block_on(async {
         let kafkas = kafkas_files();
         let scratch = Scratch::new();

@@ -20,7 +20,7 @@ enum Step {
     Retain,
     Sync,
     Hibernate,
-    /// Back to the last sync; what was appended since is appended again.
+    /// Reopens at the last sync and replays the later appends.
     Crash,
     Close,
 }
@@ -99,7 +99,7 @@ proptest! {
     })]
 
     #[test]
-    fn a_log_holds_what_a_list_of_batches_would(steps in steps()) {
+    fn a_log_behaves_like_a_list_of_batches(steps in steps()) {
         runtime::block_on(async move {
             let scratch = Scratch::new();
             let dir = scratch.path().join("topic-0");
@@ -116,7 +116,7 @@ proptest! {
     }
 }
 
-/// What goes once a checkpoint knows it.
+/// Runs retention, a checkpoint, and retention again, which deletes the segments.
 async fn retain_with_a_checkpoint(log: &Rc<Log>, now_ms: i64) -> Retained {
     let first = log.retain(now_ms).await.unwrap();
     assert_eq!((first.deleted_segments, first.waits_for_checkpoint), (0, true));
@@ -149,7 +149,7 @@ fn reads_stop_at_the_bytes_and_at_the_offset_given() {
 }
 
 #[test]
-fn batches_that_do_not_follow_are_refused() {
+fn out_of_order_batches_are_rejected() {
     runtime::block_on(async {
         let scratch = Scratch::new();
         let log = open(&store(), &scratch.path().join("t-0"), small(), LogState::new(0, NOW));
@@ -220,7 +220,7 @@ fn retention_by_time_and_size_deletes_from_the_oldest_and_keeps_the_end() {
         let held = log.bytes();
         let none = log.retain(NOW + 10_000_000).await.unwrap();
         assert_eq!((none.deleted_segments, none.waits_for_checkpoint), (0, true));
-        assert_eq!(log.bytes(), held, "a segment is gone that the checkpoint has");
+        assert_eq!(log.bytes(), held, "a checkpointed segment was deleted");
         let all = retain_with_a_checkpoint(&log, NOW + 10_000_000).await;
         assert!(all.deleted_segments > 1);
         assert_eq!((log.log_start_offset(), log.end_offset(), log.bytes()), (40, 40, 0));
@@ -233,7 +233,7 @@ fn retention_by_time_and_size_deletes_from_the_oldest_and_keeps_the_end() {
 }
 
 #[test]
-fn what_retention_takes_can_be_read_until_a_checkpoint_knows_that_it_goes() {
+fn expired_records_are_readable_until_a_checkpoint_records_the_new_start_offset() {
     runtime::block_on(async {
         let scratch = Scratch::new();
         let (store, dir) = (store(), scratch.path().join("t-0"));

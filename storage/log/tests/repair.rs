@@ -1,4 +1,4 @@
-//! Damage is never handed to a reader, and a damaged segment is written anew from another replica.
+//! Reads never return corrupt data, and a corrupt segment is rewritten from another replica.
 
 use std::ops::Range;
 use std::path::Path;
@@ -13,7 +13,7 @@ use storage::log::{Log, LogConfig, LogError, LogState, ReadRequest};
 
 const FIRST: &str = "00000000000000000000.log";
 
-/// A log of so many batches of one to three records, as it stands on the disk.
+/// Writes `batches` batches of one to three records. Returns the model, state and files.
 async fn written(dir: &Path, batches: i64) -> (Model, LogState, Image) {
     let (log, mut model) = (open(&store(), dir, small(), LogState::new(0, NOW)), Model::default());
     for nth in 0..batches {
@@ -43,7 +43,7 @@ async fn read_on(log: &Log, model: &Model, mut offset: i64, bytes_max: usize) ->
     None
 }
 
-/// What another replica sends.
+/// The batches that another replica would send for `offsets`.
 fn piece(model: &Model, offsets: Range<i64>) -> Result<Vec<Bytes>, LogError> {
     let wanted = model.batches.iter().filter(|batch| offsets.contains(&(batch.next_offset() - 1)));
     Ok(wanted.take(3).map(|batch| batch.bytes.clone()).collect())
@@ -87,7 +87,7 @@ fn no_reader_gets_or_skips_a_batch_with_a_wrong_base_offset_length_or_content() 
 }
 
 #[test]
-fn a_repaired_segment_is_what_it_was_whether_closed_or_active() {
+fn a_repaired_closed_or_active_segment_equals_the_original() {
     runtime::block_on(async {
         type Damage = fn(&mut Vec<u8>);
         let damages: [Damage; 3] =
@@ -106,7 +106,7 @@ fn a_repaired_segment_is_what_it_was_whether_closed_or_active() {
             for name in [FIRST, "00000000000000000000.index"] {
                 assert_eq!(repaired[name], sound[name], "{name}");
             }
-            // no checkpoint has seen the repair
+            // Reopens from a checkpoint taken before the repair.
             let log = open(&store(), &dir, small(), state);
             log.append(&[model.append(&[99], 60, Codec::None)], &[]).await.unwrap();
             check(&log, &model).await;
@@ -115,7 +115,7 @@ fn a_repaired_segment_is_what_it_was_whether_closed_or_active() {
 }
 
 #[test]
-fn nobody_is_asked_for_what_lies_before_the_log_start() {
+fn a_repair_does_not_request_offsets_before_the_log_start() {
     runtime::block_on(async {
         let scratch = Scratch::new();
         let dir = scratch.path().join("t-0");
@@ -133,7 +133,7 @@ fn nobody_is_asked_for_what_lies_before_the_log_start() {
 }
 
 #[test]
-fn a_source_that_leaves_out_repeats_or_ends_early_changes_nothing() {
+fn a_source_that_skips_repeats_or_ends_early_changes_nothing() {
     runtime::block_on(async {
         let scratch = Scratch::new();
         let dir = scratch.path().join("t-0");
@@ -150,7 +150,7 @@ fn a_source_that_leaves_out_repeats_or_ends_early_changes_nothing() {
 }
 
 #[test]
-fn of_a_compacted_log_all_closed_segments_come_anew_the_damaged_one_last_and_compaction_goes_on() {
+fn repair_of_a_compacted_log_rewrites_all_closed_segments_and_the_corrupt_one_last() {
     runtime::block_on(async {
         let scratch = Scratch::new();
         let dir = scratch.path().join("t-0");
@@ -199,7 +199,7 @@ fn open_replica(dir: &Path, state: LogState) -> Rc<Log> {
 }
 
 #[test]
-fn segments_that_a_replica_has_lost_are_not_skipped_and_come_back_as_they_were() {
+fn missing_segments_are_not_skipped_and_are_restored_unchanged() {
     runtime::block_on(async {
         for gone in [0..1, 0..3, 1..3] {
             let scratch = Scratch::new();
@@ -218,7 +218,7 @@ fn segments_that_a_replica_has_lost_are_not_skipped_and_come_back_as_they_were()
 }
 
 #[test]
-fn a_repair_of_many_segments_goes_on_after_a_start_and_no_search_answers_without_them() {
+fn a_multi_segment_repair_resumes_after_a_restart_and_timestamp_lookups_fail_until_then() {
     runtime::block_on(async {
         let scratch = Scratch::new();
         let dir = scratch.path().join("t-0");
@@ -233,7 +233,7 @@ fn a_repair_of_many_segments_goes_on_after_a_start_and_no_search_answers_without
 
         let log = open_replica(&dir, state);
         log.retain(0).await.unwrap();
-        let rest = log.damaged_segment().expect("it is known without a reader");
+        let rest = log.damaged_segment().expect("detected without a read");
         assert!(rest > 4);
         repair(&log, rest, |offsets| piece(&model, offsets)).await.unwrap();
         assert_eq!(log.damaged_segment(), None);
@@ -242,7 +242,7 @@ fn a_repair_of_many_segments_goes_on_after_a_start_and_no_search_answers_without
 }
 
 #[test]
-fn what_the_other_replicas_have_deleted_meanwhile_is_not_asked_for() {
+fn a_repair_does_not_request_offsets_that_other_replicas_have_deleted() {
     runtime::block_on(async {
         let scratch = Scratch::new();
         let dir = scratch.path().join("t-0");
@@ -250,7 +250,7 @@ fn what_the_other_replicas_have_deleted_meanwhile_is_not_asked_for() {
         let log = replica_without(&dir, &sound, state, 0..3).await;
         model.log_start_offset = 30;
         log.want_start(30);
-        assert_eq!(log.log_start_offset(), 0, "no checkpoint knows it");
+        assert_eq!(log.log_start_offset(), 0, "not checkpointed yet");
         repair(&log, 0, |offsets| piece(&model, offsets.start.max(30)..offsets.end)).await.unwrap();
         check(&log, &model).await;
     });

@@ -1,4 +1,4 @@
-//! Missing and corrupt segments: the scrubber finds them, and nothing else passes over them.
+//! Missing and corrupt segments: the scrubber finds them, and no other operation skips them.
 
 use std::path::Path;
 use std::rc::Rc;
@@ -65,7 +65,7 @@ async fn scrub(log: &Log) -> (Vec<i64>, usize) {
             match scrub.step().await {
                 Ok(step) if !step.is_done => continue,
                 Ok(step) => rebuilt += usize::from(step.rebuilt_indexes),
-                Err(error) => corrupt.push(error.damaged_segment().expect("it is corruption")),
+                Err(error) => corrupt.push(error.damaged_segment().expect("a corruption error")),
             }
             break;
         }
@@ -85,7 +85,7 @@ async fn empty_batches(dir: &Path) -> Vec<BatchHeader> {
 }
 
 #[test]
-fn a_missing_segment_fails_reads_searches_and_scrubs_and_the_cleaner_keeps_it_so() {
+fn a_missing_segment_fails_reads_lookups_and_scrubs_even_after_compaction() {
     runtime::block_on(async {
         let written = Written::new().await;
         let files: [&[&str]; 2] = [&["log"], &["log", "index", "timeindex"]];

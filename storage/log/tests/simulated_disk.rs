@@ -1,4 +1,4 @@
-//! What only a simulated disk shows: sectors that cannot be read, space that ends, and days that pass.
+//! Tests that need a simulated disk: unreadable sectors, a full disk, and the passing of days.
 
 use crate::compacted;
 use std::cell::Cell;
@@ -21,7 +21,7 @@ use storage::wal::{FrameBuilder, FrameTag, ReplayPoint, Wal, WalOptions, WalPosi
 
 const DIR: &str = "/t-0";
 
-/// Runs a test on a node with a disk that it may harm.
+/// Runs a test on a node whose disk accepts injected faults.
 fn on_a_disk<F>(test: fn(NodeHandle) -> F)
 where
     F: Future<Output = ()> + 'static,
@@ -41,7 +41,7 @@ where
     assert!(done.get());
 }
 
-/// These files cannot be read until the rules are forgotten.
+/// Makes reads of these files fail until the fault rules are cleared.
 fn harm(node: &NodeHandle, paths: &[&str]) {
     for path in paths {
         let (path, operation, error) = (path.to_string(), DiskOperation::Read, ErrorKind::Other);
@@ -52,7 +52,7 @@ fn harm(node: &NodeHandle, paths: &[&str]) {
 
 async fn append(log: &Log, model: &mut Model, timestamps: std::ops::Range<i64>) {
     for at in timestamps {
-        log.append(&[model.append(&[at], 200, Codec::None)], &[]).await.expect("the log goes on");
+        log.append(&[model.append(&[at], 200, Codec::None)], &[]).await.expect("append succeeds");
     }
 }
 
@@ -63,7 +63,7 @@ fn a_segment_that_cannot_be_read_is_closed_and_can_be_read_later() {
         let log = open(&store, Path::new(DIR), small(), LogState::new(0, NOW));
         append(&log, &mut model, 0..6).await;
         let state = log.sync().await.unwrap();
-        // after a start it must be read for the producers in it
+        // After a restart the segment must be read to rebuild the producer state.
         let log = open(&store, Path::new(DIR), small(), state);
         harm(&node, &["*.log"]);
         append(&log, &mut model, 6..30).await;
@@ -75,7 +75,7 @@ fn a_segment_that_cannot_be_read_is_closed_and_can_be_read_later() {
 }
 
 #[test]
-fn what_stands_beside_the_segments_may_be_unreadable() {
+fn unreadable_indexes_snapshots_and_epoch_checkpoints_are_tolerated() {
     on_a_disk(|node| async move {
         let (store, mut model) = (store(), Model::default());
         let log = open(&store, Path::new(DIR), small(), LogState::new(0, NOW));
@@ -83,7 +83,7 @@ fn what_stands_beside_the_segments_may_be_unreadable() {
         let state = log.close().await.unwrap();
         harm(&node, &["*.snapshot", "*leader-epoch-checkpoint", "*.index"]);
         let log = open(&store, Path::new(DIR), small(), state);
-        assert!(log.leader_epochs().await.expect("begun anew").entries().is_empty());
+        assert!(log.leader_epochs().await.expect("the epochs are reset").entries().is_empty());
         append(&log, &mut model, 25..50).await;
         check(&log, &model).await;
         log.sync().await.expect("a checkpoint");
@@ -91,7 +91,7 @@ fn what_stands_beside_the_segments_may_be_unreadable() {
 }
 
 #[test]
-fn a_damaged_segment_is_closed_also_if_there_was_no_space_for_it_at_first() {
+fn a_corrupt_segment_is_rolled_even_if_the_first_attempt_finds_the_disk_full() {
     on_a_disk(|node| async move {
         let (store, mut model) = (store(), Model::default());
         let log = open(&store, Path::new(DIR), small(), LogState::new(0, NOW));
@@ -113,7 +113,7 @@ fn a_damaged_segment_is_closed_also_if_there_was_no_space_for_it_at_first() {
 }
 
 #[test]
-fn a_compaction_that_finds_no_space_gives_back_what_it_took() {
+fn a_compaction_that_runs_out_of_space_removes_its_files() {
     on_a_disk(|node| async move {
         let log = compacted::open(Path::new(DIR), LogState::new(0, compacted::NOW));
         for offset in 0..60 {
@@ -124,7 +124,7 @@ fn a_compaction_that_finds_no_space_gives_back_what_it_took() {
         }
         log.mark_checkpointed(&log.sync().await.unwrap());
         let mut refused = 0;
-        // Small steps: there is space for nothing, then for the segment, then for its indexes as well.
+        // Capacity grows in steps: first nothing fits, then the segment, then its indexes too.
         loop {
             node.with_disk(|disk| disk.faults_mut().capacity = disk.used() + 10 * refused);
             match log.compact(compacted::NOW, i64::MAX, compacted::MAP_BYTES).await {
@@ -132,9 +132,9 @@ fn a_compaction_that_finds_no_space_gives_back_what_it_took() {
                 Err(error) => assert!(error.is_disk_full(), "{error}"),
             }
             refused += 1;
-            assert!(refused < 100, "there is space for all of it");
+            assert!(refused < 100, "compaction never had enough space");
             assert!(node.with_disk(|disk| disk.files("*.cleaned").is_empty()));
-            // their bytes are freed in the background
+            // The files are removed in the background.
             runtime::time::sleep(Duration::from_secs(1)).await;
         }
         assert!(refused > 5, "{refused}");
@@ -161,8 +161,7 @@ fn segments_without_timestamps_grow_old_while_the_log_is_idle() {
 }
 
 #[test]
-fn a_roll_after_a_crash_reads_no_large_segment_and_snapshots_come_back_when_who_is_missing_has_expired()
- {
+fn a_roll_after_a_crash_reads_no_large_segment_and_snapshots_resume_after_producers_expire() {
     on_a_disk(|node| async move {
         let large = || LogConfig { segment_bytes: 20 << 20, ..LogConfig::default() };
         let batch = |offset: i64| {
@@ -177,68 +176,68 @@ fn a_roll_after_a_crash_reads_no_large_segment_and_snapshots_come_back_when_who_
         let store = store();
         let log = open(&store, Path::new(DIR), large(), LogState::new(0, NOW));
         for offset in 0..18 {
-            log.append(&[batch(offset)], &[]).await.expect("it is written");
+            log.append(&[batch(offset)], &[]).await.expect("write succeeds");
         }
         let state = log.sync().await.expect("a checkpoint");
         let log = open(&store, Path::new(DIR), large(), state);
         harm(&node, &["*.log"]);
         let snapshots = || node.with_disk(|disk| disk.files("*.snapshot"));
         for offset in 18..30 {
-            log.append(&[batch(offset)], &[]).await.expect("nothing is read for it");
+            log.append(&[batch(offset)], &[]).await.expect("the append reads no segment");
         }
         assert!(snapshots().is_empty());
         runtime::time::sleep(Duration::from_secs(25 * 3600)).await;
         for offset in 30..50 {
-            log.append(&[batch(offset)], &[]).await.expect("nothing is read for it");
+            log.append(&[batch(offset)], &[]).await.expect("the append reads no segment");
         }
         assert_eq!(snapshots().len(), 1);
     });
 }
 
 #[test]
-fn what_an_earlier_start_was_deleting_goes_from_a_log_that_nobody_uses() {
+fn an_idle_log_resumes_the_deletions_of_an_earlier_run() {
     on_a_disk(|node| async move {
         let doomed = || node.with_disk(|disk| disk.files("*.deleted")).len();
         let config = LogConfig { retention_ms: 0, ..small() };
         let mut model = Model::default();
         let log = open(&store(), Path::new(DIR), config.clone(), LogState::new(0, NOW));
         append(&log, &mut model, 0..30).await;
-        while log.retain(NOW + 1_000).await.expect("it retains").waits_for_checkpoint {
+        while log.retain(NOW + 1_000).await.expect("retention runs").waits_for_checkpoint {
             log.mark_checkpointed(&log.sync().await.expect("a checkpoint"));
         }
         let state = log.close().await.expect("a clean stop");
-        assert!(doomed() > 0, "they stay for a minute");
-        // the task that removes them ends with the process: this one is of the next
+        assert!(doomed() > 0, "deletion is delayed by a minute");
+        // The reaper ends with the process; a new store stands for the next process.
         let store = store();
         let log = open(&store, Path::new(DIR), config, state);
         assert_eq!(store.files_to_remove(), 0);
-        log.retain(NOW + 2_000).await.expect("it retains");
+        log.retain(NOW + 2_000).await.expect("retention runs");
         assert_eq!(store.files_to_remove(), doomed());
     });
 }
 
 #[test]
-fn a_lookup_by_time_finds_its_record_also_if_the_log_becomes_idle_meanwhile() {
+fn a_timestamp_lookup_finds_its_record_even_if_the_log_hibernates_meanwhile() {
     on_a_disk(|_| async move {
         let log = open(&store(), Path::new(DIR), small(), LogState::new(0, NOW));
         for offset in 0..30 {
             let batch = model::batch(offset, &[NOW + offset], 500, Codec::None);
-            log.append(&[batch], &[]).await.expect("it is written");
+            log.append(&[batch], &[]).await.expect("write succeeds");
         }
-        log.sync().await.expect("it may be idle");
+        log.sync().await.expect("sync succeeds");
         for patience in 1.. {
-            log.hibernate().await.expect("it is idle");
+            log.hibernate().await.expect("the log hibernates");
             let mut lookup = Box::pin(log.offset_for_timestamp(NOW + 7));
             for _ in 0..patience {
                 if poll_fn(|cx| Poll::Ready(lookup.as_mut().poll(cx).is_ready())).await {
-                    assert!(patience > 1, "nothing came in between");
+                    assert!(patience > 1, "the lookup was never interrupted");
                     return;
                 }
                 runtime::time::sleep(Duration::from_micros(10)).await;
             }
             let (found, idle) = join(lookup, log.hibernate()).await;
-            idle.expect("it is idle");
-            assert_eq!(found.expect("it is read").map(|hit| hit.offset), Some(7));
+            idle.expect("the log hibernates");
+            assert_eq!(found.expect("lookup succeeds").map(|hit| hit.offset), Some(7));
         }
     });
 }
@@ -258,8 +257,8 @@ fn a_wal_is_read_in_pieces_where_it_cannot_be_read_at_once() {
         let mut reader = WalReader::open(dir, ReplayPoint::START, backend).await.unwrap();
         let (path, operation, error) = ("/wal/*".to_owned(), DiskOperation::Read, ErrorKind::Other);
         node.with_disk(|disk| disk.fail(FaultRule { path, operation, error, times: 3 }));
-        let frame = reader.next().await.expect("what lies behind it is not asked for");
-        assert_eq!(frame.expect("it is there").payload, &b"acknowledged"[..]);
+        let frame = reader.next().await.expect("a failed read-ahead is tolerated");
+        assert_eq!(frame.expect("data exists").payload, &b"acknowledged"[..]);
         assert!(reader.next().await.expect("the end").is_none());
         assert_eq!(node.with_disk(|disk| disk.rules()), 0, "reads failed");
     });
@@ -270,7 +269,7 @@ async fn new_wal() -> Rc<Wal> {
     Wal::create(Path::new("/wal"), WalOptions::default()).await.unwrap()
 }
 
-/// Writes so many frames of 256 KiB, 25 MB a second.
+/// Writes `frames` frames of 256 KiB, at 25 MB/s.
 async fn write_frames(wal: &Wal, frames: usize) {
     for _ in 0..frames {
         wal.seal(FrameBuilder::copy_of(&[1; 255 << 10], None), FrameTag::default()).unwrap();
@@ -279,7 +278,7 @@ async fn write_frames(wal: &Wal, frames: usize) {
     }
 }
 
-/// By how many bytes the disk's use changes in a simulated second: in all, and at most in 5 ms.
+/// The change in disk usage over a simulated second: the total, and the maximum within 5 ms.
 async fn change_of_use(node: &NodeHandle) -> (i64, i64) {
     let used = || node.with_disk(|disk| disk.used()) as i64;
     let (first, mut largest) = (used(), 0);
@@ -292,7 +291,7 @@ async fn change_of_use(node: &NodeHandle) -> (i64, i64) {
 }
 
 #[test]
-fn wal_files_come_and_go_in_small_steps() {
+fn wal_files_are_created_and_deleted_in_small_steps() {
     on_a_disk(|node| async move {
         let wal = new_wal().await;
         let (grown, step) = change_of_use(&node).await;

@@ -17,7 +17,9 @@ fn batch(offset: i64, epoch: i32) -> Bytes {
         ProducerFields { producer_id: 7, producer_epoch: 0, base_sequence: offset as i32 };
     let mut builder = BatchBuilder::new().base_offset(offset).leader_epoch(epoch);
     builder = builder.producer(producer);
-    builder.push(NOW + offset, Some(b"key"), Some(&[offset as u8; 300]), &[]).expect("it fits");
+    builder
+        .push(NOW + offset, Some(b"key"), Some(&[offset as u8; 300]), &[])
+        .expect("the record fits");
     Bytes::copy_from_slice(builder.finish().expect("a batch"))
 }
 
@@ -27,7 +29,7 @@ async fn store(data_dir: &Path, together_from: usize) -> Rc<LogStore> {
         together_from,
         ..LogStoreOptions::default()
     });
-    store.open_file_system(data_dir).await.expect("it opens");
+    store.open_file_system(data_dir).await.expect("the file system opens");
     store
 }
 
@@ -48,31 +50,31 @@ fn nothing() -> Vec<LogState> {
     (0..LOGS).map(|_| LogState::new(0, NOW)).collect()
 }
 
-/// Appends what each log lacks up to its end at this stage; one of the logs is empty in the first.
+/// Appends to each log up to its end offset for this stage. The first log stays empty.
 async fn append(logs: &[Rc<Log>], stage: i64) {
     for (at, log) in logs.iter().enumerate() {
         for offset in log.end_offset()..stage * 5 * at as i64 {
-            log.append(&[batch(offset, (offset / 5) as i32)], &[]).await.expect("it is written");
+            log.append(&[batch(offset, (offset / 5) as i32)], &[]).await.expect("write succeeds");
         }
     }
 }
 
 async fn sync(store: &LogStore, logs: &[Rc<Log>], leave: Leave) -> Vec<LogState> {
-    let states = store.sync_all(logs, leave).await.expect("it is durable");
+    let states = store.sync_all(logs, leave).await.expect("sync succeeds");
     states.into_iter().map(|state| state.expect("none is deleted")).collect()
 }
 
 #[test]
-fn logs_that_are_synced_together_are_as_each_by_its_own_sync() {
+fn one_syncfs_leaves_the_same_files_as_individual_syncs() {
     runtime::block_on(async {
         let scratch = Scratch::new();
         let mut found = Vec::new();
         for (name, together_from) in [("one-by-one", usize::MAX), ("together", 1)] {
             let dir = scratch.path().join(name);
-            runtime::fs::create_dir_all(&dir).await.expect("it is made");
+            runtime::fs::create_dir_all(&dir).await.expect("directory is created");
             let store = store(&dir, together_from).await;
             let logs = open(&store, &dir, &nothing());
-            store.make_dirs(&logs).await.expect("they are made");
+            store.make_dirs(&logs).await.expect("directories are created");
             append(&logs, 1).await;
             let mut ends = Vec::new();
             for leave in [Leave::Open, Leave::Closed] {
@@ -97,11 +99,11 @@ fn logs_that_are_synced_together_are_as_each_by_its_own_sync() {
 fn a_log_may_prepare_its_directory_while_the_directories_of_many_are_made() {
     runtime::block_on(async {
         let scratch = Scratch::new();
-        runtime::fs::create_dir_all(&scratch.path()).await.expect("it is made");
+        runtime::fs::create_dir_all(&scratch.path()).await.expect("directory is created");
         let store = store(&scratch.path(), 1).await;
         let logs = open(&store, &scratch.path(), &nothing());
         let (made, ()) = futures_util::future::join(store.make_dirs(&logs), append(&logs, 1)).await;
-        made.expect("they are made");
+        made.expect("directories are created");
         assert_eq!(sync(&store, &logs, Leave::Open).await[2].end_offset, 10);
     });
 }
@@ -110,19 +112,19 @@ fn a_log_may_prepare_its_directory_while_the_directories_of_many_are_made() {
 fn a_deleted_log_has_no_state_and_does_not_disturb_the_others() {
     runtime::block_on(async {
         let scratch = Scratch::new();
-        runtime::fs::create_dir_all(&scratch.path()).await.expect("it is made");
+        runtime::fs::create_dir_all(&scratch.path()).await.expect("directory is created");
         let store = store(&scratch.path(), 1).await;
         let logs = open(&store, &scratch.path(), &nothing());
-        store.make_dirs(&logs).await.expect("they are made");
+        store.make_dirs(&logs).await.expect("directories are created");
         append(&logs, 1).await;
-        store.delete_all(&logs[1..2]).await.expect("it goes");
+        store.delete_all(&logs[1..2]).await.expect("deletion succeeds");
         let states = store.sync_all(&logs, Leave::Open).await.expect("the others are durable");
         let ends: Vec<_> = states.iter().map(|state| state.map(|s| s.end_offset)).collect();
         assert_eq!(ends, [Some(0), None, Some(10)]);
     });
 }
 
-/// What only a disk shows that loses what was not synced.
+/// Tests that need a disk that loses unsynced writes.
 #[cfg(simulation)]
 mod on_a_faulty_disk {
     use std::cell::{Cell, RefCell};
@@ -136,14 +138,14 @@ mod on_a_faulty_disk {
 
     const DATA: &str = "/data";
 
-    /// Stages of a life that write, sync and keep the states, as a checkpoint would.
+    /// The first run: writes, syncs and saves the states in stages, as checkpoints would.
     async fn live(kept: Rc<RefCell<Vec<LogState>>>) {
-        runtime::fs::create_dir_all(DATA).await.expect("it is made");
-        runtime::fs::sync_dir("/").await.expect("it is durable");
+        runtime::fs::create_dir_all(DATA).await.expect("directory is created");
+        runtime::fs::sync_dir("/").await.expect("sync succeeds");
         let store = store(Path::new(DATA), 1).await;
         let logs = open(&store, Path::new(DATA), &nothing());
         for stage in 1..4 {
-            store.make_dirs(&logs).await.expect("they are made");
+            store.make_dirs(&logs).await.expect("directories are created");
             append(&logs, stage).await;
             let leave = if stage == 3 { Leave::Closed } else { Leave::Open };
             let states = sync(&store, &logs, leave).await;
@@ -151,19 +153,19 @@ mod on_a_faulty_disk {
         }
     }
 
-    /// The next life has what the states say, and takes what is replayed.
+    /// The second run: checks that the logs match the saved states and accept replayed batches.
     async fn live_again(states: Vec<LogState>) {
         let data = Path::new(DATA);
         let store = store(data, 1).await;
         let logs = open(&store, data, &states);
         for (log, state) in logs.iter().zip(&states) {
             if state.end_offset > 0 {
-                let owner = owner_of_dir(&log.dir()).await.expect("it can be read");
+                let owner = owner_of_dir(&log.dir()).await.expect("the owner is readable");
                 assert_eq!(owner, DirOwner::Topic(TOPIC));
             }
             check(log).await;
         }
-        store.make_dirs(&logs).await.expect("they are made");
+        store.make_dirs(&logs).await.expect("directories are created");
         append(&logs, 4).await;
         for log in &logs {
             check(log).await;
@@ -176,19 +178,19 @@ mod on_a_faulty_disk {
         while offset < log.end_offset() {
             let request =
                 ReadRequest { offset, bytes_max: 1, min_one_batch: true, offset_end: i64::MAX };
-            let read = log.read(request).await.expect("it is there");
+            let read = log.read(request).await.expect("data exists");
             assert_eq!(read.bytes, batch(offset, (offset / 5) as i32));
             offset += 1;
         }
         if log.end_offset() > 0 {
-            let epochs = log.leader_epochs().await.expect("they can be read");
+            let epochs = log.leader_epochs().await.expect("epochs are readable");
             let starts = epochs.entries().iter().map(|entry| entry.start_offset);
             assert!(starts.eq((0..log.end_offset()).step_by(5)), "{epochs:?}");
         }
     }
 
-    /// A life that a power cut ends at this operation of the disk, and the next one. Returns how many
-    /// operations the first one had.
+    /// Runs until a power loss at disk operation `end`, then restarts. Returns the number of disk
+    /// operations of the first run.
     fn live_twice(seed: u64, end: u64) -> u64 {
         let world = World::with_seed(seed);
         let faults = DiskFaults { ordered_metadata: seed == 0, ..DiskFaults::default() };
@@ -212,8 +214,8 @@ mod on_a_faulty_disk {
     }
 
     #[test]
-    fn what_a_checkpoint_says_is_there_after_a_power_cut_at_any_point() {
-        // the directory of the data is durable then
+    fn checkpointed_data_survives_a_power_loss_at_any_point() {
+        // The data directory is durable after this many operations.
         const FIRST: u64 = 3;
         for seed in 0..4 {
             let last = live_twice(seed, u64::MAX);
@@ -225,7 +227,7 @@ mod on_a_faulty_disk {
     }
 
     #[test]
-    fn a_sync_of_the_file_system_that_failed_is_the_last_one() {
+    fn a_failed_syncfs_fails_all_later_syncs() {
         for file in ["*.log", "*.timeindex", "/data"] {
             let world = World::with_seed(1);
             let node = world.add_node("a", DiskFaults::default());
@@ -236,10 +238,10 @@ mod on_a_faulty_disk {
                 let (tell, node) = (Rc::clone(&tell), inside.clone());
                 async move {
                     let data = Path::new(DATA);
-                    runtime::fs::create_dir_all(DATA).await.expect("it is made");
+                    runtime::fs::create_dir_all(DATA).await.expect("directory is created");
                     let store = store(data, 1).await;
                     let logs = open(&store, data, &nothing());
-                    store.make_dirs(&logs).await.expect("they are made");
+                    store.make_dirs(&logs).await.expect("directories are created");
                     append(&logs, 1).await;
                     let (operation, error) = (DiskOperation::Sync, ErrorKind::Other);
                     let rule = FaultRule { path: file.to_owned(), operation, error, times: 1 };

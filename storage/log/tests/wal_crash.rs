@@ -54,7 +54,7 @@ pub async fn read_all(
     Ok((frames, reader))
 }
 
-/// What the disk holds if of everything that changed between two images only some sectors arrived.
+/// The disk content if only some of the sectors that differ between two images were written.
 fn torn(before: &Image, after: &Image, mut arrives: impl FnMut(usize) -> bool) -> Image {
     let mut image = after.clone();
     let mut changed = 0;
@@ -114,7 +114,7 @@ fn every_sector_of_the_last_write_may_be_torn() {
 }
 
 #[test]
-fn a_replay_from_where_a_torn_write_left_whole_frames_does_not_take_them_for_its_own() {
+fn replay_ignores_intact_frames_left_by_a_torn_write() {
     runtime::block_on(async {
         let scratch = Scratch::new();
         let dir = scratch.path().join("wal");
@@ -129,7 +129,7 @@ fn a_replay_from_where_a_torn_write_left_whole_frames_does_not_take_them_for_its
         wal.write_queued().await.unwrap();
         let after = take_image(&dir).await;
         drop(wal);
-        // Of three frames the first one did not arrive.
+        // The first of three frames did not reach the disk.
         let crashed = scratch.path().join("crashed");
         put_image(&crashed, &torn(&before, &after, |at| at != 0)).await;
         let (frames, reader) = read_all(&crashed, ReplayPoint::START).await.unwrap();
@@ -143,7 +143,7 @@ fn a_replay_from_where_a_torn_write_left_whole_frames_does_not_take_them_for_its
         let (frames, _) = read_all(&crashed, ReplayPoint::START).await.unwrap();
         assert_eq!(frames, [(1, 100), (5, 3000)]);
         let (dead, _) = read_all(&crashed, ReplayPoint { epoch_min: 0, ..point }).await.unwrap();
-        assert_eq!(dead, [(3, 3000), (4, 3000)], "whole frames lie behind the end");
+        assert_eq!(dead, [(3, 3000), (4, 3000)], "intact frames follow the end");
         let (frames, reader) = read_all(&crashed, point).await.unwrap();
         assert!(frames.is_empty(), "{frames:?}");
         assert_eq!(reader.position(), end);
@@ -151,7 +151,7 @@ fn a_replay_from_where_a_torn_write_left_whole_frames_does_not_take_them_for_its
 }
 
 #[test]
-fn a_flipped_bit_before_the_last_write_is_refused_with_file_and_position() {
+fn a_bit_flip_before_the_last_write_is_reported_with_file_and_position() {
     runtime::block_on(async {
         let scratch = Scratch::new();
         let dir = scratch.path().join("wal");
@@ -164,7 +164,7 @@ fn a_flipped_bit_before_the_last_write_is_refused_with_file_and_position() {
         wal.settle().await.unwrap();
         drop(wal);
         let image = take_image(&dir).await;
-        let damaged_dir = scratch.path().join("damaged");
+        let damaged_dir = scratch.path().join("corrupt");
         for position in &positions[..positions.len() - 1] {
             for within in [0, 8, 16, 40, 64, 80, 128, 4096, 5000] {
                 let mut damaged = image.clone();
@@ -186,7 +186,7 @@ fn a_flipped_bit_before_the_last_write_is_refused_with_file_and_position() {
 }
 
 #[test]
-fn a_write_that_went_to_the_place_of_another_is_noticed() {
+fn a_misdirected_write_is_detected() {
     runtime::block_on(async {
         let scratch = Scratch::new();
         let dir = scratch.path().join("wal");
@@ -200,9 +200,9 @@ fn a_write_that_went_to_the_place_of_another_is_noticed() {
         let mut image = take_image(&dir).await;
         let file = image.get_mut("00000000000000000001.wal").unwrap();
         file.copy_within(3 * 4096..4 * 4096, 4096);
-        let damaged = scratch.path().join("damaged");
+        let damaged = scratch.path().join("corrupt");
         put_image(&damaged, &image).await;
-        let error = read_all(&damaged, ReplayPoint::START).await.err().expect("is refused");
+        let error = read_all(&damaged, ReplayPoint::START).await.err().expect("recovery fails");
         assert!(
             matches!(error, WalError::Corrupt { offset: 4096, expected_sequence: 2, .. }),
             "{error}"
@@ -211,7 +211,7 @@ fn a_write_that_went_to_the_place_of_another_is_noticed() {
 }
 
 #[test]
-fn a_file_that_a_checkpoint_needs_is_missed() {
+fn a_missing_file_that_the_checkpoint_needs_is_detected() {
     runtime::block_on(async {
         let scratch = Scratch::new();
         let dir = scratch.path().join("wal");
@@ -226,19 +226,19 @@ fn a_file_that_a_checkpoint_needs_is_missed() {
         drop(wal);
         let mut image = take_image(&dir).await;
         image.remove("00000000000000000002.wal");
-        let damaged = scratch.path().join("damaged");
+        let damaged = scratch.path().join("corrupt");
         put_image(&damaged, &image).await;
         let position = WalPosition { sequence: 4, file: 2, offset: 0 };
         let from = ReplayPoint { position, epoch_min: 0 };
-        let missing = read_all(&damaged, from).await.err().expect("is refused");
+        let missing = read_all(&damaged, from).await.err().expect("recovery fails");
         assert!(matches!(missing, WalError::MissingFile { .. }), "{missing}");
-        let hole = read_all(&damaged, ReplayPoint::START).await.err().expect("is refused");
+        let hole = read_all(&damaged, ReplayPoint::START).await.err().expect("recovery fails");
         assert!(matches!(hole, WalError::Corrupt { .. }), "{hole}");
     });
 }
 
 #[test]
-fn a_frame_larger_than_a_file_gets_one_of_its_size_and_the_stream_goes_on() {
+fn a_frame_larger_than_a_file_gets_a_file_of_its_own_size() {
     runtime::block_on(async {
         let scratch = Scratch::new();
         let dir = scratch.path().join("wal");
@@ -259,7 +259,7 @@ fn a_frame_larger_than_a_file_gets_one_of_its_size_and_the_stream_goes_on() {
 }
 
 #[test]
-fn files_that_are_kept_to_be_used_again_are_given_back() {
+fn spare_files_are_deleted_on_request() {
     runtime::block_on(async {
         let scratch = Scratch::new();
         let dir = scratch.path().join("wal");
@@ -306,7 +306,7 @@ enum Step {
     Write,
     ReleaseAll,
     Restart,
-    /// Seals frames, writes them, and crashes with the sectors for which the bits say so.
+    /// Seals and writes frames, then crashes; only the sectors whose bit is set reach the disk.
     Crash {
         lens: Vec<usize>,
         sectors: u64,
@@ -328,7 +328,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
     )
 }
 
-/// The stream as it should be, next to the stream.
+/// A stream together with its expected content.
 struct Model {
     dir: std::path::PathBuf,
     wal: Option<Rc<Wal>>,
@@ -427,7 +427,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 16, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn after_any_history_the_stream_holds_what_was_durable_and_nothing_stale(steps in steps()) {
+    fn after_any_history_the_stream_holds_all_durable_frames_and_no_stale_ones(steps in steps()) {
         runtime::block_on(async move {
             let scratch = Scratch::new();
             let mut model = Model::new(&scratch.path().join("wal")).await;

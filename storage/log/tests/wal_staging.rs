@@ -1,4 +1,4 @@
-//! Staged frames: what a start finds after a process crash, a power loss or a corrupt last write.
+//! Recovery from staged frames after a process crash, a power loss or a corrupt last write.
 
 use std::path::Path;
 use std::time::Duration;
@@ -73,7 +73,7 @@ fn a_torn_staging_file_yields_a_prefix() {
 }
 
 #[test]
-fn frames_staged_before_a_start_that_did_not_find_them_stay_dead() {
+fn staged_frames_from_an_earlier_epoch_are_ignored() {
     runtime::block_on(async {
         let scratch = Scratch::new();
         let image = killed_with_staged_frames(&scratch.path().join("wal")).await;

@@ -1,7 +1,7 @@
 //! Building batches: for coordinators, tools, tests, load generators and recompression.
 //!
-//! A [`BatchBuilder`] is used again after [`BatchBuilder::clear`] and then allocates nothing for
-//! uncompressed batches. Records are written straight into their final place behind the header;
+//! A [`BatchBuilder`] can be reused after [`BatchBuilder::clear`] and then allocates nothing for
+//! uncompressed batches. Records are written directly to their final position after the header;
 //! [`BatchBuilder::finish`] fills in the header and the checksum. Compression replaces the record
 //! bytes at the end.
 
@@ -234,7 +234,7 @@ impl BatchBuilder {
         Ok(())
     }
 
-    /// Makes the last offset of the batch `delta`, also if no record has it.
+    /// Sets the batch's last offset delta, even if no record has that delta.
     pub fn set_last_offset_delta(&mut self, delta: i32) {
         self.last_offset_delta = delta;
     }
@@ -261,7 +261,7 @@ impl BatchBuilder {
         Ok(&self.compressed)
     }
 
-    /// Forgets the records; settings stay.
+    /// Removes the records and keeps the settings.
     pub fn clear(&mut self) {
         self.out.truncate(layout::RECORDS);
         self.base_timestamp = None;

@@ -63,11 +63,11 @@ pub enum CodecError {
     TooLarge { max: usize },
 }
 
-/// The most bytes that one batch may become. Who accepts batches and who reads them later go by the
-/// same bound, or what was accepted would count as damaged. Clients bound batches before compression
-/// (1 MiB by default), so only bombs come near.
+/// The maximum decompressed size of one batch. Produce and later reads use the same bound, or an
+/// accepted batch could count as corrupt. Clients bound batches before compression (1 MiB by
+/// default), so only decompression bombs come close.
 pub const DECOMPRESSED_BYTES_MAX: usize = 256 * 1024 * 1024;
-/// A buffer that grew beyond this for one batch is given back afterwards.
+/// A buffer that grew beyond this for one batch is freed afterwards.
 const BUFFER_BYTES_KEPT: usize = 4 * 1024 * 1024;
 /// First reservation, as a multiple of the compressed size.
 const RATIO_GUESS: usize = 4;
@@ -132,7 +132,7 @@ impl Decompressor {
         self.out.reserve(guess.min(BUFFER_BYTES_KEPT));
         match codec {
             _ if !input.is_empty() => {}
-            // For Java's readers nothing at all is an empty stream in zstd only.
+            // Java's readers accept empty input as an empty stream only for zstd.
             Codec::None | Codec::Zstd => return Ok(&self.out),
             _ => return Err(corrupt(codec, "no bytes")),
         }
@@ -168,8 +168,7 @@ impl Decompressor {
         Ok(())
     }
 
-    /// Members one behind the other; other bytes behind a member are ignored, as Java's reader
-    /// does.
+    /// Decodes concatenated gzip members. Other trailing bytes are ignored, as in Java's reader.
     fn gzip(&mut self, mut input: &[u8]) -> Result<(), CodecError> {
         loop {
             self.read_all(Codec::Gzip, flate2::bufread::GzDecoder::new(&mut input))?;
@@ -179,7 +178,7 @@ impl Decompressor {
         }
     }
 
-    /// Fewer than four bytes behind a block are ignored, as Java's reader does.
+    /// Fewer than four trailing bytes after a block are ignored, as in Java's reader.
     fn snappy(&mut self, input: &[u8], source: Source) -> Result<(), CodecError> {
         if !input.starts_with(&XERIAL_MAGIC) {
             return self.snappy_block(input);
@@ -188,7 +187,7 @@ impl Decompressor {
         while !rest.is_empty() {
             if rest.starts_with(&XERIAL_MAGIC) {
                 if rest.len() < XERIAL_HEADER_BYTES {
-                    return Err(corrupt(Codec::Snappy, "header is cut"));
+                    return Err(corrupt(Codec::Snappy, "truncated header"));
                 }
                 // Java's reader checks the version of every header but the first.
                 let is_first = rest.len() == input.len();
@@ -204,7 +203,7 @@ impl Decompressor {
             }
             let len = layout::u32_at(rest, 0) as usize;
             if len > rest.len() - 4 {
-                return Err(corrupt(Codec::Snappy, "block is cut"));
+                return Err(corrupt(Codec::Snappy, "truncated block"));
             }
             self.snappy_block(&rest[4..4 + len])?;
             rest = &rest[4 + len..];
@@ -251,14 +250,14 @@ impl Decompressor {
                 return Ok(());
             }
             if input_used && self.out.len() < self.out.capacity() {
-                return Err(corrupt(Codec::Zstd, "frame is cut"));
+                return Err(corrupt(Codec::Zstd, "truncated frame"));
             }
         }
     }
 }
 
-/// Whether an LZ4 frame reaches its end mark. The library takes a frame that ends between two
-/// blocks for a whole one, and the Java client does not.
+/// Whether an LZ4 frame reaches its end mark. The library accepts a frame that is truncated between
+/// two blocks, but the Java client does not.
 fn lz4_frame_is_whole(input: &[u8]) -> bool {
     const CONTENT_CHECKSUM: u8 = 0x04;
     const CONTENT_SIZE: u8 = 0x08;
@@ -311,7 +310,7 @@ impl Compressor {
 
     /// Appends `input`, compressed, to `out`.
     ///
-    /// Errors: `Corrupt` if the codec's library refuses (not expected for any input).
+    /// Errors: `Corrupt` if the codec's library fails (not expected for any input).
     pub fn compress(
         &mut self,
         codec: Codec,
@@ -388,7 +387,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_compressed_comes_back(
+        fn compressed_data_round_trips(
             input in prop::collection::vec(any::<u8>(), 1..200_000),
             repeat in 1usize..4,
         ) {
@@ -402,7 +401,7 @@ mod tests {
         }
 
         #[test]
-        fn random_bytes_are_refused_or_bounded(input in prop::collection::vec(any::<u8>(), 0..400)) {
+        fn random_bytes_fail_or_stay_bounded(input in prop::collection::vec(any::<u8>(), 0..400)) {
             let mut d = Decompressor::new(1 << 16);
             for codec in Codec::ALL {
                 if let Ok(out) = d.decompress(codec, &input) {
@@ -441,7 +440,7 @@ mod tests {
     }
 
     #[test]
-    fn cut_input_is_corrupt_in_every_codec() {
+    fn truncated_input_is_corrupt_in_every_codec() {
         let input: Vec<u8> = (0..100_000u32).flat_map(|i| (i % 9973).to_le_bytes()).collect();
         let (mut c, mut d) = (Compressor::default(), Decompressor::default());
         for codec in [Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd] {

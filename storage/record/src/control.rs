@@ -1,8 +1,8 @@
-//! Control records: transaction markers and what else Kafka writes with the control bit.
+//! Control records: transaction markers and the other records Kafka writes with the control bit.
 //!
-//! A control batch holds one record. Its key is `i16 version, i16 type`; the value of a
-//! transaction marker (`EndTxnMarker`) is `i16 version, i32 coordinator epoch`. Types this node
-//! does not know must be skipped, never refused.
+//! A control batch holds one record. Its key is `i16 version, i16 type`; the value of a transaction
+//! marker (`EndTxnMarker`) is `i16 version, i32 coordinator epoch`. Unknown types must be skipped,
+//! never rejected.
 
 use crate::builder::{BatchBuilder, BuildError, ProducerFields};
 use crate::layout::{self, i16_at, i32_at};
@@ -68,7 +68,7 @@ pub struct EndTxnMarker {
 }
 
 impl EndTxnMarker {
-    /// Parses key and value of a control record; `None` if it is no transaction marker.
+    /// Parses key and value of a control record; `None` if it is not a transaction marker.
     pub fn parse(key: &[u8], value: &[u8]) -> Option<Self> {
         let commit = match ControlType::parse(key)? {
             ControlType::Commit => true,
@@ -109,7 +109,7 @@ mod tests {
     use crate::BatchView;
 
     #[test]
-    fn a_marker_comes_back_from_its_batch() {
+    fn a_marker_round_trips_through_its_batch() {
         for commit in [true, false] {
             let marker = EndTxnMarker { commit, coordinator_epoch: 7 };
             let bytes = marker.batch(42, 3, 1000).unwrap();
@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_control_type_is_named_not_refused() {
+    fn an_unknown_control_type_is_parsed_not_rejected() {
         assert_eq!(ControlType::parse(&[0, 0, 0, 99]), Some(ControlType::Unknown(99)));
         assert_eq!(ControlType::parse(&[0, 0, 0]), None);
     }

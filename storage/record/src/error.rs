@@ -1,5 +1,5 @@
-//! Why bytes are not a batch. Whose fault it is decides the caller: a client's bytes are refused,
-//! a file's bytes are corruption.
+//! Errors from parsing a batch. The caller decides whose fault they are: invalid bytes from a
+//! client are rejected, and invalid bytes in a file are corruption.
 
 use crate::codec::CodecError;
 use crate::records::RecordFault;
@@ -7,7 +7,7 @@ use crate::records::RecordFault;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum BatchError {
     /// Fewer bytes than the batch declares, or than a length field needs.
-    #[error("batch of {declared} bytes is cut after {present}")]
+    #[error("batch of {declared} bytes is truncated after {present}")]
     Truncated { declared: usize, present: usize },
     /// The length field is below the smallest possible batch.
     #[error("batch length {length} is less than {min}")]
@@ -24,7 +24,7 @@ pub enum BatchError {
     Codec(#[from] CodecError),
     #[error("record {index}: {fault}")]
     Record { index: u32, fault: RecordFault },
-    /// Bytes are left behind the declared number of records.
-    #[error("{left} bytes are left behind the last record")]
+    /// Bytes remain after the declared number of records.
+    #[error("{left} trailing bytes after the last record")]
     TrailingBytes { left: usize },
 }

@@ -3,7 +3,7 @@
 //!
 //! [`BatchHeader`] is a plain copy of the 61 header bytes, cheap to pass between shards.
 //! [`BatchView`] borrows the batch it describes. Both describe exactly the bytes that the length
-//! field names; what stands behind them is the next batch.
+//! field covers; any further bytes belong to the next batch.
 
 use crate::codec::{Codec, Decompressor};
 use crate::error::BatchError;
@@ -11,7 +11,7 @@ use crate::increment_sequence;
 use crate::layout::{self, i16_at, i32_at, i64_at, u32_at};
 use crate::records::Records;
 
-/// Who sets the timestamps of a batch: attribute bit 3.
+/// Whether the producer or the broker sets a batch's timestamps: attribute bit 3.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum TimestampType {
     #[default]
@@ -56,7 +56,7 @@ impl Attributes {
         self.0 & Self::CONTROL != 0
     }
 
-    /// Set by the cleaner: the base timestamp is then the time at which tombstones may go.
+    /// Set by the cleaner: the base timestamp is then the time at which tombstones may be removed.
     pub fn has_delete_horizon(self) -> bool {
         self.0 & Self::DELETE_HORIZON != 0
     }
@@ -80,7 +80,7 @@ impl Attributes {
         if on { Self(self.0 | Self::CONTROL) } else { Self(self.0 & !Self::CONTROL) }
     }
 
-    /// Only the bits Kafka's broker keeps when it writes this field anew.
+    /// Only the bits that Kafka's broker keeps when it rewrites this field.
     pub(crate) fn kept_by_broker(self) -> Self {
         Self(
             self.0
@@ -93,7 +93,7 @@ impl Attributes {
     }
 }
 
-/// The header fields of one batch, as they stand in its bytes.
+/// The header fields of one batch, as stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct BatchHeader {
     pub base_offset: i64,
@@ -113,10 +113,10 @@ pub struct BatchHeader {
 }
 
 impl BatchHeader {
-    /// Reads the header of the batch at the start of `bytes`; neither checksum nor records are
-    /// looked at.
+    /// Parses the header of the batch at the start of `bytes`. Checks neither the checksum nor the
+    /// records.
     ///
-    /// Errors: `Truncated` if the declared batch does not lie in `bytes` whole, `TooSmall`, `Magic`.
+    /// Errors: `Truncated` if `bytes` does not hold the whole declared batch, `TooSmall`, `Magic`.
     pub fn parse(bytes: &[u8]) -> Result<Self, BatchError> {
         let size = declared_size(bytes)?;
         if bytes.len() > layout::MAGIC && bytes[layout::MAGIC] as i8 != layout::MAGIC_V2 {
@@ -133,8 +133,8 @@ impl BatchHeader {
         Ok(Self::read(bytes, size))
     }
 
-    /// Reads the header of the batch at the start of `bytes` when only its first 61 bytes need be
-    /// there: for walking a file by headers.
+    /// Parses the header of the batch at the start of `bytes`, which need only hold its first 61
+    /// bytes. Used to walk a file by headers.
     ///
     /// Errors: `Truncated`, `TooSmall`, `Magic`.
     pub fn parse_prefix(bytes: &[u8]) -> Result<Self, BatchError> {
@@ -178,7 +178,7 @@ impl BatchHeader {
         self.base_offset.wrapping_add(i64::from(self.last_offset_delta))
     }
 
-    /// Offset behind the last record.
+    /// The offset after the last record.
     pub fn next_offset(&self) -> i64 {
         self.last_offset().wrapping_add(1)
     }
@@ -240,7 +240,7 @@ impl<'a> BatchView<'a> {
         self.bytes
     }
 
-    /// The records as they stand, compressed or not.
+    /// The record bytes as stored, compressed or not.
     pub fn records_bytes(&self) -> &'a [u8] {
         &self.bytes[layout::RECORDS..]
     }
@@ -265,8 +265,8 @@ impl<'a> BatchView<'a> {
         }
     }
 
-    /// The records, decompressed if they have to be. Of a batch that compaction has emptied no
-    /// bytes are left, which are no stream of any codec.
+    /// The records, decompressed if necessary. A batch that compaction has emptied has no record
+    /// bytes; it is not decompressed, since empty input is not a valid stream.
     ///
     /// Errors: `UnknownCodec`, `Codec`.
     pub fn plain_records<'b>(
@@ -285,7 +285,7 @@ impl<'a> BatchView<'a> {
     }
 }
 
-/// Checks one whole batch: size, format, checksum, codec and that the counts can be true
+/// Checks one whole batch: size, format, checksum, codec and that the counts are consistent
 /// (`records_count` may be below `last_offset_delta + 1` after compaction, never above).
 ///
 /// Cost: one checksum pass; records are not walked.
@@ -304,13 +304,13 @@ pub fn validate(bytes: &[u8]) -> Result<BatchHeader, BatchError> {
     Ok(h)
 }
 
-/// The batches that follow one another in `bytes`. Ends at the end of the bytes or after the first
-/// error (a cut last batch is `BatchError::Truncated`).
+/// Iterates over the concatenated batches in `bytes`. Ends at the end of the bytes or after the
+/// first error (a truncated last batch is `BatchError::Truncated`).
 pub fn batches(bytes: &[u8]) -> Batches<'_> {
     Batches { rest: bytes, position: 0 }
 }
 
-/// See [`batches`].
+/// An iterator over concatenated batches, returned by [`batches`].
 #[derive(Debug, Clone)]
 pub struct Batches<'a> {
     rest: &'a [u8],

@@ -1,10 +1,10 @@
 //! Kafka record batches, format 2: parse, validate, patch, walk, build, compress.
 //!
-//! Pure and leaf: no I/O, no clock, no allocation on the paths that a produce or a fetch takes
-//! for batches stored as sent. Bytes from clients are values that may be wrong in any way; every
-//! function here answers with an error, never with a panic, and never lets a declared size decide
-//! how much memory is reserved. The layout is in [`layout`]; what Kafka's broker accepts, corrects
-//! and refuses when a client produces is in [`append`].
+//! A pure leaf crate: no I/O, no clock, and no allocation on the produce and fetch paths for
+//! batches stored as sent. Bytes from clients may be wrong in any way; every function here returns
+//! an error instead of panicking, and never lets a declared size decide how much memory is
+//! reserved. [`layout`] has the batch layout; [`append`] validates produced batches as Kafka's
+//! broker does.
 
 pub mod append;
 pub mod builder;

@@ -1,4 +1,4 @@
-//! Decodes the LZ4 frames that both Kafka's `Lz4BlockInputStream` and the reference library can read.
+//! Decodes the LZ4 frames that both Kafka's `Lz4BlockInputStream` and the reference library read.
 //!
 //! Kafka supports a subset of the frame format: one frame of independent blocks, without a
 //! dictionary. It ignores the content size and checksum, but other clients verify them, so they are

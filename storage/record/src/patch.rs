@@ -1,17 +1,18 @@
 //! Writing header fields of a batch in place.
 //!
-//! Base offset and leader epoch lie before the checksummed region: stamping them costs two
-//! stores. Timestamps and attributes lie inside: the checksum is corrected without reading the
-//! records, because CRC is linear (`crc(new) = crc(old) ^ shift(crc(old head) ^ crc(new head),
-//! bytes behind the head)`); for small batches reading them again is cheaper.
+//! Base offset and leader epoch lie before the checksummed region: stamping them costs two stores.
+//! Timestamps and attributes lie inside: the checksum is corrected without reading the records,
+//! because CRC is linear
+//! (`crc(new) = crc(old) ^ shift(crc(old head) ^ crc(new head), bytes after the head)`). For small
+//! batches it is cheaper to read the records again.
 
 use crate::header::{Attributes, BatchHeader, TimestampType};
 use crate::layout;
 
-/// Below this many bytes behind the patched head the checksum is computed anew.
+/// Up to this many bytes after the patched head, the checksum is recomputed.
 const RECOMPUTE_BYTES_MAX: usize = 16 * 1024;
 
-/// Writes base offset and leader epoch; the checksum stays right.
+/// Writes base offset and leader epoch; the checksum stays valid.
 ///
 /// Panics if `batch` is shorter than a batch header.
 pub fn stamp(batch: &mut [u8], base_offset: i64, leader_epoch: i32) {
@@ -40,8 +41,8 @@ fn rewrite(batch: &mut [u8], t: TimestampType, max_timestamp: i64) {
     TimestampPatch::of(batch, attributes.with_timestamp_type(t), max_timestamp).apply(batch);
 }
 
-/// Field values that replace those of a batch as sent, checksum included: made while the batch
-/// lies in the request, applied to the copy in the WAL frame.
+/// Replacement values for header fields of a produced batch, including the checksum. Computed on
+/// the batch in the request, and applied to the copy in the WAL frame.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TimestampPatch {
     pub attributes: Attributes,
@@ -50,7 +51,7 @@ pub struct TimestampPatch {
 }
 
 impl TimestampPatch {
-    /// `batch` is exactly one batch with a right checksum.
+    /// `batch` must be exactly one batch with a valid checksum.
     pub fn of(batch: &[u8], attributes: Attributes, max_timestamp: i64) -> Self {
         let old = &batch[layout::ATTRIBUTES..layout::RECORDS];
         let mut new = [0u8; layout::RECORDS - layout::ATTRIBUTES];
@@ -111,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn a_changed_timestamp_gets_a_right_checksum_in_small_and_large_batches() {
+    fn a_changed_timestamp_gets_a_valid_checksum_in_small_and_large_batches() {
         for value_bytes in [0, 1, 100, RECOMPUTE_BYTES_MAX, RECOMPUTE_BYTES_MAX + 1, 300_000] {
             let mut b = batch(value_bytes);
             set_log_append_time(&mut b, 1_234_567);

@@ -9,20 +9,20 @@ use crate::error::BatchError;
 use crate::header::{BatchHeader, TimestampType};
 use crate::varint::{VarintFault, read_i32, read_i64};
 
-/// What is wrong with the bytes of one record.
+/// The ways in which a record can be malformed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum RecordFault {
-    #[error("its bytes end early")]
+    #[error("record is truncated")]
     Eof,
-    /// The length in front of the record goes on for more than five bytes. Kafka answers this one
-    /// with another error than all others, hence a variant of its own.
-    #[error("its length is not a varint")]
+    /// The record's length prefix is longer than five bytes. Kafka returns a different error code
+    /// for this fault, hence the separate variant.
+    #[error("record length is not a valid varint")]
     LengthTooLong,
-    #[error("a varint in it is too long")]
+    #[error("varint is too long")]
     VarintTooLong,
-    #[error("its length {declared} is not what its fields take")]
+    #[error("declared length {declared} does not match the record's fields")]
     Length { declared: i32 },
-    #[error("it declares {0} headers")]
+    #[error("invalid header count {0}")]
     HeaderCount(i32),
     #[error("a header key has length {0}")]
     HeaderKey(i32),
@@ -57,7 +57,7 @@ impl<'a> Headers<'a> {
         self.count == 0
     }
 
-    /// The wire form behind the count.
+    /// The encoded headers, without the count.
     pub fn bytes(&self) -> &'a [u8] {
         self.bytes
     }
@@ -104,7 +104,7 @@ fn bytes_field<'a>(buf: &'a [u8], at: &mut usize) -> Result<Option<&'a [u8]>, Re
     Ok(Some(bytes))
 }
 
-/// Parses the record at `*at` and moves `*at` behind it.
+/// Parses the record at `*at` and advances `*at` past it.
 #[inline(always)]
 pub fn parse_record<'a>(buf: &'a [u8], at: &mut usize) -> Result<Record<'a>, RecordFault> {
     let start = *at;
@@ -125,7 +125,7 @@ pub fn parse_record<'a>(buf: &'a [u8], at: &mut usize) -> Result<Record<'a>, Rec
     let key = bytes_field(buf, at)?;
     let value = bytes_field(buf, at)?;
     let count = read_i32(buf, at).map_err(inner)?;
-    // The headers take at least two bytes each: a count beyond that is a lie.
+    // Each header takes at least two bytes, so a larger count is invalid.
     if count < 0 || count as usize > buf.len() - *at {
         return Err(RecordFault::HeaderCount(count));
     }
@@ -146,7 +146,7 @@ pub fn parse_record<'a>(buf: &'a [u8], at: &mut usize) -> Result<Record<'a>, Rec
 }
 
 /// The records of one batch, in order. Yields exactly the declared number, or ends with an error;
-/// bytes left behind the last record are an error too.
+/// trailing bytes after the last record are an error too.
 #[derive(Debug, Clone)]
 pub struct Records<'a> {
     buf: &'a [u8],

@@ -7,15 +7,15 @@
 /// Why a variable-length integer could not be read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum VarintFault {
-    /// The bytes end inside it.
+    /// The input ends inside the integer.
     Eof,
-    /// It goes on for more bytes than its width allows.
+    /// The encoding is longer than the integer's width allows.
     TooLong,
 }
 
-/// Bytes a `i32` may take.
+/// The maximum encoded size of an `i32`.
 pub const VARINT_BYTES_MAX: usize = 5;
-/// Bytes a `i64` may take.
+/// The maximum encoded size of an `i64`.
 pub const VARLONG_BYTES_MAX: usize = 10;
 
 #[inline(always)]
@@ -28,7 +28,7 @@ fn unzigzag64(v: u64) -> i64 {
     ((v >> 1) as i64) ^ -((v & 1) as i64)
 }
 
-/// Reads a 32-bit integer at `*at` and moves `*at` behind it.
+/// Reads a 32-bit integer at `*at` and advances `*at` past it.
 #[inline(always)]
 pub fn read_i32(buf: &[u8], at: &mut usize) -> Result<i32, VarintFault> {
     let Some(&first) = buf.get(*at) else {
@@ -56,7 +56,7 @@ fn read_i32_long(buf: &[u8], at: &mut usize) -> Result<i32, VarintFault> {
     Err(VarintFault::TooLong)
 }
 
-/// Reads a 64-bit integer at `*at` and moves `*at` behind it.
+/// Reads a 64-bit integer at `*at` and advances `*at` past it.
 #[inline(always)]
 pub fn read_i64(buf: &[u8], at: &mut usize) -> Result<i64, VarintFault> {
     let Some(&first) = buf.get(*at) else {
@@ -127,7 +127,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn an_integer_of_32_bits_comes_back_and_has_the_length_foretold(v in any::<i32>()) {
+        fn an_i32_round_trips_with_the_predicted_length(v in any::<i32>()) {
             let mut out = Vec::new();
             write_i32(&mut out, v);
             prop_assert_eq!(out.len(), len_i32(v));
@@ -137,7 +137,7 @@ mod tests {
         }
 
         #[test]
-        fn an_integer_of_64_bits_comes_back_and_has_the_length_foretold(v in any::<i64>()) {
+        fn an_i64_round_trips_with_the_predicted_length(v in any::<i64>()) {
             let mut out = Vec::new();
             write_i64(&mut out, v);
             prop_assert_eq!(out.len(), len_i64(v));
@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cut_integer_and_an_endless_one_are_told_apart() {
+    fn truncated_and_overlong_integers_give_different_errors() {
         assert_eq!(read_i32(&[0x80, 0x80], &mut 0), Err(VarintFault::Eof));
         assert_eq!(read_i32(&[0xff; 6], &mut 0), Err(VarintFault::TooLong));
         assert_eq!(read_i64(&[0xff; 11], &mut 0), Err(VarintFault::TooLong));

@@ -1,9 +1,9 @@
-//! What Apache Kafka 4.3.1 answered to good and broken batches, and what it stored, beside what
-//! this crate says.
+//! Compares this crate with how Apache Kafka 4.3.1 responded to valid and invalid batches, and with
+//! the bytes it stored.
 //!
-//! `data/kafka-4.3-produce.tsv` was captured from a running broker: name, topic (a name for its
-//! settings, see [`rules`]), Produce version, the broker's clock before, error code, indexes of record
-//! errors, error message, the bytes sent, the bytes fetched back.
+//! `data/kafka-4.3-produce.tsv` was captured from a running broker. Its columns: name, topic (a
+//! name for its settings, see [`rules`]), Produce version, the broker's clock before the request,
+//! error code, indexes of record errors, error message, the bytes sent, the bytes fetched back.
 
 use record::{
     AppendRules, BatchView, Codec, Decompressor, RefusalKind, Scratch, TimestampType,
@@ -12,19 +12,19 @@ use record::{
 
 /// Where this crate differs on purpose.
 const MEANT: &[(&str, &str)] = &[
-    // Kafka reads past the end of the batch and answers UNKNOWN_SERVER_ERROR.
-    ("length 14", "cut inside its header: CORRUPT_MESSAGE"),
-    ("length max", "longer than what is there: no batch, INVALID_RECORD"),
-    // Kafka does not look at the length in front of a compressed record, consumers do.
-    ("raw length one less", "a record whose length lies is refused"),
-    ("raw length negative", "a record whose length lies is refused"),
-    ("raw length beyond", "a record whose length lies is refused"),
+    // Kafka reads past the end of the batch and returns UNKNOWN_SERVER_ERROR.
+    ("length 14", "truncated inside its header: CORRUPT_MESSAGE"),
+    ("length max", "longer than the input: no batch, INVALID_RECORD"),
+    // Kafka does not check the length prefix of a compressed record, but consumers do.
+    ("raw length one less", "a record with a wrong length is rejected"),
+    ("raw length negative", "a record with a wrong length is rejected"),
+    ("raw length beyond", "a record with a wrong length is rejected"),
     // Kafka rewrites these when it recompresses.
     ("raw to gzip header key not utf8", "header keys are copied as they are"),
     ("raw to gzip header value negative", "a null stays written as it was"),
 ];
 
-/// Compressed framings that Kafka stores but the reference libraries of other clients cannot read.
+/// Compressed framings that Kafka stores but other clients' reference libraries cannot read.
 const UNREADABLE: &[&str] = &[
     "framing wrong content size lz4",
     "framing wrong content checksum lz4",
@@ -75,7 +75,7 @@ fn code(kind: RefusalKind) -> &'static str {
     }
 }
 
-/// Header and plain records, for batches that two compressors wrote.
+/// Header and decompressed records, to compare batches written by different compressors.
 fn meaning(batch: &[u8]) -> String {
     let view = BatchView::parse(batch).unwrap();
     view.verify_crc().unwrap();
@@ -88,7 +88,7 @@ fn meaning(batch: &[u8]) -> String {
 }
 
 #[test]
-fn every_batch_gets_the_judgement_and_the_stored_form_that_kafka_gave_it() {
+fn every_batch_gets_the_same_result_and_stored_form_as_in_kafka() {
     let mut wrong = Vec::new();
     let mut scratch = Scratch::default();
     let table = include_str!("data/kafka-4.3-produce.tsv");

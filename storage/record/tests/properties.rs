@@ -1,5 +1,5 @@
-//! Properties over made and mutated batches: nothing panics, what is accepted can be read by a
-//! consumer, and what was built comes back.
+//! Properties of generated and mutated batches: nothing panics, consumers can read every accepted
+//! batch, and built batches round-trip.
 
 use proptest::prelude::*;
 use record::{
@@ -91,7 +91,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(400))]
 
     #[test]
-    fn what_was_built_comes_back(records in prop::collection::vec(made(), 1..20), codec in codec()) {
+    fn built_batches_round_trip(records in prop::collection::vec(made(), 1..20), codec in codec()) {
         let batch = build(&records, codec);
         let header = validate(&batch).unwrap();
         prop_assert_eq!(header.records_count as usize, records.len());
@@ -101,7 +101,7 @@ proptest! {
     }
 
     #[test]
-    fn an_accepted_batch_can_be_read_and_has_a_true_header(
+    fn an_accepted_batch_is_readable_and_has_a_correct_header(
         records in prop::collection::vec(made(), 1..12),
         codec in codec(),
         rules in any_rules(),
@@ -125,7 +125,7 @@ proptest! {
     }
 
     #[test]
-    fn a_mutated_batch_never_panics_and_what_is_accepted_can_be_read(
+    fn a_mutated_batch_never_panics_and_is_readable_if_accepted(
         records in prop::collection::vec(made(), 1..6),
         codec in codec(),
         mut rules in any_rules(),
@@ -177,7 +177,7 @@ fn sequences_wrap_from_the_largest_to_zero() {
 }
 
 #[test]
-fn concatenated_batches_are_walked_and_a_cut_one_ends_the_walk() {
+fn concatenated_batches_are_walked_and_a_truncated_one_ends_the_walk() {
     let one = build(&[Made { timestamp: 1, key: None, value: None, headers: vec![] }], Codec::None);
     let mut log = one.repeat(3);
     log.truncate(log.len() - 1);
@@ -186,7 +186,7 @@ fn concatenated_batches_are_walked_and_a_cut_one_ends_the_walk() {
 }
 
 #[test]
-fn a_bomb_is_refused_as_too_large_and_a_trusted_header_is_not_decompressed() {
+fn a_bomb_is_rejected_as_too_large_and_a_trusted_header_is_not_decompressed() {
     let zeros = vec![0u8; 4 << 20];
     let mut b = BatchBuilder::new().codec(Codec::Zstd);
     b.push(5, None, Some(&zeros), &[]).unwrap();

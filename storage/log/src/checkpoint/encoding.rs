@@ -14,7 +14,7 @@ const VERSION: u32 = 2;
 /// Magic, version, checksum.
 const HEADER_BYTES: usize = 12;
 
-/// Why bytes are not a checkpoint.
+/// The reason why a checkpoint failed to decode.
 type Reason = &'static str;
 
 impl Checkpoint {
@@ -102,7 +102,7 @@ struct Input<'a> {
 impl Input<'_> {
     fn take(&mut self, len: usize) -> Result<Bytes, Reason> {
         let end = self.at.checked_add(len).filter(|end| *end <= self.bytes.len());
-        let end = end.ok_or("it ends early")?;
+        let end = end.ok_or("unexpected end of file")?;
         let taken = self.bytes.slice(self.at..end);
         self.at = end;
         Ok(taken)
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn every_cut_and_every_flipped_bit_is_noticed() {
+    fn every_truncation_and_bit_flip_is_detected() {
         let bytes = checkpoint().encode();
         for len in 0..bytes.len() {
             assert!(Checkpoint::decode(&Bytes::copy_from_slice(&bytes[..len])).is_err(), "{len}");

@@ -1,4 +1,4 @@
-//! What can go wrong with a checkpoint.
+//! Errors from reading and writing checkpoints.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 /// Errors of checkpoints.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum CheckpointError {
-    /// The file is not what was written. The node does not start on it.
+    /// The file is corrupt. The node does not start.
     #[error("checkpoint {file} cannot be used: {reason}")]
     Damaged { file: PathBuf, reason: &'static str },
 

@@ -1,5 +1,5 @@
-//! The files that Kafka expects beside the partition directories, so that it can start on a data
-//! directory after a clean stop of ours. Our own recovery never reads them.
+//! The files that Kafka expects next to the partition directories, so that it can start on a data
+//! directory after a clean Millrace shutdown. Millrace's own recovery never reads them.
 
 use std::path::Path;
 
@@ -7,7 +7,7 @@ use runtime::fs;
 
 use super::CheckpointError;
 
-/// Up to where each log is known to be on disk; Kafka recovers what lies behind.
+/// The offset up to which each log is known to be on disk; Kafka recovers everything after it.
 pub const RECOVERY_POINTS: &str = "recovery-point-offset-checkpoint";
 /// The high watermarks.
 pub const HIGH_WATERMARKS: &str = "replication-offset-checkpoint";
@@ -39,7 +39,7 @@ pub async fn read_offsets(
 ) -> Result<Vec<PartitionOffset>, CheckpointError> {
     let path = data_dir.join(name);
     let io = |operation| CheckpointError::io(operation, &path);
-    if !fs::exists(&path).await.map_err(io("look for"))? {
+    if !fs::exists(&path).await.map_err(io("stat"))? {
         return Ok(Vec::new());
     }
     let bytes = fs::read(&path).await.map_err(io("read"))?;
@@ -47,7 +47,8 @@ pub async fn read_offsets(
         .ok_or(CheckpointError::Damaged { file: path.clone(), reason: "not a list of offsets" })
 }
 
-/// Marks a clean stop: Kafka then trusts the recovery points. `broker_epoch` may be -1.
+/// Writes the clean shutdown marker, which makes Kafka trust the recovery points. `broker_epoch`
+/// may be -1.
 pub async fn write_clean_shutdown(
     data_dir: &Path,
     broker_epoch: i64,
@@ -56,10 +57,10 @@ pub async fn write_clean_shutdown(
     write(data_dir, CLEAN_SHUTDOWN, &text).await
 }
 
-/// Takes the mark of a clean stop away; must be durable before anything is written.
+/// Removes the clean shutdown marker. The removal must be durable before any log is written.
 pub async fn remove_clean_shutdown(data_dir: &Path) -> Result<(), CheckpointError> {
     let path = data_dir.join(CLEAN_SHUTDOWN);
-    if fs::exists(&path).await.map_err(CheckpointError::io("look for", &path))? {
+    if fs::exists(&path).await.map_err(CheckpointError::io("stat", &path))? {
         fs::remove_file(&path).await.map_err(CheckpointError::io("delete", &path))?;
         fs::sync_dir(data_dir).await.map_err(CheckpointError::io("sync", data_dir))?;
     }

@@ -1,10 +1,10 @@
-//! The checkpoint of a WAL stream: from where to replay, and the state of all that the replay
-//! builds upon.
+//! The checkpoint of a WAL stream: the position to replay from, and the state that replay builds
+//! on.
 //!
 //! One file per stream, replaced atomically. It is written after [`Log::sync`] of every log it
-//! names, and before [`Wal::release_before`] of the position it names: whatever the WAL lets go of
-//! is in synced segments, and their sizes are here. A start reads this one file and no log
-//! directory, so its time does not grow with the data stored.
+//! names, and before [`Wal::release_before`] of the position it names. So all data that the WAL
+//! releases is in synced segments, whose sizes the checkpoint records. Startup reads this one file
+//! and no log directory, so startup time does not grow with the data stored.
 //!
 //! [`Log::sync`]: crate::log::Log::sync
 //! [`Wal::release_before`]: crate::wal::Wal::release_before

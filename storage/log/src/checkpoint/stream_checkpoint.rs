@@ -1,4 +1,4 @@
-//! What a checkpoint holds, and its file: read at a start, replaced atomically.
+//! The content of a checkpoint, and its file, which is read at startup and replaced atomically.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -11,7 +11,7 @@ use super::error::CheckpointError;
 use crate::log::LogState;
 use crate::wal::ReplayPoint;
 
-/// Everything a stream is started from.
+/// The state that a stream is recovered from.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Checkpoint {
     /// The first frame to replay.
@@ -22,26 +22,26 @@ pub struct Checkpoint {
     pub logs: BTreeMap<String, LogCheckpoint>,
 }
 
-/// What the owner of frames needs besides them.
+/// The state that an owner of frames needs in addition to its frames.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct OwnerCheckpoint {
-    /// Place in the owner's order (such as term and index) up to which, inclusive, frames are not
-    /// needed any more.
+    /// The position in the owner's order (such as term and index) up to which, inclusive, frames
+    /// are no longer needed.
     pub truncated_major: u64,
     pub truncated_minor: u64,
-    /// Whatever else the owner keeps.
+    /// Opaque state of the owner.
     pub blob: Bytes,
 }
 
-/// One log.
+/// The checkpointed state of one log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogCheckpoint {
     pub state: LogState,
-    /// What the log's user keeps, such as producers for deduplication.
+    /// Opaque state of the log's user, such as producer state for deduplication.
     pub blob: Bytes,
 }
 
-/// A spare file has so many bytes more than it must, so that it need not grow with each checkpoint.
+/// Extra size of the spare file, so that it need not grow with every checkpoint.
 const SPARE_MARGIN_BYTES: usize = 64 << 10;
 
 fn spare_of(path: &Path) -> PathBuf {
@@ -50,10 +50,10 @@ fn spare_of(path: &Path) -> PathBuf {
     spare.into()
 }
 
-/// Keeps a file with blocks for `bytes`, if there is space.
+/// Reserves `bytes` in the spare file, if the disk has space.
 async fn keep_spare(spare: &Path, bytes: u64) {
     if let Err(error) = grow_spare(spare, bytes).await {
-        tracing::debug!(file = %spare.display(), %error, "no space is kept for a full disk");
+        tracing::debug!(file = %spare.display(), %error, "failed to reserve checkpoint space");
     }
 }
 
@@ -65,7 +65,7 @@ async fn grow_spare(spare: &Path, bytes: u64) -> io::Result<()> {
         return Ok(());
     }
     file.write_all_at(len, vec![0; (bytes - len) as usize].into()).await?;
-    // Checkpoints grow: what there is space for beyond it saves the next ones from this.
+    // Checkpoints grow. If the margin fits on the disk, the next ones skip this write and sync.
     let _ = file.write_all_at(bytes, vec![0; SPARE_MARGIN_BYTES].into()).await;
     file.sync_data().await
 }
@@ -85,7 +85,7 @@ impl Checkpoint {
     /// Reads the checkpoint at `path`; `None` if there is none.
     pub async fn load(path: &Path) -> Result<Option<Checkpoint>, CheckpointError> {
         let io = |operation| CheckpointError::io(operation, path);
-        if !fs::exists(path).await.map_err(io("look for"))? {
+        if !fs::exists(path).await.map_err(io("stat"))? {
             return Ok(None);
         }
         let bytes = fs::read(path).await.map_err(io("read"))?;
@@ -95,8 +95,8 @@ impl Checkpoint {
             .map_err(|reason| CheckpointError::Damaged { file: path.to_path_buf(), reason })
     }
 
-    /// Replaces the checkpoint at `path`; durable when it returns, and after a crash in the middle
-    /// the old one is there. Keeps a file of its size beside it, if there is space.
+    /// Replaces the checkpoint at `path`, durably on return. A crash in the middle leaves the old
+    /// one. Also keeps a spare file of the same size next to it, if the disk has space.
     pub async fn store(&self, path: &Path) -> Result<(), CheckpointError> {
         let bytes = self.encode();
         fs::write_atomic(path, &bytes).await.map_err(CheckpointError::io("write", path))?;
@@ -104,8 +104,8 @@ impl Checkpoint {
         Ok(())
     }
 
-    /// As [`Checkpoint::store`], on a disk without any space: one that is no larger than the last one takes the blocks of the
-    /// file that was kept for it.
+    /// Like [`Checkpoint::store`], for a full disk: a checkpoint no larger than the previous one
+    /// reuses the blocks of the spare file.
     pub async fn store_without_space(&self, path: &Path) -> Result<(), CheckpointError> {
         let spare = spare_of(path);
         let replaced = async {
@@ -122,7 +122,7 @@ impl Checkpoint {
             Ok(len)
         };
         let len = replaced.await.map_err(CheckpointError::io("write", &spare))?;
-        // the old one has left its blocks for the next time
+        // The blocks of the old checkpoint are now free for the next spare file.
         keep_spare(&spare, len).await;
         Ok(())
     }

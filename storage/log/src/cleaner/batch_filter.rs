@@ -1,12 +1,12 @@
-//! What compaction leaves of a batch.
+//! Filters the records of one batch during compaction.
 //!
-//! A batch of which everything stays is left as it is, byte for byte. Otherwise it is written anew
-//! under the same base offset, last offset, producer and sequence, with the same codec. A batch of
-//! which nothing stays goes, unless it must mark the end of its segment or the last sequence of
-//! its producer: then a header without records stays.
+//! A batch whose records are all retained is kept byte for byte. Otherwise it is rewritten with the
+//! same base offset, last offset, producer, sequence and codec. A batch with no retained records is
+//! removed, unless it must mark the end of its segment or the last sequence of its producer: then
+//! an empty batch is kept.
 //!
-//! A tombstone (null value) stays for `delete.retention.ms` from when compaction first saw it: that
-//! moment is written as the delete horizon into the batch, in place of its base timestamp.
+//! A tombstone (null value) is retained for `delete.retention.ms` after compaction first sees it.
+//! The resulting delete horizon is written into the batch, in place of its base timestamp.
 
 use record::varint::{write_i32, write_i64};
 use record::{
@@ -19,17 +19,17 @@ use crate::log::AbortedTransaction;
 
 const DELETE_HORIZON_BIT: i16 = 0x40;
 
-/// What is left of a batch.
+/// The result of filtering a batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Kept {
-    /// All of it, unchanged.
+    /// The batch is kept unchanged.
     All,
-    /// This batch in its place.
+    /// The batch is replaced by these bytes.
     Rewritten(Vec<u8>),
     Nothing,
 }
 
-/// Applies the rules to batches, one after another.
+/// Applies the compaction rules to a sequence of batches.
 pub struct BatchFilter<'a> {
     map: &'a OffsetMap,
     aborted: &'a [AbortedTransaction],
@@ -41,7 +41,7 @@ pub struct BatchFilter<'a> {
 }
 
 impl<'a> BatchFilter<'a> {
-    /// `aborted` names all aborted transactions in the batches that will come.
+    /// `aborted` must list all aborted transactions in the batches to be filtered.
     pub fn new(
         map: &'a OffsetMap,
         aborted: &'a [AbortedTransaction],
@@ -59,12 +59,12 @@ impl<'a> BatchFilter<'a> {
         }
     }
 
-    /// No tombstone goes, however old: there are records that are not compared with it.
+    /// Retains all tombstones regardless of age, because some records are excluded from compaction.
     pub fn keep_tombstones(&mut self) {
         self.keeps_tombstones = true;
     }
 
-    /// Whether the records of a batch were aborted, so that they count for nothing.
+    /// Whether the batch belongs to an aborted transaction.
     pub fn is_aborted(header: &BatchHeader, aborted: &[AbortedTransaction]) -> bool {
         header.is_transactional()
             && !header.is_control()
@@ -75,7 +75,8 @@ impl<'a> BatchFilter<'a> {
             })
     }
 
-    /// What is left of `bytes`, one batch. `keep_header`: a header stays if nothing else does.
+    /// Filters the single batch in `bytes`. With `keep_header`, an empty batch is kept even if no
+    /// record is retained.
     pub fn apply(&mut self, bytes: &[u8], keep_header: bool) -> Result<Kept, BatchError> {
         let batch = BatchView::parse(bytes)?;
         let header = batch.header;
@@ -122,18 +123,18 @@ impl<'a> BatchFilter<'a> {
     }
 }
 
-/// Whether a record stays, for its own sake.
+/// Whether a record is retained, ignoring transactions.
 fn stays(map: &OffsetMap, offset: i64, record: &Record<'_>, tombstone_stays: bool) -> bool {
     if offset >= map.end_offset() {
         return true;
     }
-    // A record without a key has no place in a compacted log.
+    // Compaction removes records without a key.
     let Some(key) = record.key else { return false };
     let is_newest = map.newest(key).is_none_or(|newest| offset >= newest);
     is_newest && (record.value.is_some() || tombstone_stays)
 }
 
-/// The timestamp as it is stored; that of the batch counts for `LogAppendTime`.
+/// The record's stored timestamp. With `LogAppendTime`, consumers see the batch's instead.
 fn record_timestamp(header: &BatchHeader, record: &Record<'_>) -> i64 {
     header.base_timestamp.wrapping_add(record.timestamp_delta)
 }
@@ -181,7 +182,7 @@ fn rewrite(
     Ok(out)
 }
 
-/// A header that keeps offsets, producer and sequence of a batch without records.
+/// An empty batch that preserves the original's offsets, producer and sequence.
 fn empty(original: &[u8], header: &BatchHeader) -> Vec<u8> {
     let mut out = original[..layout::RECORDS].to_vec();
     let attributes = Attributes(header.attributes.0 & !DELETE_HORIZON_BIT).with_codec(Codec::None);
@@ -259,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn the_newest_record_of_a_key_stays_and_the_batch_keeps_its_offsets_and_producer() {
+    fn the_newest_record_of_a_key_is_retained_and_the_batch_keeps_its_offsets_and_producer() {
         for codec in Codec::ALL {
             let bytes = batch(10, codec, &[("a", Some("1")), ("b", Some("2")), ("a", Some("3"))]);
             let map = map(&[("a", 12), ("b", 20)], 30);
@@ -289,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn of_an_old_batch_nothing_or_an_empty_header_stays() {
+    fn a_superseded_batch_is_removed_or_kept_as_an_empty_batch() {
         let bytes = batch(10, Codec::Gzip, &[("a", Some("1")), ("b", Some("2"))]);
         let map = map(&[("a", 20), ("b", 21)], 30);
         let mut filter = BatchFilter::new(&map, &[], 0, 0);
@@ -303,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn a_tombstone_stays_until_its_horizon() {
+    fn a_tombstone_is_retained_until_its_delete_horizon() {
         let bytes = batch(10, Codec::None, &[("a", None), ("b", Some("2"))]);
         let map = map(&[("a", 10), ("b", 11)], 30);
         let first = BatchFilter::new(&map, &[], 5000, 100).apply(&bytes, false).unwrap();
@@ -321,7 +322,7 @@ mod tests {
     }
 
     #[test]
-    fn a_tombstone_that_is_to_stay_for_ever_does() {
+    fn a_tombstone_with_unlimited_retention_is_never_removed() {
         let bytes = batch(10, Codec::None, &[("a", None)]);
         let map = map(&[("a", 10)], 30);
         let first = BatchFilter::new(&map, &[], 5000, i64::MAX).apply(&bytes, false).unwrap();
@@ -332,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn aborted_records_go_and_control_batches_stay() {
+    fn aborted_records_are_removed_and_control_batches_retained() {
         let mut builder = BatchBuilder::new()
             .base_offset(10)
             .transactional(true)

@@ -2,7 +2,7 @@
 
 use runtime::collections::HashMap;
 
-/// What an entry costs besides its key.
+/// Memory overhead of an entry, excluding its key.
 const ENTRY_BYTES: usize = 64;
 
 /// Keys and their newest offsets, up to a number of bytes.
@@ -10,7 +10,7 @@ pub struct OffsetMap {
     offsets: HashMap<Box<[u8]>, i64>,
     bytes: usize,
     bytes_max: usize,
-    /// Offset behind the last batch that was taken in whole.
+    /// The offset after the last batch that was fully added.
     end_offset: i64,
 }
 
@@ -20,12 +20,12 @@ impl OffsetMap {
         OffsetMap { offsets: HashMap::default(), bytes: 0, bytes_max, end_offset: 0 }
     }
 
-    /// Whether no further batch should be taken in.
+    /// Whether the map has reached its memory limit, so no further batch should be added.
     pub fn is_full(&self) -> bool {
         self.bytes >= self.bytes_max
     }
 
-    /// Notes that `key` was written at `offset`, later than all before.
+    /// Records that `key` was written at `offset`. The highest offset of a key wins.
     pub fn insert(&mut self, key: &[u8], offset: i64) {
         match self.offsets.get_mut(key) {
             Some(newest) => *newest = (*newest).max(offset),
@@ -36,12 +36,12 @@ impl OffsetMap {
         }
     }
 
-    /// Everything before `offset` has been taken in.
+    /// Marks all records before `offset` as added.
     pub fn set_end(&mut self, offset: i64) {
         self.end_offset = offset;
     }
 
-    /// Offset behind what the map knows.
+    /// The first offset that the map does not cover.
     pub fn end_offset(&self) -> i64 {
         self.end_offset
     }
@@ -51,7 +51,7 @@ impl OffsetMap {
         self.offsets.get(key).copied()
     }
 
-    /// Distinct keys.
+    /// The number of distinct keys.
     pub fn len(&self) -> usize {
         self.offsets.len()
     }

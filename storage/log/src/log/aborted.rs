@@ -1,5 +1,5 @@
-//! Which aborted transactions a reader of committed records must leave out
-//! (`UnifiedLog.collectAbortedTransactions` of Kafka).
+//! Finds the aborted transactions that a `read_committed` consumer must skip (Kafka's
+//! `UnifiedLog.collectAbortedTransactions`).
 
 use super::error::LogError;
 use super::file_names::FileKind;
@@ -7,7 +7,7 @@ use super::partition_log::Log;
 use super::txn_index::{AbortedTransaction, ENTRY_BYTES};
 
 impl Log {
-    /// The aborted transactions that touch `offset..offset_end`, in order of their markers.
+    /// The aborted transactions that overlap `offset..offset_end`, in the order of their markers.
     pub async fn aborted_transactions(
         &self,
         offset: i64,
@@ -56,7 +56,7 @@ impl Log {
                 AbortedTransaction::parse(entry).ok_or_else(|| LogError::Corrupt {
                     file: self.path(base, FileKind::TxnIndex),
                     position: 0,
-                    reason: "it is not a list of aborted transactions".to_owned(),
+                    reason: "invalid transaction index entry".to_owned(),
                 })
             })
             .collect()

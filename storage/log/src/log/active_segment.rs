@@ -1,4 +1,4 @@
-//! How a batch changes the segment that is written: index entries, and when to begin a new one.
+//! Updates the active segment's state for each batch: adds index entries and decides when to roll.
 //!
 //! Pure. The rules are Kafka's `LogSegment.append` and `LogSegment.shouldRoll`, so that the files
 //! come out byte for byte the same.
@@ -55,12 +55,12 @@ impl ActiveState {
         let bytes = config.segment_index_bytes as usize;
         let entries = self.index_bytes as usize / offset_index::ENTRY_BYTES;
         let time_entries = self.time_index_bytes as usize / time_index::ENTRY_BYTES;
-        // The time index keeps one entry for the closing of the segment.
+        // The time index reserves one entry for when the segment is closed.
         entries >= bytes / offset_index::ENTRY_BYTES
             || time_entries + 1 >= bytes / time_index::ENTRY_BYTES
     }
 
-    /// Takes in a batch that is written at the end of the segment.
+    /// Accounts for a batch that is appended to the segment.
     pub(crate) fn add_batch(
         &mut self,
         batch: &BatchHeader,
@@ -87,7 +87,7 @@ impl ActiveState {
         self.bytes_since_index += batch.size as u32;
     }
 
-    /// Adds the largest timestamp so far to the time index if it is news; also done on closing.
+    /// Adds the largest timestamp so far to the time index if it has grown. Also called on close.
     pub(crate) fn add_time_entry(&mut self, pending: &mut PendingIndexes) {
         if self.max_timestamp.timestamp > self.last_time_entry.timestamp {
             let TimestampOffset { timestamp, offset } = self.max_timestamp;

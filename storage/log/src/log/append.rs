@@ -1,4 +1,4 @@
-//! Appending committed batches: plan what goes where, write it, then make it known.
+//! Appends committed batches in three steps: plan the write, write, then publish the new state.
 
 use bytes::Bytes;
 use record::{BatchHeader, BatchView};
@@ -11,15 +11,15 @@ use super::state::ActiveState;
 use super::time_index::TimestampOffset;
 use super::txn_index::AbortedTransaction;
 
-/// Pending index bytes that are written out with the next append.
+/// Pending index bytes above this size are written out with the append.
 const PENDING_BYTES_MAX: usize = 4096;
 
-/// What an append did.
+/// The result of an append.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Appended {
     pub batches: usize,
     pub bytes: u64,
-    /// Batches that the log had already: the WAL is replayed from an earlier point.
+    /// Batches that were already in the log, because the WAL is replayed from an earlier point.
     pub skipped: usize,
     /// Segments that were closed.
     pub rolled: usize,
@@ -33,18 +33,18 @@ struct AppendPlan {
     active: ActiveState,
     pending: PendingIndexes,
     end_offset: i64,
-    /// Leader epochs that begin here.
+    /// Leader epochs that start in these batches, with their start offsets.
     epochs: Vec<(i32, i64)>,
 }
 
 impl Log {
     /// Appends committed batches, one per buffer, stamped with offset and leader epoch, in order.
     ///
-    /// One vectored write per segment touched; nothing is synced ([`Log::sync`]). Batches that the
-    /// log has already are skipped, so the WAL may be replayed from an earlier point. `aborted`
-    /// names the transactions whose abort markers are among the batches. After an error, such as a
-    /// full disk, the log is as before (possibly with the first of several segments written) and
-    /// the same call may be made again.
+    /// Issues one vectored write per segment touched and syncs nothing ([`Log::sync`]). Batches
+    /// that are already in the log are skipped, so the WAL may be replayed from an earlier point.
+    /// `aborted` lists the transactions whose abort markers are among the batches. After an error,
+    /// such as a full disk, the log is unchanged (except that the first of several segments may be
+    /// written) and the call may be retried.
     pub async fn append(
         &self,
         batches: &[Bytes],
@@ -96,7 +96,7 @@ impl Log {
             inner.state.active.add_time_entry(&mut inner.pending);
             (inner.state.active.base_offset, inner.state.end_offset)
         };
-        assert!(end_offset > base, "segment {base} is closed without batches");
+        assert!(end_offset > base, "cannot roll empty segment {base}");
         self.cut_failed_write(base).await?;
         self.flush_indexes().await?;
         for kind in [FileKind::Index, FileKind::TimeIndex] {
@@ -118,7 +118,7 @@ impl Log {
         Ok(())
     }
 
-    /// A write that found no space may have left a part of itself behind the end of the active segment.
+    /// Truncates any partial write that a full disk left after the end of the active segment.
     async fn cut_failed_write(&self, base: i64) -> Result<(), LogError> {
         let expected = u64::from(self.inner.borrow().state.active.log_bytes);
         let path = self.path(base, FileKind::Log);
@@ -141,7 +141,7 @@ fn parse(bytes: &Bytes, offset: i64) -> Result<BatchHeader, LogError> {
 }
 
 impl Inner {
-    /// The batches that begin at the end of the log.
+    /// Skips the batches that are already in the log.
     fn skip_known<'a>(&self, batches: &'a [Bytes]) -> Result<&'a [Bytes], LogError> {
         let mut rest = batches;
         while let Some(first) = rest.first() {
@@ -164,7 +164,7 @@ impl Inner {
         Ok(header.partition_leader_epoch > self.state.latest_epoch)
     }
 
-    /// As many of the batches as go to the active segment.
+    /// Plans the write of as many batches as fit into the active segment.
     fn plan(
         &self,
         batches: &[Bytes],
@@ -214,7 +214,7 @@ impl Inner {
         Ok(plan)
     }
 
-    /// Makes written batches known; returns whether the pending index bytes should be written.
+    /// Publishes the written batches. Returns whether the pending index bytes should be written.
     fn commit(&mut self, plan: AppendPlan, batches: &[Bytes]) -> Result<bool, LogError> {
         for bytes in batches {
             let offset = self.state.end_offset;

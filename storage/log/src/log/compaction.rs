@@ -1,15 +1,15 @@
 //! Compaction of closed segments: the I/O around [`crate::cleaner`].
 //!
-//! Two passes over the segments before the active one: the first collects the newest offset of each
-//! key, the second writes what stays. Segments that have become small are merged. A group of
-//! segments is replaced so that a crash may come anywhere (`replacement.rs`).
+//! Makes two passes over the segments before the active one: the first collects the newest offset
+//! of each key, the second writes the retained records. Segments that have become small are merged.
+//! Replacing a group of segments is crash-safe at every step (`replacement.rs`).
 //!
-//! What is damaged, and what is before it, is left alone (`soundness.rs`).
+//! A corrupt segment and all segments before it are skipped (`uncleanable.rs`).
 //!
 //! A segment must end at the offset where the next one begins, or a missing segment could not be
-//! detected (`segment_check.rs`). So a group whose last batch is removed takes in the next segment.
-//! Only at the end of the pass, as in Kafka, or when the group has reached `segment.bytes`, does
-//! that batch stay as a header without records.
+//! detected (`segment_check.rs`). So a group whose last batch is removed absorbs the next segment.
+//! That batch is kept as an empty batch only at the end of the pass, as in Kafka, or when the group
+//! has reached `segment.bytes`.
 
 use std::collections::BTreeMap;
 
@@ -28,7 +28,7 @@ const READ_BYTES: usize = 1 << 20;
 /// Leaves room below the format's limit of 2 GiB for batches that grow when they are rewritten.
 const MERGED_BYTES_MAX: u64 = 7 << 28;
 
-/// What a compaction did.
+/// The result of a compaction.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Compacted {
     /// Bytes of the segments that were rewritten, before and after.
@@ -36,23 +36,23 @@ pub struct Compacted {
     pub bytes_after: u64,
     pub segments_before: usize,
     pub segments_after: usize,
-    /// Records before this offset have been compared with each other.
+    /// Records before this offset have been deduplicated.
     pub cleaned_offset: i64,
 }
 
-/// What there is to compact.
+/// The dirty (not yet compacted) portion of a log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Dirty {
-    /// Bytes of closed segments that were not compacted to their end and are old enough.
+    /// Bytes of closed segments that are not fully compacted and are old enough to be compacted.
     pub bytes: u64,
-    /// Bytes of all closed segments: the ratio is what `min.cleanable.dirty.ratio` is compared with.
+    /// Bytes of all closed segments. `bytes / total` is compared with `min.cleanable.dirty.ratio`.
     pub total: u64,
-    /// Something is older than `max.compaction.lag.ms`, whatever the ratio.
+    /// A dirty record is older than `max.compaction.lag.ms`: compact regardless of the ratio.
     pub overdue: bool,
 }
 
 impl Log {
-    /// What there is to compact.
+    /// Measures the dirty portion of the log.
     pub async fn dirty(&self, now_ms: i64) -> Result<Dirty, LogError> {
         let config = self.config();
         if config.min_compaction_lag_ms > 0 || config.max_compaction_lag_ms < i64::MAX {
@@ -78,7 +78,7 @@ impl Log {
         Some(scan.header().await.ok()??.max_timestamp).filter(|timestamp| *timestamp >= 0)
     }
 
-    /// Since when the active segment holds records, by their timestamp; `None` if it is empty.
+    /// The timestamp of the active segment's first batch; `None` if the segment is empty.
     ///
     /// The result is at most `backdated_ms_max` before the segment's creation. Otherwise a producer
     /// that replays old records would force a roll and a compaction in every round of the cleaner.
@@ -102,9 +102,9 @@ impl Log {
         inner.checkpointed_base < inner.state.active.base_offset
     }
 
-    /// Compacts the closed segments. `stable_offset`: nothing at or behind it is touched, since
-    /// transactions are open there. `map_bytes_max` bounds the memory for keys; what does not fit
-    /// is left for the next call. Reading goes on meanwhile, appending too.
+    /// Compacts the closed segments. Records at or after `stable_offset` are not touched, because
+    /// their transactions may be open. `map_bytes_max` bounds the memory for keys; keys that do not
+    /// fit are left for the next call. Reads and appends continue meanwhile.
     pub async fn compact(
         &self,
         now_ms: i64,
@@ -127,7 +127,7 @@ impl Log {
         }
     }
 
-    /// Compacts what is behind the damage that is known.
+    /// Compacts the segments after the last one known to be corrupt.
     async fn compact_sound(
         &self,
         now_ms: i64,
@@ -180,7 +180,7 @@ impl Log {
         Ok(SegmentScan::new(file, path, 0, segment.bytes, READ_BYTES))
     }
 
-    /// The newest offsets of the keys that were not compared yet, as far as the memory goes.
+    /// Maps each key in the dirty portion to its newest offset, until the memory limit is reached.
     async fn build_map(
         &self,
         segments: &[ClosedSegment],
@@ -195,7 +195,7 @@ impl Log {
         for segment in &segments[begun.saturating_sub(1)..] {
             let mut scan = self.scan_closed(segment).await?;
             while let Some((header, bytes)) = scan.next_sound().await? {
-                // From the start of the segment on the map would be full at the same place again.
+                // Resume at the cleaned offset, or the map would fill up at the same batch again.
                 let is_new = header.next_offset() > cleaned;
                 if is_new && map.is_full() {
                     return Ok(map);
@@ -212,8 +212,9 @@ impl Log {
         Ok(map)
     }
 
-    /// Cleans a group of segments from the start of `segments` into synced `.cleaned` files. Returns the size of the group
-    /// and its replacement, `None` if nothing changes: the files are of no use then ([`Log::drop_cleaned`]).
+    /// Cleans a group of segments from the start of `segments` into synced `.cleaned` files.
+    /// Returns the size of the group and its replacement. The replacement is `None` if nothing
+    /// changes; the caller then discards the files ([`Log::drop_cleaned`]).
     async fn clean_group(
         &self,
         segments: &[ClosedSegment],
@@ -265,7 +266,7 @@ impl Log {
     }
 }
 
-/// Writes what is kept of `batch`; returns whether that differs from the batch.
+/// Writes the retained part of `batch`. Returns whether it differs from the batch.
 async fn push_kept(
     cleaned: &mut Cleaned,
     batch: &Bytes,
@@ -313,7 +314,7 @@ impl Inner {
             .collect()
     }
 
-    /// Whether `min.compaction.lag.ms` has passed for all of it.
+    /// Whether `min.compaction.lag.ms` has passed for every record of the segment.
     fn is_old_enough(&self, segment: &ClosedSegment, now_ms: i64) -> bool {
         let lag = self.config.min_compaction_lag_ms;
         lag <= 0 || segment.largest_ms(now_ms) <= now_ms.saturating_sub(lag)
@@ -324,11 +325,11 @@ impl Inner {
         self.segment_after(segment.base_offset).unwrap_or(self.state.end_offset)
     }
 
-    /// What there is to compact, judged by the largest timestamps, and the oldest such segment.
+    /// The dirty portion, based on each segment's largest timestamp, and the oldest dirty segment.
     fn dirty_segments(&self, now_ms: i64) -> (Dirty, Option<ClosedSegment>) {
         let mut found = Dirty { total: self.state.closed_bytes, ..Dirty::default() };
         let mut oldest = None;
-        // One that was compacted in part is dirty as a whole.
+        // A partly compacted segment counts as entirely dirty.
         let dirty = self.closed_and_ends().filter(|(_, end)| *end > self.state.cleaned_offset);
         for (segment, _) in dirty.take_while(|(segment, _)| self.is_old_enough(segment, now_ms)) {
             let age = now_ms.saturating_sub(segment.largest_ms(now_ms));

@@ -1,11 +1,11 @@
-//! The topic settings that a log obeys, under Kafka's names.
+//! The topic configs that apply to a log, under Kafka's names.
 
 /// Settings of one log; shared by the partitions of a topic. Defaults are Kafka's.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogConfig {
-    /// `segment.bytes`: a segment is closed before it grows beyond.
+    /// `segment.bytes`: a segment is rolled before it exceeds this size.
     pub segment_bytes: u32,
-    /// `segment.ms`: and when a batch is this much younger than the segment's first.
+    /// `segment.ms`: a segment is rolled when a batch is this much newer than its first batch.
     pub segment_ms: i64,
     /// `index.interval.bytes`: bytes of batches between index entries.
     pub index_interval_bytes: u32,
@@ -21,16 +21,16 @@ pub struct LogConfig {
     pub compact: bool,
     /// `min.compaction.lag.ms`: a segment with a younger record is not compacted.
     pub min_compaction_lag_ms: i64,
-    /// `max.compaction.lag.ms`: one that was never compacted and whose records are all older is
-    /// due, however few bytes it has.
+    /// `max.compaction.lag.ms`: a dirty segment with older records is due for compaction, however
+    /// small it is.
     pub max_compaction_lag_ms: i64,
     /// `delete.retention.ms`: how long compaction keeps a tombstone.
     pub delete_retention_ms: i64,
-    /// `file.delete.delay.ms`: how long a deleted file stays for those who still read it.
+    /// `file.delete.delay.ms`: how long a deleted file is kept for reads in progress.
     pub file_delete_delay_ms: u64,
-    /// `producer.id.expiration.ms`: producers not heard of for this long leave the snapshots.
+    /// `producer.id.expiration.ms`: producers inactive for this long are dropped from snapshots.
     pub producer_id_expiration_ms: i64,
-    /// Other nodes have the partition too: retention looks for missing files even if the log is idle.
+    /// The partition has other replicas, so retention checks for missing files even in an idle log.
     pub has_replicas: bool,
 }
 

@@ -1,24 +1,28 @@
-//! What a start does with a log whose files hold less, or something else, than the checkpoint vouches for.
+//! Recovers a log whose files are shorter than the checkpoint records, or are corrupt.
 //!
-//! A disk that lost or changed bytes has harmed the records that stood there and nothing else: the log goes on at its
-//! end, and with it every other log of the shard, whose checkpoint would wait for this one. What was lost is never
-//! passed over in silence: a reader that gets there is told [`LogError::Corrupt`], until retention or
-//! [`Log::delete_before`] moves the log start behind it, or another replica gives it back (`repair.rs`).
+//! Lost or changed bytes affect only the records stored in them. The log keeps accepting appends at
+//! its end offset; otherwise it would block the checkpoint of every other log on the shard. Lost
+//! records are never skipped silently: reading them fails with [`LogError::Corrupt`] until
+//! retention or [`Log::delete_before`] moves the log start offset past them, or they are repaired
+//! from another replica (`repair.rs`).
 //!
-//! - A segment that became shorter is filled up with zeros, which are no batch, and closed: what comes stands in one of
-//!   its own, where no index leads through the damage. A directory that is gone is made anew and begins so.
-//! - One that kept its length but not the batches at its end is closed as well. No more than the end is looked at: what
-//!   else was lost is found by who reads it.
-//! - Indexes are rebuilt up to the damage, and producers without what stands behind it in its segment.
-//! - A list of aborted transactions that became shorter goes on with what is no entry: who reads committed records there
-//!   is told, since nobody knows which of them were aborted.
-//! - A compacted segment that waits to take the place of others (`.log.swap`) takes it as a damaged one. What it was to
-//!   replace beyond the damage stays, as far as it is there.
-//! - Leader epochs that cannot be read begin anew.
+//! - A truncated segment is padded with zeros, which do not parse as a batch, and rolled. New
+//!   batches go to a new segment, whose index does not lead through the corruption. A missing
+//!   directory is recreated and handled the same way.
+//! - A segment with the right length but corrupt batches at its end is rolled as well. Only the end
+//!   is checked here; other corruption is detected when it is read.
+//! - Indexes are rebuilt up to the corruption. Producer state is rebuilt without the batches that
+//!   follow the corruption in the same segment.
+//! - A truncated transaction index is padded with an invalid entry. `read_committed` reads of that
+//!   range fail, because it is unknown which records were aborted.
+//! - A corrupt compacted segment that waits to be swapped in (`.log.swap`) is swapped in as a
+//!   corrupt segment. Remaining old segments that begin after the corruption are kept.
+//! - An unreadable leader epoch checkpoint is reset.
 //!
-//! A sector that the disk cannot read is met like one that holds something else ([`LogError::read`]).
+//! An unreadable sector is treated as corruption ([`LogError::read`]).
 //!
-//! Kafka cuts a damaged segment off when it recovers after a crash, and does not look after a clean stop.
+//! Kafka truncates a corrupt segment during crash recovery, and does not check after a clean
+//! shutdown.
 
 use std::path::Path;
 use std::rc::Rc;
@@ -39,7 +43,7 @@ use super::state::ActiveState;
 use super::txn_index::{ENTRY_BYTES, NO_ENTRY};
 
 impl Log {
-    /// Gives the active segment the length that the checkpoint vouches for; `found` bytes of it are there.
+    /// Pads the active segment from `found` bytes to the length that the checkpoint records.
     pub(super) async fn fill_up(
         &self,
         base: i64,
@@ -49,14 +53,14 @@ impl Log {
         let file = self.path(base, FileKind::Log);
         tracing::error!(
             file = %file.display(), expected, found,
-            "a segment is shorter than it was: the records behind are lost, readers of them get CORRUPT_MESSAGE"
+            "segment is truncated; reads of the lost records fail with CORRUPT_MESSAGE"
         );
         self.write(base, FileKind::Log, 0, Vec::new()).await?;
         self.cut(base, FileKind::Log, expected).await
     }
 
-    /// Whether the batches of the active segment lead to its end, from the last index entry on. Behind one that does not
-    /// nothing could be found.
+    /// Whether the batch headers from the last index entry on lead to the end of the active
+    /// segment. If they do not, batches appended later could not be found.
     pub(super) async fn leads_to_end(
         &self,
         active: &ActiveState,
@@ -79,7 +83,7 @@ impl Log {
                 Err(error) if error.is_damage() => {
                     tracing::error!(
                         %error,
-                        "the end of a segment is lost: readers of the records behind get CORRUPT_MESSAGE"
+                        "segment tail is corrupt; reads of lost records fail with CORRUPT_MESSAGE"
                     );
                     return Ok(false);
                 }
@@ -89,7 +93,7 @@ impl Log {
         }
     }
 
-    /// Gives the active segment's list of aborted transactions the length that the checkpoint vouches for.
+    /// Pads the active segment's transaction index to the length that the checkpoint records.
     pub(super) async fn fill_up_aborted(
         &self,
         base: i64,
@@ -99,7 +103,7 @@ impl Log {
         let file = self.path(base, FileKind::TxnIndex);
         tracing::error!(
             file = %file.display(), expected, found,
-            "a list of aborted transactions is shorter than it was: readers of committed records get CORRUPT_MESSAGE"
+            "transaction index is truncated; read_committed reads fail with CORRUPT_MESSAGE"
         );
         let entries = found - found % ENTRY_BYTES as u64;
         let mark = vec![Bytes::from_static(&NO_ENTRY)];
@@ -107,8 +111,8 @@ impl Log {
         self.cut(base, FileKind::TxnIndex, expected).await
     }
 
-    /// The offset behind the batches of a `.log.swap`, as far as they follow one another, and its bytes. Readers are
-    /// stopped there if that is not where the next segment begins.
+    /// Returns the offset after the last in-order batch of a `.log.swap`, and the file's size. If
+    /// no segment begins at that offset, writes an invalid header there so that reads fail.
     pub(super) async fn end_of_swap(
         &self,
         base: i64,
@@ -124,8 +128,8 @@ impl Log {
         let mut end_offset = base;
         let reason = loop {
             match scan.header().await {
-                Ok(Some(header)) if header.base_offset < end_offset => break "an offset goes back",
-                Ok(Some(header)) if header.next_offset() > active => break "an offset is too high",
+                Ok(Some(header)) if header.base_offset < end_offset => break "offset goes back",
+                Ok(Some(header)) if header.next_offset() > active => break "offset too high",
                 Ok(Some(header)) => {
                     end_offset = header.next_offset();
                     scan.skip(&header);
@@ -133,15 +137,15 @@ impl Log {
                 Ok(None) if end_offset > base && is_boundary(end_offset, active, listing) => {
                     return Ok((end_offset, bytes));
                 }
-                Ok(None) => break "it ends too early",
-                Err(error) if error.is_damage() => break "a batch is damaged",
+                Ok(None) => break "unexpected end of file",
+                Err(error) if error.is_damage() => break "corrupt batch",
                 Err(error) => return Err(error),
             }
         };
         let position = scan.position;
         tracing::error!(
             file = %path.display(), position, reason,
-            "a compacted segment is damaged: readers of what was behind get CORRUPT_MESSAGE"
+            "compacted segment is corrupt; reads past this position fail with CORRUPT_MESSAGE"
         );
         let mark = Bytes::from_static(&[0; layout::BATCH_OVERHEAD]);
         file.write_all_at(position, mark).await.map_err(LogError::io("write", path))?;
@@ -149,10 +153,10 @@ impl Log {
         Ok((end_offset, bytes.max(position + layout::BATCH_OVERHEAD as u64)))
     }
 
-    /// No index leads behind the end of a `.log.swap`.
+    /// Removes the index entries that point past the end of a `.log.swap`.
     async fn cut_swap_index(&self, base: i64, log_bytes: u64) -> Result<(), LogError> {
         let path = with_suffix(&self.path(base, FileKind::Index), SWAP_SUFFIX);
-        // It has its last name already, or there is none.
+        // The index already has its final name, or does not exist.
         let Some(bytes) = read_small(&path).await? else { return Ok(()) };
         let count = bytes.len() / offset_index::ENTRY_BYTES;
         let is_within = |at| u64::from(offset_index::entry(&bytes, at).1) < log_bytes;
@@ -163,27 +167,27 @@ impl Log {
     }
 }
 
-/// The content of a small file, if there is one. What the disk cannot read counts as empty, which no such file is: so
-/// it is taken for damaged.
+/// Reads a small file, if it exists. An unreadable file is returned as empty. A valid file is never
+/// empty, so callers treat it as corrupt.
 pub(super) async fn read_small(path: &Path) -> Result<Option<Bytes>, LogError> {
     match fs::read(path).await.map_err(LogError::read(path, 0)) {
         Ok(bytes) => Ok(Some(bytes)),
         Err(error) if error.is_not_found() => Ok(None),
         Err(error) if error.is_damage() => {
-            tracing::error!(%error, "a file cannot be read");
+            tracing::error!(%error, "failed to read file; treating it as corrupt");
             Ok(Some(Bytes::new()))
         }
         Err(error) => Err(error),
     }
 }
 
-/// Whether a segment begins at `offset`: a group of compacted ones ends there.
+/// Whether a segment begins at `offset`, so that a compacted group may end there.
 fn is_boundary(offset: i64, active: i64, listing: &Listing) -> bool {
     offset == active || listing.contains_key(&(offset, FileKind::Log))
 }
 
-/// Index entries for the batches of a segment, up to its end or to what is damaged, the state with them, and whether
-/// something is.
+/// Rebuilds a segment's index entries, up to its end or the first corrupt batch. Returns the
+/// resulting state, the entries, and whether corruption was found.
 pub(super) async fn index_batches(
     scan: &mut SegmentScan,
     active: &ActiveState,
@@ -200,7 +204,7 @@ pub(super) async fn index_batches(
             Ok(None) => break,
             Err(error) if error.is_damage() => {
                 is_damaged = true;
-                tracing::error!(%error, "the indexes of a segment end before it");
+                tracing::error!(%error, "segment is corrupt; indexes rebuilt up to the corruption");
                 rebuilt = ActiveState {
                     index_bytes: rebuilt.index_bytes,
                     time_index_bytes: rebuilt.time_index_bytes,

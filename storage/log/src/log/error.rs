@@ -1,4 +1,4 @@
-//! What can go wrong with a partition log.
+//! Errors from operations on a partition log.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -7,21 +7,21 @@ use record::BatchError;
 
 use super::file_names;
 
-/// What Linux says of a sector that cannot be read.
+/// The errno that Linux returns for an unreadable sector.
 const EIO: i32 = 5;
 
 /// Errors of a partition log.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum LogError {
-    /// The offset is not in the log (any more, or yet).
+    /// The offset is before the log start offset or after the log end offset.
     #[error("offset {offset} is not in {log_start_offset}..={end_offset}")]
     OutOfRange { offset: i64, log_start_offset: i64, end_offset: i64 },
 
-    /// Batches are not given in order: a fault of the caller.
+    /// The caller passed batches out of order.
     #[error("batch at offset {found} does not follow {expected}")]
     Gap { expected: i64, found: i64 },
 
-    /// Bytes given for appending are not a batch: a fault of the caller.
+    /// The caller passed bytes that are not a batch.
     #[error("batch expected at offset {offset}: {source}")]
     BadBatch { offset: i64, source: BatchError },
 
@@ -29,12 +29,12 @@ pub enum LogError {
     #[error("a batch of {bytes} bytes does not fit a segment")]
     BatchTooLarge { bytes: usize },
 
-    /// A segment file holds something else than batches, or the disk cannot read what it holds.
+    /// A segment file holds invalid data, or the disk cannot read it.
     #[error("segment {file} is corrupt at {position}: {reason}")]
     Corrupt { file: PathBuf, position: u64, reason: String },
 
-    /// A file is shorter than what a checkpoint vouches for.
-    #[error("{file} has {found} bytes, the checkpoint vouches for {expected}")]
+    /// A file is shorter than the checkpoint records.
+    #[error("{file} has {found} bytes, but the checkpoint records {expected}")]
     Truncated { file: PathBuf, expected: u64, found: u64 },
 
     /// A sync failed, so the content of the files is unknown beyond the previous sync.
@@ -49,13 +49,13 @@ pub enum LogError {
     #[error("log {dir} is deleted")]
     Deleted { dir: PathBuf },
 
-    /// An operation on a file failed. Writes may be tried again (a full disk heals).
+    /// A file operation failed. Writes may be retried, since a full disk can recover.
     #[error("{operation} {file}: {message}")]
     Io { operation: &'static str, file: PathBuf, kind: io::ErrorKind, message: String },
 }
 
 impl LogError {
-    /// Wraps an I/O error with what was attempted on which file.
+    /// Wraps an I/O error with the operation and the file.
     pub(crate) fn io<'a>(
         operation: &'static str,
         file: &'a Path,
@@ -68,10 +68,10 @@ impl LogError {
         }
     }
 
-    /// Wraps the error of a read of what was written. What the disk cannot read is damage like any other: what stands
-    /// beside it can be read, and a log that waited for it would hold up all others of its shard.
+    /// Wraps a read error. An unreadable sector counts as corruption: the data around it is still
+    /// readable, and a log that waited for it would block all other logs of its shard.
     pub(crate) fn read(file: &Path, position: u64) -> impl FnOnce(io::Error) -> LogError {
-        // The simulated disk knows no numbers.
+        // The simulated disk reports no errno.
         let is_unreadable =
             |e: &io::Error| e.raw_os_error() == Some(EIO) || e.kind() == io::ErrorKind::Other;
         move |error| match is_unreadable(&error) {
@@ -87,7 +87,7 @@ impl LogError {
         matches!(self, LogError::Io { .. } | LogError::Failed { .. }) && !self.is_disk_full()
     }
 
-    /// Whether what was written since the previous sync may be lost.
+    /// Whether data written since the previous sync may be lost.
     pub fn is_failed_sync(&self) -> bool {
         matches!(self, LogError::Failed { .. })
     }
@@ -100,12 +100,12 @@ impl LogError {
         )
     }
 
-    /// Whether a file holds something else than what was written to it.
+    /// Whether a file is corrupt or truncated.
     pub(crate) fn is_damage(&self) -> bool {
         matches!(self, LogError::Corrupt { .. } | LogError::Truncated { .. })
     }
 
-    /// Base offset of the segment whose file holds something else than what was written to it, if that is the error.
+    /// The base offset of the corrupt or truncated segment, if this is such an error.
     pub fn damaged_segment(&self) -> Option<i64> {
         let (LogError::Corrupt { file, .. } | LogError::Truncated { file, .. }) = self else {
             return None;
@@ -113,7 +113,7 @@ impl LogError {
         file_names::parse(file.file_name()?.to_str()?).map(|(base_offset, _)| base_offset)
     }
 
-    /// Whether a file was not there.
+    /// Whether a file was not found.
     pub(crate) fn is_not_found(&self) -> bool {
         matches!(self, LogError::Io { kind: io::ErrorKind::NotFound, .. })
     }

@@ -7,10 +7,10 @@ pub(crate) const CLEANED_SUFFIX: &str = ".cleaned";
 pub(crate) const SWAP_SUFFIX: &str = ".swap";
 /// Suffix of a partition directory that is being deleted.
 pub(crate) const DELETED_DIR_SUFFIX: &str = "-delete";
-/// What a directory is called whose topic nothing knows, and that is kept for an operator to judge.
+/// Suffix of a directory whose topic is unknown. It is kept for an operator to inspect.
 pub(crate) const STRAY_DIR_SUFFIX: &str = "-stray";
 pub(crate) const LEADER_EPOCH_CHECKPOINT: &str = "leader-epoch-checkpoint";
-/// The file that says whose a partition's directory is.
+/// The file that holds the topic id of a partition directory.
 pub const PARTITION_METADATA: &str = "partition.metadata";
 
 /// The files that carry a segment's base offset in their name.
@@ -48,7 +48,7 @@ pub(crate) fn segment_path(dir: &Path, base_offset: i64, kind: FileKind) -> Path
     dir.join(format!("{base_offset:020}{}", kind.suffix()))
 }
 
-/// `path` with `suffix` behind its name.
+/// `path` with `suffix` appended to its name.
 pub(crate) fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(suffix);
@@ -70,7 +70,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_read_back_and_others_are_not_taken_for_segments() {
+    fn segment_file_names_round_trip_and_other_names_are_rejected() {
         let path = segment_path(Path::new("/d/t-0"), 368_769, FileKind::TimeIndex);
         assert_eq!(path, Path::new("/d/t-0/00000000000000368769.timeindex"));
         assert_eq!(parse("00000000000000368769.timeindex"), Some((368_769, FileKind::TimeIndex)));

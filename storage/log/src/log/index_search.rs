@@ -1,6 +1,6 @@
 //! Binary search in an index file, without reading all of it.
 //!
-//! An index that is damaged has no entries: what it would lead to is found from the start of its segment.
+//! A corrupt index is treated as empty, so the lookup scans from the start of the segment.
 
 use std::path::Path;
 
@@ -9,7 +9,7 @@ use runtime::fs::File;
 use super::error::LogError;
 use super::{offset_index, time_index};
 
-/// The last stretch of a search is read at once.
+/// Once the search range has narrowed to this many entries, it is read at once.
 const BLOCK_ENTRIES: usize = 256;
 
 /// The last entry at or before `relative_offset` in the first `index_bytes` of an offset index:

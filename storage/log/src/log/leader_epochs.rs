@@ -1,4 +1,4 @@
-//! Which leader epoch began at which offset (Kafka's `LeaderEpochFileCache`), and its file.
+//! The start offset of each leader epoch (Kafka's `LeaderEpochFileCache`), and its checkpoint file.
 //!
 //! Pure. Invariant: epochs and start offsets both rise from entry to entry.
 
@@ -15,7 +15,7 @@ pub struct LeaderEpochs {
     entries: Vec<EpochStart>,
 }
 
-/// Kafka's mark for "no epoch" and "no offset".
+/// Kafka's sentinel for "no epoch" and "no offset".
 const UNDEFINED: i64 = -1;
 
 impl LeaderEpochs {
@@ -48,8 +48,8 @@ impl LeaderEpochs {
         after.checked_sub(1).map(|at| self.entries[at].epoch)
     }
 
-    /// Kafka's answer to OffsetForLeaderEpoch: the largest known epoch up to `epoch` and the
-    /// offset behind its last record, or (-1, -1).
+    /// The OffsetForLeaderEpoch result, as in Kafka: the largest known epoch up to `epoch` and the
+    /// offset after its last record, or (-1, -1).
     pub fn end_offset_for(&self, epoch: i32, log_end_offset: i64) -> (i32, i64) {
         if epoch == UNDEFINED as i32 {
             return (UNDEFINED as i32, UNDEFINED);
@@ -67,7 +67,7 @@ impl LeaderEpochs {
         }
     }
 
-    /// Drops epochs that begin at or behind `end_offset`. Returns whether anything changed.
+    /// Drops epochs that begin at or after `end_offset`. Returns whether anything changed.
     pub fn truncate_from_end(&mut self, end_offset: i64) -> bool {
         let kept = self.entries.partition_point(|entry| entry.start_offset < end_offset);
         let changed = kept < self.entries.len();
@@ -75,8 +75,8 @@ impl LeaderEpochs {
         changed
     }
 
-    /// Drops epochs that end before `start_offset`; the one it lies in then begins there.
-    /// Returns whether anything changed.
+    /// Drops epochs that end before `start_offset`, and moves the start of the epoch that contains
+    /// it to `start_offset`. Returns whether anything changed.
     pub fn truncate_from_start(&mut self, start_offset: i64) -> bool {
         let after = self.entries.partition_point(|entry| entry.start_offset <= start_offset);
         let Some(floor) = after.checked_sub(1) else { return false };
@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn end_offsets_are_answered_as_kafka_does() {
+    fn epoch_end_offsets_match_kafka() {
         let answer = |epoch| epochs().end_offset_for(epoch, 300);
         assert_eq!(answer(-1), (-1, -1));
         assert_eq!(answer(1), (1, 0));
@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn an_offset_knows_its_epoch() {
+    fn an_offset_maps_to_its_epoch() {
         assert_eq!(epochs().epoch_of(-1), None);
         assert_eq!(epochs().epoch_of(99), Some(2));
         assert_eq!(epochs().epoch_of(100), Some(5));
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn old_and_negative_epochs_change_nothing_and_contradicted_ones_go() {
+    fn old_and_negative_epochs_are_ignored_and_conflicting_entries_removed() {
         let mut e = epochs();
         assert!(!e.assign(9, 400));
         assert!(!e.assign(3, 400));
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn truncation_keeps_the_epoch_that_the_start_lies_in() {
+    fn truncation_keeps_the_epoch_that_contains_the_start_offset() {
         let mut e = epochs();
         assert!(e.truncate_from_start(120));
         assert_eq!(e.entries()[0], EpochStart { epoch: 5, start_offset: 120 });
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn the_file_is_kafkas() {
+    fn the_file_format_matches_kafka() {
         let text = "0\n3\n2 0\n5 100\n9 250\n";
         assert_eq!(epochs().to_file(), text);
         assert_eq!(LeaderEpochs::from_file(text), Some(epochs()));

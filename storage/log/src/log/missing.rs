@@ -19,18 +19,19 @@ use super::partition_log::{ClosedSegment, Inner, Log};
 use super::state::ActiveState;
 
 const PLACEHOLDER: &[u8] = b"to be copied from another replica\n";
-/// The log start may lie within a batch, and a segment must not begin behind its first batch: so far before it none begins.
+/// How far before the log start offset a placeholder begins. The log start offset may lie within a
+/// batch, and a segment must not begin after its first batch; no batch spans this many offsets.
 pub const BATCH_OFFSETS_MAX: i64 = 1 << 30;
 
 impl ClosedSegment {
-    /// Also one that has lost all its batches.
+    /// Whether the segment is too short for a batch. Also true if it has lost all its batches.
     pub fn is_placeholder(&self) -> bool {
         self.bytes < layout::BATCH_OVERHEAD as u64
     }
 }
 
 impl Inner {
-    /// Base offset of the first one that stands for records which may be read.
+    /// The base offset of the first placeholder that ends after the log start offset.
     pub(super) fn first_placeholder(&self) -> Option<i64> {
         let mut readable =
             self.closed_and_ends().filter(|(_, end)| *end > self.state.log_start_offset);
@@ -40,7 +41,8 @@ impl Inner {
 }
 
 impl Log {
-    /// A placeholder for what the log lacks before its first segment, which begins at `first`.
+    /// Writes a placeholder if records are missing between the log start offset and `first`, the
+    /// base offset of the first segment.
     pub(super) async fn hold_place_before(
         &self,
         first: i64,
@@ -83,7 +85,7 @@ impl Log {
         Ok(())
     }
 
-    /// Durable on return; the caller takes it into the list of segments.
+    /// Writes a placeholder, durably on return. The caller adds it to the segment list.
     pub(super) async fn write_placeholder(
         &self,
         base_offset: i64,
@@ -95,7 +97,7 @@ impl Log {
         Ok(ClosedSegment { base_offset, bytes, max_timestamp: None, written_ms })
     }
 
-    /// For searches by timestamp: what they look for may be among what is missing.
+    /// Fails if the log has a placeholder: a timestamp lookup might match a missing record.
     pub(super) fn refuse_if_incomplete(&self) -> Result<(), LogError> {
         let Some(base) = self.inner.borrow().first_placeholder() else { return Ok(()) };
         let reason = "its batches are missing".to_owned();

@@ -1,12 +1,12 @@
 //! Partition logs in Kafka's own file format.
 //!
-//! A log is a directory of segments: `.log` with batches as they came, `.index`, `.timeindex`,
-//! `.txnindex`, `.snapshot`, and beside them `leader-epoch-checkpoint` and `partition.metadata`.
-//! Kafka's tools read the files, and Kafka starts on them.
+//! A log is a directory of segments: `.log` with the batches as produced, `.index`, `.timeindex`,
+//! `.txnindex` and `.snapshot`, plus `leader-epoch-checkpoint` and `partition.metadata`. Kafka's
+//! tools can read the files, and Kafka can start on them.
 //!
-//! Only committed batches get here (destage), so a log is never truncated while it lives. Writes go
+//! Only committed batches are flushed to segments, so an online log is never truncated. Writes go
 //! to the page cache; [`Log::sync`] makes them durable and returns the [`LogState`] for the
-//! checkpoint. After a crash a log is what its state says, and the WAL replays the rest.
+//! checkpoint. After a crash a log is restored to that state, and the WAL replays the rest.
 
 mod aborted;
 mod active_segment;

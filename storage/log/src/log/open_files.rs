@@ -1,8 +1,9 @@
-//! The open segment files of one shard: a bounded cache, least recently used first out.
+//! The open segment files of one shard: a bounded LRU cache.
 //!
-//! Idle partitions hold no descriptor: one background task closes what was not used between two of its looks, and
-//! sleeps without a timer while nothing is open. A file that is evicted while an operation uses it closes when the
-//! operation ends. Who replaces or deletes files closes them here afterwards; from then on nobody gets the old ones.
+//! Idle partitions hold no descriptor: a background task closes files that were not used between
+//! two of its checks, and sleeps without a timer while no file is open. A file that is evicted
+//! while an operation uses it closes when the operation ends. Code that replaces or deletes a file
+//! must close it here afterwards; from then on the cache never returns the old file.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -25,9 +26,9 @@ pub(crate) type FileKey = (u64, i64, FileKind);
 pub(crate) struct OpenFiles {
     capacity: usize,
     inner: RefCell<Inner>,
-    /// Something is open now, and nothing was.
+    /// Notified when the cache stops being empty.
     first: Rc<Notify>,
-    /// Ends with this value.
+    /// The background task; cancelled on drop.
     task: RefCell<Option<task::Task<()>>>,
 }
 
@@ -37,14 +38,14 @@ struct Inner {
     /// Keys by time of last use.
     by_use: BTreeMap<u64, FileKey>,
     clock: u64,
-    /// How often files were closed because others may have their names now.
+    /// Counts invalidations: closes of files whose names may now refer to other files.
     closings: u64,
 }
 
 impl OpenFiles {
-    /// Keeps at most `capacity` files open. What is not used for `idle` is closed before twice that has passed.
+    /// Keeps at most `capacity` files open. A file unused for `idle` is closed within `2 * idle`.
     pub fn start(capacity: usize, idle: Duration) -> Rc<OpenFiles> {
-        assert!(capacity > 0, "no file may be open");
+        assert!(capacity > 0, "the open file capacity must be positive");
         let first = Rc::new(Notify::new());
         let files = Rc::new(OpenFiles {
             capacity,
@@ -57,7 +58,7 @@ impl OpenFiles {
         files
     }
 
-    /// The file, opened for reading and writing if it is not open. Made if `create` says so.
+    /// Returns the cached file or opens it for reading and writing. Creates it if `create` is set.
     pub async fn open(
         &self,
         key: FileKey,
@@ -72,7 +73,7 @@ impl OpenFiles {
             let closings = self.inner.borrow().closings;
             let file = File::open(path, &options).await.map_err(LogError::io("open", path))?;
             if self.inner.borrow().closings != closings {
-                // It may be the one that was replaced meanwhile.
+                // The file may have been replaced while it was being opened.
                 continue;
             }
             let file = Rc::new(file);
@@ -84,7 +85,7 @@ impl OpenFiles {
         }
     }
 
-    /// Closes what is open of one segment.
+    /// Closes the open files of one segment.
     pub fn close_segment(&self, log: u64, base_offset: i64) {
         let mut inner = self.inner.borrow_mut();
         inner.closings += 1;
@@ -93,7 +94,7 @@ impl OpenFiles {
         }
     }
 
-    /// Closes what is open of one log.
+    /// Closes the open files of one log.
     pub fn close_log(&self, log: u64) {
         let mut inner = self.inner.borrow_mut();
         inner.closings += 1;
@@ -124,7 +125,7 @@ async fn close_idle(files: Weak<OpenFiles>, first: Rc<Notify>, idle: Duration) {
 }
 
 impl Inner {
-    /// Closes what was used last at `seen` or before; returns the time of the last use of all.
+    /// Closes files last used at or before `seen`. Returns the current logical clock.
     fn close_unused_since(&mut self, seen: u64) -> u64 {
         while let Some((used, key)) = self.by_use.first_key_value()
             && *used <= seen
@@ -174,7 +175,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_that_was_replaced_while_it_was_opened_is_not_kept() {
+    fn a_file_replaced_while_being_opened_is_not_cached() {
         runtime::block_on(async {
             let dir = tempfile::tempdir().unwrap();
             let (path, other) = (dir.path().join("a"), dir.path().join("b"));
@@ -184,11 +185,11 @@ mod tests {
             }
             let files = OpenFiles::start(10, Duration::from_secs(3600));
             let key = (0, 0, FileKind::Log);
-            // What may make a file is opened by another thread of the kernel.
+            // An open that may create a file runs on a kernel worker thread.
             let mut opening = Box::pin(files.open(key, &path, true));
             let begun = std::future::poll_fn(|cx| Poll::Ready(opening.as_mut().poll(cx)));
             assert!(begun.await.is_pending());
-            // What was handed to the kernel runs to its end.
+            // Lets the operations already submitted to the kernel complete.
             fs::sync_dir(dir.path()).await.unwrap();
             fs::rename(&other, &path).await.unwrap();
             files.close_segment(0, 0);

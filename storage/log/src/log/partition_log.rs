@@ -1,13 +1,13 @@
 //! One partition's log: a directory of segments.
 //!
-//! Lives on the shard that owns the partition. One task writes (append, retention, deletion,
-//! checkpoint); any task of the shard may read meanwhile. Writers queue on a semaphore; state
-//! changes happen in synchronous steps between awaits, after the bytes they speak of are written, so
-//! a reader sees a state whose bytes are all there.
+//! Owned by the shard that owns the partition. One task writes (append, retention, deletion,
+//! checkpoint); any task of the shard may read meanwhile. Writers queue on a semaphore. The state
+//! changes in synchronous steps between awaits, after the bytes it describes are written, so
+//! readers only see states whose bytes are all in the files.
 //!
-//! Opening is free: a log is made from its [`LogState`], and the directory is looked at only when
-//! something is written or a closed segment is read (`prepare`). An idle log holds no descriptor, no
-//! timer and, after [`Log::hibernate`], a few hundred bytes.
+//! Opening does no I/O: a log is built from its [`LogState`], and the directory is listed only on
+//! the first write or the first read of a closed segment (`prepare`). An idle log holds no
+//! descriptor, no timer and, after [`Log::hibernate`], a few hundred bytes.
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;
@@ -32,27 +32,28 @@ use super::state::LogState;
 use super::sync_together::TOGETHER_FROM;
 use super::time_index::TimestampOffset;
 
-/// What the logs of one shard share.
+/// State shared by the logs of one shard.
 pub struct LogStore {
     pub(super) files: Rc<OpenFiles>,
     pub(super) reaper: Rc<Reaper>,
     next_log: Cell<u64>,
     pub(super) together_from: usize,
-    /// Unset until it was opened; absent where it cannot be synced as a whole. With the data directory.
+    /// The data directory and its file system. Unset until opened; `None` if the file system cannot
+    /// be synced as a whole.
     pub(super) file_system: OnceCell<Option<(PathBuf, FileSystem)>>,
-    /// The sync of the file system that failed.
+    /// The error of a failed file system sync.
     pub(super) failed: RefCell<Option<LogError>>,
 }
 
 /// Limits of a [`LogStore`].
 #[derive(Clone, Debug)]
 pub struct LogStoreOptions {
-    /// Most segment files kept open on the shard.
+    /// The maximum number of open segment files on the shard.
     pub open_files_max: usize,
-    /// A file that nobody uses for this long is closed before twice this has passed. Longer than what is written waits for
-    /// its sync: the kernel may forget an error of a write whose file is closed.
+    /// A file unused for this long is closed within twice this time. Must exceed the time that
+    /// writes wait for their sync: the kernel may forget a write error once the file is closed.
     pub close_idle_after: Duration,
-    /// Logs from which on they are synced together ([`LogStore::sync_all`]).
+    /// The number of dirty logs from which one `syncfs` is used ([`LogStore::sync_all`]).
     pub together_from: usize,
 }
 
@@ -67,7 +68,8 @@ impl Default for LogStoreOptions {
 }
 
 impl LogStore {
-    /// The store of a shard; starts the background tasks that remove deleted files and close idle ones.
+    /// Creates a shard's store, and starts the background tasks that remove deleted files and close
+    /// idle ones.
     pub fn new(options: LogStoreOptions) -> Rc<LogStore> {
         Rc::new(LogStore {
             files: OpenFiles::start(options.open_files_max, options.close_idle_after),
@@ -79,19 +81,19 @@ impl LogStore {
         })
     }
 
-    /// Segment files open now.
+    /// The number of open segment files.
     pub fn open_files(&self) -> usize {
         self.files.len()
     }
 
-    /// Files and directories that wait to be removed.
+    /// The number of files and directories waiting to be removed.
     pub fn files_to_remove(&self) -> usize {
         self.reaper.waiting()
     }
 }
 
 impl ClosedSegment {
-    /// The largest timestamp, for rules about age.
+    /// The largest timestamp, for time-based retention and compaction lag.
     pub fn largest_ms(&self, now_ms: i64) -> i64 {
         match self.max_timestamp {
             Some(last) if last.timestamp >= 0 => last.timestamp,
@@ -101,18 +103,18 @@ impl ClosedSegment {
     }
 }
 
-/// A segment that is not written any more.
+/// A segment that is no longer appended to.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ClosedSegment {
     pub base_offset: i64,
     pub bytes: u64,
     /// Last entry of its time index; `None` until it was read.
     pub max_timestamp: Option<TimestampOffset>,
-    /// When it was written last: stands in for the timestamp of a segment that has none.
+    /// The modification time, used in place of a timestamp if the segment has none.
     pub written_ms: i64,
 }
 
-/// Where a reader that got so far goes on.
+/// The file position at which a sequential reader continues.
 #[derive(Clone, Copy)]
 pub(super) struct Hint {
     pub offset: i64,
@@ -120,7 +122,7 @@ pub(super) struct Hint {
     pub position: u64,
 }
 
-/// Readers of one partition that find their place without the index.
+/// The number of sequential readers per partition that can skip the index lookup.
 pub(super) const HINTS: usize = 4;
 
 pub(super) struct Inner {
@@ -132,37 +134,38 @@ pub(super) struct Inner {
     pub closed: Option<Vec<ClosedSegment>>,
     pub epochs: Option<LeaderEpochs>,
     pub epochs_dirty: bool,
-    /// At `state.end_offset`.
+    /// The producer state at `state.end_offset`.
     pub producers: Producers,
-    /// A snapshot that belongs to no segment, left by a clean stop.
+    /// The offset of a snapshot that belongs to no segment, left by a clean shutdown.
     pub loose_snapshot: Option<i64>,
-    /// The active segment is damaged: what comes belongs into another one.
+    /// The active segment is corrupt and must be rolled before the next append.
     pub owes_roll: bool,
-    /// Files written since their last sync, with the time of the last write on `writes`.
+    /// Files written since their last sync, each with the value of `writes` at its last write.
     pub dirty: BTreeMap<(i64, FileKind), u64>,
     pub writes: u64,
     pub dir_dirty: bool,
-    /// This log began to make the directory: without an owner in it, it is this log's.
+    /// This log started creating the directory, so it owns it even without `partition.metadata`.
     pub began_dir: bool,
-    /// This process made the directory, and its name and owner are durable.
+    /// This process created the directory, and its name and `partition.metadata` are durable.
     pub made_dir: bool,
-    /// This process has listed the directory, and dealt with what an earlier one was deleting there.
+    /// This process has listed the directory and resumed the deletions of an earlier process.
     pub tidied: bool,
     pub hints: [Option<Hint>; HINTS],
     pub next_hint: usize,
     pub failed: Option<LogError>,
-    /// Changes when a segment is replaced: what a reader planned before is void.
+    /// Changes when a segment is replaced, which invalidates reads in progress.
     pub generation: u64,
-    /// Base offset of the last segment that compaction or a start found damaged.
+    /// Base offset of the last segment that compaction or recovery found corrupt.
     pub damaged: Option<i64>,
     /// Base offset of the segment that is being scrubbed; cleared when that segment is replaced.
     pub scrubbed_segment: Option<i64>,
-    /// Base offset of the active segment in the last durable checkpoint. A start may go back to
-    /// it, so no segment from it on is deleted or rewritten.
+    /// Base offset of the active segment in the last durable checkpoint. Recovery may return to
+    /// that state, so neither this segment nor a later one is deleted or rewritten.
     pub checkpointed_base: i64,
-    /// Log start in the last durable checkpoint: a start never goes back before it, so segments that it leaves out may go.
+    /// Log start offset in the last durable checkpoint. Recovery never restores a lower one, so
+    /// segments before it may be deleted.
     pub checkpointed_start: i64,
-    /// Log start that retention wants. The next checkpoint says so, and then it is so.
+    /// Log start offset requested by retention. Takes effect once the next checkpoint records it.
     pub wanted_start: i64,
     /// End offset in the last durable checkpoint.
     pub checkpointed_end: i64,
@@ -178,15 +181,15 @@ pub struct Log {
     topic_id: TopicId,
     pub(super) inner: RefCell<Inner>,
     pub(super) mutation: Semaphore,
-    /// Held by what removes or replaces closed segments.
+    /// Held while closed segments are removed or replaced.
     pub(super) maintenance: Semaphore,
 }
 
 impl Log {
     /// Opens the log in `dir` as `state` describes it; touches no file.
     ///
-    /// `state` is what the last checkpoint kept, or [`LogState::new`] for a log that never was in
-    /// a checkpoint. Whatever else is in the directory is cut off before the first write.
+    /// `state` comes from the last checkpoint, or from [`LogState::new`] for a log that was never
+    /// checkpointed. Data in the directory beyond that state is truncated before the first write.
     pub fn open(
         store: &Rc<LogStore>,
         dir: PathBuf,
@@ -239,7 +242,7 @@ impl Log {
         })
     }
 
-    /// Its directory.
+    /// The log's directory.
     pub fn dir(&self) -> Rc<PathBuf> {
         Rc::clone(&self.dir.borrow())
     }
@@ -249,7 +252,7 @@ impl Log {
         self.topic_id
     }
 
-    /// The settings it obeys.
+    /// The log's current configuration.
     pub fn config(&self) -> Rc<LogConfig> {
         Rc::clone(&self.inner.borrow().config)
     }
@@ -269,7 +272,7 @@ impl Log {
         self.inner.borrow().state.end_offset
     }
 
-    /// Bytes of all batches, also of those before the log start offset that are still there.
+    /// Bytes of all batches on disk, including those before the log start offset.
     pub fn bytes(&self) -> u64 {
         let inner = self.inner.borrow();
         inner.state.closed_bytes + u64::from(inner.state.active.log_bytes)
@@ -281,9 +284,9 @@ impl Log {
         !inner.dirty.is_empty() || !inner.pending.is_empty() || inner.epochs_dirty
     }
 
-    /// The checkpoint with this state of the log, from [`Log::sync`], is durable. Only segments that
-    /// it knows as closed are deleted or compacted, and the log begins where it says: what retention
-    /// wanted to go cannot be read any more.
+    /// Records that a checkpoint with `state`, from [`Log::sync`], is durable. Only segments that
+    /// it records as closed may be deleted or compacted. Its log start offset takes effect, so the
+    /// records that retention expired can no longer be read.
     pub fn mark_checkpointed(&self, state: &LogState) {
         {
             let mut inner = self.inner.borrow_mut();
@@ -294,15 +297,16 @@ impl Log {
         self.delete_before(state.log_start_offset);
     }
 
-    /// The state of an earlier checkpoint with the log start that is wanted now, as far as that state goes.
+    /// Returns `earlier`, a checkpointed state, with the currently requested log start offset,
+    /// clamped to that state's offset range.
     pub fn with_log_start(&self, earlier: &LogState) -> LogState {
         let wanted = self.inner.borrow().state_to_keep().log_start_offset;
         let log_start_offset = wanted.clamp(earlier.log_start_offset, earlier.end_offset);
         LogState { log_start_offset, ..*earlier }
     }
 
-    /// Records before `offset` are deleted (Kafka's DeleteRecords): they cannot be read any more.
-    /// Their segments go with the next retention. Returns the new log start offset.
+    /// Makes records before `offset` unreadable (Kafka's DeleteRecords). The next retention run
+    /// deletes their segments. Returns the new log start offset.
     pub fn delete_before(&self, offset: i64) -> i64 {
         let mut inner = self.inner.borrow_mut();
         if offset > inner.state.log_start_offset {
@@ -319,8 +323,9 @@ impl Log {
         Duration::from_millis(self.inner.borrow().config.file_delete_delay_ms)
     }
 
-    /// Gives back what an idle log does not need: descriptors, lists, caches. One whose segments are being compacted or
-    /// retained is not idle: preparing it anew would take the files of a compaction for those of one that crashed.
+    /// Releases the descriptors, segment list and caches of an idle log. Does nothing during
+    /// compaction or retention: preparing the log again would mistake the files of a running
+    /// compaction for those of a crashed one.
     pub async fn hibernate(&self) -> Result<(), LogError> {
         let Some(_maintenance) = self.maintenance.try_acquire(1) else {
             return Ok(());
@@ -334,7 +339,7 @@ impl Log {
         if inner.dirty.is_empty() && !inner.epochs_dirty {
             inner.closed = None;
             inner.epochs = None;
-            // Who was looking through the list looks again.
+            // Makes lookups that are using the segment list retry.
             inner.generation += 2;
             if !inner.producers.is_empty() {
                 inner.producers = Producers::unknown(runtime::time::wall_clock_ms());
@@ -343,8 +348,8 @@ impl Log {
         Ok(())
     }
 
-    /// Has the next write look at the directory as after a start. For writes that fail for other reasons than space: somebody
-    /// may have removed files, or a sector that cannot be read is in the way.
+    /// Makes the next write check the directory as after a restart. Used when a write fails for a
+    /// reason other than a full disk: files may have been removed, or a sector may be unreadable.
     pub fn doubt_files(&self) {
         let Some(_maintenance) = self.maintenance.try_acquire(1) else { return };
         self.forget_listing();
@@ -360,14 +365,14 @@ impl Log {
         inner.generation += 2;
     }
 
-    /// The right to write, and whether writing makes sense.
+    /// Takes the write lock. Fails if the log has failed, is offline or was deleted.
     pub(super) async fn lock(&self) -> Result<Permit, LogError> {
         let permit = self.mutation.acquire(1).await;
         self.check()?;
         Ok(permit)
     }
 
-    /// The error that closed the log, if one did.
+    /// Fails with the error that closed the log, if any.
     pub(super) fn check(&self) -> Result<(), LogError> {
         match &self.inner.borrow().failed {
             Some(error) => Err(error.clone()),
@@ -379,7 +384,7 @@ impl Log {
         segment_path(&self.dir.borrow(), base_offset, kind)
     }
 
-    /// Writes to a file of a segment, made if it is not there.
+    /// Writes to a file of a segment, creating the file if necessary.
     pub(super) async fn write(
         &self,
         base_offset: i64,
@@ -420,7 +425,7 @@ impl Log {
 }
 
 impl Inner {
-    /// What the next checkpoint says.
+    /// The state that the next checkpoint will record.
     pub fn state_to_keep(&self) -> LogState {
         let log_start_offset = self.state.log_start_offset.max(self.wanted_start);
         LogState { log_start_offset, ..self.state }

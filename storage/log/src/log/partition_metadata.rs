@@ -15,25 +15,25 @@ const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwx
 /// 128 bits in characters of six bits.
 const TEXT_BYTES: usize = 22;
 
-/// Whose a partition directory is.
+/// The owner of a partition directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DirOwner {
     /// The topic in its `partition.metadata`.
     Topic(TopicId),
-    /// It has no such file and holds no records: a crash while it was made left it.
+    /// The directory has neither that file nor records: a crash interrupted its creation.
     Unfinished,
-    /// Nobody can tell.
+    /// The owner cannot be determined.
     Unknown,
 }
 
-/// Looks whose the partition directory `dir` is.
+/// Determines the owner of the partition directory `dir`.
 pub async fn owner_of_dir(dir: &Path) -> Result<DirOwner, LogError> {
     let path = dir.join(PARTITION_METADATA);
     if let Some(bytes) = read_small(&path).await? {
         let owner = topic_id_from_file(&String::from_utf8_lossy(&bytes));
         return Ok(owner.map_or(DirOwner::Unknown, DirOwner::Topic));
     }
-    // Segments are written when the file stands, and it is made under another name.
+    // The file is created under a temporary name, and segments are written only after the rename.
     let unfinished = format!("{PARTITION_METADATA}.tmp");
     let entries = fs::read_dir(dir).await.map_err(LogError::io("list", dir))?;
     match entries.iter().all(|entry| entry.name == unfinished) {

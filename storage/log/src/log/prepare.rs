@@ -1,8 +1,8 @@
-//! The first look at a log's directory after a start: makes it what the [`LogState`] says.
+//! Recovers a log's directory on first use after startup, so that it matches the [`LogState`].
 //!
-//! Writes that were not part of the last checkpoint may have left longer files, newer segments and
-//! half-done renames; all of it is cut off, because the WAL replays what it held. Segments may also
-//! be missing at the front (`missing.rs`).
+//! Writes after the last checkpoint may have left longer files, newer segments and unfinished
+//! renames. All such data is removed, because the WAL replays it. Segments may also be missing at
+//! the front (`missing.rs`).
 //!
 //! [`LogState`]: super::LogState
 
@@ -31,7 +31,7 @@ pub(super) const REBUILD_READ_BYTES: usize = 1 << 20;
 /// The files of a directory, by base offset and kind.
 pub(super) type Listing = BTreeMap<(i64, FileKind), Listed>;
 
-/// What a directory says of a file.
+/// The size and modification time of a listed file.
 #[derive(Clone, Copy)]
 pub(super) struct Listed {
     bytes: u64,
@@ -45,7 +45,7 @@ impl Listed {
 }
 
 impl Log {
-    /// Makes the directory fit the state, once. The caller holds the lock.
+    /// Reconciles the directory with the state, once. The caller holds the lock.
     pub(super) async fn prepare(&self) -> Result<(), LogError> {
         if self.inner.borrow().closed.is_none() {
             self.fit_dir().await?;
@@ -60,7 +60,7 @@ impl Log {
     async fn fit_dir(&self) -> Result<(), LogError> {
         let dir = self.dir();
         let state = self.inner.borrow().state;
-        if !fs::exists(&**dir).await.map_err(LogError::io("look for", &dir))? {
+        if !fs::exists(&**dir).await.map_err(LogError::io("stat", &dir))? {
             self.create_dir().await?;
         } else if state.active.log_bytes == 0
             && state.closed_bytes == 0
@@ -72,7 +72,7 @@ impl Log {
         }
         let mut listing = self.list().await?;
         self.remove_beyond(&state, &mut listing).await?;
-        // Once it has its length again nobody sees the damage: what fails from here on must not forget it.
+        // Padding hides the truncation, so record it now in case a later step fails.
         if self.cut_active(&state, &listing).await? {
             let mut inner = self.inner.borrow_mut();
             inner.owes_roll = true;
@@ -82,8 +82,9 @@ impl Log {
         self.adopt_closed(&listing).await
     }
 
-    /// The directory of a log that no checkpoint vouches for may be that of a deleted topic of the same name, which a
-    /// crash kept: it goes. If it is its own, the process that made it may have ended before its name was durable.
+    /// Claims the directory for a log with no checkpointed data. If a crash left it over from a
+    /// deleted topic of the same name, it is deleted. If it is this log's, its name is synced,
+    /// since the process that created it may have exited before doing so.
     async fn take_over_dir(&self) -> Result<(), LogError> {
         match self.doom_other().await? {
             true => self.sync_parent_dir().await,
@@ -91,7 +92,8 @@ impl Log {
         }
     }
 
-    /// A log that is deleted may still be written to while a new topic of its name has its directory already.
+    /// Fails if another topic owns the directory. A deleted log may still receive writes after a
+    /// new topic of the same name has taken over the directory.
     async fn refuse_other_dir(&self) -> Result<(), LogError> {
         let dir = self.dir();
         match owner_of_dir(&dir).await? {
@@ -121,13 +123,13 @@ impl Log {
         }
     }
 
-    /// Path and content of the file that says whose directory it is.
+    /// The path and content of `partition.metadata`.
     pub(super) fn owner_file(&self) -> (PathBuf, String) {
         let text = partition_metadata::to_file(&self.topic_id());
         (self.dir().join(PARTITION_METADATA), text)
     }
 
-    /// Lists the directory, after what an interrupted deletion or compaction left is dealt with.
+    /// Lists the directory, and cleans up after interrupted deletions and compactions.
     async fn list(&self) -> Result<Listing, LogError> {
         let dir = self.dir();
         let mut listing = Listing::new();
@@ -179,10 +181,11 @@ impl Log {
         Ok(())
     }
 
-    /// Removes segments behind the active one and those that the state does not know, and indexes without a segment.
+    /// Removes segments after the active one, segments unknown to the state, and orphaned indexes.
     async fn remove_beyond(&self, state: &LogState, listing: &mut Listing) -> Result<(), LogError> {
         let active = state.active.base_offset;
-        // A log that began anew behind what it had begins with its active segment: what lies before is of its past.
+        // A log that was reset to a higher offset starts at its active segment; earlier files are
+        // stale.
         let has_closed = state.closed_bytes > 0 || state.log_start_offset < active;
         let is_closed = |base: i64, listing: &Listing| {
             has_closed && base < active && listing.contains_key(&(base, FileKind::Log))
@@ -203,7 +206,8 @@ impl Log {
         Ok(())
     }
 
-    /// Cuts the files of the active segment to what the state vouches for; returns whether it is damaged.
+    /// Truncates or pads the active segment's files to the checkpointed sizes. Returns whether the
+    /// segment is corrupt.
     async fn cut_active(&self, state: &LogState, listing: &Listing) -> Result<bool, LogError> {
         let active = &state.active;
         let base = active.base_offset;
@@ -230,7 +234,7 @@ impl Log {
                     }
                     _ => {
                         let file = self.path(base, kind);
-                        tracing::warn!(file = %file.display(), expected, found, "an index is rebuilt");
+                        tracing::warn!(file = %file.display(), expected, found, "rebuilding index");
                         rebuild = true;
                     }
                 }
@@ -251,7 +255,8 @@ impl Log {
         Ok(())
     }
 
-    /// Rebuilds both indexes of the active segment from its batches (`LogSegment.recover`); returns whether it is damaged.
+    /// Rebuilds both indexes of the active segment from its batches (`LogSegment.recover`). Returns
+    /// whether the segment is corrupt.
     async fn rebuild_indexes(&self, active: &ActiveState) -> Result<bool, LogError> {
         let base = active.base_offset;
         let path = self.path(base, FileKind::Log);
@@ -270,7 +275,7 @@ impl Log {
         Ok(is_damaged)
     }
 
-    /// Takes up the producers that a clean stop or the last roll left.
+    /// Loads the producer snapshot left by a clean shutdown or the last roll.
     async fn adopt_snapshots(&self, state: &LogState, listing: &Listing) -> Result<(), LogError> {
         let end = state.end_offset;
         if !listing.contains_key(&(end, FileKind::Snapshot)) {
@@ -311,7 +316,7 @@ impl Log {
         Ok(())
     }
 
-    /// Reads the leader epochs, once; those behind the end of the log are dropped.
+    /// Loads the leader epochs, once. Epochs that start after the end of the log are dropped.
     pub(super) async fn load_epochs(&self) -> Result<(), LogError> {
         if self.inner.borrow().epochs.is_some() {
             return Ok(());
@@ -324,7 +329,7 @@ impl Log {
             epochs = read.unwrap_or_default();
         }
         if is_damaged {
-            tracing::error!(file = %path.display(), "it is no list of leader epochs: one is begun anew");
+            tracing::error!(file = %path.display(), "resetting corrupt leader epoch checkpoint");
         }
         let mut inner = self.inner.borrow_mut();
         if inner.epochs.is_none() {
@@ -343,7 +348,7 @@ impl Log {
         Ok(self.inner.borrow().epochs.clone().unwrap_or_default())
     }
 
-    /// `path` renamed so that the background task removes it, now or after a restart.
+    /// Renames a segment file to `.deleted`. The reaper removes it, now or after a restart.
     pub(super) async fn doom(&self, base: i64, kind: FileKind) -> Result<(), LogError> {
         let path = self.path(base, kind);
         let doomed = with_suffix(&path, DELETED_SUFFIX);

@@ -1,8 +1,8 @@
-//! The producers of a log as Kafka's `.snapshot` files keep them (`ProducerStateManager`).
+//! Producer state in the format of Kafka's `.snapshot` files (`ProducerStateManager`).
 //!
-//! Pure. Only the last batch of each producer is kept; deduplication over the last five is the
-//! broker's business. A snapshot at offset N describes the log before N and lies beside the segment
-//! with base offset N, so that a broker that starts on the files need not read older segments.
+//! Pure. Only the last batch of each producer is kept; the broker deduplicates against the last
+//! five. A snapshot at offset N describes the log before N and is stored next to the segment with
+//! base offset N, so that a broker that starts on the files need not read older segments.
 
 use std::collections::BTreeMap;
 
@@ -15,17 +15,17 @@ const ENTRY_BYTES: usize = 8 + 2 + 4 + 8 + 4 + 8 + 4 + 8;
 /// The checksum covers from the count to the end.
 const CHECKED_FROM: usize = 6;
 
-/// Most producers a log remembers for snapshots; those heard of longest ago go first.
+/// The maximum number of producers per log in a snapshot. The least recently active are evicted.
 pub const PRODUCERS_MAX: usize = 100_000;
-/// So many go at a time: to find them takes a look at all.
+/// The number of producers evicted at once, since selecting them scans all producers.
 const GO_TOGETHER: usize = PRODUCERS_MAX / 16;
 
-/// What a snapshot says of one producer.
+/// The snapshot entry of one producer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ProducerEntry {
     pub producer_id: i64,
     pub epoch: i16,
-    /// Of the last batch; -1 if there is none in this epoch.
+    /// The last sequence of the last batch; -1 if there is none in this epoch.
     pub last_sequence: i32,
     pub last_offset: i64,
     pub offset_delta: i32,
@@ -54,7 +54,7 @@ impl ProducerEntries {
         self.entries.is_empty()
     }
 
-    /// Takes in the next batch of the log.
+    /// Applies the next batch of the log.
     pub fn apply(&mut self, batch: &BatchView<'_>) -> Result<(), BatchError> {
         let header = &batch.header;
         if !header.has_producer_id() {
@@ -139,7 +139,7 @@ impl ProducerEntries {
         out
     }
 
-    /// Reads a snapshot file; `None` if it is damaged or of another version.
+    /// Decodes a snapshot file; `None` if it is corrupt or has another version.
     pub fn decode(bytes: &[u8]) -> Option<ProducerEntries> {
         let header: &[u8; HEADER_BYTES] = bytes.get(..HEADER_BYTES)?.try_into().ok()?;
         let checksum = u32::from_be_bytes(header[2..6].try_into().expect("4 bytes"));
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn a_snapshot_reads_back_and_every_flipped_bit_is_noticed() {
+    fn a_snapshot_round_trips_and_every_bit_flip_is_detected() {
         let mut entries = ProducerEntries::default();
         let first = ProducerFields { producer_id: 7, producer_epoch: 1, base_sequence: 10 };
         for batch in
@@ -207,9 +207,9 @@ mod tests {
         }
     }
 
-    /// A look at all producers for each new one would not end.
+    /// This test would not finish if every new producer caused a scan of all producers.
     #[test]
-    fn of_very_many_producers_the_latest_stay() {
+    fn the_most_recent_producers_are_kept_when_the_limit_is_exceeded() {
         let mut entries = ProducerEntries::default();
         let count = 5 * PRODUCERS_MAX as i64;
         for producer_id in 0..count {

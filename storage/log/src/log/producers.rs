@@ -1,8 +1,9 @@
-//! What a log knows of its producers, for the snapshots that lie beside Kafka's segments.
+//! Tracks a log's producers, to write the `.snapshot` files next to its segments.
 //!
-//! Nobody waits for these files: a broker that starts without one reads the segments instead. So they hold up no writer. A
-//! log that was opened after a crash, or was idle, knows whom it has heard of since. The others are read from its segments
-//! if that is little; else the next snapshots are left out, until whoever is missing has expired.
+//! Snapshots are optional, because a broker that starts without one reads the segments instead, so
+//! they must not delay writers. After a crash or hibernation, a log knows only the producers seen
+//! since. The others are rebuilt from the segments if few bytes must be read; otherwise snapshots
+//! are skipped until all unknown producers have expired.
 
 use bytes::Bytes;
 use record::{BatchError, BatchView};
@@ -15,7 +16,7 @@ use super::partition_log::Log;
 use super::producer_snapshot::ProducerEntries;
 use super::segment_scan::SegmentScan;
 
-/// Most bytes of segments that are read for a snapshot.
+/// The maximum number of segment bytes read to rebuild a snapshot.
 const REBUILD_BYTES_MAX: u64 = 16 << 20;
 /// Read size when producers are rebuilt from a segment.
 const REBUILD_READ_BYTES: usize = 1 << 20;
@@ -24,22 +25,22 @@ const REBUILD_READ_BYTES: usize = 1 << 20;
 #[derive(Default)]
 pub(super) struct Producers {
     entries: ProducerEntries,
-    /// Whoever was not heard of since may be missing; absent if nobody is.
+    /// Producers last active before this time may be missing; `None` if the state is complete.
     missing_before_ms: Option<i64>,
 }
 
 impl Producers {
-    /// Of a log that has producers which nobody has looked up.
+    /// The state of a log whose existing producers have not been loaded.
     pub fn unknown(now_ms: i64) -> Producers {
         Producers { entries: ProducerEntries::default(), missing_before_ms: Some(now_ms) }
     }
 
-    /// All of them.
+    /// A complete producer state.
     pub fn known(entries: ProducerEntries) -> Producers {
         Producers { entries, missing_before_ms: None }
     }
 
-    /// Takes in the next batch of the log.
+    /// Applies the next batch of the log.
     pub fn apply(&mut self, batch: &BatchView<'_>) -> Result<(), BatchError> {
         self.entries.apply(batch)
     }
@@ -48,7 +49,8 @@ impl Producers {
         self.entries.is_empty()
     }
 
-    /// Forgets whoever was silent since; what is left is complete if all that are missing would be forgotten, too.
+    /// Drops producers inactive since `before_ms`. The state becomes complete once all missing
+    /// producers would have expired too.
     fn expire(&mut self, before_ms: i64) {
         self.entries.expire(before_ms);
         self.missing_before_ms = self.missing_before_ms.filter(|missing| *missing > before_ms);
@@ -61,8 +63,8 @@ impl Log {
         self.inner.borrow_mut().producers.entries.expire(before_ms);
     }
 
-    /// Forgets all of them, to have their memory; snapshots are left out until those that were known have expired or are
-    /// read again.
+    /// Drops all producers to free their memory. Snapshots are skipped until those producers have
+    /// expired or are rebuilt from the segments.
     pub fn lose_producers(&self, now_ms: i64) {
         let mut inner = self.inner.borrow_mut();
         if !inner.producers.is_empty() {
@@ -70,8 +72,8 @@ impl Log {
         }
     }
 
-    /// Writes the producers as they are at `offset`, the end of the log, if they are known or soon read. The caller holds
-    /// the lock.
+    /// Writes the snapshot for `offset`, the log end offset, if the producer state is complete or
+    /// cheap to rebuild. The caller holds the lock.
     pub(super) async fn write_snapshot(&self, offset: i64, now_ms: i64) -> Result<(), LogError> {
         if !self.expire_producers(now_ms) {
             let Some(found) = self.rebuild_producers().await? else { return Ok(()) };
@@ -81,7 +83,7 @@ impl Log {
         self.write_known_producers(offset).await
     }
 
-    /// As [`Log::write_snapshot`], but reads nothing: a stop does not wait for that.
+    /// Like [`Log::write_snapshot`], but never rebuilds the state, which would delay shutdown.
     pub(super) async fn write_last_snapshot(
         &self,
         offset: i64,
@@ -93,7 +95,7 @@ impl Log {
         }
     }
 
-    /// Forgets those of `producer.id.expiration.ms`; whether all others are known.
+    /// Applies `producer.id.expiration.ms`. Returns whether the remaining state is complete.
     fn expire_producers(&self, now_ms: i64) -> bool {
         let mut inner = self.inner.borrow_mut();
         let oldest = now_ms.saturating_sub(inner.config.producer_id_expiration_ms);
@@ -112,7 +114,8 @@ impl Log {
         Ok(())
     }
 
-    /// The producers at the end of the log, from the newest snapshot and the segments behind it, unless those are large.
+    /// Rebuilds the producer state from the newest snapshot and the segments after it. Returns
+    /// `None` if those segments are too large.
     async fn rebuild_producers(&self) -> Result<Option<ProducerEntries>, LogError> {
         let segments = {
             let inner = self.inner.borrow();
@@ -135,7 +138,7 @@ impl Log {
                 (producers, first) = (decoded, at);
                 break;
             }
-            tracing::warn!(path = %path.display(), "a producer snapshot is damaged and ignored");
+            tracing::warn!(path = %path.display(), "ignoring corrupt producer snapshot");
         }
         for (base, bytes) in segments[first..].iter().filter(|(_, bytes)| *bytes > 0) {
             let applied = async {
@@ -146,7 +149,7 @@ impl Log {
             };
             match applied.await {
                 Err(error) if error.is_damage() => {
-                    tracing::error!(%error, "producers are taken from the segments behind");
+                    tracing::error!(%error, "skipping rest of corrupt segment for producer state");
                 }
                 applied => applied?,
             }
@@ -166,7 +169,7 @@ impl Log {
     }
 }
 
-/// Takes the producers of what is left of a segment.
+/// Applies the remaining batches of `scan` to `producers`.
 async fn apply_batches(
     scan: &mut SegmentScan,
     producers: &mut ProducerEntries,

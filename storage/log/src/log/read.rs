@@ -1,11 +1,12 @@
 //! Reading batches by offset.
 //!
-//! Sequential readers are remembered (`Hint`) and need no index; the first read of a reader looks
-//! the position up and walks headers from there, at most one index interval. One call reads from
-//! one segment.
+//! The positions of sequential readers are cached (`Hint`), so they need no index. A reader's first
+//! read looks up the index and walks batch headers from there, for at most one index interval. One
+//! call reads from one segment.
 //!
-//! No batch is handed out unchecked: librdkafka does not look at checksums unless it is told to. The base offset lies
-//! outside of the checksum; a wrong one shows where the batch overlaps a neighbour or leaves its segment.
+//! Every returned batch is verified, because librdkafka does not check CRCs by default. The CRC
+//! does not cover the base offset; a wrong one is detected when the batch overlaps a neighbour or
+//! falls outside its segment.
 
 use bytes::Bytes;
 use record::{BatchHeader, BatchView, layout};
@@ -18,22 +19,22 @@ use super::partition_log::{Hint, Inner, Log};
 use super::segment_check::missing_offsets;
 use super::segment_scan::SegmentScan;
 
-/// Most bytes of one read, unless a single batch is larger.
+/// The maximum size of one read, unless a single batch is larger.
 pub const READ_BYTES_MAX: usize = 16 << 20;
-/// Read while the place is searched.
+/// The read size while scanning for the first batch.
 pub(super) const SEARCH_BYTES: usize = 64 << 10;
 
 /// Index entries that a lookup tries, from the best one backwards, until one matches its batch.
 const INDEX_ENTRIES_TRIED_MAX: usize = 4;
 
-/// What to read.
+/// The parameters of a read.
 #[derive(Clone, Copy, Debug)]
 pub struct ReadRequest {
-    /// First offset wanted; the first batch returned contains it or lies behind it.
+    /// The first offset wanted. The first batch returned contains it or follows it.
     pub offset: i64,
-    /// Batches are returned while they fit into this.
+    /// The size limit for the returned batches.
     pub bytes_max: usize,
-    /// Return the first batch also if it is larger.
+    /// Return the first batch even if it exceeds `bytes_max`.
     pub min_one_batch: bool,
     /// Batches that begin here or later are not returned (a stable offset, or `i64::MAX`).
     pub offset_end: i64,
@@ -44,11 +45,11 @@ pub struct ReadRequest {
 pub struct ReadBatches {
     /// Batches as they are stored, concatenated; empty at the end of the log.
     pub bytes: Bytes,
-    /// Where to go on.
+    /// The offset for the next read.
     pub next_offset: i64,
 }
 
-/// A segment and where to begin in it.
+/// The segment that holds an offset, and the position to start scanning from.
 pub(super) struct Place {
     pub base_offset: i64,
     /// Where the next segment begins, or the log ends.
@@ -59,7 +60,7 @@ pub(super) struct Place {
 }
 
 impl Place {
-    /// Whether the offsets of a batch are this segment's.
+    /// Whether the batch's offsets lie within this segment.
     pub fn holds(&self, header: &BatchHeader) -> bool {
         self.base_offset <= header.base_offset
             && (header.base_offset..self.end_offset).contains(&header.last_offset())
@@ -68,20 +69,20 @@ impl Place {
 
 #[derive(Clone, Copy)]
 enum Start {
-    /// The batch wanted begins here, as a reader remembers.
+    /// A cached reader position: the wanted batch begins exactly here.
     Exact(u64),
-    /// It begins here or later.
+    /// The wanted batch begins here or later.
     From(u64),
-    /// Ask the index file, of which so many bytes count.
+    /// Look up the index file, of which this many bytes are valid (`None`: all).
     Index(Option<u64>),
 }
 
 impl Log {
     /// Reads whole batches from an offset on.
     ///
-    /// Fails with [`LogError::OutOfRange`] outside `log_start_offset..=end_offset`; at the end it
-    /// returns nothing. It stops before a damaged batch, and is [`LogError::Corrupt`] if that is the first. One copy, from
-    /// the page cache, and one pass for the checksums.
+    /// Fails with [`LogError::OutOfRange`] outside `log_start_offset..=end_offset`, and returns no
+    /// batches at the end offset. Stops before a corrupt batch, or fails with [`LogError::Corrupt`]
+    /// if that is the first one. Costs one copy from the page cache and one checksum pass.
     pub async fn read(&self, request: ReadRequest) -> Result<ReadBatches, LogError> {
         let offset = request.offset;
         self.check_range(offset)?;
@@ -93,12 +94,13 @@ impl Log {
             let place = self.find(offset).await?;
             let read = self.read_at(&place, offset, &request).await;
             if self.inner.borrow().generation != generation {
-                // A segment was replaced meanwhile; what was read may be neither old nor new.
+                // A segment was replaced meanwhile, so the read may mix old and new data.
                 continue;
             }
             match read {
                 Ok(Some(batches)) => return Ok(batches),
-                // Every segment has a batch that ends where the next one begins, also after compaction.
+                // Every segment's last batch ends where the next segment begins, even after
+                // compaction.
                 Ok(None) => return Err(self.ends_before(&place, offset)),
                 Err(error) if error.is_damage() => {
                     // The segment was deleted meanwhile, or its files are lost.
@@ -143,7 +145,7 @@ impl Log {
         Ok(self.inner.borrow().place_of(offset))
     }
 
-    /// A cursor at the batch that holds `offset` or is the first behind it, if there is one.
+    /// A cursor at the batch that contains `offset` or is the first after it, if there is one.
     pub(super) async fn scan_from(
         &self,
         place: &Place,
@@ -158,7 +160,7 @@ impl Log {
         };
         let mut scan = scan_at(self.position(base, place.start, offset).await?);
         if matches!(place.start, Start::Exact(_)) && !scan.begins_at(offset).await? {
-            // Compaction left a gap here, or the reader went by a length that was misread.
+            // Compaction left a gap here, or the hint is based on a misread batch length.
             let start = self.inner.borrow().start_without_hint(base, offset);
             scan = scan_at(self.position(base, start, offset).await?);
         }
@@ -167,10 +169,10 @@ impl Log {
         if let Some(passed) = passed
             && found.is_none_or(|header| header.base_offset > offset)
         {
-            // Did compaction leave a gap here, or does the batch before it claim a wrong end?
+            // Either compaction left a gap here, or the previous batch's last offset is corrupt.
             scan_at(passed).verify().await?;
             if passed == began && offset > base {
-                // Or a wrong beginning, which only the one before it shows.
+                // Or its base offset is corrupt, which only its predecessor reveals.
                 let start = self.inner.borrow().start_without_hint(base, offset - 1);
                 let earlier = self.position(base, start, offset - 1).await?;
                 walk_to(&mut scan_at(earlier), place, offset).await?;
@@ -179,7 +181,7 @@ impl Log {
         Ok(found.map(|header| (scan, header)))
     }
 
-    /// Where in the segment's file to begin.
+    /// The position in the segment file to start scanning from.
     async fn position(&self, base: i64, start: Start, offset: i64) -> Result<u64, LogError> {
         match start {
             Start::Exact(position) | Start::From(position) => Ok(position),
@@ -189,8 +191,8 @@ impl Log {
 
     /// Where to begin the search for an offset, from the index file.
     ///
-    /// The index has no checksum, and a wrong entry could skip batches without an error. So an entry counts only if the
-    /// batch that it points to has its offset.
+    /// The index has no checksum, and a wrong entry could silently skip batches. So an entry is
+    /// used only if the batch that it points to has its offset.
     pub(super) async fn index_position(
         &self,
         base: i64,
@@ -270,8 +272,8 @@ impl Log {
     }
 }
 
-/// Moves to the batch that holds `offset` or is the first behind it. Returns the position of the last batch that was
-/// passed, and the header of the one found.
+/// Advances to the batch that contains `offset` or is the first after it. Returns the position of
+/// the last batch skipped, and the header of the batch found.
 async fn walk_to(
     scan: &mut SegmentScan,
     place: &Place,
@@ -291,8 +293,8 @@ async fn walk_to(
     Ok((passed, None))
 }
 
-/// How many of `bytes`, which begin at the cursor, are whole and sound batches that may be returned, and the offset
-/// behind them.
+/// Returns the length of the prefix of `bytes` that consists of whole, valid batches within the
+/// read limits, and the offset after them. `bytes` starts at the cursor.
 async fn sound_batches(
     bytes: &[u8],
     wanted: usize,
@@ -304,7 +306,7 @@ async fn sound_batches(
     let mut before_last = (end, next_offset);
     while let Some(header) = scan.header_ahead(end).await?.filter(|header| place.holds(header)) {
         if header.base_offset < next_offset {
-            // Either of the two may be the wrong one.
+            // Either of the two batches may be the corrupt one.
             return if before_last.0 > 0 {
                 Ok(before_last)
             } else {
@@ -324,7 +326,7 @@ async fn sound_batches(
         runtime::task::yield_if_needed().await;
     }
     match end {
-        0 => Err(scan.corrupt("a batch has changed while it was read".to_owned())),
+        0 => Err(scan.corrupt("a batch changed while it was being read".to_owned())),
         _ => Ok((end, next_offset)),
     }
 }
@@ -334,7 +336,8 @@ fn out_of_order(scan: &SegmentScan, header: &BatchHeader) -> LogError {
 }
 
 impl Inner {
-    /// The segment that holds `offset`; the closed ones are listed if it lies in one of them.
+    /// Finds the segment that holds `offset`. If that is a closed segment, the directory must have
+    /// been listed.
     pub(super) fn place_of(&self, offset: i64) -> Place {
         let hint = self.hints.iter().flatten().find(|hint| hint.offset == offset);
         let active = &self.state.active;
@@ -362,7 +365,7 @@ impl Inner {
         }
     }
 
-    /// Looks into the index entries that are not written yet first.
+    /// Checks the pending index entries before falling back to the index file.
     fn active_start(&self, offset: i64) -> Start {
         let active = &self.state.active;
         let pending = &self.pending.index;

@@ -1,8 +1,8 @@
-//! Removes deleted files, slowly: freeing a large file in one go holds the file system's journal
-//! for so long that synced writes beside it stall.
+//! Removes deleted files gradually: freeing a large file at once holds the file system's journal
+//! for so long that concurrent synced writes stall.
 //!
-//! One background task per shard. A file waits for the delay first (readers may still use it), is
-//! cut down in steps, and removed. Whatever is left at a stop is found again by its suffix.
+//! One background task per shard. After the delete delay (readers may still use it), a file is
+//! truncated in steps and then removed. Files left at shutdown are found again by their suffix.
 //! While the disk is full, there is neither a delay nor a pause.
 
 use std::cell::{Cell, RefCell};
@@ -28,12 +28,12 @@ struct Doomed {
 
 #[derive(Default)]
 pub(crate) struct Reaper {
-    /// By when they are due; the number tells those of one moment apart.
+    /// Ordered by due time; the sequence number breaks ties.
     queue: RefCell<BTreeMap<(Instant, u64), Doomed>>,
     number: Cell<u64>,
     added: Rc<Notify>,
     is_urgent: Rc<Cell<bool>>,
-    /// Ends with this value.
+    /// The background task; cancelled on drop.
     task: RefCell<Option<task::Task<()>>>,
 }
 
@@ -81,7 +81,7 @@ async fn run(reaper: Weak<Reaper>, added: Rc<Notify>, is_urgent: Rc<Cell<bool>>)
         };
         let wait = due.saturating_duration_since(Instant::now());
         if !wait.is_zero() && !is_urgent.get() {
-            // What was added meanwhile may be due before.
+            // A newly added entry may be due earlier.
             let _ = timeout(wait, added.notified()).await;
             continue;
         }

@@ -1,9 +1,9 @@
-//! How partition directories go: renamed first, removed later.
+//! Deletes partition directories: they are renamed first and removed later.
 //!
-//! A directory that is to be deleted is renamed, the name is made durable, and only then are its files removed, slowly,
-//! by the shard's [`Reaper`]: a power cut must not bring the old name back with a part of what was there. A start finds
-//! by the suffix what an earlier one did not get to. Directories that go together (the partitions of a topic) share one
-//! sync of the directory that holds them.
+//! The shard's [`Reaper`] removes a directory's files only after the rename is durable, so that a
+//! power loss cannot bring back the old name with only some of the files. Startup finds unfinished
+//! deletions by their suffix. Directories deleted together (the partitions of a topic) share one
+//! sync of their parent directory.
 //!
 //! [`Reaper`]: super::reaper::Reaper
 
@@ -21,27 +21,27 @@ use super::partition_log::{Log, LogStore};
 use super::partition_metadata::{TopicId, topic_id_from_file};
 use super::sync_together::SIDE_BY_SIDE;
 
-/// Of Linux's file systems.
+/// The file name limit of Linux file systems.
 const FILE_NAME_BYTES_MAX: usize = 255;
 
-/// What becomes of directories that are renamed.
+/// The purpose for which a directory is renamed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Aside {
-    /// They are removed, now or by a later start ([`LogStore::resume_deletions`]).
+    /// The directory is deleted, now or after a restart ([`LogStore::resume_deletions`]).
     Doomed,
-    /// Nothing knows them any more, and nothing here touches them again; an operator decides. Kafka renames stray
-    /// partitions so.
+    /// The directory belongs to no known partition and is left for an operator to handle. Kafka
+    /// renames stray partitions the same way.
     Stray,
 }
 
 impl LogStore {
-    /// While this is set, deleted files are removed without `file.delete.delay.ms` and without pauses.
+    /// While set, deleted files are removed without `file.delete.delay.ms` and without pauses.
     pub fn remove_files_at_once(&self, at_once: bool) {
         self.reaper.set_urgent(at_once);
     }
 
-    /// Deletes logs: their directories vanish at once, also for a later start, and their files in the background. Of
-    /// several errors the first is returned; what could be deleted is.
+    /// Deletes logs. Their directories are durably renamed at once, and their files are removed in
+    /// the background. Continues after an error and returns the first one.
     pub async fn delete_all(&self, logs: &[Rc<Log>]) -> Result<(), LogError> {
         let (doomed, failed) = close_and_rename(logs, Aside::Doomed).await?;
         for (dir, delay) in doomed {
@@ -50,16 +50,16 @@ impl LogStore {
         failed.map_or(Ok(()), Err)
     }
 
-    /// Closes logs and keeps their files for an operator ([`Aside::Stray`]): their directories vanish at once, also for a
-    /// later start. Returns the new names of those that had files.
+    /// Closes logs and keeps their files for an operator ([`Aside::Stray`]). Their directories are
+    /// durably renamed at once. Returns the new names of the directories that existed.
     pub async fn keep_aside(&self, logs: &[Rc<Log>]) -> Result<Vec<PathBuf>, LogError> {
         let (kept, failed) = close_and_rename(logs, Aside::Stray).await?;
         failed.map_or(Ok(kept.into_iter().map(|(dir, _)| dir).collect()), Err)
     }
 
-    /// Puts directories aside that were these topics' and that no log here has: they vanish at once, also for a later start.
-    /// The files of those that are doomed go in the background. One that is another topic's by now is left alone. Returns the
-    /// new names.
+    /// Durably renames directories of the given topics that no open log uses, and returns the new
+    /// names. With [`Aside::Doomed`], their files are removed in the background. A directory that
+    /// now belongs to another topic is skipped.
     pub async fn put_aside_of(
         &self,
         dirs: &[(PathBuf, TopicId)],
@@ -77,14 +77,14 @@ impl LogStore {
         Ok(renamed)
     }
 
-    /// Hands partition directories that an earlier start was deleting to the background task.
+    /// Queues the partition directories that an earlier process was deleting for the reaper.
     pub async fn resume_deletions(&self, data_dir: &Path) -> Result<(), LogError> {
         let listed = fs::read_dir(data_dir).await.map_err(LogError::io("list", data_dir))?;
         let doomed =
             |entry: &fs::DirEntry| entry.is_dir && entry.name.ends_with(DELETED_DIR_SUFFIX);
         let doomed: Vec<_> = listed.into_iter().filter(doomed).collect();
         if !doomed.is_empty() {
-            // Who renamed them may have been killed before that was durable.
+            // The process that renamed them may have been killed before the rename was durable.
             fs::sync_dir(data_dir).await.map_err(LogError::io("sync", data_dir))?;
         }
         for entry in doomed {
@@ -97,7 +97,7 @@ impl LogStore {
 impl Log {
     /// Closes the log and renames its directory, if it has one; the name is not durable yet.
     ///
-    /// A new topic of the same name may have put it aside already, and have one of its own in its place.
+    /// A new topic of the same name may already have renamed it and created its own directory.
     async fn put_dir_aside(&self, aside: Aside) -> Result<Option<PathBuf>, LogError> {
         let _permit = self.mutation.acquire(1).await;
         if !self.is_offline() {
@@ -110,13 +110,13 @@ impl Log {
         rename_if(&dir, aside, move |owner| owner.map_or(began, |owner| owner == own)).await
     }
 
-    /// Renames the directory in which this log is to begin, if it is another's: a deleted topic of the same name may have
-    /// left it. Returns whether the directory is this log's own now.
+    /// Deletes the directory at this log's path if it belongs to another topic, such as a deleted
+    /// one of the same name. Returns whether the directory exists and belongs to this log.
     pub(super) async fn doom_other(&self) -> Result<bool, LogError> {
         let (dir, own) = (self.dir(), self.topic_id());
         let Some(doomed) = rename_if(&dir, Aside::Doomed, move |owner| owner != Some(own)).await?
         else {
-            return fs::exists(&**dir).await.map_err(LogError::io("look for", &dir));
+            return fs::exists(&**dir).await.map_err(LogError::io("stat", &dir));
         };
         sync_parents(std::iter::once(&*doomed)).await?;
         self.store.reaper.add_dir(doomed, self.delete_delay());
@@ -124,7 +124,8 @@ impl Log {
     }
 }
 
-/// Renames a partition directory whose owner `fits`; returns its new name, which is not durable yet.
+/// Renames a partition directory if `fits` accepts its owner. Returns the new name, which is not
+/// durable yet.
 async fn rename_if(
     dir: &Path,
     aside: Aside,
@@ -137,8 +138,8 @@ async fn rename_if(
     Ok(done.map_err(LogError::io("rename", dir))?.then_some(renamed))
 }
 
-/// Closes logs and renames their directories, durably on return. Returns the new names, each with the delay after which
-/// its files may be deleted, and the first error.
+/// Closes logs and renames their directories, durably on return. Returns the new names, each with
+/// the delay after which its files may be deleted, and the first error.
 async fn close_and_rename(
     logs: &[Rc<Log>],
     aside: Aside,
@@ -159,8 +160,8 @@ async fn close_and_rename(
     Ok((dirs, failed))
 }
 
-/// Renames partition directories, durably on return; returns the new names in the order of the old ones. A directory
-/// that is not there is passed over.
+/// Renames partition directories, durably on return. Returns the new names in input order, with
+/// `None` for a directory that does not exist.
 pub async fn put_aside(dirs: &[PathBuf], aside: Aside) -> Result<Vec<Option<PathBuf>>, LogError> {
     let mut renamed = Vec::with_capacity(dirs.len());
     for dir in dirs {
@@ -179,7 +180,7 @@ async fn rename(dir: &Path, aside: Aside) -> Result<PathBuf, LogError> {
     Ok(renamed)
 }
 
-/// A name that nothing else has. Of a long topic name only so much stays that the file system takes it, as in Kafka.
+/// A unique new name. A long topic name is shortened to fit the file name limit, as in Kafka.
 fn aside_of(dir: &Path, aside: Aside) -> PathBuf {
     let name = dir.file_name().unwrap_or_default().to_string_lossy();
     let (topic, partition) = name.split_at(name.rfind('-').unwrap_or(name.len()));

@@ -1,16 +1,17 @@
-//! Writing a damaged segment anew, with its indexes, from the batches that another replica has.
+//! Rewrites a corrupt segment and its indexes from another replica's batches.
 //!
-//! [`Log::begin_repair`], a checkpoint, [`Repair::run`]. The new file takes the place of the old one as a compacted one
-//! does (`replacement.rs`): readers and appends go on, and a crash leaves either of the two. Mending bytes in place was
-//! rejected: it helps neither with a sector that cannot be read nor with an index, and replicas of a compacted topic
-//! have different bytes.
+//! The steps are [`Log::begin_repair`], a checkpoint, and [`Repair::run`]. The new file is swapped
+//! in like a compacted one (`replacement.rs`): reads and appends continue, and a crash leaves
+//! either the old or the new file. Patching bytes in place was rejected: it fixes neither an
+//! unreadable sector nor an index, and replicas of a compacted topic have different bytes.
 //!
-//! Replicas compact each for itself, so segments of two do not mix: one may still have a record whose tombstone the
-//! other has dropped. Of a compacted log all closed segments are written anew, the damaged one last: as long as the log is
-//! a mixture it is damaged too, and is repaired again after a crash.
+//! Replicas compact independently, so their segments must not be mixed: one may still have a record
+//! whose tombstone the other has dropped. For a compacted log all closed segments are therefore
+//! rewritten, the corrupt one last. As long as the log is a mixture it is also corrupt, so it is
+//! repaired again after a crash.
 //!
-//! A segment may stand for many that are missing. Whenever one is full, a placeholder (`missing.rs`) takes over the rest,
-//! so a repair that is interrupted goes on from there.
+//! One segment may cover the offsets of many missing ones. Whenever a rewritten segment is full, a
+//! placeholder (`missing.rs`) covers the rest, so an interrupted repair resumes from there.
 
 use std::ops::Range;
 
@@ -23,26 +24,27 @@ use super::error::LogError;
 use super::partition_log::{ClosedSegment, Log};
 use super::replacement::Cleaned;
 
-/// A repair that has begun. Until it is dropped the log is not compacted, and retention passes it by.
+/// A repair in progress. Until it is dropped, compaction waits and retention skips the log.
 #[must_use]
 pub struct Repair<'a> {
     log: &'a Log,
-    /// What is written anew, in this order, each with the offset where it ends.
+    /// The segments to rewrite, in order, each with its end offset.
     segments: Vec<(ClosedSegment, i64)>,
     _maintenance: Permit,
 }
 
 impl Log {
-    /// Begins the repair of the segment with this base offset ([`LogError::damaged_segment`]), which is closed if it is
-    /// the active one. Waits for a compaction that is under way. `None` if there is no such segment any more.
+    /// Begins the repair of the segment with this base offset ([`LogError::damaged_segment`]),
+    /// rolling it first if it is active. Waits for a running compaction. Returns `None` if the
+    /// segment no longer exists.
     ///
     /// # Errors
-    /// Those of listing the directory and of closing a segment.
+    /// Errors from listing the directory and from rolling the segment.
     pub async fn begin_repair(&self, base_offset: i64) -> Result<Option<Repair<'_>>, LogError> {
         let _maintenance = self.maintenance.acquire(1).await;
         let _permit = self.lock().await?;
         let dir = self.dir();
-        if !fs::exists(&**dir).await.map_err(LogError::io("look for", &dir))? {
+        if !fs::exists(&**dir).await.map_err(LogError::io("stat", &dir))? {
             self.forget_listing();
         }
         self.prepare().await?;
@@ -71,24 +73,25 @@ impl Log {
 }
 
 impl Repair<'_> {
-    /// The offsets of all segments that are written anew.
+    /// The offset range of all segments to rewrite.
     pub fn offsets(&self) -> Range<i64> {
         let ranges = self.segments.iter().map(|(segment, end)| segment.base_offset..*end);
-        ranges.reduce(|a, b| a.start.min(b.start)..a.end.max(b.end)).expect("one is damaged")
+        ranges.reduce(|a, b| a.start.min(b.start)..a.end.max(b.end)).expect("one is corrupt")
     }
 
-    /// Writes the segments anew and returns their bytes; they are durable then. A checkpoint must have been written since
-    /// [`Log::begin_repair`] ([`Log::mark_checkpointed`]).
+    /// Rewrites the segments, durably on return, and returns the bytes written. A checkpoint must
+    /// have been written since [`Log::begin_repair`] ([`Log::mark_checkpointed`]).
     ///
-    /// `source` gives the first batches of a range of offsets, one per buffer, checked, without gaps and at least one. Only
-    /// the batch that holds the log start may begin before the range.
+    /// `source` returns the first batches of an offset range: at least one, one per buffer,
+    /// verified and without gaps. Only the batch that contains the log start offset may begin
+    /// before the range.
     ///
     /// # Errors
-    /// Those of `source`; [`LogError::Gap`] if it gives other batches; those of the files. What was not written
-    /// anew is still damaged then.
+    /// Errors from `source` or from file operations, and [`LogError::Gap`] if `source` returns
+    /// other batches. Segments that were not rewritten remain corrupt.
     ///
     /// # Panics
-    /// Without that checkpoint: a start would go back to a segment as the active one that has been replaced.
+    /// If that checkpoint is missing: recovery would treat a replaced segment as the active one.
     pub async fn run<E: From<LogError>>(
         self,
         mut source: impl AsyncFnMut(Range<i64>) -> Result<Vec<Bytes>, E>,
@@ -98,7 +101,7 @@ impl Repair<'_> {
             let (base, known) = (segment.base_offset, log.inner.borrow().checkpointed_base);
             assert!(
                 base < known,
-                "segment {base} is repaired, the checkpoint knows {known} as active"
+                "cannot repair segment {base}: the checkpoint's active segment is {known}"
             );
             let mut offsets = base.max(log.inner.borrow().checkpointed_start)..*end_offset;
             let mut segment = *segment;
@@ -121,7 +124,8 @@ impl Repair<'_> {
         Ok(bytes)
     }
 
-    /// How large what replaces a segment may become. A compacted one may grow: the other replica may have compacted less.
+    /// The size limit for a segment's replacement. A compacted segment may grow, because the other
+    /// replica may have compacted less.
     fn bytes_max(&self, segment: &ClosedSegment) -> u64 {
         let config = self.log.config();
         match config.compact && !segment.is_placeholder() {
@@ -130,7 +134,7 @@ impl Repair<'_> {
         }
     }
 
-    /// Writes as many of `offsets` as fit into a segment, and leaves the others.
+    /// Writes as many of `offsets` as fit into one segment, and advances the range past them.
     async fn write_anew<E: From<LogError>>(
         &self,
         segment: &ClosedSegment,

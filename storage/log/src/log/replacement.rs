@@ -1,15 +1,15 @@
-//! Writing a segment anew and putting it in the place of a group of closed ones, for compaction and repair.
+//! Writes a new segment and swaps it in for a group of closed segments, for compaction and repair.
 //!
-//! In steps that a crash may interrupt anywhere:
+//! A crash is safe at any point in these steps:
 //!
-//! 1. `.cleaned` files are written and synced; found at a start, they are deleted;
-//! 2. they are renamed to `.swap`, the log last. From `.log.swap` on the group is committed, and a
-//!    start finishes the rest; without it, `.swap` files are deleted;
-//! 3. the old segments behind the first are renamed to `.deleted`, and the `.swap` files take the
-//!    place of the first, the log last.
+//! 1. `.cleaned` files are written and synced. Recovery deletes any that it finds.
+//! 2. They are renamed to `.swap`, the `.log` last. `.log.swap` commits the replacement: with it,
+//!    recovery completes the remaining steps; without it, recovery deletes the `.swap` files.
+//! 3. The old segments after the first are renamed to `.deleted`, and the `.swap` files replace the
+//!    first, the `.log` last.
 //!
-//! Readers notice a replacement by `Inner::generation`, which is odd while one is under way: then files and what is
-//! known of them do not fit each other.
+//! Readers detect a replacement through `Inner::generation`. It is odd while a replacement is in
+//! progress, when the files and the in-memory state disagree.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -29,7 +29,7 @@ const WRITE_BYTES: usize = 1 << 20;
 /// The indexes that go with a `.log`, in the order in which they are renamed.
 const INDEXES: [FileKind; 3] = [FileKind::Index, FileKind::TimeIndex, FileKind::TxnIndex];
 
-/// A segment that is being written anew.
+/// A replacement segment that is being written.
 pub(super) struct Cleaned {
     log: File,
     path: PathBuf,
@@ -40,7 +40,7 @@ pub(super) struct Cleaned {
 }
 
 impl Log {
-    /// Writes the rest and the indexes; all `.cleaned` files are durable on return.
+    /// Writes the buffered batches and the indexes. All `.cleaned` files are durable on return.
     pub(super) async fn finish_cleaned(
         &self,
         mut cleaned: Cleaned,
@@ -71,23 +71,23 @@ impl Log {
         })
     }
 
-    /// Removes the `.cleaned` files of a group. They are as large as a segment: on a full disk they would take the space
-    /// that retention needs before it can free any.
+    /// Removes the `.cleaned` files of a group. They are as large as a segment, and on a full disk
+    /// they would use the space that retention needs before it can free any.
     pub(super) async fn drop_cleaned(&self, base: i64) {
         if self.check().is_err() {
-            return; // where this log was deleted, a new one of its name may have files of the same names
+            return; // If this log was deleted, a recreated one may use the same file names.
         }
         for kind in INDEXES.into_iter().chain([FileKind::Log]) {
             let path = with_suffix(&self.path(base, kind), CLEANED_SUFFIX);
             let doomed = with_suffix(&path, DELETED_SUFFIX);
-            // What cannot be renamed goes when the log is prepared the next time.
+            // A file that cannot be renamed is removed the next time the log is prepared.
             if fs::rename(&path, &doomed).await.is_ok() {
                 self.store.reaper.add_file(doomed, Duration::ZERO);
             }
         }
     }
 
-    /// Puts a cleaned segment in the place of its group. The caller holds the lock.
+    /// Replaces `group` with the cleaned segment. The caller holds the lock.
     pub(super) async fn swap_in(
         &self,
         group: &[ClosedSegment],
@@ -98,7 +98,7 @@ impl Log {
             let path = self.path(base, kind);
             rename(&with_suffix(&path, CLEANED_SUFFIX), &with_suffix(&path, SWAP_SUFFIX)).await?;
         }
-        // This one is there, or the group would go with nothing in its place.
+        // This file must exist, or the group would be deleted without a replacement.
         let path = with_suffix(&self.path(base, FileKind::Log), CLEANED_SUFFIX);
         let swap = with_suffix(&self.path(base, FileKind::Log), SWAP_SUFFIX);
         fs::rename(&path, &swap).await.map_err(LogError::io("rename", &path))?;
@@ -111,19 +111,19 @@ impl Log {
         Ok(())
     }
 
-    /// The number of replacements so far, twice, when none is under way.
+    /// Waits until no replacement is in progress, and returns the generation, which is then even.
     pub(super) async fn generation(&self) -> Result<u64, LogError> {
         loop {
             let generation = self.inner.borrow().generation;
             if generation.is_multiple_of(2) {
                 return Ok(generation);
             }
-            // who replaces holds it
+            // The replacing task holds the lock.
             drop(self.lock().await?);
         }
     }
 
-    /// Makes `.swap` files the segment `base`, in place of it and of the segments `others`.
+    /// Renames the `.swap` files to segment `base`, replacing it and the segments in `others`.
     pub(super) async fn finish_swap(&self, base: i64, others: &[i64]) -> Result<(), LogError> {
         for other in others {
             for kind in FileKind::ALL {
@@ -131,7 +131,8 @@ impl Log {
             }
             self.store.files.close_segment(self.id, *other);
         }
-        // Without `.swap` nothing says any more that these are replaced: they must not come back.
+        // Only `.log.swap` marks these segments as replaced, so their deletion must be durable
+        // before it is renamed.
         if !others.is_empty() {
             self.sync_own_dir().await?;
         }
@@ -141,8 +142,8 @@ impl Log {
         }
         let path = self.path(base, FileKind::Log);
         let swap = with_suffix(&path, SWAP_SUFFIX);
-        if fs::exists(&swap).await.map_err(LogError::io("look for", &swap))? {
-            // Were it replaced, all of it would be freed at once, by whoever closes it last.
+        if fs::exists(&swap).await.map_err(LogError::io("stat", &swap))? {
+            // Renaming over the old file would free all its blocks at once, on its last close.
             self.doom(base, FileKind::Log).await?;
             rename(&swap, &path).await?;
         }
@@ -156,7 +157,7 @@ impl Log {
     }
 }
 
-/// Renames a file if it is there.
+/// Renames a file if it exists.
 async fn rename(from: &PathBuf, to: &PathBuf) -> Result<(), LogError> {
     match fs::rename(from, to).await {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
@@ -164,7 +165,7 @@ async fn rename(from: &PathBuf, to: &PathBuf) -> Result<(), LogError> {
     }
 }
 
-/// From here until it is dropped readers must not trust what they planned.
+/// Keeps the generation odd until dropped, so that concurrent reads retry.
 struct Replacement<'a> {
     log: &'a Log,
     done: bool,
@@ -182,7 +183,7 @@ impl Drop for Replacement<'_> {
         let mut inner = self.log.inner.borrow_mut();
         inner.generation += 1;
         if !self.done {
-            // Some files are swapped and some are not: preparing the log anew finishes it.
+            // Only some files were swapped. Preparing the log again completes the swap.
             inner.closed = None;
         }
     }

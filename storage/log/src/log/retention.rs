@@ -2,10 +2,10 @@
 //!
 //! Two steps, so that replicas can agree on the log start offset in between:
 //!
-//! 1. [`Log::retention_start`] applies `retention.bytes` and `retention.ms` to whole segments, oldest
-//!    first, and returns the log start offset that they call for. It changes nothing.
-//! 2. [`Log::delete_segments`] deletes the segments that lie wholly before the log start offset, once
-//!    a durable checkpoint has that offset. The active segment is rolled first.
+//! 1. [`Log::retention_start`] applies `retention.bytes` and `retention.ms` to whole segments,
+//!    oldest first, and returns the resulting log start offset. It changes nothing.
+//! 2. [`Log::delete_segments`] deletes the segments that lie wholly before the log start offset,
+//!    once a durable checkpoint has that offset. The active segment is rolled first.
 //!
 //! A crash therefore never restores a log start offset whose segments are gone. Deleting is a
 //! rename; the `reaper` frees the bytes later.
@@ -14,17 +14,17 @@ use super::error::LogError;
 use super::file_names::FileKind;
 use super::partition_log::{Inner, Log};
 
-/// What retention did.
+/// The result of a retention run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Retained {
     pub deleted_segments: usize,
     pub deleted_bytes: u64,
     pub log_start_offset: i64,
-    /// More goes once a checkpoint has been written: to be called again after it.
+    /// More segments can be deleted after the next checkpoint; call again then.
     pub waits_for_checkpoint: bool,
 }
 
-/// A segment as the rules see it.
+/// The properties of a segment that retention depends on.
 struct Candidate {
     base_offset: i64,
     /// Base offset of the next segment, or the end of the log.
@@ -44,7 +44,7 @@ impl Log {
         self.delete_segments(now_ms).await
     }
 
-    /// The log start offset that `retention.bytes` and `retention.ms` call for, if a segment has expired.
+    /// The log start offset under `retention.bytes` and `retention.ms`, if a segment has expired.
     pub async fn retention_start(&self, now_ms: i64) -> Result<Option<i64>, LogError> {
         if !self.inner.borrow().may_have_expired(now_ms) {
             return Ok(None);
@@ -75,7 +75,7 @@ impl Log {
         let mut count = self.inner.borrow().count_before_start(&candidates);
         if candidates[..count].last().is_some_and(|last| last.is_active) {
             match self.roll(now_ms).await {
-                // the others may be all the space that comes
+                // Still delete the closed segments: they may be the only way to free space.
                 Err(error) if error.is_disk_full() => count -= 1,
                 rolled => rolled?,
             }
@@ -89,7 +89,7 @@ impl Log {
         drop(permit);
         let is_free = |doomed: &&Candidate| doomed.base_offset < base && doomed.end_offset <= start;
         for segment in doomed.iter().take_while(is_free) {
-            // Anew for each: whoever writes to the log goes in between.
+            // Lock per segment, so that writers can run in between.
             let _permit = self.lock().await?;
             self.delete_segment(segment).await?;
             retained.deleted_segments += 1;
@@ -100,7 +100,8 @@ impl Log {
         Ok(retained)
     }
 
-    /// Has the log begin at `offset`, at its end at most, from the next checkpoint on, as if retention wanted it.
+    /// Advances the log start offset to `offset`, capped at the log end offset, with the next
+    /// checkpoint, as retention does.
     pub fn want_start(&self, offset: i64) {
         let mut inner = self.inner.borrow_mut();
         inner.wanted_start = inner.wanted_start.max(offset.min(inner.state.end_offset));
@@ -113,12 +114,12 @@ impl Log {
 
     async fn delete_segment(&self, segment: &Candidate) -> Result<(), LogError> {
         let base = segment.base_offset;
-        // The log first: an index without a log is recognised as left over.
+        // Delete the `.log` first: recovery recognises an index without a `.log` as a leftover.
         for kind in FileKind::ALL {
             self.doom(base, kind).await?;
         }
-        // Names become durable in any order: were the next segment to go before this one has, a power cut could bring
-        // this one back and leave a gap behind it.
+        // Renames may become durable in any order. Without this sync, a power loss could restore
+        // this segment but not the next one, leaving a gap.
         self.sync_own_dir().await?;
         self.store.files.close_segment(self.id, base);
         let mut inner = self.inner.borrow_mut();
@@ -150,8 +151,8 @@ impl Inner {
         let state = self.state_to_keep();
         let has_closed = state.closed_bytes > 0;
         let has_active = state.active.log_bytes > 0;
-        // The first listing after a start finds files that were renamed for deletion, and tells an
-        // idle replica that its files are missing.
+        // The first listing after startup finds files that were renamed for deletion, and lets an
+        // idle replica detect that its files are missing.
         let is_replica = self.config.has_replicas && has_active;
         let needs_listing =
             !self.tidied && (has_closed || state.active.base_offset > 0 || is_replica);
@@ -228,7 +229,7 @@ impl Inner {
     }
 }
 
-/// The candidates from the oldest on that a rule condemns; an empty active segment stays.
+/// Counts the oldest candidates that match the predicate. An empty active segment never counts.
 fn count_while(candidates: &[Candidate], mut goes: impl FnMut(&Candidate) -> bool) -> usize {
     let empty = |segment: &&Candidate| segment.is_active && segment.bytes == 0;
     candidates.iter().take_while(|segment| !empty(segment) && goes(segment)).count()

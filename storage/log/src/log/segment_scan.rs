@@ -21,7 +21,7 @@ pub(crate) struct SegmentScan {
 }
 
 impl SegmentScan {
-    /// `read_bytes`: how much is read at once, unless a batch is larger.
+    /// `read_bytes` is the size of each read, unless a batch is larger.
     pub fn new(
         file: Rc<File>,
         path: PathBuf,
@@ -50,7 +50,8 @@ impl SegmentScan {
         Ok(Some(header))
     }
 
-    /// The header that lies `distance` bytes behind the cursor, which stays; `None` at the end, or if it is damaged.
+    /// The header `distance` bytes after the cursor, without advancing; `None` at the end or if the
+    /// header is corrupt.
     pub async fn header_ahead(&self, distance: usize) -> Result<Option<BatchHeader>, LogError> {
         let position = self.position + distance as u64;
         if position >= self.limit {
@@ -77,12 +78,12 @@ impl SegmentScan {
         }
     }
 
-    /// Moves over the batch at the cursor.
+    /// Advances past the batch at the cursor.
     pub fn skip(&mut self, header: &BatchHeader) {
         self.position += header.size as u64;
     }
 
-    /// The next batch, whole; moves over it.
+    /// Returns the whole batch at the cursor and advances past it.
     pub async fn next(&mut self) -> Result<Option<(BatchHeader, Bytes)>, LogError> {
         let Some(header) = self.header().await? else { return Ok(None) };
         let bytes = self.peek(header.size).await?;
@@ -90,7 +91,7 @@ impl SegmentScan {
         Ok(Some((header, bytes)))
     }
 
-    /// The next batch, whole, if its checksum is right; moves over it.
+    /// Like [`SegmentScan::next`], but also verifies the batch's checksum.
     pub async fn next_sound(&mut self) -> Result<Option<(BatchHeader, Bytes)>, LogError> {
         let at = self.position;
         let Some((header, bytes)) = self.next().await? else { return Ok(None) };
@@ -103,28 +104,28 @@ impl SegmentScan {
         Ok(Some((header, bytes)))
     }
 
-    /// Checks the checksum of the batch at the cursor; moves over it.
+    /// Verifies the checksum of the batch at the cursor and advances past it.
     pub async fn verify(&mut self) -> Result<(), LogError> {
         self.next_sound().await.map(drop)
     }
 
-    /// Bytes left behind the cursor.
+    /// The number of bytes after the cursor.
     pub fn remaining(&self) -> u64 {
         self.limit.saturating_sub(self.position)
     }
 
-    /// What was read already behind the cursor.
+    /// The bytes after the cursor that are already in memory.
     pub fn buffered(&self) -> Bytes {
         let start = (self.position - self.window_start) as usize;
         if start < self.window.len() { self.window.slice(start..) } else { Bytes::new() }
     }
 
-    /// Exactly `len` bytes at the cursor, which lie before the limit.
+    /// Exactly `len` bytes at the cursor. Fails if they extend past the limit.
     pub async fn peek(&mut self, len: usize) -> Result<Bytes, LogError> {
         let start = (self.position - self.window_start) as usize;
         if start + len > self.window.len() {
             if len as u64 > self.remaining() {
-                return Err(self.corrupt("it ends within a batch header".to_owned()));
+                return Err(self.corrupt("the file ends within a batch header".to_owned()));
             }
             let wanted = (self.read_bytes.max(len) as u64).min(self.remaining()) as usize;
             let read = self.file.read_at(self.position, wanted).await;

@@ -1,14 +1,15 @@
-//! What compaction leaves alone: closed segments that are damaged, and all before them.
+//! Finds the segments that compaction must skip: corrupt closed segments and all before them.
 //!
-//! Nobody knows which keys stood in what was lost, nor, where a list of aborted transactions is damaged, which records
-//! before it count. So those segments stay as they are, for readers to be told (`damage.rs`). What is behind them is
-//! compacted among itself, or a log that is written for ever would grow for ever; its tombstones stay, since what they
-//! delete may be before the damage. It is over when the damaged segment is repaired (`repair.rs`) or gone; after
-//! a start it is found anew.
+//! The keys of lost records are unknown, and with a corrupt transaction index it is unknown which
+//! earlier records were aborted. Those segments are left unchanged, so that reads keep reporting
+//! the corruption (`corruption.rs`). Later segments are compacted among themselves, or the log
+//! would grow without bound. Their tombstones are retained, since the records they delete may
+//! precede the corruption. Normal compaction resumes when the corrupt segment is repaired
+//! (`repair.rs`) or deleted. After a restart the corruption is detected again.
 //!
-//! A list of aborted transactions has no checksum and no end of its own: that it lacks one shows in the log alone, where
-//! the marker of the abort is. Kafka leaves the whole partition alone (`LogCleanerManager`, uncleanable partitions), and
-//! does not look for the markers.
+//! A transaction index has no checksum and no end marker, so a missing entry can only be detected
+//! from the abort marker in the log. Kafka stops cleaning the whole partition (`LogCleanerManager`,
+//! uncleanable partitions), and does not check the markers.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,9 +22,10 @@ use super::segment_check::OffsetCheck;
 use super::txn_index::AbortedTransaction;
 
 impl Log {
-    /// The last batch of each producer that was heard of since `active_since_ms`, whose header stays, for its sequence. That
-    /// records were aborted and `aborted` does not know it is damage. So is a segment that ends before the next one
-    /// begins: merging the two would hide the missing records for good.
+    /// Returns the last batch of each producer active since `active_since_ms`; compaction keeps its
+    /// header to preserve the sequence. An abort that is missing from `aborted` is reported as
+    /// corruption. So is a segment that ends before the next one begins: merging the two would hide
+    /// the missing records permanently.
     pub(super) async fn survey(
         &self,
         segments: &[ClosedSegment],
@@ -39,7 +41,7 @@ impl Log {
                 offsets.accept(&header).map_err(|reason| scan.corrupt(reason))?;
                 if header.is_control() {
                     let end = end_of_transaction(&scan.peek(header.size).await?);
-                    // Who wrote nothing here has a marker and no entry.
+                    // A producer that wrote no records here has a marker but no index entry.
                     let has_written = end.is_some() && open.remove(&header.producer_id);
                     if end == Some(ControlType::Abort)
                         && has_written
@@ -48,7 +50,7 @@ impl Log {
                         return Err(LogError::Corrupt {
                             file: self.path(segment.base_offset, FileKind::TxnIndex),
                             position: 0,
-                            reason: format!("it lacks the abort at {}", header.base_offset),
+                            reason: format!("missing the abort at offset {}", header.base_offset),
                         });
                     }
                 } else if header.has_producer_id() {
@@ -67,13 +69,14 @@ impl Log {
         Ok(last)
     }
 
-    /// Base offset of a closed segment that compaction or the first look at the directory found damaged, while it is there.
+    /// The base offset of an existing closed segment that compaction or recovery found corrupt.
     pub fn damaged_segment(&self) -> Option<i64> {
         let inner = self.inner.borrow();
         inner.first_placeholder().or(inner.damaged.filter(|base| inner.is_closed(*base)))
     }
 
-    /// Remembers which closed segment the error tells of; false if that is none, or was known.
+    /// Marks the closed segment named by `error` as corrupt. Returns false if the error names no
+    /// closed segment, or if compaction already skips that segment.
     pub(super) fn leave_alone(&self, error: &LogError) -> bool {
         let mut inner = self.inner.borrow_mut();
         let Some(base) = error.damaged_segment().filter(|base| inner.is_closed(*base)) else {
@@ -81,7 +84,7 @@ impl Log {
         };
         let is_news = inner.damaged.is_none_or(|known| known < base);
         if is_news {
-            tracing::error!(%error, "corrupt segment: compaction skips it and all earlier segments");
+            tracing::error!(%error, "compaction skips corrupt segment and all earlier segments");
             inner.damaged = Some(base);
         }
         is_news
@@ -89,7 +92,8 @@ impl Log {
 }
 
 impl Inner {
-    /// Of these segments those behind the last damaged one, and whether records are left of that one or before it.
+    /// Returns the segments after the last corrupt one, and whether any records at or above the log
+    /// start offset are skipped.
     pub(super) fn behind_damage(&self, segments: Vec<ClosedSegment>) -> (Vec<ClosedSegment>, bool) {
         match self.damaged.filter(|base| self.is_closed(*base)) {
             None => (segments, false),

@@ -1,9 +1,9 @@
-//! What a checkpoint keeps of a log: enough to open it without touching the disk.
+//! The checkpointed state of a log: enough to open it without touching the disk.
 
 use super::time_index::TimestampOffset;
 
-/// The durable state of one log. Everything behind it in the files is of no value: what it held is
-/// replayed from the WAL.
+/// The durable state of one log. File contents beyond this state are discarded and replayed from
+/// the WAL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogState {
     /// First offset that may be read; records before it were deleted.
@@ -29,7 +29,7 @@ pub struct ActiveState {
     pub txn_index_bytes: u32,
     /// Bytes of batches since the last index entry.
     pub bytes_since_index: u32,
-    /// Largest timestamp so far, with the last offset of the batch that brought it.
+    /// Largest timestamp so far, with the last offset of the batch that contains it.
     pub max_timestamp: TimestampOffset,
     /// Last entry of the time index.
     pub last_time_entry: TimestampOffset,

@@ -1,8 +1,8 @@
 //! Making a log durable for a checkpoint, and closing it as Kafka does.
 //!
-//! In steps, because many logs are made durable together (`sync_together`): everything is written and
-//! what is not durable noted ([`Unsynced`]), then it is synced, then the note is struck off. Whoever
-//! drops the note before leaves the log as unsynced as it was.
+//! Syncing has separate steps, because many logs can share one sync (`sync_together`): write
+//! everything out and record what is not durable ([`Unsynced`]), sync, then clear those dirty
+//! marks. Dropping the [`Unsynced`] early leaves the log dirty.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -15,16 +15,16 @@ use super::file_names::{FileKind, LEADER_EPOCH_CHECKPOINT};
 use super::partition_log::Log;
 use super::state::LogState;
 
-/// What was written and is not synced.
+/// A log's writes that are not synced yet.
 pub(super) struct Unsynced<'a> {
     log: &'a Log,
-    /// Describes it.
+    /// The log state that these writes produce.
     state: LogState,
-    /// With the time of the last write on `writes`.
+    /// The dirty files, each with the value of `writes` at its last write.
     files: BTreeMap<(i64, FileKind), u64>,
-    /// Names in the directory.
+    /// Whether the directory's entries need a sync.
     names: bool,
-    /// Leader epochs that wait beside their file to take its place.
+    /// Leader epochs in a temporary file that is still to be renamed.
     epochs: Option<EpochsBeside>,
 }
 
@@ -36,9 +36,9 @@ struct EpochsBeside {
 impl Log {
     /// Makes everything appended so far durable; returns the state to put into the checkpoint.
     ///
-    /// Appends may go on meanwhile; they are not part of the state. A log that was not written
-    /// since its last sync costs nothing. After a failed sync ([`LogError::Failed`]) the log
-    /// accepts nothing until it is taken offline and reopened.
+    /// Appends may continue meanwhile; they are not part of the returned state. A log that was not
+    /// written since its last sync costs nothing. After a failed sync ([`LogError::Failed`]) the
+    /// log rejects writes until it is taken offline and reopened.
     pub async fn sync(&self) -> Result<LogState, LogError> {
         let unsynced = {
             let _permit = self.lock().await?;
@@ -60,7 +60,7 @@ impl Log {
         Ok(unsynced.made_durable())
     }
 
-    /// The first step of [`Log::sync`] or [`Log::close`] where one sync of the file system does the rest.
+    /// The first step of [`Log::sync`] or [`Log::close`] when one `syncfs` does the rest.
     pub(super) async fn write_out(&self, closes: bool) -> Result<Unsynced<'_>, LogError> {
         let _permit = self.lock().await?;
         self.verify_active_segment().await?;
@@ -84,7 +84,7 @@ impl Log {
         };
         match file {
             _ if runtime::mutant::is("checkpoint-without-sync") => Ok(()),
-            // Retention was faster.
+            // Retention has already deleted the file.
             Err(error) if error.is_not_found() => Ok(()),
             Err(error) => Err(error),
             Ok(file) => file.sync_data().await.map_err(|error| self.fail(&path, &error)),
@@ -104,7 +104,7 @@ impl Log {
         Ok(())
     }
 
-    /// They stay dirty until they are in their place.
+    /// Writes the leader epochs to a temporary file. They stay dirty until it is renamed.
     async fn write_epochs_beside(&self) -> Result<Option<EpochsBeside>, LogError> {
         let Some(text) = self.unsaved_epochs() else { return Ok(None) };
         let path = self.dir().join(LEADER_EPOCH_CHECKPOINT);
@@ -118,8 +118,8 @@ impl Log {
         inner.epochs.as_ref().filter(|_| inner.epochs_dirty).map(|epochs| epochs.to_file())
     }
 
-    /// Closes the log for a clean stop: everything is durable, and the files are what Kafka leaves
-    /// behind (the last entry of the time index, a producer snapshot at the end of the log).
+    /// Closes the log for a clean shutdown. Everything is durable afterwards, and the files match
+    /// what Kafka leaves (a final time index entry, a producer snapshot at the log end offset).
     /// Nothing may be appended afterwards.
     pub async fn close(&self) -> Result<LogState, LogError> {
         {
@@ -139,12 +139,13 @@ impl Log {
         active.log_bytes > 0 && (inner.closed.is_some() || lacks_time)
     }
 
-    /// Writes what Kafka leaves behind, unless the log was not touched. The caller holds the lock.
+    /// Writes the files of a clean shutdown, unless the log is untouched. The caller holds the
+    /// lock.
     async fn write_last_files(&self) -> Result<(), LogError> {
         if !self.has_last_files() {
             return Ok(());
         }
-        // it may have been idle since it was looked at
+        // The log may have hibernated since it was last prepared.
         self.prepare().await?;
         let state = {
             let mut inner = self.inner.borrow_mut();
@@ -162,14 +163,14 @@ impl Log {
         self.remove_loose_snapshot(state.end_offset).await
     }
 
-    /// Closes its descriptors.
+    /// Closes the log's file descriptors.
     pub(super) fn forget_files(&self) {
         self.store.files.close_log(self.id);
     }
 }
 
 impl<'a> Unsynced<'a> {
-    /// Takes over what `log` has written. The caller holds the lock.
+    /// Captures the unsynced writes of `log`. The caller holds the lock.
     fn of(log: &'a Log) -> Unsynced<'a> {
         let mut inner = log.inner.borrow_mut();
         let names = std::mem::take(&mut inner.dir_dirty);
@@ -177,14 +178,15 @@ impl<'a> Unsynced<'a> {
         Unsynced { log, state, files: inner.dirty.clone(), names, epochs: None }
     }
 
-    /// Puts the leader epochs in their place, which only a further sync makes durable: says whether it
-    /// is needed. Their content is durable, or a power cut could leave an empty file.
+    /// Renames the leader epoch file into place. Returns whether another sync is needed to make the
+    /// rename durable. The content must already be durable, or a power loss could leave an empty
+    /// file.
     pub async fn place_epochs(&mut self) -> Result<bool, LogError> {
         let Some(EpochsBeside { text, path }) = self.epochs.take() else { return Ok(false) };
         let _permit = self.log.lock().await?;
         let unsaved = self.log.unsaved_epochs();
         if unsaved.is_none() {
-            // another sync was faster
+            // A concurrent sync has already written them.
             return Ok(false);
         }
         self.names = true;
@@ -198,7 +200,7 @@ impl<'a> Unsynced<'a> {
         Ok(true)
     }
 
-    /// All of it was synced: returns the state that describes it.
+    /// Marks the captured writes as synced, and returns the state that describes them.
     pub fn made_durable(mut self) -> LogState {
         let mut inner = self.log.inner.borrow_mut();
         for (file, written) in &self.files {

@@ -1,21 +1,23 @@
-//! Making many logs durable by one sync of their file system.
+//! Makes many logs durable with one `syncfs`.
 //!
-//! A sync of a file or a directory costs a flush of the device, and a log needs up to six of them: when
-//! thousands of logs were written, that is minutes. Then everything is written first and one `syncfs`
-//! does the rest. Lives on the shard of the logs; the caller (the destage task, a stop) runs one of
-//! these at a time.
+//! Each file or directory sync costs a device flush, and a log needs up to six. With thousands of
+//! dirty logs that takes minutes, so everything is written first and one `syncfs` does the rest.
+//! Runs on the shard that owns the logs; the caller (the segment flush task, or shutdown) runs one
+//! such sync at a time.
 //!
-//! What makes every crash point safe, with a checkpoint that is stored only after [`LogStore::sync_all`]
-//! returned, and the WAL let go only after that:
-//! - A state is taken when its bytes are written, and before the sync begins: the sync covers what it
-//!   describes, with the names of new files. Until then the last checkpoint and the WAL have it all.
-//! - A file that takes the place of another by a rename (`leader-epoch-checkpoint`) is renamed only when
-//!   its content is durable, else a power cut could keep the name and lose the content; a second
-//!   sync covers the name.
-//! - The same for `partition.metadata` of directories that are new ([`LogStore::make_dirs`]): it stands
-//!   before the first segment is written, so a directory with records and no owner means damage.
-//! - A sync that failed says that something written since the last one is lost, and not what. It is
-//!   the last one of this store: none of its logs gets into a checkpoint again, and the node ends.
+//! The checkpoint is stored only after [`LogStore::sync_all`] returns, and the WAL is released only
+//! after that. These rules make every crash point safe:
+//! - A state is captured after its bytes are written and before the sync begins, so the sync covers
+//!   it, including the names of new files. Until then the last checkpoint and the WAL hold the
+//!   data.
+//! - A file that replaces another (`leader-epoch-checkpoint`) is renamed only once its content is
+//!   durable, or a power loss could keep the name and lose the content. A second sync covers the
+//!   name.
+//! - The same holds for `partition.metadata` in new directories ([`LogStore::make_dirs`]). It
+//!   exists before the first segment is written, so a directory with records but no owner is
+//!   corrupt.
+//! - A failed sync means that some unknown write since the last sync is lost. The store then fails
+//!   permanently: none of its logs is checkpointed again, and the node exits.
 
 use std::path::Path;
 use std::rc::Rc;
@@ -28,23 +30,23 @@ use super::partition_log::{Log, LogStore};
 use super::state::LogState;
 use super::sync::Unsynced;
 
-/// From so many changed logs on their file system is synced: single syncs of fewer take less than a
-/// second, and do not wait for what other programs write to the same file system.
+/// The number of dirty logs from which `syncfs` is used. Syncing fewer logs individually takes
+/// under a second, and does not wait for other programs' writes to the same file system.
 pub const TOGETHER_FROM: usize = 256;
-/// Logs that are worked on side by side: they wait for the device, not for this shard.
+/// The number of logs processed concurrently. They wait for the device, not for this shard.
 pub(super) const SIDE_BY_SIDE: usize = 32;
 
-/// How logs are left behind.
+/// The state in which a sync leaves the logs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Leave {
     Open,
-    /// As Kafka leaves them at a clean stop ([`Log::close`]).
+    /// Closed as by Kafka's clean shutdown ([`Log::close`]).
     Closed,
 }
 
 impl LogStore {
-    /// Makes [`LogStore::sync_all`] and [`LogStore::make_dirs`] able to sync the file system that has
-    /// `data_dir`. To be called before anything is written.
+    /// Opens the file system of `data_dir`, so that [`LogStore::sync_all`] and
+    /// [`LogStore::make_dirs`] can use `syncfs`. Call it before anything is written.
     pub async fn open_file_system(&self, data_dir: &Path) -> Result<(), LogError> {
         let opened = FileSystem::open(data_dir).await.map_err(LogError::io("open", data_dir))?;
         let _ = self.file_system.set(opened.map(|disk| (data_dir.to_owned(), disk)));
@@ -61,8 +63,8 @@ impl LogStore {
         self.sync_each(logs, leave).await?.into_iter().map(if_there).collect()
     }
 
-    /// As [`LogStore::sync_all`], with one result per log: a log that fails does not keep the others
-    /// from becoming durable. The outer error is a failed sync of the file system.
+    /// Like [`LogStore::sync_all`], with one result per log: a log that fails does not keep the
+    /// others from becoming durable. The outer error is a failed sync of the file system.
     pub async fn sync_each(
         &self,
         logs: &[Rc<Log>],
@@ -105,9 +107,9 @@ impl LogStore {
         Ok(written.into_iter().map(|unsynced| unsynced.map(Unsynced::made_durable)).collect())
     }
 
-    /// Makes the directories of logs that were never written to, if those are many: what
-    /// [`Log::append`] does with several syncs each. Leaves alone what is there. A
-    /// directory that cannot be made is skipped: the log's first append reports the error.
+    /// Creates the directories of new logs in bulk, if there are many; [`Log::append`] would need
+    /// several syncs for each. Existing directories are left unchanged. A directory that cannot be
+    /// created is skipped: the log's first append reports the error.
     pub async fn make_dirs(&self, logs: &[Rc<Log>]) -> Result<(), LogError> {
         let new: Vec<Rc<Log>> = logs.iter().filter(|log| log.is_new()).cloned().collect();
         if !self.are_many(new.len()) {
@@ -142,7 +144,7 @@ impl LogStore {
         })
     }
 
-    /// The error of the sync that failed, if one did.
+    /// Fails if an earlier file system sync failed.
     fn check(&self) -> Result<(), LogError> {
         match &*self.failed.borrow() {
             Some(error) => Err(error.clone()),
@@ -152,22 +154,23 @@ impl LogStore {
 }
 
 impl Log {
-    /// Whether something of it is not durable.
+    /// Whether the log has unsynced writes.
     fn owes_sync(&self) -> bool {
         self.is_dirty() || self.inner.borrow().dir_dirty
     }
 
-    /// Whether it holds nothing and its directory was not looked at.
+    /// Whether the log is empty and its directory has not been listed.
     fn is_new(&self) -> bool {
         let inner = self.inner.borrow();
         inner.closed.is_none() && inner.state.active.log_bytes == 0 && inner.state.closed_bytes == 0
     }
 
-    /// Makes the directory, with its owner beside the place where it belongs; false if it is there.
+    /// Creates the directory and a temporary `partition.metadata`. Returns false if the directory
+    /// exists.
     async fn begin_dir(&self) -> Result<bool, LogError> {
         let _permit = self.lock().await?;
         let dir = self.dir();
-        if fs::exists(&**dir).await.map_err(LogError::io("look for", &dir))? {
+        if fs::exists(&**dir).await.map_err(LogError::io("stat", &dir))? {
             return Ok(false);
         }
         self.inner.borrow_mut().began_dir = true;
@@ -178,12 +181,12 @@ impl Log {
         Ok(true)
     }
 
-    /// The owner takes its place.
+    /// Renames the temporary `partition.metadata` into place.
     async fn finish_dir(&self) -> Result<(), LogError> {
         let _permit = self.lock().await?;
         let (path, _) = self.owner_file();
         // Retention or the cleaner may have prepared the directory since `begin_dir`.
-        if fs::exists(&path).await.map_err(LogError::io("look for", &path))? {
+        if fs::exists(&path).await.map_err(LogError::io("stat", &path))? {
             return Ok(());
         }
         let beside = fs::beside(&path);
@@ -191,7 +194,7 @@ impl Log {
     }
 }
 
-/// Does something with all logs, some side by side.
+/// Runs `work` on all logs, with bounded concurrency.
 async fn side_by_side<'a, T, F: Future<Output = Result<T, LogError>>>(
     logs: &'a [Rc<Log>],
     work: impl Fn(&'a Log) -> F,

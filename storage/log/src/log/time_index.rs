@@ -1,7 +1,7 @@
 //! The sparse index from timestamp to offset (Kafka's `TimeIndex`).
 //!
-//! Entries of 12 bytes, big-endian: timestamp, offset relative to the segment's base. An entry says
-//! that the largest timestamp up to and including that offset is the entry's.
+//! Entries of 12 bytes, big-endian: timestamp, offset relative to the segment's base. An entry's
+//! timestamp is the largest one up to and including its offset.
 
 use super::offset_index::partition_point;
 

@@ -22,7 +22,7 @@ pub struct TimestampHit {
 }
 
 impl Log {
-    /// The first record at or behind the log start whose timestamp is at least `timestamp`.
+    /// The first record at or after the log start offset whose timestamp is at least `timestamp`.
     pub async fn offset_for_timestamp(
         &self,
         timestamp: i64,
@@ -130,7 +130,7 @@ impl Log {
     ) -> Result<Option<TimestampHit>, LogError> {
         let indexed = self.time_index_offset(base, timestamp).await?;
         if indexed == base {
-            // The first record that fits may have been in a segment that is missing.
+            // The first matching record may have been in a missing segment.
             self.check_predecessor(base).await?;
         }
         let log_start_offset = self.log_start_offset();
@@ -171,8 +171,8 @@ impl Log {
         Ok(entry.map_or(base, |(_, relative)| base + i64::from(relative)))
     }
 
-    /// The first record, from `offset` to the end of its segment, in a batch and with a timestamp
-    /// and offset that fit.
+    /// The first record, from `offset` to the end of its segment, whose batch passes `batch_fits`
+    /// and whose timestamp and offset pass `record_fits`.
     async fn scan_records(
         &self,
         offset: i64,
@@ -203,7 +203,7 @@ impl Log {
     }
 }
 
-/// The first record of a batch that fits.
+/// The first record of a batch that passes `fits`.
 fn first_record(
     bytes: &Bytes,
     decompressor: &mut Decompressor,

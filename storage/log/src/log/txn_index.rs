@@ -6,7 +6,7 @@
 /// Size of an entry.
 pub(crate) const ENTRY_BYTES: usize = 34;
 const VERSION: i16 = 0;
-/// What a lost entry begins with: a version that no entry has.
+/// Marks a lost entry: an invalid version number.
 pub(crate) const NO_ENTRY: [u8; 2] = [0xff; 2];
 
 /// One aborted transaction on one partition.
@@ -30,7 +30,7 @@ impl AbortedTransaction {
         }
     }
 
-    /// Reads one entry; `None` if it is cut or of another version.
+    /// Parses one entry; `None` if it is truncated or has another version.
     pub(crate) fn parse(bytes: &[u8]) -> Option<AbortedTransaction> {
         let bytes: &[u8; ENTRY_BYTES] = bytes.get(..ENTRY_BYTES)?.try_into().ok()?;
         if i16::from_be_bytes([bytes[0], bytes[1]]) != VERSION {

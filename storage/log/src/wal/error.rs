@@ -1,18 +1,18 @@
-//! What can go wrong with a WAL stream, and what each case means for the node.
+//! Errors of a WAL stream, and what each means for the node.
 
 use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// Errors of the WAL. They end the node.
+/// Errors of the WAL. They are fatal to the node.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum WalError {
     /// A write or sync failed. The stream is poisoned: the kernel may have dropped the dirty pages,
     /// so a second sync proves nothing. Nothing after the last returned position is acknowledged.
-    #[error("WAL write to {file} at {offset} failed, the stream is closed for ever: {message}")]
+    #[error("WAL write to {file} at {offset} failed, the stream is permanently closed: {message}")]
     Failed { file: PathBuf, offset: u64, message: String },
 
-    /// A frame that was durable is damaged: a later frame proves that it had been written.
+    /// A durable frame is corrupt: a later frame proves that it had been written.
     #[error(
         "WAL {file} is corrupt at {offset}: expected frame {expected_sequence}, found {found}; \
          frame {later_sequence} at {later_offset} of {later_file} was written after it was durable"
@@ -27,11 +27,11 @@ pub enum WalError {
         later_sequence: u64,
     },
 
-    /// Files that the position to replay from needs are not there.
+    /// A file that replay needs is missing.
     #[error("WAL file {file} is missing: {reason}")]
     MissingFile { file: PathBuf, reason: &'static str },
 
-    /// The stream's identity file is damaged or of another version.
+    /// The stream's identity file is corrupt or has another version.
     #[error("WAL identity {file} cannot be read: {reason}")]
     BadIdentity { file: PathBuf, reason: &'static str },
 
@@ -41,13 +41,13 @@ pub enum WalError {
 }
 
 impl WalError {
-    /// Whether there was no space for a file; it heals when there is.
+    /// Whether the disk had no space for a file. The operation can be retried once space is freed.
     pub fn is_disk_full(&self) -> bool {
         use io::ErrorKind::{QuotaExceeded, StorageFull};
         matches!(self, WalError::Io { kind: StorageFull | QuotaExceeded, .. })
     }
 
-    /// Wraps an I/O error with what was attempted on which file.
+    /// Wraps an I/O error with the operation and the file.
     pub(crate) fn io<'a>(
         operation: &'static str,
         file: &'a Path,
@@ -61,20 +61,20 @@ impl WalError {
     }
 }
 
-/// What lay where a frame was expected.
+/// The content found where a frame was expected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Found {
-    /// No frame header: other magic number or version.
+    /// No frame header: wrong magic number or version.
     NoFrame,
     /// A header whose checksum does not match.
     HeaderChecksum { expected: u32, found: u32 },
-    /// A good header whose payload does not match.
+    /// A valid header whose payload checksum does not match.
     PayloadChecksum { expected: u32, found: u32 },
-    /// A good header of another stream.
+    /// A valid header from another stream.
     OtherStream { stream: u64 },
-    /// A good header that was meant for another place: a recycled sector or a misdirected write.
+    /// A valid header meant for another position: a recycled sector or a misdirected write.
     OtherPlace { file: u64, offset: u64, sequence: u64 },
-    /// A good header for this place with another sequence or a lower epoch.
+    /// A valid header for this position, with another sequence or a lower epoch.
     OtherFrame { sequence: u64, epoch: u64 },
     /// A header whose length does not fit into the file.
     Length { bytes: u64 },

@@ -1,8 +1,9 @@
-//! The files of a stream: which exist, which come next, which can be used again.
+//! Tracks a stream's files: existing, planned and recyclable ones.
 //!
-//! Pure bookkeeping; `file_supply` performs the I/O. Frames get their place before the file they go to
-//! exists, so the pool plans: for each number from the oldest needed file to one beyond the newest
-//! used one it holds a size, and names the first planned file that is not open yet.
+//! Pure bookkeeping; `file_supply` performs the I/O. A frame is assigned its position before its
+//! file exists, so the pool plans ahead: it holds a size for each file number, from the oldest
+//! needed file to one past the newest used one, and reports the first planned file that is not open
+//! yet.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -18,7 +19,7 @@ use super::options::WalOptions;
 pub(crate) struct WalFile {
     pub path: PathBuf,
     pub bytes: u64,
-    /// Absent for a released file that has been cut: it is not used again.
+    /// `None` for a released file that has been truncated and will not be reused.
     pub handle: Option<Rc<DirectFile>>,
 }
 
@@ -28,11 +29,11 @@ impl WalFile {
     }
 }
 
-/// A file to be made ready, and what from.
+/// A file to prepare, and its source.
 pub(crate) struct Preparation {
     pub number: u64,
     pub bytes: u64,
-    /// How many of them should be ready by now.
+    /// How many of `bytes` should be zeroed by now.
     pub due_bytes: u64,
     /// A released file to rename; `None`: write a new one full of zeroes.
     pub recycled: Option<WalFile>,
@@ -40,7 +41,7 @@ pub(crate) struct Preparation {
 
 pub(crate) struct FilePool {
     options: WalOptions,
-    /// Size of every file that frames are in or will go to; the last one is the look-ahead.
+    /// The size of every file that holds or will hold frames; the last one is the look-ahead.
     planned: BTreeMap<u64, u64>,
     /// Planned files that exist.
     open: BTreeMap<u64, WalFile>,
@@ -77,7 +78,7 @@ impl FilePool {
         }
     }
 
-    /// Adopts a file that an earlier start left. Files before `oldest_needed` are released.
+    /// Adopts a file left by an earlier run. Files before `oldest_needed` are released.
     pub fn adopt(&mut self, number: u64, file: WalFile, oldest_needed: u64) {
         if number < oldest_needed {
             self.released.push(file);
@@ -89,7 +90,7 @@ impl FilePool {
         }
     }
 
-    /// Takes the place for a frame of `bytes` and moves on.
+    /// Allocates space for a frame of `bytes`. Returns its file number and offset.
     pub fn place(&mut self, bytes: u64) -> (u64, u64) {
         if self.offset + bytes > self.planned[&self.number] {
             self.move_to_next_file(bytes);
@@ -103,7 +104,7 @@ impl FilePool {
         self.plan_ahead();
         let next = self.number + 1;
         if self.planned[&next] < bytes {
-            // A leader with larger files may send what is larger than one here.
+            // A leader with larger WAL files may send a frame that exceeds the local file size.
             self.planned.insert(next, self.options.file_bytes.max(bytes));
             self.doomed.extend(self.open.remove(&next));
         }
@@ -112,7 +113,7 @@ impl FilePool {
         self.plan_ahead();
     }
 
-    /// Plans the file behind the one in use.
+    /// Plans the file after the current one.
     pub fn plan_ahead(&mut self) {
         let doubled = self.planned[&self.number].saturating_mul(2);
         let bytes = doubled.clamp(self.options.first_file_bytes, self.options.file_bytes);
@@ -130,7 +131,8 @@ impl FilePool {
         Some(Preparation { number, bytes, due_bytes, recycled })
     }
 
-    /// The next file is due in step with the one in use, and all its `bytes` when three quarters of that are taken.
+    /// Zeroing of the next file keeps pace with the current one: all its `bytes` are due when the
+    /// current file is three quarters full.
     fn due_of_next(&self, bytes: u64) -> u64 {
         let unit = FRAME_ALIGNMENT as u64;
         let due_at = (self.planned[&self.number] / unit * 3 / 4).max(1);
@@ -142,7 +144,7 @@ impl FilePool {
         self.planned.keys().filter(|number| !self.open.contains_key(number)).count()
     }
 
-    /// Takes a prepared file in. If the plan has outgrown it meanwhile, it is dropped.
+    /// Adds a prepared file. If the planned size has grown meanwhile, the file is deleted.
     pub fn supply(&mut self, number: u64, file: WalFile) {
         match self.planned.get_mut(&number) {
             Some(bytes) if *bytes <= file.bytes => {
@@ -167,7 +169,8 @@ impl FilePool {
         self.planned = self.planned.split_off(&number);
     }
 
-    /// Takes out a released file that is not worth keeping: one that was cut, has another size, or is one too many.
+    /// Takes a released file that is not worth keeping: it is truncated, has the wrong size, or
+    /// exceeds the limit of spare files.
     pub fn next_surplus(&mut self) -> Option<WalFile> {
         let bytes_max = self.options.file_bytes;
         let worth = |file: &WalFile| (file.handle.is_some() && file.bytes <= bytes_max, file.bytes);
@@ -177,26 +180,27 @@ impl FilePool {
             .then(|| self.released.swap_remove(at))
     }
 
-    /// Takes back what is left of such a file.
+    /// Puts a partly truncated surplus file back on the released list.
     pub fn keep_rest(&mut self, path: PathBuf, bytes: u64) {
         self.released.push(WalFile { path, bytes, handle: None });
     }
 
-    /// Has all such files deleted at once.
+    /// Queues all surplus files for immediate deletion.
     pub fn doom_surplus(&mut self) {
         while let Some(file) = self.next_surplus() {
             self.doomed.push(file);
         }
     }
 
-    /// Keeps none of the released files, but for those that take the places of planned ones.
+    /// Queues all released files for deletion, except those needed to replace missing planned
+    /// files.
     pub fn doom_released(&mut self) {
         self.doom_surplus();
         let spare = self.released.split_off(self.missing().min(self.released.len()));
         self.doomed.extend(spare);
     }
 
-    /// Has a file deleted that is not in the pool.
+    /// Queues a file that is not in the pool for deletion.
     pub fn doom(&mut self, file: WalFile) {
         self.doomed.push(file);
     }
@@ -206,7 +210,7 @@ impl FilePool {
         self.doomed.pop()
     }
 
-    /// Bytes that frames can still take in the file in use.
+    /// The remaining capacity of the current file, in bytes.
     pub fn bytes_left_in_file(&self) -> u64 {
         self.open.get(&self.number).map_or(0, |file| file.bytes.saturating_sub(self.offset))
     }

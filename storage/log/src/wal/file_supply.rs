@@ -1,9 +1,10 @@
-//! Makes the files that the pool plans, and deletes those that it dooms: in a background task, or in a writer that is out of
-//! files.
+//! Creates and deletes the files that the pool asks for, in a background task or in a writer that
+//! has run out of files.
 //!
-//! A released file is renamed. A new one is filled with zeroes, and every sync on that disk waits for those that were
-//! written before it. So the task writes a few at a time, and more only as the file in use fills up. Syncs also wait
-//! while the disk is told of freed blocks (`discard`), so a file that is not needed any more is cut shorter step by step.
+//! A released file is recycled by renaming it. A new file is filled with zeroes, and every sync on
+//! that disk waits for the zeroes written before it. So the task writes a few at a time, and more
+//! only as the current file fills up. Syncs also wait while freed blocks are discarded (`discard`),
+//! so an unneeded file is truncated in steps.
 
 use std::cell::{Cell, RefCell};
 use std::io;
@@ -20,10 +21,10 @@ use super::{Wal, WalError, WalPosition};
 
 /// Pause before a file that could not be prepared (full disk) is tried again.
 const PREPARE_RETRY: Duration = Duration::from_secs(1);
-/// The least that is zeroed in one step, and the pause behind each: 16 MB/s.
+/// The minimum bytes zeroed in one step, and the pause after each step: 16 MB/s.
 const STEP_BYTES_MIN: u64 = 256 << 10;
 const STEP_PAUSE: Duration = Duration::from_millis(16);
-/// What is cut off a surplus file in one step.
+/// Bytes truncated from a surplus file in one step.
 const CUT_BYTES: u64 = 512 << 10;
 
 /// Name of the file that is being zeroed; recovery ignores it.
@@ -32,28 +33,28 @@ pub(super) const UNFINISHED_FILE: &str = "new.tmp";
 /// How much of a new file is zeroed.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Zeroing {
-    /// Somebody waits for it.
+    /// The whole file, because a caller is waiting for it.
     All,
-    /// What is due by now.
+    /// Only the part that is due by now.
     Step,
 }
 
 #[derive(Default)]
 pub(super) struct FileSupply {
     preparing: Cell<bool>,
-    /// There was none for the last file that was to be made ready.
+    /// The last file preparation failed because the disk was full.
     lacks_space: Cell<bool>,
-    /// The new file, between two steps. If a released one takes its place, it waits for the next.
+    /// The partly zeroed new file. If a recycled file is used instead, it is kept for next time.
     unfinished: Cell<Option<DirectFile>>,
-    /// The background task has something to do.
+    /// Notified when the background task has work.
     wanted: Rc<Notify>,
-    /// A preparation ended.
+    /// Notified when a preparation ends.
     prepared: Notify,
     tender: RefCell<Option<task::Task<()>>>,
 }
 
 impl FileSupply {
-    /// The pool has planned or doomed something.
+    /// Wakes the background task after the pool has planned a file or queued one for deletion.
     pub fn wake(&self) {
         self.wanted.notify_one();
     }
@@ -66,7 +67,7 @@ impl Wal {
         self.supply.tender.replace(Some(task::spawn(task::Class::Latency, tender)));
     }
 
-    /// Frames before `position` are not needed any more: a checkpoint that starts there is durable.
+    /// Releases the frames before `position`, once a checkpoint that replays from there is durable.
     /// Files wholly before it are recycled or deleted in the background.
     pub fn release_before(&self, position: WalPosition) {
         let mut state = self.state.borrow_mut();
@@ -76,8 +77,8 @@ impl Wal {
         self.supply.wake();
     }
 
-    /// Deletes the files that are kept to be used again: on a full disk segments need their space first, since without
-    /// them no checkpoint lets any other file go.
+    /// Deletes the files kept for recycling. On a full disk segments need the space first, because
+    /// no checkpoint can release other files until they are written.
     pub fn give_back_spares(&self) {
         let pool = &mut self.state.borrow_mut().pool;
         pool.doom_released();
@@ -89,7 +90,7 @@ impl Wal {
         self.supply.wake();
     }
 
-    /// Waits until the files ahead are ready and the released ones are gone; for an orderly stop.
+    /// Waits until the planned files are ready and surplus files are deleted; for a clean shutdown.
     pub async fn settle(&self) -> Result<(), WalError> {
         loop {
             if self.supply.preparing.get() {
@@ -103,8 +104,9 @@ impl Wal {
         }
     }
 
-    /// The open file with this number, made ready here if the background task is not at it. A full
-    /// disk is waited out: what comes to this file is not acknowledged yet, and nothing is broken.
+    /// Returns the open file with this number, preparing it here unless the background task is
+    /// doing so. Waits while the disk is full: the frames for this file are not acknowledged yet,
+    /// so nothing is lost.
     pub(super) async fn file_for(&self, number: u64) -> Result<WalFile, WalError> {
         let mut waited = false;
         loop {
@@ -127,7 +129,8 @@ impl Wal {
         }
     }
 
-    /// Whether the disk has no space for the next file: what is left of the one in use is for what cannot be refused.
+    /// Whether the disk has no space for the next file. The rest of the current file is then
+    /// reserved for writes that cannot be rejected.
     pub fn lacks_space(&self) -> bool {
         self.supply.lacks_space.get()
     }
@@ -142,10 +145,10 @@ impl Wal {
         self.state.borrow().pool.spare_bytes()
     }
 
-    /// Deletes what is doomed and works on the first planned file that is missing, or else on one that is too many; `false`
-    /// if there is neither.
+    /// Deletes queued files, then works on the first missing planned file or else on a surplus
+    /// file. Returns `false` if there is neither.
     pub(super) async fn prepare_next(&self, zeroing: Zeroing) -> Result<bool, WalError> {
-        // Only a whole file ends the lack, and producers wait for that.
+        // Only a complete file clears the disk-full state, and producers are waiting for that.
         let zeroing = if self.lacks_space() { Zeroing::All } else { zeroing };
         let prepared = self.prepare_one(zeroing).await;
         self.supply.lacks_space.set(prepared.as_ref().is_err_and(WalError::is_disk_full));
@@ -190,7 +193,8 @@ impl Wal {
         }
     }
 
-    /// Cuts a piece off a surplus file, if there is one. What cannot be cut is doomed.
+    /// Truncates a surplus file by one step, if there is one. Queues it for deletion if that fails
+    /// or empties it.
     async fn cut_surplus(&self) -> bool {
         let Some(file) = self.state.borrow_mut().pool.next_surplus() else { return false };
         let left = file.bytes.saturating_sub(CUT_BYTES);
@@ -207,7 +211,7 @@ impl Wal {
         self.dir.join(UNFINISHED_FILE)
     }
 
-    /// The new file, with more zeroes than it had.
+    /// Zeroes more of the new file and returns it.
     async fn zero_more(
         &self,
         plan: &Preparation,
@@ -228,27 +232,30 @@ impl Wal {
             }
         };
         if grown.is_err() {
-            // Half a file on a full disk would keep the rest of the node from its last bytes.
+            // A partial file on a full disk would take the last free bytes from the rest of the
+            // node.
             let _ = fs::remove_file(&path).await;
         }
         grown.map_err(WalError::io("create", &path))
     }
 
-    /// Sees to it that nothing is at `path`, and that there is space for `bytes`.
+    /// Removes any file at `path`, and checks that the disk has space for `bytes`.
     async fn clear_the_way(&self, path: &Path, bytes: u64) -> Result<(), WalError> {
-        if fs::exists(path).await.map_err(WalError::io("look for", path))? {
+        if fs::exists(path).await.map_err(WalError::io("stat", path))? {
             fs::remove_file(path).await.map_err(WalError::io("delete", path))?;
         }
         let is_short = async || {
             let space = fs::disk_space(&self.dir).await;
-            space.map(|space| space.available < bytes).map_err(WalError::io("look at", &self.dir))
+            space
+                .map(|space| space.available < bytes)
+                .map_err(WalError::io("check free space of", &self.dir))
         };
         if !is_short().await? {
             return Ok(());
         }
         self.state.borrow_mut().pool.doom_surplus();
         self.delete_doomed().await?;
-        // Not begun in vain: the space that it would take for a moment may be what a checkpoint needs.
+        // Fail early: a checkpoint may need the space that a futile attempt would briefly use.
         if is_short().await? {
             return Err(WalError::io("create", path)(io::ErrorKind::StorageFull.into()));
         }
@@ -276,7 +283,7 @@ async fn tend(wal: Weak<Wal>, wanted: Rc<Notify>) {
             Ok(false) => wanted.notified().await,
             Err(error) => {
                 if !refused {
-                    tracing::warn!(%error, "no WAL file can be made ready; tried again until one is");
+                    tracing::warn!(%error, "failed to prepare WAL file; will retry");
                 }
                 refused = true;
                 runtime::time::sleep(PREPARE_RETRY).await;
@@ -289,7 +296,7 @@ struct PreparingGuard<'a>(&'a Wal);
 
 impl<'a> PreparingGuard<'a> {
     fn new(wal: &'a Wal) -> PreparingGuard<'a> {
-        assert!(!wal.supply.preparing.replace(true), "two preparations at once");
+        assert!(!wal.supply.preparing.replace(true), "concurrent WAL file preparations");
         PreparingGuard(wal)
     }
 }

@@ -1,11 +1,11 @@
 //! The frame header: 128 bytes in front of each payload.
 //!
-//! Little-endian. The header's checksum covers everything behind itself, so a header that was torn,
+//! Little-endian. The header's checksum covers all later header fields, so a header that was torn,
 //! moved or left over from an earlier use of the sector never passes for a new one:
-//! - `file` and `offset` say where it was meant to lie (misdirected writes, recycled files);
-//! - `sequence` and `epoch` say when it was written (stale sectors);
+//! - `file` and `offset` record its intended position (misdirected writes, recycled files);
+//! - `sequence` and `epoch` record when it was written (stale sectors);
 //! - `write_first` is the first sequence of the write it was part of. Writes of a stream do not
-//!   overlap, so the frame testifies that all frames before `write_first` were durable.
+//!   overlap, so the frame proves that all frames before `write_first` were durable.
 
 use bytes::Bytes;
 
@@ -21,12 +21,12 @@ const VERSION: u16 = 1;
 /// The header checksum covers from here to the end of the header.
 const CHECKED_FROM: usize = 12;
 
-/// Opaque label of a frame, for whoever writes and replays it.
+/// Opaque label of a frame, interpreted by the code that writes and replays it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub struct FrameTag {
-    /// Whose frame it is.
+    /// The owner of the frame, such as a Raft group.
     pub owner: u64,
-    /// What it holds.
+    /// The type of the payload.
     pub kind: u8,
     /// High part of the owner's order, such as a term.
     pub major: u64,
@@ -34,7 +34,7 @@ pub struct FrameTag {
     pub minor: u64,
 }
 
-/// A frame that has its place in the stream and waits to be written.
+/// A frame that has been assigned its position in the stream and waits to be written.
 #[derive(Clone, Debug)]
 pub struct SealedFrame {
     pub position: WalPosition,
@@ -83,7 +83,7 @@ impl FrameHeader {
         out[8..12].copy_from_slice(&checksum.to_le_bytes());
     }
 
-    /// Reads a header and proves its checksum; says nothing about its place or its payload.
+    /// Parses a header and verifies its checksum. Checks neither its position nor its payload.
     pub fn parse(block: &[u8]) -> Result<FrameHeader, Found> {
         let Some(header) = block.get(..HEADER_BYTES) else {
             return Err(Found::EndOfFile);
@@ -114,7 +114,7 @@ impl FrameHeader {
         })
     }
 
-    /// Whether this header was written by `stream` for this very place.
+    /// Checks that `stream` wrote this header for exactly this position.
     pub fn check_place(&self, stream: u64, file: u64, offset: u64) -> Result<(), Found> {
         if self.stream != stream {
             return Err(Found::OtherStream { stream: self.stream });
@@ -135,7 +135,7 @@ impl FrameHeader {
         frame_bytes(self.payload_bytes as usize) as u64
     }
 
-    /// The position behind this frame, in the same file.
+    /// The position after this frame, in the same file.
     pub fn end(&self) -> WalPosition {
         WalPosition {
             sequence: self.position.sequence + 1,
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn every_flipped_bit_of_a_header_is_noticed() {
+    fn every_bit_flip_in_a_header_is_detected() {
         let mut bytes = [0; HEADER_BYTES];
         header().write_to(&mut bytes);
         for bit in 0..HEADER_BYTES * 8 {
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn a_header_knows_its_place() {
+    fn a_header_from_another_stream_or_position_is_rejected() {
         assert_eq!(header().check_place(0x1122_3344_5566_7788, 5, 8192), Ok(()));
         assert_eq!(
             header().check_place(1, 5, 8192),

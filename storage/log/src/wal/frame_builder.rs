@@ -1,12 +1,13 @@
 //! Collects the payload of one frame in place.
 //!
-//! The buffer already has the header's room in front, so sealing copies nothing of a large frame:
-//! what is appended here is what the disk, the peers and the tail cache get. Of a small one the tail
-//! cache gets a copy: a record of a hundred bytes would hold a whole aligned frame for minutes.
+//! The buffer reserves room for the header, so sealing a large frame copies nothing: the disk, the
+//! peers and the tail cache all share the appended bytes. The tail cache gets a copy of a small
+//! payload, since a record of a hundred bytes would otherwise pin a whole aligned frame for
+//! minutes.
 //!
-//! Large frames are cut from slabs one behind the other; what they left is kept for the next, a few
-//! pieces of it, since several frames are open at a time. Small ones have an allocation of their own:
-//! a batch that is kept for long would hold a slab.
+//! Large frames are allocated consecutively from slabs. The unused remainders are kept for later
+//! frames, several of them because several frames are open at a time. Small frames have their own
+//! allocation, since a long-lived batch would otherwise pin a slab.
 
 use std::cell::RefCell;
 use std::ops::Range;
@@ -26,11 +27,11 @@ const COPIED_PAYLOAD_BYTES_MAX: usize = 4 << 10;
 /// Frames that expect less than this do not come from slabs.
 const SLAB_FRAME_BYTES_MIN: usize = 128 << 10;
 
-/// Pieces that a thread keeps: about as many as groups have a frame open on a shard at a time.
+/// Slab remainders kept per thread: about the number of frames open on a shard at a time.
 const RESTS_MAX: usize = 4;
 
 thread_local! {
-    /// What the frames of this thread have left of their slabs.
+    /// The unused remainders of this thread's slabs.
     static RESTS: RefCell<SlabRests> = const { RefCell::new(SlabRests::new(RESTS_MAX)) };
 }
 
@@ -42,7 +43,7 @@ fn room_for(bytes: usize) -> AlignedBuf {
 pub struct FrameBuilder {
     /// Header and payload.
     buffer: AlignedBuf,
-    /// That of the payload, where it came with it.
+    /// The payload's checksum, if the caller supplied it.
     checksum: Option<u32>,
 }
 
@@ -58,8 +59,8 @@ impl FrameBuilder {
         FrameBuilder { buffer, checksum: None }
     }
 
-    /// A copy of a whole payload. `checksum` is its CRC-32C, if the caller knows it: sealing makes no pass over it then, and
-    /// whoever reads the frame finds out about a wrong one.
+    /// Copies a whole payload. If the caller passes its CRC-32C as `checksum`, sealing skips the
+    /// checksum pass; a wrong value is detected when the frame is read.
     pub fn copy_of(payload: &[u8], checksum: Option<u32>) -> FrameBuilder {
         let mut frame = FrameBuilder::new(payload.len());
         frame.append(payload);
@@ -82,9 +83,9 @@ impl FrameBuilder {
         bytes <= PAYLOAD_BYTES_MAX - self.len()
     }
 
-    /// Copies `bytes` to the end of the payload and says where they lie.
+    /// Appends `bytes` to the payload and returns their range.
     ///
-    /// Panics above [`PAYLOAD_BYTES_MAX`]; ask [`FrameBuilder::fits`] first.
+    /// Panics above [`PAYLOAD_BYTES_MAX`]; check [`FrameBuilder::fits`] first.
     pub fn append(&mut self, bytes: &[u8]) -> Range<usize> {
         assert!(self.fits(bytes.len()), "{} + {} bytes in a frame", self.len(), bytes.len());
         self.checksum = None;
@@ -94,12 +95,12 @@ impl FrameBuilder {
         start..self.len()
     }
 
-    /// A frame that outgrows its place becomes large: it moves to a slab if it fits into one.
+    /// Moves a frame that outgrows its buffer to a slab, if it is large and fits into one.
     fn make_room(&mut self, bytes: usize) {
         let wanted = (self.buffer.len() + bytes).next_multiple_of(FRAME_ALIGNMENT);
         if wanted > self.buffer.capacity() && (SLAB_FRAME_BYTES_MIN..=SLAB_BYTES).contains(&wanted)
         {
-            // It may go on growing, and each time is a copy.
+            // Reserve extra room: the frame may keep growing, and each move is a copy.
             let mut larger = room_for(wanted.max(SLAB_BYTES / 4));
             larger.extend_from_slice(&self.buffer);
             self.buffer = larger;
@@ -127,8 +128,8 @@ impl FrameBuilder {
         self.checksum.unwrap_or_else(|| crc32c::crc32c(self.payload()))
     }
 
-    /// Writes the header; returns the whole frame and its payload, which share one allocation unless
-    /// the payload is small.
+    /// Writes the header. Returns the whole frame and its payload, which share one allocation
+    /// unless the payload is small.
     pub(crate) fn finish(mut self, header: &FrameHeader) -> (Bytes, Bytes) {
         header.write_to(&mut self.buffer);
         let end = self.buffer.len();
@@ -167,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_kept_of_a_small_frame_does_not_hold_it_and_a_large_one_is_not_copied() {
+    fn a_small_payload_is_copied_and_a_large_one_shares_the_frame() {
         let (frame, payload) = sealed(7, COPIED_PAYLOAD_BYTES_MAX);
         assert_eq!(frame.slice(HEADER_BYTES..HEADER_BYTES + payload.len()), payload);
         assert!(!holds(&frame, &payload));
@@ -176,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn a_checksum_that_is_known_holds_until_the_payload_changes() {
+    fn a_supplied_checksum_is_used_until_the_payload_changes() {
         let computed = crc32c::crc32c(b"payload");
         assert_eq!(FrameBuilder::copy_of(b"payload", None).checksum(), computed);
         let known = || FrameBuilder::copy_of(b"payload", Some(7));
@@ -194,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn large_frames_lie_one_behind_the_other_and_keep_their_bytes() {
+    fn large_frames_are_adjacent_in_a_slab_and_keep_their_bytes() {
         let frames: Vec<(Bytes, Bytes)> =
             (0..40).map(|i| sealed(i, 1_000_000 + 999 * usize::from(i))).collect();
         let neighbours = frames.windows(2).filter(|pair| {

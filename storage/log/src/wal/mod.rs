@@ -5,13 +5,14 @@
 //! and recycled under a later number.
 //!
 //! Invariants:
-//! - a frame's sequence is its predecessor's plus one, its epoch is not lower than its predecessor's;
-//! - what [`Wal::write_queued`] returned as durable is found again by [`WalReader`], or the reader
-//!   returns [`WalError::Corrupt`]; what it did not return may or may not be found;
-//! - what [`Wal::stage`] covered is found again too, unless the operating system crashed;
+//! - a frame's sequence is its predecessor's plus one, and its epoch is not lower than its
+//!   predecessor's;
+//! - [`WalReader`] recovers every frame that [`Wal::write_queued`] reported as durable, or returns
+//!   [`WalError::Corrupt`]; other frames may or may not be recovered;
+//! - frames covered by [`Wal::stage`] are recovered too, unless the operating system crashed;
 //! - after one failed write nothing is ever written again ([`WalError::Failed`]).
 //!
-//! `storage/FORMAT.md` has the bytes and the rule that tells a torn tail from corruption.
+//! `storage/FORMAT.md` specifies the format and how a torn tail is distinguished from corruption.
 
 mod error;
 mod file_pool;

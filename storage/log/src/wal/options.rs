@@ -7,15 +7,16 @@ use super::FRAME_ALIGNMENT;
 /// How a stream lays out its files. Sizes are multiples of 4 KiB.
 #[derive(Clone, Debug)]
 pub struct WalOptions {
-    /// Which of the runtime's durable writers carries the frames.
+    /// The runtime backend that performs the durable writes.
     pub backend: WriteBackend,
-    /// Size of a file once the stream has grown; a frame that is larger gets one of its size.
+    /// Size of a file once the stream has grown. A larger frame gets a file of its own size.
     pub file_bytes: u64,
     /// Size of the first file. Each new file doubles until `file_bytes`, so that a node that
     /// writes little starts at once and stays small.
     pub first_file_bytes: u64,
-    /// Recycled files kept beyond the prepared one; more are deleted. As many as a checkpoint frees
-    /// at once under load, or each round of them is zeroed anew: another half of what is written.
+    /// Released files kept for recycling in addition to the prepared one; more are deleted. Should
+    /// cover what one checkpoint frees under load, or new files must be zeroed after each
+    /// checkpoint, which adds half to the bytes written.
     pub spare_files_max: usize,
 }
 

@@ -1,13 +1,13 @@
-//! Where a frame lies in a stream.
+//! Positions of frames in a stream.
 //!
-//! Positions are ordered by sequence; file and offset follow from it and are carried so that
-//! nobody has to search. A position also stands for "everything before it": the durable end that
-//! a write returns is the position of the frame that will come next.
+//! Positions are ordered by sequence; file and offset follow from it and are included to avoid a
+//! search. A position also serves as an exclusive bound: the durable end that a write returns is
+//! the position of the next frame.
 
 use std::cmp::Ordering;
 use std::fmt;
 
-/// Place of a frame (or of the end of the log) in one WAL stream.
+/// The position of a frame (or of the end of the log) in one WAL stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct WalPosition {
     /// Number of the frame in the stream, from 1, without gaps.
@@ -41,15 +41,15 @@ impl WalPosition {
     }
 }
 
-/// Where a replay begins, and what it must not mistake for a frame.
+/// The position where replay begins, and the lowest epoch that is valid there.
 ///
-/// A write that was torn may leave whole frames behind the end of the log. A reader that comes to them over the frame
-/// before sees their lower epoch; one that begins there needs to be told.
+/// A torn write may leave intact frames after the end of the log. A reader that arrives from the
+/// preceding frame detects them by their lower epoch; a reader that starts there needs `epoch_min`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReplayPoint {
-    /// Of the first frame to read.
+    /// The position of the first frame to read.
     pub position: WalPosition,
-    /// A frame at `position` with a lower epoch is dead: the log ends there.
+    /// A frame at `position` with a lower epoch is stale: the log ends there.
     pub epoch_min: u64,
 }
 

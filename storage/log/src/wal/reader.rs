@@ -1,17 +1,17 @@
-//! Reads a stream back, from a position to its end, and tells a torn tail from corruption.
+//! Reads a stream from a position to its end, and distinguishes a torn tail from corruption.
 //!
-//! Runs before the stream is written again, on whichever shard replays it (after a change of the
-//! number of shards that need not be the shard that wrote it). Reads past the page cache.
+//! Runs before the stream is written again, on whichever shard replays it (after a change in the
+//! number of shards, that need not be the shard that wrote it). Reads bypass the page cache.
 //!
-//! The end of the log is the first place without a valid next frame, unless some later frame
-//! testifies that the missing frame had been durable: a header whose `write_first` is above the
+//! The log ends at the first position without a valid next frame, unless a later frame (a witness)
+//! proves that the missing frame had been durable: a header whose `write_first` is above the
 //! missing sequence was written only after the write with the missing frame had completed. Frames
-//! of the same torn write do not testify, whichever of their sectors arrived. Searched are the rest
-//! of the file, the next file (the missing frame may be its first), and the first frame of every
-//! file behind that (a file is entered through its first frame).
+//! of the same torn write prove nothing, whichever of their sectors reached the disk. The search
+//! covers the rest of the file, the next file (the missing frame may be its first), and the first
+//! frame of every later file (writing to a file always starts there).
 //!
-//! A frame that is missing from the WAL files but was staged (`staging.rs`) is taken from there,
-//! and written to its place by [`WalReader::make_durable`].
+//! A frame that is missing from the WAL files but was staged (`staging.rs`) is read from the
+//! staging file, and written to its position by [`WalReader::make_durable`].
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -57,7 +57,7 @@ pub struct WalReader {
     window: Option<Window>,
 }
 
-/// The frames that were read of one write. A write lies in one file.
+/// The recovered frames of one write. A write never spans files.
 struct UnsyncedWrite {
     first_sequence: u64,
     begin: WalPosition,
@@ -104,7 +104,7 @@ impl WalReader {
             backend,
             window: None,
         };
-        if fs::exists(dir).await.map_err(WalError::io("look for", dir))? {
+        if fs::exists(dir).await.map_err(WalError::io("stat", dir))? {
             reader.identity = StreamIdentity::load(dir).await?;
             for entry in fs::read_dir(dir).await.map_err(WalError::io("list", dir))? {
                 if let Some(number) = file_number(&entry.name) {
@@ -170,10 +170,12 @@ impl WalReader {
         RecoveredFrame { position: header.position, tag: header.tag, payload }
     }
 
-    /// Makes durable what was read, and the names in the stream's directory; to be called before anything relies on them.
+    /// Makes the recovered frames and the stream's directory entries durable. Call it before
+    /// anything relies on them.
     ///
-    /// A killed process did not wait for its last write and never began the staged ones. They are made now, one at a time
-    /// as the writer would have, so a crash here leaves an ordinary torn tail. Panics if the reader has not reached the end.
+    /// A killed process did not wait for its last write and never began the staged ones. They are
+    /// issued now, one at a time as the writer would have, so a crash here leaves an ordinary torn
+    /// tail. Panics if the reader has not reached the end.
     pub async fn make_durable(&mut self) -> Result<(), WalError> {
         assert!(self.ended, "the WAL in {} was not read to its end", self.dir.display());
         if self.is_durable || self.identity.is_none() {
@@ -209,12 +211,12 @@ impl WalReader {
         } else if !self.files.contains_key(&self.from.file)
             && (self.from != WalPosition::START || !self.files.is_empty())
         {
-            return missing("the log must be replayed from it");
+            return missing("replay must start in this file");
         }
         Ok(())
     }
 
-    /// No frame where one was expected: goes on in the next file, or ends, or finds corruption.
+    /// Handles a missing frame: continues in the next file, ends the log, or reports corruption.
     async fn leave_file(&mut self, found: Found) -> Result<(), WalError> {
         let missing = self.next;
         let next_file =
@@ -261,7 +263,7 @@ impl WalReader {
         }
     }
 
-    /// What lies at `position`: the frame with its sequence, or something else.
+    /// Reads the frame expected at `position`, or reports what was found instead.
     async fn place_at(&mut self, position: WalPosition) -> Result<Place, WalError> {
         let WalPosition { sequence, file, offset } = position;
         let size = self.files.get(&file).copied().unwrap_or(0);
@@ -298,7 +300,7 @@ impl WalReader {
         Ok(header)
     }
 
-    /// A frame behind `missing` in its file that was written only after it had become durable.
+    /// Searches the rest of the file for a frame written only after `missing` had become durable.
     async fn find_witness(
         &mut self,
         missing: WalPosition,
@@ -315,8 +317,8 @@ impl WalReader {
         Ok(None)
     }
 
-    /// The same for the files behind `number`: all of the next one, whose first frame may be the
-    /// one that is missing, and the first frames of those behind it.
+    /// Searches the files after `number` for a witness: all of the next file, whose first frame may
+    /// be the missing one, and the first frame of each later file.
     async fn find_witness_beyond(&mut self, number: u64) -> Result<Option<WalPosition>, WalError> {
         let later: Vec<u64> = self.files.range(number + 1..).map(|(n, _)| *n).collect();
         for later in later {
@@ -336,8 +338,8 @@ impl WalReader {
         Ok(None)
     }
 
-    /// Whether such a frame begins here. A block that cannot be read says nothing: no frame is missed in it, and the next
-    /// write there heals it.
+    /// Checks for a witness at this position. An unreadable block is skipped: no frame is expected
+    /// in it, and the next write to it repairs the sector.
     async fn testimony_at(
         &mut self,
         file: u64,
@@ -346,21 +348,21 @@ impl WalReader {
         match self.read(file, offset, FRAME_ALIGNMENT as u64).await {
             Ok(block) => Ok(self.testimony(&block, file, offset)),
             Err(error @ WalError::Io { operation: "read", .. }) => {
-                tracing::warn!(%error, offset, "a block behind the end of the WAL cannot be read");
+                tracing::warn!(%error, offset, "skipping unreadable block after the WAL's end");
                 Ok(None)
             }
             Err(error) => Err(error),
         }
     }
 
-    /// Whether `block` is the header of such a frame.
+    /// Returns the frame's position if `block` is the header of a witness.
     fn testimony(&self, block: &[u8], file: u64, offset: u64) -> Option<WalPosition> {
         let header = self.parse_own(block, file, offset).ok()?;
         (header.write_first > self.next.sequence).then_some(header.position)
     }
 
-    /// `len` bytes at `offset` of a file, within its size; sliced out of a larger read, unless what lies behind them cannot
-    /// be read.
+    /// Reads `len` bytes at `offset`, which must lie within the file. Reads ahead, unless the
+    /// following bytes are unreadable.
     async fn read(&mut self, number: u64, offset: u64, len: u64) -> Result<Bytes, WalError> {
         let path = file_path(&self.dir, number);
         let size = self.files[&number];
@@ -372,7 +374,7 @@ impl WalReader {
         let window = self.window.as_mut().expect("opened above");
         let held = window.offset..window.offset + window.bytes.len() as u64;
         if offset < held.start || offset + len > held.end {
-            // Sizes of files are multiples of the alignment unless a crash cut one short.
+            // File sizes are multiples of the alignment unless a crash truncated the file.
             let aligned = size - size % FRAME_ALIGNMENT as u64;
             let mut wanted = WINDOW_BYTES.max(len).min(aligned - offset);
             let mut bytes = window.file.read_at(offset, wanted as usize).await;
@@ -383,7 +385,7 @@ impl WalReader {
             window.bytes = bytes.map_err(WalError::io("read", &path))?.freeze();
             window.offset = offset;
             if (window.bytes.len() as u64) < len {
-                return Err(WalError::MissingFile { file: path, reason: "it became shorter" });
+                return Err(WalError::MissingFile { file: path, reason: "the file was truncated" });
             }
         }
         let start = (offset - window.offset) as usize;

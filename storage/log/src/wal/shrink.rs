@@ -1,9 +1,9 @@
-//! Frees unused WAL space at a start, before anything needs space.
+//! Frees unused WAL space at startup, before anything needs space.
 //!
-//! Files above the stream's file size are left when that size was lowered, or by a release that did
-//! not size the WAL from the volume, and may be what fills the disk. And a start on a disk without
-//! any space needs a few blocks. Only bytes that hold no needed frame are removed, so a crash at any
-//! point leaves the same log.
+//! Oversized files remain after the file size was lowered, or from a release that did not size the
+//! WAL from the volume, and may be what fills the disk. Startup on a full disk also needs a few
+//! blocks. Only bytes that hold no needed frame are removed, so a crash at any point leaves the
+//! same log.
 
 use std::io;
 use std::path::Path;
@@ -14,7 +14,7 @@ use super::file_pool::file_path;
 use super::file_supply::UNFINISHED_FILE;
 use super::{WalError, WalPosition, WalReader};
 
-/// Free space that a start needs for the stream's identity file, with a wide margin.
+/// Free space that startup needs for the stream's identity file, with a wide margin.
 const START_BYTES: u64 = 256 << 10;
 
 impl WalReader {
@@ -27,7 +27,7 @@ impl WalReader {
         self.free_start_bytes().await
     }
 
-    /// On a disk without space, takes the blocks for the start from the unused end of the log's files.
+    /// On a full disk, frees the space for startup by truncating the unused end of a WAL file.
     async fn free_start_bytes(&mut self) -> Result<(), WalError> {
         if !fs::disk_space(&self.dir).await.is_ok_and(|space| space.available < START_BYTES) {
             return Ok(());

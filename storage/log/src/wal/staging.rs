@@ -129,8 +129,8 @@ impl Wal {
     /// Hands every sealed frame that is not durable yet to the kernel, so that it survives a crash
     /// of this process. Costs one buffered write.
     ///
-    /// Returns false if that is not possible now, because the disk is full or far behind. The
-    /// frames are then safe only once they are durable.
+    /// Returns false if that is not possible now, because the disk is full or lagging. The frames
+    /// are then safe only once they are durable.
     pub fn stage(&self) -> bool {
         let (durable, next_sequence) = {
             let state = self.state.borrow();

@@ -4,7 +4,7 @@
 //! all that is queued and returns when it is durable. A caller that loops over it gets one write at
 //! low load, and batches exactly what arrived during the write in flight under load.
 //!
-//! Files are made ready ahead of need (`file_supply.rs`). A write never makes a file grow.
+//! Files are prepared ahead of time (`file_supply.rs`). A write never extends a file.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -24,7 +24,7 @@ use super::stream_identity::StreamIdentity;
 use super::write_queue::{State, WalStats};
 use super::{FrameBuilder, FrameTag, ReplayPoint, SealedFrame, WalError, WalOptions, WalPosition};
 
-/// Whether others on the shard wait while a write is made.
+/// Whether other tasks on the shard are waiting to run during a write.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Company {
     Alone,
@@ -36,7 +36,7 @@ pub struct Wal {
     pub(super) dir: PathBuf,
     pub(super) options: WalOptions,
     identity: StreamIdentity,
-    /// Where the first frame of this epoch lies, or will.
+    /// The position of this epoch's first frame, which may not be written yet.
     begin: WalPosition,
     pub(super) state: RefCell<State>,
     writing: Cell<bool>,
@@ -106,7 +106,8 @@ impl Wal {
         for (&number, &bytes) in &reader.files {
             let path = file_path(&reader.dir, number);
             if number < reader.from.file && bytes != options.file_bytes {
-                // It is not used again, and a crash while it was cut may have left it at any length.
+                // The file will not be reused, and a crash during truncation may have left any
+                // length.
                 pool.keep_rest(path, bytes);
                 continue;
             }
@@ -117,19 +118,20 @@ impl Wal {
         Ok(pool)
     }
 
-    /// `position` of this stream as a point from which a later start may read.
+    /// Converts `position` to a point from which a later recovery may replay.
     ///
-    /// From where this epoch begins, only its frames count; what is older lies behind a torn tail. Before, every frame
-    /// was read when the stream was continued, and is the one that belongs there.
+    /// From the start of this epoch on, only this epoch's frames are valid; older ones are remnants
+    /// of a torn write. Every earlier frame was validated when the stream was recovered.
     pub fn replay_point(&self, position: WalPosition) -> ReplayPoint {
         let epoch_min = if position >= self.begin { self.identity.epoch } else { 0 };
         ReplayPoint { position, epoch_min }
     }
 
-    /// Gives the payload its place in the stream and queues it. Cheap: one pass for the checksum, if it is not known.
+    /// Assigns the payload its position in the stream and queues it. Costs one checksum pass,
+    /// unless the checksum was supplied.
     ///
-    /// Nothing is durable until [`Wal::write_queued`] returns a later position. Fails with the error that closed the
-    /// stream.
+    /// The frame is not durable until [`Wal::write_queued`] returns a later position. If the stream
+    /// is closed, fails with the error that closed it.
     pub fn seal(&self, payload: FrameBuilder, tag: FrameTag) -> Result<SealedFrame, WalError> {
         let mut state = self.state.borrow_mut();
         if let Some(error) = &state.failed {
@@ -165,15 +167,15 @@ impl Wal {
     /// Writes everything that was queued when it was called; returns up to where the stream is
     /// durable (exclusive: the position of the frame that comes next).
     ///
-    /// One task calls this in a loop. After [`WalError::Failed`] every call fails the same way;
-    /// the caller stops acknowledging and ends the process. Dropping the future in the middle of
-    /// a write closes the stream too, since nobody knows any more what is durable.
+    /// One task calls this in a loop. After [`WalError::Failed`] every call fails the same way; the
+    /// caller stops acknowledging and exits the process. Dropping the future during a write also
+    /// closes the stream, since the durable position is then unknown.
     pub async fn write_queued(&self) -> Result<WalPosition, WalError> {
         self.write_all_queued(Company::Others).await
     }
 
-    /// As [`Wal::write_queued`], when nobody waits for anything but this write: the first poll may
-    /// hold the shard up until the disk is done ([`DirectFile::write_durable_alone`]).
+    /// Like [`Wal::write_queued`], for when the shard has no other work: the first poll may block
+    /// the shard until the write completes ([`DirectFile::write_durable_alone`]).
     pub async fn write_queued_alone(&self) -> Result<WalPosition, WalError> {
         self.write_all_queued(Company::Alone).await
     }
@@ -256,7 +258,7 @@ impl Wal {
         self.state.borrow().pool.live_bytes()
     }
 
-    /// What the stream has done since its start.
+    /// Counters since the stream was started.
     pub fn stats(&self) -> WalStats {
         self.state.borrow().stats
     }
@@ -273,7 +275,7 @@ impl Wal {
         }
     }
 
-    /// Closes the stream for ever; returns the error that did it.
+    /// Closes the stream permanently. Returns the first error that closed it.
     fn fail(&self, error: WalError) -> WalError {
         let mut state = self.state.borrow_mut();
         state.queue.clear();

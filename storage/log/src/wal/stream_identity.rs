@@ -1,8 +1,8 @@
-//! The small file that says which stream a directory holds and how often it was opened.
+//! The identity file: the id of the stream in a directory, and its epoch.
 //!
-//! The epoch grows by one with every start, before the first frame is written. Frames that an
-//! earlier start left behind its recovered end therefore carry a lower epoch than anything that
-//! will precede them, and are never taken for a continuation.
+//! The epoch increases with every start, before the first frame is written. Frames that an earlier
+//! run left after the recovered end therefore have a lower epoch than any frame that will precede
+//! them, and are never mistaken for a continuation.
 
 use std::path::{Path, PathBuf};
 
@@ -15,7 +15,7 @@ const MAGIC: [u8; 4] = *b"MRWI";
 const VERSION: u32 = 1;
 const ENCODED_BYTES: usize = 28;
 
-/// Which stream, and which opening of it.
+/// The id of a stream and the epoch of its latest start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct StreamIdentity {
     pub stream: u64,
@@ -26,7 +26,7 @@ impl StreamIdentity {
     /// Reads the identity of the stream in `dir`; `None` if there is none.
     pub async fn load(dir: &Path) -> Result<Option<StreamIdentity>, WalError> {
         let path = dir.join(FILE_NAME);
-        if !fs::exists(&path).await.map_err(WalError::io("look for", &path))? {
+        if !fs::exists(&path).await.map_err(WalError::io("stat", &path))? {
             return Ok(None);
         }
         let bytes = fs::read(&path).await.map_err(WalError::io("read", &path))?;
@@ -74,7 +74,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_identity_reads_back_and_damage_is_refused() {
+    fn an_identity_round_trips_and_corruption_is_rejected() {
         let identity = StreamIdentity { stream: 42, epoch: 7 };
         let bytes = identity.encode();
         assert_eq!(StreamIdentity::decode(&bytes, PathBuf::new()).unwrap(), identity);

@@ -1,4 +1,4 @@
-//! What a stream has sealed and not written yet, gathered into writes of consecutive frames.
+//! Sealed frames that wait to be written, grouped into writes of consecutive frames.
 
 use std::collections::VecDeque;
 
@@ -7,9 +7,9 @@ use bytes::Bytes;
 use super::file_pool::FilePool;
 use super::{WalError, WalPosition};
 
-/// Most frames in one vectored write (the kernel takes 1024 buffers).
+/// The maximum number of frames in one vectored write (the kernel accepts 1024 buffers).
 const FRAMES_PER_WRITE_MAX: usize = 256;
-/// Most bytes in one vectored write, except that a single frame may be larger.
+/// The maximum size of one vectored write, except that a single frame may be larger.
 const BYTES_PER_WRITE_MAX: u64 = 8 << 20;
 
 /// Counters since the stream was started.
@@ -24,7 +24,7 @@ pub struct WalStats {
     pub file_waits: u64,
 }
 
-/// One write in the making: consecutive frames of one file.
+/// One pending write: consecutive frames of one file.
 pub(super) struct Chunk {
     pub(super) file: u64,
     pub(super) offset: u64,

@@ -7,7 +7,7 @@ use storage::log::{Log, LogConfig, LogState, LogStore, LogStoreOptions};
 
 pub const NOW: i64 = 1_800_000_000_000;
 pub const MAP_BYTES: usize = 1 << 20;
-/// How long tombstones stay.
+/// How long tombstones are retained.
 pub const KEPT_MS: i64 = 1_000;
 
 pub fn open(dir: &Path, state: LogState) -> Rc<Log> {

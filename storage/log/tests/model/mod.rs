@@ -1,4 +1,4 @@
-//! A partition log as a list of batches, and whether a log reads like it.
+//! A model of a partition log as a list of batches, and checks that a log matches it.
 
 use std::path::Path;
 use std::rc::Rc;
@@ -43,7 +43,7 @@ pub fn everything(offset: i64) -> ReadRequest {
     ReadRequest { offset, bytes_max: 1 << 20, min_one_batch: true, offset_end: i64::MAX }
 }
 
-/// The log as it should be.
+/// The expected content of the log.
 #[derive(Clone, Debug, Default)]
 pub struct Model {
     pub batches: Vec<ModelBatch>,

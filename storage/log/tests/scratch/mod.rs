@@ -1,4 +1,4 @@
-//! A directory per test, in whichever world the runtime is built for, and images of directories.
+//! A directory per test, on the real or the simulated disk, and in-memory images of directories.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use runtime::fs::{self, File, OpenOptions};
 
-/// A directory that vanishes with the value (in the simulated world: with the world).
+/// A directory that is removed on drop (in simulation: when the simulated world ends).
 pub struct Scratch {
     #[cfg(not(simulation))]
     dir: tempfile::TempDir,
@@ -36,7 +36,7 @@ impl Scratch {
 /// The files of one directory, by name.
 pub type Image = BTreeMap<String, Vec<u8>>;
 
-/// Without what is being removed in the background.
+/// Reads all files of `dir`, except those being removed in the background.
 #[allow(dead_code, reason = "not every test file uses it")]
 pub async fn take_image(dir: &Path) -> Image {
     let mut image = Image::new();
@@ -51,7 +51,7 @@ pub async fn take_image(dir: &Path) -> Image {
 
 #[allow(dead_code, reason = "not every test file uses it")]
 pub async fn put_image(dir: &Path, image: &Image) {
-    if fs::exists(dir).await.expect("looks") {
+    if fs::exists(dir).await.expect("existence check") {
         fs::remove_dir_all(dir).await.expect("directory is removed");
     }
     fs::create_dir_all(dir).await.expect("directory is created");

@@ -1,4 +1,4 @@
-//! The checks, in Kafka's order.
+//! Validation of a produced batch, with the checks in Kafka's order.
 
 use bytes::Bytes;
 
@@ -15,7 +15,7 @@ use crate::layout::{self, NO_TIMESTAMP};
 use crate::patch::TimestampPatch;
 use crate::records::{RecordFault, parse_record};
 
-/// Judges the record bytes of one partition in a Produce request.
+/// Validates the record bytes of one partition in a Produce request.
 ///
 /// Cost: one checksum pass and one walk over the records; no allocation for an uncompressed batch
 /// stored as sent or patched.
@@ -51,7 +51,7 @@ pub fn validate_for_append(
         }
     };
     let walk = walk(plain, &header, rules).map_err(|refusal| match refusal {
-        // Kafka reads compressed records through a stream, where this is a fault like others.
+        // Kafka reads compressed records through a stream, where this fault is not special.
         BatchRefusal::Malformed { index, fault: RecordFault::LengthTooLong }
             if source != Codec::None =>
         {
@@ -68,7 +68,8 @@ pub fn validate_for_append(
     Ok(in_place(&view, rules, walk.max_timestamp))
 }
 
-/// What of a batch is wrong with every topic (`ProduceRequest.validateRecords`); its size.
+/// Runs the checks that do not depend on the topic (`ProduceRequest.validateRecords`). Returns the
+/// size of the batch.
 pub fn validate_form(sent: &[u8], api_version: i16) -> Result<usize, BatchRefusal> {
     let size = next_batch(sent).map_err(BatchRefusal::NotABatch)?.ok_or(BatchRefusal::NoBatch)?;
     let magic = sent[layout::MAGIC] as i8;
@@ -89,7 +90,7 @@ pub fn validate_form(sent: &[u8], api_version: i16) -> Result<usize, BatchRefusa
     Ok(size)
 }
 
-/// Format and checksum of the one batch in `sent`.
+/// Checks the format and checksum of the single batch in `sent`.
 fn single_batch<'a>(sent: &'a [u8], rules: &AppendRules) -> Result<BatchView<'a>, BatchRefusal> {
     let size = validate_form(sent, rules.api_version)?;
     let base_offset = layout::i64_at(sent, layout::BASE_OFFSET);
@@ -104,7 +105,7 @@ fn single_batch<'a>(sent: &'a [u8], rules: &AppendRules) -> Result<BatchView<'a>
     Ok(view)
 }
 
-/// Size of the batch at the start of `bytes`; `None` if there is none that is whole
+/// Size of the batch at the start of `bytes`; `None` if there is no complete batch
 /// (`ByteBufferLogInputStream.nextBatch`).
 fn next_batch(bytes: &[u8]) -> Result<Option<usize>, BatchError> {
     if bytes.len() < layout::LOG_OVERHEAD {
@@ -144,7 +145,7 @@ fn check_header(h: &BatchHeader) -> Result<(), BatchRefusal> {
     Ok(())
 }
 
-/// Whether nothing in the header gives a reason to look inside a compressed batch.
+/// Whether a compressed batch may be accepted based on its header alone.
 fn may_trust_header(h: &BatchHeader, rules: &AppendRules) -> bool {
     let in_range = |t| t == NO_TIMESTAMP || !out_of_range(t, rules);
     rules.compressed_check == CompressedCheck::HeaderOnly
@@ -208,7 +209,7 @@ fn walk(plain: &[u8], h: &BatchHeader, rules: &AppendRules) -> Result<Walk, Batc
     if errors.is_empty() { Ok(out) } else { Err(BatchRefusal::Records(errors)) }
 }
 
-/// The batch as sent, with timestamp fields made true (`DefaultRecordBatch.setMaxTimestamp`).
+/// The batch as sent, with corrected timestamp fields (`DefaultRecordBatch.setMaxTimestamp`).
 fn in_place(view: &BatchView<'_>, rules: &AppendRules, max_timestamp: i64) -> Validated {
     let header = view.header;
     let max_timestamp = match rules.timestamp_type {
@@ -223,7 +224,7 @@ fn in_place(view: &BatchView<'_>, rules: &AppendRules, max_timestamp: i64) -> Va
     Validated { header: patch.applied_to(header), stored: Stored::Patched(patch) }
 }
 
-/// Another batch with the same records in the topic's codec; offsets become 0, 1, 2...
+/// Rewrites the batch with the topic's codec; offset deltas become 0, 1, 2...
 fn rewrite(
     h: &BatchHeader,
     plain: &[u8],

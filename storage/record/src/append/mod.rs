@@ -1,22 +1,22 @@
-//! What Kafka's broker accepts, corrects and refuses when a client produces one batch
+//! Accepts, corrects or rejects a produced batch as Kafka's broker does
 //! (`ProduceRequest.validateRecords`, `UnifiedLog.analyzeAndValidateRecords`, `LogValidator`).
 //!
-//! [`validate_for_append`] is the only door through which client bytes reach a partition. It reads
-//! the bytes where they lie and answers in which form they are stored: as sent, as sent with
-//! corrected timestamp fields, or rewritten. The order of the checks is Kafka's, because a batch
-//! with two faults must get the error that Kafka gives.
+//! All client bytes reach a partition through [`validate_for_append`]. It reads the bytes in place
+//! and returns the form in which they are stored: as sent, as sent with corrected timestamp fields,
+//! or rewritten. The order of the checks is Kafka's, because a batch with two faults must get the
+//! error that Kafka gives.
 //!
-//! **What is decompressed.** Kafka walks the records of every batch, compressed or not: for
-//! undecodable data, counts, offset deltas, record timestamps out of range, and to correct a false
+//! **Decompression.** Kafka walks the records of every batch, compressed or not, to check for
+//! undecodable data, counts, offset deltas and out-of-range timestamps, and to correct a wrong
 //! `maxTimestamp`. Without the walk a client could store bytes that no consumer can read, so
-//! [`CompressedCheck::Full`] does the same, into a buffer that is kept; the stored bytes stay the
-//! client's. [`CompressedCheck::HeaderOnly`] trusts the inside of a batch that is stored as sent on
-//! a topic that is not compacted, if its header is plausible: for clusters whose clients are all
+//! [`CompressedCheck::Full`] does the same, using a reused buffer; the stored bytes remain the
+//! client's. [`CompressedCheck::HeaderOnly`] trusts the records of a batch that is stored as sent
+//! on a non-compacted topic, if its header is plausible; it suits clusters whose clients are all
 //! known. Uncompressed batches are always walked, in one pass, without allocation.
 //!
-//! Invariants: `Validated::header` describes the bytes as they will be stored; nothing behind
-//! `header.size` bytes of the input belongs to the batch (Kafka accepts stray bytes there, and so
-//! do we: they are not stored).
+//! Invariants: `Validated::header` describes the bytes as they will be stored. Input after
+//! `header.size` bytes is not part of the batch: as in Kafka, stray bytes there are accepted and
+//! not stored.
 
 mod judge;
 mod refusal;

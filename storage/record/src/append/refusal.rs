@@ -1,4 +1,4 @@
-//! The outcomes for a batch that is not appended, and the messages that go with them.
+//! The reasons for rejecting a batch, and their error messages.
 
 use crate::builder::BuildError;
 use crate::codec::CodecError;
@@ -7,11 +7,11 @@ use crate::records::RecordFault;
 
 /// Produce versions below this may not carry zstd.
 pub(super) const ZSTD_API_VERSION: i16 = 7;
-/// The most record errors listed in one refusal; Kafka lists all, and an answer would then be
-/// larger than its request many times over.
+/// The maximum number of record errors per rejected batch. Kafka lists all, which can make a
+/// response many times larger than its request.
 pub const RECORD_ERRORS_MAX: usize = 1000;
 
-/// The family of a refusal; the broker maps it to an error code.
+/// The category of a rejection; the broker maps it to an error code.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RefusalKind {
     /// CORRUPT_MESSAGE
@@ -24,18 +24,18 @@ pub enum RefusalKind {
     MessageTooLarge,
     /// UNSUPPORTED_COMPRESSION_TYPE
     UnsupportedCompressionType,
-    /// UNKNOWN_SERVER_ERROR: what Kafka gives where its own code throws
+    /// UNKNOWN_SERVER_ERROR: Kafka returns this where its own code throws
     Unknown,
 }
 
-/// Why a batch is not appended.
+/// The reason why a batch is rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum BatchRefusal {
     #[error("no complete record batch")]
     NoBatch,
     #[error("more than one record batch for one partition")]
     SeveralBatches,
-    /// The first bytes are no start of a batch.
+    /// The first bytes are not the start of a batch.
     #[error(transparent)]
     NotABatch(BatchError),
     #[error(transparent)]
@@ -62,7 +62,7 @@ pub enum BatchRefusal {
     Bomb { max: usize },
     #[error("record {index}: {fault}")]
     Malformed { index: u32, fault: RecordFault },
-    #[error("{left} bytes are left behind the last record")]
+    #[error("{left} trailing bytes after the last record")]
     TrailingBytes { left: usize },
     /// A compressed batch, to be stored as sent, whose offset deltas are not 0, 1, 2...
     #[error("offset deltas of a compressed batch are not consecutive")]
@@ -99,7 +99,7 @@ impl BatchRefusal {
         }
     }
 
-    /// Errors of single records, for the answer's `record_errors`.
+    /// Errors of individual records, for the response's `record_errors`.
     pub fn record_errors(&self) -> &[RecordError] {
         match self {
             Self::Records(errors) => errors,
@@ -107,8 +107,8 @@ impl BatchRefusal {
         }
     }
 
-    /// The answer's `error_message`: Kafka sends one with record errors, and where it finds no
-    /// batch at all because of its first bytes.
+    /// The response's `error_message`. Kafka sends one with record errors, and when the first bytes
+    /// are not the start of a batch.
     pub fn error_message(&self) -> Option<String> {
         match self {
             Self::Records(errors) => Some(records_message(errors)),
@@ -140,7 +140,7 @@ fn records_message(errors: &[RecordError]) -> String {
     out
 }
 
-/// One refused record. `Display` gives the message for the client.
+/// One rejected record. `Display` gives the message for the client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RecordError {
     /// Position of the record in its batch.

@@ -1,5 +1,5 @@
-//! What a validation depends on beside the bytes: the topic's and the request's settings, and the
-//! buffers of the shard.
+//! The inputs of a validation other than the bytes: topic and request settings, and the shard's
+//! buffers.
 
 use crate::codec::{Codec, Compressor, Decompressor, Levels};
 use crate::header::TimestampType;
@@ -10,11 +10,11 @@ pub enum CompressedCheck {
     /// As Kafka: decompress and walk every record.
     #[default]
     Full,
-    /// Believe the header unless it is suspicious.
+    /// Trust the header unless it is suspicious.
     HeaderOnly,
 }
 
-/// The topic's and the request's side of a validation.
+/// The topic and request settings for a validation.
 #[derive(Debug, Clone, Copy)]
 pub struct AppendRules {
     /// Version of the Produce request.
@@ -27,7 +27,7 @@ pub struct AppendRules {
     pub timestamp_after_max_ms: i64,
     /// The wall clock, for both bounds and for `LogAppendTime`.
     pub now_ms: i64,
-    /// `cleanup.policy` contains `compact`: records without a key are refused.
+    /// `cleanup.policy` contains `compact`: records without a key are rejected.
     pub compacted: bool,
     /// `max.message.bytes`, for the batch as sent and as rewritten.
     pub batch_bytes_max: usize,
@@ -61,7 +61,7 @@ pub struct Scratch {
 }
 
 impl Scratch {
-    /// `decompressed_bytes_max` bounds what one batch may become in memory.
+    /// `decompressed_bytes_max` bounds the decompressed size of one batch.
     pub fn new(decompressed_bytes_max: usize) -> Self {
         Self {
             decompressor: Decompressor::new(decompressed_bytes_max),

@@ -6,14 +6,14 @@ use crate::header::{BatchHeader, TimestampType};
 use crate::layout::NO_TIMESTAMP;
 use crate::patch::TimestampPatch;
 
-/// In which form the batch goes into the log. Base offset and leader epoch are stamped afterwards.
+/// The form in which the batch is stored. Base offset and leader epoch are stamped afterwards.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Stored {
     /// The first `header.size` bytes of the input.
     AsSent,
     /// Those bytes, with this patch applied to the copy.
     Patched(TimestampPatch),
-    /// Another batch.
+    /// A rewritten batch that replaces the input.
     Rewritten(Bytes),
 }
 
@@ -26,7 +26,7 @@ pub struct Validated {
 }
 
 impl Validated {
-    /// What the answer says in `log_append_time_ms`.
+    /// The value of the response's `log_append_time_ms`.
     pub fn log_append_time_ms(&self) -> i64 {
         match self.header.timestamp_type() {
             TimestampType::LogAppendTime => self.header.max_timestamp,
