@@ -230,8 +230,8 @@ impl FrameReader {
         }
     }
 
-    /// Reads the next frame, failing if no bytes arrive for `silence_max`. Updates `heard` whenever
-    /// bytes arrive.
+    /// Reads the next frame, failing if no bytes arrive for `read_timeout`. Updates `last_heard`
+    /// whenever bytes arrive.
     pub async fn next(
         &mut self,
         stream: &TcpStream,

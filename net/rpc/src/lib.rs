@@ -1,7 +1,8 @@
 //! Node-to-node transport: frames, one-way messages and calls.
 //!
-//! Runs on every shard. Shards share nothing; only [`HandedOver`] moves between them. The crate
-//! knows nothing of Raft or partitions: bodies are bytes that the broker's [`Handler`] interprets.
+//! Runs on every shard. Shards share nothing; only [`TransferredConnection`] moves between them.
+//! The crate knows nothing of Raft or partitions: bodies are bytes that the broker's [`Handler`]
+//! interprets.
 //!
 //! A connection joins one shard of the initiating node to one shard of the accepting node. The
 //! initiator sends messages and calls and the acceptor only responds, so two shards that both send

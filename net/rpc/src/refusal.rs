@@ -54,7 +54,7 @@ impl Refusal {
         match (CODES.iter().find(|(_, refusal)| *refusal == self), self) {
             (Some((code, _)), _) => *code,
             (None, Refusal::Other(code)) => code,
-            (None, _) => unreachable!("every refusal has a code"),
+            (None, _) => unreachable!("every rejection has a code"),
         }
     }
 
@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_refusal_survives_its_code() {
+    fn every_rejection_survives_its_code() {
         for code in 1..=u16::MAX {
             assert_eq!(Refusal::from_code(code).to_code(), code);
         }

@@ -213,7 +213,7 @@ fn an_idle_connection_stays_and_a_silent_one_is_noticed() {
         assert_eq!(heard.connected.borrow().len(), 1, "heartbeats keep it open");
         let state = peers.node_state(2).unwrap();
         assert!(
-            state.heard.unwrap().elapsed() < silence_max && heard.unreachable.borrow().is_empty()
+            state.last_heard.unwrap().elapsed() < silence_max && heard.unreachable.borrow().is_empty()
         );
         // No traffic in either direction: without heartbeats this would go unnoticed for a minute.
         w.cut(&node, w.driver());

@@ -69,8 +69,8 @@ async fn proxy_handshake(a: &Node, b: &Node) -> (TcpStream, TcpStream, Bytes, Ta
     (from, to, hello, calling)
 }
 
-/// Asserts that the node still serves calls, has rejected `refused` connections, and logged at most
-/// one of them.
+/// Asserts that the node still serves calls, has rejected `rejected` connections, and logged at
+/// most one of them.
 async fn assert_still_serving(b: &Node, refused: u64) {
     let c = Node::new(30);
     c.knows(b);

@@ -30,7 +30,7 @@ fn messages_arrive_in_order_and_calls_get_responses() {
         }
         assert_eq!(*a.heard.connected.borrow(), [b.id]);
         let state = a.peers.node_state(2).unwrap();
-        assert!(state.heard.is_some() && state.shard_count == Some(1));
+        assert!(state.last_heard.is_some() && state.shard_count == Some(1));
         assert_eq!((state.connected, state.queued_bytes), (vec![ShardId(0)], 0));
         assert_eq!(b.peers.stats().inbound, 1);
     });
@@ -155,7 +155,7 @@ fn a_foreign_cluster_is_rejected_on_both_sides() {
         let refused = a.peers.call(b.id, ECHO, Vec::new(), LIMIT).await;
         assert_eq!(refused, Err(CallError::Refused(Refusal::ForeignCluster)));
         let state = a.peers.node_state(2).unwrap();
-        assert_eq!((state.refused, state.heard), (Some(Refusal::ForeignCluster), None));
+        assert_eq!((state.refused, state.last_heard), (Some(Refusal::ForeignCluster), None));
         assert_eq!(b.peers.stats().inbound, 0);
         // A node that does not know its cluster id yet accepts any peer.
         b.peers.set_cluster_id([0; 16]);

@@ -1,8 +1,9 @@
 //! An echo server and its client, to measure what the socket path costs.
 //!
-//! `socket_echo server ADDR [SHARDS]` echoes what arrives. `socket_echo client ADDR CONNECTIONS SIZE SECONDS`
-//! plays ping-pong on every connection with blocking sockets and prints latency and rate.
-#![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "a measuring program")]
+//! `socket_echo server ADDR [SHARDS]` echoes its input.
+//! `socket_echo client ADDR CONNECTIONS SIZE SECONDS` runs round trips on every connection with
+//! blocking sockets, and prints latency and rate.
+#![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "a benchmark")]
 
 fn main() {
     #[cfg(not(simulation))]
@@ -71,8 +72,8 @@ mod echo {
                     let mut times = Vec::new();
                     while Instant::now() < end {
                         let begin = Instant::now();
-                        stream.write_all(&out).expect("the server lives");
-                        stream.read_exact(&mut back).expect("the server lives");
+                        stream.write_all(&out).expect("the server is running");
+                        stream.read_exact(&mut back).expect("the server is running");
                         times.push(begin.elapsed());
                     }
                     times

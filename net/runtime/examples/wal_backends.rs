@@ -1,7 +1,7 @@
 //! Measures durable writes of both WAL back ends, and the round trip between shards.
 //!
 //! `cargo run --release -p runtime --example wal_backends -- [DIR]`
-#![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "a measuring program")]
+#![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "a benchmark")]
 
 fn main() {
     #[cfg(not(simulation))]
@@ -51,14 +51,14 @@ mod measure {
         let (start, mut pos) = (Instant::now(), 0);
         while start.elapsed() < Duration::from_secs(2) {
             let begin = Instant::now();
-            file.write_durable(pos, vec![frame.clone()]).await.expect("the disk takes it");
+            file.write_durable(pos, vec![frame.clone()]).await.expect("the write succeeds");
             times.push(begin.elapsed());
             pos = (pos + size as u64) % FILE;
         }
         let what = format!("{backend:?} {} KiB (direct: {})", size >> 10, file.is_direct());
         report(&what, times);
         println!("    zeroing {} MiB: {opening:?}", FILE >> 20);
-        runtime::fs::remove_file(&path).await.expect("made above");
+        runtime::fs::remove_file(&path).await.expect("created above");
     }
 
     async fn round_trips(cx: Context<u32>, name: &str, burst: u32) {

@@ -1,9 +1,9 @@
 //! Hash maps and sets with a fast hasher.
 //!
-//! In the real world the hasher is seeded per process, because keys such as topic names, group ids
-//! and client ids are chosen by clients. In the simulated world the seed is fixed, so iteration
-//! order, and with it the whole run, depends on nothing but the simulation's seed. Code must never
-//! let the iteration order reach the wire or the disk.
+//! In production the hasher is seeded per process, because clients choose keys such as topic names,
+//! group ids and client ids. In the simulation the seed is fixed, so iteration order, and with it
+//! the whole run, depends only on the simulation's seed. Iteration order must never reach the wire
+//! or the disk.
 
 /// The hasher of [`HashMap`] and [`HashSet`].
 #[cfg(not(simulation))]

@@ -1,19 +1,20 @@
-//! The only seam between Millrace and the outside world.
+//! The only interface between Millrace and the operating system.
 //!
-//! A shard (one thread, one executor, one core) may use of the world what this crate offers: the
-//! monotonic and the wall clock, timers, local tasks in two priority classes, randomness, files,
-//! TCP, and the mailbox between shards. Nothing else in the workspace names the operating system.
+//! A shard (one thread, one executor, one core) may use only what this crate offers: the monotonic
+//! and the wall clock, timers, local tasks in two priority classes, randomness, files, TCP, and the
+//! mailbox between shards. No other crate calls the operating system.
 //!
-//! Two implementations stand behind one API and are chosen at compile time:
+//! The API has two implementations, chosen at compile time:
 //!
-//! * by default **Linux**: the built-in executor on one io_uring ring per shard, or on epoll and I/O
-//!   threads where the host has no io_uring (`src/linux`; with the feature `glommio`, on glommio);
+//! * by default **Linux**: the built-in executor on one io_uring ring per shard, or on epoll and
+//!   I/O threads where the host has no io_uring (`src/linux`; with the feature `glommio`, on
+//!   glommio);
 //! * with `--cfg simulation` a **simulated world**: a seeded single-thread executor in virtual time
 //!   with faulty disks and a faulty network, for any number of nodes with all their shards in one
 //!   process (`src/sim`, public as `runtime::sim`).
 //!
-//! Free functions find the shard they run on by themselves. Everything is `!Send` unless it says
-//! otherwise; only what travels through [`shards::Mailbox`] crosses threads.
+//! Free functions find the current shard through a thread-local. Everything is `!Send` unless
+//! documented otherwise; only messages sent through [`shards::Mailbox`] cross threads.
 #![allow(
     clippy::disallowed_methods,
     clippy::disallowed_types,

@@ -1,29 +1,30 @@
-//! Seeded defects, to prove that the simulator finds such things.
+//! Injected bugs, to prove that the simulator detects them.
 //!
-//! A mutant is one wrong line in the code of the node: `if runtime::mutant::is("name") { wrong }`. With `--cfg mutants`,
-//! which only the simulator is built with, one of them can be chosen per thread; without it [`is`] is `false` at compile
-//! time and nothing of a mutant is left in the program. `cargo xtask sim --mutants` runs them all; their names and what
-//! has to find them stand in the simulator (`tools/simulator/src/mutants.rs`).
+//! A mutant is one wrong line in the node's code: `if runtime::mutant::is("name") { wrong }`. With
+//! `--cfg mutants`, which only the simulator is built with, one mutant can be enabled per thread.
+//! Without it [`is`] is `false` at compile time, and the mutants are compiled out. `cargo xtask sim
+//! --mutants` runs them all; `tools/simulator/src/mutants.rs` lists their names and the checks that
+//! must detect them.
 
 #[cfg(mutants)]
 thread_local! {
     static CHOSEN: std::cell::Cell<&'static str> = const { std::cell::Cell::new("") };
 }
 
-/// Whether this defect was chosen.
+/// Whether this mutant is enabled.
 #[cfg(mutants)]
 pub fn is(name: &str) -> bool {
     CHOSEN.get() == name
 }
 
-/// Whether this defect was chosen: never.
+/// Always false: mutants are compiled out.
 #[cfg(not(mutants))]
 #[inline(always)]
 pub const fn is(_name: &str) -> bool {
     false
 }
 
-/// Chooses a defect for this thread; an empty name chooses none.
+/// Enables a mutant on this thread; an empty name enables none.
 #[cfg(mutants)]
 pub fn choose(name: &'static str) {
     CHOSEN.set(name);

@@ -12,7 +12,7 @@ use crate::world;
 
 pub use std::net::Shutdown;
 
-/// Spare room that [`TcpStream::read`] makes when a buffer has none.
+/// The capacity that [`TcpStream::read`] reserves when a buffer is full.
 pub const READ_RESERVE: usize = 16 * 1024;
 
 /// A listening socket of one shard. Shards that bind the same address share it (`SO_REUSEPORT`),
@@ -124,7 +124,7 @@ impl TcpStream {
         self.0.set_nodelay(on)
     }
 
-    /// Has the kernel probe idle connections, so that dead peers are noticed.
+    /// Enables TCP keepalive, so that dead peers are detected.
     pub fn set_keepalive(&self, on: bool) -> io::Result<()> {
         self.0.set_keepalive(on)
     }
@@ -134,19 +134,19 @@ impl TcpStream {
         self.0.set_buffer_sizes(send, receive)
     }
 
-    /// The other side.
+    /// The remote address.
     pub fn peer_addr(&self) -> io::Result<SocketAddr> {
         self.0.peer_addr()
     }
 
-    /// This side.
+    /// The local address.
     pub fn local_addr(&self) -> io::Result<SocketAddr> {
         self.0.local_addr()
     }
 
-    /// Appends what has arrived to the spare capacity of `buf`, waiting for at least one byte; the
-    /// caller bounds how much by the capacity, and [`READ_RESERVE`] is made if there is none.
-    /// Returns the number of bytes; 0 is the end of the stream. Dropping the future loses nothing.
+    /// Reads into the spare capacity of `buf`, waiting for at least one byte. The capacity bounds
+    /// the read; if there is none, [`READ_RESERVE`] bytes are reserved. Returns the number of
+    /// bytes; 0 is the end of the stream. Dropping the future loses nothing.
     pub async fn read(&self, buf: &mut BytesMut) -> io::Result<usize> {
         if buf.capacity() == buf.len() {
             buf.reserve(READ_RESERVE);
@@ -154,14 +154,14 @@ impl TcpStream {
         self.0.read(buf).await
     }
 
-    /// As [`TcpStream::read`], into the room that `buf` has. Panics if it has none.
+    /// As [`TcpStream::read`], but never grows `buf`. Panics if it is full.
     pub async fn read_into(&self, buf: &mut impl BufMut) -> io::Result<usize> {
-        assert!(buf.has_remaining_mut(), "a read without room");
+        assert!(buf.has_remaining_mut(), "cannot read into a full buffer");
         self.0.read(buf).await
     }
 
     /// Writes all of `bufs` in order and leaves it empty. If the future is dropped or fails, `bufs`
-    /// holds what was not handed to the kernel.
+    /// holds the unsent bytes.
     pub async fn write_all(&self, bufs: &mut Vec<Bytes>) -> io::Result<()> {
         bufs.retain(|b| !b.is_empty());
         self.0.write_all(bufs).await
@@ -172,8 +172,8 @@ impl TcpStream {
         self.0.shutdown(how)
     }
 
-    /// Takes the connection off this shard, so that it can be sent to another one. Bytes that were
-    /// read already are the caller's to send along.
+    /// Detaches the connection from this shard, so that it can be sent to another one. The caller
+    /// must forward any bytes that it has already read.
     pub fn detach(self) -> io::Result<DetachedStream> {
         Ok(DetachedStream(self.0.detach()?))
     }
@@ -184,12 +184,12 @@ impl TcpStream {
     }
 }
 
-/// A connection between two shards of a node, for [`TcpStream::attach`]. Dropping it closes it.
+/// A connection in transit between shards, for [`TcpStream::attach`]. Dropping it closes it.
 pub struct DetachedStream(world::net::DetachedStream);
 
-/// The addresses of a host by name or literal, as the operating system resolves them; at least one.
-/// A shard looks one name up at a time: while name servers are silent, others wait for their turn, and nothing else does.
-/// In the simulated world the name of a node is its host name.
+/// Resolves a host name or IP literal to at least one address. A shard runs one lookup at a time,
+/// so an unresponsive name server delays other lookups but nothing else. In the simulation a node's
+/// name is its host name.
 pub async fn resolve(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
     let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
     if let Ok(ip) = bare.parse() {

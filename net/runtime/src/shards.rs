@@ -1,9 +1,9 @@
 //! Shards and the mailbox between them.
 //!
-//! A shard is one thread with one executor. Shards share nothing; they send each other messages,
-//! whose buffers travel by reference count. A send never waits, so shards cannot deadlock on each
-//! other; what bounds the queues is the budget of those who send (a request in progress owns its
-//! memory), not the queue.
+//! A shard is one thread with one executor. Shards share nothing; they exchange messages, whose
+//! buffers are reference counted. A send never waits, so shards cannot deadlock on each other. The
+//! queues have no limit of their own: they are bounded by the senders' memory budgets, because a
+//! request in progress owns its memory.
 
 use std::fmt;
 use std::future::Future;
@@ -29,24 +29,24 @@ impl fmt::Display for ShardId {
     }
 }
 
-/// How long CPUs may take to come back from an idle state; it holds for every CPU of the host.
+/// The bound on the wake-up latency from an idle state; it applies to every CPU of the host.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub enum CpuLatency {
-    /// What the host does by itself.
+    /// The host's default.
     OfHost,
-    /// No time at all, but only while shards write synced often, and where the host grants it.
+    /// Zero, but only while shards make frequent synced writes, and only if the host allows it.
     WhileWriting,
-    /// This long, for as long as the shards run; a host that does not grant it refuses the start.
+    /// This bound, for as long as the shards run; startup fails if the host denies it.
     AtMost(Duration),
 }
 
-/// The shards' place in the system's real-time class.
+/// Whether shards run in the real-time scheduling class.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub enum Realtime {
     Never,
-    /// Its lowest priority, where the host grants it, as long as a shard uses little of its CPU.
+    /// The lowest real-time priority, if the host allows it, while a shard uses little CPU.
     IfGranted,
-    /// This priority, 1 to 99; a host that does not grant it refuses the start.
+    /// This priority, 1 to 99; startup fails if the host denies it.
     Priority(u8),
 }
 
@@ -62,18 +62,18 @@ pub struct Options {
     /// How long an idle shard polls before it parks. Zero unless the cores are dedicated: at 50 us
     /// the round trip between two idle shards fell from 32 us to 2 us (measured).
     pub spin: Duration,
-    /// How long the host's CPUs may take to come back from an idle state.
+    /// The bound on the wake-up latency of the host's CPUs.
     pub cpu_latency: CpuLatency,
     /// Whether shards are in the system's real-time class (SCHED_FIFO) as long as they sleep often.
     /// glommio's shards always stay in the ordinary one.
     pub realtime: Realtime,
-    /// How long a task runs before [`crate::task::yield_if_needed`] has it yield although nothing
-    /// urgent has come in.
+    /// How long a task runs before [`crate::task::yield_if_needed`] yields even though no events
+    /// are pending.
     pub slice: Duration,
     /// Name of the threads, with the shard's number appended.
     pub name: String,
-    /// Descriptors the node needs; the soft limit is raised to the hard one, and a hard limit
-    /// below this refuses the start.
+    /// Descriptors the node needs. The soft limit is raised to the hard one, and startup fails if
+    /// the hard limit is below this.
     pub descriptors_min: u64,
 }
 
@@ -117,20 +117,20 @@ pub enum StartError {
          `LimitNOFILE={needed}` or more in the systemd unit or run `ulimit -n {needed}`"
     )]
     NofileTooLow { limit: u64, needed: u64 },
-    /// `Options::cpu_latency` asks for it and the host does not grant it.
+    /// The host denies the bound in `Options::cpu_latency`.
     #[error(
         "the wake-up latency of the CPUs cannot be bounded ({source}); give this user write access \
-         to /dev/cpu_dma_latency, or leave the bound out"
+         to /dev/cpu_dma_latency, or remove the setting"
     )]
     CpuLatency { source: std::io::Error },
-    /// `Options::realtime` asks for one and the host does not grant it.
+    /// The host denies the priority in `Options::realtime`.
     #[error(
         "shards cannot run with real-time priority {priority} ({source}); set \
          `LimitRTPRIO={priority}` or more in the systemd unit or grant CAP_SYS_NICE, or leave the \
          priority out"
     )]
     Realtime { priority: u8, source: std::io::Error },
-    /// The operating system refused a thread or an executor.
+    /// A thread or an executor could not be created.
     #[error(
         "shard {shard} could not be started: {reason}; raise the limit of threads (TasksMax, \
          `ulimit -u`), free memory, or lower millrace.shards"
@@ -141,7 +141,7 @@ pub enum StartError {
     BadCount { count: usize },
 }
 
-/// What a shard's main function is given.
+/// The argument of a shard's main function.
 pub struct Context<M> {
     /// This shard.
     pub id: ShardId,
@@ -162,8 +162,8 @@ impl<M> Clone for Mailbox<M> {
 
 impl<M: Send + 'static> Mailbox<M> {
     /// Queues `m` for shard `to`; never waits. Messages from one shard to another arrive in order;
-    /// nothing is said about the order of different senders. What is sent to a shard whose main
-    /// function has returned is dropped.
+    /// there is no order between different senders. Messages to a shard whose main function has
+    /// returned are dropped.
     ///
     /// # Panics
     /// If `to` is not a shard of this node.
@@ -171,13 +171,13 @@ impl<M: Send + 'static> Mailbox<M> {
         self.0.send(to, m);
     }
 
-    /// The next message to this shard and who sent it. One task per shard receives; dropping the
+    /// The next message to this shard, with its sender. One task per shard receives; dropping the
     /// future loses nothing.
     pub async fn recv(&self) -> (ShardId, M) {
         self.0.recv().await
     }
 
-    /// The next message if one is there.
+    /// The next message, if any is queued.
     pub fn try_recv(&self) -> Option<(ShardId, M)> {
         self.0.try_recv()
     }
@@ -185,8 +185,8 @@ impl<M: Send + 'static> Mailbox<M> {
 
 /// Runs `main` on every shard and blocks until all of them have returned.
 ///
-/// All executors are up before the first `main` runs, so a start either happens wholly or not at
-/// all. A panic on a shard ends the process.
+/// All executors are up before the first `main` runs, so either all shards start or none. A panic
+/// on a shard aborts the process.
 pub fn run<M, F, Fut>(opts: Options, main: F) -> Result<(), StartError>
 where
     M: Send + 'static,
@@ -199,17 +199,17 @@ where
     world::start::run(opts, main)
 }
 
-/// Ends the node because going on could break a promise: after a failed write or sync nothing may
-/// be acknowledged any more. In the simulated world it ends the node, not the process.
+/// Stops the node because continuing could violate durability: after a failed write or sync,
+/// nothing more may be acknowledged. In the simulation it stops the node, not the process.
 pub fn fail_stop(reason: &str) -> ! {
-    tracing::error!("the node stops: {reason}");
+    tracing::error!("stopping the node: {reason}");
     world::start::fail_stop(reason)
 }
 
 /// Runs one future on a shard of its own on this thread: the entry for tests and tools.
 ///
 /// # Panics
-/// If the host refuses what a shard needs; servers use [`run`], which says so as a value.
+/// If the shard cannot be set up. Servers use [`run`], which returns an error instead.
 pub fn block_on<T: 'static>(f: impl Future<Output = T> + 'static) -> T {
     world::start::block_on(f)
 }

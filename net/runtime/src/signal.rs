@@ -1,11 +1,11 @@
-//! The wish of the operator that the node stops.
+//! Signals that request a shutdown.
 
 use crate::world;
 
 /// Which signal asked the process to stop.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub enum StopSignal {
-    /// SIGTERM: what a service manager sends.
+    /// SIGTERM, as sent by a service manager.
     Terminate,
     /// SIGINT: Ctrl-C.
     Interrupt,
@@ -21,11 +21,11 @@ pub fn ignores_hangup() -> bool {
     return false;
 }
 
-/// Waits for a [`StopSignal`]. These signals from this call on, also before the future is polled, no
-/// longer end the process by themselves.
+/// Waits for a [`StopSignal`]. From this call on, even before the future is polled, these signals
+/// no longer terminate the process.
 ///
-/// One caller per process: the shard that starts the orderly stop and tells the others. In the
-/// simulated world it is resolved by `sim::NodeHandle::stop`.
+/// One caller per process: the shard that starts the graceful shutdown and notifies the others. In
+/// the simulation it is resolved by `sim::NodeHandle::stop`.
 pub fn stop_requested() -> impl Future<Output = std::io::Result<StopSignal>> {
     world::signal::stop_requested()
 }

@@ -9,10 +9,10 @@ use crate::world;
 /// Which scheduling queue a task runs in.
 #[derive(Copy, Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Class {
-    /// Work somebody waits for: connections, commits, coordinators.
+    /// Latency-sensitive work: connections, commits, coordinators.
     Latency,
-    /// Retention, compaction, copies: a small share while latency work is ready, so nobody may wait for it who is not
-    /// patient.
+    /// Retention, compaction and replica catch-up. It gets a small share of the CPU while latency
+    /// work is ready, so nothing latency-sensitive may wait for it.
     Background,
 }
 
@@ -22,7 +22,7 @@ pub enum Class {
 pub struct Task<T>(world::task::Task<T>);
 
 impl<T: 'static> Task<T> {
-    /// Lets the task run to its end without anybody waiting.
+    /// Lets the task run to completion in the background.
     pub fn detach(self) {
         self.0.detach();
     }
@@ -35,8 +35,8 @@ impl<T: 'static> Future for Task<T> {
     }
 }
 
-/// Spawns a task on this shard; it is first polled later, not within the call. Tasks of one class begin in the order in
-/// which they were spawned.
+/// Spawns a task on this shard; it is first polled later, not within the call. Tasks of one class
+/// begin in the order in which they were spawned.
 ///
 /// Tasks still alive when the shard's main future returns are dropped.
 pub fn spawn<T: 'static>(class: Class, f: impl Future<Output = T> + 'static) -> Task<T> {

@@ -73,7 +73,7 @@ pub fn wall_clock_ms() -> i64 {
     world::time::wall_clock_ms()
 }
 
-/// Waits for `d`; returns never early, late by what the shard is busy with.
+/// Waits for `d`. Never returns early; may return late if the shard is busy.
 pub async fn sleep(d: Duration) {
     sleep_until(Instant::now() + d).await;
 }
@@ -83,13 +83,13 @@ pub async fn sleep_until(deadline: Instant) {
     world::time::sleep_until(deadline.0).await;
 }
 
-/// [`timeout`] ran out.
+/// The error of a [`timeout`] that expired.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub struct Elapsed;
 
 impl fmt::Display for Elapsed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("the time limit ran out")
+        f.write_str("timed out")
     }
 }
 

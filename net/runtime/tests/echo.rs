@@ -1,4 +1,4 @@
-//! A node that echoes what its connections send, and a client for it.
+//! An echo node and a client for it.
 
 use std::io::ErrorKind;
 use std::net::SocketAddr;

@@ -1,4 +1,4 @@
-//! What a sync of a whole simulated file system promises.
+//! Guarantees of a sync of a whole simulated file system.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use runtime::sim::{DiskFaults, NodeHandle, World};
 use runtime::task::{Class, spawn, yield_now};
 use runtime::time::sleep;
 
-/// Does `f` to a fresh disk and cuts the power; the node lives with its world.
+/// Runs `f` on a new disk and cuts the power. The world is returned to keep the node alive.
 fn after_cut<Fut: Future<Output = ()> + 'static>(
     seed: u64,
     f: impl Fn() -> Fut + Clone + 'static,
@@ -49,7 +49,7 @@ fn a_sync_of_the_file_system_covers_every_file_and_name_before_it() {
 }
 
 #[test]
-fn a_sync_of_the_file_system_covers_nothing_that_comes_after_it_began() {
+fn a_sync_of_the_file_system_does_not_cover_later_writes() {
     let made = || async {
         let disk = FileSystem::open("/").await.unwrap().expect("it can be synced as a whole");
         write("/before", b"synced").await;
@@ -66,11 +66,11 @@ fn a_sync_of_the_file_system_covers_nothing_that_comes_after_it_began() {
 }
 
 #[test]
-fn a_sync_that_ends_behind_a_later_one_takes_nothing_back() {
+fn a_sync_that_finishes_after_a_later_one_does_not_undo_it() {
     for seed in 0..60 {
         let (_world, node) = after_cut(seed, || async {
             let disk = FileSystem::open("/").await.unwrap().expect("it can be synced as a whole");
-            // more to sync, so that it takes longer
+            // More files make the sync take longer.
             for path in ["/0", "/1", "/2", "/f"] {
                 write(path, b"old").await;
             }

@@ -1,4 +1,4 @@
-//! What files promise, in both worlds.
+//! Guarantees of files, on Linux and in the simulation.
 
 use bytes::Bytes;
 use runtime::block_on;
@@ -7,7 +7,7 @@ use runtime::fs::{self, AlignedBuf, DirectFile, File, FileSystem, OpenOptions, W
 use crate::support::Dir;
 
 #[test]
-fn what_is_written_is_read_back_short_at_the_end() {
+fn written_data_is_read_back_and_reads_are_short_at_the_end() {
     block_on(async {
         let dir = Dir::new().await;
         let file = File::open(dir.join("a.log"), &OpenOptions::READ_WRITE_CREATE).await.unwrap();
@@ -41,7 +41,7 @@ fn many_buffers_and_large_files_are_written_whole() {
 }
 
 #[test]
-fn open_options_mean_what_they_say() {
+fn open_options_behave_as_documented() {
     block_on(async {
         let dir = Dir::new().await;
         let missing = File::open(dir.join("none"), &OpenOptions::READ).await.err().unwrap();
@@ -84,14 +84,14 @@ fn names_can_be_made_listed_renamed_and_removed() {
 }
 
 #[test]
-fn a_directory_is_renamed_only_if_it_is_the_one_that_is_meant() {
+fn a_directory_is_renamed_only_if_the_predicate_accepts_it() {
     block_on(async {
         let dir = Dir::new().await;
         let renamed = async |from: &str, owner: Option<&'static [u8]>| {
             let fits = move |found: Option<&[u8]>| found == owner;
             fs::rename_if(dir.join(from), dir.join("gone"), "owner", fits).await.unwrap()
         };
-        assert!(!renamed("t-0", None).await, "nothing is there");
+        assert!(!renamed("t-0", None).await, "the directory does not exist");
         fs::create_dir_all(dir.join("t-0")).await.unwrap();
         assert!(!renamed("t-0", Some(b"a")).await);
         fs::write_atomic(dir.join("t-0/owner"), b"b").await.unwrap();
@@ -103,7 +103,7 @@ fn a_directory_is_renamed_only_if_it_is_the_one_that_is_meant() {
 }
 
 #[test]
-fn a_file_system_that_can_be_synced_as_a_whole_is_and_what_is_no_directory_has_none() {
+fn a_supported_file_system_can_be_synced_and_a_missing_directory_is_an_error() {
     block_on(async {
         let dir = Dir::new().await;
         if let Some(disk) = FileSystem::open(dir.path()).await.unwrap() {
@@ -116,7 +116,7 @@ fn a_file_system_that_can_be_synced_as_a_whole_is_and_what_is_no_directory_has_n
 }
 
 #[test]
-fn what_is_written_beside_a_file_takes_its_place_by_a_rename() {
+fn a_temporary_file_replaces_its_target_by_a_rename() {
     block_on(async {
         let dir = Dir::new().await;
         let place = dir.join("a");
@@ -225,7 +225,7 @@ fn thousands_of_files_can_be_opened_and_closed_without_leaking_descriptors() {
         let path = dir.join("f");
         fs::write_atomic(&path, b"x").await.unwrap();
         let open = || std::fs::read_dir("/proc/self/fd").unwrap().count();
-        // Other tests of this process run beside this one; a leak would show as thousands.
+        // Other tests run concurrently in this process; a leak would show as thousands.
         let before = open();
         for _ in 0..3000 {
             let file = File::open(&path, &OpenOptions::READ).await.unwrap();
@@ -237,7 +237,7 @@ fn thousands_of_files_can_be_opened_and_closed_without_leaking_descriptors() {
 
 #[cfg(not(simulation))]
 #[test]
-fn a_file_that_nobody_waits_for_any_more_is_closed_when_it_is_open() {
+fn an_abandoned_open_closes_its_file() {
     use std::time::Duration;
     block_on(async {
         let dir = Dir::new().await;
@@ -267,7 +267,7 @@ fn a_file_that_nobody_waits_for_any_more_is_closed_when_it_is_open() {
 }
 
 #[test]
-fn large_writes_in_odd_pieces_at_odd_places_read_back_and_end_where_they_should() {
+fn large_unaligned_writes_read_back_and_leave_the_exact_file_length() {
     block_on(async {
         let dir = Dir::new().await;
         let path = dir.join("log");
@@ -293,13 +293,13 @@ fn large_writes_in_odd_pieces_at_odd_places_read_back_and_end_where_they_should(
             file.write_vectored_at(pos, pieces).await.unwrap();
             assert_eq!(file.len().await.unwrap(), expected.len() as u64);
         }
-        // Once more over what is there, from the middle of a block, after the name has changed.
+        // Overwrite existing data from the middle of a block, after a rename.
         fs::rename(&path, dir.join("moved")).await.unwrap();
         let again = vec![9u8; 700_003];
         expected[1234..1234 + again.len()].copy_from_slice(&again);
         file.write_vectored_at(1234, vec![Bytes::from(again)]).await.unwrap();
         file.sync_data().await.unwrap();
         let read = file.read_at(0, expected.len() + 1).await.unwrap();
-        assert!(read == expected, "what was written reads back");
+        assert!(read == expected, "the written data reads back");
     });
 }

@@ -1,4 +1,4 @@
-//! A connection changes its shard; the same in both worlds.
+//! Moving a connection to another shard, on Linux and in the simulation.
 
 use std::time::Duration;
 
@@ -7,10 +7,10 @@ use runtime::net::{DetachedStream, TcpListener, TcpStream, resolve};
 use runtime::shards::{self, Context, Options, ShardId};
 use runtime::time::timeout;
 
-/// Reads until `len` bytes are there.
+/// Reads until the buffer holds `len` bytes.
 async fn read(stream: &TcpStream, buffer: &mut BytesMut, len: usize) {
     while buffer.len() < len {
-        assert_ne!(stream.read(buffer).await.unwrap(), 0, "the stream goes on");
+        assert_ne!(stream.read(buffer).await.unwrap(), 0, "unexpected end of stream");
     }
 }
 
@@ -18,7 +18,7 @@ async fn write(stream: &TcpStream, bytes: &'static [u8]) {
     stream.write_all(&mut vec![Bytes::from_static(bytes)]).await.unwrap();
 }
 
-/// Shard 0 accepts and reads the first word, shard 1 answers the second.
+/// Shard 0 accepts and reads the first word; shard 1 echoes the second.
 async fn shard(cx: Context<DetachedStream>) {
     if cx.id == ShardId(1) {
         for _ in 0..2 {
@@ -55,11 +55,11 @@ async fn shard(cx: Context<DetachedStream>) {
     let (stream, _) = listener.accept().await.unwrap();
     cx.mailbox.send(ShardId(1), stream.detach().unwrap());
     let end = client.read(&mut BytesMut::new()).await.unwrap();
-    assert_eq!(end, 0, "dropping it on the way closes it");
+    assert_eq!(end, 0, "dropping it in transit closes it");
 }
 
 #[test]
-fn a_connection_goes_on_where_it_is_attached() {
+fn a_connection_continues_on_the_shard_that_attaches_it() {
     shards::run(Options { count: 2, ..Options::default() }, shard).unwrap();
 }
 

@@ -1,4 +1,4 @@
-//! What shards and their mailboxes promise on real threads.
+//! Guarantees of shards and their mailboxes on real threads.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -61,7 +61,7 @@ fn a_parked_receiver_is_woken_by_every_single_message() {
 }
 
 #[test]
-fn a_busy_shard_hears_the_others() {
+fn a_busy_shard_receives_messages() {
     shards::run(options(2), |cx: Context<()>| async move {
         if cx.id == ShardId(0) {
             cx.mailbox.send(ShardId(1), ());
@@ -127,7 +127,7 @@ fn every_shard_accepts_on_the_shared_port() {
 }
 
 #[test]
-fn zero_shards_are_refused() {
+fn zero_shards_are_rejected() {
     let refused = shards::run(options(0), |_: Context<()>| async {}).unwrap_err();
     assert!(refused.to_string().contains("0 shards"));
 }
@@ -182,11 +182,11 @@ fn pinned_spinning_shards_start_and_stop() {
 }
 
 #[test]
-fn a_shard_that_polls_for_long_sees_at_once_what_a_socket_brings() {
+fn a_spinning_shard_notices_socket_data_immediately() {
     use bytes::BytesMut;
     use runtime::net::{TcpListener, TcpStream};
     const ROUNDS: usize = 200;
-    // Only one who sees each arrival ends before the hour is over.
+    // If the shard missed an arrival, it would spin for an hour.
     let opts = Options { pin: Pinning::Always, spin: Duration::from_secs(3600), ..options(1) };
     shards::run(opts, |_: Context<()>| async {
         let listener = TcpListener::bind("127.0.0.1:0".parse().unwrap(), 8).unwrap();

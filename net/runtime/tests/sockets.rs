@@ -30,9 +30,9 @@ fn a_stream_reads_and_writes_at_once_with_full_buffers_in_both_directions() {
     });
 }
 
-/// Shards stand in for nodes: the kernel does not tell threads from processes here.
+/// Shards stand in for nodes: the kernel treats threads and processes alike here.
 #[test]
-fn of_several_that_claim_one_port_at_the_same_moment_exactly_one_listens() {
+fn exactly_one_of_several_concurrent_claims_of_a_port_succeeds() {
     const ROUNDS: u16 = 30;
     const NODES: usize = 3;
     let [_, _, high, low] = std::process::id().to_be_bytes();

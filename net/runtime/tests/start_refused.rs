@@ -1,7 +1,7 @@
-//! A host that refuses something is worked around, or named in one sentence with the remedy.
+//! A host restriction is either worked around, or reported in one sentence with the remedy.
 //!
-//! Each case runs this test binary again as a child that first takes the thing away from itself.
-#![allow(clippy::disallowed_methods, reason = "the test takes limits from a child process")]
+//! Each case reruns this test binary as a child that first applies the restriction to itself.
+#![allow(clippy::disallowed_methods, reason = "the test restricts a child process")]
 
 use std::process::Command;
 
@@ -10,7 +10,7 @@ use runtime::shards::{self, Context, IoBackend, Options};
 
 const CASE: &str = "RUNTIME_TEST_REFUSED_CASE";
 
-/// The child: takes something away and prints what the start says.
+/// The child: applies a restriction and prints the result of the startup.
 #[test]
 fn child() {
     let Ok(case) = std::env::var(CASE) else {
@@ -41,8 +41,8 @@ fn child() {
         use_files()
     };
     match shards::run(opts, main) {
-        Ok(()) => println!("SAID: started"),
-        Err(e) => println!("SAID: {e}"),
+        Ok(()) => println!("RESULT: started"),
+        Err(e) => println!("RESULT: {e}"),
     }
 }
 
@@ -69,22 +69,22 @@ fn drop_privileges() {
 
 fn said(case: &str) -> String {
     let child = Command::new(std::env::current_exe().unwrap())
-        .args(["--exact", "start_refused::child", "--nocapture"])
+        .args(["--exact", "host_limits::child", "--nocapture"])
         .env(CASE, case)
         .output()
         .unwrap();
     let out = String::from_utf8(child.stdout).unwrap();
-    let line = out.lines().find_map(|l| l.split_once("SAID: ").map(|(_, said)| said.to_owned()));
-    line.unwrap_or_else(|| panic!("no answer: {out}{}", String::from_utf8_lossy(&child.stderr)))
+    let line = out.lines().find_map(|l| l.split_once("RESULT: ").map(|(_, said)| said.to_owned()));
+    line.unwrap_or_else(|| panic!("no result: {out}{}", String::from_utf8_lossy(&child.stderr)))
 }
 
 #[test]
-fn a_host_that_grants_all_starts() {
+fn shards_start_on_an_unrestricted_host() {
     assert_eq!(said("nothing"), "started");
 }
 
 #[test]
-fn too_few_descriptors_are_named_with_the_remedy() {
+fn a_low_descriptor_limit_is_reported_with_the_remedy() {
     let said = said("nofile");
     assert!(said.contains("open files is 64 but 1000") && said.contains("ulimit -n"), "{said}");
 }
@@ -97,13 +97,13 @@ fn shards_start_with_little_or_no_locked_memory() {
 }
 
 #[test]
-fn a_seccomp_profile_without_io_uring_is_named_with_the_remedy_when_io_uring_is_required() {
+fn a_seccomp_profile_that_denies_required_io_uring_is_reported_with_the_remedy() {
     let said = said("seccomp");
     assert!(said.contains("security profile") && said.contains("--security-opt"), "{said}");
 }
 
 #[test]
-fn a_thread_limit_fails_the_start_with_the_remedy_and_never_running_shards() {
+fn a_thread_limit_fails_the_startup_with_the_remedy_but_never_running_shards() {
     let refused = said("no threads");
     assert!(refused.contains("TasksMax"), "{refused}");
     assert_eq!(said("no more threads"), "started");
@@ -114,7 +114,7 @@ fn a_thread_limit_fails_the_start_with_the_remedy_and_never_running_shards() {
 #[test]
 fn files_sockets_and_tasks_pass_their_tests_on_epoll() {
     let child = Command::new(std::env::current_exe().unwrap())
-        .args(["files::", "hand_over::", "shards::", "sockets::", "tasks::"])
+        .args(["files::", "detach::", "shards::", "sockets::", "tasks::"])
         .env("MILLRACE_TEST_IO_BACKEND", "epoll")
         .output()
         .unwrap();
@@ -128,7 +128,7 @@ fn limit(resource: libc::__rlimit_resource_t, to: u64) {
     assert_eq!(unsafe { libc::setrlimit(resource, &limit) }, 0);
 }
 
-/// Has the kernel answer `io_uring_setup` with `errno`, as container runtimes do.
+/// Makes `io_uring_setup` fail with `errno`, as container runtimes do.
 fn refuse_io_uring(errno: u32) {
     let stmt = |code: u32, k: u32| libc::sock_filter { code: code as u16, jt: 0, jf: 0, k };
     let mut program = [

@@ -1,4 +1,4 @@
-//! What tasks, timers and sockets promise, in both worlds.
+//! Guarantees of tasks, timers and sockets, on Linux and in the simulation.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -36,7 +36,7 @@ fn timers_fire_in_order_and_never_early() {
 }
 
 #[test]
-fn a_timeout_drops_what_it_limits() {
+fn a_timeout_drops_its_future() {
     block_on(async {
         let notify = Notify::new();
         assert!(timeout(Duration::from_millis(1), notify.notified()).await.is_err());
@@ -66,7 +66,7 @@ fn a_dropped_task_is_cancelled_and_its_future_dropped() {
 }
 
 #[test]
-fn a_task_that_is_cancelled_in_the_poll_in_which_it_ends_frees_its_place_once() {
+fn a_task_cancelled_in_its_final_poll_frees_its_slot_once() {
     block_on(async {
         for round in 0..100u32 {
             let own = Rc::new(RefCell::new(None));
@@ -199,7 +199,7 @@ fn a_closed_peer_is_the_end_of_the_stream() {
 }
 
 #[test]
-fn connecting_to_nobody_is_refused() {
+fn connecting_to_a_closed_port_fails() {
     block_on(async {
         let listener = TcpListener::bind("127.0.0.1:0".parse().unwrap(), 1).unwrap();
         let addr = listener.local_addr().unwrap();

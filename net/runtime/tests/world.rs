@@ -1,4 +1,4 @@
-//! What the simulated world promises.
+//! Guarantees of the simulated world.
 
 use std::cell::{Cell, RefCell};
 use std::io::ErrorKind;
@@ -60,7 +60,7 @@ fn the_same_seed_twice_gives_the_same_trace() {
 }
 
 #[test]
-fn a_paused_node_runs_nothing_and_afterwards_all_that_became_due() {
+fn a_paused_node_runs_nothing_and_fires_overdue_timers_when_resumed() {
     let world = World::with_seed(1);
     let node = world.add_node("a", DiskFaults::default());
     let ticks = Rc::new(RefCell::new(Vec::new()));
@@ -110,7 +110,7 @@ fn virtual_hours_pass_at_once() {
     assert!(world.steps() < 100);
 }
 
-/// The order in which six tasks of one spawner come to `wait` and to go on behind it.
+/// The order in which six tasks of one spawner start, and the order in which they finish.
 fn orders_of_tasks(seed: u64) -> (Vec<usize>, Vec<usize>) {
     let world = World::with_seed(seed);
     world.run(async {
@@ -147,7 +147,7 @@ fn tasks_begin_in_the_order_in_which_they_were_spawned() {
 }
 
 #[test]
-fn a_stop_request_ends_the_node_in_order() {
+fn a_stop_request_shuts_the_node_down_gracefully() {
     let world = World::with_seed(3);
     let node = world.add_node("a", DiskFaults::default());
     node.start(4, echo_shard);
@@ -161,7 +161,7 @@ fn a_stop_request_ends_the_node_in_order() {
 }
 
 #[test]
-fn a_stop_request_ends_a_process_at_once_that_does_not_wait_for_it() {
+fn a_stop_request_kills_a_process_that_does_not_handle_it() {
     let world = World::with_seed(3);
     let node = world.add_node("a", DiskFaults::default());
     node.start(2, |_: Context<()>| std::future::pending());
@@ -198,7 +198,7 @@ fn mailboxes_keep_the_order_of_each_pair() {
 }
 
 #[test]
-fn what_was_synced_survives_a_power_cut_and_the_rest_may_not() {
+fn synced_data_survives_a_power_cut_and_unsynced_data_may_not() {
     let (mut kept, mut lost) = (0, 0);
     for seed in 0..60 {
         let world = World::with_seed(seed);
@@ -275,7 +275,7 @@ fn a_durable_write_survives_every_power_cut_after_it() {
     }
 }
 
-/// Does `f` to a fresh disk and cuts the power; what files are left.
+/// Runs `f` on a new disk, cuts the power, and returns the surviving files.
 fn after_cut<Fut: Future<Output = ()> + 'static>(
     seed: u64,
     faults: DiskFaults,
@@ -338,7 +338,7 @@ fn an_atomic_write_leaves_the_old_or_the_new_content() {
 }
 
 #[test]
-fn a_kill_keeps_what_was_written() {
+fn a_kill_keeps_unsynced_writes() {
     let world = World::with_seed(8);
     let node = world.add_node("a", DiskFaults::default());
     node.start(1, |_: Context<()>| async {
@@ -356,7 +356,7 @@ fn a_kill_keeps_what_was_written() {
 }
 
 #[test]
-fn a_rule_is_about_the_name_that_an_open_file_has_now() {
+fn a_rule_matches_the_current_path_of_an_open_file() {
     let world = World::with_seed(9);
     let node = world.add_node("a", DiskFaults::default());
     node.with_disk(|disk| {
@@ -379,7 +379,7 @@ fn a_rule_is_about_the_name_that_an_open_file_has_now() {
 }
 
 #[test]
-fn injected_disk_faults_hit_their_paths_and_a_failed_sync_is_never_made_good() {
+fn injected_disk_faults_hit_their_paths_and_a_failed_sync_is_never_repaired() {
     let world = World::with_seed(9);
     let node = world.add_node(
         "a",
@@ -448,7 +448,7 @@ fn a_fail_stop_ends_the_node_and_not_the_run() {
 }
 
 #[test]
-fn clocks_of_nodes_differ_as_told() {
+fn node_clocks_have_the_configured_offset_and_drift() {
     let world = World::with_seed(15);
     let node = world.add_node("late", DiskFaults::default());
     node.set_clock(-5_000, 100);
@@ -474,7 +474,7 @@ fn clocks_of_nodes_differ_as_told() {
 }
 
 #[test]
-#[should_panic(expected = "waits for something that never comes")]
+#[should_panic(expected = "deadlock: no runnable tasks")]
 fn a_deadlock_is_found() {
     World::with_seed(16).run(std::future::pending::<()>());
 }

@@ -1,4 +1,4 @@
-//! What the simulated network promises.
+//! Guarantees of the simulated network.
 
 use std::io::ErrorKind;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use runtime::time::{sleep, timeout};
 use crate::echo::{address, echo_shard, ping};
 
 #[test]
-fn a_killed_node_closes_its_connections_and_then_refuses() {
+fn a_killed_node_closes_its_connections_and_accepts_no_new_ones() {
     let world = World::with_seed(12);
     let node = world.add_node("a", DiskFaults::default());
     node.start(2, echo_shard);
@@ -50,7 +50,7 @@ fn a_node_without_power_is_silent_and_resets_when_it_is_back() {
 }
 
 #[test]
-fn a_cut_stalls_and_mending_it_lets_everything_through() {
+fn a_partition_stalls_a_connection_and_healing_it_delivers_everything() {
     let world = World::with_seed(14);
     let node = world.add_node("a", DiskFaults::default());
     node.start(1, echo_shard);
@@ -100,7 +100,7 @@ fn a_bad_network_slows_or_breaks_connections_but_never_garbles_them() {
     assert!(whole > 0 && broken > 0, "{whole} whole, {broken} broken");
 }
 
-/// Writes in parts, for a single write larger than all windows would wait for its own echo.
+/// Writes in parts, because a single write larger than all windows would wait for its own echo.
 async fn long_ping(stream: &TcpStream, len: usize) -> std::io::Result<()> {
     let mut left = len;
     while left > 0 {

@@ -3,8 +3,8 @@
 //! `echo serve [PORT]` runs a shard that sends each body back; `echo load HOST:PORT [CONNECTIONS]
 //! [DEPTH] [BODY_BYTES] [SECONDS]` keeps DEPTH requests in flight on each connection (closed loop)
 //! and prints requests per second and the time per round. `echo idle HOST:PORT COUNT` opens COUNT
-//! connections that do nothing, for the server's memory to be looked at. Put the two on different
-//! cores: `taskset -c 0 echo serve`, `taskset -c 1 echo load ...`.
+//! idle connections, to measure the server's memory. Put the two on different cores: `taskset -c 0
+//! echo serve`, `taskset -c 1 echo load ...`.
 #![allow(
     clippy::disallowed_methods,
     clippy::disallowed_types,
@@ -53,7 +53,7 @@ fn main() {
             load(&arguments[1], number(2, 1), number(3, 1), number(4, 100), seconds);
         }
         Some("idle") => idle(&arguments[1], number(2, 10_000)),
-        _ => eprintln!("echo serve|load|idle, see the head of this file"),
+        _ => eprintln!("echo serve|load|idle, see the top of this file"),
     }
 }
 
@@ -89,7 +89,7 @@ fn load(address: &str, connections: usize, depth: usize, body_bytes: usize, dura
             stream.write_all(&burst).expect("the server reads");
         }
         for stream in &mut streams {
-            stream.read_exact(&mut answers).expect("the server answers");
+            stream.read_exact(&mut answers).expect("the server responds");
         }
         rounds += 1;
     }

@@ -1,4 +1,4 @@
-//! How many new connections a shard takes per second. Sans-I/O: the time is given in.
+//! Limits the new connections per second on a shard. Sans-I/O: the caller passes the time.
 //!
 //! A token bucket that holds one second's worth, so a client that opens a pool of connections at
 //! once is not slowed, while a storm of reconnects waits in the kernel's backlog instead of taking
@@ -25,12 +25,12 @@ impl AcceptRate {
         AcceptRate { per_second: per_second.max(1), credit: NANOS, updated: now }
     }
 
-    /// Changes the rate; what was earned at the old one stays.
+    /// Changes the rate; credit earned at the old rate is kept.
     pub fn set_per_second(&mut self, per_second: u32) {
         self.per_second = per_second.max(1);
     }
 
-    /// Takes one connection's credit, or says how long to wait until there is one.
+    /// Takes one connection's credit, or returns how long to wait for it.
     pub fn take(&mut self, now: Instant) -> Result<(), Duration> {
         let passed = now.saturating_duration_since(self.updated).as_nanos();
         self.credit = NANOS.min(self.credit.saturating_add(passed.min(NANOS as u128) as u64));
@@ -64,7 +64,7 @@ mod tests {
     }
 
     #[test]
-    fn a_changed_rate_holds_from_the_next_connection_on() {
+    fn a_changed_rate_applies_from_the_next_connection() {
         let start = Instant::from_nanos(7);
         let mut rate = AcceptRate::new(2, start);
         assert_eq!((rate.take(start), rate.take(start)), (Ok(()), Ok(())));

@@ -1,4 +1,4 @@
-//! Takes connections from one listening socket, refuses those above a limit, starts the others.
+//! Accepts connections on one listening socket, rejects those above a limit, and serves the rest.
 
 use std::{future::Future, net::SocketAddr, rc::Rc, sync::Arc, time::Duration};
 
@@ -20,7 +20,7 @@ use crate::{
     transport::Transport,
 };
 
-/// Pause after `accept` failed, mostly because descriptors have run out: time for some to close.
+/// The pause after a failed `accept`, usually for lack of descriptors, so that some can close.
 const PAUSE_AFTER_ERROR: Duration = Duration::from_millis(100);
 
 /// One listener's accept loop on one shard.
@@ -39,7 +39,7 @@ where
     C: Fn(Rc<S>, Rc<ConnectionInfo>, Request) -> F + 'static,
     F: Future<Output = Reply> + 'static,
 {
-    /// Never ends; dropped, it takes nothing more.
+    /// Accepts connections until the future is dropped.
     pub async fn run(self, listener: TcpListener) {
         let mut rate = AcceptRate::new(self.shard.accepts_per_second.get(), Instant::now());
         loop {
@@ -62,13 +62,13 @@ where
     }
 
     fn admit(&self, stream: TcpStream, peer: SocketAddr) {
-        // on a socket of both families an IPv4 client has an IPv6 address that nobody would look for
+        // A dual-stack socket reports an IPv4 client as a mapped IPv6 address; use the IPv4 form.
         let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
         let place = match self.limits.admit(peer.ip()) {
             Ok(place) => place,
             Err(refusal) => return self.refuse(&refusal, peer),
         };
-        // These fail only for a peer that is gone already, which the first read will tell.
+        // These fail only if the peer has already disconnected, which the first read reports.
         let _ = stream.set_nodelay(true);
         let _ = stream.set_keepalive(true);
         let options = &self.shard.options;
@@ -97,7 +97,7 @@ where
             Refusal::Address { .. } => counters.refused_by_address_limit.add(1),
         }
         if self.shard.may_log() {
-            warn!(%peer, listener = %self.name, "connection refused: {refusal}");
+            warn!(%peer, listener = %self.name, "connection rejected: {refusal}");
         }
     }
 }

@@ -1,7 +1,7 @@
-//! Answers of one connection on their way to its socket.
+//! The unsent responses of one connection.
 //!
-//! Answers that are ready together leave in one vectored write. A write is cut at
-//! `WRITE_BYTES_MAX`, so that progress of a slow client shows after each piece.
+//! Responses that are ready together are sent in one vectored write. A write is capped at
+//! `WRITE_BYTES_MAX`, so that a slow client's progress is visible after each piece.
 
 use std::{borrow::Cow, collections::VecDeque};
 
@@ -12,17 +12,17 @@ use crate::service::Outcome;
 const WRITE_BYTES_MAX: usize = 1 << 20;
 const WRITE_SEGMENTS_MAX: usize = 256;
 
-/// Bytes to write, in order, and whether the connection ends behind them.
+/// The bytes to write, in order, and whether the connection closes after them.
 #[derive(Debug, Default)]
 pub struct Answers {
     segments: VecDeque<Bytes>,
-    /// How many at the front hold no memory but their own.
+    /// How many segments at the front have been copied out of shared buffers.
     detached: usize,
     end: Option<Cow<'static, str>>,
 }
 
 impl Answers {
-    /// Queues the next answer; returns its bytes. Nothing follows a `Close`.
+    /// Queues the next response and returns its size. Responses after a `Close` are dropped.
     pub fn push(&mut self, outcome: Outcome) -> usize {
         if self.end.is_some() {
             return 0;
@@ -50,13 +50,13 @@ impl Answers {
         self.segments.is_empty()
     }
 
-    /// Set once an answer asked to close the connection.
+    /// The reason, once a reply has requested that the connection be closed.
     pub fn end(&self) -> Option<&Cow<'static, str>> {
         self.end.as_ref()
     }
 
-    /// Copies the next segment out of what it is a slice of, which may be a thousand times as large. False if there
-    /// is none left.
+    /// Copies the next segment out of its backing buffer, which may be a thousand times larger.
+    /// Returns false if no segment is left to copy.
     pub fn detach_next(&mut self) -> bool {
         let Some(segment) = self.segments.get_mut(self.detached) else {
             return false;
@@ -66,7 +66,7 @@ impl Answers {
         true
     }
 
-    /// Moves what the next write takes into `batch`; returns its bytes.
+    /// Moves the segments of the next write into `batch` and returns their size.
     pub fn take_batch(&mut self, batch: &mut Vec<Bytes>) -> usize {
         let mut bytes = 0;
         while batch.len() < WRITE_SEGMENTS_MAX && bytes < WRITE_BYTES_MAX {
@@ -96,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_large_answer_leaves_in_bounded_writes_and_whole() {
+    fn a_large_response_is_sent_completely_in_bounded_writes() {
         let mut answers = Answers::default();
         let large: Vec<u8> = (0..3 * WRITE_BYTES_MAX / 2).map(|i| i as u8).collect();
         let small = vec![Bytes::from_static(b"x"); WRITE_SEGMENTS_MAX];
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn each_segment_is_detached_once_from_what_it_is_a_slice_of() {
+    fn each_segment_is_copied_out_of_its_backing_buffer_once() {
         let slab = Bytes::from(vec![5; 4 * WRITE_BYTES_MAX]);
         let mut answers = Answers::default();
         let count = |answers: &mut Answers| {

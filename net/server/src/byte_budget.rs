@@ -1,19 +1,19 @@
-//! The bytes of requests that one shard holds at a time, and who may hold more.
+//! A shard's memory budget for requests.
 //!
-//! Every byte read from a socket is charged until the request it belongs to is answered, or needs
-//! it no more; so is the spare room of a buffer that grows towards a large frame. While the budget
-//! is used up nobody takes more: the kernel's socket buffers fill and clients wait.
+//! Every byte read from a socket is charged until its request completes or releases it, and so is
+//! the spare capacity of a buffer that grows towards a large frame. While the budget is used up,
+//! connections stop reading: the kernel's socket buffers fill and clients wait.
 //!
-//! Three things keep the shard from being blocked. Half received frames may use three quarters of
-//! the budget, so that whole requests always find room. One connection at a time may overdraw to
-//! complete the frame it has begun, so that frames cannot wait for one another for ever; if that
-//! one stalls, the sweeper ends it soon (`vitals`). And a connection that holds next to nothing
-//! reads on in small pieces whatever the others hold: heartbeats and questions for metadata get
-//! through, and a client that leaves is noticed.
+//! Three rules keep the shard from blocking:
+//! - Partial frames may use three quarters of the budget, so complete requests always find room.
+//! - One connection at a time may overdraw to complete its partial frame, so frames cannot
+//!   deadlock. If that connection stalls, the sweeper soon closes it (`vitals`).
+//! - A connection that holds almost nothing can always make small reads, so heartbeats and metadata
+//!   requests get through, and a disconnect is noticed.
 //!
-//! Invariants: at most one connection overdraws, and none begins to while whole requests hold
-//! `bytes_max`; so `used <= 2 * bytes_max + one frame + 2 * SMALL_BYTES_MAX per connection`. Lives on
-//! one shard. Source: Kafka's `queued.max.request.bytes` and its `MemoryPool`.
+//! Invariants: at most one connection overdraws, and none starts to while complete requests hold
+//! `bytes_max`; so `used <= 2 * bytes_max + one frame + 2 * SMALL_BYTES_MAX per connection`. Owned
+//! by one shard. Source: Kafka's `queued.max.request.bytes` and its `MemoryPool`.
 
 use std::{
     cell::{Cell, RefCell},
@@ -25,19 +25,20 @@ use std::{
 
 use crate::{connection_info::ConnectionId, counters::Counters};
 
-/// A connection that holds less may read while the budget is used up, as much at a time.
+/// While the budget is used up, a connection that holds less than this may read this much at a
+/// time.
 pub const SMALL_BYTES_MAX: usize = 8 << 10;
 
 /// Bytes of requests in the memory of one shard.
 #[derive(Debug)]
 pub struct ByteBudget {
     bytes_max: usize,
-    /// What whole requests hold of it.
+    /// The bytes held by complete requests.
     in_requests: Cell<usize>,
-    /// Holds what is used: `request_bytes`.
+    /// Its `request_bytes` gauge holds the bytes in use.
     counters: Arc<Counters>,
     overdrawing: Cell<Option<ConnectionId>>,
-    /// Who waits, by connection: ids grow, so the front has waited through most of the others.
+    /// Waiting connections by id. Ids increase, so the oldest connection is first.
     waiting: RefCell<BTreeMap<ConnectionId, Waiter>>,
 }
 
@@ -47,12 +48,12 @@ struct Waiter {
     want: Want,
 }
 
-/// What a connection wants memory for.
+/// The purpose for which a connection needs memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Want {
-    /// To read whatever comes next.
+    /// To read the start of a new frame.
     Fresh,
-    /// To reserve this many bytes more for a begun frame.
+    /// To reserve this many more bytes for a partial frame.
     Growth(usize),
 }
 
@@ -76,7 +77,7 @@ impl ByteBudget {
         self.counters.request_bytes.add(bytes);
     }
 
-    /// Gives bytes back and wakes whoever may read now.
+    /// Releases bytes and wakes a connection that can now read.
     fn release(&self, bytes: usize) {
         self.counters.request_bytes.subtract(bytes);
         self.wake_admitted();
@@ -120,15 +121,16 @@ impl ByteBudget {
         }
     }
 
-    /// Whole requests are answered in the end, begun frames are not: it is for these that somebody overdraws.
+    /// Only partial frames may overdraw: unlike complete requests, they never free memory by
+    /// themselves.
     fn may_overdraw(&self, want: Want) -> bool {
         want != Want::Fresh
             && self.overdrawing.get().is_none()
             && self.in_requests.get() < self.bytes_max
     }
 
-    /// One is woken at a time, and on being admitted wakes the next: a release does not run all
-    /// connections of the shard for room that the first of them takes.
+    /// Waiters are woken one at a time, and each wakes the next once admitted. This avoids waking
+    /// all connections for memory that the first one takes.
     fn stop_waiting(&self, id: ConnectionId) {
         if self.waiting.borrow_mut().remove(&id).is_some() {
             self.wake_admitted();
@@ -147,13 +149,13 @@ impl ByteBudget {
     }
 }
 
-/// What one connection owes to the budget of its shard. Dropped, it owes nothing.
+/// One connection's share of its shard's budget; released on drop.
 #[derive(Debug)]
 pub struct Account {
     budget: Rc<ByteBudget>,
     id: ConnectionId,
     held: Cell<usize>,
-    /// What its requests in progress hold of it.
+    /// The bytes held by its requests in progress.
     in_requests: Cell<usize>,
 }
 
@@ -163,13 +165,13 @@ impl Account {
         Rc::new(Account { budget, id, held: Cell::new(0), in_requests: Cell::new(0) })
     }
 
-    /// Adds bytes that are in memory already. Never refuses: `poll_admit` came before.
+    /// Charges bytes that are already in memory. Never fails, because `poll_admit` came first.
     pub fn charge(&self, bytes: usize) {
         self.held.set(self.held.get() + bytes);
         self.budget.charge(bytes);
     }
 
-    /// Gives bytes back; who waits for them is woken.
+    /// Releases bytes and wakes a connection that waits for them.
     pub fn release(&self, bytes: usize) {
         if bytes > 0 {
             self.held.set(self.held.get() - bytes);
@@ -177,7 +179,7 @@ impl Account {
         }
     }
 
-    /// Hands the bytes of a whole request, which are charged, over to what answers it.
+    /// Transfers the already charged bytes of a complete request to a permit for its handler.
     pub fn hand_over(self: &Rc<Self>, bytes: usize) -> Charge {
         self.in_requests.set(self.in_requests.get() + bytes);
         self.budget.in_requests.set(self.budget.in_requests.get() + bytes);
@@ -190,7 +192,7 @@ impl Account {
         self.held.get()
     }
 
-    /// Ready when the connection may take memory for this.
+    /// Ready when the connection may take memory for `want`.
     pub fn poll_admit(&self, want: Want, cx: &Context<'_>) -> Poll<()> {
         if want == Want::Fresh && self.held.get() < SMALL_BYTES_MAX {
             self.budget.stop_waiting(self.id);
@@ -204,13 +206,14 @@ impl Account {
         self.budget.is_used_up()
     }
 
-    /// The begun frame is complete: another connection may overdraw.
+    /// The partial frame is complete, so another connection may overdraw.
     pub fn end_overdraft(&self) {
         self.budget.end_overdraft(self.id);
     }
 
-    /// Nothing more is read: gives back all but what requests in progress hold, the overdraft, and the
-    /// place among those who wait, where it would take the wakes of those behind it.
+    /// Called when reading ends. Releases the overdraft and all bytes except those of requests in
+    /// progress, and leaves the wait queue, where it would swallow wake-ups meant for later
+    /// waiters.
     pub fn settle(&self) {
         self.budget.stop_waiting(self.id);
         self.release(self.held.get() - self.in_requests.get());
@@ -224,7 +227,7 @@ impl Drop for Account {
     }
 }
 
-/// The memory of a request that is being answered. Dropped, it is given back to the shard.
+/// The memory of a request in progress; returned to the shard's budget on drop.
 #[derive(Debug)]
 pub struct Charge {
     account: Rc<Account>,
@@ -232,7 +235,7 @@ pub struct Charge {
 }
 
 impl Charge {
-    /// Gives back all but `bytes`: the request goes on without its body and holds no more than that.
+    /// Releases all but `bytes`, for a request that continues without its body.
     pub fn shrink(&mut self, bytes: usize) {
         let Charge { account, bytes: held } = self;
         let returned = held.saturating_sub(bytes);
@@ -271,7 +274,7 @@ mod tests {
         }
     }
 
-    /// Whoever holds this does not read in small pieces.
+    /// A connection that holds this much is not exempt from the budget.
     const K: usize = SMALL_BYTES_MAX;
 
     fn accounts(bytes_max: usize) -> [Rc<Account>; 3] {
@@ -285,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_reads_while_the_budget_is_used_up_and_a_release_wakes_one_after_the_other() {
+    fn reads_wait_while_the_budget_is_used_up_and_a_release_wakes_waiters_one_by_one() {
         let [holder, first, second] = accounts(100 * K);
         let [first_woken, second_woken]: [Arc<Woken>; 2] = Default::default();
         let wakes = |woken: &Woken| woken.0.load(Ordering::Relaxed);
@@ -302,7 +305,7 @@ mod tests {
     }
 
     #[test]
-    fn begun_frames_leave_a_quarter_to_whole_requests() {
+    fn partial_frames_leave_a_quarter_for_complete_requests() {
         let [first, second, third] = accounts(100 * K);
         third.charge(K);
         assert!(admits(&first, Want::Growth(74 * K), &Arc::default()));
@@ -313,7 +316,7 @@ mod tests {
     }
 
     #[test]
-    fn one_connection_with_a_begun_frame_overdraws_and_the_next_follows_when_it_is_done() {
+    fn connections_with_partial_frames_overdraw_one_at_a_time() {
         let [holder, first, second] = accounts(100);
         let woken = Arc::<Woken>::default();
         holder.charge(100);
@@ -327,7 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn a_connection_that_holds_next_to_nothing_reads_on_whatever_others_hold() {
+    fn a_connection_that_holds_almost_nothing_can_always_read() {
         let [holder, small, _] = accounts(100);
         assert!(!small.reads_little());
         holder.charge(200 * K);
@@ -341,7 +344,7 @@ mod tests {
     }
 
     #[test]
-    fn a_connection_that_reads_on_in_small_pieces_takes_no_wakes_from_those_behind_it() {
+    fn a_connection_exempt_from_the_budget_does_not_swallow_wakeups() {
         let [holder, first, second] = accounts(100 * K);
         let woken = Arc::<Woken>::default();
         first.charge(K);
@@ -356,7 +359,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_overdraws_while_whole_requests_fill_the_budget() {
+    fn no_connection_overdraws_while_complete_requests_fill_the_budget() {
         let [holder, waiting, _] = accounts(100);
         let woken = Arc::<Woken>::default();
         holder.charge(200);
@@ -373,7 +376,7 @@ mod tests {
     }
 
     #[test]
-    fn a_connection_that_reads_no_more_keeps_what_its_calls_hold_and_takes_no_wakes() {
+    fn a_connection_that_stops_reading_keeps_its_request_memory_and_swallows_no_wakeups() {
         let [first, second, third] = accounts(100 * K);
         let woken = Arc::<Woken>::default();
         first.charge(150 * K);
@@ -387,11 +390,11 @@ mod tests {
         first.settle();
         assert_eq!(first.held(), 60 * K);
         assert_eq!(woken.0.load(Ordering::Relaxed), 1);
-        assert!(admits(&third, Want::Growth(50 * K), &Arc::default()), "overdraws in turn");
+        assert!(admits(&third, Want::Growth(50 * K), &Arc::default()), "overdraws next");
     }
 
     #[test]
-    fn a_closed_connection_owes_nothing_and_leaves_neither_a_place_nor_an_overdraft() {
+    fn a_closed_connection_releases_its_bytes_its_queue_position_and_its_overdraft() {
         let [first, second, third] = accounts(100);
         first.charge(150);
         assert!(admits(&first, Want::Growth(1), &Arc::default()));

@@ -1,9 +1,9 @@
-//! The calls of one connection that run or whose answers wait for earlier ones.
+//! The requests of one connection that are running, or whose responses wait for earlier ones.
 //!
-//! A small queue in request order. A call is polled in place by its connection's task: no task, no
-//! allocation and no wake-up of its own. One waker serves all running calls (`call_waker`), so all are
-//! polled when one is woken; mostly they wait for the same commit.
-//! Slots (pinned boxes) are shared by the connections of a shard, so an idle connection has none.
+//! A small queue in request order. The connection's task polls each request's future in place, so a
+//! request needs no task, allocation or wake-up of its own. One waker serves all running requests
+//! (`request_waker`), so all are polled when one is woken; they usually wait for the same commit.
+//! The connections of a shard share the slots (pinned boxes), so an idle connection holds none.
 
 use std::{
     cell::RefCell,
@@ -21,7 +21,7 @@ const FREE_SLOTS_MAX: usize = 256;
 
 type Slot<F> = Pin<Box<Option<F>>>;
 
-/// Slots of one shard that no call uses.
+/// The free slots of one shard.
 #[derive(Debug)]
 pub struct CallSlots<F>(RefCell<Vec<Slot<F>>>);
 
@@ -43,14 +43,14 @@ impl<F> CallSlots<F> {
     }
 }
 
-/// Calls of one connection in the order of their requests.
+/// The in-flight requests of one connection, in arrival order.
 #[derive(Debug)]
 pub struct CallQueue<F> {
     calls: VecDeque<Call<F>>,
     slots: Rc<CallSlots<F>>,
     running: usize,
     calls_max: usize,
-    /// What the running calls are; meaningless while none runs.
+    /// The kind of the running requests; meaningless while none runs.
     pipelining: Pipelining,
 }
 
@@ -61,7 +61,7 @@ enum Call<F> {
 }
 
 impl<F: Future<Output = Reply>> CallQueue<F> {
-    /// A queue of at most `calls_max` calls.
+    /// A queue of at most `calls_max` requests.
     pub fn new(slots: Rc<CallSlots<F>>, calls_max: usize) -> CallQueue<F> {
         CallQueue {
             calls: VecDeque::new(),
@@ -72,30 +72,30 @@ impl<F: Future<Output = Reply>> CallQueue<F> {
         }
     }
 
-    /// Calls that have not answered.
+    /// The number of requests that have not completed.
     pub fn running(&self) -> usize {
         self.running
     }
 
-    /// True if nothing runs and no answer waits.
+    /// True if no request is running and no response is waiting.
     pub fn is_empty(&self) -> bool {
         self.calls.is_empty()
     }
 
-    /// Whether a request of this kind may be started beside what is in progress.
+    /// Whether a request of this kind may start alongside those in progress.
     pub fn may_start(&self, pipelining: Pipelining) -> bool {
         let beside = (self.pipelining, pipelining) == (Pipelining::Overlap, Pipelining::Overlap);
         self.calls.is_empty() || (beside && self.calls.len() < self.calls_max)
     }
 
-    /// Whether nothing at all may be started beside what is in progress, however long that takes.
+    /// Whether a barrier is in progress, so that no request may start until it completes.
     pub fn is_barred(&self) -> bool {
         !self.calls.is_empty() && self.pipelining == Pipelining::Barrier
     }
 
-    /// Polls a new call for the first time and queues it.
+    /// Polls a new request for the first time and queues it.
     pub fn start(&mut self, call: F, pipelining: Pipelining, cx: &mut Context<'_>) {
-        assert!(self.may_start(pipelining), "{} calls in progress", self.calls.len());
+        assert!(self.may_start(pipelining), "{} requests in progress", self.calls.len());
         self.pipelining = pipelining;
         let mut slot = self.slots.take();
         slot.set(Some(call));
@@ -105,7 +105,7 @@ impl<F: Future<Output = Reply>> CallQueue<F> {
         self.calls.push_back(call);
     }
 
-    /// Polls what runs.
+    /// Polls the running requests.
     pub fn poll(&mut self, cx: &mut Context<'_>) {
         let CallQueue { calls, slots, running, .. } = self;
         if *running > 0 {
@@ -113,7 +113,7 @@ impl<F: Future<Output = Reply>> CallQueue<F> {
         }
     }
 
-    /// The next answer in request order, if it is there.
+    /// The next response in request order, if it is ready.
     pub fn pop(&mut self) -> Option<Reply> {
         if runtime::mutant::is("answers-out-of-order") {
             let ready = |call: &Call<F>| matches!(call, Call::Answered(_));
@@ -137,7 +137,7 @@ impl<F: Future<Output = Reply>> CallQueue<F> {
         let Call::Running(slot) = call else {
             return;
         };
-        let future = slot.as_mut().as_pin_mut().expect("a running call has its future");
+        let future = slot.as_mut().as_pin_mut().expect("a running request has its future");
         let Poll::Ready(reply) = future.poll(cx) else {
             return;
         };
@@ -159,7 +159,7 @@ mod tests {
 
     const CALLS_MAX: usize = 8;
 
-    /// Answers `name` once `done` is set.
+    /// Responds with `name` once `done` is set.
     fn call(name: &'static str, done: &Rc<Cell<bool>>) -> Pin<Box<dyn Future<Output = Reply>>> {
         let done = Rc::clone(done);
         Box::pin(poll_fn(move |_| match done.get() {
@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_come_in_the_order_of_requests_whichever_call_is_first() {
+    fn responses_are_in_request_order_whichever_request_completes_first() {
         let cx = &mut Context::from_waker(Waker::noop());
         let mut queue = CallQueue::new(CallSlots::new(), CALLS_MAX);
         let done: [Rc<Cell<bool>>; 3] = Default::default();
@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn a_barrier_runs_alone_and_overlapping_calls_run_up_to_the_maximum() {
+    fn a_barrier_runs_alone_and_overlapping_requests_run_up_to_the_maximum() {
         let cx = &mut Context::from_waker(Waker::noop());
         let mut queue = CallQueue::new(CallSlots::new(), CALLS_MAX);
         let done = Rc::<Cell<bool>>::default();
@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn slots_are_used_again() {
+    fn slots_are_reused() {
         let cx = &mut Context::from_waker(Waker::noop());
         let slots = CallSlots::new();
         let mut queue = CallQueue::new(Rc::clone(&slots), CALLS_MAX);

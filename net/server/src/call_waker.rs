@@ -1,7 +1,7 @@
-//! Tells whether a connection's calls, and not only its socket, woke its task.
+//! Records whether a connection's task was woken by its requests, and not only by its socket.
 //!
-//! All calls of a connection share one waker, which remembers that it was used and passes the wake on. So input that
-//! arrives while calls wait does not poll them, and a commit that completes many of them polls each once.
+//! All requests of a connection share one waker, which sets a flag and forwards the wake-up. So new
+//! input does not poll waiting requests, and a commit that completes many of them polls each once.
 
 use std::{
     sync::{
@@ -11,7 +11,7 @@ use std::{
     task::{Context, Wake, Waker},
 };
 
-/// The waker of a connection's calls.
+/// The waker of a connection's requests.
 #[derive(Debug)]
 pub struct CallWaker {
     flag: Arc<Flag>,
@@ -37,23 +37,24 @@ impl Wake for Flag {
 }
 
 impl CallWaker {
-    /// Passes wakes on to the task of `cx`. Not woken: a set flag promises that the task will run.
+    /// Forwards wake-ups to the task of `cx`. The flag starts clear, because a set flag means that
+    /// the task is already scheduled.
     pub fn new(cx: &Context<'_>) -> CallWaker {
         let flag = Arc::new(Flag { woken: AtomicBool::new(false), task: cx.waker().clone() });
         CallWaker { waker: Waker::from(Arc::clone(&flag)), flag }
     }
 
-    /// Whether wakes reach the task of `cx`.
+    /// Whether wake-ups reach the task of `cx`.
     pub fn is_of(&self, cx: &Context<'_>) -> bool {
         self.flag.task.will_wake(cx.waker())
     }
 
-    /// Whether a call was woken since the last question.
+    /// Whether a request was woken since the last call.
     pub fn take_woken(&self) -> bool {
         self.flag.woken.swap(false, Ordering::AcqRel)
     }
 
-    /// What calls are polled with.
+    /// The waker to poll requests with.
     pub fn waker(&self) -> &Waker {
         &self.waker
     }
@@ -75,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn wakes_of_many_calls_run_the_task_once_and_none_is_lost() {
+    fn wakeups_of_many_requests_run_the_task_once_and_none_is_lost() {
         let task = Arc::<Woken>::default();
         let waker = Waker::from(Arc::clone(&task));
         let calls = CallWaker::new(&Context::from_waker(&waker));

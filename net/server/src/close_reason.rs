@@ -1,4 +1,4 @@
-//! Why a connection ended, named by whose doing it was.
+//! The reasons why a connection ends.
 
 use std::{borrow::Cow, io, time::Duration};
 
@@ -9,30 +9,30 @@ use crate::frame::FrameError;
 /// Why a connection ended.
 #[derive(Debug, thiserror::Error)]
 pub enum CloseReason {
-    #[error("the client closed it")]
+    #[error("the client disconnected")]
     Client,
-    #[error("the socket failed: {0}")]
+    #[error("socket error: {0}")]
     Socket(#[from] io::Error),
     #[error("{0}")]
     Frame(#[from] FrameError),
-    #[error("a request header does not parse: {0}")]
+    #[error("invalid request header: {0}")]
     Header(#[from] HeaderError),
     #[error("{0}")]
     Service(Cow<'static, str>),
-    #[error("a request was not complete after {waited:?}")]
+    #[error("request still incomplete after {waited:?}")]
     PartialFrame { waited: Duration },
     #[error("no traffic for {waited:?}")]
     Idle { waited: Duration },
-    #[error("the client took none of its answers for {waited:?}")]
+    #[error("the client read no responses for {waited:?}")]
     SlowReader { waited: Duration },
-    #[error("the node stops")]
+    #[error("the node is shutting down")]
     Stopped,
-    #[error("the node stops and did not wait any longer")]
+    #[error("the shutdown grace period expired")]
     Abandoned,
 }
 
 impl CloseReason {
-    /// Whether answers were written before the end that the client may still have to receive.
+    /// Whether the client may still have to receive responses written before the close.
     pub(crate) fn follows_answers(&self) -> bool {
         match self {
             CloseReason::Frame(_)
@@ -49,7 +49,7 @@ impl CloseReason {
     }
 
     pub(crate) const KINDS: usize = 10;
-    /// Names of what counts them, in the order of [`CloseReason::kind`].
+    /// The names of the counters, in the order of [`CloseReason::kind`].
     pub(crate) const METRICS: [&'static str; Self::KINDS] = [
         "closed_by_client",
         "closed_by_socket_error",

@@ -1,16 +1,13 @@
-//! One connection: a single task that reads, calls and writes.
+//! One connection: a single task that reads requests, runs them and writes responses.
 //!
-//! The reading half and the writing half are two futures in one task, polled in turns together with
-//! the calls in progress. So a request whose call answers at once costs one wake-up: read, call,
-//! write. Each half waits for the other by being polled again (`progress`), not by a waker. In a
-//! turn the reading half reads the socket once at most, starts all whole requests, and then the
-//! writing half sends every answer that is ready in one write.
+//! The reading half, the writing half and the running requests are polled in rounds, so a request
+//! that completes immediately costs one wake-up. The halves signal each other through `progress`,
+//! not a waker. Each round reads the socket at most once, starts all complete requests, and sends
+//! all ready responses in one write.
 //!
-//! Rules: nothing is read while requests of the connection wait to be started, while the shard's
-//! byte budget is used up, while too many answers are unsent or while the connection is muted; and
-//! of a large request no more than its beginning while the one before it keeps it from being started.
-//! Lives on the shard that accepted it; ends when the writing half does, and then still polls the
-//! calls that it started to their end.
+//! Reading pauses while requests wait to start, the byte budget is used up, too many responses are
+//! unsent, or the connection is muted. A large request after a barrier is read only in part. The
+//! task ends when the writing half has ended and all started requests have completed.
 
 use std::{
     cell::{Cell, RefCell},
@@ -47,15 +44,14 @@ use crate::{
     vitals::Vitals,
 };
 
-/// Turns, and requests per turn, until other tasks of the shard get theirs.
+/// Rounds before the task yields to the shard's other tasks, and requests per round.
 const TURNS_MAX: usize = 16;
 const REQUESTS_PER_TURN_MAX: usize = 64;
 
-/// Requests up to this size that may wait long are copied out of the shared read memory, so that a
-/// parked long poll holds its own bytes and not a whole chunk.
+/// Barriers up to this size are copied, so that a long poll does not pin a shared read chunk.
 const COPIED_REQUEST_BYTES_MAX: usize = 4 << 10;
 
-/// What one connection consists of. `S` answers, `start` makes its calls of type `F`.
+/// The parts of a connection. `start` passes a request to the service `S` and returns a future `F`.
 pub struct Connection<S, C, F> {
     pub shard: Rc<ShardState>,
     pub service: Rc<S>,
@@ -73,7 +69,7 @@ where
     C: Fn(Rc<S>, Rc<ConnectionInfo>, Request) -> F,
     F: Future<Output = Reply>,
 {
-    /// Serves the connection from its first byte until it is closed and all its calls are done.
+    /// Serves the connection until it is closed and all its requests have completed.
     pub async fn serve(self) {
         let slots = Rc::clone(&self.slots);
         let calls_max = self.shard.options.calls_max;
@@ -98,16 +94,16 @@ where
     }
 }
 
-/// A connection at work.
+/// A connection that is being served.
 struct Line<S, C, F> {
     connection: Connection<S, C, F>,
     account: Rc<Account>,
     calls: RefCell<CallQueue<F>>,
-    /// Present once a call was started.
+    /// Set once a request has started.
     call_waker: RefCell<Option<CallWaker>>,
     answers: RefCell<Answers>,
     muted_until: Cell<Option<Instant>>,
-    /// Why nothing more is read.
+    /// Why reading ended.
     reading_ended: RefCell<Option<CloseReason>>,
     /// Something changed that the other half may wait for.
     progress: Cell<bool>,
@@ -148,7 +144,7 @@ where
         .await
     }
 
-    /// The reading half. Ends with the reason in `reading_ended`; what was started is answered.
+    /// The reading half. Sets `reading_ended` when it ends; started requests still get responses.
     async fn read_requests(&self) {
         let mut buffer = ReadBuffer::default();
         let reason = loop {
@@ -168,7 +164,7 @@ where
         self.progress.set(true);
     }
 
-    /// Nothing more is read: only calls in progress hold memory, and long polls need not go on.
+    /// Releases all memory except that of running requests, and tells long polls to finish.
     fn end_reading(&self) {
         let Connection { vitals, info, .. } = &self.connection;
         self.account.settle();
@@ -176,7 +172,7 @@ where
         info.set_gone();
     }
 
-    /// Starts every whole request in `buffer` as soon as it may start.
+    /// Starts each complete request in `buffer` as soon as it is allowed to.
     async fn start_requests(&self, buffer: &mut ReadBuffer) -> Result<(), CloseReason> {
         let Connection { shard, vitals, .. } = &self.connection;
         let received = vitals.active.get();
@@ -251,7 +247,7 @@ where
             && self.answers.borrow().end().is_none()
     }
 
-    /// Reads once when there is something and room for it. 0 at the end of the stream.
+    /// Reads once, when data and memory are available. Returns 0 at the end of the stream.
     async fn receive(&self, buffer: &mut ReadBuffer) -> Result<usize, CloseReason> {
         let Connection { shard, vitals, transport, .. } = &self.connection;
         match buffer.want(&shard.splitter)? {
@@ -280,13 +276,14 @@ where
         Ok(count)
     }
 
-    /// Waits until the next request could be started: read before, a large one would hold memory during a long poll.
+    /// Waits until no barrier runs; a large request read earlier would hold memory during a long
+    /// poll.
     async fn is_not_barred(&self) {
         poll_fn(|_| {
             if !self.calls.borrow().is_barred() {
                 return Poll::Ready(());
             }
-            // another one may complete its frame meanwhile
+            // Another connection may complete its frame meanwhile.
             self.account.end_overdraft();
             self.connection.vitals.begun_frame.set(None);
             Poll::Pending
@@ -294,7 +291,7 @@ where
         .await;
     }
 
-    /// Waits for the shard's memory. The deadline of a begun frame starts anew if it had to.
+    /// Waits for memory. If it has to wait, the deadline of the partial frame is reset.
     async fn may_take(&self, want: Want) {
         let Connection { shard, vitals, .. } = &self.connection;
         poll_fn(|cx| {
@@ -313,7 +310,7 @@ where
         begun_frame.set(Some((since, buffer.begun_bytes())));
     }
 
-    /// Lets the writing half and the calls have their turn.
+    /// Yields to the writing half and the running requests.
     async fn end_turn(&self) {
         let mut ended = false;
         poll_fn(|_| match std::mem::replace(&mut ended, true) {
@@ -326,7 +323,7 @@ where
         .await;
     }
 
-    /// True if calls have to be polled to get to know a new waker.
+    /// Returns true if the requests must be polled to register a new waker.
     fn renew_call_waker(&self, cx: &Context<'_>) -> bool {
         let mut waker = self.call_waker.borrow_mut();
         let is_new = !waker.as_ref().is_some_and(|waker| waker.is_of(cx));
@@ -336,8 +333,8 @@ where
         is_new
     }
 
-    /// Polls the calls in progress if one of them was woken. Takes the flag whenever the task runs: set, it promises
-    /// a run that is still to come, and a wake that finds it set does nothing.
+    /// Polls the running requests if one was woken. Always clears the flag: while it is set, the
+    /// task counts as scheduled and further wake-ups are ignored.
     fn poll_calls(&self, cx: &Context<'_>) {
         let was_woken = self.call_waker.borrow().as_ref().is_some_and(CallWaker::take_woken);
         if self.calls.borrow().running() == 0 {
@@ -351,7 +348,7 @@ where
         }
     }
 
-    /// Moves the answers whose turn it is to the writing half.
+    /// Moves the responses that are next in order to the writing half.
     fn queue_answers(&self) {
         let Connection { shard, vitals, .. } = &self.connection;
         let mut calls = self.calls.borrow_mut();
@@ -412,8 +409,8 @@ where
         }
     }
 
-    /// Writes all of `batch`. Answers that the client neglects are copied: slices of a few kilobytes may each hold a slab
-    /// of the cache that they come from, for as long as a slow consumer works on what it has.
+    /// Writes all of `batch`. If the client stalls, its responses are copied: otherwise each small
+    /// slice could pin a whole cache slab for as long as a slow consumer takes.
     async fn write(&self, batch: &mut Vec<Bytes>) -> io::Result<()> {
         let Connection { vitals, transport, .. } = &self.connection;
         let mut is_detached = false;
@@ -439,7 +436,7 @@ where
         }
     }
 
-    /// Ready when there is something to write, or with the reason why there will be nothing more.
+    /// Ready when there is something to write, or with the reason to close.
     fn poll_answers(&self) -> Poll<Result<(), CloseReason>> {
         let answers = self.answers.borrow();
         if !answers.is_empty() {
@@ -472,7 +469,7 @@ where
         }
     }
 
-    /// Polls what was started to its end: an effect is never cut short because a client left.
+    /// Runs started requests to completion: a disconnect never interrupts their effects.
     async fn finish_calls(&self) {
         let Connection { shard, vitals, .. } = &self.connection;
         drop(self.answers.take());

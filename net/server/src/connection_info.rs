@@ -1,17 +1,17 @@
-//! What a service may know of the connection a request came on.
+//! The information that a service has about a request's connection.
 //!
-//! One per connection, shared by reference count with the calls in flight. Lives on the shard that
-//! accepted the connection. The place where a later login keeps its principal.
+//! One per connection, shared by reference count with the requests in flight. Owned by the shard
+//! that accepted the connection. An authenticated principal would be stored here.
 
 use std::{cell::Cell, net::SocketAddr, rc::Rc};
 
 use runtime::{sync::Notify, time::Instant};
 
-/// Names a connection among all that its shard ever had.
+/// Identifies a connection; never reused within a shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ConnectionId(pub u64);
 
-/// The facts of one connection.
+/// The properties of one connection.
 pub struct ConnectionInfo {
     pub id: ConnectionId,
     /// Name of the listener, as in `listeners`.
@@ -35,14 +35,14 @@ impl ConnectionInfo {
         })
     }
 
-    /// True once the client is gone or the connection is to be closed. Calls that are running go on
-    /// (an effect is never cut short), their answers go nowhere.
+    /// True once the client has disconnected or the connection is closing. Running requests
+    /// continue, because their effects are never interrupted, but their responses may be discarded.
     pub fn is_gone(&self) -> bool {
         self.gone.get()
     }
 
-    /// Waits until [`is_gone`](Self::is_gone). A call that only waits, such as a long poll, races
-    /// this so that it ends with its client, and with a node that stops.
+    /// Waits until [`is_gone`](Self::is_gone). A request that only waits, such as a long poll,
+    /// races this so that it ends on a disconnect or a shutdown.
     pub async fn gone(&self) {
         while !self.gone.get() {
             self.gone_notify.notified().await;

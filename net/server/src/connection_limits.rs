@@ -1,15 +1,15 @@
 //! How many connections one node and one client address may have.
 //!
-//! The only thing that the shards of a node share here: the kernel spreads a client's connections
-//! over the shards by hash, so a limit per shard would be wrong by chance. Touched at accept and at
-//! close only, under a lock that is never held across an await; no request ever comes here.
+//! This is the only server state that the shards of a node share: the kernel spreads a client's
+//! connections over the shards by hash, so a limit per shard would trigger at random. It is
+//! accessed only on accept and close, never per request, under a lock that is never held across an
+//! await.
 //!
-//! Limits may change while the node runs: they hold for connections from then on, and none that is
-//! open is closed.
+//! Limits may change at run time. They apply to new connections; open ones are never closed.
 //!
 //! Source: Kafka's `ConnectionQuotas`, `max.connections`, `max.connections.per.ip` and its
 //! overrides. Kafka stops accepting at `max.connections`; here the connection is closed at once, so
-//! that a client sees a refusal and not a hang.
+//! that a client sees a rejection and not a hang.
 
 use std::{
     collections::BTreeMap,
@@ -23,7 +23,8 @@ pub enum Refusal {
     #[error("the node has max.connections = {limit} connections")]
     Node { limit: usize },
     #[error(
-        "the limit of open files leaves room for {room} connections; raise LimitNOFILE or `ulimit -n`"
+        "the limit of open files leaves room for {room} connections; raise LimitNOFILE or \
+         `ulimit -n`"
     )]
     Descriptors { room: usize },
     #[error("{address} has max.connections.per.ip = {limit} connections")]
@@ -39,7 +40,7 @@ pub struct ConnectionLimits {
 #[derive(Debug)]
 struct State {
     per_node_max: usize,
-    /// What the process has descriptors for.
+    /// The number of connections that the process has descriptors for.
     room: usize,
     per_address_max: usize,
     overrides: BTreeMap<IpAddr, usize>,
@@ -82,7 +83,7 @@ impl ConnectionLimits {
         state.overrides = canonical(overrides);
     }
 
-    /// However high the limits are, there are descriptors for so many connections.
+    /// Caps connections at the number that there are descriptors for, whatever the other limits.
     pub fn leave_room(&self, room: usize) {
         self.lock().room = room;
     }
@@ -92,7 +93,7 @@ impl ConnectionLimits {
         Self::new(Self::PER_NODE_MAX, Self::PER_ADDRESS_MAX, [])
     }
 
-    /// Counts a connection from `address`; it counts until the place is dropped.
+    /// Counts a connection from `address` until the returned value is dropped.
     pub fn admit(self: &Arc<Self>, address: IpAddr) -> Result<Place, Refusal> {
         let address = address.to_canonical();
         let mut state = self.lock();
@@ -156,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_at_its_limit_is_refused_until_one_of_its_connections_closes() {
+    fn an_address_at_its_limit_is_rejected_until_one_of_its_connections_closes() {
         let limits = ConnectionLimits::new(10, 2, []);
         let first = limits.admit(ip(1)).expect("first");
         let _second = limits.admit(ip(1)).expect("second");
@@ -164,13 +165,13 @@ mod tests {
         assert_eq!(limits.admit(ip(1)).expect_err("third"), refusal);
         limits.admit(ip(2)).expect("another address has its own count");
         drop(first);
-        limits.admit(ip(1)).expect("a place is free again");
+        limits.admit(ip(1)).expect("the address is below its limit again");
     }
 
     #[test]
-    fn a_node_at_its_limit_refuses_every_address() {
+    fn a_node_at_its_limit_rejects_every_address() {
         let limits = ConnectionLimits::new(2, 2, []);
-        let _places = [limits.admit(ip(1)), limits.admit(ip(2))].map(|p| p.expect("place"));
+        let _places = [limits.admit(ip(1)), limits.admit(ip(2))].map(|p| p.expect("admitted"));
         assert_eq!(limits.admit(ip(3)).expect_err("full"), Refusal::Node { limit: 2 });
         assert_eq!(limits.open(), 2);
     }
@@ -179,12 +180,12 @@ mod tests {
     fn an_override_replaces_the_limit_of_its_address_alone() {
         let limits = ConnectionLimits::new(10, 1, [(ip(1), 0), (ip(2), 2)]);
         assert!(limits.admit(ip(1)).is_err());
-        let _places = [limits.admit(ip(2)), limits.admit(ip(2))].map(|p| p.expect("place"));
+        let _places = [limits.admit(ip(2)), limits.admit(ip(2))].map(|p| p.expect("admitted"));
         assert!(limits.admit(ip(2)).is_err());
     }
 
     #[test]
-    fn changed_limits_hold_for_the_next_connection_and_close_none() {
+    fn changed_limits_apply_to_new_connections_and_close_none() {
         let limits = ConnectionLimits::new(10, 1, []);
         let _first = limits.admit(ip(1)).expect("first");
         limits.set(10, 2, [(ip(2), 0)]);
@@ -196,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn no_limit_is_higher_than_what_there_are_descriptors_for() {
+    fn the_descriptor_capacity_caps_every_limit() {
         let limits = ConnectionLimits::new(10, 10, []);
         limits.leave_room(1);
         let _place = limits.admit(ip(1)).expect("first");

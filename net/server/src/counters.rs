@@ -1,5 +1,5 @@
-//! What happened on a shard's connections. Written by that shard alone (relaxed loads and stores, no contention), read
-//! by whoever serves metrics.
+//! Connection metrics of a shard. Only that shard writes them (relaxed loads and stores, no
+//! contention); the metrics endpoint reads them.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -25,7 +25,7 @@ impl Count {
     }
 }
 
-/// Counters grow for ever, gauges go up and down.
+/// Counters only increase; gauges go up and down.
 #[derive(Debug, Default)]
 pub struct Counters {
     pub accepted: Count,
@@ -37,17 +37,17 @@ pub struct Counters {
     pub requests: Count,
     pub bytes_in: Count,
     pub bytes_out: Count,
-    /// Times a connection was held back by a throttled answer.
+    /// Times a connection was muted by a throttled response.
     pub mutes: Count,
     closed: [Count; CloseReason::KINDS],
     /// Gauge: open connections.
     pub connections: Count,
-    /// Gauge: calls started and not yet answered.
+    /// Gauge: requests started and not yet completed.
     pub calls_in_flight: Count,
     /// Gauge: requests in memory, bounded by `request_bytes_max`; see `byte_budget`.
     pub request_bytes: Count,
-    /// Gauge: answers not yet taken by the kernel, bounded by `unsent_bytes_shard_max` plus one
-    /// answer per connection.
+    /// Gauge: bytes of responses not yet written to a socket, bounded by `unsent_bytes_shard_max`
+    /// plus one response per connection.
     pub unsent_bytes: Count,
 }
 
@@ -57,7 +57,7 @@ impl Counters {
         self.closed[kind.kind()].get()
     }
 
-    /// What only grows, with names for metrics.
+    /// The counters, with their metric names.
     pub fn counters(&self) -> Vec<(&'static str, u64)> {
         let mut all = vec![
             ("connections_accepted", self.accepted.get()),
@@ -74,7 +74,7 @@ impl Counters {
         all
     }
 
-    /// What goes up and down, with names for metrics.
+    /// The gauges, with their metric names.
     pub fn gauges(&self) -> Vec<(&'static str, u64)> {
         vec![
             ("connections", self.connections.get()),

@@ -1,13 +1,13 @@
-//! Splits a byte stream into Kafka frames. Sans-I/O: bytes in, frames or a refusal out.
+//! Splits a byte stream into Kafka frames. Sans-I/O: bytes in, frames or an error out.
 //!
-//! A frame is an `i32` length, big endian, and that many bytes. The splitter never reserves memory:
-//! it only says how many bytes the frame at the front needs, and the caller decides how fast a
+//! A frame is a big-endian `i32` length followed by that many bytes. The splitter never reserves
+//! memory: it only reports how many bytes the first frame needs, and the caller decides how fast a
 //! buffer may grow towards that (see `read_buffer`). A length that is negative or above the maximum
-//! cannot be skipped, so every error ends the connection.
+//! cannot be skipped, so every error closes the connection.
 //!
-//! A first length above the maximum is mostly somebody else's protocol on this port. The bytes of
-//! an HTTP verb or of a TLS record read as a length are all above 100 MiB, so looking at them only
-//! when a frame is refused costs nothing on the hot path and cannot hit a well formed frame.
+//! A first length above the maximum usually means that the client speaks another protocol. An HTTP
+//! verb or a TLS record header, read as a length, is always above 100 MiB. Checking for them only
+//! when a frame is rejected costs nothing on the hot path and cannot match a valid frame.
 //!
 //! Source: Kafka's `NetworkReceive` and `socket.request.max.bytes`.
 
@@ -16,7 +16,7 @@ use bytes::{Buf, BytesMut};
 /// Bytes of the length in front of each frame.
 pub const LENGTH_BYTES: usize = 4;
 
-/// Why a stream of frames cannot go on.
+/// Why a stream of frames is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FrameError {
     #[error("frame length {length} is negative; the client does not speak the Kafka protocol")]
@@ -42,7 +42,7 @@ pub struct FrameSplitter {
 }
 
 impl FrameSplitter {
-    /// Frames longer than `frame_bytes_max` (without their length field) are refused.
+    /// Frames longer than `frame_bytes_max` (without their length field) are rejected.
     pub fn new(frame_bytes_max: usize) -> FrameSplitter {
         FrameSplitter { frame_bytes_max }
     }
@@ -111,12 +111,12 @@ mod tests {
     }
 
     #[test]
-    fn a_negative_length_is_refused() {
+    fn a_negative_length_is_rejected() {
         assert_eq!(split(&[0xff, 0xff, 0xff, 0xfe]), Err(FrameError::Negative { length: -2 }));
     }
 
     #[test]
-    fn a_frame_of_the_maximum_passes_and_one_byte_more_is_refused_before_it_arrives() {
+    fn a_frame_of_the_maximum_size_passes_and_a_larger_one_is_rejected_before_it_arrives() {
         assert_eq!(split(&1000i32.to_be_bytes()), Ok(None));
         assert_eq!(SPLITTER.wanted(&1000i32.to_be_bytes()), Ok(1004));
         let refusal = FrameError::TooLarge { length: 1001, frame_bytes_max: 1000 };
@@ -124,14 +124,14 @@ mod tests {
     }
 
     #[test]
-    fn an_http_client_is_told_from_its_verb() {
+    fn an_http_client_is_recognised_by_its_verb() {
         for verb in ["GET / HTTP/1.1", "POST /topics", "PRI * HTTP/2.0"] {
             assert_eq!(split(verb.as_bytes()), Err(FrameError::Http), "{verb}");
         }
     }
 
     #[test]
-    fn a_tls_client_is_told_from_its_hello() {
+    fn a_tls_client_is_recognised_by_its_hello() {
         assert_eq!(split(&[0x16, 0x03, 0x01, 0x02, 0x00, 0x01]), Err(FrameError::Tls));
     }
 

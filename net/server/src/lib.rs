@@ -1,10 +1,10 @@
-//! The broker's side of the wire on one shard: accept, frame, pipeline, answer in order, within
-//! bounded memory. It knows requests and answers as bytes with a header and no partition, topic or
-//! group.
+//! The client-facing server of one shard: accepts connections, splits frames, pipelines requests
+//! and responds in order, within bounded memory. Requests and responses are bytes with a header;
+//! the crate knows nothing of partitions, topics or groups.
 //!
-//! Bind a [`Server`], give it a [`Service`], stop it. Sans-I/O parts (`frame`, `read_buffer`,
-//! `call_queue`, `answers`, `byte_budget`, `vitals`, `accept_rate`, `connection_limits`) have their
-//! tests beside them; `connection` drives them on a socket.
+//! Bind a [`Server`], start it with a [`Service`], and stop it. The sans-I/O parts (`frame`,
+//! `read_buffer`, `call_queue`, `answers`, `byte_budget`, `vitals`, `accept_rate`,
+//! `connection_limits`) have unit tests; `connection` drives them on a socket.
 //!
 //! Source: Kafka's `SocketServer`, `Processor`, `Selector` and `ConnectionQuotas`.
 

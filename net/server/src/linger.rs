@@ -1,7 +1,7 @@
-//! The end of a connection whose client may still have to receive answers.
+//! A lingering close, for a client that may still have responses to receive.
 //!
-//! A socket that is closed with unread input resets the connection, and that can destroy answers on their way. So what the
-//! client still sends is read and dropped, until it has seen the end or its time is over.
+//! Closing a socket with unread input resets the connection, which can destroy responses in flight.
+//! So further input is read and discarded until the client closes or a timeout expires.
 
 use std::{
     future::poll_fn,
@@ -15,11 +15,11 @@ use runtime::{task::yield_if_needed, time::timeout};
 
 use crate::{shard_state::ShardState, transport::Transport, vitals::Vitals};
 
-/// How long the client may take to see the end of a connection that it still writes to.
+/// How long a client that keeps sending has to notice the close.
 const LINGER: Duration = Duration::from_secs(1);
 const READ_BYTES: usize = 4 << 10;
 
-/// Waits for the client's end, and then closes.
+/// Waits for the client to close, then shuts the socket down.
 pub async fn linger(shard: &ShardState, vitals: &Vitals, transport: &Transport) {
     let drain = drain(|into, cx| {
         vitals.set_waker(cx);
@@ -53,12 +53,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn others_have_their_turn_while_a_client_never_stops_sending() {
+    fn other_tasks_run_while_a_client_never_stops_sending() {
         block_on(async {
             let had_turn = Rc::new(Cell::new(false));
             let other = Rc::clone(&had_turn);
             spawn(Class::Latency, async move { other.set(true) }).detach();
-            // Not without an end, or a drain that keeps the thread would hang the test.
+            // Bounded, so that a drain that never yields fails the test instead of hanging it.
             let mut reads = 0..100_000_000;
             drain(|_, _| match had_turn.get() || reads.next().is_none() {
                 true => Poll::Ready(Ok(0)),

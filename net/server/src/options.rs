@@ -1,4 +1,4 @@
-//! What the server can be told, with the limits that are on by default.
+//! The server's options and default limits.
 
 use std::{net::SocketAddr, time::Duration};
 
@@ -9,15 +9,15 @@ pub struct Options {
     pub frame_bytes_max: usize,
     /// Bytes of requests in memory on this shard (`queued.max.request.bytes`); see `byte_budget`.
     pub request_bytes_max: usize,
-    /// Requests of one connection that are in progress at a time, where they may overlap.
+    /// Maximum concurrent requests per connection, among those that may overlap.
     pub calls_max: usize,
-    /// Bytes of answers that one connection may have unsent before its next request is started.
+    /// A connection starts no further request while it has this many bytes of unsent responses.
     pub unsent_bytes_max: usize,
-    /// Bytes of unsent answers on this shard. Above it a connection that has unsent answers is not
-    /// served, and one that takes none of them for `partial_frame_timeout` is closed.
+    /// Bytes of unsent responses on this shard. Above it, a connection with unsent responses starts
+    /// no requests, and one that reads none of them for `partial_frame_timeout` is closed.
     pub unsent_bytes_shard_max: usize,
-    /// A frame must be complete within this time plus one second for each 64 KiB received; less if others wait for the
-    /// memory that it holds (`vitals`).
+    /// A frame must be complete within this time plus one second for each 64 KiB received, or
+    /// sooner if other connections wait for memory (`vitals`).
     pub partial_frame_timeout: Duration,
     /// A connection without any traffic is closed (`connections.max.idle.ms`).
     pub idle_timeout: Duration,
@@ -29,8 +29,8 @@ pub struct Options {
     pub send_buffer_bytes: Option<usize>,
     /// The same for the receive buffer (`socket.receive.buffer.bytes`).
     pub receive_buffer_bytes: Option<usize>,
-    /// Connections that the kernel holds for us (`socket.listen.backlog.size`). Kafka's default of
-    /// 50 loses connections in a reconnect storm that the rate above spreads over seconds.
+    /// The listen backlog (`socket.listen.backlog.size`). Kafka's default of 50 loses connections
+    /// in a reconnect storm, which the accept rate spreads over seconds.
     pub backlog: i32,
 }
 
@@ -57,6 +57,6 @@ impl Default for Options {
 pub struct Listener {
     /// As in `listeners`, e.g. `PLAINTEXT`.
     pub name: String,
-    /// With port 0 the kernel chooses one; give what it chose to the other shards.
+    /// With port 0 the kernel chooses one; pass the chosen port to the other shards.
     pub address: SocketAddr,
 }

@@ -1,9 +1,9 @@
-//! Where a connection's bytes wait until they are whole frames.
+//! Buffers a connection's input until it forms complete frames.
 //!
-//! A connection without a begun frame owns no memory: it reads into a chunk that all connections
-//! of the shard share, and keeps the part that it filled. Requests are slices of that part. What is
-//! left behind the last whole frame is copied into a buffer of the connection's own, which grows
-//! with the bytes that have arrived and not with the length that the client declared.
+//! A connection without a partial frame owns no memory: it reads into a chunk that all connections
+//! of the shard share, and keeps the part that it filled. Requests are slices of that part. Any
+//! bytes after the last complete frame are copied into the connection's own buffer, which grows
+//! with the bytes received and not with the length that the client declared.
 //!
 //! Invariants: a buffer's capacity is at most `GROWTH` times the bytes present when it was taken
 //! plus `GROWTH_FLOOR`, or the length of a frame that this connection has completed before;
@@ -25,18 +25,18 @@ use crate::{
 
 /// The shared chunk is replaced, or reused when no request holds it any more, at this size.
 const CHUNK_BYTES: usize = 128 << 10;
-/// Least room for one read from a socket.
+/// The minimum capacity for one read from a socket.
 const READ_BYTES_MIN: usize = 16 << 10;
 /// Buffers at least this large come from the pool and go back to it.
 const POOLED_BYTES_MIN: usize = 64 << 10;
 /// Larger buffers are left to the allocator.
 const POOLED_BYTES_MAX: usize = 2 << 20;
-/// What the pool keeps at most, in buffers and in bytes.
+/// The limits of the pool, in buffers and in bytes.
 const POOL_LENGTH_MAX: usize = 32;
 const POOL_BYTES_MAX: usize = 8 << 20;
 const GROWTH: usize = 8;
 const GROWTH_FLOOR: usize = 512;
-/// How far a completed frame lets the next one of its connection reserve at once.
+/// The most that a connection may reserve at once because it has completed a frame of that size.
 const REMEMBERED_FRAME_MAX: usize = POOLED_BYTES_MAX;
 
 /// Read memory of one shard.
@@ -66,7 +66,7 @@ impl ReadPool {
         Poll::Ready(Ok(chunk.split()))
     }
 
-    /// Reads a few requests of a heartbeat's size into memory of their own.
+    /// Reads a few heartbeat-sized requests into a separate allocation.
     fn poll_read_little(
         read: impl FnOnce(&mut BytesMut) -> Poll<io::Result<usize>>,
     ) -> Poll<io::Result<BytesMut>> {
@@ -80,7 +80,7 @@ impl ReadPool {
             let mut retired = self.retired.borrow_mut();
             let free = |(buffer, _): &mut (BytesMut, usize)| buffer.try_reclaim(capacity);
             if let Some(place) = retired.buffers.iter_mut().position(free) {
-                let (buffer, size) = retired.buffers.remove(place).expect("a place just found");
+                let (buffer, size) = retired.buffers.remove(place).expect("the index was just found");
                 retired.bytes -= size;
                 return buffer;
             }
@@ -88,8 +88,8 @@ impl ReadPool {
         BytesMut::with_capacity(capacity)
     }
 
-    /// Takes back a buffer that once had `capacity`, whatever still refers to it. What it holds is
-    /// dropped: whoever takes it next must not find it there.
+    /// Returns a buffer of original size `capacity` to the pool, even if requests still refer to
+    /// it. Its content is cleared, so that the next user does not see it.
     fn retire(&self, mut buffer: BytesMut, capacity: usize) {
         if !(POOLED_BYTES_MIN..=POOLED_BYTES_MAX).contains(&capacity) {
             return;
@@ -113,19 +113,19 @@ pub struct ReadBuffer {
     data: BytesMut,
     /// Capacity of the connection's own buffer; 0 while `data` is a part of the shared chunk.
     own_capacity: usize,
-    /// What of the own buffer is charged but not filled.
+    /// The bytes of the connection's own buffer that are charged but not filled.
     slack: usize,
     longest_frame: usize,
 }
 
 impl ReadBuffer {
-    /// Bytes received of the begun frame.
+    /// The bytes received of the partial frame.
     pub fn begun_bytes(&self) -> usize {
         self.data.len()
     }
 
-    /// Takes the next whole frame, whose bytes plus length field stay charged to the account until the
-    /// caller releases them.
+    /// Takes the next whole frame, whose bytes plus length field stay charged to the account until
+    /// the caller releases them.
     pub fn split(&mut self, splitter: &FrameSplitter) -> Result<Option<BytesMut>, FrameError> {
         let frame = splitter.split(&mut self.data)?;
         if let Some(frame) = &frame {
@@ -134,8 +134,8 @@ impl ReadBuffer {
         Ok(frame)
     }
 
-    /// What must be admitted before the next read, after `split` found no whole frame; absent if
-    /// there is room that is charged already.
+    /// The memory that must be admitted before the next read, after `split` found no complete
+    /// frame; `None` if enough is already charged.
     pub fn want(&self, splitter: &FrameSplitter) -> Result<Option<Want>, FrameError> {
         let present = self.data.len();
         if present == 0 {
@@ -153,7 +153,7 @@ impl ReadBuffer {
         Ok(Some(Want::Growth(capacity - present)))
     }
 
-    /// Moves what is here into a buffer of the connection's own with room for `growth` more.
+    /// Moves the data into the connection's own buffer, with room for `growth` more bytes.
     pub fn grow(&mut self, growth: usize, pool: &ReadPool, account: &Account) {
         let present = self.data.len();
         let mut buffer = pool.take(present + growth);
@@ -164,7 +164,7 @@ impl ReadBuffer {
         account.release(mem::replace(&mut self.slack, growth));
     }
 
-    /// Gives back the memory of a buffer that holds nothing.
+    /// Releases the memory of an empty buffer.
     pub fn give_back_if_empty(&mut self, pool: &ReadPool, account: &Account) {
         if self.data.is_empty() {
             self.give_back(pool, account);
@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn a_buffer_that_was_outgrown_comes_back_empty() {
+    fn an_outgrown_buffer_is_empty_when_reused() {
         let account = account();
         let splitter = FrameSplitter::new(SPLITTER_MAX);
         let (pool, mut buffer) = (ReadPool::default(), ReadBuffer::default());
@@ -248,7 +248,7 @@ mod tests {
         let mut stream = Stream { bytes: &bytes, per_read: 70_000 };
         let mut seen = Vec::new();
         loop {
-            // nothing refers to a frame any more when the next one grows into its memory
+            // Each frame is dropped before the next one reuses its memory.
             while let Some(frame) = buffer.split(&splitter).expect("good frames") {
                 account.release(frame.len() + LENGTH_BYTES);
                 assert!(frame.iter().all(|&b| b == frame.len() as u8));
@@ -284,7 +284,7 @@ mod tests {
     ) -> usize {
         match buffer.poll_fill(pool, account, |b| stream.read(b)) {
             Poll::Ready(read) => read.expect("no errors"),
-            Poll::Pending => panic!("the stream always has an answer"),
+            Poll::Pending => panic!("the stream is always ready"),
         }
     }
 
@@ -292,7 +292,7 @@ mod tests {
         [&(length as i32).to_be_bytes()[..], &vec![fill; length]].concat()
     }
 
-    /// Reads a stream to its end and answers every frame as soon as it is split.
+    /// Reads a stream to its end, releasing every frame as soon as it is split.
     fn frames(bytes: &[u8], per_read: usize, account: &Account) -> Vec<BytesMut> {
         let splitter = FrameSplitter::new(SPLITTER_MAX);
         let (pool, mut buffer) = (ReadPool::default(), ReadBuffer::default());

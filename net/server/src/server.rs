@@ -1,4 +1,4 @@
-//! The server of one shard: listening sockets, the sweeper, and the way to stop them.
+//! The server of one shard: listening sockets, the deadline sweeper, and shutdown.
 
 use std::{io, net::SocketAddr, rc::Rc, sync::Arc, time::Duration};
 
@@ -28,7 +28,7 @@ pub struct BindError {
     pub source: io::Error,
 }
 
-/// Listening sockets that take nothing yet: clients wait in the kernel's backlog.
+/// Bound sockets that do not accept yet: clients wait in the kernel's backlog.
 pub struct Server {
     shard: Rc<ShardState>,
     limits: Arc<ConnectionLimits>,
@@ -59,7 +59,7 @@ impl Server {
         Ok(Server { shard: ShardState::new(options), limits, sockets })
     }
 
-    /// What was bound, in the order of the listeners, with real ports.
+    /// The bound listeners, in their original order, with the actual ports.
     pub fn listeners(&self) -> Vec<Listener> {
         let bound = |(name, _, address): &(Rc<str>, TcpListener, SocketAddr)| Listener {
             name: name.to_string(),
@@ -68,14 +68,14 @@ impl Server {
         self.sockets.iter().map(bound).collect()
     }
 
-    /// Begins to accept and to answer with `service`.
+    /// Starts accepting connections and serving them with `service`.
     pub fn start<S: Service>(self, service: Rc<S>) -> RunningServer {
         self.start_with(service, |service: Rc<S>, connection, request| {
             service.call(connection, request)
         })
     }
 
-    /// `F` is the type of the service's calls, which has no name outside of its `call`.
+    /// `F` is the future of [`Service::call`], whose type cannot be named.
     fn start_with<S, C, F>(self, service: Rc<S>, start: C) -> RunningServer
     where
         S: Service,
@@ -102,8 +102,8 @@ impl Server {
     }
 }
 
-/// A server that answers. Dropped, it accepts nothing more and leaves its connections running
-/// without deadlines: call [`stop`](Self::stop).
+/// A running server. Dropping it stops accepting but leaves its connections running without
+/// deadlines, so call [`stop`](Self::stop).
 pub struct RunningServer {
     shard: Rc<ShardState>,
     accepting: Vec<Task<()>>,
@@ -115,7 +115,7 @@ impl RunningServer {
         Arc::clone(&self.shard.counters)
     }
 
-    /// Bytes that answers may still have before slow readers of this shard are not served.
+    /// How many more bytes of responses may be unsent before this shard stops serving slow readers.
     pub fn unsent_bytes_left(&self) -> usize {
         let unsent = self.shard.counters.unsent_bytes.get() as usize;
         self.shard.options.unsent_bytes_shard_max.saturating_sub(unsent)
@@ -126,9 +126,9 @@ impl RunningServer {
         self.shard.accepts_per_second.set(accepts_per_second);
     }
 
-    /// Stops accepting, answers every request that was received whole, closes each connection when
-    /// its last answer is written. Connections that take longer than `patience` are cut, and calls
-    /// that still run then are dropped. Returns when no connection is left.
+    /// Stops accepting, responds to every completely received request, and closes each connection
+    /// after its last response. After `grace_period`, the remaining connections are closed and
+    /// their running requests dropped. Returns when no connection is left.
     pub async fn stop(self, patience: Duration) {
         drop(self.accepting);
         self.shard.stop();
@@ -146,7 +146,7 @@ async fn all_closed(shard: &ShardState) {
     }
 }
 
-/// Looks for overdue connections; sleeps without a timer while there are none.
+/// Checks for overdue connections; sleeps without a timer while there are no connections.
 async fn sweep(shard: Rc<ShardState>) {
     loop {
         while !shard.has_connections() {

@@ -1,18 +1,18 @@
-//! The seam between the server and what answers requests.
+//! The interface between the server and the request handlers.
 //!
-//! Order on one connection, the contract both sides rely on:
-//! - answers are written in the order of their requests, always;
-//! - calls are started in that order, each polled until its first wait before the next is started,
-//!   so effects made before a call's first wait have the order of the requests;
-//! - a request that is a [`Pipelining::Barrier`] starts when all earlier calls have answered, and
-//!   later ones start when it has answered. That is Kafka's rule for all requests;
-//! - neighbours that are all [`Pipelining::Overlap`] run side by side, at most
+//! The ordering contract on one connection:
+//! - responses are always written in request order;
+//! - requests start in that order, and each is polled until it first waits before the next starts,
+//!   so effects before that point happen in request order;
+//! - a [`Pipelining::Barrier`] starts when all earlier requests have completed, and later ones
+//!   start when it has completed. That is Kafka's rule for all requests;
+//! - consecutive [`Pipelining::Overlap`] requests run concurrently, at most
 //!   [`Options::calls_max`](crate::Options::calls_max) of them;
-//! - a call that was started is polled to its end, also when its client is gone. Only the last
-//!   deadline of a stop cuts calls short.
+//! - a started request is polled to completion, even if its client disconnects. Only the end of the
+//!   shutdown grace period cancels requests.
 //!
-//! A call is kept in a slot that is reused, moved there once: keep its future small (a few hundred
-//! bytes) and `Box::pin` the rare, large ones inside.
+//! A request's future is moved once, into a reusable slot. Keep it small (a few hundred bytes), and
+//! `Box::pin` the rare large futures inside it.
 
 use std::{borrow::Cow, future::Future, rc::Rc, time::Duration};
 
@@ -22,12 +22,12 @@ use runtime::time::Instant;
 
 use crate::{byte_budget::Charge, connection_info::ConnectionInfo};
 
-/// Answers the requests of a shard's connections.
+/// Handles the requests of a shard's connections.
 pub trait Service: 'static {
-    /// Whether requests of this API may run beside their neighbours; see the module's contract.
+    /// Whether requests of this API may run concurrently with adjacent requests on the connection.
     fn pipelining(&self, api_key: i16) -> Pipelining;
 
-    /// Answers one request. The header's API and version may be any; those that are not served get
+    /// Handles one request. The header may have any API and version; unsupported ones get
     /// [`Reply::close`], except ApiVersions.
     fn call(
         self: Rc<Self>,
@@ -35,34 +35,34 @@ pub trait Service: 'static {
         request: Request,
     ) -> impl Future<Output = Reply> + 'static;
 
-    /// The connection is gone and none of its calls runs any more.
+    /// The connection is closed and all its requests have finished.
     fn closed(&self, _connection: &ConnectionInfo) {}
 }
 
-/// How a request stands to its neighbours on the connection.
+/// How a request is ordered relative to the others on its connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Pipelining {
     /// Alone: after everything earlier, before everything later.
     Barrier,
-    /// Beside other requests that overlap.
+    /// Concurrently with adjacent overlapping requests.
     Overlap,
 }
 
-/// One request as it came.
+/// A received request.
 #[derive(Debug)]
 pub struct Request {
     pub header: RequestHeader,
-    /// What follows the header. Shares memory with its neighbours' bodies: drop it when decoded,
-    /// or copy what is kept for long.
+    /// The bytes after the header. They share memory with adjacent requests: drop them once
+    /// decoded, and copy anything that is kept for long.
     pub body: Bytes,
     /// When its last byte was read.
     pub received: Instant,
-    /// What it holds of the shard's memory for requests, until it is answered. Who waits long without the body drops that
-    /// and shrinks this.
+    /// The request's share of the shard's memory budget, held until it completes. A handler that
+    /// waits long should drop the body and shrink this.
     pub charge: Charge,
 }
 
-/// What becomes of a request.
+/// The result of handling a request.
 #[derive(Debug)]
 pub struct Reply {
     pub(crate) outcome: Outcome,
@@ -78,29 +78,29 @@ pub(crate) enum Outcome {
 }
 
 impl Reply {
-    /// A whole answer: length field, header, body.
+    /// A complete response: length field, header and body.
     pub fn frame(frame: Bytes) -> Reply {
         Outcome::Frame(frame).into()
     }
 
-    /// A whole answer in pieces that are written one after the other without being copied.
+    /// A complete response in pieces that are written in order without being copied.
     pub fn segments(segments: Vec<Bytes>) -> Reply {
         Outcome::Segments(segments).into()
     }
 
-    /// No answer: a produce with acks=0 that went well.
+    /// No response, for a successful produce with acks=0.
     pub fn nothing() -> Reply {
         Outcome::Nothing.into()
     }
 
-    /// The connection is closed, after the answers to earlier requests are written. `reason` goes
-    /// to the debug log.
+    /// Closes the connection after the responses to earlier requests are written. `reason` goes to
+    /// the debug log.
     pub fn close(reason: impl Into<Cow<'static, str>>) -> Reply {
         Outcome::Close(reason.into()).into()
     }
 
-    /// After this answer no further request of the connection is started for `duration` (KIP-219:
-    /// a throttled client gets its answer first and is held back after).
+    /// After this response the connection starts no request for `duration` (KIP-219: a throttled
+    /// client gets its response first and is muted afterwards).
     pub fn then_mute(self, duration: Duration) -> Reply {
         Reply { mute: duration, ..self }
     }

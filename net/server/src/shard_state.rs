@@ -1,4 +1,4 @@
-//! What the connections of one shard share: options, memory, counters and the list of themselves.
+//! State shared by the connections of one shard: options, memory, counters and the connection list.
 
 use std::{
     cell::{Cell, RefCell},
@@ -21,7 +21,7 @@ use crate::{
     vitals::{Deadlines, Pressure, Vitals},
 };
 
-/// Refusals of bad input that are logged per second; the rest is counted.
+/// Maximum log lines about bad input per second; the rest is only counted.
 const LOG_LINES_PER_SECOND: u32 = 10;
 
 /// The server's state on one shard.
@@ -38,7 +38,7 @@ pub struct ShardState {
     next_id: Cell<u64>,
     stopping: Cell<bool>,
     abandoned: Cell<bool>,
-    /// Told when the first connection opens, the last one closes, or the server stops.
+    /// Notified when the first connection opens, the last one closes, or the server stops.
     pub changed: Notify,
     log_second: Cell<Option<(Instant, u32)>>,
 }
@@ -63,7 +63,7 @@ impl ShardState {
         })
     }
 
-    /// Lists a new connection; it is listed until `leave`.
+    /// Registers a new connection until `leave` is called.
     pub fn enter(&self) -> (ConnectionId, Rc<Vitals>) {
         let id = ConnectionId(self.next_id.replace(self.next_id.get() + 1));
         let vitals = Rc::new(Vitals::new(Instant::now()));
@@ -78,7 +78,7 @@ impl ShardState {
 
     pub fn leave(&self, id: ConnectionId) {
         let mut connections = self.connections.borrow_mut();
-        connections.remove(&id).expect("a listed connection leaves once");
+        connections.remove(&id).expect("a registered connection leaves once");
         self.counters.connections.subtract(1);
         if connections.is_empty() {
             self.changed.notify_waiters();
@@ -89,17 +89,17 @@ impl ShardState {
         !self.connections.borrow().is_empty()
     }
 
-    /// True once the server takes nothing new.
+    /// True once the server accepts no new connections or requests.
     pub fn is_stopping(&self) -> bool {
         self.stopping.get()
     }
 
-    /// True once a stop does not wait for calls any more.
+    /// True once the shutdown no longer waits for requests.
     pub fn is_abandoned(&self) -> bool {
         self.abandoned.get()
     }
 
-    /// Takes nothing new; connections end when what they accepted is answered.
+    /// Stops reading; each connection closes after responding to the requests that it has received.
     pub fn stop(&self) {
         self.stopping.set(true);
         self.changed.notify_waiters();
@@ -114,12 +114,13 @@ impl ShardState {
         }
     }
 
-    /// Whether unsent answers take so much memory that slow readers are not served.
+    /// Whether unsent responses exceed the shard's limit, so that slow readers are not served.
     pub fn is_pressed(&self) -> bool {
         self.counters.unsent_bytes.get() > self.options.unsent_bytes_shard_max as u64
     }
 
-    /// Condemns every connection that is past a deadline, and tells those whose answers nobody takes.
+    /// Closes every connection that is past a deadline, and notifies those whose client has
+    /// stalled.
     pub fn sweep(&self) {
         let now = Instant::now();
         let pressure =

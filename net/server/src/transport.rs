@@ -1,5 +1,5 @@
-//! What a connection's bytes travel through. The one place that knows which kinds there are: TLS
-//! becomes a variant here, and everything above keeps reading and writing plain bytes.
+//! The byte stream of a connection. Only this module knows the kinds of transport: TLS would be a
+//! variant here, and the layers above would keep reading and writing plain bytes.
 
 use std::{
     future::Future,
@@ -18,8 +18,8 @@ pub enum Transport {
 }
 
 impl Transport {
-    /// Appends to the spare capacity of `buffer` what has arrived; 0 is the end of the stream.
-    /// While this is pending no buffer is held: what waits is the stream, not the read.
+    /// Reads into the spare capacity of `buffer`; 0 is the end of the stream. No buffer is held
+    /// while this is pending, because the wait is registered on the stream.
     pub fn poll_read(
         &self,
         buffer: &mut BytesMut,
@@ -37,14 +37,14 @@ impl Transport {
         }
     }
 
-    /// Tells the peer that nothing follows what was written.
+    /// Half-closes the connection: the peer sees the end of the stream after the written bytes.
     pub fn end_writing(&self) {
         match self {
             Transport::Plain(stream) => drop(stream.shutdown(Shutdown::Write)),
         }
     }
 
-    /// Ends both directions. An error says that the peer was faster.
+    /// Shuts down both directions. An error only means that the peer closed first.
     pub fn shut_down(&self) {
         match self {
             Transport::Plain(stream) => drop(stream.shutdown(Shutdown::Both)),

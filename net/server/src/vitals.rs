@@ -1,7 +1,7 @@
-//! What the sweeper watches of a connection, and its deadlines. Sans-I/O.
+//! A connection's deadlines, and the activity that the sweeper checks against them. Sans-I/O.
 //!
-//! One sweep per shard looks at all connections instead of a timer per connection or request, so a
-//! request arms and cancels nothing. A deadline is met late by at most one sweep interval.
+//! One sweep per shard checks all connections, instead of a timer per connection or request, so a
+//! request arms and cancels nothing. A deadline fires at most one sweep interval late.
 
 use std::{
     cell::{Cell, RefCell},
@@ -16,31 +16,33 @@ use crate::{close_reason::CloseReason, options::Options};
 /// Progress that earns a partial frame one more second.
 const FRAME_BYTES_PER_SECOND_MIN: usize = 64 << 10;
 
-/// The same while others wait for the memory that the frame holds. A byte now and then would
-/// otherwise hold all that was reserved after a quick beginning for minutes.
+/// The same while other connections wait for memory. Otherwise a client could send a burst, then
+/// trickle bytes, and hold the reserved memory for minutes.
 const PRESSED_FRAME_BYTES_PER_SECOND_MIN: usize = 1 << 20;
 
-/// Part of the deadline of a partial frame after which a standstill costs others too much: of a begun
-/// frame while they wait for its memory, of answers that hold more than their own.
+/// A stall that harms other connections is tolerated for 1/N of the partial frame timeout. This
+/// applies to a partial frame while others wait for memory, and to responses that pin shared
+/// buffers.
 const SOON_DIVISOR: u32 = 8;
 
-/// What a connection is doing. Written by its task, read by the sweeper; both on one shard.
+/// The activity of a connection. Written by its task and read by the sweeper, on the same shard.
 #[derive(Debug)]
 pub struct Vitals {
-    /// Last read or progress of answers.
+    /// The time of the last read or write progress.
     pub active: Cell<Instant>,
-    /// Last progress of answers: a write was completed, or the first of those unsent was queued.
+    /// When a write last completed, or the first unsent response was queued.
     taken: Cell<Instant>,
-    /// When the begun frame's first byte came, and how much of it is here. Absent while there is
-    /// none, and while the shard itself does not read on.
+    /// When the partial frame's first byte arrived, and how many bytes have arrived. `None` if
+    /// there is no partial frame, or while the shard itself has paused reading.
     pub begun_frame: Cell<Option<(Instant, usize)>>,
-    /// Calls in progress or waiting to be answered.
+    /// Requests in progress.
     pub calls: Cell<usize>,
-    /// Bytes of answers that the kernel has not taken.
+    /// Bytes of responses not yet written to the socket.
     pub unsent: Cell<usize>,
-    /// Set when the client takes none of what is unsent: it should hold no more than its own bytes.
+    /// Set when the client has stopped reading, so its responses should be copied out of shared
+    /// buffers.
     pub neglected: Cell<bool>,
-    /// Set once to end the connection at once.
+    /// Set once to close the connection immediately.
     verdict: RefCell<Option<CloseReason>>,
     waker: RefCell<Option<Waker>>,
 }
@@ -59,13 +61,13 @@ impl Vitals {
         }
     }
 
-    /// Answers made progress.
+    /// Records progress in sending responses.
     pub fn note_taken(&self, now: Instant) {
         self.active.set(now);
         self.taken.set(now);
     }
 
-    /// Tells the connection's task if the client takes none of its answers.
+    /// Notifies the connection's task if the client has stopped reading its responses.
     pub fn look_for_neglect(&self, now: Instant, deadlines: &Deadlines) {
         let waited = now.saturating_duration_since(self.taken.get());
         if self.unsent.get() > 0 && waited >= deadlines.soon() && !self.neglected.replace(true) {
@@ -73,7 +75,7 @@ impl Vitals {
         }
     }
 
-    /// Has the connection's task end it.
+    /// Makes the connection's task close the connection.
     pub fn condemn(&self, reason: CloseReason) {
         self.verdict.borrow_mut().get_or_insert(reason);
         self.wake();
@@ -126,14 +128,14 @@ impl Vitals {
     }
 }
 
-/// Which memory of the shard is used up.
+/// Which of the shard's memory budgets are used up.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Pressure {
     pub requests: bool,
     pub answers: bool,
 }
 
-/// How long connections may do nothing.
+/// How long connections may be inactive.
 #[derive(Clone, Copy, Debug)]
 pub struct Deadlines {
     pub partial_frame: Duration,
@@ -149,7 +151,7 @@ impl Deadlines {
         self.partial_frame / SOON_DIVISOR
     }
 
-    /// What a frame may take of which `bytes` are here.
+    /// The time allowed for a frame of which `bytes` have arrived.
     fn frame(&self, bytes: usize, pressure: Pressure) -> Duration {
         let (least, bytes_per_second) = match pressure.requests {
             true => (self.soon(), PRESSED_FRAME_BYTES_PER_SECOND_MIN),
@@ -158,7 +160,7 @@ impl Deadlines {
         least + Duration::from_secs((bytes / bytes_per_second) as u64)
     }
 
-    /// Time between two sweeps: small against the shortest deadline, and never busy.
+    /// The time between sweeps: short relative to the shortest timeout, but never a busy loop.
     pub fn sweep_interval(&self) -> Duration {
         let shortest = self.partial_frame.min(self.idle);
         (shortest / 8).clamp(Duration::from_millis(5), Duration::from_secs(2))
@@ -181,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn a_begun_frame_ends_its_connection_after_the_deadline_although_bytes_drip_in() {
+    fn a_partial_frame_times_out_although_bytes_trickle_in() {
         let vitals = vitals();
         vitals.begun_frame.set(Some((at(10), 100)));
         vitals.active.set(at(39));
@@ -191,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn a_large_frame_that_keeps_coming_earns_its_time() {
+    fn a_large_frame_that_makes_progress_gets_more_time() {
         let vitals = vitals();
         vitals.begun_frame.set(Some((at(0), 20 * FRAME_BYTES_PER_SECOND_MIN)));
         vitals.active.set(at(49));
@@ -200,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn a_begun_frame_that_stalls_ends_sooner_when_others_wait_for_memory() {
+    fn a_stalled_partial_frame_times_out_sooner_when_others_wait_for_memory() {
         let vitals = vitals();
         let pressure = Pressure { requests: true, answers: false };
         vitals.begun_frame.set(Some((at(0), 1 << 30)));
@@ -211,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn a_begun_frame_that_drips_ends_sooner_when_others_wait_for_memory() {
+    fn a_trickling_partial_frame_times_out_sooner_when_others_wait_for_memory() {
         let vitals = vitals();
         let pressure = Pressure { requests: true, answers: false };
         vitals.begun_frame.set(Some((at(0), 13 << 20)));
@@ -234,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn a_client_that_takes_no_answers_ends_sooner_when_memory_is_short() {
+    fn a_client_that_reads_no_responses_times_out_sooner_when_memory_is_short() {
         let vitals = vitals();
         vitals.unsent.set(1);
         let pressure = Pressure { answers: true, requests: false };
@@ -245,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn a_client_that_goes_on_sending_must_take_its_answers_too() {
+    fn a_client_that_keeps_sending_must_also_read_its_responses() {
         let vitals = vitals();
         vitals.unsent.set(1);
         vitals.active.set(at(599));
@@ -257,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_verdict_counts() {
+    fn the_first_close_reason_wins() {
         let vitals = vitals();
         vitals.condemn(CloseReason::Stopped);
         vitals.condemn(CloseReason::Client);

@@ -35,7 +35,8 @@ pub struct Accepted {
     pub payload: Bytes,
 }
 
-/// All entries up to `index` are durable on `voters` voters; see [`crate::RaftShard::want_copies`].
+/// All entries up to `index` are durable on `voters` voters; see
+/// [`crate::RaftShard::request_replica_acks`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Copied {
     pub raft_group: RaftGroupId,
@@ -101,7 +102,7 @@ pub trait Apply {
     }
 
     /// Entries have the number of replica acknowledgements requested with
-    /// [`crate::RaftShard::want_copies`]. This does not imply that they are committed.
+    /// [`crate::RaftShard::request_replica_acks`]. This does not imply that they are committed.
     fn copied(&mut self, copied: Copied) {
         let _ = copied;
     }
@@ -154,7 +155,8 @@ pub(crate) enum Event {
     Accepted(Accepted),
     Held(WindowTicket),
     Copied(Copied),
-    /// A majority has confirmed this replica's leadership; for [`crate::RaftShard::leads_now`].
+    /// A majority has confirmed this replica's leadership; for
+    /// [`crate::RaftShard::confirm_leadership`].
     Confirmed,
     Leadership(LeadershipChange),
     Membership(MembershipChange),

@@ -4,7 +4,7 @@
 //! ```text
 //! leader     stages the entry; marks its appends while such entries are uncommitted
 //! follower   stages a marked append and responds immediately, then again once it is durable
-//! leader     a majority has staged the entry: [`crate::Apply::held`]
+//! leader     a majority has staged the entry: [`crate::Apply::majority_staged`]
 //! ```
 //!
 //! Such an entry survives lost connections, leader changes and process crashes, because a restarted
@@ -53,7 +53,7 @@ impl HeldInMemory {
         self.pending.push_back(ticket);
     }
 
-    /// Drops pending entries up to the committed `index`; the commit supersedes `held`.
+    /// Drops pending entries up to the committed `index`; the commit supersedes `majority_staged`.
     pub fn committed(&mut self, index: u64) {
         while self.pending.front().is_some_and(|first| first.index.0 <= index) {
             self.pending.pop_front();

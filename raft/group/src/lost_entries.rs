@@ -1,16 +1,16 @@
-//! A follower that has lost entries which it acknowledged, because its last WAL write was corrupted.
+//! Recovers a follower that lost acknowledged entries because its last WAL write was corrupted.
 //!
 //! ```text
-//! leader     each heartbeat names the last entry that the follower acknowledged (index and term)
+//! leader     each heartbeat carries the last entry that the follower acknowledged (index and term)
 //! follower   lacks it: ignores the heartbeat's commit index and sends a marked rejection
-//! leader     forgets the follower's progress and probes again; entries or a snapshot follow
+//! leader     resets the follower's progress and probes again; entries or a snapshot follow
 //! ```
 //!
-//! The lost entries may be committed on the strength of this replica's acknowledgement. Until it
-//! has them again, it votes as if its log still ended with them, and does not become a candidate.
+//! The lost entries may have been committed because of this replica's acknowledgement. Until it has
+//! them again, it votes as if its log still ended with them, and does not become a candidate.
 //!
-//! The exchange uses fields that `raft` ignores, so older nodes take part: an older leader names
-//! only its commit index, and handles the rejection like any other.
+//! The exchange uses fields that `raft` ignores, so it is compatible with older nodes: an older
+//! leader sends only its commit index, and handles the rejection like any other.
 
 use bytes::Bytes;
 use raft::eraftpb::{Message, MessageType};
@@ -25,17 +25,18 @@ const LOST: &[u8] = b"lost";
 /// The end of the log that a replica acknowledged and no longer has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct LostEntries {
-    /// Term and index of the last entry. If the leader did not name the term, its own stands in.
+    /// Term and index of the last entry. If the heartbeat has no entry term, the leader's term is
+    /// used.
     last: (u64, u64),
     /// The leader's term. A vote in it may have been lost too.
     leader_term: u64,
 }
 
-/// How a follower's log compares with what its leader believes it has.
+/// How a follower's log compares with the leader's record of it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Comparison {
     Intact,
-    /// An entry of an earlier term is at this index, and the heartbeat does not name the term.
+    /// An entry of an earlier term is at this index, and the heartbeat has no term to compare.
     Unverified(u64),
     Lost(LostEntries),
 }
@@ -82,8 +83,8 @@ impl Group {
         }
     }
 
-    /// Checks a heartbeat against the log before `raft` sees it. If the log may lack what the leader
-    /// counts on, clears the commit index and returns the rejection to send.
+    /// Checks a heartbeat against the log before `raft` sees it. If the log may lack acknowledged
+    /// entries, clears the commit index and returns the rejection to send.
     pub(crate) fn verify_heartbeat(&mut self, message: &mut Message) -> Option<Message> {
         if message.get_msg_type() != MessageType::MsgHeartbeat || message.term < self.raft.term {
             return None;
@@ -148,8 +149,8 @@ impl Group {
         self.lost.is_some_and(|lost| lost.forbids(message))
     }
 
-    /// On the leader, forgets what a follower acknowledged if `message` withdraws it. `raft` then
-    /// takes the message for the rejection of a probe.
+    /// On the leader, resets a follower's progress if `message` withdraws its acknowledgements.
+    /// `raft` then treats the message as the rejection of a probe.
     pub(crate) fn withdraw_acknowledgements(&mut self, message: &Message) {
         let withdraws = message.reject
             && message.get_msg_type() == MessageType::MsgAppendResponse

@@ -233,7 +233,7 @@ impl<W: FrameLog> RaftShard<W> {
         });
     }
 
-    /// Requests [`crate::Apply::copied`] once all entries up to `index` are durable on `voters`
+    /// Requests [`crate::Apply::replicated`] once all entries up to `index` are durable on `voters`
     /// voters, or on all voters if there are fewer. The request is dropped when leadership is lost.
     pub fn want_copies(&self, raft_group: RaftGroupId, index: RaftIndex, voters: usize) {
         let mut state = self.state.borrow_mut();

@@ -1,11 +1,11 @@
 //! Memory for direct I/O: aligned to 4096 bytes, grown in steps of 4096.
 //!
-//! A buffer has an allocation of its own or a part of a slab, whose rest [`AlignedBuf::take_rest`]
-//! hands on, so that a row of frames wastes nothing.
+//! A buffer owns either an allocation or a part of a slab. [`AlignedBuf::split_remainder`] splits
+//! off the unused remainder of a slab, so that consecutive frames waste no memory.
 //!
-//! Invariants: `ptr` is aligned to [`ALIGNMENT`]; `capacity` is a multiple of it; `len <= capacity`;
-//! the first `len` bytes are initialised; the `capacity` bytes belong to this buffer alone. Fresh memory is not cleared,
-//! which for a frame of a megabyte would cost more than writing it.
+//! Invariants: `ptr` is aligned to [`ALIGNMENT`]; `capacity` is a multiple of it; `len <=
+//! capacity`; the first `len` bytes are initialised; the `capacity` bytes belong to this buffer
+//! alone. New memory is not zeroed, which for a 1 MiB frame would cost more than writing it.
 
 use std::alloc::{Layout, alloc, dealloc, handle_alloc_error};
 use std::fmt;
@@ -26,7 +26,7 @@ pub struct AlignedBuf {
     ptr: NonNull<u8>,
     len: usize,
     capacity: usize,
-    /// Absent for an allocation of its own.
+    /// `None` if the buffer has its own allocation.
     slab: Option<Arc<Slab>>,
 }
 
@@ -48,20 +48,20 @@ impl AlignedBuf {
         buf
     }
 
-    /// An empty buffer of [`SLAB_BYTES`], from memory that is used again when it and everything
-    /// cut from it is gone. A small part that lives on holds all of it.
+    /// An empty buffer of [`SLAB_BYTES`]. The slab is reused once this buffer and everything split
+    /// from it are dropped; a small surviving part pins the whole slab.
     pub fn in_slab() -> AlignedBuf {
         let slab = Arc::new(Slab::new());
         AlignedBuf { ptr: slab.start(), len: 0, capacity: SLAB_BYTES, slab: Some(slab) }
     }
 
-    /// Cuts off what is not filled, from the next multiple of [`ALIGNMENT`] on, as a buffer of its
-    /// own. Only slabs are shared: an allocation has no rest.
+    /// Splits off the unused capacity, from the next multiple of [`ALIGNMENT`], as a separate
+    /// buffer. Only slabs can be split; returns `None` for a plain allocation.
     pub fn take_rest(&mut self) -> Option<AlignedBuf> {
         self.take_rest_behind(self.len)
     }
 
-    /// As [`AlignedBuf::take_rest`], and this buffer keeps room for `bytes` in all.
+    /// As [`AlignedBuf::split_remainder`], but this buffer keeps a capacity of at least `bytes`.
     pub fn take_rest_behind(&mut self, bytes: usize) -> Option<AlignedBuf> {
         let slab = Arc::clone(self.slab.as_ref()?);
         let used = bytes.max(self.len).next_multiple_of(ALIGNMENT);
@@ -87,7 +87,7 @@ impl AlignedBuf {
         self.capacity
     }
 
-    /// Makes room for `additional` bytes more; at least doubles when it must grow.
+    /// Reserves capacity for `additional` more bytes; the capacity at least doubles when it grows.
     pub fn reserve(&mut self, additional: usize) {
         let needed = self.len.checked_add(additional).expect("a buffer fits in memory");
         if needed > self.capacity {
@@ -99,7 +99,7 @@ impl AlignedBuf {
     pub fn extend_from_slice(&mut self, bytes: &[u8]) {
         self.reserve(bytes.len());
         // SAFETY: `reserve` made room for `bytes.len()` bytes after `len`; `bytes` is another
-        // allocation, for we hold this one uniquely.
+        // allocation, because this one is borrowed exclusively.
         unsafe {
             let end = self.ptr.as_ptr().add(self.len);
             std::ptr::copy_nonoverlapping(bytes.as_ptr(), end, bytes.len());
@@ -107,7 +107,7 @@ impl AlignedBuf {
         self.len += bytes.len();
     }
 
-    /// Cuts to `len` bytes or extends with zeros.
+    /// Truncates to `len` bytes or extends with zeros.
     pub fn resize(&mut self, len: usize) {
         let old = self.len;
         if len > old {
@@ -118,7 +118,7 @@ impl AlignedBuf {
         self.len = len;
     }
 
-    /// Cuts to `len` bytes if longer.
+    /// Truncates to `len` bytes if longer.
     pub fn truncate(&mut self, len: usize) {
         self.len = self.len.min(len);
     }
@@ -153,7 +153,7 @@ impl AlignedBuf {
             return;
         }
         let layout = Self::layout(capacity);
-        // SAFETY: the layout is not of size zero, for `capacity > self.capacity >= 0`.
+        // SAFETY: the layout is not of size zero, because `capacity > self.capacity >= 0`.
         let ptr = unsafe { alloc(layout) };
         let Some(ptr) = NonNull::new(ptr) else { handle_alloc_error(layout) };
         // SAFETY: both ranges are valid for `len` bytes and belong to different allocations.
@@ -175,8 +175,8 @@ impl AlignedBuf {
     }
 }
 
-// SAFETY: what `chunk_mut` gives lies behind the first `len` bytes and within the capacity, and `advance_mut` takes in no
-// more than that.
+// SAFETY: `chunk_mut` returns memory after the first `len` bytes and within the capacity, and
+// `advance_mut` never advances beyond it.
 unsafe impl BufMut for AlignedBuf {
     fn remaining_mut(&self) -> usize {
         self.capacity - self.len
@@ -238,7 +238,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_stays_aligned_and_keeps_its_bytes_while_it_grows() {
+    fn a_buffer_stays_aligned_and_keeps_its_bytes_while_it_grows() {
         let mut buf = AlignedBuf::new();
         for i in 0..10_000u32 {
             buf.extend_from_slice(&i.to_le_bytes());
@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn the_rest_of_a_slab_is_a_buffer_of_its_own() {
+    fn the_remainder_of_a_slab_is_a_separate_buffer() {
         let mut first = AlignedBuf::in_slab();
         first.extend_from_slice(&[1; 5000]);
         let mut second = first.take_rest().expect("a slab is larger");
@@ -263,18 +263,18 @@ mod tests {
         second.extend_from_slice(&[2; 100]);
         first.pad();
         assert_eq!(first.as_ptr() as usize + first.capacity(), second.as_ptr() as usize);
-        // Outgrowing its part moves a buffer, and the other stays as it is.
+        // A buffer that outgrows its part moves, and the other one is unaffected.
         first.extend_from_slice(&[3; 5000]);
         assert_eq!((first[4999], first[8191], first[8192]), (1, 0, 3));
         assert_eq!(second[..], [2; 100]);
-        assert!(first.take_rest().is_none(), "an allocation has no rest");
+        assert!(first.take_rest().is_none(), "an allocation has no remainder");
         let (first, second) = (first.freeze(), second.freeze());
         drop(first);
         assert_eq!(second[..], [2; 100]);
     }
 
     #[test]
-    fn what_was_cut_off_comes_back_as_zeros() {
+    fn truncated_bytes_are_zero_after_a_resize() {
         let mut buf = AlignedBuf::new();
         buf.extend_from_slice(&[7; 100]);
         buf.truncate(10);

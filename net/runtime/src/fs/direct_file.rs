@@ -8,13 +8,13 @@ use bytes::Bytes;
 use super::aligned_buf::{ALIGNMENT, AlignedBuf};
 use crate::world;
 
-/// Who performs the durable writes of a [`DirectFile`].
+/// How the durable writes of a [`DirectFile`] are performed.
 #[derive(Copy, Clone, Debug, PartialEq, Eq, Default)]
 pub enum WriteBackend {
-    /// The shard's own io_uring ring (`writev` with `RWF_DSYNC`). No extra thread of ours, but the
-    /// kernel syncs an asynchronous direct write on a worker of the CPU that the disk interrupts:
-    /// where that CPU is busy, each write waits for its next tick (4 ms). On the epoll backend
-    /// an I/O thread makes the same write.
+    /// The shard's own io_uring ring (`writev` with `RWF_DSYNC`). Needs no extra thread, but the
+    /// kernel syncs an asynchronous direct write on a worker of the CPU that receives the disk's
+    /// interrupts. If that CPU is busy, each write waits for its next scheduler tick (4 ms). On the
+    /// epoll backend an I/O thread performs the same write.
     IoUring,
     /// A thread per shard that blocks in `pwritev2` with `RWF_DSYNC`, or the shard itself
     /// ([`DirectFile::write_durable_alone`]). As fast on idle cores, and not slower on busy ones.
@@ -22,15 +22,16 @@ pub enum WriteBackend {
     CommitThread,
 }
 
-/// A file that is written past the page cache; a write that has returned survives a power cut.
+/// A file that bypasses the page cache; a write that has returned survives a power cut.
 pub struct DirectFile(world::direct_file::DirectFile);
 
 impl DirectFile {
-    /// Opens `path`, making it if missing, and sees to it that it is at least `size` bytes (a
-    /// multiple of [`ALIGNMENT`]) of really written zeros or older content, durable with its name.
+    /// Opens `path`, creating it if missing, and extends it with written zeros to at least `size`
+    /// bytes (a multiple of [`ALIGNMENT`]). Existing content is kept. The zeros and the directory
+    /// entry are durable on return.
     ///
-    /// Where the file system has no direct I/O, writes go through the page cache and are synced
-    /// each; [`DirectFile::is_direct`] tells.
+    /// If the file system has no direct I/O, each write goes through the page cache and is synced;
+    /// see [`DirectFile::is_direct`].
     pub async fn open(
         path: impl AsRef<Path>,
         size: u64,
@@ -43,8 +44,9 @@ impl DirectFile {
         Ok(DirectFile(file))
     }
 
-    /// Appends really written zeros up to `size` bytes, a multiple of [`ALIGNMENT`]; durable when it returns. A file that is
-    /// as long already stays as it is. After an error any part of them may be on the disk.
+    /// Extends the file with written zeros to `size` bytes, a multiple of [`ALIGNMENT`]; durable on
+    /// return. Does nothing if the file is long enough. After an error, any part of the zeros may
+    /// be on disk.
     pub async fn grow(&mut self, size: u64) -> io::Result<()> {
         if !size.is_multiple_of(ALIGNMENT as u64) {
             return Err(unaligned("size"));
@@ -54,10 +56,10 @@ impl DirectFile {
 
     /// Writes all of `bufs` one after another from `pos`; on stable storage when it returns.
     ///
-    /// `pos` and every buffer's address and length are multiples of [`ALIGNMENT`], else
-    /// `InvalidInput`. The file does not grow: writing past its end is `InvalidInput`. A power cut
-    /// during the write leaves any subset of its sectors. After an error it is unknown what is on
-    /// the disk: stop, never repeat. A future that is dropped lets its write run to the end.
+    /// `pos` and every buffer's address and length must be multiples of [`ALIGNMENT`], and the
+    /// write must end within the file; otherwise it fails with `InvalidInput`. A power cut during
+    /// the write leaves any subset of its sectors. After an error the state on disk is unknown:
+    /// stop, and never retry. If the future is dropped, the write still completes.
     pub async fn write_durable(&self, pos: u64, bufs: Vec<Bytes>) -> io::Result<()> {
         match self.check(pos, &bufs)? {
             0 => Ok(()),
@@ -65,9 +67,9 @@ impl DirectFile {
         }
     }
 
-    /// As [`DirectFile::write_durable`]. Says that nobody waits for anything but this write, so the
-    /// shard may wait with it: with [`WriteBackend::CommitThread`], if no other task is ready and
-    /// the disk has been quick, the write is made on the spot and saves two switches of threads.
+    /// As [`DirectFile::write_durable`], for a caller that has nothing else pending, so the shard
+    /// may block on the write. With [`WriteBackend::CommitThread`], if no other task is ready and
+    /// recent writes were fast, the write is made inline, which saves two thread switches.
     pub async fn write_durable_alone(&self, pos: u64, bufs: Vec<Bytes>) -> io::Result<()> {
         match self.check(pos, &bufs)? {
             0 => Ok(()),
@@ -75,7 +77,7 @@ impl DirectFile {
         }
     }
 
-    /// The length of a write that is aligned and within the file.
+    /// Checks that a write is aligned and within the file, and returns its length.
     fn check(&self, pos: u64, bufs: &[Bytes]) -> io::Result<u64> {
         if !pos.is_multiple_of(ALIGNMENT as u64) {
             return Err(unaligned("position"));

@@ -14,11 +14,11 @@ pub struct OpenOptions {
     pub read: bool,
     /// Writable.
     pub write: bool,
-    /// Make the file if it is not there (needs `write`).
+    /// Create the file if it does not exist (needs `write`).
     pub create: bool,
-    /// Make the file; an error if it is there (needs `write`).
+    /// Create the file, and fail if it exists (needs `write`).
     pub create_new: bool,
-    /// Cut to length zero (needs `write`).
+    /// Truncate to length zero (needs `write`).
     pub truncate: bool,
 }
 
@@ -26,10 +26,10 @@ impl OpenOptions {
     /// For reading.
     pub const READ: OpenOptions =
         OpenOptions { read: true, write: false, create: false, create_new: false, truncate: false };
-    /// For reading and writing; made if missing.
+    /// For reading and writing; created if missing.
     pub const READ_WRITE_CREATE: OpenOptions =
         OpenOptions { read: true, write: true, create: true, create_new: false, truncate: false };
-    /// For writing an empty file; made if missing, cut if there.
+    /// For writing an empty file; created if missing, truncated otherwise.
     pub const REPLACE: OpenOptions =
         OpenOptions { read: false, write: true, create: true, create_new: false, truncate: true };
 }
@@ -62,20 +62,20 @@ impl File {
         self.0.write_at(pos, bufs).await
     }
 
-    /// Writes all of `bufs` from `pos` into the page cache, on the calling thread. The bytes survive
-    /// this process when it returns. It takes microseconds, but holds up the shard if the file
-    /// system blocks, so it is only for small files that are overwritten in place.
+    /// Writes all of `bufs` from `pos` into the page cache, on the calling thread. On return the
+    /// bytes survive a crash of this process. It takes microseconds, but stalls the shard if the
+    /// file system blocks, so it is only for small files that are overwritten in place.
     pub fn write_cached(&self, pos: u64, bufs: Vec<Bytes>) -> io::Result<()> {
         self.0.write_cached(pos, bufs)
     }
 
-    /// Brings the bytes and the length of the file to stable storage (`fdatasync`). After an error
-    /// it is unknown what is there, and a repetition proves nothing: stop.
+    /// Makes the content and length of the file durable (`fdatasync`). After an error the state on
+    /// disk is unknown, and a successful retry proves nothing: stop.
     pub async fn sync_data(&self) -> io::Result<()> {
         self.0.sync_data().await
     }
 
-    /// Cuts or extends (with zeros) to `len` bytes.
+    /// Truncates or extends (with zeros) to `len` bytes.
     pub async fn set_len(&self, len: u64) -> io::Result<()> {
         self.0.set_len(len).await
     }
@@ -97,7 +97,7 @@ impl File {
         Ok(self.len().await? == 0)
     }
 
-    /// Closes and reports what closing reports.
+    /// Closes the file and returns any error from closing it.
     pub async fn close(self) -> io::Result<()> {
         self.0.close().await
     }

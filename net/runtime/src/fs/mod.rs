@@ -1,10 +1,10 @@
 //! Files of a shard.
 //!
-//! Nothing here blocks the shard: what the page cache has is read by one system call, everything
-//! else goes through io_uring or a thread beside the shard. [`File`] is buffered by the page cache; what must
-//! survive a power cut needs `sync_data` and, for a new or renamed name, [`sync_dir`]; or, for many
-//! files at once, [`FileSystem::sync`].
-//! [`DirectFile`] bypasses the page cache, and its writes are on stable storage when they return.
+//! Nothing here blocks the shard: cached data is read with one system call, and everything else
+//! goes through io_uring or a helper thread. [`File`] uses the page cache. To survive a power cut,
+//! its content needs `sync_data`, and a new or renamed file also needs [`sync_dir`];
+//! [`FileSystem::sync`] does both for many files at once. [`DirectFile`] bypasses the page cache,
+//! and its writes are durable when they return.
 
 mod aligned_buf;
 mod direct_file;

@@ -1,4 +1,4 @@
-//! Directories and names.
+//! Operations on directories and paths.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -8,7 +8,7 @@ use bytes::Bytes;
 use super::{File, OpenOptions};
 use crate::world;
 
-/// One name in a directory.
+/// An entry of a directory.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct DirEntry {
     /// The last component of the path.
@@ -21,26 +21,26 @@ pub struct DirEntry {
     pub modified_ms: i64,
 }
 
-/// The room of a file system, in bytes.
+/// The size and free space of a file system, in bytes.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub struct DiskSpace {
-    /// All of it.
+    /// The total size.
     pub total: u64,
-    /// What this process may still fill.
+    /// The space available to this process.
     pub available: u64,
 }
 
-/// Makes a directory and its missing parents.
+/// Creates a directory and its missing parents.
 pub async fn create_dir_all(path: impl AsRef<Path>) -> io::Result<()> {
     world::names::create_dir_all(path.as_ref()).await
 }
 
-/// Removes a file's name.
+/// Unlinks a file.
 pub async fn remove_file(path: impl AsRef<Path>) -> io::Result<()> {
     world::names::remove_file(path.as_ref()).await
 }
 
-/// Removes a directory and all below it.
+/// Removes a directory and its contents.
 pub async fn remove_dir_all(path: impl AsRef<Path>) -> io::Result<()> {
     world::names::remove_dir_all(path.as_ref()).await
 }
@@ -50,11 +50,11 @@ pub async fn rename(from: impl AsRef<Path>, to: impl AsRef<Path>) -> io::Result<
     world::names::rename(from.as_ref(), to.as_ref()).await
 }
 
-/// Renames a directory if `fits` its file `name`, whose content it is given, or nothing if there is none. False if it does
-/// not fit, or is not there.
+/// Renames a directory if `predicate` accepts the content of its file `name` (`None` if that file
+/// is missing). Returns false if the content is rejected or the directory does not exist.
 ///
-/// What all shards of the process rename so they rename one after the other: no other directory takes the place of the one
-/// that was looked at.
+/// Calls from all shards of the process are serialised, so another call cannot replace the
+/// directory between the check and the rename.
 pub async fn rename_if(
     from: impl AsRef<Path>,
     to: impl AsRef<Path>,
@@ -64,19 +64,19 @@ pub async fn rename_if(
     world::names::rename_if(from.as_ref(), to.as_ref(), name, fits).await
 }
 
-/// Brings the names in a directory to stable storage: what was made, renamed and removed in it.
+/// Makes the creations, renames and removals in a directory durable.
 pub async fn sync_dir(path: impl AsRef<Path>) -> io::Result<()> {
     world::names::sync_dir(path.as_ref()).await
 }
 
-/// The names in a directory, sorted; names that are not UTF-8 are an error.
+/// The entries of a directory, sorted; a name that is not UTF-8 is an error.
 pub async fn read_dir(path: impl AsRef<Path>) -> io::Result<Vec<DirEntry>> {
     let mut entries = world::names::read_dir(path.as_ref()).await?;
     entries.sort_unstable();
     Ok(entries)
 }
 
-/// Whether something has this name.
+/// Whether the path exists.
 pub async fn exists(path: impl AsRef<Path>) -> io::Result<bool> {
     world::names::exists(path.as_ref()).await
 }
@@ -88,8 +88,8 @@ pub async fn read(path: impl AsRef<Path>) -> io::Result<Bytes> {
     file.read_at(0, len).await
 }
 
-/// Replaces a file so that after any crash either the old or the new content is there: writes
-/// `<name>.tmp` beside it, syncs, renames, syncs the directory.
+/// Replaces a file so that a crash leaves either the old or the new content: writes `<name>.tmp`,
+/// syncs it, renames it, and syncs the directory.
 pub async fn write_atomic(path: impl AsRef<Path>, content: &[u8]) -> io::Result<()> {
     let path = path.as_ref();
     let (file, tmp) = write_tmp(path, content).await?;
@@ -103,8 +103,7 @@ pub async fn write_atomic(path: impl AsRef<Path>, content: &[u8]) -> io::Result<
 }
 
 /// The first step of [`write_atomic`], for many files that one [`FileSystem::sync`] makes durable:
-/// writes `<name>.tmp` and returns its path. The rest is the caller's: that sync, the rename, and
-/// another sync for the name.
+/// writes `<name>.tmp` and returns its path. The caller must then sync, rename, and sync again.
 ///
 /// [`FileSystem::sync`]: super::FileSystem::sync
 pub async fn write_beside(path: impl AsRef<Path>, content: &[u8]) -> io::Result<PathBuf> {
@@ -113,7 +112,7 @@ pub async fn write_beside(path: impl AsRef<Path>, content: &[u8]) -> io::Result<
     Ok(tmp)
 }
 
-/// Where [`write_beside`] and [`write_atomic`] write what is to take the place of `path`.
+/// The temporary file in which [`write_beside`] and [`write_atomic`] prepare `path`.
 pub fn beside(path: impl AsRef<Path>) -> PathBuf {
     let mut tmp = path.as_ref().as_os_str().to_owned();
     tmp.push(".tmp");
@@ -127,7 +126,7 @@ async fn write_tmp(path: &Path, content: &[u8]) -> io::Result<(File, PathBuf)> {
     Ok((file, tmp))
 }
 
-/// The room of the file system that holds `path`.
+/// The size and free space of the file system that holds `path`.
 pub async fn disk_space(path: impl AsRef<Path>) -> io::Result<DiskSpace> {
     world::names::disk_space(path.as_ref()).await
 }

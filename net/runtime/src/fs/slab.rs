@@ -1,28 +1,30 @@
-//! Large pieces of memory that are used again and again: what WAL frames are cut from.
+//! Large reusable blocks of memory, from which WAL frames are allocated.
 //!
-//! Fresh memory costs a page fault per page, which on a virtual machine is dearer than the copy into
-//! it; and frames of a few megabytes, allocated and freed in another order, leave an allocator with
-//! holes that stay resident. A slab is mapped once, in huge pages where the host grants them, and
-//! when nothing refers to it any more, the thread that dropped it last keeps it for the next one.
+//! New memory costs a page fault per page, which on a virtual machine is more expensive than the
+//! copy into it. Also, frames of a few megabytes that are freed out of order leave resident holes
+//! in an allocator. A slab is mapped once, in huge pages if available. The thread that drops the
+//! last reference keeps the slab for reuse.
 //!
-//! Slabs go many at a time, when what was cached of a log has reached its segments, and are wanted
-//! back one by one soon after. So a thread keeps them all, and gives back what it had to spare
-//! throughout [`LOOK_AFTER`] drops, half of it each time; [`give_back_slabs`] ends it where work has
-//! ended. Invariants: a thread keeps at most [`KEPT_MAX`], for what others allocated may end with
-//! it; only threads that allocated a slab keep any.
+//! Slabs are freed in bulk, when cached batches have been flushed to segments, and are needed again
+//! one by one soon after. So a thread keeps them all, and every [`TRIM_INTERVAL_DROPS`] drops it
+//! unmaps half of those that stayed unused in that period. [`release_free_slabs`] releases them
+//! when the load has ended.
+//!
+//! Invariants: a thread keeps at most [`FREE_SLABS_MAX`] slabs, because it may drop slabs that
+//! other threads allocated; only threads that have allocated a slab keep any.
 
 use std::cell::{Cell, RefCell};
 use std::ptr::NonNull;
 
-/// Room of a slab: the largest window of a Raft group twice, with headers.
+/// The size of a slab: twice the largest window of a Raft group, with headers.
 pub const SLAB_BYTES: usize = (16 << 20) + (2 << 20);
-/// Slabs that a thread keeps while nothing refers to them, whatever happens.
+/// Trimming never reduces a thread's free slabs below this number.
 const KEPT_MIN: usize = 8;
-/// Slabs that a thread keeps at most: 576 MiB.
+/// Maximum free slabs per thread: 576 MiB.
 const KEPT_MAX: usize = 32;
-/// Drops between two looks at how many are to spare.
+/// Drops between two trims of the free list.
 const LOOK_AFTER: u32 = 64;
-/// Slabs begin at a huge page.
+/// Slabs are aligned to a huge page.
 const HUGE_PAGE: usize = 2 << 20;
 
 thread_local! {
@@ -30,10 +32,10 @@ thread_local! {
     static ALLOCATES: Cell<bool> = const { Cell::new(false) };
 }
 
-/// What a thread keeps.
+/// The free slabs of a thread.
 struct Kept {
     slabs: Vec<Mapping>,
-    /// As few as there were since the last look.
+    /// The minimum number of free slabs since the last trim.
     spare: usize,
     drops: u32,
 }
@@ -68,7 +70,7 @@ impl Kept {
     }
 }
 
-/// Gives the host back what this thread keeps of slabs, but for a few.
+/// Returns all but a few of this thread's free slabs to the operating system.
 pub fn give_back_slabs() {
     KEPT.with_borrow_mut(Kept::give_back);
 }
@@ -93,7 +95,7 @@ impl Slab {
 impl Drop for Slab {
     fn drop(&mut self) {
         let Some(mapping) = self.mapping.take() else { return };
-        // At the end of the thread there is no list any more.
+        // The free list may already be destroyed while the thread exits.
         let _ = KEPT.try_with(|kept| {
             if ALLOCATES.get() {
                 kept.borrow_mut().put(mapping);
@@ -102,7 +104,7 @@ impl Drop for Slab {
     }
 }
 
-/// Memory from the host; given back when dropped.
+/// Memory from the operating system; released on drop.
 struct Mapping {
     start: NonNull<u8>,
     #[cfg(not(simulation))]
@@ -111,7 +113,7 @@ struct Mapping {
 
 // SAFETY: plain memory without an owner thread; `Slab` hands it out whole.
 unsafe impl Send for Mapping {}
-// SAFETY: see above; shared references only tell where it is.
+// SAFETY: see above; shared references only expose the address.
 unsafe impl Sync for Mapping {}
 
 #[cfg(not(simulation))]
@@ -130,7 +132,7 @@ impl Mapping {
                 0,
             )
         };
-        assert!(whole != libc::MAP_FAILED, "the host grants {} bytes", Mapping::BYTES);
+        assert!(whole != libc::MAP_FAILED, "failed to map {} bytes", Mapping::BYTES);
         let whole = NonNull::new(whole.cast::<u8>()).expect("a mapping is not at zero");
         let skip = whole.as_ptr().align_offset(HUGE_PAGE);
         // SAFETY: the mapping is longer than a slab by the alignment.
@@ -158,7 +160,7 @@ impl Mapping {
     fn new() -> Mapping {
         // SAFETY: the layout is not of size zero.
         let start = NonNull::new(unsafe { std::alloc::alloc(Mapping::layout()) });
-        Mapping { start: start.expect("the host grants memory") }
+        Mapping { start: start.expect("failed to allocate a slab") }
     }
 }
 
@@ -179,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn a_slab_is_used_again_and_few_are_kept_when_work_has_ended() {
+    fn a_slab_is_reused_and_few_are_kept_after_the_load_ends() {
         let first = Slab::new();
         let start = first.start();
         assert_eq!(start.as_ptr() as usize % HUGE_PAGE, 0);
@@ -194,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn slabs_that_go_together_and_come_back_one_by_one_are_kept_and_others_are_given_back() {
+    fn slabs_freed_in_bulk_are_kept_while_they_are_reused_and_released_otherwise() {
         let rounds = |at_once: usize, rounds: usize| {
             for _ in 0..rounds {
                 drop((0..at_once).map(|_| Slab::new()).collect::<Vec<_>>());
@@ -207,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_given_back_is_not_to_spare_any_more() {
+    fn released_slabs_no_longer_count_as_spare() {
         let mut kept = Kept::new();
         let mut put = |slabs| (0..slabs).for_each(|_| kept.put(Mapping::new()));
         put(2 * LOOK_AFTER - 1);
@@ -217,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn a_thread_keeps_no_more_than_its_share_of_what_ends_with_it() {
+    fn a_thread_keeps_at_most_the_maximum_number_of_free_slabs() {
         drop((0..KEPT_MAX + 3).map(|_| Slab::new()).collect::<Vec<_>>());
         assert_eq!(kept(), KEPT_MAX);
     }

@@ -1,12 +1,12 @@
-//! What large buffers have left of their slabs, for the next ones of the same use.
+//! The unused remainders of slabs, kept for later buffers of the same kind.
 //!
-//! A list belongs to one use, for what is cut from one slab should live about as long: the longest-lived part holds all
-//! of it.
+//! Each list serves one purpose, because buffers from one slab should have similar lifetimes: the
+//! longest-lived one pins the whole slab.
 
 use super::aligned_buf::AlignedBuf;
 use super::slab::SLAB_BYTES;
 
-/// At most `pieces_max` pieces; of too many the smallest goes.
+/// At most `pieces_max` remainders; on overflow the smallest is dropped.
 #[derive(Debug)]
 pub struct SlabRests {
     pieces: Vec<AlignedBuf>,
@@ -14,12 +14,13 @@ pub struct SlabRests {
 }
 
 impl SlabRests {
-    /// Keeps about as many pieces as buffers are open at a time.
+    /// `pieces_max` should be about the number of buffers that are open at a time.
     pub const fn new(pieces_max: usize) -> SlabRests {
         SlabRests { pieces: Vec::new(), pieces_max }
     }
 
-    /// The smallest piece with room for `bytes`, at most [`SLAB_BYTES`], or a new slab. Its rest should come back.
+    /// The smallest piece that fits `bytes` (at most [`SLAB_BYTES`]), or a new slab. The caller
+    /// should return its remainder.
     pub fn take(&mut self, bytes: usize) -> AlignedBuf {
         assert!(bytes <= SLAB_BYTES, "{bytes} bytes in a slab");
         let fits = self.pieces.iter().enumerate().filter(|(_, piece)| piece.capacity() >= bytes);
@@ -27,7 +28,7 @@ impl SlabRests {
         smallest.map_or_else(AlignedBuf::in_slab, |at| self.pieces.swap_remove(at))
     }
 
-    /// Takes a piece with room for just `bytes`, rounded up; what is behind it stays here.
+    /// Takes a piece of just `bytes`, rounded up, and keeps the remainder in the list.
     pub fn cut(&mut self, bytes: usize) -> AlignedBuf {
         let mut piece = self.take(bytes);
         if let Some(rest) = piece.take_rest_behind(bytes) {
@@ -36,7 +37,7 @@ impl SlabRests {
         piece
     }
 
-    /// Keeps what a buffer has left.
+    /// Keeps the remainder of a buffer.
     pub fn keep(&mut self, rest: AlignedBuf) {
         self.pieces.push(rest);
         if self.pieces.len() > self.pieces_max {
@@ -52,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pieces_of_one_slab_lie_one_behind_the_other_and_the_largest_rests_are_kept() {
+    fn pieces_of_one_slab_are_contiguous_and_the_largest_remainders_are_kept() {
         let mut rests = SlabRests::new(2);
         let first = rests.cut(5_000);
         let second = rests.cut(1);

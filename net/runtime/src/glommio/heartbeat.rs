@@ -1,13 +1,12 @@
-//! A thread that nudges the shard, against a lost wake-up in glommio.
+//! A thread that periodically wakes the shard, to work around a lost wake-up in glommio.
 //!
-//! glommio 0.9 (and glommio-ng 0.12) decide whether to park by "did any task run in this turn". If
-//! the preemption timer fires, or an already served notification arrives, between the turn's poll
-//! and its first task, no task runs, and the executor parks although tasks are runnable; nothing
-//! wakes it but the next event (reproduced within seconds on an oversubscribed host: a completed
-//! WAL write was seen only when another event came). A timer of glommio's own is no remedy: when it
-//! fires in that very turn its task is among those left behind, and no timer is armed any more
-//! (shards stood still for minutes). A wake from another thread ends the park by itself, and comes
-//! again until this task has run.
+//! glommio 0.9 (and glommio-ng 0.12) park if no task ran in a loop iteration. If the preemption
+//! timer fires, or an already served notification arrives, between the iteration's poll and its
+//! first task, no task runs, and the executor parks with runnable tasks until the next event. This
+//! reproduces within seconds on an oversubscribed host, as a completed WAL write that goes
+//! unnoticed. A glommio timer does not help: if it fires in that same iteration, its task is
+//! stranded too and no timer remains armed, so shards can stall for minutes. A wake-up from another
+//! thread always ends the park, and is repeated until the heartbeat task has run.
 //!
 //! The executor can also park before the heartbeat task has run once, when there is no waker yet.
 //! Until there is one, the thread interrupts the park with a signal that has an empty handler.
@@ -20,18 +19,18 @@ use std::sync::{Arc, Mutex};
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
-/// Between beats while tasks run: the longest such a sleep lasts on a busy shard.
+/// The heartbeat interval while tasks run, which bounds the stall of a busy shard.
 const BUSY: Duration = Duration::from_millis(1);
-/// Between beats of an idle shard: about a thousandth of a CPU.
+/// The heartbeat interval of an idle shard; costs about 0.1% of a CPU.
 const IDLE: Duration = Duration::from_millis(10);
-/// Between beats of a shard that does not answer (a long task, a stopped process): glommio counts
-/// the wakers that wait for it in 16 bits.
+/// The maximum interval for an unresponsive shard (a long task, a stopped process). It backs off
+/// because glommio counts pending wakers in 16 bits.
 const UNANSWERED: Duration = Duration::from_millis(100);
 
 /// Ignored by default and otherwise unused by the process.
 const INTERRUPT: libc::c_int = libc::SIGURG;
 
-/// Counts task polls, so that an idle shard beats slowly.
+/// Counts task polls, so that an idle shard gets fewer heartbeats.
 #[derive(Default)]
 pub(super) struct Activity(Cell<u64>);
 
@@ -41,13 +40,13 @@ impl Activity {
     }
 }
 
-/// What the thread and the shard share.
+/// State shared by the thread and the shard.
 #[derive(Default)]
 struct Pulse {
     waker: Mutex<Option<Waker>>,
     /// The shard has seen the last beat.
     answered: AtomicBool,
-    /// Other tasks ran since the beat before.
+    /// Other tasks ran since the previous heartbeat.
     busy: AtomicBool,
     ended: AtomicBool,
 }

@@ -1,13 +1,15 @@
-//! The real world through glommio, as feature `glommio`.
+//! The Linux implementation on glommio, enabled by the feature `glommio`.
 //!
 //! It is not the default for two reasons, both measured on an oversubscribed two-core machine.
-//! glommio 0.9 (and glommio-ng 0.12) lose wake-ups (see `heartbeat`), and a request on an idle
-//! connection costs 5.4 `io_uring_enter` and a `membarrier` beside its `recv` and `sendmsg`, where
-//! the shard's own executor needs one; a parked round trip between shards takes 88 us instead of 32,
-//! a spinning one 56 us instead of 2. Files, limits and mailboxes are those of `src/linux`, the file
-//! operations on an io_uring ring of our own beside glommio's three.
+//! First, glommio 0.9 (and glommio-ng 0.12) lose wake-ups (see `heartbeat`). Second, a request on
+//! an idle connection costs 5.4 `io_uring_enter` calls and a `membarrier` in addition to its `recv`
+//! and `sendmsg`, where the built-in executor needs one; a round trip between parked shards takes
+//! 88 µs instead of 32, and between spinning ones 56 µs instead of 2.
+//!
+//! Files, limits and mailboxes come from `src/linux`. File operations use a separate io_uring ring,
+//! in addition to glommio's three.
 
-#[path = "../linux/answer.rs"]
+#[path = "../linux/completion.rs"]
 mod answer;
 #[path = "../linux/blocking.rs"]
 mod blocking;

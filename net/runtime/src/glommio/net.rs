@@ -1,8 +1,8 @@
 //! TCP on raw descriptors, with glommio's readiness.
 //!
-//! A glommio stream reads optimistically and arms its next poll after a short read, in the batch of
-//! the executor's loop: one `recv` per request. Writing several buffers is ours (`sendmsg`), and so
-//! is accepting: glommio's accept loses a connection when it is cancelled at the wrong moment.
+//! A glommio stream reads optimistically and arms its next poll after a short read, batched with
+//! the executor's loop, so a request costs one `recv`. Vectored writes (`sendmsg`) and accepts
+//! bypass glommio, whose accept loses a connection if it is cancelled at the wrong moment.
 
 use std::cell::RefCell;
 use std::future::poll_fn;
@@ -28,12 +28,12 @@ pub struct TcpStream {
 impl TcpStream {
     pub(super) fn new(socket: std::net::TcpStream) -> TcpStream {
         let fd = socket.into_raw_fd();
-        // SAFETY: open and given up by `socket`.
+        // SAFETY: the descriptor is open, and `socket` has released it.
         let stream = unsafe { glommio::net::TcpStream::from_raw_fd(fd) };
         TcpStream { stream: RefCell::new(stream), fd }
     }
 
-    /// Through a second descriptor: the stream takes its polls with it.
+    /// Duplicates the descriptor, so that dropping the stream cancels its polls.
     pub fn detach(self) -> io::Result<DetachedStream> {
         // SAFETY: plain system call on an open descriptor.
         let fd = cvt(unsafe { libc::fcntl(self.fd, libc::F_DUPFD_CLOEXEC, 0) })?;
@@ -94,5 +94,5 @@ impl TcpStream {
     }
 }
 
-/// A connection that is on no shard.
+/// A connection that belongs to no shard.
 pub struct DetachedStream(std::net::TcpStream);

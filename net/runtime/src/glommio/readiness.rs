@@ -1,8 +1,8 @@
-//! Waiting until a descriptor that is no connected socket can be read: listeners and eventfds.
+//! Waits until a listener or an eventfd is readable.
 //!
-//! glommio offers readiness only inside its streams. A stream made on a duplicate of the descriptor
-//! arms a poll at birth, and its first read resolves when the poll does; that read itself fails
-//! (`recv` on a listener or an eventfd is an error) or would take nothing we want, and is ignored.
+//! glommio offers readiness only through its streams. A stream created on a duplicate of the
+//! descriptor arms a poll immediately, and its first read resolves with that poll. The read itself
+//! fails (`recv` on a listener or an eventfd is an error), and its result is ignored.
 
 use std::future::poll_fn;
 use std::io;

@@ -1,4 +1,4 @@
-//! What belongs to the shard that runs on this thread, found through a thread-local.
+//! The thread-local state of the shard that runs on this thread.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -32,7 +32,7 @@ thread_local! {
 }
 
 impl Shard {
-    /// Makes the shard of this thread; called on its executor.
+    /// Creates this thread's shard; must be called on its executor.
     pub fn enter(
         files: FileIo,
         threads: Threads,
@@ -61,7 +61,7 @@ impl Shard {
         shard
     }
 
-    /// Forgets the shard of this thread.
+    /// Clears this thread's shard.
     pub fn leave() {
         drop(CURRENT.take());
     }
@@ -76,7 +76,7 @@ impl Shard {
         })
     }
 
-    /// glommio does not tell: the shard never writes itself.
+    /// glommio does not expose this, so the shard never writes inline.
     pub fn has_nothing_else(&self) -> bool {
         false
     }
@@ -106,7 +106,7 @@ impl LiveTasks {
         self.closing.get()
     }
 
-    /// Enters a task.
+    /// Registers a task.
     pub fn insert(&self, waker: &Waker) -> usize {
         let mut slots = self.slots.borrow_mut();
         match slots.free.pop() {
@@ -131,7 +131,7 @@ impl LiveTasks {
         drop(waker);
     }
 
-    /// Has every task drop its future, and waits until all have.
+    /// Makes every task drop its future, and waits until all have done so.
     pub async fn close(&self) {
         self.closing.set(true);
         loop {

@@ -17,14 +17,14 @@ use super::shard::Shard;
 use super::{io_uring_probe, limits};
 use crate::shards::{Context, IoBackend, IoUringUnavailable, Options, Realtime, StartError};
 
-/// Entries of each of glommio's three rings. A shard's requests are handed over every loop, so a
-/// ring holds one loop's worth.
+/// Entries in each of glommio's three rings. A shard submits on every loop iteration, so a ring
+/// only needs to hold the requests of one iteration.
 const RING_DEPTH: usize = 128;
 
-/// glommio's registered memory, which we do not use: its floor.
+/// The minimum size of glommio's registered memory, which is unused here.
 const IO_MEMORY: usize = 64 * 1024;
 
-/// glommio refuses to start with a lower limit of locked memory.
+/// glommio fails to start with a lower limit of locked memory.
 const MEMLOCK_BYTES_MIN: u64 = 512 * 1024;
 
 pub fn run<M, F, Fut>(opts: Options, main: F) -> Result<(), StartError>
@@ -44,7 +44,7 @@ pub fn block_on<T: 'static>(f: impl Future<Output = T> + 'static) -> T {
     shard.unwrap_or_else(|error| panic!("{error}")).run(f)
 }
 
-/// glommio panics on most of what this reports as an error.
+/// Returns errors for host limitations, on most of which glommio would panic.
 fn check(opts: &Options) -> Result<(), StartError> {
     if requested_backend(opts)? == IoBackend::Epoll {
         return Err(StartError::NotOnGlommio { feature: "the epoll backend" });
@@ -100,10 +100,10 @@ impl Prepared for GlommioShard {
         executor.run(async move {
             let shard = Shard::enter(files, threads, writes, slice);
             let reaper = glommio::spawn_local_into(async move { ring.reap().await }, shard.latency)
-                .expect("the queue was made just now");
+                .expect("the queue was just created");
             let heartbeat = heartbeat.beat(Rc::clone(&shard.activity));
             let heartbeat = glommio::spawn_local_into(heartbeat, shard.latency)
-                .expect("the queue was made just now");
+                .expect("the queue was just created");
             let output = crate::task::spawn(crate::task::Class::Latency, main).await;
             shard.live.close().await;
             shard.files.drain();

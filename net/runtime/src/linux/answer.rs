@@ -1,7 +1,8 @@
-//! One value from a thread beside a shard to the task that waits for it.
+//! A one-shot channel from a helper thread to the task that waits for its result.
 //!
-//! Whoever asks gives the thread its [`Asked`] with the work and awaits the [`Answer`]. Dropping the answer takes nothing
-//! back: the thread may look whether somebody still waits, or do the work in any case.
+//! The task sends the [`Completer`] to the thread with the work, and awaits the [`Completion`].
+//! Dropping that future does not cancel the work: the thread may check whether the task still
+//! waits, or do the work regardless.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -25,13 +26,13 @@ pub(super) fn ask<T>() -> (Asked<T>, Answer<T>) {
 }
 
 impl<T> Asked<T> {
-    /// Whether somebody still waits for the value.
+    /// Whether the task still waits for the value.
     pub fn is_awaited(&self) -> bool {
         Arc::strong_count(&self.0) > 1
     }
 
-    /// Gives the value and wakes whoever waits.
-    pub fn answer(self, value: T) {
+    /// Stores the value and wakes the waiting task.
+    pub fn complete(self, value: T) {
         let waker = {
             let mut slot = self.0.lock().expect("no panic while locked");
             slot.value = Some(value);
@@ -44,7 +45,7 @@ impl<T> Asked<T> {
 }
 
 impl<T> Drop for Answer<T> {
-    /// A waker of glommio must not outlive its executor, as it could on a thread that still works.
+    /// A glommio waker must not outlive its executor, as it could on a thread that is still busy.
     fn drop(&mut self) {
         let waker = self.0.lock().expect("no panic while locked").waker.take();
         drop(waker);

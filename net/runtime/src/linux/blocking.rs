@@ -1,7 +1,7 @@
-//! Threads beside a shard for calls that may wait: a helper for the disk, one that looks names up, one for a long call.
+//! A shard's threads for blocking calls: one for the disk, one for DNS, and one per long call.
 //!
-//! Names have a thread of their own because a name server that does not answer holds a lookup for seconds, and files would
-//! wait behind it: the WAL's next one too.
+//! DNS has its own thread because an unresponsive name server blocks a lookup for seconds, which
+//! would delay file operations, including the creation of the next WAL file.
 
 use std::cell::OnceCell;
 use std::io;
@@ -13,8 +13,8 @@ use super::shard::Shard;
 
 type Job = Box<dyn FnOnce() + Send>;
 
-/// The threads beside one shard. Those it cannot work without start with it, so that a thread
-/// limit fails the start and never a running node.
+/// The helper threads of one shard. The essential ones start with the shard, so that a thread limit
+/// fails the startup and never a running node.
 pub(super) struct Threads {
     pub commit: CommitThread,
     helper: HelperThread,
@@ -27,7 +27,7 @@ impl Threads {
         Ok(Threads { commit, helper, resolver: OnceCell::new() })
     }
 
-    /// Blocks until writes whose futures were dropped have ended, at the end of the shard.
+    /// Blocks until writes whose futures were dropped have completed; called at shard shutdown.
     pub fn drain(&self) {
         self.commit.drain();
     }
@@ -56,7 +56,7 @@ impl HelperThread {
     /// Blocks until the jobs queued so far have run.
     pub fn drain(&self) {
         let (asked, answer) = ask();
-        self.queue(move || asked.answer(()));
+        self.queue(move || asked.complete(()));
         futures_lite::future::block_on(answer);
     }
 }
@@ -64,30 +64,30 @@ impl HelperThread {
 /// Runs `f` on the helper thread. If the future is dropped, `f` still runs.
 pub(super) async fn run<R: Send + 'static>(f: impl FnOnce() -> R + Send + 'static) -> R {
     let (asked, answer) = ask();
-    Shard::current().threads.helper.queue(move || asked.answer(f()));
+    Shard::current().threads.helper.queue(move || asked.complete(f()));
     answer.await
 }
 
-/// Runs `f`, which looks a name up, on the one thread for that. If the future is dropped before its turn, `f` never runs: while
-/// name servers are silent, lookups that were given up do not pile up before those that somebody waits for.
+/// Runs the DNS lookup `f` on the resolver thread. If the future is dropped before `f` starts, `f`
+/// never runs, so abandoned lookups do not delay live ones while name servers are unresponsive.
 pub(super) async fn look_up<R: Send + 'static>(
     f: impl FnOnce() -> R + Send + 'static,
 ) -> io::Result<R> {
     let (asked, answer) = ask();
     Shard::current().threads.resolver()?.queue(move || {
         if asked.is_awaited() {
-            asked.answer(f());
+            asked.complete(f());
         }
     });
     Ok(answer.await)
 }
 
-/// Runs `f`, which may take seconds, on a thread of its own, or on the helper thread if the host
-/// refuses one. If the future is dropped, `f` still runs.
+/// Runs `f`, which may take seconds, on a new thread, or on the helper thread if none can be
+/// started. If the future is dropped, `f` still runs.
 pub(super) async fn run_apart<R: Send + 'static>(f: impl FnOnce() -> R + Send + 'static) -> R {
     let Ok(thread) = HelperThread::start("helper") else { return run(f).await };
     let (asked, answer) = ask();
-    thread.queue(move || asked.answer(f()));
+    thread.queue(move || asked.complete(f()));
     answer.await
 }
 
@@ -104,11 +104,11 @@ mod tests {
     use crate::block_on;
     use crate::time::timeout;
 
-    /// What hangs ends the test by then.
+    /// Fails the test if it hangs.
     const PATIENCE: Duration = Duration::from_secs(30);
 
     #[test]
-    fn files_do_not_wait_for_a_name_server_and_lookups_that_were_given_up_are_left_out() {
+    fn files_do_not_wait_for_dns_and_abandoned_lookups_are_skipped() {
         block_on(async {
             let (reply, replies) = mpsc::channel();
             let mut silent = pin!(look_up(move || replies.recv()));

@@ -1,15 +1,16 @@
 //! The blocking write back end: one operating-system thread per shard that commits.
 //!
-//! Requests travel through a channel, each with where to put its answer. The thread ends when the
+//! Each request travels through a channel with a handle for its result. The thread exits when the
 //! shard drops its end.
 //!
-//! A shard that has nothing else to do may write small frames itself ([`CommitThread::write_here`]):
-//! that saves two switches of threads and two wake-ups, a third of a lone synced write on a quick
-//! disk. The shard is deaf meanwhile, so it does this only while writes have lately been quicker
-//! than [`HERE_NS_MAX`]; one that stalls is followed by some dozens through the thread.
+//! An otherwise idle shard may write small frames inline ([`CommitThread::write_inline`]). That
+//! saves two thread switches and two wake-ups, a third of the latency of a single synced write on a
+//! fast disk. The shard is blocked meanwhile, so it does this only while recent writes average less
+//! than [`INLINE_NS_MAX`]; after a stalled write, the next few dozen go through the thread.
 //!
-//! The thread is in the real-time class while its shard may be (`realtime.rs`). Above a busy shard it would interrupt that
-//! three times per write: with three nodes on one CPU that doubled the p99 (scenario 2 of the benches).
+//! The thread is in the real-time class only while its shard may be (`realtime.rs`). At a higher
+//! priority than a busy shard it would preempt the shard three times per write, which doubles the
+//! p99 with three nodes on one CPU (benchmark scenario 2).
 
 use std::cell::Cell;
 use std::io;
@@ -26,21 +27,21 @@ use super::time::now_ns;
 
 /// Larger writes than this always go to the thread.
 const HERE_BYTES_MAX: usize = 64 << 10;
-/// A shard waits for its own writes only while they take less than this, on average.
+/// A shard writes inline only while the average write takes less than this.
 const HERE_NS_MAX: u64 = 250_000;
-/// The weight of the last write in that average is one in this many.
+/// The latest write has a weight of 1/N in that average.
 const PACE_WEIGHT: u64 = 8;
 
 pub(super) struct CommitThread {
     requests: Sender<Request>,
-    /// Moving average of what a small write takes; unknown at first.
+    /// Moving average of the latency of small writes; starts high because it is unknown.
     pace_ns: Cell<u64>,
     in_flight: Cell<usize>,
     priority: Cell<u8>,
 }
 
 struct Request {
-    /// Without one, the request only marks a position in the queue.
+    /// `None` for a request that only marks a position in the queue.
     fd: Option<Arc<OwnedFd>>,
     pos: u64,
     bufs: Vec<Bytes>,
@@ -48,7 +49,7 @@ struct Request {
     asked: Asked<Written>,
 }
 
-/// How a write went, and the nanoseconds that it took.
+/// The result of a write and its duration in nanoseconds.
 type Written = (io::Result<()>, u64);
 
 impl CommitThread {
@@ -63,8 +64,9 @@ impl CommitThread {
         })
     }
 
-    /// The thread's priority in the real-time class from the next write on, 0 for the ordinary class.
-    #[cfg_attr(feature = "glommio", allow(dead_code, reason = "only our own executor has classes"))]
+    /// The thread's priority in the real-time class from the next write on, 0 for the ordinary
+    /// class.
+    #[cfg_attr(feature = "glommio", allow(dead_code, reason = "only the built-in executor uses it"))]
     pub fn set_priority(&self, priority: u8) {
         self.priority.set(priority);
     }
@@ -92,7 +94,7 @@ impl CommitThread {
         }
     }
 
-    /// Whether the shard may wait for this write on its own thread.
+    /// Whether the shard may perform this write inline.
     pub fn may_write_here(&self, bufs: &[Bytes]) -> bool {
         self.in_flight.get() == 0
             && self.pace_ns.get() < HERE_NS_MAX
@@ -108,7 +110,7 @@ impl CommitThread {
     }
 
     /// Whether the thread has something to write.
-    #[cfg_attr(feature = "glommio", expect(dead_code, reason = "only our own executor asks"))]
+    #[cfg_attr(feature = "glommio", expect(dead_code, reason = "unused with glommio"))]
     pub fn is_busy(&self) -> bool {
         self.in_flight.get() > 0
     }
@@ -119,7 +121,7 @@ impl CommitThread {
     }
 }
 
-/// A write in flight; no more when its future is dropped.
+/// Counts a write as in flight until its future is dropped.
 struct Busy<'a>(&'a Cell<usize>);
 
 impl Busy<'_> {
@@ -143,12 +145,12 @@ fn serve(requests: Receiver<Request>) {
     let mut last_priority = 0;
     for Request { fd, pos, bufs, priority, asked } in requests {
         if std::mem::replace(&mut last_priority, priority) != priority {
-            // What was granted at the start may have been taken away.
+            // The permission granted at startup may have been revoked.
             let _ = realtime::set_class(priority);
         }
         let begin = now_ns();
         let result = fd.map_or(Ok(()), |fd| write_all(&fd, pos, bufs));
-        asked.answer((result, now_ns() - begin));
+        asked.complete((result, now_ns() - begin));
     }
 }
 
@@ -161,10 +163,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_shard_writes_itself_only_after_quick_writes_and_not_after_a_stall() {
+    fn a_shard_writes_inline_only_after_fast_writes_and_not_after_a_stall() {
         let commit = CommitThread::start().expect("a thread");
         let small = [Bytes::from_static(&[0; 4096])];
-        assert!(!commit.may_write_here(&small), "nothing is known of the disk yet");
+        assert!(!commit.may_write_here(&small), "the disk latency is not known yet");
         let mut writes = 0;
         while !commit.may_write_here(&small) {
             commit.note_pace(HERE_NS_MAX / 2);
@@ -176,7 +178,7 @@ mod tests {
         assert!(!commit.may_write_here(&small));
         let busy = Busy::new(&commit.in_flight);
         (0..100).for_each(|_| commit.note_pace(HERE_NS_MAX / 2));
-        assert!(!commit.may_write_here(&small), "the thread is at work");
+        assert!(!commit.may_write_here(&small), "the thread is busy");
         drop(busy);
         assert!(commit.may_write_here(&small));
     }

@@ -1,13 +1,13 @@
-//! How long this host's CPUs may take to come back from an idle state (Linux's PM QoS).
+//! Bounds how long the host's CPUs take to wake from an idle state (Linux PM QoS).
 //!
-//! A synced write waits for two interrupts and a request for one; a halted CPU takes tens of
-//! microseconds to come back from each, more on a virtual machine. The kernel keeps all CPUs out of
-//! the states that take longer than the smallest latency any process asks for, for as long as that
-//! process holds the file open: nothing is left behind, even after a kill.
+//! A synced write waits for two interrupts and a request for one. A halted CPU takes tens of
+//! microseconds to wake for each, more on a virtual machine. The kernel keeps all CPUs out of
+//! states whose exit latency exceeds the smallest bound that any process requests. A request lasts
+//! while the process holds the file open, so nothing persists after a kill.
 //!
-//! Polling costs power, so a node that was not told asks for it only while its shards really wait
-//! for synced writes, [`WRITES_MIN`] in a second, and lets go when they do not. The thread that
-//! waits for the shards to end looks once a [`PERIOD`]; the shards only count.
+//! Polling costs power, so by default a node requests the bound only while its shards make at least
+//! [`WRITES_MIN`] synced writes per second. The shards only count; the thread that waits for them
+//! to exit checks the counts once per [`PERIOD`].
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
@@ -20,9 +20,9 @@ use std::time::Duration;
 use crate::shards::{CpuLatency, Options, StartError};
 
 const DEVICE: &str = "/dev/cpu_dma_latency";
-/// How often the writes are looked at.
+/// How often the write counts are checked.
 const PERIOD: Duration = Duration::from_secs(1);
-/// From so many synced writes in a period on it is worth the power: somebody waits for them.
+/// The number of synced writes per period from which the bound is worth the power.
 const WRITES_MIN: u64 = 20;
 
 /// The synced writes of one shard, on a cache line of its own.
@@ -39,22 +39,22 @@ impl SyncedWrites {
     }
 }
 
-/// What the node asks of the host; let go with this.
+/// The node's latency request; released on drop.
 #[must_use]
 pub struct Bound {
     device: PathBuf,
     held: Option<File>,
-    /// Only while shards write: what they have written, when it was looked at last.
+    /// The write counters of the shards; empty unless the bound depends on them.
     shards: Vec<SyncedWrites>,
     seen: u64,
 }
 
 impl Bound {
-    /// Asks for what these options say. With [`CpuLatency::WhileWriting`] nothing is asked for yet,
-    /// and never where the host does not grant it.
+    /// Requests the bound that the options specify. With [`CpuLatency::WhileWriting`] nothing is
+    /// requested yet, nor ever if the host does not allow it.
     ///
     /// # Errors
-    /// `StartError::CpuLatency`: the device is root's, and containers lack it.
+    /// `StartError::CpuLatency`: only root can write to the device, and containers lack it.
     pub fn new(opts: &Options) -> Result<Bound, StartError> {
         let refused = |source| StartError::CpuLatency { source };
         Bound::at(DEVICE.into(), opts.cpu_latency, opts.count).map_err(refused)
@@ -73,12 +73,13 @@ impl Bound {
         Ok(bound)
     }
 
-    /// Where this shard counts its synced writes.
+    /// The counter for this shard's synced writes.
     pub fn writes_of(&self, shard: usize) -> SyncedWrites {
         self.shards.get(shard).cloned().unwrap_or_default()
     }
 
-    /// Follows what the shards write until their threads, which have reported all they had to, have dropped their ends.
+    /// Tracks the shards' writes until their threads drop their senders of `reports`. All reports
+    /// must have been received already.
     pub fn follow_until_ended<T>(&mut self, reports: &Receiver<T>) {
         while self.follows_writes()
             && matches!(reports.recv_timeout(PERIOD), Err(RecvTimeoutError::Timeout))
@@ -92,7 +93,7 @@ impl Bound {
         !self.shards.is_empty()
     }
 
-    /// A period has passed: asks the host, or lets go. A refusal is tried again after the next.
+    /// Requests or releases the bound after a period. A failed request is retried after the next.
     fn look(&mut self) {
         let written: u64 = self.shards.iter().map(|s| s.0.0.load(Ordering::Relaxed)).sum();
         let busy = written - self.seen >= WRITES_MIN;
@@ -131,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn a_host_without_the_device_refuses_what_was_asked_for_and_nothing_else() {
+    fn a_missing_device_is_an_error_only_for_an_explicit_bound() {
         let dir = tempfile::tempdir().unwrap();
         let nothing = dir.path().join("nothing");
         let wanted = CpuLatency::AtMost(Duration::ZERO);
@@ -141,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn the_host_is_asked_while_the_shards_together_write_and_no_longer() {
+    fn the_bound_is_requested_only_while_the_shards_write_enough_in_total() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let mut bound = Bound::at(file.path().into(), CpuLatency::WhileWriting, 2).unwrap();
         assert!(bound.follows_writes());
@@ -150,7 +151,7 @@ mod tests {
         };
         for _ in 0..2 {
             bound.look();
-            assert!(bound.held.is_none(), "nobody writes");
+            assert!(bound.held.is_none(), "too few writes");
             write(&bound, 0, WRITES_MIN - 1);
             write(&bound, 1, 1);
             bound.look();
@@ -158,13 +159,13 @@ mod tests {
             assert_eq!(std::fs::read(file.path()).unwrap(), 0i32.to_ne_bytes());
             write(&bound, 1, WRITES_MIN);
             bound.look();
-            assert!(bound.held.is_some(), "it goes on");
+            assert!(bound.held.is_some(), "the writes continue");
             write(&bound, 0, WRITES_MIN - 1);
         }
     }
 
     #[test]
-    fn what_is_left_to_the_host_is_never_asked_for() {
+    fn the_host_default_never_requests_a_bound() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let mut bound = Bound::at(file.path().into(), CpuLatency::OfHost, 1).unwrap();
         (0..WRITES_MIN).for_each(|_| bound.writes_of(0).count());

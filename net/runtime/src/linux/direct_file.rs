@@ -101,12 +101,12 @@ impl DirectFile {
     }
 }
 
-/// Really writes zeros from `from` (rounded down) to `size`: space that is only reserved would make
-/// the first durable write to each block pay for the conversion of its extent.
+/// Writes zeros from `from` (rounded down) to `size`. With space that is only reserved, the first
+/// durable write to each block would pay for converting its extent.
 async fn zero(fd: &Arc<OwnedFd>, from: u64, size: u64) -> io::Result<()> {
     let shard = Shard::current();
-    // A partial last block cannot be written directly without its neighbours: begin at its start.
-    // It holds nothing, for a file shorter than its size was never handed to a writer.
+    // Direct I/O cannot write a partial last block, so start at its beginning. It holds no data,
+    // because a file shorter than its size was never given to a writer.
     let mut pos = from - from % ALIGNMENT as u64;
     let zeros = AlignedBuf::zeroed(ZERO_CHUNK.min((size - pos) as usize)).freeze();
     while pos < size {

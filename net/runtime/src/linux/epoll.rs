@@ -15,7 +15,7 @@ use super::time::now_ns;
 use super::watch::Watch;
 use crate::collections::HashMap;
 
-/// Events taken per system call; the rest wait for the next turn.
+/// Maximum events per system call; the rest wait for the next loop iteration.
 const EVENTS_MAX: usize = 256;
 /// From this wait on, rounding up to `epoll_wait`'s milliseconds does not matter.
 const COARSE_WAIT_NS_MIN: u64 = 10_000_000;
@@ -28,7 +28,7 @@ const HUNG_UP: u32 = FAILED | libc::EPOLLRDHUP as u32;
 pub(super) struct Epoll {
     fd: OwnedFd,
     waiters: RefCell<HashMap<RawFd, Vec<Waiter>>>,
-    /// When the kernel was last asked for events.
+    /// When `epoll_wait` was last called.
     polled_ns: Cell<u64>,
 }
 
@@ -46,7 +46,7 @@ impl Epoll {
         Ok(Epoll { fd, waiters: RefCell::default(), polled_ns: Cell::new(0) })
     }
 
-    /// Time since the kernel was last asked for events.
+    /// Time since `epoll_wait` was last called.
     pub fn unpolled_ns(&self) -> u64 {
         now_ns().saturating_sub(self.polled_ns.get())
     }

@@ -1,10 +1,10 @@
 //! The executor of a shard: tasks, two run queues, timers, parking.
 //!
-//! Waking from the shard's own thread pushes to its run queue; from another thread it pushes to a
-//! lock-free queue and, if the shard has said that it parks, writes to its eventfd. The shard says
-//! that it parks and then looks at that queue once more, with a sequentially consistent fence on both
-//! sides, so no wake-up is lost. A task is in at most one queue (`queued`), and the flag is cleared
-//! before it is polled, so a wake-up during the poll queues it again.
+//! A wake-up from the shard's own thread pushes to its run queue. From another thread it pushes to
+//! a lock-free queue and, if the shard's `parked` flag is set, writes to its eventfd. The shard
+//! sets that flag and then rechecks the queue, with a sequentially consistent fence on both sides,
+//! so no wake-up is lost. A task is in at most one queue (`queued`), and the flag is cleared before
+//! it is polled, so a wake-up during the poll queues it again.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
@@ -26,7 +26,7 @@ use crate::task::Class;
 
 /// Latency tasks polled for each background task while both are ready.
 const LATENCY_POLLS_PER_BACKGROUND: u32 = 16;
-/// Tasks polled before the reactor, the timers and other threads are looked at.
+/// Tasks polled between checks of the reactor, the timers and remote wake-ups.
 const POLLS_PER_TURN: u32 = 64;
 /// The longest sleep without a timer.
 const SLEEP_MAX_NS: u64 = 3600 * 1_000_000_000;
@@ -58,14 +58,14 @@ struct Task {
     future: Option<Pin<Box<dyn Future<Output = ()>>>>,
 }
 
-/// What other threads see of the shard.
+/// The part of the shard that other threads access.
 struct Remote {
     woken: Queue<Arc<Header>>,
     parked: AtomicBool,
     eventfd: OwnedFd,
 }
 
-/// What wakers see of a task.
+/// The part of a task that wakers access.
 pub(super) struct Header {
     slot: usize,
     class: Class,
@@ -165,7 +165,7 @@ impl Executor {
         header
     }
 
-    /// Has a task dropped before the next one runs.
+    /// Schedules a task to be dropped before the next one runs.
     pub fn cancel(&self, header: &Arc<Header>) {
         if !header.ended.swap(true, Ordering::Relaxed) {
             self.cancelled.borrow_mut().push(Arc::clone(header));
@@ -191,7 +191,7 @@ impl Executor {
         drop(waker);
     }
 
-    /// Whether the running task should let others run: its slice is over, or news has come.
+    /// Whether the running task should yield: its time slice is over, or events are pending.
     pub fn wants_the_thread(&self, reactor: &Reactor) -> bool {
         reactor.has_events()
             || !self.remote.woken.is_empty()
@@ -223,7 +223,7 @@ impl Executor {
         self.realtime.priority()
     }
 
-    /// Whether no other task is ready and nothing has come in.
+    /// Whether no other task is ready and no events are pending.
     pub fn has_nothing_else(&self, reactor: &Reactor) -> bool {
         !self.has_ready() && self.remote.woken.is_empty() && !reactor.has_events()
     }
@@ -338,8 +338,8 @@ impl Executor {
         self.remote.parked.store(false, Ordering::Relaxed);
     }
 
-    /// Polls until something happens (true), or in vain. A thread of this shard that commits may
-    /// need the very CPU, so there is no polling meanwhile.
+    /// Spins until an event arrives (true) or the spin time is over. Does not spin while the
+    /// shard's commit thread is busy, because that thread may need this CPU.
     fn spin(&self, reactor: &Reactor) -> bool {
         if Shard::with(|shard| shard.is_some_and(|shard| shard.threads.commit.is_busy())) {
             return false;

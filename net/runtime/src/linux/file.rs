@@ -1,10 +1,10 @@
 //! Buffered files: reads from the page cache inline, the rest through `file_io.rs`.
 //!
-//! Bulk writes pass the page cache by: filling fresh pages costs several times what the write itself
-//! does, and who wants such data again soon has them in a cache of the shard. Whole blocks go to the
-//! disk directly, from a slab that the pieces are gathered in; the parts of blocks at both ends are
-//! written through the cache, so the file never gets longer than asked for. Direct and buffered
-//! parts never share a block, and the kernel drops cached blocks that a direct write replaces.
+//! Bulk writes bypass the page cache: filling new pages costs several times as much as the write
+//! itself, and data that is needed again soon is in the shard's own cache. Whole blocks are
+//! gathered in a slab and written directly. Partial blocks at both ends go through the cache, so
+//! the file is never padded. Direct and buffered parts never share a block, and the kernel drops
+//! cached blocks that a direct write replaces.
 
 use std::cell::{Cell, RefCell};
 use std::ffi::CString;
@@ -22,25 +22,27 @@ use super::shard::Shard;
 use super::syscalls;
 use crate::fs::{ALIGNMENT, AlignedBuf, OpenOptions, SLAB_BYTES};
 
-/// From this size on a write is bulk, and its pages leave the page cache as soon as they are on disk.
+/// From this size on a write is bulk, and its pages leave the page cache as soon as they are on
+/// disk.
 const BULK_BYTES_MIN: usize = 64 << 10;
 /// From this size on a write is worth three calls instead of one.
 const DIRECT_BYTES_MIN: usize = 256 << 10;
 
-/// Buffers that are kept for gathering; more are in use only while as many writes are under way.
+/// Gather buffers kept for reuse; more exist only while more writes are in flight.
 const GATHERED_MAX: usize = 2;
 
 thread_local! {
-    /// What writes were gathered in. The last one is taken first: its memory is warm, where a new one costs a fault per page,
-    /// 5 ms per huge page on a virtual machine that has to ask its host for it.
+    /// Free gather buffers, reused last in, first out. Their memory is resident, whereas a new
+    /// buffer costs a fault per page: 5 ms per huge page on a virtual machine that must get it from
+    /// its host.
     static GATHERED: RefCell<Vec<AlignedBuf>> = const { RefCell::new(Vec::new()) };
 }
 
 pub struct File {
     fd: Arc<OwnedFd>,
-    /// The file system (or a kernel before 6.14) does not know `RWF_DONTCACHE`.
+    /// The file system (or a kernel before 6.14) does not support `RWF_DONTCACHE`.
     keeps_pages: Cell<bool>,
-    /// The same file past the page cache, opened by the first large write.
+    /// The same file with `O_DIRECT`, opened by the first large write.
     direct: RefCell<Direct>,
 }
 
@@ -49,7 +51,7 @@ enum Direct {
     #[default]
     Unknown,
     Open(Arc<OwnedFd>),
-    /// The file system refuses.
+    /// The file system does not support direct I/O.
     Refused,
 }
 
@@ -69,10 +71,10 @@ impl File {
             flags |= libc::O_TRUNC;
         }
         let shard = Shard::current();
-        // A read that notes its time may wait for the file system's journal, also one from the page cache.
+        // Updating the access time can block on the file system's journal, even for a cached read.
         let quiet = if options.read { libc::O_NOATIME } else { 0 };
         let fd = match shard.files.open(c_path(path)?, flags | quiet, 0o644).await {
-            // only the owner may ask for it
+            // Only the file's owner may use `O_NOATIME`.
             Err(error) if error.raw_os_error() == Some(libc::EPERM) && quiet != 0 => {
                 shard.files.open(c_path(path)?, flags, 0o644).await?
             }
@@ -177,7 +179,7 @@ impl File {
     }
 
     /// The descriptor for direct writes. The file may have been renamed or deleted since it was
-    /// opened, so it is found through the descriptor that is there.
+    /// opened, so it is reopened through the existing descriptor.
     async fn direct(&self) -> Option<Arc<OwnedFd>> {
         match &*self.direct.borrow() {
             Direct::Unknown => {}
@@ -211,7 +213,8 @@ impl File {
 
     pub fn drop_cached(&self, pos: u64, len: u64) {
         let (pos, len) = (pos as libc::off_t, len as libc::off_t);
-        // SAFETY: a plain call on a descriptor that is open. It is a hint, so its result does not matter.
+        // SAFETY: a plain call on a descriptor that is open. It is a hint, so its result does not
+        // matter.
         unsafe { libc::posix_fadvise(self.fd.as_raw_fd(), pos, len, libc::POSIX_FADV_DONTNEED) };
     }
 
@@ -238,7 +241,7 @@ fn keep_warm(mut buf: AlignedBuf) {
     });
 }
 
-/// Bytes that are given away from the front.
+/// Buffers that are consumed from the front.
 struct Pieces(Vec<Bytes>);
 
 impl Pieces {
@@ -260,7 +263,7 @@ impl Pieces {
     }
 }
 
-/// Whether the file system does not know this way of writing; nothing was written.
+/// Whether the file system does not support this kind of write; nothing was written.
 fn is_refusal(e: &io::Error) -> bool {
     matches!(e.raw_os_error(), Some(libc::EOPNOTSUPP | libc::ENOSYS | libc::EINVAL))
 }
@@ -276,7 +279,7 @@ pub(super) fn file_len(fd: &OwnedFd) -> io::Result<u64> {
     Ok(stat.st_size as u64)
 }
 
-/// Reads what the page cache has without waiting; true if the file ends there.
+/// Reads from the page cache without blocking; true if the file ends there.
 fn read_cached(fd: &OwnedFd, pos: u64, into: &mut Vec<u8>, len: usize) -> io::Result<bool> {
     if len == 0 {
         return Ok(true);
@@ -287,7 +290,7 @@ fn read_cached(fd: &OwnedFd, pos: u64, into: &mut Vec<u8>, len: usize) -> io::Re
     if n < 0 {
         let e = io::Error::last_os_error();
         return match e.raw_os_error() {
-            // Not in the page cache, or a file system that cannot tell.
+            // Not in the page cache, or the file system does not support `RWF_NOWAIT`.
             Some(libc::EAGAIN | libc::EOPNOTSUPP | libc::ENOSYS | libc::EINTR) => Ok(false),
             _ => Err(e),
         };
@@ -297,10 +300,11 @@ fn read_cached(fd: &OwnedFd, pos: u64, into: &mut Vec<u8>, len: usize) -> io::Re
     Ok(n == 0)
 }
 
-/// Has the kernel read what is asked for and not what may come next. On hosts that read megabytes ahead, writes and syncs
-/// of the same disk waited 4 ms behind each time (the block layer's trace of scenario 20 of the benches).
+/// Disables kernel readahead. On hosts that read megabytes ahead, each readahead delays writes and
+/// syncs of the same disk by 4 ms (block trace of benchmark scenario 20).
 fn read_no_further(fd: &OwnedFd) {
-    // SAFETY: a plain call on a descriptor that is open. It is a hint, so its result does not matter.
+    // SAFETY: a plain call on a descriptor that is open. It is a hint, so its result does not
+    // matter.
     unsafe { libc::posix_fadvise(fd.as_raw_fd(), 0, 0, libc::POSIX_FADV_RANDOM) };
 }
 

@@ -1,8 +1,8 @@
-//! All of a file system at once: `syncfs`.
+//! Syncs a whole file system with `syncfs`.
 //!
-//! Linux notes a failed write-back at the file system since 5.8, and `syncfs` tells it to each open
-//! descriptor once, so the descriptor is held from before the first write: whether the pages were
-//! written by this call or long before, and whether their file is still open, makes no difference.
+//! Since 5.8, Linux records a failed write-back per file system, and `syncfs` reports it once to
+//! each open descriptor. The descriptor is therefore opened before the first write. It then sees
+//! the error even if the pages were written long before the call or their file is closed.
 
 use std::io;
 use std::os::fd::{AsRawFd, OwnedFd};
@@ -47,8 +47,9 @@ fn reports_errors(release: &str) -> bool {
     numbers.next().zip(numbers.next()).is_some_and(|version| version >= (5, 8))
 }
 
-/// On these `syncfs` writes all data, commits the journal and flushes the device's cache. FUSE does not
-/// ask its server to sync, and overlayfs does not pass on what its upper layer could not write.
+/// On these, `syncfs` writes all data, commits the journal and flushes the device's cache. FUSE
+/// does not ask its server to sync, and overlayfs does not pass on what its upper layer could not
+/// write.
 fn is_dependable(dir: &OwnedFd) -> io::Result<bool> {
     // SAFETY: an all-zero statfs is valid; it is valid for writing.
     let mut stat: libc::statfs = unsafe { std::mem::zeroed() };

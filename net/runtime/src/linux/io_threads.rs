@@ -5,8 +5,8 @@
 //! run in submission order, and [`IoThreads::drain`] waits for all of them.
 //!
 //! Each thread has its own lock-free queue (`queue.rs`), so a shard in the real-time class never
-//! waits for a lock held by one of them. The first thread starts with the shard; if the host
-//! refuses another, operations queue on those that exist.
+//! waits for a lock held by one of them. The first thread starts with the shard; if no more can be
+//! started, operations queue on the existing ones.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -64,7 +64,7 @@ impl IoThreads {
         worker.thread.queue(move || {
             let result = operation();
             finished.fetch_add(1, Ordering::Release);
-            asked.answer(result);
+            asked.complete(result);
         });
         answer
     }

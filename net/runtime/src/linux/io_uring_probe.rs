@@ -32,7 +32,7 @@ pub(super) fn explain(source: io::Error) -> IoUringUnavailable {
             0 => IoUringUnavailable::Refused { source },
             setting => IoUringUnavailable::Disabled { setting },
         },
-        // Podman's and some other profiles answer ENOSYS for calls that they do not allow.
+        // Podman's and some other profiles return ENOSYS for calls that they do not allow.
         Some(libc::ENOSYS) if has_seccomp_filter() => IoUringUnavailable::Refused { source },
         _ => IoUringUnavailable::Missing { source },
     }

@@ -1,6 +1,6 @@
 //! Starts one thread per shard, for either executor.
 //!
-//! Every shard is set up before the first `main` runs, so a start happens wholly or not at all.
+//! Every shard is set up before the first `main` runs, so either all shards start or none.
 
 use std::future::Future;
 use std::io::Write;
@@ -22,7 +22,7 @@ pub(super) trait Prepared {
     fn run<T: 'static>(self, main: impl Future<Output = T> + 'static) -> T;
 }
 
-/// What a shard's thread is given to set itself up.
+/// The parameters with which a shard's thread sets itself up.
 #[derive(Default)]
 pub(super) struct Setup {
     pub id: u16,
@@ -91,7 +91,7 @@ where
     started
 }
 
-/// The operating system refused a shard a thread, a descriptor or memory.
+/// The error for a shard that could not get a thread, a descriptor or memory.
 pub(super) fn refused(shard: u16, error: impl ToString) -> StartError {
     StartError::Shard { shard, reason: error.to_string() }
 }

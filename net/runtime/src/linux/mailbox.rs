@@ -1,9 +1,9 @@
 //! The mailbox between shards: one lock-free queue per receiver (`queue.rs`).
 //!
-//! A sender pushes and then looks whether the receiver has said that it waits; only then does it
-//! wake it, which costs one write to an eventfd. The receiver says that it waits and then looks at
-//! the queue once more. Both sides put a sequentially consistent fence between their write and their
-//! read, so at least one of them sees the other: no wake-up is lost.
+//! A sender pushes and then checks the receiver's `waiting` flag. Only if it is set does the sender
+//! wake the receiver, which costs one write to an eventfd. The receiver sets the flag and then
+//! rechecks the queue. Both sides put a sequentially consistent fence between their write and their
+//! read, so at least one of them sees the other and no wake-up is lost.
 
 use std::future::poll_fn;
 use std::sync::atomic::{AtomicBool, Ordering, fence};
@@ -15,7 +15,7 @@ use crate::shards::ShardId;
 
 struct Inbox<M> {
     queue: Queue<(ShardId, M)>,
-    /// What the receiver has taken and not handed out; nobody else ever locks it.
+    /// Messages taken from the queue and not yet returned. Only the receiver locks it.
     taken: Mutex<Taken<(ShardId, M)>>,
     waiting: AtomicBool,
     /// Taken by the sender that swaps `waiting` to false, set by the receiver before `waiting`;
@@ -24,7 +24,7 @@ struct Inbox<M> {
 }
 
 impl<M> Inbox<M> {
-    /// By the receiver.
+    /// Only the receiver calls this.
     fn pop(&self) -> Option<(ShardId, M)> {
         let mut taken = self.taken.lock().expect("no panic while locked");
         if taken.is_empty() && !self.queue.is_empty() {

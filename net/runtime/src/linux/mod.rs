@@ -1,7 +1,7 @@
-//! The real world: Linux and the built-in executor.
+//! The Linux implementation, on the built-in executor.
 //!
 //! With io_uring, one ring per shard carries socket readiness, files, timers and wake-ups from
-//! other threads: a turn of the executor costs one system call, or none while there is work.
+//! other threads: a loop iteration costs one system call, or none while there is work.
 //! Without it, epoll does the waiting (`reactor.rs`) and threads do the file operations
 //! (`file_io.rs`). `src/glommio` shares everything but the executor.
 

@@ -1,4 +1,4 @@
-//! Directories and names, on the shard's helper thread: these calls may wait for the disk.
+//! Directory and path operations. They may block on the disk, so they run on the helper thread.
 
 use std::io;
 use std::os::unix::fs::MetadataExt;
@@ -50,7 +50,7 @@ pub async fn rename_if(
     with_path(from, move |from| {
         let _turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
         let content = match there(std::fs::read(file)) {
-            // what the disk cannot read says nothing
+            // An unreadable file is treated as empty.
             Err(error) if error.raw_os_error() == Some(libc::EIO) => Some(Vec::new()),
             content => content?,
         };
@@ -59,7 +59,7 @@ pub async fn rename_if(
     .await
 }
 
-/// Nothing where something is not there.
+/// Maps `NotFound` to `None`.
 fn there<T>(done: io::Result<T>) -> io::Result<Option<T>> {
     match done {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),

@@ -1,7 +1,7 @@
 //! TCP on raw descriptors, with readiness from the shard's reactor.
 //!
-//! The kernel polls a connection for as long as it lives and notes each arrival; a read that left
-//! room has taken all there was, so the next one waits for a note without asking `recv` in vain.
+//! The kernel polls a connection for its whole lifetime and reports each arrival. A short read has
+//! drained the socket, so the next read waits for an event instead of making a futile `recv`.
 
 use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
@@ -23,15 +23,15 @@ pub struct TcpStream {
     poller: Armed,
     socket: std::net::TcpStream,
     pub(super) fd: RawFd,
-    /// The last read may have left something.
+    /// The last read may have left data in the socket.
     try_first: Cell<bool>,
 }
 
-/// The kernel's poll of a connection, from the first read that finds nothing.
+/// The kernel's poll of a connection, armed by the first read that finds nothing.
 #[derive(Default)]
 struct Armed(RefCell<Option<Poller>>);
 
-/// A connection that is on no shard.
+/// A connection that belongs to no shard.
 pub struct DetachedStream(std::net::TcpStream);
 
 impl TcpStream {
@@ -101,8 +101,8 @@ impl TcpStream {
         }
     }
 
-    /// Whether `recv` may find something. The note that the kernel made is taken before the look,
-    /// so what comes after it makes a new one.
+    /// Whether `recv` may find data. The readiness flag is cleared before the `recv`, so data that
+    /// arrives later sets it again.
     fn worth_a_try(&self) -> bool {
         let noted = match &*self.poller.0.borrow() {
             Some(poller) => poller.watch.ready.replace(false) || poller.watch.hung_up.get(),
@@ -114,10 +114,10 @@ impl TcpStream {
     fn poll_ready(&self, cx: &mut std::task::Context<'_>) -> Poll<io::Result<()>> {
         let mut poller = self.poller.0.borrow_mut();
         if poller.as_ref().is_none_or(|p| p.watch.ended.get()) {
-            // What arrived before the kernel polls is noted at once.
+            // Data that arrived before the poll was armed is reported immediately.
             *poller = Some(Shard::current().reactor.watch(self.fd)?);
         }
-        poller.as_ref().expect("made just now").watch.poll_ready(cx).map(Ok)
+        poller.as_ref().expect("just created").watch.poll_ready(cx).map(Ok)
     }
 
     pub async fn write_all(&self, bufs: &mut Vec<Bytes>) -> io::Result<()> {

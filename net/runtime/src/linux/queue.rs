@@ -1,10 +1,11 @@
-//! A queue from many threads to one in which nobody ever waits for a push that is half done.
+//! A multi-producer, single-consumer queue whose receiver never waits for an unfinished push.
 //!
-//! The threads of a shard share its CPU and differ in class (`realtime.rs`). Queues of blocks, whose senders first claim a
-//! place and then fill it (crossbeam's, those of `std::sync::mpsc`), have the receiver spin in between. A receiver of the
-//! real-time class then keeps the sender from the CPU that it needs to go on, until the kernel throttles the class: 0.95 s
-//! by default, in which a leader was taken for dead. Here a value is in the queue from one compare-and-exchange on, or not
-//! at all (R. K. Treiber, 1986), and the receiver takes everything at once.
+//! The threads of a shard share its CPU and differ in scheduling class (`realtime.rs`). In
+//! block-based queues (crossbeam, `std::sync::mpsc`) a sender first claims a slot and then fills
+//! it, and the receiver spins in between. A real-time receiver then starves the sender until the
+//! kernel throttles the class, after 0.95 s by default: long enough for a leader to be considered
+//! dead. Here a push is a single compare-and-exchange (R. K. Treiber, 1986), and the receiver takes
+//! all values at once.
 
 use std::ptr;
 use std::sync::Arc;
@@ -32,7 +33,7 @@ impl<T> Queue<T> {
         Queue { newest: AtomicPtr::new(ptr::null_mut()) }
     }
 
-    /// Adds `value`. What was written before is seen by whoever takes it.
+    /// Adds `value`. Earlier writes of this thread are visible to the thread that takes it.
     pub fn push(&self, value: T) {
         let node = Box::into_raw(Box::new(Node { value, older: ptr::null_mut() }));
         let mut newest = self.newest.load(Ordering::Relaxed);
@@ -61,8 +62,8 @@ impl<T> Queue<T> {
         let mut node = self.newest.swap(ptr::null_mut(), Ordering::Acquire);
         let mut oldest = ptr::null_mut();
         while !node.is_null() {
-            // SAFETY: the swap made this thread the only one that knows these nodes, and the exchanges that put them in
-            // happened before it.
+            // SAFETY: after the swap only this thread can reach these nodes, and the exchanges that
+            // inserted them happened before it.
             let older = unsafe { std::mem::replace(&mut (*node).older, oldest) };
             oldest = node;
             node = older;
@@ -79,7 +80,7 @@ impl<T> Drop for Queue<T> {
 
 /// Values that were taken, oldest first.
 pub(super) struct Taken<T> {
-    /// A list from the oldest to the newest, ours alone.
+    /// An exclusively owned list from the oldest to the newest.
     oldest: *mut Node<T>,
 }
 
@@ -121,19 +122,19 @@ impl<T> Drop for Taken<T> {
 
 struct Channel<T> {
     queue: Queue<T>,
-    /// The sender is gone: nothing comes any more.
+    /// The sender was dropped.
     is_closed: AtomicBool,
-    /// The receiver is gone: nobody takes anything any more.
+    /// The receiver was dropped.
     is_deserted: AtomicBool,
 }
 
-/// The end of a shard; the worker's iterator ends when it is dropped and everything sent was taken.
+/// The shard's end. Once it is dropped and the queue is empty, the worker's iterator ends.
 pub(super) struct Sender<T> {
     channel: Arc<Channel<T>>,
     worker: Thread,
 }
 
-/// The worker's end, which sleeps while there is nothing.
+/// The worker's end, which blocks while the queue is empty.
 pub(super) struct Receiver<T> {
     channel: Arc<Channel<T>>,
     taken: Taken<T>,
@@ -143,10 +144,10 @@ pub(super) struct Receiver<T> {
 #[derive(Debug)]
 pub(super) struct Deserted;
 
-/// Starts a thread that `work`s on what is sent to it.
+/// Starts a thread that runs `work` on the values sent to it.
 ///
 /// # Errors
-/// The system's, when it starts no thread.
+/// The operating system's error if the thread cannot be started.
 pub(super) fn start_worker<T: Send + 'static>(
     name: &str,
     work: impl FnOnce(Receiver<T>) + Send + 'static,
@@ -189,7 +190,7 @@ impl<T> Iterator for Receiver<T> {
             if let Some(value) = self.taken.next() {
                 return Some(value);
             }
-            // Before the look: what was sent before the end is in the queue by then.
+            // Read before the queue, so that values sent before the close are not missed.
             let is_closed = self.channel.is_closed.load(Ordering::Acquire);
             self.taken = self.channel.queue.take();
             match self.taken.is_empty() {
@@ -215,7 +216,7 @@ mod tests {
     const EACH: usize = 20_000;
 
     #[test]
-    fn everything_comes_once_and_in_the_order_of_its_sender() {
+    fn every_value_arrives_once_and_in_the_order_of_its_sender() {
         let queue = Queue::new();
         let next = thread::scope(|scope| {
             for sender in 0..SENDERS {
@@ -237,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn what_nobody_takes_is_dropped_once() {
+    fn unreceived_values_are_dropped_once() {
         let value = Arc::new(());
         let queue = Queue::new();
         (0..3).for_each(|_| queue.push(Arc::clone(&value)));
@@ -250,21 +251,21 @@ mod tests {
     }
 
     #[test]
-    fn a_worker_gets_all_that_was_sent_before_the_end() {
+    fn a_worker_receives_all_values_sent_before_the_close() {
         let (report, reported) = std::sync::mpsc::channel();
         let worker = start_worker("worker", move |values: Receiver<usize>| {
-            report.send(values.collect::<Vec<_>>()).expect("somebody waits");
+            report.send(values.collect::<Vec<_>>()).expect("the test waits");
         });
         let worker = worker.expect("a thread starts");
         for n in 0..1_000 {
-            worker.send(n).expect("it is there");
+            worker.send(n).expect("the worker runs");
         }
         drop(worker);
-        assert_eq!(reported.recv().expect("it ends"), (0..1_000).collect::<Vec<_>>());
+        assert_eq!(reported.recv().expect("the worker ends"), (0..1_000).collect::<Vec<_>>());
     }
 
     #[test]
-    fn a_worker_that_has_ended_takes_nothing() {
+    fn sending_to_a_worker_that_has_exited_fails() {
         let (ended, waits) = std::sync::mpsc::channel::<()>();
         let worker = start_worker("worker", move |values: Receiver<usize>| {
             drop(values);

@@ -26,8 +26,9 @@ fn seed() -> [u64; 4] {
     let mut seed = [0u64; 4];
     let len = size_of_val(&seed);
     loop {
-        // SAFETY: `seed` is valid for writing `len` bytes. Requests of up to 256 bytes are answered
-        // whole once the kernel's generator is up; until then a signal can interrupt the wait.
+        // SAFETY: `seed` is valid for writing `len` bytes. Requests of up to 256 bytes are filled
+        // completely once the kernel's generator is ready; until then a signal can interrupt the
+        // wait.
         if unsafe { libc::getrandom(seed.as_mut_ptr().cast(), len, 0) } == len as isize {
             return seed;
         }

@@ -1,4 +1,4 @@
-//! What a shard's executor waits on: its io_uring ring, or epoll where the host has no io_uring.
+//! The event source of a shard's executor: its io_uring ring, or epoll without io_uring.
 
 use std::io;
 use std::os::fd::RawFd;

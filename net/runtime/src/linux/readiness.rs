@@ -1,4 +1,4 @@
-//! Waiting until a descriptor that is no stream of ours can be read.
+//! Waits until a descriptor other than a `TcpStream` is readable.
 
 use std::io;
 use std::os::fd::{AsRawFd, BorrowedFd};

@@ -1,46 +1,47 @@
-//! Shards in Linux's real-time class (SCHED_FIFO), for as long as they sleep often enough.
+//! Runs shards in Linux's real-time class (SCHED_FIFO) while they sleep often enough.
 //!
-//! A thread that wakes up in the ordinary class waits until the kernel takes the CPU from whoever
-//! has it: for a kernel thread that is up to a tick, 4 ms on many kernels, and a synced write wakes
-//! its shard several times. In the real-time class it runs at once. But a busy thread of that class
-//! starves the very kernel threads that flush its disk, so a shard leaves the class when it has run
-//! for [`BUSY_NS`] without a sleep, and is back in it after the next one.
+//! A thread that wakes up in the ordinary class waits until the kernel preempts the running thread.
+//! For a kernel thread that takes up to a tick, 4 ms on many kernels, and a synced write wakes its
+//! shard several times. In the real-time class the thread runs immediately. But a busy real-time
+//! thread starves the kernel threads that flush its disk, so a shard leaves the class when it has
+//! run for [`BUSY_NS`] without sleeping, and returns after the next sleep.
 //!
-//! Nor may threads of the class together take a CPU that others need, shards of other nodes among
-//! them: one that had left the class once waited there for seconds behind two that had not. So a shard that nobody gave a
-//! priority by name is in the class only as long as it uses little of its CPU ([`SHARE_MAX_PERCENT`]). One quiet window
-//! does not bring it back: shards that share a CPU would take turns in the class, each quiet because the others starved it.
+//! Real-time threads must not monopolise a CPU together either: a shard in the ordinary class can
+//! starve for seconds while two real-time shards of other nodes run. So without an explicit
+//! priority, a shard is in the class only while it uses little of its CPU ([`SHARE_MAX_PERCENT`]).
+//! One quiet window does not restore it; otherwise shards that share a CPU would alternate in the
+//! class, each quiet only because the others starved it.
 
 use std::cell::Cell;
 use std::io;
 
 use crate::shards::{self, StartError};
 
-/// A shard that ran this long without a sleep is busy, not waiting: the ordinary class is its place.
+/// A shard that runs this long without sleeping is busy, and moves to the ordinary class.
 const BUSY_NS: u64 = 2_000_000;
-/// What was shorter was no sleep in which others could have run: something had come in already.
+/// A shorter park does not count as a sleep: an event was already pending, so no other thread ran.
 const SLEEP_NS: u64 = 20_000;
 
 /// Three shards that share a CPU leave a quarter of it to all others.
 const SHARE_MAX_PERCENT: u64 = 25;
-/// Over which time that is measured.
+/// The window over which the CPU share is measured.
 const WINDOW_NS: u64 = 50_000_000;
-/// Each window in which a shard used more takes so many in which it did not to make up for, and all of them no more than
-/// the second number.
+/// Each window above the share must be offset by this many windows below it, up to
+/// `PENALTY_WINDOWS_MAX` in total.
 const PENALTY_WINDOWS: u32 = 4;
 const PENALTY_WINDOWS_MAX: u32 = 40;
-/// A shard that used no more than this is back at once: its work has ended, or it does not get to it.
+/// A shard at or below this share returns to the class immediately: it is idle or starved.
 const SHARE_IDLE_PERCENT: u64 = 5;
 
-/// The class of the thread that owns this.
+/// The scheduling class of the owning thread.
 pub(super) struct Realtime {
-    /// Of SCHED_FIFO, 1 to 99; 0: never leave the ordinary class.
+    /// The SCHED_FIFO priority, 1 to 99; 0 to stay in the ordinary class.
     priority: u8,
-    /// Whatever it uses.
+    /// Ignore the CPU share.
     always: bool,
-    /// In so many more windows it has to use little.
+    /// Remaining windows of low CPU use before the thread returns to the class.
     penalty: Cell<u32>,
-    /// When this window began, and what CPU time the thread had used by then.
+    /// The start of this window, and the thread's CPU time at that point.
     window: Cell<(u64, u64)>,
     raised: Cell<bool>,
     woke_ns: Cell<u64>,
@@ -49,10 +50,10 @@ pub(super) struct Realtime {
 }
 
 impl Realtime {
-    /// Puts this thread into its class; with `always` it is in it also when it uses much of its CPU.
+    /// Sets this thread's class. With `always`, high CPU use does not demote it.
     ///
     /// # Errors
-    /// The system's, when it refuses the priority.
+    /// The operating system's error if it denies the priority.
     pub fn of_this_thread(priority: u8, always: bool) -> io::Result<Realtime> {
         let realtime = Realtime::in_ordinary_class(priority, always, set_class, thread_cpu_ns);
         if priority > 0 {
@@ -73,12 +74,12 @@ impl Realtime {
         Realtime { priority, always, penalty, window, raised, woke_ns, set, cpu_ns }
     }
 
-    /// What the thread has after a sleep: 0 while it uses much of its CPU.
+    /// The thread's priority after a sleep; 0 while its CPU use is high.
     pub fn priority(&self) -> u8 {
         if self.is_light() { self.priority } else { 0 }
     }
 
-    /// The thread would have slept from `since_ns` to `now_ns`, had it not been woken.
+    /// Records that the thread was parked from `since_ns` to `now_ns`.
     pub fn parked(&self, since_ns: u64, now_ns: u64) {
         if now_ns - since_ns >= SLEEP_NS {
             self.measure(now_ns);
@@ -89,10 +90,11 @@ impl Realtime {
         }
     }
 
-    /// The thread has run, and may go on without a sleep.
+    /// Records that the thread has run and may continue without sleeping.
     pub fn ran(&self, now_ns: u64) {
         if self.measure(now_ns) && self.is_light() {
-            // It may have waited for the CPU all the time, and could do so for ever.
+            // The thread may have been starved for the whole window, and could stay so
+            // indefinitely.
             self.woke_ns.set(now_ns);
             self.put(true);
         }
@@ -102,7 +104,7 @@ impl Realtime {
         }
     }
 
-    /// Looks at what the thread uses once per window; whether one has just ended.
+    /// Samples the thread's CPU use once per window; returns whether a window has just ended.
     fn measure(&self, now_ns: u64) -> bool {
         let (began, before) = self.window.get();
         let passed = now_ns.saturating_sub(began);
@@ -124,7 +126,7 @@ impl Realtime {
         self.penalty.get() == 0
     }
 
-    /// A refusal leaves the thread as it is: what was granted at the start may be taken away.
+    /// On failure the class is unchanged: the permission granted at startup may have been revoked.
     fn put(&self, raised: bool) {
         if self.priority > 0 && self.raised.get() != raised {
             let priority = if raised { self.priority } else { 0 };
@@ -135,13 +137,13 @@ impl Realtime {
     }
 }
 
-/// The lowest of the class: shards are there to be woken up at once, not to race each other.
+/// The lowest real-time priority: shards need prompt wake-ups, not precedence over each other.
 const LOWEST: u8 = 1;
 
-/// The priority for the shards that the host grants, 0 for none; asked on a thread of its own.
+/// The priority that the host allows the shards, or 0 for none; probed on a separate thread.
 ///
 /// # Errors
-/// `StartError::Realtime`: it does not grant the one that was required.
+/// `StartError::Realtime`: the host denies the required priority.
 pub(super) fn granted(wanted: shards::Realtime) -> Result<u8, StartError> {
     let ask = |priority| {
         let asked = std::thread::Builder::new().spawn(move || set_class(priority))?.join();
@@ -195,30 +197,30 @@ mod tests {
         Realtime::in_ordinary_class(priority, always, set, || USED.get())
     }
 
-    /// A window in which the thread uses that much and sleeps at the end.
+    /// Simulates a window with `percent` CPU use and a sleep at the end.
     fn window(realtime: &Realtime, end_ns: u64, percent: u64) {
         USED.set(USED.get() + WINDOW_NS * percent / 100);
         realtime.parked(end_ns - SLEEP_NS, end_ns);
     }
 
     #[test]
-    fn a_shard_that_uses_much_of_its_cpu_in_short_turns_leaves_the_class_until_it_uses_less() {
+    fn a_shard_with_high_cpu_use_in_short_bursts_leaves_the_class_until_its_use_drops() {
         let realtime = thread_of(7, false);
         window(&realtime, WINDOW_NS, 20);
         assert_eq!(ASKED.take(), [7]);
         window(&realtime, 2 * WINDOW_NS, 60);
         assert_eq!(ASKED.take(), [0]);
         realtime.parked(2 * WINDOW_NS, 2 * WINDOW_NS + SLEEP_NS);
-        assert!(ASKED.take().is_empty(), "one sleep says nothing yet");
+        assert!(ASKED.take().is_empty(), "one sleep is not enough");
         (3..3 + u64::from(PENALTY_WINDOWS)).for_each(|nth| window(&realtime, nth * WINDOW_NS, 10));
         assert_eq!(ASKED.take(), [7]);
         let always = thread_of(7, true);
         window(&always, WINDOW_NS, 90);
-        assert_eq!(ASKED.take(), [7], "whoever asks for a priority gets it");
+        assert_eq!(ASKED.take(), [7], "an explicit priority ignores CPU use");
     }
 
     #[test]
-    fn a_shard_that_uses_much_in_every_other_window_stays_out_of_the_class() {
+    fn a_shard_with_high_cpu_use_in_every_other_window_stays_out_of_the_class() {
         let realtime = thread_of(7, false);
         for nth in 1..=1_000 {
             window(&realtime, nth * WINDOW_NS, if nth % 2 == 1 { 40 } else { 15 });
@@ -232,14 +234,14 @@ mod tests {
     }
 
     #[test]
-    fn a_shard_that_waits_for_its_cpu_and_cannot_sleep_gets_into_the_class() {
+    fn a_starved_shard_that_cannot_sleep_enters_the_class() {
         let realtime = thread_of(7, false);
         window(&realtime, WINDOW_NS, 60);
         realtime.ran(3 * WINDOW_NS / 2);
         assert!(ASKED.take().is_empty(), "it was never in it");
         USED.set(USED.get() + WINDOW_NS / 100);
         realtime.ran(2 * WINDOW_NS);
-        assert_eq!(ASKED.take(), [7], "it got next to nothing");
+        assert_eq!(ASKED.take(), [7], "it was starved");
         realtime.ran(2 * WINDOW_NS + BUSY_NS + 1);
         assert_eq!(ASKED.take(), [0], "but not for long");
     }
@@ -260,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_priority_the_system_is_never_asked() {
+    fn without_a_priority_the_class_is_never_changed() {
         let realtime = thread_of(0, false);
         realtime.parked(0, SLEEP_NS);
         realtime.ran(2 * BUSY_NS);
@@ -269,14 +271,14 @@ mod tests {
     }
 
     #[test]
-    fn a_thread_of_the_class_is_in_it_where_the_host_grants_it_and_refused_in_a_sentence_elsewhere()
+    fn the_priority_is_applied_if_the_host_allows_it_and_the_error_names_the_remedy_otherwise()
     {
         // SAFETY: plain system calls about the calling thread.
         let class = || unsafe { libc::sched_getscheduler(0) } & !libc::SCHED_RESET_ON_FORK;
         let required = granted(shards::Realtime::Priority(1));
         let if_granted = granted(shards::Realtime::IfGranted).expect("nothing is required");
-        assert_eq!(class(), libc::SCHED_OTHER, "the question changes nothing for who asks");
-        assert_eq!(granted(shards::Realtime::Never).expect("nothing is asked"), 0);
+        assert_eq!(class(), libc::SCHED_OTHER, "the probe does not affect the calling thread");
+        assert_eq!(granted(shards::Realtime::Never).expect("nothing is requested"), 0);
         std::thread::spawn(move || match required {
             Ok(priority) => {
                 assert_eq!((priority, if_granted), (1, 1));

@@ -1,9 +1,9 @@
-//! The shard's io_uring ring: file operations, and with `ring_polls` all that the executor waits for.
+//! The shard's io_uring ring: file operations and, with `ring_polls`, the executor's waits.
 //!
-//! Contract: the memory an operation points to is kept by the ring until the kernel has completed
-//! it, so dropping the future of an operation is safe at any time; the operation then runs to its
-//! end unobserved. Completions that the kernel posts while we submit are found at once; the
-//! others in the executor's next turn, or, beside glommio, through an eventfd ([`Ring::reap`]).
+//! Contract: the ring keeps the memory of an operation alive until the kernel has completed it, so
+//! dropping an operation's future is always safe; the operation then completes unobserved.
+//! Completions posted during a submit are collected immediately; the others in the executor's next
+//! loop iteration or, with glommio, through an eventfd ([`Ring::reap`]).
 //!
 //! Bounds: the kernel holds back completions that do not fit into the completion queue (`NODROP`);
 //! the number of operations in flight is bounded by the tasks that await them.
@@ -85,8 +85,8 @@ enum Slot {
     },
 }
 
-/// What an operation points to while the kernel works on it. Fields are only read by the kernel or
-/// through the addresses it was given.
+/// The resources that an operation refers to while it is in flight. Fields are only read by the
+/// kernel or through the addresses it was given.
 pub(super) enum Kept {
     Write {
         _file: Arc<OwnedFd>,
@@ -113,7 +113,7 @@ pub(super) enum Kept {
 }
 
 impl Kept {
-    /// Ends an operation whose result nobody takes.
+    /// Cleans up after an operation whose future was dropped.
     fn discard(self, result: i32) {
         if matches!(self, Kept::Path { .. }) && result >= 0 {
             // SAFETY: the kernel opened it for us, and nobody else knows it.
@@ -123,7 +123,7 @@ impl Kept {
 }
 
 impl Ring {
-    #[cfg_attr(not(feature = "glommio"), allow(dead_code, reason = "for the ring beside glommio"))]
+    #[cfg_attr(not(feature = "glommio"), allow(dead_code, reason = "only used with glommio"))]
     pub fn new() -> io::Result<Ring> {
         let uring = IoUring::builder().setup_cqsize(COMPLETIONS).build(SUBMISSIONS)?;
         // SAFETY: plain system call; the descriptor is ours.
@@ -245,7 +245,7 @@ impl Ring {
         (result, into)
     }
 
-    /// Writes all of `from`, aligned, from `pos`; it comes back, for the next one.
+    /// Writes all of `from` at `pos`, both aligned, and returns the buffer for reuse.
     pub async fn write_aligned(
         self: &Rc<Self>,
         file: &Arc<OwnedFd>,
@@ -260,7 +260,8 @@ impl Ring {
                     .offset(pos + written as u64)
                     .build();
             let kept = Kept::Aligned { _file: Arc::clone(file), buf: from };
-            // SAFETY: what lies behind `at` is on the heap, kept with `from` and not written to meanwhile.
+            // SAFETY: `at` points into `from`, which is on the heap, kept, and not modified
+            // meanwhile.
             let (result, kept) = unsafe { self.start(entry, kept) }.await;
             let Kept::Aligned { buf, .. } = kept else { unreachable!("kept as such") };
             from = buf;
@@ -284,7 +285,7 @@ impl Ring {
         check(operation.await.0).map(drop)
     }
 
-    /// Hands an operation to the kernel.
+    /// Submits an operation to the kernel.
     ///
     /// # Safety
     /// What `entry` points to stays valid as long as `kept` lives, also when `kept` is moved.
@@ -332,7 +333,7 @@ impl Ring {
         }
     }
 
-    /// Takes the completions that are there; no system call.
+    /// Processes the available completions; no system call.
     pub fn collect(&self) {
         loop {
             let Some(entry) = self.uring.borrow_mut().completion().next() else {
@@ -363,7 +364,7 @@ impl Ring {
         }
     }
 
-    #[cfg_attr(not(feature = "glommio"), allow(dead_code, reason = "for the ring beside glommio"))]
+    #[cfg_attr(not(feature = "glommio"), allow(dead_code, reason = "only used with glommio"))]
     /// Collects completions for as long as the shard lives.
     pub async fn reap(&self) {
         let Some(eventfd) = &self.eventfd else { return };
@@ -373,7 +374,7 @@ impl Ring {
                 crate::time::sleep(SHORTAGE_PAUSE).await;
             }
             let mut count = [0u8; 8];
-            // SAFETY: `count` is valid for writing eight bytes. An empty eventfd says EAGAIN.
+            // SAFETY: `count` is valid for writing eight bytes. An empty eventfd returns EAGAIN.
             unsafe { libc::read(eventfd.as_raw_fd(), count.as_mut_ptr().cast(), 8) };
             self.collect();
         }
@@ -399,13 +400,13 @@ mod polls;
 impl Drop for Ring {
     fn drop(&mut self) {
         if self.in_flight.get() > 0 {
-            // The kernel may still write to what is kept.
+            // The kernel may still write to the buffers in the slots.
             std::mem::forget(self.slots.take());
         }
     }
 }
 
-/// An operation in the kernel; resolves to its result and what was kept for it.
+/// An in-flight operation; resolves to its result and its resources.
 struct Operation {
     ring: Rc<Ring>,
     slot: Option<usize>,
@@ -474,7 +475,7 @@ fn check(result: i32) -> io::Result<usize> {
     if result < 0 { Err(io::Error::from_raw_os_error(-result)) } else { Ok(result as usize) }
 }
 
-/// Whether nothing has happened and the same request may be made again.
+/// Whether the operation had no effect and may be retried.
 pub(super) fn is_transient(e: &io::Error) -> bool {
     matches!(e.raw_os_error(), Some(libc::EINTR | libc::EAGAIN))
 }

@@ -1,4 +1,4 @@
-//! Readiness and parking on the ring itself, for the executor that has no other.
+//! Socket readiness and parking on the ring, for the built-in executor.
 
 use std::cell::{Cell, RefCell};
 use std::future::Future;
@@ -12,7 +12,7 @@ use io_uring::{IoUring, cqueue, opcode, types};
 
 use super::{COMPLETIONS, Kept, Operation, Ring, SUBMISSIONS, Slot, Watch};
 
-/// Marks entries whose completion nobody looks at.
+/// Marks entries whose completion is ignored.
 pub(super) const UNOBSERVED: u64 = u64::MAX;
 
 const READABLE: u32 = (libc::POLLIN | libc::POLLRDHUP) as u32;
@@ -50,7 +50,7 @@ impl Ring {
         })
     }
 
-    /// Whether completions are there or wait to be made. No system call.
+    /// Whether completions are available or deferred. No system call.
     pub fn has_news(&self) -> bool {
         let mut uring = self.uring.borrow_mut();
         let flagged = {
@@ -65,7 +65,7 @@ impl Ring {
         !self.uring.borrow_mut().submission().is_empty()
     }
 
-    /// Submits and has the kernel make its completions, waiting for one if `wait_ns` is not zero.
+    /// Submits entries and runs deferred completions, waiting for one if `wait_ns` is not zero.
     pub fn turn(&self, wait_ns: u64) {
         let uring = self.uring.borrow();
         let time = types::Timespec::from(std::time::Duration::from_nanos(wait_ns));
@@ -97,7 +97,7 @@ impl Ring {
         (watch, slot)
     }
 
-    /// Ends a watch. The kernel lets the file go when it has seen this.
+    /// Ends a watch. The kernel releases the file when it processes the removal.
     pub fn unwatch(&self, watch: &Rc<Watch>, slot: usize) {
         if !watch.ended.get() {
             self.stop_watch(Rc::clone(watch), slot);
@@ -111,8 +111,8 @@ impl Ring {
         unsafe { self.push(&entry) };
     }
 
-    /// The kernel refuses to end a watch for which it is just noting an arrival; then it is asked
-    /// again, or the watch would hold the file for ever.
+    /// The kernel fails to remove a watch while it is posting an event for it. The removal is then
+    /// retried; otherwise the watch would hold the file forever.
     fn stopped(&self, result: i32, watch: Rc<Watch>, slot: usize) {
         if result == -libc::EALREADY && !watch.ended.get() {
             self.stop_watch(watch, slot);
@@ -163,7 +163,7 @@ impl Ring {
 
 const ENTER_GETEVENTS: u32 = 1;
 
-/// A poll that is taken back when nobody waits for it any more.
+/// A poll that is cancelled when its future is dropped.
 struct PollOnce(Operation);
 
 impl Future for PollOnce {

@@ -1,4 +1,4 @@
-//! What belongs to the shard that runs on this thread, found through a thread-local.
+//! The thread-local state of the shard that runs on this thread.
 
 use std::cell::RefCell;
 use std::io;
@@ -43,7 +43,7 @@ impl Shard {
         assert!(before.is_none(), "one shard runs on a thread");
     }
 
-    /// Forgets the shard of this thread.
+    /// Clears this thread's shard.
     pub fn leave() {
         drop(CURRENT.take());
     }
@@ -60,7 +60,7 @@ impl Shard {
         Shard::try_current().expect("runtime used outside a shard: see shards::run and block_on")
     }
 
-    /// Looks at the shard of this thread without a reference of its own.
+    /// Borrows this thread's shard without cloning the reference.
     pub fn with<T>(f: impl FnOnce(Option<&Rc<Shard>>) -> T) -> T {
         CURRENT.with_borrow(|current| f(current.as_ref()))
     }

@@ -1,4 +1,4 @@
-//! Blocking file system calls, for the threads beside a shard.
+//! Blocking file system calls, for a shard's helper threads.
 //!
 //! Each function retries on `EINTR`. Kernels and sandboxes without per-write flags get `pwritev`
 //! followed by `fdatasync`, which gives the same durability.

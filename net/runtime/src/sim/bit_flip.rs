@@ -16,6 +16,6 @@ impl BitFlip {
     /// Flips the bit back, also on stable storage, unless the byte was written meanwhile.
     pub fn undo(self) {
         let Inode::File(data) = &*self.inode else { return };
-        data.borrow_mut().harm(self.byte, self.after, self.before);
+        data.borrow_mut().corrupt(self.byte, self.after, self.before);
     }
 }

@@ -65,7 +65,7 @@ impl DirectFile {
     }
 }
 
-/// Zeroes the rest of a file; a crash on the way leaves any part of it.
+/// Extends a file with zeros; a crash meanwhile leaves any prefix of them.
 async fn zero(handle: &Handle, found: u64, size: u64) -> io::Result<()> {
     if !handle.data().borrow().is_durable() {
         let snapshot = handle.data().borrow().snapshot();

@@ -1,8 +1,8 @@
-//! A simulated disk: a tree of directories and files, and which of it is stable.
+//! A simulated disk: a tree of directories and files, and their durable state.
 //!
-//! Each directory has the names that running code sees and the names on stable storage. A change of
-//! names is one atomic operation on one or two directories; it waits in `pending`, in order, until a
-//! directory sync covers it or a power cut decides its fate.
+//! Each directory has the entries that running code sees and the entries on stable storage. A
+//! change of entries is one atomic operation on one or two directories. It waits in `pending`, in
+//! order, until a directory sync covers it or a power cut keeps or drops it.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -17,7 +17,7 @@ use super::node::Crash;
 use super::rng::Rng;
 use super::unsynced::Unsynced;
 
-/// A capacity from which on nobody counts.
+/// At or above this capacity, disk usage is not checked.
 pub(super) const UNLIMITED: u64 = 1 << 40;
 
 /// A file or a directory.
@@ -32,21 +32,21 @@ pub(super) struct Directory {
     stable: BTreeMap<String, Rc<Inode>>,
 }
 
-/// One name of one directory gets a new meaning.
+/// Sets or removes one entry of one directory.
 struct Change {
     directory: Rc<Inode>,
     name: String,
     inode: Option<Rc<Inode>>,
 }
 
-/// What one operation did to names, not durable yet.
+/// The directory changes of one operation that are not durable yet.
 struct Pending {
-    /// Counts the operations of the disk's life.
+    /// The operation's sequence number on this disk.
     number: u64,
     changes: Vec<Change>,
 }
 
-/// A node's disk, for tests to look at and to harm.
+/// A node's disk, which tests can inspect and corrupt.
 pub struct Disk {
     root: Rc<Inode>,
     pending: Vec<Pending>,
@@ -85,12 +85,12 @@ impl Disk {
         self.rules.push(rule);
     }
 
-    /// Rules that have not come true as often as they say.
+    /// The number of rules that have not been used up.
     pub fn rules(&self) -> usize {
         self.rules.len()
     }
 
-    /// Forgets rules and crashes that have not come true.
+    /// Removes the remaining rules and any scheduled crash.
     pub fn forget_rules(&mut self) {
         self.rules.clear();
         self.crash_at = None;
@@ -114,7 +114,7 @@ impl Disk {
         }
     }
 
-    /// The content of a file on stable storage: what a power cut leaves at least.
+    /// The content of a file on stable storage: the minimum that survives a power cut.
     pub fn stable(&self, path: impl AsRef<Path>) -> Option<Vec<u8>> {
         match &*self.find(path.as_ref()).ok()? {
             Inode::File(data) => Some(data.borrow().stable()),
@@ -130,14 +130,14 @@ impl Disk {
         }
     }
 
-    /// The paths of all files that fit a pattern (see [`FaultRule`]), sorted.
+    /// The paths of all files that match a pattern (see [`FaultRule`]), sorted.
     pub fn files(&self, pattern: &str) -> Vec<PathBuf> {
         let mut found = Vec::new();
         collect(&self.root, &PathBuf::from("/"), pattern, &mut found);
         found
     }
 
-    /// Replaces a file's content durably, as an operator with an editor would; makes it if needed.
+    /// Replaces or creates a file durably, as an operator would with an editor.
     pub fn put(&mut self, path: impl AsRef<Path>, content: &[u8]) -> io::Result<()> {
         let path = path.as_ref();
         if let Some(parent) = path.parent() {
@@ -167,13 +167,13 @@ impl Disk {
         self.flip(path, byte, bit).is_some()
     }
 
-    /// The same in a way that can be undone.
+    /// As [`Disk::flip_bit`], but the flip can be undone.
     pub fn flip(&mut self, path: impl AsRef<Path>, byte: u64, bit: u8) -> Option<BitFlip> {
         let inode = self.find(path.as_ref()).ok()?;
         let Inode::File(data) = &*inode else { return None };
         let before = *data.borrow().read(byte, 1).first()?;
         let after = before ^ (1 << (bit % 8));
-        data.borrow_mut().harm(byte, before, after);
+        data.borrow_mut().corrupt(byte, before, after);
         Some(BitFlip { inode, byte, before, after })
     }
 
@@ -181,7 +181,7 @@ impl Disk {
         self.crash_at = Some((operation, crash));
     }
 
-    /// Counts a changing operation; what the node then suffers.
+    /// Counts a mutating operation, and returns the crash scheduled for it, if any.
     pub(super) fn count(&mut self) -> Option<Crash> {
         self.operations += 1;
         match self.crash_at {
@@ -193,7 +193,7 @@ impl Disk {
         }
     }
 
-    /// Whether a rule makes this operation fail.
+    /// Fails if a rule matches this operation.
     pub(super) fn ruled(&mut self, operation: DiskOperation, path: &Path) -> io::Result<()> {
         if let Some(rule) = self.faults.permanent.iter().find(|r| r.covers(operation, path)) {
             return Err(rule.failure(path));
@@ -215,7 +215,7 @@ impl Disk {
     }
 
     pub(super) fn room_for(&self, growth: u64) -> io::Result<()> {
-        // Adding up a large disk is not free: only where a limit was set.
+        // Summing a large disk is expensive, so it is done only if a limit is set.
         let limited = self.faults.capacity < UNLIMITED;
         if limited && growth > 0 && self.used().saturating_add(growth) > self.faults.capacity {
             return Err(io::Error::from(io::ErrorKind::StorageFull));
@@ -340,8 +340,8 @@ impl Disk {
         Ok(())
     }
 
-    /// Makes the changes in a directory stable, and with them all that they build on: a rename that
-    /// touches two directories takes the earlier changes of both along.
+    /// Makes the changes in a directory durable, along with those they depend on: a rename between
+    /// two directories includes the earlier changes of both.
     pub(super) fn sync_dir(&mut self, path: &Path) -> io::Result<()> {
         let directory = self.find(path)?;
         directory.directory()?;
@@ -368,15 +368,15 @@ impl Disk {
         Ok(())
     }
 
-    /// What a sync of all of it covers that begins now: everything but direct files, of which the page
-    /// cache has nothing.
+    /// The data that a file system sync starting now covers: everything except direct files, which
+    /// bypass the page cache.
     pub(super) fn unsynced(&self) -> Unsynced {
         let mut files = Vec::new();
         super::unsynced::find(&self.root, Path::new("/"), &mut files);
         Unsynced { files, names: self.changes }
     }
 
-    /// Names as they were before the operation of this number are stable.
+    /// Makes the directory changes numbered below `before` durable.
     pub(super) fn names_synced(&mut self, before: u64) {
         for pending in std::mem::take(&mut self.pending) {
             match pending.number < before {
@@ -430,7 +430,7 @@ fn make_stable(changes: Vec<Change>) {
     }
 }
 
-/// Leaves of a subtree what is stable.
+/// Applies a power cut to a subtree.
 fn cut(inode: &Rc<Inode>, rng: &mut Rng, faults: &DiskFaults) {
     match &**inode {
         Inode::File(data) => data.borrow_mut().power_cut(rng, faults),
@@ -469,7 +469,7 @@ fn collect(inode: &Rc<Inode>, path: &Path, pattern: &str, found: &mut Vec<PathBu
     }
 }
 
-/// The names of a path from the root; a relative path begins there, too.
+/// The components of a path from the root; relative paths start at the root too.
 fn components(path: &Path) -> io::Result<Vec<String>> {
     let mut names = Vec::new();
     for component in path.components() {

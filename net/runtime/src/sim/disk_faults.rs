@@ -1,4 +1,4 @@
-//! What a simulated disk may do wrong.
+//! The faults of a simulated disk.
 
 use std::io;
 use std::ops::Range;
@@ -15,21 +15,21 @@ pub struct DiskFaults {
     pub write: Range<Duration>,
     /// See `read`.
     pub sync: Range<Duration>,
-    /// Chance of an operation to stall, and for how long.
+    /// The probability that an operation stalls for `stall_time`.
     pub stall: f64,
     /// See `stall`.
     pub stall_time: Duration,
-    /// Chance of a read, a write or a sync to fail.
+    /// The probability that a read, a write or a sync fails.
     pub read_error: f64,
     /// See `read_error`.
     pub write_error: f64,
     /// See `read_error`.
     pub sync_error: f64,
-    /// Chance of a sector that was written and not synced to survive a power cut.
+    /// The probability that an unsynced sector survives a power cut.
     pub keep_unsynced_sector: f64,
-    /// Chance of a sector that does not survive to be torn: a prefix of the new bytes.
+    /// The probability that a lost sector is torn instead, keeping a prefix of the new bytes.
     pub tear_sector: f64,
-    /// Chance of a change of a name that was not synced to survive a power cut.
+    /// The probability that an unsynced directory change survives a power cut.
     pub keep_unsynced_name: f64,
     /// Names become durable in order and with any sync, as on ext4 and XFS.
     pub ordered_metadata: bool,
@@ -70,24 +70,24 @@ pub enum DiskOperation {
     Write,
     /// Syncing a file, and the durable part of a durable write.
     Sync,
-    /// Making, renaming, removing, syncing names; opening files; cutting files to size.
+    /// Creating, renaming, removing and syncing directory entries; opening and truncating files.
     Name,
 }
 
 /// Makes operations on some paths fail.
 ///
-/// A pattern is matched against the whole path, for an open file the one that it was last renamed to: without `*` it must
-/// occur in it, with `*` its parts
-/// must occur in order, the last one at the end (`wal/`, `*.log`, `*/orders-*/*.index`).
+/// A pattern is matched against the whole path; an open file has the path that it was last renamed
+/// to. A pattern without `*` must be a substring. With `*`, its parts must occur in order, the last
+/// one at the end (`wal/`, `*.log`, `*/orders-*/*.index`).
 #[derive(Clone, Debug)]
 pub struct FaultRule {
-    /// Which paths.
+    /// The pattern of the affected paths.
     pub path: String,
-    /// Which operations.
+    /// The affected kind of operation.
     pub operation: DiskOperation,
-    /// What they say.
+    /// The error that they return.
     pub error: io::ErrorKind,
-    /// How many of them fail; the rule is gone afterwards.
+    /// How many operations fail before the rule is removed.
     pub times: u32,
 }
 
@@ -102,7 +102,7 @@ impl FaultRule {
     }
 }
 
-/// Whether `path` fits `pattern` as [`FaultRule`] says.
+/// Whether `path` matches `pattern`; see [`FaultRule`].
 pub(super) fn matches(pattern: &str, path: &str) -> bool {
     if !pattern.contains('*') {
         return path.contains(pattern);

@@ -25,7 +25,7 @@ pub(super) struct Handle {
     inode: Rc<Inode>,
 }
 
-/// The disk of the node that runs.
+/// The disk of the current node.
 pub(super) fn disk() -> Rc<RefCell<Disk>> {
     let kernel = Kernel::current();
     let node = kernel.place().node;
@@ -33,7 +33,7 @@ pub(super) fn disk() -> Rc<RefCell<Disk>> {
     Rc::clone(&nodes[node].disk)
 }
 
-/// The time and the luck of an operation: waits as long as it takes and fails if it must.
+/// Simulates the latency and the faults of an operation.
 pub(super) async fn operate(
     disk: &Rc<RefCell<Disk>>,
     operation: DiskOperation,
@@ -100,12 +100,12 @@ impl Handle {
     }
 
     pub async fn operate(&self, operation: DiskOperation, detail: u64) -> io::Result<()> {
-        // Rules are about names that files have now.
+        // Rules match the file's current path.
         let name = self.data().borrow().name.clone();
         operate(&self.disk, operation, name.as_deref().unwrap_or(&self.path), detail).await
     }
 
-    /// Whether the disk has room for so many bytes more.
+    /// Fails unless the disk has room for `growth` more bytes.
     pub fn room_for(&self, growth: u64) -> io::Result<()> {
         self.disk.borrow().room_for(growth)
     }
@@ -115,7 +115,7 @@ impl Handle {
         self.disk.borrow_mut().file_synced();
     }
 
-    /// Puts bytes where reads see them.
+    /// Writes to the page cache.
     pub fn store(&self, pos: u64, bufs: &[Bytes]) -> io::Result<()> {
         let total: u64 = bufs.iter().map(|b| b.len() as u64).sum();
         let growth = (pos + total).saturating_sub(self.data().borrow().len() as u64);
@@ -129,7 +129,7 @@ impl Handle {
         Ok(())
     }
 
-    /// Waits for a sync of what `snapshot` covers and records its success.
+    /// Waits for a sync of `snapshot` and records its result.
     pub async fn sync(&self, snapshot: super::file_data::Snapshot) -> io::Result<()> {
         if let Err(e) = self.operate(DiskOperation::Sync, 0).await {
             self.data().borrow_mut().sync_failed(snapshot);
@@ -152,7 +152,7 @@ impl File {
     }
 
     pub async fn write_at(&self, pos: u64, bufs: Vec<Bytes>) -> io::Result<()> {
-        // The bytes are in the page cache before the writer knows.
+        // The bytes reach the page cache before the write completes.
         let operation = self.handle.operate(DiskOperation::Write, pos);
         if let Err(e) = self.handle.store(pos, &bufs) {
             operation.await?;
@@ -178,7 +178,7 @@ impl File {
         Ok(())
     }
 
-    /// The simulated page cache holds only what is not durable yet.
+    /// The simulated page cache holds only data that is not durable yet.
     pub fn drop_cached(&self, _pos: u64, _len: u64) {}
 
     pub async fn len(&self) -> io::Result<u64> {

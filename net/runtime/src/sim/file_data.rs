@@ -1,10 +1,11 @@
-//! The bytes of a simulated file, with what a power cut would leave of them.
+//! The content of a simulated file, and the part of it that survives a power cut.
 //!
-//! `content` is what reads see. `undo` holds, for each sector that differs from stable storage (or
-//! may), the bytes on stable storage; `durable_len` is the length there. So an untouched file costs
-//! its content only, and a sync forgets the undo. `doomed` are the sectors that a failed sync covered:
-//! the page cache takes them for clean, so no later sync writes them unless they are written again. `harm` lists
-//! the bits that flipped or were set right, for what a sync under way took before.
+//! Reads see `content`. For each sector that may differ from stable storage, `undo` holds the
+//! durable bytes; `durable_len` is the durable length. So an unmodified file costs only its
+//! content, and a sync clears the undo entries. `failed_sectors` are the sectors of a failed sync:
+//! the page cache considers them clean, so no later sync writes them unless they are rewritten.
+//! `corruption` lists bit flips and their reversals, so that they can be applied to the snapshots
+//! of syncs in progress.
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,10 +14,10 @@ use std::path::PathBuf;
 use super::disk_faults::DiskFaults;
 use super::rng::Rng;
 
-/// What a disk writes whole or tears.
+/// The unit that a disk writes or tears.
 pub(super) const SECTOR: usize = 512;
 
-/// What the page cache takes for clean or dirty as a whole.
+/// The unit in which the page cache tracks dirty data.
 const PAGE: usize = 4096;
 
 type Sector = [u8; SECTOR];
@@ -27,27 +28,27 @@ pub(super) struct FileData {
     undo: BTreeMap<u64, Sector>,
     doomed: BTreeSet<u64>,
     durable_len: usize,
-    /// Counts snapshots of the whole file, and which of them is stable.
+    /// The number of whole-file snapshots taken; `stable_snapshot` is the newest durable one.
     snapshots: Cell<u64>,
     stable_snapshot: u64,
     harm: Vec<Harm>,
-    /// What it was last renamed to.
+    /// The path that the file was last renamed to.
     pub name: Option<PathBuf>,
     /// Wall clock of the last write.
     pub modified_ms: i64,
-    /// Written past the page cache.
+    /// The file bypasses the page cache.
     pub is_direct: bool,
 }
 
-/// What a sync covers: sectors, and unless it is of a range the length, as they were when it began.
+/// The sectors that a sync covers, as of its start; for a whole-file sync also the length.
 pub(super) struct Snapshot {
     sectors: Vec<(u64, Sector)>,
     whole: Option<WholeFile>,
-    /// So much of the file's harm is in it.
+    /// How many of the file's corruptions the snapshot already includes.
     harm: usize,
 }
 
-/// A byte that became another one by itself, wherever the file has it.
+/// A spontaneous change of one byte, applied to every copy of it.
 #[derive(Clone, Copy)]
 struct Harm {
     byte: u64,
@@ -99,7 +100,7 @@ impl FileData {
 
     /// Extends with zeros that are on stable storage at once; the file must be durable so far.
     pub fn extend_durably(&mut self, len: usize) {
-        assert!(self.is_durable(), "only for files that nobody writes yet");
+        assert!(self.is_durable(), "the file has unsynced writes");
         if len > self.content.len() {
             self.content.resize(len, 0);
             self.durable_len = len;
@@ -122,7 +123,7 @@ impl FileData {
         sector
     }
 
-    /// What a sync of the whole file covers.
+    /// The snapshot for a sync of the whole file.
     pub fn snapshot(&self) -> Snapshot {
         let dirty = self.undo.keys().filter(|index| !self.doomed.contains(index));
         let sectors = dirty.map(|&index| (index, self.sector(index))).collect();
@@ -135,7 +136,7 @@ impl FileData {
         }
     }
 
-    /// What a durable write of a range covers; it does not change the length.
+    /// The snapshot for a durable write of a range; it does not change the length.
     pub fn snapshot_range(&self, pos: u64, len: u64) -> Snapshot {
         let first = pos / SECTOR as u64;
         let end = (pos + len).div_ceil(SECTOR as u64);
@@ -143,7 +144,7 @@ impl FileData {
         Snapshot { sectors, whole: None, harm: self.harm.len() }
     }
 
-    /// Stable storage now holds what `snapshot` covers, or what a later one covered that was faster.
+    /// Makes `snapshot` durable, unless a later snapshot has already become durable.
     pub fn made_durable(&mut self, snapshot: Snapshot) {
         if let Some(WholeFile { number, len }) = snapshot.whole {
             if number < self.stable_snapshot {
@@ -164,13 +165,13 @@ impl FileData {
         }
     }
 
-    /// A sync failed: what it covered is taken for clean and will never be written.
+    /// Records a failed sync: its sectors are marked clean and will never be written.
     pub fn sync_failed(&mut self, snapshot: Snapshot) {
         let covered = snapshot.sectors.into_iter().map(|(index, _)| index);
         self.doomed.extend(covered.filter(|index| self.undo.contains_key(index)));
     }
 
-    /// What stable storage holds.
+    /// The content on stable storage.
     pub fn stable(&self) -> Vec<u8> {
         let mut stable = self.content.clone();
         stable.resize(stable.len().max(self.durable_len).next_multiple_of(SECTOR), 0);
@@ -184,12 +185,12 @@ impl FileData {
         stable
     }
 
-    /// Whether stable storage holds exactly what reads see.
+    /// Whether stable storage matches the content that reads see.
     pub fn is_durable(&self) -> bool {
         self.undo.is_empty() && self.durable_len == self.content.len()
     }
 
-    /// Leaves what a power cut leaves.
+    /// Applies a power cut.
     pub fn power_cut(&mut self, rng: &mut Rng, faults: &DiskFaults) {
         let (written, durable) = (self.content.len(), self.durable_len);
         let len = match rng.below(3) {
@@ -215,9 +216,9 @@ impl FileData {
         self.doomed.clear();
     }
 
-    /// Has a byte that reads see as `was` be `is` there, on stable storage and in syncs under way, each unless something
-    /// else was written to it.
-    pub fn harm(&mut self, byte: u64, was: u8, is: u8) {
+    /// Changes a byte from `was` to `is` in the page cache, on stable storage and in syncs in
+    /// progress. Copies that hold a different value are unchanged.
+    pub fn corrupt(&mut self, byte: u64, was: u8, is: u8) {
         let harm = Harm { byte, was, is };
         let content = usize::try_from(byte).ok().and_then(|at| self.content.get_mut(at));
         if let Some(content) = content.filter(|content| **content == was) {
@@ -232,7 +233,7 @@ impl FileData {
 }
 
 impl Harm {
-    /// What it makes of a sector.
+    /// Applies the change to a sector.
     fn meet(&self, index: u64, sector: &mut Sector) {
         let byte = &mut sector[self.byte as usize % SECTOR];
         if index == self.byte / SECTOR as u64 && *byte == self.was {
@@ -250,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_synced_survives_every_cut() {
+    fn synced_data_survives_every_power_cut() {
         for seed in 0..200 {
             let mut file = FileData::default();
             file.write(0, &[1; 3000]);
@@ -268,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_stable_is_what_was_synced_last() {
+    fn stable_storage_holds_the_last_synced_content() {
         let mut file = FileData::default();
         assert!(file.stable().is_empty());
         file.write(0, &[1; 700]);
@@ -280,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sync_in_progress_covers_only_what_came_before_it() {
+    fn a_sync_in_progress_covers_only_earlier_writes() {
         let mut file = FileData::default();
         file.write(0, &[1; 100]);
         let snapshot = file.snapshot();
@@ -293,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lost_cut_to_size_brings_the_old_bytes_back() {
+    fn a_lost_truncation_restores_the_old_bytes() {
         let mut seen_old = false;
         for seed in 0..50 {
             let mut file = FileData::default();
@@ -308,21 +309,21 @@ mod tests {
     }
 
     #[test]
-    fn a_bit_that_is_set_right_while_a_sync_is_under_way_stays_right_in_a_power_cut() {
+    fn a_bit_restored_during_a_sync_stays_restored_after_a_power_cut() {
         for (flipped_before, cut_after_writing) in [(true, false), (false, false), (true, true)] {
             let mut file = FileData::default();
             file.write(0, &[1; 100]);
             if flipped_before {
-                file.harm(10, 1, 3);
+                file.corrupt(10, 1, 3);
             }
             let sync = file.snapshot();
             if !flipped_before {
-                file.harm(10, 1, 3);
+                file.corrupt(10, 1, 3);
             }
             if cut_after_writing {
                 file.write(10, &[9]);
             }
-            file.harm(10, 3, 1);
+            file.corrupt(10, 3, 1);
             file.made_durable(sync);
             file.power_cut(&mut Rng::new(1), &faults(0.0, 0.0));
             assert!(file.content().iter().all(|&b| b == 1), "{:?}", file.content());

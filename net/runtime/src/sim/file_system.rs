@@ -1,4 +1,4 @@
-//! All of a simulated disk at once.
+//! Syncs a whole simulated disk.
 
 use std::cell::RefCell;
 use std::io;
@@ -21,8 +21,8 @@ impl FileSystem {
         Ok(Some(FileSystem { disk, dir: dir.to_owned() }))
     }
 
-    /// One file after another, and the names last: each step takes its time, may be the last one of
-    /// this machine, and may fail, which ends nothing but is told.
+    /// Syncs the files one by one, then the directories. Each step takes time, and may crash the
+    /// machine or fail. A failed file does not stop the others, but its error is returned.
     pub async fn sync(&self) -> io::Result<()> {
         let unsynced = self.disk.borrow().unsynced();
         let mut failed = None;

@@ -2,7 +2,7 @@
 //!
 //! Invariants: at most one kernel is current on a thread, set while it runs or drops tasks; no
 //! `RefCell` of the kernel is borrowed while a task is polled, dropped or an event fires. A task
-//! belongs to one life (`incarnation`) of one node and is dropped with it.
+//! belongs to one incarnation of one node and is dropped with it.
 
 use std::any::Any;
 use std::cell::{Cell, RefCell};
@@ -37,7 +37,7 @@ struct Slot {
     place: Place,
     future: Option<Pin<Box<dyn Future<Output = ()>>>>,
     waker: Arc<TaskWaker>,
-    /// Who spawned it and in which class, until it is polled for the first time.
+    /// The spawning task and the class, until this task is first polled.
     starts_behind: Option<(TaskId, Class)>,
 }
 
@@ -66,10 +66,10 @@ pub(super) enum Event {
     Call(Call),
 }
 
-/// Names an event: its time and a number.
+/// Identifies an event by its time and a sequence number.
 pub(super) type EventKey = (u64, u64);
 
-/// What a task throws to end its node; not a failure of the run.
+/// The panic payload with which a task stops its node; not a failure of the run.
 pub(super) struct FailStop;
 
 pub(super) struct Kernel {
@@ -223,12 +223,12 @@ impl Kernel {
         id
     }
 
-    /// Has a task dropped before the next one runs.
+    /// Schedules a task to be dropped before the next one runs.
     pub fn cancel(&self, id: TaskId) {
         self.cancelled.borrow_mut().push(id);
     }
 
-    /// Has a life of a node end before the next task runs.
+    /// Schedules a crash of an incarnation before the next task runs.
     pub fn doom(&self, place: Place, crash: Crash) {
         self.doomed.borrow_mut().push((place, crash));
     }
@@ -260,7 +260,7 @@ impl Kernel {
         });
     }
 
-    /// Carries out what tasks have asked for: cancellations and crashes.
+    /// Applies the pending cancellations and crashes.
     fn settle(self: &Rc<Self>) {
         loop {
             let doomed = std::mem::take(&mut *self.doomed.borrow_mut());
@@ -286,7 +286,7 @@ impl Kernel {
         }
     }
 
-    /// Drops every task of a life of a node.
+    /// Drops every task of an incarnation.
     pub fn drop_tasks(&self, place: Place) {
         loop {
             let ids: Vec<TaskId> = self
@@ -309,7 +309,7 @@ impl Kernel {
     fn step(self: &Rc<Self>) {
         self.steps.set(self.steps.get() + 1);
         if self.steps.get() > self.steps_max {
-            panic!("seed {}: no end after {} steps", self.seed, self.steps_max);
+            panic!("seed {}: still running after {} steps", self.seed, self.steps_max);
         }
         let due = self.events.borrow().keys().next().is_some_and(|key| key.0 <= self.now());
         if !due && let Some(id) = self.pick() {
@@ -319,7 +319,7 @@ impl Kernel {
         }
         let next = self.events.borrow_mut().pop_first();
         let Some(((time, number), event)) = next else {
-            panic!("seed {}: every task waits for something that never comes", self.seed);
+            panic!("seed {}: deadlock: no runnable tasks and no events", self.seed);
         };
         self.now.set(time.max(self.now()));
         self.trace(number);
@@ -329,8 +329,8 @@ impl Kernel {
         }
     }
 
-    /// A runnable task, any of them; but of the tasks that one task spawned in one class and that did not begin yet,
-    /// the first ([`crate::task::spawn`]).
+    /// Picks a random runnable task. Unstarted tasks with the same spawner and class start in spawn
+    /// order ([`crate::task::spawn`]).
     fn pick(&self) -> Option<TaskId> {
         let mut ready = self.ready.lock().expect("no panic while locked");
         let tasks = self.tasks.borrow();
@@ -393,7 +393,7 @@ impl Kernel {
         self.place.set(before);
     }
 
-    /// A panic ends the run, except for the wish to end the node.
+    /// A panic ends the run, unless it is a fail-stop of the node.
     fn judge(&self, place: Place, payload: Box<dyn Any + Send>) {
         if payload.is::<FailStop>() {
             self.doom(place, Crash::Kill);

@@ -1,39 +1,44 @@
 //! The simulated world: any number of nodes with all their shards, in one thread, in virtual time.
 //!
-//! A [`World`] is made from a seed. Everything that the operating system would decide is drawn from
-//! that seed: which runnable task runs next, how long a disk or a message takes, what a power cut
-//! leaves behind. So the same seed gives the same run, which [`World::trace_hash`] shows. Time moves
-//! only when a task has run or nothing can run; then it jumps to the next event.
+//! A [`World`] is created from a seed. Everything that the operating system would decide is drawn
+//! from that seed: which runnable task runs next, how long a disk operation or a message takes, and
+//! which data survives a power cut. So the same seed gives the same run, which
+//! [`World::trace_hash`] shows. Time advances when a task runs, and jumps to the next event when no
+//! task is runnable.
 //!
-//! # What may go wrong
+//! # Fault model
 //!
-//! **Processes.** [`NodeHandle::kill`] ends a node as `kill -9` does: its tasks are dropped wherever
-//! they wait, its connections are closed by its kernel, its page cache survives.
-//! [`NodeHandle::power_cut`] ends the machine: connections just fall silent, and of what was written
-//! and not synced only some survives. [`NodeHandle::crash_at_disk_operation`] does either at an exact
-//! point. [`crate::shards::fail_stop`] on a node kills that node.
+//! **Processes.** [`NodeHandle::kill`] acts like `kill -9`: the node's tasks are dropped wherever
+//! they wait, its kernel closes its connections, and its page cache survives.
+//! [`NodeHandle::power_cut`] stops the machine: connections go silent, and only some of the
+//! unsynced data survives. [`NodeHandle::crash_at_disk_operation`] does either at an exact point.
+//! [`crate::shards::fail_stop`] on a node kills that node.
 //!
-//! **Disks** ([`DiskFaults`], per node). Power cut: every 512-byte sector written since the last sync
-//! is kept, lost or torn (a prefix of the new bytes, the old rest), each on its own; the length is
-//! the old one, the new one or one between, with zeros where data is missing. Making, renaming and
-//! removing a name are operations on directories, each atomic; one that no `sync_dir` of (one of) its
-//! directories covered is kept or lost on its own. Syncing a file does not sync its name, syncing a
-//! directory does not sync its own name in its parent, and a directory whose name is lost takes all
-//! below it with it. That is what POSIX permits; with `ordered_metadata` names behave as on ext4 and
-//! XFS: any sync makes all earlier names durable, and of the rest a prefix survives. A sync of the
-//! file system covers all files and names, one after another. A sync in
-//! progress covers what was written before it began. Errors of reads, writes and syncs come by
-//! probability or by [`FaultRule`] for paths and operations; after a failed sync the data is readable
-//! and not durable, also after a later sync (as on Linux). Bits flip on demand ([`Disk::flip`]).
-//! A disk may be full (`capacity`), slow or stalling.
+//! **Disks** ([`DiskFaults`], per node). In a power cut, each 512-byte sector written since the
+//! last sync is independently kept, lost or torn (a prefix of the new bytes, then the old ones).
+//! The length is the old one, the new one or one in between, with zeros where data is missing.
 //!
-//! **Network** ([`NetworkFaults`], and cuts per direction). A connection delivers bytes in order, in
-//! pieces of any size, after a delay; connections overtake each other; a lost segment costs
-//! retransmission time; a cut stalls, and after `tcp_timeout` the sender's end fails with `TimedOut`
-//! while the other end learns nothing. A node that is back answers the segments of its former life
-//! with a reset. Connecting to a node without listener is refused, to one without power times out.
+//! Creating, renaming and removing are atomic directory operations. Each one is independently kept
+//! or lost unless a `sync_dir` of one of its directories covered it. Syncing a file or a directory
+//! does not sync its entry in its parent, and a lost directory entry loses the whole subtree. POSIX
+//! permits all of this. With `ordered_metadata`, directories behave as on ext4 and XFS: any sync
+//! makes all earlier changes durable, and a prefix of the rest survives. A file system sync covers
+//! all files and directories, one after another. A sync covers only the writes made before it
+//! began.
 //!
-//! **Clocks.** The wall clock of a node may be off and drift; the monotonic clock is true.
+//! Reads, writes and syncs fail at random or by a [`FaultRule`] for paths and operations. After a
+//! failed sync the data is readable but not durable, even after a later sync (as on Linux). Bits
+//! flip on demand ([`Disk::flip`]). A disk may be full (`capacity`), slow or stalled.
+//!
+//! **Network** ([`NetworkFaults`], and partitions per direction). A connection delivers bytes in
+//! order, in pieces of any size, after a delay; connections overtake each other; a lost segment
+//! costs retransmission time. A partition stalls a connection, and after `tcp_timeout` the sender's
+//! end fails with `TimedOut` while the other end notices nothing. A restarted node responds with a
+//! reset to segments for its previous incarnation. Connecting to a node without a listener fails
+//! with `ConnectionRefused`; connecting to one without power times out.
+//!
+//! **Clocks.** A node's wall clock may be offset and may drift. Its monotonic clock is exact unless
+//! [`NodeHandle::set_pace`] changes its rate.
 
 mod bit_flip;
 mod disk;

@@ -1,4 +1,4 @@
-//! Directories and names on a simulated disk.
+//! Directory and path operations on a simulated disk.
 
 use std::io;
 use std::path::Path;

@@ -84,7 +84,7 @@ pub struct TcpStream {
     side: usize,
 }
 
-/// Names a connection that the kernel keeps while it is on no shard.
+/// Identifies a connection that the kernel holds while it belongs to no shard.
 pub struct DetachedStream(u64);
 
 impl Drop for DetachedStream {
@@ -95,7 +95,7 @@ impl Drop for DetachedStream {
     }
 }
 
-/// The node of that name.
+/// Resolves a node's name to its address.
 pub async fn resolve(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
     let kernel = Kernel::current();
     let ip = match kernel.nodes.borrow().iter().position(|node| node.name == host) {
@@ -268,7 +268,7 @@ fn remote(kernel: &Kernel, ip: IpAddr) -> io::Result<usize> {
         .ok_or_else(|| io::ErrorKind::NetworkUnreachable.into())
 }
 
-/// A round trip of the handshake, tried again while it cannot pass.
+/// One round trip of the handshake, retried while the peer is unreachable.
 async fn reach(kernel: &Rc<Kernel>, from: usize, to: usize) -> io::Result<()> {
     let begin = kernel.now();
     let timeout = kernel.network.borrow().faults.tcp_timeout.as_nanos() as u64;

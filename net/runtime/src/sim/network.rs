@@ -1,8 +1,8 @@
-//! The simulated network: connections, delays, cuts.
+//! The simulated network: connections, delays and partitions.
 //!
-//! A connection is two pipes. A pipe holds segments on their way, in order; one event at a time
-//! delivers the one at the head. A segment that cannot pass is tried again with growing pauses, as
-//! TCP retransmits, and holds back those behind it.
+//! A connection is two pipes. A pipe holds the segments in flight, in order; one event at a time
+//! delivers the first. An undeliverable segment is retransmitted with exponential backoff, as in
+//! TCP, and blocks the later ones.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -28,9 +28,9 @@ const RETRANSMIT_NS_MAX: u64 = 5_000_000_000;
 pub struct NetworkFaults {
     /// How long a segment takes between nodes (a tenth of it within one).
     pub latency: Range<Duration>,
-    /// Chance of a segment to be lost and sent again.
+    /// The probability that a segment is lost and retransmitted.
     pub loss: f64,
-    /// Chance of a segment to end its connection with a reset, at both ends.
+    /// The probability that a segment resets its connection at both ends.
     pub reset: f64,
     /// How long a sender tries before its end of the connection fails.
     pub tcp_timeout: Duration,
@@ -50,12 +50,12 @@ impl Default for NetworkFaults {
 #[derive(Default)]
 pub(super) struct Network {
     pub faults: NetworkFaults,
-    /// Directions in which nothing passes.
+    /// The blocked directions, as (from, to).
     pub cuts: BTreeSet<(usize, usize)>,
     /// Sockets that listen on a port of a node; several share one.
     pub listeners: BTreeMap<(usize, u16), Vec<Weak<RefCell<Backlog>>>>,
     pub connections: Vec<Weak<RefCell<Connection>>>,
-    /// Streams between two shards of a node.
+    /// Streams in transit between two shards of a node.
     pub detached: BTreeMap<u64, TcpStream>,
 }
 
@@ -74,7 +74,7 @@ pub(super) struct End {
     pub error: Option<io::ErrorKind>,
     /// The stream was dropped.
     pub closed: bool,
-    /// The machine lost its power: nobody is there to say anything.
+    /// The machine lost power, so this end sends nothing.
     pub silent: bool,
     pub read_shut: bool,
     pub write_shut: bool,
@@ -88,7 +88,7 @@ enum Segment {
     Reset,
 }
 
-/// The way from one end to the other.
+/// One direction of a connection.
 #[derive(Default)]
 pub(super) struct Pipe {
     segments: VecDeque<(u64, Segment)>,
@@ -98,7 +98,7 @@ pub(super) struct Pipe {
     pub arrived: BytesMut,
     pub fin: bool,
     delivering: bool,
-    /// Since when the head could not pass, and the next pause.
+    /// Since when the first segment has been undeliverable, and the next backoff.
     stuck: Option<(u64, u64)>,
 }
 
@@ -148,7 +148,7 @@ impl Connection {
     }
 }
 
-/// The time one way takes, now.
+/// Draws a one-way delay.
 pub(super) fn delay(kernel: &Kernel, from: usize, to: usize) -> u64 {
     let faults = kernel.network.borrow().faults.clone();
     let range = faults.latency.start.as_nanos() as u64..faults.latency.end.as_nanos() as u64;
@@ -164,13 +164,13 @@ pub(super) fn delay(kernel: &Kernel, from: usize, to: usize) -> u64 {
     time
 }
 
-/// Whether something sent from a node now reaches the other one's machine.
+/// Whether a segment sent now reaches the other node's machine.
 pub(super) fn passes(kernel: &Kernel, from: usize, to: usize) -> bool {
     let powered = kernel.nodes.borrow()[to].powered;
     powered && (from == to || !kernel.network.borrow().cuts.contains(&(from, to)))
 }
 
-/// Puts bytes on their way in pieces of any size.
+/// Sends bytes in segments of random size.
 pub(super) fn send(
     kernel: &Rc<Kernel>,
     connection: &Rc<RefCell<Connection>>,
@@ -189,7 +189,7 @@ pub(super) fn send_fin(kernel: &Rc<Kernel>, connection: &Rc<RefCell<Connection>>
     push(kernel, connection, side, Segment::Fin);
 }
 
-/// Ends both at once.
+/// Aborts both directions.
 pub(super) fn send_reset(kernel: &Rc<Kernel>, connection: &Rc<RefCell<Connection>>, side: usize) {
     push(kernel, connection, side, Segment::Reset);
 }
@@ -219,7 +219,7 @@ fn schedule(kernel: &Rc<Kernel>, connection: &Rc<RefCell<Connection>>, side: usi
     kernel.at(time, Event::Call(Box::new(move |kernel| deliver(kernel, &connection, side))));
 }
 
-/// Delivers the segment at the head of a pipe, or finds out why it cannot.
+/// Delivers the first segment of a pipe, or schedules its retransmission.
 fn deliver(kernel: &Rc<Kernel>, connection: &Rc<RefCell<Connection>>, side: usize) {
     let (from, to) = {
         let c = connection.borrow();
@@ -244,7 +244,7 @@ fn deliver(kernel: &Rc<Kernel>, connection: &Rc<RefCell<Connection>>, side: usiz
         Segment::Bytes(bytes) => {
             c.pipes[side].in_flight = c.pipes[side].in_flight.saturating_sub(bytes.len());
             if gone {
-                // Nobody is there: the machine answers with a reset.
+                // The socket no longer exists, so the machine responds with a reset.
                 if passes(kernel, to.node, from.node) {
                     c.fail(side, io::ErrorKind::ConnectionReset);
                 }
@@ -276,7 +276,7 @@ fn retransmit(kernel: &Rc<Kernel>, connection: &Rc<RefCell<Connection>>, side: u
     let timeout = kernel.network.borrow().faults.tcp_timeout.as_nanos() as u64;
     let mut c = connection.borrow_mut();
     if c.ends[side].silent {
-        // The sender's machine has lost its power, and with it what it had not got rid of.
+        // The sender's machine has lost power, and with it the unsent segments.
         c.pipes[side].segments.clear();
         c.pipes[side].delivering = false;
         return;
@@ -292,7 +292,7 @@ fn retransmit(kernel: &Rc<Kernel>, connection: &Rc<RefCell<Connection>>, side: u
     schedule(kernel, connection, side, now + pause);
 }
 
-/// Has the connections of a life fall silent, as when the power goes.
+/// Silences the connections of an incarnation, as a power cut does.
 pub(super) fn silence(kernel: &Rc<Kernel>, place: Place) {
     let connections = {
         let mut network = kernel.network.borrow_mut();

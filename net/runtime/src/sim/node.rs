@@ -1,4 +1,4 @@
-//! Nodes of a world: lives, crashes, clocks.
+//! Simulated nodes: incarnations, crashes and clocks.
 
 use std::cell::{Cell, RefCell};
 use std::future::Future;
@@ -16,28 +16,28 @@ use crate::task::Class;
 /// Milliseconds since the Unix epoch at virtual time zero: 2026-01-01.
 const EPOCH_MS: i64 = 1_767_225_600_000;
 
-/// How a node ends without being asked.
+/// How a node crashes.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub enum Crash {
-    /// The process ends; what it wrote stays in the page cache.
+    /// The process dies; its writes stay in the page cache.
     Kill,
-    /// The machine ends; see the fault model of [`crate::sim`].
+    /// The machine loses power; see the fault model of [`crate::sim`].
     PowerCut,
 }
 
-/// What the kernel knows of a node.
+/// The kernel's state of a node.
 pub(super) struct Node {
     pub name: String,
     pub incarnation: u64,
     pub running: bool,
-    /// False from a power cut to the next start: the machine answers nothing.
+    /// False from a power cut to the next start: the machine does not respond.
     pub powered: bool,
     pub disk: Rc<RefCell<Disk>>,
     pub clock: Clock,
     pub stop: Rc<Notify>,
-    /// Whether this life waits for `stop`.
+    /// Whether this incarnation waits for `stop`.
     pub stop_is_awaited: Cell<bool>,
-    /// Notified when a life ends.
+    /// Notified when an incarnation ends.
     pub ended: Rc<Notify>,
     shards_left: Rc<Cell<usize>>,
 }
@@ -73,7 +73,7 @@ impl Node {
     }
 }
 
-/// A node of a world. Cloning names the same node.
+/// A handle to a simulated node. Clones refer to the same node.
 #[derive(Clone)]
 pub struct NodeHandle {
     pub(super) kernel: Rc<Kernel>,
@@ -87,18 +87,18 @@ pub(super) fn add(kernel: &Rc<Kernel>, name: &str, faults: DiskFaults) -> NodeHa
 }
 
 impl NodeHandle {
-    /// Starts a life of the node with `count` shards, each running `main`. The life ends when every
-    /// `main` has returned, or with a crash.
+    /// Starts a new incarnation of the node with `count` shards, each running `main`. It ends when
+    /// every `main` has returned, or with a crash.
     ///
     /// # Panics
-    /// If the node runs.
+    /// If the node is running.
     pub fn start<M, F, Fut>(&self, count: usize, main: F)
     where
         M: Send + 'static,
         F: Fn(Context<M>) -> Fut + Clone + 'static,
         Fut: Future<Output = ()> + 'static,
     {
-        assert!(!self.is_running(), "{} runs already", self.name());
+        assert!(!self.is_running(), "{} is already running", self.name());
         let (place, left) = {
             let mut nodes = self.kernel.nodes.borrow_mut();
             let node = &mut nodes[self.index];
@@ -137,18 +137,18 @@ impl NodeHandle {
         address(self.index)
     }
 
-    /// Whether a life is going on.
+    /// Whether the node's process is running.
     pub fn is_running(&self) -> bool {
         self.kernel.nodes.borrow()[self.index].running
     }
 
-    /// Lives so far, this one included.
+    /// The number of starts so far.
     pub fn incarnation(&self) -> u64 {
         self.kernel.nodes.borrow()[self.index].incarnation
     }
 
-    /// Asks the node to stop, as SIGTERM does: it ends the process at once unless the process waits for it, see
-    /// [`crate::signal::stop_requested`].
+    /// Asks the node to stop, as SIGTERM does. This kills the process unless it handles the signal;
+    /// see [`crate::signal::stop_requested`].
     pub fn stop(&self) {
         let (stop, is_awaited) = {
             let node = &self.kernel.nodes.borrow()[self.index];
@@ -160,7 +160,7 @@ impl NodeHandle {
         }
     }
 
-    /// Waits until no life is going on.
+    /// Waits until the node is not running.
     pub async fn ended(&self) {
         while self.is_running() {
             let ended = Rc::clone(&self.kernel.nodes.borrow()[self.index].ended);
@@ -168,51 +168,51 @@ impl NodeHandle {
         }
     }
 
-    /// Ends the process before any other task runs. Nothing happens if it does not run.
+    /// Kills the process, if it is running, before any other task runs.
     pub fn kill(&self) {
         self.crash(Crash::Kill);
     }
 
-    /// Ends the machine before any other task runs.
+    /// Cuts the machine's power before any other task runs.
     pub fn power_cut(&self) {
         self.crash(Crash::PowerCut);
     }
 
-    /// Either of them.
+    /// Kills the process or cuts the power.
     pub fn crash(&self, crash: Crash) {
         let place = Place { node: self.index, incarnation: self.incarnation() };
         self.kernel.doom(place, crash);
     }
 
-    /// Takes the CPU away from the node, as SIGSTOP or a hypervisor does: its disk finishes what it has, its connections
-    /// stay, and what becomes due waits.
+    /// Pauses the node, as SIGSTOP or a hypervisor does: pending disk operations finish,
+    /// connections stay open, and runnable tasks wait.
     pub fn pause(&self) {
         self.kernel.pause(self.index);
     }
 
-    /// Ends a pause; nothing happens without one. The start of a life ends it, too.
+    /// Resumes the node if it is paused. Starting the node also resumes it.
     pub fn resume(&self) {
         self.kernel.resume(self.index);
     }
 
-    /// Has the node crash when its disk's `n`-th changing operation from now begins (1 is the next).
+    /// Crashes the node when the `n`-th mutating disk operation from now begins (1 is the next).
     pub fn crash_at_disk_operation(&self, n: u64, crash: Crash) {
         self.with_disk(|disk| disk.crash_at(disk.operations() + n, crash));
     }
 
-    /// Looks at the node's disk, which outlives its lives, or harms it.
+    /// Gives access to the node's disk, which survives restarts.
     pub fn with_disk<T>(&self, f: impl FnOnce(&mut Disk) -> T) -> T {
         let disk = Rc::clone(&self.kernel.nodes.borrow()[self.index].disk);
         f(&mut disk.borrow_mut())
     }
 
-    /// Sets the wall clock `offset_ms` off and lets it gain `drift_ppm` millionths.
+    /// Offsets the wall clock by `offset_ms` and makes it drift by `drift_ppm` parts per million.
     pub fn set_clock(&self, offset_ms: i64, drift_ppm: i64) {
         self.kernel.nodes.borrow_mut()[self.index].clock = Clock { offset_ms, drift_ppm };
     }
 
-    /// Has the monotonic clock run so fast from now on, and with it timers that are set after this; 1000 is the pace of the
-    /// world.
+    /// Sets the rate of the monotonic clock, and of timers set from now on; 1000 is the rate of
+    /// virtual time.
     pub fn set_pace(&self, permille: u64) {
         super::time::set_pace(&self.kernel, self.index, permille);
     }
@@ -232,7 +232,7 @@ pub(super) fn at_address(ip: IpAddr) -> Option<usize> {
     (ten == 10 && number > 0).then(|| number - 1)
 }
 
-/// Ends a life: drops its tasks and does to disk and connections what the crash does.
+/// Ends an incarnation: drops its tasks, and applies the crash to its disk and connections.
 pub(super) fn end_life(kernel: &Rc<Kernel>, place: Place, crash: Crash) {
     let (disk, ended) = {
         let mut nodes = kernel.nodes.borrow_mut();

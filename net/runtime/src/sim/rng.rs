@@ -1,4 +1,4 @@
-//! The one source of chance of a world: SplitMix64.
+//! A world's only source of randomness: SplitMix64.
 
 #[derive(Clone, Debug)]
 pub(super) struct Rng(u64);

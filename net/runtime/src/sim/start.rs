@@ -1,4 +1,4 @@
-//! Worlds made by the way, for tests and programs that know nothing of the simulation.
+//! Implicit worlds, for tests and programs that are unaware of the simulation.
 
 use std::future::Future;
 
@@ -6,7 +6,7 @@ use super::disk_faults::DiskFaults;
 use super::world::World;
 use crate::shards::{Context, Options, StartError};
 
-/// Names the seed of `block_on` and `shards::run`; 0 if not set.
+/// The environment variable with the seed of `block_on` and `shards::run`; 0 if not set.
 const SEED: &str = "RUNTIME_SEED";
 
 pub fn run<M, F, Fut>(opts: Options, main: F) -> Result<(), StartError>

@@ -7,19 +7,19 @@ use std::task::{Context, Poll};
 
 use super::kernel::{Event, EventKey, Kernel};
 
-/// A node's monotonic clock, where it does not run as fast as the world's.
+/// A node's monotonic clock, if its rate differs from virtual time.
 #[derive(Copy, Clone)]
 pub(super) struct Pace {
-    /// When it began to run like this, in the world and here.
+    /// When this rate took effect, in virtual time and on the node's clock.
     world: u64,
     here: u64,
     permille: u64,
 }
 
 impl Pace {
-    /// A clock that shows `here` now, and from now on gains or loses.
+    /// A clock that reads `here` at virtual time `world`, and then runs at `permille`.
     fn from(world: u64, here: u64, permille: u64) -> Pace {
-        assert!(permille > 0, "time does not stand still");
+        assert!(permille > 0, "the clock rate must be positive");
         Pace { world, here, permille }
     }
 
@@ -27,25 +27,25 @@ impl Pace {
         self.here + (world - self.world) * self.permille / 1000
     }
 
-    /// The first moment at which this clock shows as much.
+    /// The first virtual time at which this clock reaches `here`.
     fn world(&self, here: u64) -> u64 {
         let away = here.saturating_sub(self.here).saturating_mul(1000);
         self.world.saturating_add(away.div_ceil(self.permille))
     }
 }
 
-/// Has the clock of a node run at this pace from now on.
+/// Sets the rate of a node's clock from now on.
 pub(super) fn set_pace(kernel: &Kernel, node: usize, permille: u64) {
     let now = kernel.now();
     let mut paces = kernel.paces.borrow_mut();
     let here = paces.get(&node).map_or(now, |pace| pace.here(now));
-    // who never had one of his own sees the time of the world
+    // A node whose rate was never changed reads virtual time directly.
     if permille != 1000 || paces.contains_key(&node) {
         paces.insert(node, Pace::from(now, here, permille));
     }
 }
 
-/// The pace of the clock that the running task looks at; none if it shows the time of the world.
+/// The clock rate of the running task's node; `None` if it reads virtual time directly.
 fn pace(kernel: &Kernel) -> Option<Pace> {
     let node = kernel.running()?.node;
     kernel.paces.borrow().get(&node).copied()
@@ -116,7 +116,7 @@ mod tests {
     use crate::time::{Instant, sleep};
 
     #[test]
-    fn timers_of_a_node_run_at_its_pace() {
+    fn timers_of_a_node_follow_its_clock_rate() {
         let world = World::with_seed(16);
         let node = world.add_node("fast", DiskFaults::default());
         let seen = Rc::new(Cell::new(Duration::ZERO));
@@ -136,7 +136,7 @@ mod tests {
             inside.ended().await;
             first.elapsed()
         });
-        assert_eq!(seen.get().as_secs(), 100, "as it sees it");
-        assert_eq!(took.as_secs(), 80, "as the world does");
+        assert_eq!(seen.get().as_secs(), 100, "on the node's clock");
+        assert_eq!(took.as_secs(), 80, "in virtual time");
     }
 }

@@ -1,4 +1,4 @@
-//! What of a simulated disk is not durable, as a sync of all of it finds it.
+//! The unsynced data of a simulated disk, as a file system sync finds it.
 
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
@@ -6,14 +6,14 @@ use std::rc::Rc;
 use super::disk::Inode;
 use super::file_data::Snapshot;
 
-/// What a sync of the whole disk covers.
+/// The data that a sync of the whole disk covers.
 pub(super) struct Unsynced {
     pub files: Vec<UnsyncedFile>,
-    /// Operations on names up to, and without, this number.
+    /// Covers the directory changes numbered below this.
     pub names: u64,
 }
 
-/// A file that is not durable as it is.
+/// A file with unsynced changes.
 pub(super) struct UnsyncedFile {
     pub path: PathBuf,
     inode: Rc<Inode>,
@@ -21,7 +21,7 @@ pub(super) struct UnsyncedFile {
 }
 
 impl UnsyncedFile {
-    /// Its sync is over.
+    /// Records the result of the file's sync.
     pub fn end(self, is_durable: bool) {
         let Inode::File(data) = &*self.inode else { return };
         match is_durable {
@@ -31,7 +31,7 @@ impl UnsyncedFile {
     }
 }
 
-/// Adds the files at and below `path`; not direct files, of which the page cache has nothing.
+/// Adds the unsynced files at and below `path`, except direct files, which bypass the page cache.
 pub(super) fn find(inode: &Rc<Inode>, path: &Path, found: &mut Vec<UnsyncedFile>) {
     match &**inode {
         Inode::File(data) => {

@@ -1,4 +1,4 @@
-//! The world itself.
+//! The public handle of a simulation.
 
 use std::cell::RefCell;
 use std::future::Future;
@@ -12,12 +12,12 @@ use super::node::{self, Crash, NodeHandle};
 use crate::task::Class;
 use crate::time::Instant;
 
-/// How a world is made.
+/// The options of a world.
 #[derive(Clone, Debug)]
 pub struct WorldOptions {
-    /// What everything follows from.
+    /// The seed that determines the whole run.
     pub seed: u64,
-    /// The run fails after so many polls and events: something turns in circles.
+    /// The run fails after this many polls and events, which indicates a livelock.
     pub steps_max: u64,
     /// How the network behaves at first.
     pub network: NetworkFaults,
@@ -30,8 +30,8 @@ impl WorldOptions {
     }
 }
 
-/// A simulated world. Clones, for use inside scenarios, name the same world; it ends with the one
-/// that [`World::new`] gave.
+/// A simulated world. Clones, for use inside scenarios, refer to the same world; it is torn down
+/// when the handle returned by [`World::new`] is dropped.
 pub struct World {
     kernel: Rc<Kernel>,
     driver: NodeHandle,
@@ -75,8 +75,7 @@ impl World {
     /// Runs the world until `scenario`, which runs on the driver, has ended.
     ///
     /// # Panics
-    /// When a task panics, when everything waits for ever, when the steps run out. The seed is
-    /// printed.
+    /// If a task panics, on a deadlock, or if the steps run out. The seed is printed.
     pub fn run<T: 'static>(&self, scenario: impl Future<Output = T> + 'static) -> T {
         let _tell = TellSeed(self.kernel.seed);
         let result = Rc::new(RefCell::new(None));
@@ -114,7 +113,8 @@ impl World {
         self.kernel.seed
     }
 
-    /// A number that two runs share if and only if (but for chance) they did the same.
+    /// A hash of the run: barring collisions, two runs have the same hash only if they are
+    /// identical.
     pub fn trace_hash(&self) -> u64 {
         self.kernel.trace_hash()
     }
@@ -134,25 +134,25 @@ impl World {
         self.kernel.network.borrow_mut().faults = faults;
     }
 
-    /// Lets nothing pass from `from` to `to`.
+    /// Blocks traffic from `from` to `to`.
     pub fn cut_one_way(&self, from: &NodeHandle, to: &NodeHandle) {
         self.kernel.network.borrow_mut().cuts.insert((from.index, to.index));
     }
 
-    /// Lets nothing pass between two nodes.
+    /// Blocks traffic between two nodes.
     pub fn cut(&self, a: &NodeHandle, b: &NodeHandle) {
         self.cut_one_way(a, b);
         self.cut_one_way(b, a);
     }
 
-    /// Lets everything pass between two nodes.
+    /// Restores traffic between two nodes.
     pub fn mend(&self, a: &NodeHandle, b: &NodeHandle) {
         let mut network = self.kernel.network.borrow_mut();
         network.cuts.remove(&(a.index, b.index));
         network.cuts.remove(&(b.index, a.index));
     }
 
-    /// Lets everything pass.
+    /// Restores all traffic.
     pub fn mend_all(&self) {
         self.kernel.network.borrow_mut().cuts.clear();
     }

@@ -1,6 +1,6 @@
-//! Primitives for the tasks of one shard, built on `std::task::Waker` alone: the same code in both
-//! worlds. None of them is `Send`, none of them blocks, and all of them serve waiters in the order
-//! in which they began to wait.
+//! Synchronisation primitives for the tasks of one shard. They use only `std::task::Waker`, so the
+//! same code runs in production and in the simulation. None is `Send`, none blocks, and all serve
+//! waiters in FIFO order.
 
 pub mod mpsc;
 mod notify;

@@ -18,7 +18,7 @@ struct Queue<T> {
 struct Shared<T> {
     capacity: usize,
     queue: RefCell<Queue<T>>,
-    /// One notification per freed place; all waiters when the receiver goes.
+    /// Notifies one waiter per freed slot, and all waiters when the receiver is dropped.
     room: Notify,
 }
 
@@ -28,16 +28,16 @@ pub struct Sender<T>(Rc<Shared<T>>);
 /// The receiving end.
 pub struct Receiver<T>(Rc<Shared<T>>);
 
-/// Why [`Sender::try_send`] gave the item back.
+/// Why [`Sender::try_send`] returned the item.
 #[derive(Debug, PartialEq, Eq)]
 pub enum TrySendError<T> {
-    /// `capacity` items wait already.
+    /// The queue already holds `capacity` items.
     Full(T),
     /// The receiver is gone.
     Closed(T),
 }
 
-/// The receiver is gone; the item comes back.
+/// The receiver was dropped; contains the unsent item.
 #[derive(Debug, PartialEq, Eq)]
 pub struct SendError<T>(pub T);
 
@@ -88,12 +88,12 @@ impl<T> Sender<T> {
         }
     }
 
-    /// Items that wait.
+    /// The number of queued items.
     pub fn len(&self) -> usize {
         self.0.queue.borrow().items.len()
     }
 
-    /// Whether nothing waits.
+    /// Whether the queue is empty.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
@@ -120,7 +120,7 @@ impl<T> Drop for Sender<T> {
 }
 
 impl<T> Receiver<T> {
-    /// The next item if one waits.
+    /// The next item, if any is queued.
     pub fn try_recv(&mut self) -> Option<T> {
         let item = self.0.queue.borrow_mut().items.pop_front()?;
         self.0.room.notify_one();

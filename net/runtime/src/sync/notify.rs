@@ -10,9 +10,9 @@ use super::waiters::{Ticket, Waiters};
 
 /// Wakes waiting tasks, one or all.
 ///
-/// `notify_one` with nobody waiting leaves one permit behind, which the next `notified().await`
-/// takes at once; permits do not add up. `notify_waiters` wakes those that wait now and leaves
-/// nothing behind. A `Notified` waits from its first poll, not from its creation.
+/// `notify_one` without a waiter stores one permit, which the next `notified().await` consumes
+/// immediately; permits do not accumulate. `notify_waiters` wakes the current waiters and stores no
+/// permit. A `Notified` waits from its first poll, not from its creation.
 #[derive(Default)]
 pub struct Notify {
     inner: RefCell<Inner>,
@@ -22,7 +22,7 @@ pub struct Notify {
 struct Inner {
     permit: bool,
     waiters: Waiters,
-    /// Woken and not polled since; true if by `notify_one`, which must not be lost.
+    /// Woken by `notify_one` and not polled since; such a notification must not be lost.
     woken_one: BTreeSet<Ticket>,
     woken_all: BTreeSet<Ticket>,
 }

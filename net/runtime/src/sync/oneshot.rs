@@ -13,7 +13,7 @@ pub struct Canceled;
 
 impl fmt::Display for Canceled {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("the sender went away without an answer")
+        f.write_str("the sender was dropped without sending")
     }
 }
 
@@ -54,7 +54,7 @@ impl<T> Sender<T> {
         Ok(())
     }
 
-    /// Whether nobody waits for the value any more.
+    /// Whether the receiver was dropped.
     pub fn is_closed(&self) -> bool {
         !self.0.borrow().receiver_alive
     }

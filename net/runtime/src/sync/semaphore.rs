@@ -24,7 +24,7 @@ pub struct Permit {
     count: usize,
 }
 
-/// A place in the queue that is given up when the future is dropped.
+/// A position in the wait queue, released when the future is dropped.
 struct Place<'a> {
     semaphore: &'a Semaphore,
     ticket: Option<Ticket>,
@@ -40,8 +40,8 @@ impl Semaphore {
         })))
     }
 
-    /// Takes `count` permits, waiting for its turn. A request for more than the whole budget is cut
-    /// to the whole budget, so it is served alone instead of never.
+    /// Acquires `count` permits, in FIFO order. A request for more than the whole budget is capped
+    /// at the budget, so it runs alone instead of waiting forever.
     pub async fn acquire(&self, count: usize) -> Permit {
         let mut place = Place { semaphore: self, ticket: None };
         poll_fn(|cx| {
@@ -63,7 +63,7 @@ impl Semaphore {
         .await
     }
 
-    /// Takes `count` permits if they are there and nobody waits.
+    /// Acquires `count` permits if they are available and no task is waiting.
     pub fn try_acquire(&self, count: usize) -> Option<Permit> {
         let mut inner = self.0.borrow_mut();
         let count = count.min(inner.total);
@@ -75,7 +75,7 @@ impl Semaphore {
         Some(Permit { semaphore: self.clone(), count })
     }
 
-    /// Whether somebody waits for permits.
+    /// Whether a task is waiting for permits.
     pub fn is_awaited(&self) -> bool {
         !self.0.borrow().waiters.is_empty()
     }

@@ -47,7 +47,7 @@ impl Waiters {
         self.queue.pop_first()
     }
 
-    /// Takes everybody out of the queue.
+    /// Removes all waiters from the queue.
     pub fn drain(&mut self) -> BTreeMap<Ticket, Waker> {
         std::mem::take(&mut self.queue)
     }

@@ -1,4 +1,4 @@
-//! A directory of its own for each test, in either world.
+//! A separate directory for each test, on Linux and in the simulation.
 
 use std::path::{Path, PathBuf};
 
@@ -18,7 +18,7 @@ impl Dir {
         #[cfg(simulation)]
         {
             let path = PathBuf::from("/test");
-            runtime::fs::create_dir_all(&path).await.expect("the simulated disk takes it");
+            runtime::fs::create_dir_all(&path).await.expect("the simulated disk has no faults");
             Dir { path }
         }
     }

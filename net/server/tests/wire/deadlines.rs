@@ -37,7 +37,7 @@ fn one_byte_of_a_length_is_half_a_frame() {
 }
 
 #[test]
-fn a_connection_without_traffic_is_closed_and_one_that_waits_for_its_answer_is_not() {
+fn an_idle_connection_is_closed_and_one_that_waits_for_its_response_is_not() {
     block_on(async {
         let site = Site::with(Options { idle_timeout: SHORT, ..Options::default() });
         let mut polling = site.client().await;
@@ -53,14 +53,14 @@ fn a_connection_without_traffic_is_closed_and_one_that_waits_for_its_answer_is_n
 }
 
 #[test]
-fn a_client_that_takes_none_of_its_answers_is_closed() {
+fn a_client_that_reads_no_responses_is_closed() {
     block_on(async {
         let site = Site::with(Options { idle_timeout: SHORT, ..Options::default() });
         let client = site.client().await;
         client.send(Api::Large, 1, &(64u32 << 20).to_be_bytes()).await;
         let reason = CloseReason::SlowReader { waited: WAITED };
         until("it is closed", || site.counters.closed(&reason) == 1).await;
-        until("its answers are dropped", || site.counters.unsent_bytes.get() == 0).await;
+        until("its responses are dropped", || site.counters.unsent_bytes.get() == 0).await;
         drop(client);
     });
 }

@@ -1,4 +1,4 @@
-//! A service whose calls wait for gates, and a client that counts bytes.
+//! A service whose requests wait at gates, and a minimal client.
 
 use std::{
     cell::RefCell,
@@ -18,7 +18,7 @@ use server::{
     RunningServer, Server, Service,
 };
 
-/// What the service does, by API key.
+/// The service's behaviour, by API key.
 #[derive(Clone, Copy, Debug)]
 #[repr(i16)]
 pub enum Api {
@@ -26,24 +26,24 @@ pub enum Api {
     Overlap,
     /// Echoes its body; a barrier like everything below.
     Echo,
-    /// Answers as many bytes as its body says, a slice of `cache`.
+    /// Responds with as many bytes as its body specifies, as a slice of `cache`.
     Large,
-    /// Answers nothing.
+    /// Sends no response.
     Silent,
-    /// Has the connection closed.
+    /// Closes the connection.
     Close,
-    /// Echoes, then mutes for as many milliseconds as its body says.
+    /// Echoes, then mutes for as many milliseconds as its body specifies.
     Mute,
-    /// Answers when its client is gone, and waits for that without its body.
+    /// Releases its body, and responds when its client has disconnected.
     UntilGone,
-    /// Echoes, and leaves its waker behind.
+    /// Echoes, and stores its waker in `left_waker`.
     Restless,
 }
 
 #[derive(Default)]
 pub struct Gated {
     closed_gates: RefCell<BTreeMap<i32, Rc<Notify>>>,
-    /// What the last `Large` was answered from.
+    /// The buffer of the last `Large` response.
     pub cache: RefCell<Bytes>,
     pub left_waker: RefCell<Option<Waker>>,
     pub started: RefCell<Vec<i32>>,
@@ -51,7 +51,7 @@ pub struct Gated {
 }
 
 impl Gated {
-    /// The call of this correlation id waits until `open`.
+    /// The request with this correlation id waits until `open`.
     pub fn close_gate(&self, correlation_id: i32) {
         self.closed_gates.borrow_mut().insert(correlation_id, Rc::default());
     }
@@ -171,7 +171,7 @@ impl Client {
         self.stream.write_all(&mut segments).await.expect("the server reads");
     }
 
-    /// The next answer's correlation id and body; `None` when the server closed.
+    /// The next response's correlation id and body; `None` if the server closed the connection.
     pub async fn receive(&mut self) -> Option<(i32, Bytes)> {
         loop {
             if let Some(length) = self.buffer.first_chunk().map(|b| u32::from_be_bytes(*b) as usize)
@@ -190,7 +190,7 @@ impl Client {
 
     pub async fn expect(&mut self, ids: &[i32]) {
         for id in ids {
-            let (received, _) = self.receive().await.expect("an answer");
+            let (received, _) = self.receive().await.expect("a response");
             assert_eq!(received, *id);
         }
     }
@@ -208,7 +208,7 @@ pub fn request(api: Api, id: i32, body: &[u8]) -> Vec<u8> {
     frame
 }
 
-/// Waits until `condition` holds; what never comes true ends the test by its name.
+/// Waits until `condition` holds; panics with `what` if it never does.
 pub async fn until(what: &str, condition: impl Fn() -> bool) {
     for _ in 0..10_000 {
         if condition() {
@@ -216,5 +216,5 @@ pub async fn until(what: &str, condition: impl Fn() -> bool) {
         }
         sleep(Duration::from_millis(1)).await;
     }
-    panic!("never: {what}");
+    panic!("timed out waiting until {what}");
 }

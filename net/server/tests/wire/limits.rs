@@ -1,4 +1,4 @@
-//! Limits on connections and on memory, each with the client that meets it.
+//! Limits on connections and memory, each tested with a client that reaches it.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use server::{ConnectionLimits, Options};
 use crate::harness::{Api, Client, Site, request, until};
 
 #[test]
-fn an_address_gets_max_connections_per_ip_and_a_place_back_when_one_closes() {
+fn max_connections_per_ip_is_enforced_and_a_close_frees_capacity() {
     block_on(async {
         let limits = ConnectionLimits::new(100, 2, []);
         let site = Site::open_with(Options::default(), limits);
@@ -21,7 +21,7 @@ fn an_address_gets_max_connections_per_ip_and_a_place_back_when_one_closes() {
         assert_eq!(site.client().await.receive().await, None, "the third is closed");
         assert_eq!(site.counters.refused_by_address_limit.get(), 1);
         clients.pop();
-        until("the place is free", || site.counters.connections.get() == 1).await;
+        until("the connection is released", || site.counters.connections.get() == 1).await;
         let mut client = site.client().await;
         client.send(Api::Echo, 2, b"").await;
         client.expect(&[2]).await;
@@ -29,7 +29,7 @@ fn an_address_gets_max_connections_per_ip_and_a_place_back_when_one_closes() {
 }
 
 #[test]
-fn a_node_gets_max_connections() {
+fn max_connections_is_enforced() {
     block_on(async {
         let limits = ConnectionLimits::new(1, 10, []);
         let site = Site::open_with(Options::default(), limits);
@@ -58,7 +58,7 @@ fn connections_above_the_rate_wait_and_are_served() {
 }
 
 #[test]
-fn a_client_that_reads_no_answers_is_not_served_further_until_it_does() {
+fn a_client_that_reads_no_responses_is_not_served_until_it_does() {
     const ANSWER: u64 = 1 << 20;
     block_on(async {
         let options = Options { unsent_bytes_max: 4 << 20, ..Options::default() };
@@ -78,7 +78,7 @@ fn a_client_that_reads_no_answers_is_not_served_further_until_it_does() {
 }
 
 #[test]
-fn answers_that_nobody_reads_let_go_of_the_cache_that_they_are_slices_of() {
+fn unread_responses_release_the_cache_that_they_are_slices_of() {
     block_on(async {
         let soon = Duration::from_millis(40);
         let site = Site::with(Options { partial_frame_timeout: soon, ..Options::default() });
@@ -86,7 +86,7 @@ fn answers_that_nobody_reads_let_go_of_the_cache_that_they_are_slices_of() {
         client.send(Api::Large, 1, &(64u32 << 20).to_be_bytes()).await;
         until("the cache alone holds it", || site.service.cache.borrow().is_unique()).await;
         assert!(site.counters.unsent_bytes.get() > 0);
-        let (_, body) = client.receive().await.expect("an answer");
+        let (_, body) = client.receive().await.expect("a response");
         assert!(body == *site.service.cache.borrow(), "it arrives whole");
     });
 }
@@ -142,13 +142,13 @@ fn requests_above_the_byte_budget_wait_and_all_complete() {
 }
 
 #[test]
-fn requests_that_wait_with_all_of_the_budget_keep_small_ones_from_nobody() {
+fn waiting_requests_that_hold_the_whole_budget_do_not_block_small_ones() {
     block_on(async {
         let site = Site::with(Options { request_bytes_max: 16 << 10, ..Options::default() });
         let mut holder = site.client().await;
         site.service.close_gate(1);
         holder.send(Api::Echo, 1, &[1; 40 << 10]).await;
-        until("the call runs", || site.service.started() == [1]).await;
+        until("the request runs", || site.service.started() == [1]).await;
         assert!(site.counters.request_bytes.get() > 40 << 10);
         let mut others = [site.client().await, site.client().await];
         for id in 2..10 {
@@ -165,12 +165,12 @@ fn requests_that_wait_with_all_of_the_budget_keep_small_ones_from_nobody() {
 }
 
 #[test]
-fn a_call_that_waits_without_its_body_gives_the_memory_back_and_sees_its_client_leave() {
+fn a_request_that_waits_without_its_body_releases_its_memory_and_notices_a_disconnect() {
     block_on(async {
         let site = Site::with(Options { request_bytes_max: 16 << 10, ..Options::default() });
         let client = site.client().await;
         client.send(Api::UntilGone, 1, &[1; 40 << 10]).await;
-        until("the call runs", || site.service.started() == [1]).await;
+        until("the request runs", || site.service.started() == [1]).await;
         until("it holds nothing", || site.counters.request_bytes.get() == 0).await;
         drop(client);
         until("it ends", || site.service.finished() == [1]).await;
@@ -178,13 +178,13 @@ fn a_call_that_waits_without_its_body_gives_the_memory_back_and_sees_its_client_
 }
 
 #[test]
-fn a_large_request_behind_a_call_that_waits_is_not_read_before_it_can_be_started() {
+fn a_large_request_after_a_waiting_barrier_is_not_read_until_it_can_start() {
     block_on(async {
         let site = Site::open();
         let client = site.client().await;
         site.service.close_gate(1);
         client.send(Api::Echo, 1, b"").await;
-        until("the call runs", || site.service.started() == [1]).await;
+        until("the request runs", || site.service.started() == [1]).await;
         let sent = task::spawn(Class::Latency, async move {
             client.send(Api::Echo, 2, &vec![1; 32 << 20]).await;
             client
@@ -201,7 +201,7 @@ fn a_large_request_behind_a_call_that_waits_is_not_read_before_it_can_be_started
 }
 
 #[test]
-fn a_closed_connection_holds_the_requests_of_its_running_calls_and_nothing_else() {
+fn a_closed_connection_holds_only_the_memory_of_its_running_requests() {
     block_on(async {
         let soon = Duration::from_millis(40);
         let site = Site::with(Options { partial_frame_timeout: soon, ..Options::default() });
@@ -210,8 +210,8 @@ fn a_closed_connection_holds_the_requests_of_its_running_calls_and_nothing_else(
         let running = request(Api::Overlap, 1, b"body");
         let begun = &request(Api::Overlap, 2, &[1; 100 << 10])[..50 << 10];
         client.send_raw(&[&running[..], begun].concat()).await;
-        until("the call runs", || site.service.started() == [1]).await;
-        assert_eq!(client.receive().await, None, "the begun frame never ends");
+        until("the request runs", || site.service.started() == [1]).await;
+        assert_eq!(client.receive().await, None, "the partial frame never ends");
         assert_eq!(site.counters.request_bytes.get(), running.len() as u64);
         site.service.open(1);
         until("nothing is held", || site.counters.request_bytes.get() == 0).await;
@@ -219,7 +219,7 @@ fn a_closed_connection_holds_the_requests_of_its_running_calls_and_nothing_else(
 }
 
 #[test]
-fn stuck_frames_that_fill_the_budget_stop_neither_whole_requests_nor_for_long_large_ones() {
+fn stuck_frames_that_fill_the_budget_block_large_requests_briefly_and_small_ones_never() {
     block_on(async {
         let options = Options {
             request_bytes_max: 32 << 10,

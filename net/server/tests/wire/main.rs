@@ -1,4 +1,4 @@
-//! The server on real sockets (or simulated ones), against a service whose calls a test steers.
+//! Tests the server on real or simulated sockets, with a service that each test controls.
 
 mod harness;
 

@@ -1,4 +1,4 @@
-//! Answers in request order, calls started in request order, and what may run side by side.
+//! The order in which requests start and responses are sent, and which requests run concurrently.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use crate::harness::{Api, Site, request, until};
 const CALLS_MAX: usize = 8;
 
 #[test]
-fn answers_keep_the_order_of_requests_although_later_calls_finish_first() {
+fn responses_keep_request_order_although_later_requests_finish_first() {
     block_on(async {
         let site = Site::open();
         let mut client = site.client().await;
@@ -21,7 +21,7 @@ fn answers_keep_the_order_of_requests_although_later_calls_finish_first() {
         until("all are started", || site.service.started() == [1, 2, 3]).await;
         for id in [3, 2, 1] {
             site.service.open(id);
-            until("the call finished", || site.service.finished().contains(&id)).await;
+            until("the request finished", || site.service.finished().contains(&id)).await;
         }
         client.expect(&[1, 2, 3]).await;
         assert_eq!(site.service.finished(), [3, 2, 1]);
@@ -40,14 +40,14 @@ fn a_long_poll_is_not_overtaken_by_what_follows_it() {
         let mut other = site.client().await;
         other.send(Api::Echo, 10, b"").await;
         other.expect(&[10]).await;
-        assert_eq!(site.service.started(), [1, 10], "nothing starts behind a barrier");
+        assert_eq!(site.service.started(), [1, 10], "nothing starts after a barrier");
         site.service.open(1);
         client.expect(&[1, 2, 3]).await;
     });
 }
 
 #[test]
-fn a_barrier_starts_when_everything_before_it_has_answered() {
+fn a_barrier_starts_when_all_earlier_requests_have_completed() {
     block_on(async {
         let site = Site::open();
         let mut client = site.client().await;
@@ -86,7 +86,7 @@ fn no_more_than_the_maximum_of_requests_are_in_progress() {
 }
 
 #[test]
-fn a_request_without_an_answer_leaves_no_gap() {
+fn a_request_without_a_response_leaves_no_gap() {
     block_on(async {
         let site = Site::open();
         let mut client = site.client().await;
@@ -112,7 +112,7 @@ fn requests_survive_being_cut_anywhere_and_being_sent_together() {
         }
         for round in 0..2 {
             for id in 1..=50 {
-                let (received, body) = client.receive().await.expect("an answer");
+                let (received, body) = client.receive().await.expect("a response");
                 assert_eq!((received, body), (id, vec![id as u8; id as usize].into()), "{round}");
             }
         }
@@ -120,25 +120,25 @@ fn requests_survive_being_cut_anywhere_and_being_sent_together() {
 }
 
 #[test]
-fn large_requests_and_answers_pass_whole() {
+fn large_requests_and_responses_arrive_intact() {
     block_on(async {
         let site = Site::open();
         let mut client = site.client().await;
         for bytes in [70_000, 1 << 20, 3 << 20, 5] {
             let body: Vec<u8> = (0..bytes).map(|i| (i / 7) as u8).collect();
             client.send(Api::Overlap, 1, &body).await;
-            let (_, answer) = client.receive().await.expect("an answer");
+            let (_, answer) = client.receive().await.expect("a response");
             assert!(answer == body, "{bytes} bytes");
         }
         client.send(Api::Large, 9, &(5u32 << 20).to_be_bytes()).await;
-        let (_, body) = client.receive().await.expect("an answer");
+        let (_, body) = client.receive().await.expect("a response");
         assert_eq!(body.len(), 5 << 20);
         assert_eq!(site.counters.request_bytes.get(), 0);
     });
 }
 
 #[test]
-fn a_throttled_client_gets_its_answer_first_and_is_held_back_after() {
+fn a_throttled_client_gets_its_response_first_and_is_muted_afterwards() {
     block_on(async {
         let site = Site::open();
         let mut client = site.client().await;
@@ -154,13 +154,13 @@ fn a_throttled_client_gets_its_answer_first_and_is_held_back_after() {
 }
 
 #[test]
-fn a_wake_that_comes_after_its_call_does_not_swallow_the_next_one() {
+fn a_wakeup_after_its_request_completed_does_not_swallow_the_next_one() {
     block_on(async {
         let site = Site::open();
         let mut client = site.client().await;
         client.send(Api::Restless, 1, b"").await;
         client.expect(&[1]).await;
-        let stale = site.service.left_waker.take().expect("the call was polled");
+        let stale = site.service.left_waker.take().expect("the request was polled");
         stale.wake_by_ref();
         let mut other = site.client().await;
         other.send(Api::Echo, 10, b"").await;

@@ -1,4 +1,4 @@
-//! Input that ends a connection, and that alone.
+//! Input that closes its own connection and no other.
 
 use runtime::block_on;
 use server::{CloseReason, FrameError, Options};
@@ -53,7 +53,7 @@ fn a_tls_handshake_closes_the_connection() {
 }
 
 #[test]
-fn a_header_that_does_not_parse_closes_the_connection_after_earlier_answers() {
+fn an_invalid_header_closes_the_connection_after_earlier_responses() {
     block_on(async {
         let site = Site::open();
         let mut client = site.client().await;
@@ -68,7 +68,7 @@ fn a_header_that_does_not_parse_closes_the_connection_after_earlier_answers() {
 }
 
 #[test]
-fn an_answer_of_close_comes_after_the_answers_before_it() {
+fn a_close_reply_takes_effect_after_earlier_responses() {
     block_on(async {
         let site = Site::open();
         let mut client = site.client().await;
@@ -87,7 +87,7 @@ fn an_answer_of_close_comes_after_the_answers_before_it() {
 }
 
 #[test]
-fn a_client_that_leaves_ends_its_long_poll_and_its_other_calls_run_to_their_end() {
+fn a_disconnect_ends_a_long_poll_and_other_requests_run_to_completion() {
     block_on(async {
         let site = Site::open();
         let (waiter, writer) = (site.client().await, site.client().await);
@@ -98,7 +98,7 @@ fn a_client_that_leaves_ends_its_long_poll_and_its_other_calls_run_to_their_end(
         drop((waiter, writer));
         until("the long poll ends", || site.service.finished() == [1]).await;
         site.service.open(2);
-        until("the call ends", || site.service.finished() == [1, 2]).await;
+        until("the request ends", || site.service.finished() == [1, 2]).await;
         until("both are gone", || site.counters.connections.get() == 0).await;
         assert_eq!(site.counters.calls_in_flight.get(), 0);
         assert_eq!(site.counters.unsent_bytes.get(), 0);

@@ -1,4 +1,4 @@
-//! A stop finishes what was accepted and takes nothing more.
+//! A shutdown finishes the received requests and accepts no more.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use crate::harness::{Api, Client, Site, until};
 const LONG: Duration = Duration::from_secs(3600);
 
 #[test]
-fn a_stop_answers_what_was_received_whole_and_closes() {
+fn a_stop_responds_to_completely_received_requests_and_closes() {
     block_on(async {
         let Site { service, server, counters, address } = Site::open();
         let connect = async || Client::connect(address).await;
@@ -22,7 +22,7 @@ fn a_stop_answers_what_was_received_whole_and_closes() {
         busy.send(Api::Echo, 1, b"").await;
         busy.send(Api::Echo, 2, b"").await;
         half.send_raw(&[0, 0, 0, 100, 0]).await;
-        until("all have come", || counters.bytes_in.get() == 2 * 14 + 5).await;
+        until("all bytes have arrived", || counters.bytes_in.get() == 2 * 14 + 5).await;
         let stop = spawn(Class::Latency, server.stop(LONG));
         assert_eq!(idle.receive().await, None);
         assert_eq!(half.receive().await, None);
@@ -31,7 +31,7 @@ fn a_stop_answers_what_was_received_whole_and_closes() {
         assert_eq!(busy.receive().await, None);
         stop.await;
         assert_eq!(counters.connections.get(), 0);
-        assert!(TcpStream::connect(address).await.is_err(), "nobody listens");
+        assert!(TcpStream::connect(address).await.is_err(), "the listener is closed");
     });
 }
 
@@ -48,7 +48,7 @@ fn a_stop_ends_long_polls() {
 }
 
 #[test]
-fn a_stop_without_patience_drops_calls_that_do_not_end() {
+fn a_stop_drops_requests_that_outlast_the_grace_period() {
     block_on(async {
         let Site { service, server, address, .. } = Site::open();
         let mut client = Client::connect(address).await;

@@ -43,7 +43,7 @@ impl Apply for Recorder {
         heard.accepted.push(accepted);
     }
 
-    fn held(&mut self, ticket: WindowTicket) {
+    fn majority_staged(&mut self, ticket: WindowTicket) {
         let mut heard = self.0.borrow_mut();
         let WindowTicket { raft_group, term, index, .. } = ticket;
         heard.lines.push(format!("held {raft_group} {term}/{index}"));
