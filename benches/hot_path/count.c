@@ -1,8 +1,8 @@
 /* Counts what a process allocates and copies; preloaded by `cargo xtask bench --hot-path`.
  *
- * Four counters lie in the file that HOT_PATH_COUNTS names: allocations, bytes allocated, copies of
- * COPY_MIN bytes and more, bytes copied by them. A copy that the compiler inlined is not seen, nor
- * one that the kernel makes. Slow; nothing about time is taken from a run with it. */
+ * The file named by HOT_PATH_COUNTS holds four counters: allocations, bytes allocated, copies of
+ * COPY_MIN bytes or more, bytes copied by them. A copy that the compiler inlined is not seen, nor
+ * one that the kernel makes. It is slow, so runs that use it are never timed. */
 #define _GNU_SOURCE
 #include <errno.h>
 #include <fcntl.h>

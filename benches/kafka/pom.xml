@@ -3,7 +3,7 @@
 <project>
   <modelVersion>4.0.0</modelVersion>
   <groupId>millrace.benches</groupId>
-  <artifactId>kafka-rival</artifactId>
+  <artifactId>kafka-under-test</artifactId>
   <version>1</version>
   <packaging>pom</packaging>
   <properties>

@@ -1,9 +1,10 @@
-//! Whether the load generator tells the truth: the throughput that `kafka-producer-perf-test` finds
-//! beside what it finds itself, with the same settings, on the same nodes, in turns.
+//! Validates the load generator: compares the throughput it measures with that of
+//! `kafka-producer-perf-test`, alternating between the two with the same settings and nodes.
 //!
-//! One producer, acks=all, idempotent, five requests of a megabyte out. Both can only come to the same
-//! where the broker is the limit. So that Java's producer, on its one CPU, is not, records are of 8 KiB
-//! and Kafka's tool takes them from a file: otherwise it makes every byte of every record while it runs.
+//! One idempotent producer with acks=all keeps five 1 MB requests in flight. The results can only
+//! agree if the broker is the bottleneck. To keep the Java producer on its one CPU from being the
+//! bottleneck, records are 8 KiB and Kafka's tool reads them from a file; otherwise it generates
+//! every byte of every record during the run.
 
 use std::fs;
 use std::path::Path;
@@ -19,12 +20,12 @@ const PARTITIONS: i32 = 16;
 const RECORD_BYTES: usize = 8192;
 const BATCH_BYTES: usize = 1_000_000;
 const ROUNDS: usize = 3;
-/// Of one run of Kafka's tool: four of its reports or more, up to 300 MB/s.
+/// Records per run of Kafka's tool: enough for at least four of its reports at up to 300 MB/s.
 const RECORDS: u32 = 800_000;
-/// Records in the file that it draws from.
+/// Number of records in the payload file that Kafka's tool samples from.
 const PAYLOADS: usize = 100;
 
-/// Megabytes (10^6) of records a second.
+/// Throughput measured by each generator, in megabytes (10^6) of records per second.
 pub struct Agreement {
     pub ours: f64,
     pub theirs: f64,
@@ -43,7 +44,7 @@ pub fn run(
     cluster.start()?;
     cluster.ready()?;
     let payloads = dir.path().join("payloads");
-    fs::write(&payloads, lines_of_text()).context("payloads cannot be written")?;
+    fs::write(&payloads, lines_of_text()).context("failed to write payloads")?;
     let mut agreements = Vec::new();
     {
         let mut stage = Stage::new(&cluster, system, durability, settings, place)?;
@@ -101,7 +102,7 @@ fn theirs(stage: &mut Stage<'_>, payloads: &Path) -> Result<f64> {
     Ok(records * RECORD_BYTES as f64 / 1e6)
 }
 
-/// Records of printable characters, one a line.
+/// Records of printable characters, one per line.
 fn lines_of_text() -> Vec<u8> {
     let mut bytes = Payload::new(5).bytes(PAYLOADS * (RECORD_BYTES + 1));
     for line in bytes.chunks_mut(RECORD_BYTES + 1) {
@@ -111,8 +112,8 @@ fn lines_of_text() -> Vec<u8> {
     bytes
 }
 
-/// The mean of its reports, one every five seconds, without the first, in which the JVM warms up. Each line is
-/// `N records sent, R records/sec (M MB/sec), ...`; the last one is a summary.
+/// The mean of the tool's five-second reports, excluding the first, during which the JVM warms up.
+/// Each line is `N records sent, R records/sec (M MB/sec), ...`; the last one is a summary.
 fn records_per_second(text: &str) -> Option<f64> {
     let rate = |line: &str| line.split(',').nth(1)?.split_whitespace().next()?.parse::<f64>().ok();
     let rates: Vec<f64> =
@@ -126,14 +127,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn kafkas_tool_draws_from_records_of_the_size_that_is_compared() {
+    fn the_payload_file_has_records_of_the_compared_size() {
         let text = String::from_utf8(lines_of_text()).unwrap();
         assert_eq!(text.lines().count(), PAYLOADS);
         assert!(text.lines().all(|line| line.len() == RECORD_BYTES));
     }
 
     #[test]
-    fn the_rate_is_that_of_kafkas_tool_once_it_is_warm() {
+    fn the_rate_excludes_the_warm_up_report_and_the_summary() {
         let text = "10 records sent, 2.0 records/sec (0.00 MB/sec), 2.0 ms avg latency.\n\
                     500 records sent, 100.0 records/sec (0.10 MB/sec), 2.0 ms avg latency.\n\
                     1000 records sent, 200.0 records/sec (0.20 MB/sec), 2.0 ms avg latency.\n\

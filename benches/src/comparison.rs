@@ -1,4 +1,4 @@
-//! Samples of both sides brought together, point by point.
+//! Pairs the samples of both sides, point by point.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,14 +10,14 @@ use crate::rivals::{Durability, System};
 use crate::sample::{PointId, Sample};
 use crate::statistics::{bootstrap_interval, median};
 
-/// Which durabilities stand beside each other.
+/// Which durability levels are compared with each other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub enum Matching {
     /// Both acknowledge from memory.
     D0,
-    /// Both sync first.
+    /// Both sync before acknowledging.
     D1,
-    /// Millrace syncs, Kafka does not: stronger, and yet.
+    /// Millrace syncs and Kafka does not, so Millrace gives the stronger guarantee.
     D2,
     /// One system against itself.
     AA,
@@ -47,7 +47,8 @@ pub struct Row {
     pub ratio: f64,
     pub interval: Option<(f64, f64)>,
     pub pairs: usize,
-    /// Pairs left out because of foreign load; if all were noisy none is, and `noisy` is set.
+    /// Pairs excluded because of other load on the host. If all pairs were noisy, none is excluded
+    /// and `noisy` is set.
     pub rejected: usize,
     pub noisy: bool,
 }

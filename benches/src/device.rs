@@ -1,5 +1,6 @@
-//! What the device does by itself, measured before each block with no broker alive: no durability that syncs is
-//! quicker than its small writes or takes more bytes than its large ones, on this machine and in this hour.
+//! Raw device performance, measured before each block while no broker runs. It bounds every synced
+//! durability level on this machine at this time: small writes give the lowest possible latency,
+//! large writes the highest possible throughput.
 
 use std::fs::{File, OpenOptions};
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
@@ -12,19 +13,19 @@ use rustix::fs::OFlags;
 
 use crate::load::Payload;
 
-/// A block of the device, and what an `O_DIRECT` buffer is aligned to.
+/// The device's block size, and the alignment of an `O_DIRECT` buffer.
 const BLOCK: usize = 4096;
-/// The file is written in place, as a WAL is, over so many blocks.
+/// File size in blocks. The file is overwritten in place, like a WAL.
 const BLOCKS: usize = 4096;
 const INTERVAL: Duration = Duration::from_millis(1);
-/// Large writes: as large as the WAL's, and so many of them.
+/// Size of a large write, matching the WAL's.
 const LARGE: usize = 8 << 20;
 const LARGE_WRITES: usize = 64;
 
 /// MB/s of large synced writes to a new file.
 ///
 /// # Errors
-/// Those of the file below `dir`, which is gone afterwards.
+/// Any I/O error on the temporary file in `dir`, which is removed afterwards.
 pub fn large_writes(dir: &Path) -> Result<f64> {
     let named = tempfile::NamedTempFile::new_in(dir)?;
     let file = open_synced(named.path())?;
@@ -38,11 +39,11 @@ pub fn large_writes(dir: &Path) -> Result<f64> {
 
 /// Latencies in microseconds of synced 4 KiB overwrites, one due each millisecond.
 ///
-/// The CPU polls between them, so that nothing has to wake up but what waits for the device.
-/// They count from when they were due, as all latencies here.
+/// The CPU spins between writes, so the only wake-up measured is the one after the device
+/// completes. Like all latencies here, they count from the intended start time.
 ///
 /// # Errors
-/// Those of the file below `dir`, which is gone afterwards.
+/// Any I/O error on the temporary file in `dir`, which is removed afterwards.
 pub fn synced_writes(dir: &Path, count: u32) -> Result<Histogram<u64>> {
     let path = dir.join("device-probe");
     let found = write_and_time(&path, count);
@@ -55,7 +56,7 @@ pub fn describe(latencies: &Histogram<u64>, rates: &[f64]) -> String {
     let at = |quantile| latencies.value_at_quantile(quantile);
     format!(
         "a synced 4 KiB overwrite each millisecond takes p50 {}, p99 {}, p99.9 {} us ({} writes); \
-         synced writes of 8 MiB to a new file make {:.0} to {:.0} MB/s",
+         synced writes of 8 MiB to a new file reach {:.0} to {:.0} MB/s",
         at(0.5),
         at(0.99),
         at(0.999),
@@ -89,7 +90,7 @@ fn open_synced(path: &Path) -> Result<File> {
     Ok(OpenOptions::new().write(true).custom_flags(flags).open(path)?)
 }
 
-/// The part of `space` that begins at a block and is one block shorter.
+/// The block-aligned part of `space`, which is one block shorter than `space`.
 fn aligned(space: &[u8]) -> &[u8] {
     &space[space.as_ptr().align_offset(BLOCK)..][..space.len() - BLOCK]
 }

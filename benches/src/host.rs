@@ -1,5 +1,5 @@
-//! What the machine did meanwhile: CPU, memory and device bytes of the broker, and how much
-//! anybody else was in the way. Everything is read from /proc, so nothing runs inside a broker.
+//! Host resource usage during a run: the broker's CPU, memory and device bytes, and interference
+//! from other processes. Everything is read from /proc, so nothing runs inside a broker.
 
 use std::fs::read_to_string;
 use std::path::Path;
@@ -23,34 +23,34 @@ pub struct Snapshot {
     broker_switches: u64,
 }
 
-/// What happened between two snapshots.
+/// Resource usage between two snapshots.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub struct Usage {
     pub seconds: f64,
     pub broker_cpu_s: f64,
     pub load_cpu_s: f64,
-    /// CPU-seconds per second of everybody else.
+    /// CPU-seconds per second used by all other processes.
     pub foreign_cpus: f64,
     pub steal_share: f64,
     /// Share of the time in which some task waited for a CPU.
     pub cpu_pressure: f64,
     /// Bytes that the broker's process caused to be written (/proc/PID/io).
     pub broker_write_bytes: u64,
-    /// Bytes that the device wrote, whoever caused them.
+    /// Bytes written to the device by any process.
     pub device_write_bytes: u64,
     pub rss_bytes: u64,
     pub broker_switches: u64,
 }
 
 impl Usage {
-    /// Others took so much that the figures of this window prove nothing.
+    /// Whether other processes or the hypervisor took so much CPU that this window is unreliable.
     pub fn is_noisy(&self) -> bool {
         self.foreign_cpus > 0.15 || self.steal_share > 0.02
     }
 }
 
 impl Snapshot {
-    /// Of all nodes of the system together.
+    /// Sums the counters of all nodes of the system.
     pub fn take(brokers: &[u32], data: &Path) -> Snapshot {
         let (host_busy_s, host_steal_s) = host_cpu();
         let sum = |of: &dyn Fn(u32) -> u64| brokers.iter().map(|pid| of(*pid)).sum();
@@ -98,9 +98,9 @@ fn resident_of(pid: u32) -> u64 {
     1024 * field(&proc_text(pid, "status"), "VmRSS:")
 }
 
-/// Waits, up to a limit, until the device has nothing to do: what builds, other systems and deleted
-/// directories have left (a file system that discards freed blocks tells the device much later)
-/// would slow the first syncs of the next node.
+/// Waits up to `limit` for the device to go idle. I/O left over from builds, other systems and
+/// deleted directories (a file system issues discards for freed blocks much later) would slow the
+/// next node's first syncs.
 pub fn wait_for_calm(data: &Path, limit: std::time::Duration) {
     const CALM: std::time::Duration = std::time::Duration::from_millis(500);
     rustix::fs::sync();
@@ -115,7 +115,7 @@ pub fn wait_for_calm(data: &Path, limit: std::time::Duration) {
     }
 }
 
-/// Waits, up to a limit, until what was written before has reached the device.
+/// Waits up to `limit` for dirty pages to reach the device.
 pub fn settle(limit: std::time::Duration) {
     const CALM_KB: u64 = 64 << 10;
     let start = std::time::Instant::now();
@@ -175,7 +175,7 @@ fn proc_text(pid: u32, name: &str) -> String {
     read_to_string(format!("/proc/{pid}/{name}")).unwrap_or_default()
 }
 
-/// The first number behind `name` at the start of a line.
+/// The first number after `name` at the start of a line.
 fn field(text: &str, name: &str) -> u64 {
     let rest = text.lines().find_map(|line| line.strip_prefix(name));
     rest.and_then(|rest| rest.split_whitespace().next()?.parse().ok()).unwrap_or(0)
@@ -223,13 +223,13 @@ fn device_written(data: &Path) -> u64 {
     device_statistics(data).get(6).copied().unwrap_or(0) * SECTOR
 }
 
-/// Writes, discards and flushes that have ended, and what is in flight.
+/// Completed writes, discards and flushes, and the number of operations in flight.
 fn device_operations(data: &Path) -> [u64; 4] {
     let fields = device_statistics(data);
     [4, 11, 15, 8].map(|at| fields.get(at).copied().unwrap_or(0))
 }
 
-/// The device's fields of /proc/diskstats, behind its name.
+/// The fields after the device's name in /proc/diskstats.
 fn device_statistics(data: &Path) -> Vec<u64> {
     let (device, _) = mount_of(data);
     let name = device.trim_start_matches("/dev/").to_owned();

@@ -1,10 +1,10 @@
 //! System calls, allocations, copies, context switches and CPU per produce request on the hot path.
 //!
-//! `strace -c -f` counts the calls of a node while a load runs, a preloaded library
-//! (`hot_path/count.c`) what another node allocates and copies under the same load; a run with
-//! neither gives CPU and switches. Counting is exact; nothing about time is taken from those runs.
-//! What a node allocates and copies later on for a load, when it moves batches into segments, counts
-//! for that load: the counters are read when they have come to rest.
+//! `strace -c -f` counts a node's system calls under load. A preloaded library (`hot_path/count.c`)
+//! counts another node's allocations and copies under the same load. A run with neither gives CPU
+//! time and context switches. Counts are exact; instrumented runs are never timed. Deferred
+//! allocations and copies, made when a node flushes batches to segments, count toward the load that
+//! caused them: the counters are read once they have settled.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -20,7 +20,7 @@ use crate::rivals::{Cluster, Durability, Place, System};
 use crate::scenarios::{Settings, Stage, warm_up};
 use crate::wire::Connection;
 
-/// What a run of one shape cost, per acknowledged request.
+/// The cost of one workload shape, per acknowledged request.
 pub struct Cost {
     pub shape: &'static str,
     pub requests: u64,
@@ -67,7 +67,7 @@ pub fn run(
     Ok(costs)
 }
 
-/// The same loads on a node that counts what it allocates and copies.
+/// Runs the same loads on a node that counts its allocations and copies.
 fn count_memory(
     system: System,
     durability: Durability,
@@ -98,10 +98,10 @@ fn count_memory(
 /// `millrace.checkpoint.interval.ms` is ten seconds by default.
 const SETTLED_SECONDS: u32 = 12;
 const SETTLED_SECONDS_MAX: u32 = 120;
-/// What a node allocates in a second in which nothing is asked of it is far below this.
+/// An idle node makes far fewer allocations per second than this.
 const IDLE_PER_SECOND: u64 = 200;
 
-/// The library to preload and the file it counts in.
+/// The library to preload and the file that holds its counters.
 struct Counter {
     library: PathBuf,
     counts: PathBuf,
@@ -123,7 +123,7 @@ impl Counter {
         Ok(counter)
     }
 
-    /// What is counted when the node has had nothing to do for longer than its checkpoints are apart.
+    /// Reads the counters once the node has been idle for longer than its checkpoint interval.
     fn settled(&self) -> Result<[u64; 4]> {
         let mut quiet = 0;
         for _ in 0..SETTLED_SECONDS_MAX {
@@ -135,7 +135,7 @@ impl Counter {
                 return Ok(after);
             }
         }
-        bail!("the node has not come to rest in {SETTLED_SECONDS_MAX} s");
+        bail!("the node did not become idle within {SETTLED_SECONDS_MAX} s");
     }
 
     fn read(&self) -> Result<[u64; 4]> {
@@ -186,7 +186,7 @@ fn load(stage: &mut Stage<'_>, shape: &str) -> Result<(Recorder, crate::host::Us
     let mut recorder = Recorder::new(window);
     let usage = stage.run(&mut engine, &mut recorder)?;
     if !recorder.errors.is_empty() {
-        bail!("{shape}: requests were refused, by code: {:?}", recorder.errors);
+        bail!("{shape}: requests were rejected, by error code: {:?}", recorder.errors);
     }
     Ok((recorder, usage))
 }
@@ -226,7 +226,7 @@ impl Tracer {
         let counts: BTreeMap<String, u64> =
             text.lines().filter_map(parse).filter(|(name, _)| name != "total").collect();
         if counts.is_empty() {
-            bail!("strace counted nothing; may it trace?");
+            bail!("strace counted nothing; is ptrace permitted?");
         }
         Ok(counts)
     }

@@ -1,6 +1,6 @@
-//! The order of a comparison: A B, B A, A B, ... in blocks with fresh directories, only one broker
-//! alive at a time. A block starts a node, warms it up, runs all shared scenarios on it, stops it,
-//! and then runs the scenarios that start their own.
+//! The order of a comparison: A B, B A, A B, ... in blocks with fresh directories, with only one
+//! system running at a time. A block starts a node, warms it up, runs all shared scenarios on it,
+//! stops it, and then runs the scenarios that start their own nodes.
 
 use std::time::Duration;
 
@@ -13,10 +13,10 @@ use crate::rivals::{Cluster, Durability, Place, System};
 use crate::sample::Sample;
 use crate::scenarios::{OWN, SHARED, Settings, Stage, run_own, run_shared, warm_up};
 
-/// How long a block waits for what others have left the device to do.
+/// How long a block waits for earlier I/O on the device to finish.
 const CALM_LIMIT: Duration = Duration::from_secs(15);
 
-/// How many synced writes the device is asked for before a block.
+/// Number of synced writes that measure the device before a block.
 const DEVICE_WRITES: u32 = 2_000;
 
 pub struct Plan {
@@ -35,12 +35,12 @@ pub struct Measured {
     pub sample: Sample,
 }
 
-/// What a run found.
+/// The results of a run.
 pub struct Found {
     pub measured: Vec<Measured>,
-    /// Synced writes by the device alone before each block, in microseconds.
+    /// Latencies of raw synced writes to the device before each block, in microseconds.
     pub device: Histogram<u64>,
-    /// Its large writes, in MB/s.
+    /// Throughput of large raw writes to the device, in MB/s.
     pub device_rates: Vec<f64>,
 }
 
@@ -113,7 +113,7 @@ fn run_on_nodes(
     cluster: &mut Cluster,
     samples: &mut Vec<Sample>,
 ) -> Result<()> {
-    /// Enough for code that is already compiled.
+    /// Seconds of warm-up; enough for native code.
     const NATIVE_WARM_UP: f64 = 5.0;
     let (place, settings) = (&plan.place, &plan.settings);
     cluster.ready()?;
@@ -133,14 +133,15 @@ fn run_on_nodes(
             samples.extend(done);
         }
     }
-    // what is left is thrown away, and nodes of a cluster wait for each other when they stop
+    // The data is discarded, and the nodes of a cluster would wait for each other in a clean
+    // shutdown.
     match place.nodes {
         1 => cluster.stop(),
         _ => cluster.kill(),
     }
 }
 
-/// One line per point while the run goes on.
+/// Prints one progress line per point.
 fn print(sample: &Sample) {
     let shown = [
         "produce p50",

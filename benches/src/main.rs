@@ -1,7 +1,7 @@
-//! Millrace beside Apache Kafka: load generator, scenarios, interleaved runs, report.
+//! Compares Millrace with Apache Kafka: load generator, scenarios, interleaved runs, report.
 //!
-//! One process: it pins itself to the load's CPUs and starts brokers on theirs. See README.md for
-//! the rules and the scenarios; `cargo xtask bench --help` for the options.
+//! A single process pins itself to the load CPU and starts brokers on the broker CPUs. See
+//! README.md for the rules and the scenarios, and `cargo xtask bench --help` for the options.
 
 #![allow(
     clippy::disallowed_methods,
@@ -61,9 +61,9 @@ enum Level {
 enum Leave {
     /// kill -9
     Kill,
-    /// SIGTERM: the node may hand its partitions over
+    /// SIGTERM: the node may transfer leadership first
     Stop,
-    /// SIGSTOP: a host that has fallen silent
+    /// SIGSTOP: an unresponsive host
     Pause,
 }
 
@@ -78,12 +78,12 @@ impl Leave {
 }
 
 #[derive(Parser)]
-#[command(name = "cargo xtask bench", about = "Millrace beside Apache Kafka")]
+#[command(name = "cargo xtask bench", about = "Benchmark Millrace against Apache Kafka")]
 struct Args {
     /// Scenarios to run, by number; all by default
     #[arg(long, value_delimiter = ',')]
     scenario: Vec<u8>,
-    /// One short pair: a look, not a measurement
+    /// Run one short pair: a quick check, not a measurement
     #[arg(long)]
     quick: bool,
     /// Pairs of blocks, one block per side in each
@@ -92,10 +92,10 @@ struct Args {
     /// Rates of scenarios 1 and 3; all by default
     #[arg(long, value_delimiter = ',')]
     rate: Vec<u32>,
-    /// Numbers of partitions of scenarios 10 and 14; all by default
+    /// Partition counts for scenarios 10 and 14; all by default
     #[arg(long, value_delimiter = ',')]
     partitions: Vec<i32>,
-    /// How leaders go in scenario 14
+    /// How leaders fail in scenario 14
     #[arg(long, value_delimiter = ',', default_value = "kill,stop,pause")]
     departure: Vec<Leave>,
     /// Seconds per measured point
@@ -107,7 +107,7 @@ struct Args {
     /// Only this system
     #[arg(long)]
     only: Option<Side>,
-    /// This system against itself: the spread below which no difference may be claimed
+    /// Compare this system with itself, to find the noise below which no difference may be claimed
     #[arg(long)]
     against_itself: Option<Side>,
     /// Durabilities to run
@@ -132,8 +132,8 @@ struct Args {
     broker_cpus: String,
     #[arg(long, default_value_t = 1)]
     load_cpu: usize,
-    /// Microseconds that the load sleeps in each turn instead of polling, which count as latency; for a host that stops a
-    /// machine whose CPUs are all busy
+    /// Microseconds that the load generator sleeps per iteration instead of polling (counted as
+    /// latency); for hosts that suspend a machine whose CPUs are all busy
     #[arg(long, default_value_t = 0)]
     load_nap: u64,
     #[arg(long, default_value_t = 19092)]
@@ -187,7 +187,7 @@ fn compare_systems(args: &Args, place: Place, settings: Settings) -> Result<()> 
     let known: Vec<u8> = SHARED.iter().chain(OWN).copied().collect();
     let scenarios = if args.scenario.is_empty() { known.clone() } else { args.scenario.clone() };
     if let Some(unknown) = scenarios.iter().find(|n| !known.contains(n)) {
-        bail!("there is no scenario {unknown} here; there are {known:?}");
+        bail!("unknown scenario {unknown}; the scenarios are {known:?}");
     }
     let mut conditions = report::Conditions {
         facts: host::facts(&place.dir),
@@ -198,7 +198,7 @@ fn compare_systems(args: &Args, place: Place, settings: Settings) -> Result<()> 
         broker_cpus: place.broker_cpus.clone(),
         load_cpus: match args.load_nap {
             0 => args.load_cpu.to_string(),
-            nap => format!("{} with naps of {nap} us", args.load_cpu),
+            nap => format!("{} with sleeps of {nap} us", args.load_cpu),
         },
     };
     let durabilities = durabilities(args);
@@ -241,8 +241,8 @@ fn count_hot_path(args: &Args, place: &Place, settings: &Settings) -> Result<()>
             );
             let [allocations, allocated, copies, copied] = cost.memory;
             println!(
-                "    {allocations:8.2} allocations of {allocated:.0} B in all, {copies:.2} copies \
-                 from 64 B on of {copied:.0} B in all"
+                "    {allocations:8.2} allocations of {allocated:.0} B in total, {copies:.2} copies \
+                 (64 B or more) of {copied:.0} B in total"
             );
             for (name, count) in &cost.syscalls {
                 if *count >= 0.005 {
@@ -266,7 +266,7 @@ fn raise_open_files() {
     use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
     let old = getrlimit(Resource::Nofile);
     let wanted = Some(200_000);
-    // as root beyond the hard limit; else as far as it goes
+    // Root may exceed the hard limit; other users fall back to it.
     let raised = Rlimit { current: wanted, maximum: wanted.max(old.maximum) };
     if setrlimit(Resource::Nofile, raised).is_err() {
         let _ = setrlimit(Resource::Nofile, Rlimit { current: old.maximum, maximum: old.maximum });

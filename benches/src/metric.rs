@@ -1,4 +1,4 @@
-//! Names, units and directions of what is measured.
+//! Names, units and better-direction of the metrics.
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Better {
@@ -20,7 +20,7 @@ const fn higher(name: &'static str, unit: &'static str) -> Metric {
     Metric { name, unit, better: Better::Higher }
 }
 
-/// In the order of tables. A sample may have any of them.
+/// All metrics in table order. A sample may have any subset.
 pub const METRICS: &[Metric] = &[
     lower("produce p50", "us"),
     lower("produce p99", "us"),

@@ -9,7 +9,7 @@ use crate::host::Usage;
 use crate::load::Recorder;
 use crate::rivals::{Durability, System};
 
-/// What identifies a point across blocks.
+/// Identifies a point across blocks.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct PointId {
     pub scenario: u8,
@@ -21,13 +21,13 @@ pub struct Sample {
     pub id: PointId,
     pub system: System,
     pub durability: Durability,
-    /// Pair of blocks to which it belongs.
+    /// Index of the pair of blocks that this sample belongs to.
     pub pair: usize,
     pub metrics: BTreeMap<String, f64>,
     /// Raw histograms: (upper end of the bucket in ns, count).
     pub histograms: BTreeMap<String, Vec<(u64, u64)>>,
     pub usage: Usage,
-    /// Refused requests by Kafka error code.
+    /// Rejected requests by Kafka error code.
     pub errors: BTreeMap<i16, u64>,
 }
 
@@ -52,7 +52,7 @@ impl Sample {
         }
     }
 
-    /// Everything a load run tells by itself.
+    /// Sets all metrics that follow directly from a load run.
     pub fn take_load(&mut self, recorder: &Recorder, usage: Usage) {
         self.latencies("produce", &recorder.produce);
         self.latencies("end-to-end", &recorder.end_to_end);

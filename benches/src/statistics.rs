@@ -1,6 +1,6 @@
-//! Ratios per pair, their median, and how sure it is.
+//! The median of per-pair ratios and its confidence interval.
 
-/// Median; `None` of nothing.
+/// The median, or `None` if there are no finite values.
 pub fn median(values: &[f64]) -> Option<f64> {
     let mut sorted: Vec<f64> = values.iter().copied().filter(|v| v.is_finite()).collect();
     sorted.sort_by(f64::total_cmp);

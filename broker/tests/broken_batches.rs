@@ -1,5 +1,6 @@
-//! Batches that no client library sends: what their fields say is not what they hold, or they hold far more than their
-//! bytes. A node refuses each and appends nothing. How batches are judged one by one stands in `storage/record/tests`.
+//! Batches that no client library sends: their fields contradict their content, or they decompress
+//! to far more than their size. A node rejects each and appends nothing. `storage/record/tests`
+//! covers the validation rules in detail.
 
 use crate::node::records::{create, read_all, write};
 use crate::node::requests::{BY_NAME_MAX, batch, known, produce, text};
@@ -17,7 +18,7 @@ const LAST_OFFSET_DELTA: usize = 23;
 const COUNT: usize = 57;
 const RECORDS: usize = 61;
 
-/// A batch of one record that was changed, with a length and a checksum that are right.
+/// A one-record batch with `change` applied, and its length and checksum corrected.
 fn changed(change: impl Fn(&mut Vec<u8>)) -> Vec<u8> {
     let mut batch = batch(100, None);
     change(&mut batch);
@@ -38,11 +39,11 @@ fn produced(connection: &mut Connection, batch: &[u8]) -> ErrorCode {
 }
 
 fn end(node: &Node) -> i64 {
-    node.client().describe_topic("t").expect("it is there").partitions[0].end_offset
+    node.client().describe_topic("t").expect("the topic exists").partitions[0].end_offset
 }
 
 #[test]
-fn a_batch_whose_checksum_is_right_and_whose_fields_lie_is_refused_and_nothing_is_appended() {
+fn a_batch_with_a_valid_checksum_and_wrong_fields_is_rejected_and_not_appended() {
     let data = tempfile::tempdir().unwrap();
     let node = Node::start(data.path(), 1, &[]);
     create(&node, "t", 1, &[]);
@@ -65,16 +66,16 @@ fn a_batch_whose_checksum_is_right_and_whose_fields_lie_is_refused_and_nothing_i
             changed(|b| {
                 b.pop();
                 b.extend([0xfe, 0xff, 0xff, 0xff, 0x0f]);
-                // the record has a length of two bytes, each half of it
+                // The record grows by 4 bytes; its length is a zigzag varint, so add twice that.
                 b[RECORDS] += 8;
             })
         }),
         ("a record that is too long", changed(|b| b[RECORDS] += 2)),
         ("a record that is too short", changed(|b| b[RECORDS] -= 2)),
-        ("a codec that is none", changed(|b| b[ATTRIBUTES + 1] |= 0x07)),
-        ("gzip that is none", changed(|b| b[ATTRIBUTES + 1] |= 0x01)),
+        ("an unknown codec", changed(|b| b[ATTRIBUTES + 1] |= 0x07)),
+        ("invalid gzip", changed(|b| b[ATTRIBUTES + 1] |= 0x01)),
         ("two producers", [batch(10, Some(1)), batch(10, Some(2))].concat()),
-        ("a bit", {
+        ("a flipped bit", {
             let mut batch = batch(100, None);
             batch[RECORDS + 20] ^= 1;
             batch
@@ -83,7 +84,7 @@ fn a_batch_whose_checksum_is_right_and_whose_fields_lie_is_refused_and_nothing_i
     for (lie, batch) in lies {
         let code = produced(&mut connection, &batch);
         let refused = [ErrorCode::InvalidRecord, ErrorCode::CorruptMessage];
-        // Kafka has no better one for a codec that it does not know, or cannot read
+        // Kafka has no better error code for an unknown codec or undecodable data.
         let refused = refused.contains(&code) || code == ErrorCode::UnknownServerError;
         assert!(refused, "{lie}: {code:?}");
     }
@@ -93,7 +94,7 @@ fn a_batch_whose_checksum_is_right_and_whose_fields_lie_is_refused_and_nothing_i
 }
 
 #[test]
-fn records_of_a_transaction_are_refused_where_the_request_names_none() {
+fn transactional_records_are_rejected_without_a_transactional_id() {
     let data = tempfile::tempdir().unwrap();
     let node = Node::start(data.path(), 2, &[]);
     create(&node, "t", 2, &[]);
@@ -105,7 +106,7 @@ fn records_of_a_transaction_are_refused_where_the_request_names_none() {
 }
 
 #[test]
-fn acks_that_do_not_exist_are_told_where_topic_and_batch_are_right() {
+fn invalid_acks_are_reported_only_if_topic_and_batch_are_valid() {
     let data = tempfile::tempdir().unwrap();
     let node = Node::start(data.path(), 1, &[]);
     create(&node, "t", 1, &[]);
@@ -123,16 +124,16 @@ fn acks_that_do_not_exist_are_told_where_topic_and_batch_are_right() {
             .with_name(TopicName(text(topic)))
             .with_partition_data(vec![data]);
         let request = ProduceRequest::default().with_acks(2).with_topic_data(vec![topic]);
-        let answer = node.connect().call_up_to(&request, BY_NAME_MAX).expect("an answer");
+        let answer = node.connect().call_up_to(&request, BY_NAME_MAX).expect("a response");
         assert_eq!(answer.responses[0].partition_responses[0].error_code, code.code());
     }
     assert_eq!(end(&node), 0);
 }
 
-/// Records packed by `codec`, as the only record batch of a partition.
+/// A batch that holds these records compressed with `codec`.
 fn packed(codec: Codec, records: &[u8]) -> Vec<u8> {
     let mut bytes = Vec::new();
-    Compressor::default().compress(codec, records, &mut bytes).expect("it is packed");
+    Compressor::default().compress(codec, records, &mut bytes).expect("compression succeeds");
     changed(|batch| {
         batch[ATTRIBUTES + 1] |= codec.id();
         batch.truncate(RECORDS);
@@ -140,15 +141,15 @@ fn packed(codec: Codec, records: &[u8]) -> Vec<u8> {
     })
 }
 
-/// The records of a batch of one record with a value of so many zeros.
+/// The records of a one-record batch whose value is `bytes` zeros.
 fn zeros(bytes: usize) -> Vec<u8> {
     let mut builder = BatchBuilder::new();
-    builder.push(1_000, None, Some(&vec![0; bytes]), &[]).expect("it fits");
+    builder.push(1_000, None, Some(&vec![0; bytes]), &[]).expect("the record fits");
     builder.finish().expect("a batch")[RECORDS..].to_vec()
 }
 
 #[test]
-fn a_bomb_in_any_codec_is_refused_and_takes_no_memory() {
+fn a_decompression_bomb_in_any_codec_is_rejected_with_bounded_memory() {
     let data = tempfile::tempdir().unwrap();
     let node = Node::start(data.path(), 1, &[]);
     create(&node, "t", 1, &[]);
@@ -157,7 +158,7 @@ fn a_bomb_in_any_codec_is_refused_and_takes_no_memory() {
     let before = memory_peak_kib(&node);
     let mut sent = 0;
     for codec in [Codec::Gzip, Codec::Lz4, Codec::Zstd] {
-        // snappy gains too little for so much to fit into a batch
+        // Snappy compresses too little for this much data to fit into a batch.
         let batch = packed(codec, &bomb);
         if batch.len() > 1_000_000 {
             continue;
@@ -172,7 +173,7 @@ fn a_bomb_in_any_codec_is_refused_and_takes_no_memory() {
 }
 
 #[test]
-fn what_was_packed_twice_and_what_declares_a_size_that_it_has_not_is_refused() {
+fn doubly_compressed_batches_and_false_declared_sizes_are_rejected() {
     let data = tempfile::tempdir().unwrap();
     let node = Node::start(data.path(), 1, &[]);
     create(&node, "t", 1, &[]);
@@ -180,7 +181,9 @@ fn what_was_packed_twice_and_what_declares_a_size_that_it_has_not_is_refused() {
     let before = memory_peak_kib(&node);
     for codec in [Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd] {
         let mut once = Vec::new();
-        Compressor::default().compress(codec, &zeros(10_000), &mut once).expect("it is packed");
+        Compressor::default()
+            .compress(codec, &zeros(10_000), &mut once)
+            .expect("compression succeeds");
         let twice = produced(&mut connection, &packed(codec, &once));
         let refused = [ErrorCode::InvalidRecord, ErrorCode::CorruptMessage];
         assert!(refused.contains(&twice) || twice == ErrorCode::UnknownServerError, "{twice:?}");

@@ -1,4 +1,5 @@
-//! Three nodes as processes: what is acknowledged survives the death of any one of them, and a client meets one cluster.
+//! Three node processes: acknowledged records survive the death of any one of them, and clients see
+//! a single cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::Child;
@@ -13,7 +14,7 @@ use crate::node::eventually;
 use crate::node::numbers::{read_numbers, write_number};
 use crate::node::requests::{known, name};
 
-/// Writes numbers; those whose first attempt failed may stand in the log twice.
+/// Writes numbers; those that were retried may be in the log twice and are added to `again`.
 fn write(cluster: &Cluster, topic: &str, numbers: std::ops::Range<u32>, again: &mut BTreeSet<u32>) {
     for number in numbers {
         if write_number(&cluster.bootstrap(), topic, number) > 1 {
@@ -24,17 +25,17 @@ fn write(cluster: &Cluster, topic: &str, numbers: std::ops::Range<u32>, again: &
 
 fn assert_all(seen: &BTreeMap<u32, usize>, count: u32, again: &BTreeSet<u32>) {
     let missing: Vec<u32> = (0..count).filter(|number| !seen.contains_key(number)).collect();
-    assert!(missing.is_empty(), "acknowledged and gone: {missing:?}");
+    assert!(missing.is_empty(), "acknowledged but lost: {missing:?}");
     let twice: Vec<&u32> = seen
         .iter()
         .filter(|(n, times)| **times > 1 && !again.contains(n))
         .map(|(n, _)| n)
         .collect();
-    assert!(twice.is_empty(), "acknowledged once and there twice: {twice:?}");
+    assert!(twice.is_empty(), "sent once but stored twice: {twice:?}");
 }
 
 #[test]
-fn what_is_acknowledged_survives_the_death_of_each_node_in_turn() {
+fn acknowledged_records_survive_the_death_of_each_node_in_turn() {
     let mut cluster = Cluster::start();
     cluster.create("t", 4);
     let mut again = BTreeSet::new();
@@ -54,14 +55,14 @@ fn what_is_acknowledged_survives_the_death_of_each_node_in_turn() {
 }
 
 #[test]
-fn a_node_that_starts_tells_of_no_leader_epoch_before_those_it_knew() {
+fn a_restarted_node_never_reports_an_older_leader_epoch() {
     let mut cluster = Cluster::start();
     cluster.create("t", 4);
     let epochs = |cluster: &Cluster, node: usize| -> Vec<i32> {
         let request = MetadataRequest::default().with_topics(None);
-        let answer = cluster.connect(node).call(&request).expect("an answer");
+        let answer = cluster.connect(node).call(&request).expect("a response");
         let topic = answer.topics.iter().find(|topic| topic.name == Some(name("t")));
-        let mut partitions = topic.expect("it is there").partitions.clone();
+        let mut partitions = topic.expect("the topic exists").partitions.clone();
         partitions.sort_by_key(|partition| partition.partition_index);
         partitions.iter().map(|partition| partition.leader_epoch).collect()
     };
@@ -76,20 +77,20 @@ fn a_node_that_starts_tells_of_no_leader_epoch_before_those_it_knew() {
     }
 }
 
-/// What a node tells of the end of partition 0.
+/// The latest offset of partition 0, as one node reports it.
 fn told_end(connection: &mut Connection, topic: &str) -> (ErrorCode, i64) {
     let partition =
         ListOffsetsPartition::default().with_current_leader_epoch(-1).with_timestamp(-1);
     let topic = ListOffsetsTopic::default().with_name(name(topic)).with_partitions(vec![partition]);
     let request =
         ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(vec![topic]);
-    let answer = connection.call(&request).expect("an answer");
+    let answer = connection.call(&request).expect("a response");
     let told = &answer.topics[0].partitions[0];
     (known(told.error_code), told.offset)
 }
 
 #[test]
-fn the_first_end_that_a_new_leader_tells_has_everything_acknowledged() {
+fn the_first_end_offset_from_a_new_leader_covers_all_acknowledged_records() {
     let mut cluster = Cluster::start();
     cluster.create("t", 1);
     let mut written = 0;
@@ -104,8 +105,8 @@ fn the_first_end_that_a_new_leader_tells_has_everything_acknowledged() {
         let others = (0..NODES).filter(|node| *node != leader);
         let mut others: Vec<Connection> = others.map(|node| cluster.connect(node)).collect();
         cluster.kill(leader);
-        // as often as can be, so that whoever leads next is asked as soon as it does
-        let told = eventually("somebody leads", || {
+        // Poll in a tight loop, so that the next leader is queried as soon as it is elected.
+        let told = eventually("a new leader responds", || {
             for _ in 0..100 {
                 for other in &mut others {
                     match told_end(other, "t") {
@@ -129,7 +130,7 @@ fn the_first_end_that_a_new_leader_tells_has_everything_acknowledged() {
 }
 
 #[test]
-fn a_cluster_that_was_waited_for_takes_a_replicated_topic_at_whichever_node() {
+fn after_cluster_wait_any_node_can_create_a_replicated_topic() {
     let cluster = Cluster::start();
     for (node, address) in cluster.bootstrap().split(',').enumerate() {
         let new = NewTopic {
@@ -138,18 +139,18 @@ fn a_cluster_that_was_waited_for_takes_a_replicated_topic_at_whichever_node() {
             replication: Some(3),
             configs: Vec::new(),
         };
-        let mut client = Client::connect(address).expect("it accepts");
+        let mut client = Client::connect(address).expect("the node accepts");
         client.create_topic(&new).expect("the topic is created");
     }
 }
 
-/// Connections of other nodes that a node has accepted where it listens for them.
+/// The number of connections that a node has accepted on its peer listener.
 fn accepted(cluster: &Cluster, index: usize) -> usize {
     const ESTABLISHED: &str = "01";
     let host = u32::from_ne_bytes(cluster.hosts[index].octets());
     let own = format!("{host:08X}:{:04X}", 9093);
-    let table = std::fs::read_to_string("/proc/net/tcp").expect("Linux has it");
-    // number, own address, the other's, state
+    let table = std::fs::read_to_string("/proc/net/tcp").expect("/proc is mounted");
+    // Columns: number, local address, remote address, state.
     let words = table.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
     words.filter(|words| words[1] == own && words[3] == ESTABLISHED).count()
 }
@@ -160,7 +161,7 @@ fn no_shard_has_more_than_one_connection_to_a_node_whose_shards_host_the_same_gr
     let cluster = Cluster::start();
     cluster.create("t", (SHARDS * NODES) as i32);
     for node in 0..NODES {
-        eventually("it is told who leads, and over no more connections than Raft needs", || {
+        eventually("the node knows all leaders and has only the connections Raft needs", || {
             let asked = MetadataRequest::default().with_topics(None);
             let answer = cluster.connect(node).call(&asked).ok()?;
             let mut partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
@@ -184,7 +185,7 @@ fn a_cluster_that_lost_power_as_a_whole_has_everything_it_acknowledged() {
 }
 
 #[test]
-fn a_node_that_missed_more_than_the_logs_hold_gets_it_and_can_lead() {
+fn a_node_that_missed_more_than_the_raft_logs_hold_catches_up_and_can_lead() {
     let mut cluster = Cluster::start();
     cluster.create("t", 4);
     let mut again = BTreeSet::new();
@@ -193,7 +194,7 @@ fn a_node_that_missed_more_than_the_logs_hold_gets_it_and_can_lead() {
     cluster.kill(absent);
     write(&cluster, "t", 20..60, &mut again);
     cluster.create_with("u", 2, 2);
-    // After an orderly stop a log begins at its end, so the others have nothing left of what it lacks.
+    // A clean shutdown empties the Raft log, so the others no longer have the missed entries.
     let others: Vec<usize> = (0..NODES).filter(|node| *node != absent).collect();
     for node in others.clone() {
         cluster.stop(node);
@@ -204,22 +205,22 @@ fn a_node_that_missed_more_than_the_logs_hold_gets_it_and_can_lead() {
     cluster.restart(absent);
     write(&cluster, "t", 61..70, &mut again);
     cluster.wait_caught_up(absent, "t");
-    // With one of the others gone, what it got is needed for every majority.
+    // With one of the others down, every majority needs the node that caught up.
     cluster.kill(others[0]);
     write(&cluster, "t", 70..80, &mut again);
     assert_all(&read_numbers(&cluster.bootstrap(), "t"), 80, &again);
-    let topics = cluster.client().topics().expect("metadata are told");
+    let topics = cluster.client().topics().expect("topics are listed");
     assert!(topics.iter().any(|topic| topic.name == "u"), "metadata that it missed");
 }
 
-/// The first node never has the space that it wants, so it refuses produce from its start on.
+/// The first node can never meet its disk reserve, so it rejects produce requests from startup.
 fn full_disk_of_the_first(index: usize) -> String {
     let reserve: u64 = if index == 0 { 1 << 60 } else { 0 };
     format!("auto.leader.rebalance.enable=false\nmillrace.disk.reserve.bytes={reserve}\n")
 }
 
 #[test]
-fn a_node_with_a_full_disk_leaves_leading_to_others() {
+fn a_node_with_a_full_disk_leaves_leadership_to_others() {
     let cluster = Cluster::start_with(full_disk_of_the_first);
     cluster.create("t", 6);
     eventually("others lead", || {
@@ -232,16 +233,16 @@ fn a_node_with_a_full_disk_leaves_leading_to_others() {
 }
 
 #[test]
-fn a_second_directory_with_a_used_node_id_is_refused_in_one_sentence() {
+fn a_second_directory_with_a_used_node_id_is_rejected_in_one_sentence() {
     let mut cluster = Cluster::start();
     cluster.create("t", 1);
     cluster.kill(2);
     let other = cluster.dir.path().join("another");
-    let refused = cluster.spawn(2, &other).wait_with_output().expect("it ends");
+    let refused = cluster.spawn(2, &other).wait_with_output().expect("it exits");
     assert!(!refused.status.success());
     let said = String::from_utf8(refused.stderr).expect("text");
     let sentence = said.lines().find(|line| line.starts_with("millrace: "));
-    let sentence = sentence.unwrap_or_else(|| panic!("no sentence in {said:?}"));
+    let sentence = sentence.unwrap_or_else(|| panic!("no error message in {said:?}"));
     assert!(sentence.contains("node.id=3"), "{sentence}");
     cluster.restart(2);
     cluster.wait_in_sync("t");

@@ -31,7 +31,7 @@ enum Extreme {
 
 use Extreme::{Maximum, Minimum, Zero};
 
-/// Settings that turn clients away, as they are meant to. They get a node of their own.
+/// Settings that reject clients by design. Each gets a node of its own.
 const EXCLUSIVE: &[(&str, &[Extreme])] = &[
     ("max.connections", &[Minimum, Zero]),
     ("socket.request.max.bytes", &[Minimum, Zero]),
@@ -40,7 +40,7 @@ const EXCLUSIVE: &[(&str, &[Extreme])] = &[
     ("millrace.disk.reserve.bytes", &[Maximum]),
 ];
 
-/// Settings that would take this host from the other tests.
+/// Settings that would starve the other tests on this host.
 const SKIPPED: &[(&str, &[Extreme])] = &[
     ("millrace.shards", &[Maximum]),
     ("millrace.shards.spin.us", &[Maximum]),
@@ -117,7 +117,8 @@ impl Subject {
     }
 
     fn load(&self, more: &[String]) -> Result<NodeConfig, String> {
-        let file = std::fs::read_to_string(self.place.file(&self.quorum)).expect("it is there");
+        let file =
+            std::fs::read_to_string(self.place.file(&self.quorum)).expect("the topic exists");
         let overrides = &[&self.settings, more].concat();
         let loaded = Loader { overrides, ..Loader::default() }.load(&file);
         loaded.map(|(config, _)| config).map_err(|error| error.to_string())
@@ -129,7 +130,7 @@ impl Subject {
         self.settings.extend(value.as_deref().map(setting));
     }
 
-    /// Runs `work` on the node, then checks that the node comes to rest and stops cleanly.
+    /// Runs `work` on the node, then checks that the node goes idle and stops cleanly.
     fn run(&self, work: impl FnOnce(&Node)) {
         let mut command = self.place.command(&self.quorum, &[]);
         command.args(self.settings.iter().flat_map(|setting| ["--set", setting]));
@@ -141,7 +142,8 @@ impl Subject {
 }
 
 fn is_asleep(node: &Node) -> bool {
-    let threads = std::fs::read_dir(format!("/proc/{}/task", node.id())).expect("it runs");
+    let threads =
+        std::fs::read_dir(format!("/proc/{}/task", node.id())).expect("the node is running");
     let mut stats =
         threads.filter_map(|t| std::fs::read_to_string(t.ok()?.path().join("stat")).ok());
     stats.all(|stat| !stat.rsplit(") ").next().is_some_and(|state| state.starts_with('R')))
@@ -173,7 +175,7 @@ fn produce_and_fetch(connection: &mut Connection, topic: &str) -> ErrorCode {
     let mut code = ErrorCode::None;
     for (timestamp, value) in (1_000..1_040).step_by(10).zip([Some(&b"v"[..]), None].repeat(2)) {
         let mut batch = BatchBuilder::new();
-        batch.push(timestamp, Some(b"key"), value, &[]).expect("it fits");
+        batch.push(timestamp, Some(b"key"), value, &[]).expect("the record fits");
         let batch = batch.finish().expect("a batch");
         code = eventually("the partition has a leader", || {
             let code = known(produce(connection, topic, [0], batch)[0]);

@@ -1,5 +1,5 @@
-//! Consumer groups of a whole node, over the wire: what survives a crash, what a stop does to those who wait, what goes
-//! with a topic.
+//! Consumer groups on a whole node, over the wire: state that survives a crash, waiting members
+//! during shutdown, and offsets of deleted topics.
 
 use std::io::Write;
 use std::net::TcpStream;
@@ -44,7 +44,7 @@ fn join_request(group: &str, member_id: &str) -> JoinGroupRequest {
         .with_protocols(vec![protocol])
 }
 
-/// Joins for good, as a client does: first for a member id, then with it.
+/// Completes a join as a client does: first to get a member id, then with it.
 fn join(connection: &mut Connection, group: &str) -> JoinGroupResponse {
     let first = connection.call(&join_request(group, "")).unwrap();
     assert_eq!(first.error_code, ErrorCode::MemberIdRequired.code());
@@ -84,7 +84,7 @@ fn heartbeat(connection: &mut Connection, group: &str, joined: &JoinGroupRespons
     connection.call(&request).unwrap().error_code
 }
 
-/// Commits by topic name, up to version 9; member and generation empty for an outsider.
+/// Commits by topic name, up to version 9. Without `by`, commits as a non-member.
 fn commit(connection: &mut Connection, group: &str, by: Option<&JoinGroupResponse>, offset: i64) {
     let partition = OffsetCommitRequestPartition::default()
         .with_committed_offset(offset)
@@ -150,7 +150,7 @@ fn members_and_offsets_survive_kill_and_another_number_of_shards() {
 }
 
 #[test]
-fn a_parked_member_is_sent_on_when_the_node_stops() {
+fn a_waiting_member_gets_not_coordinator_when_the_node_stops() {
     let data = tempfile::tempdir().unwrap();
     let node = Node::start(data.path(), 1, NO_DELAY);
     let mut connection = node.connect();
@@ -162,17 +162,17 @@ fn a_parked_member_is_sent_on_when_the_node_stops() {
     let member_id = second.call(&join_request("g", "")).unwrap().member_id;
     let parked = thread::spawn(move || second.call(&join_request("g", &member_id)));
     let rebalancing = ErrorCode::RebalanceInProgress.code();
-    eventually("the second member is parked", || {
+    eventually("the second member is waiting", || {
         (heartbeat(&mut connection, "g", &joined) == rebalancing).then_some(())
     });
     node.terminate();
-    let answer = parked.join().unwrap().expect("an answer, not a broken connection");
+    let answer = parked.join().unwrap().expect("a response, not a broken connection");
     assert_eq!(answer.error_code, ErrorCode::NotCoordinator.code());
     assert!(node.stop().success());
 }
 
 #[test]
-fn offsets_go_with_their_topic_and_stay_gone() {
+fn offsets_are_permanently_deleted_with_their_topic() {
     let data = tempfile::tempdir().unwrap();
     let node = Node::start(data.path(), 2, NO_DELAY);
     create_topic(&node);
@@ -183,7 +183,7 @@ fn offsets_go_with_their_topic_and_stay_gone() {
     assert_eq!(committed(&mut connection, "g"), Some(vec![("t".to_owned(), 7)]));
     node.client().delete_topic("t").unwrap();
     let is_empty = |offsets: Vec<_>| offsets.is_empty().then_some(());
-    eventually("the offsets go", || committed(&mut connection, "g").and_then(is_empty));
+    eventually("the offsets are deleted", || committed(&mut connection, "g").and_then(is_empty));
     node.kill();
     let node = Node::start(data.path(), 2, NO_DELAY);
     let mut connection = node.connect();
@@ -204,7 +204,7 @@ fn a_segment_size_that_no_topic_may_have_does_not_keep_groups_from_working() {
 }
 
 #[test]
-fn the_offsets_topic_stays_bounded_however_often_is_committed() {
+fn the_offsets_topic_stays_bounded_however_often_offsets_are_committed() {
     let data = tempfile::tempdir().unwrap();
     // one partition of the smallest segments, compacted as soon as there is something to compact
     let settings = &[
@@ -224,11 +224,11 @@ fn the_offsets_topic_stays_bounded_however_often_is_committed() {
         last = round * OFFSETS_PER_COMMIT;
         commit_many(&mut connection, last);
     }
-    // several times the bytes that may be left: an active segment, one that is being closed, and what is live
+    // Write several times what may remain: the active segment, one being closed, and live records.
     let written = ROUNDS as u64 * OFFSETS_PER_COMMIT as u64 * RECORD_BYTES;
     let allowed = 3 << 20;
-    assert!(written > 3 * allowed, "{written} bytes of commits are not many");
-    // an orderly stop leaves everything in segments, so that what is there is all there is
+    assert!(written > 3 * allowed, "{written} bytes of commits are too few for this test");
+    // A clean shutdown flushes everything to segments, so their size is the total size.
     assert!(node.stop().success());
     assert!(bytes_of_offsets_topic(data.path()) > 0);
     for _ in 0..2 {
@@ -245,7 +245,7 @@ fn the_offsets_topic_stays_bounded_however_often_is_committed() {
 
 const ROUNDS: i64 = 150;
 const OFFSETS_PER_COMMIT: i64 = 500;
-/// A committed offset in the log, at least.
+/// Minimum size of one offset commit record in the log.
 const RECORD_BYTES: u64 = 140;
 
 /// One request that commits the same partition many times, each of which is a record of its own.
@@ -270,13 +270,13 @@ fn commit_many(connection: &mut Connection, first: i64) {
 
 fn bytes_of_offsets_topic(data: &std::path::Path) -> u64 {
     let Ok(files) = std::fs::read_dir(data.join("__consumer_offsets-0")) else { return 0 };
-    // a file may go while the directory is read
+    // A file may be deleted while the directory is read.
     let sizes = files.flatten().filter(|f| f.path().extension().is_some_and(|e| e == "log"));
     sizes.filter_map(|f| f.metadata().ok()).map(|m| m.len()).sum()
 }
 
 #[test]
-fn offsets_of_an_empty_group_expire_and_the_group_goes_with_them() {
+fn offsets_of_an_empty_group_expire_and_the_group_is_deleted() {
     let data = tempfile::tempdir().unwrap();
     let settings = &["offsets.retention.minutes=1", "offsets.retention.check.interval.ms=20"];
     let node = Node::start(data.path(), 1, settings);
@@ -284,7 +284,7 @@ fn offsets_of_an_empty_group_expire_and_the_group_goes_with_them() {
     let mut connection = node.connect();
     find(&mut connection, "g");
     eventually("the coordinator is loaded", || committed(&mut connection, "g"));
-    // versions 2 to 4 let a client ask for a retention of its own: here of none
+    // Versions 2 to 4 let a client set its own retention time; here it is 1 ms.
     let partition = OffsetCommitRequestPartition::default().with_committed_offset(5);
     let topic = OffsetCommitRequestTopic::default()
         .with_name(TopicName(text("t")))
@@ -302,11 +302,11 @@ fn offsets_of_an_empty_group_expire_and_the_group_goes_with_them() {
 }
 
 #[test]
-fn a_topic_of_small_batches_takes_all_commits_and_what_fits_none_fails_alone() {
+fn with_a_small_batch_limit_all_commits_succeed_and_an_oversized_record_fails_alone() {
     const CLIENTS: usize = 16;
     const ROUNDS: i64 = 30;
     let data = tempfile::tempdir().unwrap();
-    // room for a few commits or a small generation, where all clients together would write more at a time
+    // A batch fits a few commits or a small group record, but not all clients' commits at once.
     let settings = [NO_DELAY[0], "offsets.topic.num.partitions=1", "message.max.bytes=600"];
     let node = Node::start(data.path(), 1, &settings);
     create_topic(&node);
@@ -325,13 +325,13 @@ fn a_topic_of_small_batches_takes_all_commits_and_what_fits_none_fails_alone() {
         let refused = assign(&mut connection, "large", &joined, &[b'a'; 1_000]);
         assert_eq!(refused.error_code, ErrorCode::UnknownServerError.code());
     }
-    clients.into_iter().for_each(|client| client.join().expect("every commit is taken"));
+    clients.into_iter().for_each(|client| client.join().expect("every commit succeeds"));
     let joined = connection.call(&join_request("large", &member_id)).unwrap();
     assert_eq!(assign(&mut connection, "large", &joined, b"less").assignment, &b"less"[..]);
 }
 
 #[test]
-fn a_damaged_record_costs_one_group_its_offset_and_none_its_coordinator() {
+fn a_corrupt_record_loses_one_offset_and_the_coordinator_still_loads() {
     let data = tempfile::tempdir().unwrap();
     let settings = &["offsets.topic.num.partitions=1"];
     let node = Node::start(data.path(), 1, settings);
@@ -355,7 +355,7 @@ fn a_damaged_record_costs_one_group_its_offset_and_none_its_coordinator() {
 }
 
 #[test]
-fn members_of_many_groups_together_take_no_more_memory_than_a_shard_has_for_them() {
+fn member_metadata_of_all_groups_stays_within_the_shards_memory_limit() {
     const METADATA_BYTES: usize = 30 << 20;
     let data = tempfile::tempdir().unwrap();
     let node = Node::start(data.path(), 1, NO_DELAY);
@@ -374,10 +374,10 @@ fn members_of_many_groups_together_take_no_more_memory_than_a_shard_has_for_them
 }
 
 #[test]
-fn members_that_wait_for_others_do_not_hold_what_was_ignored_behind_their_requests() {
+fn waiting_members_do_not_hold_the_trailing_bytes_of_their_requests() {
     const IGNORED: usize = 1 << 20;
     let data = tempfile::tempdir().unwrap();
-    // nobody is answered before the test is over
+    // No join completes before the test ends.
     let settings =
         ["group.initial.rebalance.delay.ms=600000", "millrace.request.memory.bytes=1048576"];
     let node = Node::start(data.path(), 1, &settings);

@@ -1,5 +1,5 @@
-//! What three nodes promise to consumer groups: a coordinator only once its topic can have all its replicas, and that
-//! members and offsets live on when it dies or its disk lies.
+//! Group coordinators on three nodes: a coordinator is available only once the offsets topic can
+//! have all its replicas, and members and offsets survive its death or a corrupt segment.
 
 use client::Connection;
 use protocol::messages::offset_commit_request::{
@@ -27,12 +27,12 @@ fn groups_wait_until_their_topic_can_have_all_its_replicas() {
     let mut cluster =
         Cluster::start_first(2, |_| "millrace.quorum.found.with.majority=true".to_owned());
     for node in [0, 1] {
-        let told = find_coordinator(&cluster, node, "g").expect("an answer");
+        let told = find_coordinator(&cluster, node, "g").expect("a response");
         assert_eq!(known(told.error_code), ErrorCode::CoordinatorNotAvailable);
     }
     cluster.restart(2);
     coordinator(&cluster, "g");
-    let offsets = cluster.client().describe_topic("__consumer_offsets").expect("it is there");
+    let offsets = cluster.client().describe_topic("__consumer_offsets").expect("the topic exists");
     assert!(offsets.partitions.iter().all(|p| p.replicas.len() == NODES), "{offsets:?}");
 }
 
@@ -65,7 +65,7 @@ fn join(connection: &mut Connection, member: &StrBytes) -> JoinGroupResponse {
         .with_member_id(member.clone())
         .with_protocol_type(text("consumer"))
         .with_protocols(vec![protocol]);
-    connection.call_up_to(&request, 5).expect("an answer")
+    connection.call_up_to(&request, 5).expect("a response")
 }
 
 fn commit(cluster: &Cluster, at: usize, member: &StrBytes, generation: i32, offset: i64) {
@@ -84,19 +84,20 @@ fn commit(cluster: &Cluster, at: usize, member: &StrBytes, generation: i32, offs
 }
 
 #[test]
-fn a_coordinator_whose_segment_is_damaged_reads_that_of_another_replica() {
+fn a_coordinator_with_a_corrupt_segment_loads_from_another_replica() {
     let mut cluster = Cluster::start();
     cluster.create("t", 1);
     commit(&cluster, coordinator(&cluster, "g"), &StrBytes::default(), -1, 42);
     cluster.wait_in_sync("__consumer_offsets");
-    let described = cluster.client().describe_topic("__consumer_offsets").expect("it is there");
+    let described =
+        cluster.client().describe_topic("__consumer_offsets").expect("the topic exists");
     let partition = ::coordinator::partition_of("g", described.partitions.len() as i32);
     let preferred = described.partitions[partition as usize].replicas[0] as usize - 1;
     cluster.stop(preferred);
     let data = cluster.home(preferred).join("data");
     damage_first_record(&data.join(format!("__consumer_offsets-{partition}")));
     cluster.restart(preferred);
-    let found = eventually("it leads again and knows the offset", || {
+    let found = eventually("the node leads again and returns the offset", || {
         committed(&mut cluster.connect(preferred), "g", "t")
     });
     assert_eq!(found, 42);
@@ -120,7 +121,7 @@ fn a_group_keeps_its_members_and_offsets_when_its_coordinator_dies() {
         .with_generation_id(generation)
         .with_member_id(member.clone())
         .with_assignments(vec![assignment]);
-    assert_eq!(connection.call_up_to(&sync, 3).expect("an answer").error_code, 0);
+    assert_eq!(connection.call_up_to(&sync, 3).expect("a response").error_code, 0);
     for round in 0..NODES as i64 {
         let at = coordinator(&cluster, "g");
         commit(&cluster, at, &member, generation, 40 + round);
@@ -133,7 +134,7 @@ fn a_group_keeps_its_members_and_offsets_when_its_coordinator_dies() {
             .with_group_id(GroupId(text("g")))
             .with_generation_id(generation)
             .with_member_id(member.clone());
-        let said = cluster.connect(next).call_up_to(&beat, 3).expect("an answer").error_code;
+        let said = cluster.connect(next).call_up_to(&beat, 3).expect("a response").error_code;
         assert_eq!(known(said), ErrorCode::None, "it is still a member");
         cluster.restart(at);
         cluster.wait_in_sync("__consumer_offsets");

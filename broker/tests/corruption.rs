@@ -1,4 +1,5 @@
-//! Missing and corrupt segments: they are found, repaired from a replica, and never become a silent gap.
+//! Missing and corrupt segments: they are found, repaired from a replica, and never become a silent
+//! gap.
 
 use std::collections::BTreeSet;
 use std::io::Read;
@@ -70,7 +71,9 @@ fn the_cleaner_repairs_a_missing_segment_instead_of_merging_over_it() {
         let stored = headers(&stored_bytes(&dir(&cluster, leader)));
         (stored.iter().map(|batch| batch.records_count).sum::<i32>() >= KEYS as i32).then_some(())
     });
-    let keys = eventually("it serves", || fetch_keys(&mut cluster.connect(leader), 0).ok());
+    let keys = eventually("the leader serves fetches", || {
+        fetch_keys(&mut cluster.connect(leader), 0).ok()
+    });
     assert_eq!(keys, (0..KEYS).collect());
 }
 
@@ -197,7 +200,7 @@ fn a_reassignment_passes_corruption_on_the_only_replica_and_keeps_it_an_error() 
     eventually("the reassignment ends", || (cluster.leader("t", 0) == target).then_some(()));
     cluster.kill(target);
     cluster.restart(target);
-    eventually("it serves", || fetch_batches(&mut cluster.connect(target), 1).ok());
+    eventually("the target serves fetches", || fetch_batches(&mut cluster.connect(target), 1).ok());
     let mut connection = cluster.connect(target);
     let unreadable: BTreeSet<i64> = (0..i64::from(KEYS))
         .filter(|offset| fetch_batches(&mut connection, *offset) == Err(ErrorCode::CorruptMessage))

@@ -1,4 +1,5 @@
-//! What was acknowledged is there after kill -9, a stop, and another number of shards; and what a node refuses.
+//! Acknowledged records survive kill -9, shutdown and a change of the shard count; and the
+//! conditions under which a node rejects writes or fails to start.
 
 use std::path::Path;
 use std::process::Command;
@@ -10,7 +11,8 @@ use client::{ClientError, NewRecord, Start};
 use protocol::ErrorCode;
 use record::Codec;
 
-/// Small files and short intervals: checkpoints, rolls and recycled WAL files happen within seconds of load.
+/// Small files and short intervals: checkpoints, rolls and recycled WAL files happen within seconds
+/// of load.
 const BUSY: [&str; 4] = [
     "millrace.wal.file.bytes=4194304",
     "millrace.checkpoint.interval.ms=100",
@@ -46,7 +48,7 @@ fn a_deleted_topic_stays_deleted_and_its_name_can_be_used_again() {
     let node = Node::start(data.path(), 2, &BUSY);
     create(&node, "again", 2, &[]);
     write(&node, "again", 0, 3_000, 1_000);
-    node.client().delete_topic("again").expect("it is deleted");
+    node.client().delete_topic("again").expect("the topic is deleted");
     create(&node, "again", 3, &[]);
     write(&node, "again", 5_000, 5_100, 100);
     node.kill();
@@ -71,26 +73,26 @@ fn a_topic_with_memory_durability_survives_an_orderly_stop() {
 }
 
 #[test]
-fn a_nearly_full_disk_refuses_produce_with_a_retriable_error_and_reads_go_on() {
+fn a_nearly_full_disk_rejects_produce_with_a_retriable_error_and_serves_reads() {
     let data = tempfile::tempdir().unwrap();
     let node = Node::start(data.path(), 1, &[]);
     create(&node, "full", 1, &[("retention.ms", "-1")]);
     write(&node, "full", 0, 10, 100);
     assert!(node.stop().success());
     let node = Node::start(data.path(), 1, &["millrace.disk.reserve.bytes=9000000000000000000"]);
-    let refused = node::eventually("produce is refused", || {
+    let refused = node::eventually("produce is rejected", || {
         let mut client = node.client();
-        let mut writer = client.writer("full", None, Codec::None).expect("the topic is there");
+        let mut writer = client.writer("full", None, Codec::None).expect("the topic exists");
         let record = NewRecord { value: Some(b"77".to_vec()), ..Default::default() };
         writer.write(&record).and_then(|()| writer.flush().map(drop)).err()
     });
-    let code = refused.code().expect("an answer of the broker");
+    let code = refused.code().expect("a broker error code");
     assert_eq!(code.name(), "KAFKA_STORAGE_ERROR");
     assert!(code.is_retriable());
     assert!(read_all(&node, "full").len() >= 10);
 }
 
-/// Runs `millrace dev` with these settings until it ends; what it said on standard error.
+/// Runs `millrace dev` with these settings, expects it to fail, and returns its standard error.
 fn refused(data: &Path, settings: &[&str]) -> String {
     let mut command = Command::new(env!("CARGO_BIN_EXE_millrace"));
     command.args(["dev", "--port", "0", "--data"]).arg(data);
@@ -114,24 +116,26 @@ fn a_node_that_cannot_start_says_why_in_one_sentence() {
 }
 
 #[test]
-fn a_wal_that_is_gone_is_not_begun_anew() {
+fn a_missing_wal_fails_startup_instead_of_being_recreated() {
     let home = tempfile::tempdir().unwrap();
     let (data, away) = (home.path().join("data"), home.path().join("away"));
     assert!(Node::start(&data, 2, &[]).stop().success());
-    for (gone, named) in [(".millrace/wal-1", "wal-1 is gone"), (".millrace", "wal-0 is gone")] {
+    for (gone, named) in
+        [(".millrace/wal-1", "wal-1 is missing"), (".millrace", "wal-0 is missing")]
+    {
         std::fs::rename(data.join(gone), &away).unwrap();
         let said = refused(&data, &[]);
         assert!(said.contains(named) && said.contains("restore"), "{said}");
         std::fs::rename(&away, data.join(gone)).unwrap();
     }
-    // one that the node has removed itself is not missed
+    // A stream that the node removed itself is not reported as missing.
     for shards in [1, 1, 2] {
         assert!(Node::start(&data, shards, &[]).stop().success());
     }
 }
 
 #[test]
-fn a_damaged_log_is_refused_with_file_and_position() {
+fn a_corrupt_wal_fails_startup_with_file_and_position() {
     let data = tempfile::tempdir().unwrap();
     let node = Node::start(data.path(), 1, &[]);
     create(&node, "damaged", 1, &[]);
@@ -162,7 +166,7 @@ fn read_from(node: &Node, topic: &str, offset: i64) -> Result<Vec<i64>, ClientEr
 }
 
 #[test]
-fn a_damaged_segment_costs_its_records_and_nothing_else_also_with_other_shards() {
+fn a_corrupt_segment_loses_only_its_own_records_even_when_the_shard_count_changes() {
     const DAMAGED: [&str; 3] = ["flipped", "cut", "gone"];
     let data = tempfile::tempdir().unwrap();
     let node = Node::start(data.path(), 2, &BUSY);
@@ -173,7 +177,7 @@ fn a_damaged_segment_costs_its_records_and_nothing_else_also_with_other_shards()
     assert!(node.stop().success());
     let dir = |topic| data.path().join(format!("{topic}-0"));
     let segment = |topic| dir(topic).join("00000000000000000000.log");
-    // the length of the first batch; nor is there a snapshot of the producers
+    // Corrupt the length of the first batch, and remove the producer snapshot.
     let mut bytes = std::fs::read(segment("flipped")).unwrap();
     bytes[8] ^= 0x40;
     std::fs::write(segment("flipped"), bytes).unwrap();
@@ -189,11 +193,11 @@ fn a_damaged_segment_costs_its_records_and_nothing_else_also_with_other_shards()
         }
         assert_once_each(&read_all(&node, "whole"), written + 2_100);
         for topic in DAMAGED {
-            let behind = read_from(&node, topic, 700).expect("what came later is read");
+            let behind = read_from(&node, topic, 700).expect("later records are readable");
             assert_eq!(behind, (700..i64::from(written) + 2_100).collect::<Vec<_>>(), "{topic}");
             let lost = if topic == "cut" { 699 } else { 0 };
             let refused = read_from(&node, topic, lost).expect_err("it is lost");
-            let code = refused.code().expect("an answer of the broker");
+            let code = refused.code().expect("a broker error code");
             assert_eq!(code, ErrorCode::CorruptMessage, "{topic}");
         }
         node.kill();

@@ -1,5 +1,6 @@
-//! A real write or a real sync that the kernel fails: the process ends at once and says why, nothing is acknowledged after
-//! it, and what was acknowledged is there when the disk is well again.
+//! Real write and sync failures from the kernel: the process exits immediately with the reason,
+//! acknowledges nothing after the failure, and has all acknowledged records once the disk works
+//! again.
 
 use std::process::Command;
 
@@ -8,11 +9,11 @@ use crate::node::process::Said;
 use crate::node::records::{assert_all_there, create};
 use crate::node::{Node, thin_disk};
 
-/// What the process ends with, EX_IOERR of sysexits.h.
+/// The exit code: EX_IOERR from sysexits.h.
 const FAIL_STOP: i32 = 74;
-/// What the node says, by which of the two met the error first.
+/// The node's message depends on whether the WAL or a segment write hit the error first.
 const WAL_FAILED: &str = "nothing after it was acknowledged";
-const SEGMENTS_FAILED: &str = "the WAL has what was acknowledged";
+const SEGMENTS_FAILED: &str = "acknowledged records are safe in the WAL";
 /// The WAL and the segments are written all the time, whatever the free space.
 const BUSY: [&str; 4] = [
     "millrace.wal.file.bytes=4194304",
@@ -31,7 +32,7 @@ fn with_topic(node: (Node, Said)) -> (Node, Said) {
     node
 }
 
-/// The node ends by itself and says one of these.
+/// Checks that the node exits by itself and logs one of these messages.
 fn assert_fail_stop(node: Node, said: &Said, words: &[&str]) {
     assert_eq!(node.wait().code(), Some(FAIL_STOP));
     let said = said.so_far();
@@ -39,7 +40,7 @@ fn assert_fail_stop(node: Node, said: &Said, words: &[&str]) {
 }
 
 #[test]
-fn a_write_that_fails_ends_the_node_and_nothing_after_it_is_acknowledged() {
+fn a_failed_write_stops_the_node_and_nothing_after_it_is_acknowledged() {
     if !Command::new("prlimit").arg("--version").output().is_ok_and(|out| out.status.success()) {
         return eprintln!("PROVED NOTHING: this host has no prlimit, which comes with util-linux");
     }
@@ -58,8 +59,8 @@ fn a_write_that_fails_ends_the_node_and_nothing_after_it_is_acknowledged() {
 }
 
 #[test]
-fn a_sync_that_fails_ends_the_node_and_the_wal_has_what_was_acknowledged() {
-    let name = "a_sync_that_fails_ends_the_node_and_the_wal_has_what_was_acknowledged";
+fn a_failed_sync_stops_the_node_and_the_wal_has_all_acknowledged_records() {
+    let name = "a_failed_sync_stops_the_node_and_the_wal_has_all_acknowledged_records";
     thin_disk::with(name, |disk| {
         let data = disk.path().join("data");
         let (node, said) = with_topic(Node::start_listening(&data, 1, &BUSY));
@@ -75,8 +76,8 @@ fn a_sync_that_fails_ends_the_node_and_the_wal_has_what_was_acknowledged() {
 }
 
 #[test]
-fn a_file_system_that_turns_read_only_ends_the_node() {
-    let name = "a_file_system_that_turns_read_only_ends_the_node";
+fn a_file_system_that_turns_read_only_stops_the_node() {
+    let name = "a_file_system_that_turns_read_only_stops_the_node";
     thin_disk::with(name, |disk| {
         let data = disk.path().join("data");
         let (node, said) = with_topic(Node::start_listening(&data, 1, &BUSY));

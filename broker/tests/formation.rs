@@ -1,4 +1,5 @@
-//! Clusters form from the files that Kafka users have, and no edit of a file begins a second one.
+//! Clusters form from Kafka users' existing config files, and no config edit creates a second
+//! cluster.
 
 use std::collections::BTreeSet;
 use std::process::Command;

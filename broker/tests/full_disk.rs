@@ -1,5 +1,6 @@
-//! A data directory on a file system that another program fills while clients produce: produce is refused with a
-//! retriable error, everything else goes on, nothing acknowledged is lost, and it heals.
+//! A data directory on a file system that another program fills while clients produce. Produce is
+//! rejected with a retriable error, other requests are served, no acknowledged record is lost, and
+//! the node recovers.
 
 use crate::node::load::Load;
 use crate::node::records::{assert_all_there, create, read_all};
@@ -13,7 +14,8 @@ use protocol::messages::offset_commit_request::{
 use protocol::messages::*;
 use protocol::{ErrorCode, StrBytes};
 
-/// Small WAL files and short intervals, so that files are made and checkpoints written all the time.
+/// Small WAL files and short intervals, so that files are made and checkpoints written all the
+/// time.
 const BUSY: [&str; 4] = [
     "millrace.wal.file.bytes=4194304",
     "millrace.checkpoint.interval.ms=100",
@@ -33,7 +35,7 @@ fn commit_offset(connection: &mut Connection, offset: i64) {
     let request = OffsetCommitRequest::default()
         .with_group_id(GroupId(StrBytes::from_static_str("g")))
         .with_topics(vec![topic]);
-    let answer = connection.call_up_to(&request, 9).expect("an answer");
+    let answer = connection.call_up_to(&request, 9).expect("a response");
     assert_eq!(answer.topics[0].partitions[0].error_code, ErrorCode::None.code());
 }
 
@@ -41,69 +43,78 @@ fn find_group(connection: &mut Connection) {
     let request = FindCoordinatorRequest::default()
         .with_coordinator_keys(vec![StrBytes::from_static_str("g")]);
     eventually("the coordinator is there", || {
-        let found = connection.call(&request).expect("an answer");
+        let found = connection.call(&request).expect("a response");
         (found.coordinators[0].error_code == ErrorCode::None.code()).then_some(())
     });
 }
 
 #[test]
-fn below_the_reserve_produce_alone_is_refused_and_it_heals() {
-    small_disk::with("below_the_reserve_produce_alone_is_refused_and_it_heals", 96, |disk| {
-        let data = disk.join("data");
-        let settings = settings("millrace.disk.reserve.bytes=16777216");
-        let mut node = Node::start(&data, 2, &settings);
-        create(&node, "t", 2, &[]);
-        let mut connection = node.connect();
-        find_group(&mut connection);
-        commit_offset(&mut connection, 1);
-        let load = Load::start(&node.address, 0);
-        load.progress(500);
-        let foreign = Foreign::fill(disk, "foreign");
-        load.refusal();
-        load.refusal();
-        // everything else goes on
-        assert!(!read_all(&node, "t").is_empty());
-        for offset in 2..50 {
-            commit_offset(&mut connection, offset);
-        }
-        let made = NewTopic { name: "u".into(), partitions: Some(1), ..NewTopic::default() };
-        node.client().create_topic(&made).expect("a topic is created");
-        node.client().delete_topic("u").expect("and deleted");
-        assert!(node.is_alive());
-        drop(foreign);
-        load.progress(500);
-        let acknowledged = load.end();
-        assert_all_there(&node, &acknowledged);
-        node.kill();
-        assert_all_there(&Node::start(&data, 1, &settings), &acknowledged);
-    });
+fn below_the_reserve_only_produce_is_rejected_and_the_node_recovers() {
+    small_disk::with(
+        "below_the_reserve_only_produce_is_rejected_and_the_node_recovers",
+        96,
+        |disk| {
+            let data = disk.join("data");
+            let settings = settings("millrace.disk.reserve.bytes=16777216");
+            let mut node = Node::start(&data, 2, &settings);
+            create(&node, "t", 2, &[]);
+            let mut connection = node.connect();
+            find_group(&mut connection);
+            commit_offset(&mut connection, 1);
+            let load = Load::start(&node.address, 0);
+            load.progress(500);
+            let foreign = Foreign::fill(disk, "foreign");
+            load.wait_for_rejection();
+            load.wait_for_rejection();
+            // All other requests are still served.
+            assert!(!read_all(&node, "t").is_empty());
+            for offset in 2..50 {
+                commit_offset(&mut connection, offset);
+            }
+            let made = NewTopic { name: "u".into(), partitions: Some(1), ..NewTopic::default() };
+            node.client().create_topic(&made).expect("a topic is created");
+            node.client().delete_topic("u").expect("and deleted");
+            assert!(node.is_alive());
+            drop(foreign);
+            load.progress(500);
+            let acknowledged = load.end();
+            assert_all_there(&node, &acknowledged);
+            node.kill();
+            assert_all_there(&Node::start(&data, 1, &settings), &acknowledged);
+        },
+    );
 }
 
 #[test]
-fn a_disk_without_any_space_under_load_loses_nothing_and_heals() {
-    small_disk::with("a_disk_without_any_space_under_load_loses_nothing_and_heals", 96, |disk| {
-        let data = disk.join("data");
-        let settings = settings("millrace.disk.reserve.bytes=0");
-        let mut node = Node::start(&data, 2, &settings);
-        create(&node, "t", 2, &[]);
-        let load = Load::start(&node.address, 0);
-        for round in 0..2 {
+fn a_disk_without_any_space_under_load_loses_nothing_and_recovers() {
+    small_disk::with(
+        "a_disk_without_any_space_under_load_loses_nothing_and_recovers",
+        96,
+        |disk| {
+            let data = disk.join("data");
+            let settings = settings("millrace.disk.reserve.bytes=0");
+            let mut node = Node::start(&data, 2, &settings);
+            create(&node, "t", 2, &[]);
+            let load = Load::start(&node.address, 0);
+            for round in 0..2 {
+                load.progress(500);
+                let foreign = Foreign::fill(disk, &format!("foreign-{round}"));
+                load.wait_for_rejection();
+                assert!(node.is_alive());
+                assert!(!read_all(&node, "t").is_empty());
+                drop(foreign);
+            }
             load.progress(500);
-            let foreign = Foreign::fill(disk, &format!("foreign-{round}"));
-            load.refusal();
-            assert!(node.is_alive());
-            assert!(!read_all(&node, "t").is_empty());
-            drop(foreign);
-        }
-        load.progress(500);
-        let acknowledged = load.end();
-        assert_all_there(&node, &acknowledged);
-        node.kill();
-        assert_all_there(&Node::start(&data, 2, &settings), &acknowledged);
-    });
+            let acknowledged = load.end();
+            assert_all_there(&node, &acknowledged);
+            node.kill();
+            assert_all_there(&Node::start(&data, 2, &settings), &acknowledged);
+        },
+    );
 }
 
-/// Another program has every byte, also those that the node gives back: only what it deletes itself makes room.
+/// Another program takes every free byte, including those the node releases, so only deleting
+/// records makes room.
 #[test]
 fn on_a_disk_that_another_program_filled_delete_records_frees_space() {
     let name = "on_a_disk_that_another_program_filled_delete_records_frees_space";
@@ -116,7 +127,7 @@ fn on_a_disk_that_another_program_filled_delete_records_frees_space() {
         load.progress(8_000);
         let foreign = [0, 1].map(|round| {
             let foreign = Foreign::fill(disk, &format!("foreign-{round}"));
-            load.refusal();
+            load.wait_for_rejection();
             foreign
         });
         let deleted = load.end();
@@ -138,15 +149,15 @@ fn delete_records(connection: &mut Connection) {
         .with_name(TopicName(StrBytes::from_static_str("t")))
         .with_partitions([0, 1].map(all).to_vec());
     let request = DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(30_000);
-    let answer = connection.call(&request).expect("an answer");
+    let answer = connection.call(&request).expect("a response");
     for partition in &answer.topics[0].partitions {
         assert_eq!(partition.error_code, ErrorCode::None.code());
     }
 }
 
 #[test]
-fn a_node_on_a_full_disk_stops_when_told_and_starts_again() {
-    let name = "a_node_on_a_full_disk_stops_when_told_and_starts_again";
+fn a_node_on_a_full_disk_stops_cleanly_and_starts_again() {
+    let name = "a_node_on_a_full_disk_stops_cleanly_and_starts_again";
     small_disk::with(name, 64, |disk| {
         let data = disk.join("data");
         let settings = settings("millrace.disk.reserve.bytes=0");
@@ -155,10 +166,11 @@ fn a_node_on_a_full_disk_stops_when_told_and_starts_again() {
         let load = Load::start(&node.address, 0);
         load.progress(500);
         let foreign = Foreign::fill(disk, "foreign");
-        load.refusal();
+        load.wait_for_rejection();
         let acknowledged = load.end();
         assert!(node.stop().success());
-        // The node may have given space back, and a start would by removing the mark of a clean stop.
+        // The node may have released space, and a restart would release more by removing the
+        // clean-shutdown marker.
         let _ = std::fs::remove_file(data.join(".kafka_cleanshutdown"));
         let rest = Foreign::fill(disk, "rest");
         assert!(Node::refusal(&disk.join("new"), 1, &settings).contains("space"));

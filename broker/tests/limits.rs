@@ -1,6 +1,6 @@
-//! What a whole node does with clients that ask for too much, and limits that are changed while it runs. How requests
-//! are decoded and connections are bounded is tested where it is done (`net/protocol`, `net/server`, `storage/record`);
-//! here it is seen that a node is set up so.
+//! How a whole node handles excessive requests, and limits that change at runtime. Request decoding
+//! and connection limits are tested where they are implemented (`net/protocol`, `net/server`,
+//! `storage/record`); these tests check that a node is wired to enforce them.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -24,7 +24,7 @@ fn raw(node: &Node) -> TcpStream {
     stream
 }
 
-/// Sends these bytes; what comes back until the node closes the connection.
+/// Sends these bytes and returns everything received until the node closes the connection.
 fn sent_until_closed(node: &Node, bytes: &[u8]) -> Vec<u8> {
     let mut stream = raw(node);
     stream.write_all(bytes).expect("the node reads");
@@ -50,16 +50,17 @@ fn frame(api_key: i16, version: i16, body: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-fn unknown_apis_and_versions_close_the_connection_and_api_versions_alone_is_answered() {
+fn unknown_apis_and_versions_close_the_connection_and_only_api_versions_responds() {
     let data = tempfile::tempdir().unwrap();
     let node = Node::start(data.path(), 1, &[]);
     for (api_key, version) in [(9_999, 0), (-1, 0), (3, 99), (0, -1)] {
         let answer = sent_until_closed(&node, &frame(api_key, version, &[]));
         assert!(answer.is_empty(), "{api_key} in version {version}: {answer:?}");
     }
-    // what Kafka's nodes say to one another: LeaderAndIsr, StopReplica, UpdateMetadata, ControlledShutdown,
-    // WriteTxnMarkers, Vote, BeginQuorumEpoch, EndQuorumEpoch, AlterPartition, Envelope, FetchSnapshot,
-    // BrokerRegistration, BrokerHeartbeat, AllocateProducerIds, AssignReplicasToDirs, the state of share groups
+    // Kafka's inter-node APIs: LeaderAndIsr, StopReplica, UpdateMetadata, ControlledShutdown,
+    // WriteTxnMarkers, Vote, BeginQuorumEpoch, EndQuorumEpoch, AlterPartition, Envelope,
+    // FetchSnapshot, BrokerRegistration, BrokerHeartbeat, AllocateProducerIds,
+    // AssignReplicasToDirs, and the share group state APIs.
     let between_nodes = [4, 5, 6, 7, 27, 52, 53, 54, 56, 58, 59, 62, 63, 67, 70, 73, 82];
     for api_key in between_nodes.into_iter().chain(83..=87) {
         for version in 0..3 {
@@ -71,12 +72,12 @@ fn unknown_apis_and_versions_close_the_connection_and_api_versions_alone_is_answ
     // its header ends with an empty list of tags
     stream.write_all(&frame(18, 99, &[0])).expect("the node reads");
     let mut answer = [0; 10];
-    stream.read_exact(&mut answer).expect("an answer");
+    stream.read_exact(&mut answer).expect("a response");
     let unsupported = ErrorCode::UnsupportedVersion.code().to_be_bytes();
     assert_eq!((&answer[4..8], &answer[8..]), (&[0, 0, 0, 7][..], &unsupported[..]));
 }
 
-/// A Produce request of version 3 for partition 0 that asks for no answer.
+/// A version 3 Produce request for partition 0 with acks=0.
 fn produce_without_acks(topic: &str, records: &[u8]) -> Vec<u8> {
     let mut body = (-1i16).to_be_bytes().to_vec();
     body.extend_from_slice(&0i16.to_be_bytes());
@@ -92,7 +93,7 @@ fn produce_without_acks(topic: &str, records: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-fn a_produce_without_acks_gets_no_answer_and_an_error_closes_the_connection() {
+fn a_produce_without_acks_gets_no_response_and_an_error_closes_the_connection() {
     let data = tempfile::tempdir().unwrap();
     let node = Node::start(data.path(), 2, &[]);
     create(&node, "t", 1, &[]);
@@ -101,13 +102,13 @@ fn a_produce_without_acks_gets_no_answer_and_an_error_closes_the_connection() {
     stream.write_all(&produce_without_acks("t", &records)).expect("the node reads");
     stream.write_all(&frame(18, 99, &[0])).expect("the node reads");
     let mut answer = [0; 10];
-    stream.read_exact(&mut answer).expect("an answer to what follows");
+    stream.read_exact(&mut answer).expect("a response to the next request");
     assert_eq!(answer[8..], ErrorCode::UnsupportedVersion.code().to_be_bytes());
     let stored = || {
-        let answer = node.connect().call_up_to(&fetch("t", 0..1), BY_NAME_MAX).expect("an answer");
+        let answer = node.connect().call_up_to(&fetch("t", 0..1), BY_NAME_MAX).expect("a response");
         answer.responses[0].partitions[0].high_watermark
     };
-    eventually("it is stored", || (stored() == 1).then_some(()));
+    eventually("the record is stored", || (stored() == 1).then_some(()));
     for wrong in [produce_without_acks("unknown", &records), produce_without_acks("t", &[1, 2, 3])]
     {
         assert!(sent_until_closed(&node, &wrong).is_empty());
@@ -132,12 +133,13 @@ fn a_client_of_another_protocol_is_named_in_the_log_and_closed() {
 }
 
 #[test]
-fn requests_that_declare_millions_of_things_take_no_memory() {
+fn requests_that_declare_millions_of_elements_take_no_memory() {
     let data = tempfile::tempdir().unwrap();
     let node = Node::start(data.path(), 1, &[]);
     create(&node, "t", 1, &[]);
     let before = memory_peak_kib(&node);
-    // Metadata, Produce, Fetch, CreateTopics, DeleteTopics, OffsetCommit, JoinGroup: an array of 2^31 - 1 elements
+    // Metadata, Produce, Fetch, CreateTopics, DeleteTopics, OffsetCommit, JoinGroup: an array of
+    // 2^31 - 1 elements
     for (api_key, version, head) in [
         (3, 1, &[][..]),
         (0, 3, &[0xff, 0xff, 0xff, 0xff, 0, 0, 0, 1]),
@@ -168,9 +170,9 @@ fn thousands_of_partitions_are_written_and_read_by_one_request_each() {
     let codes = produce(&mut connection, "t", 0..PARTITIONS, &batch(10, None));
     assert_eq!(codes, vec![ErrorCode::None.code(); PARTITIONS as usize]);
     let open = fetch("t", 0..PARTITIONS).with_session_epoch(0);
-    let answer = connection.call_up_to(&open, BY_NAME_MAX).expect("an answer");
+    let answer = connection.call_up_to(&open, BY_NAME_MAX).expect("a response");
     assert_eq!(answer.error_code, ErrorCode::None.code());
-    assert_ne!(answer.session_id, 0, "a session that goes on");
+    assert_ne!(answer.session_id, 0, "a session was created");
     let has_records = |p: &fetch_response::PartitionData| {
         p.error_code == 0 && p.records.as_ref().is_some_and(|records| !records.is_empty())
     };
@@ -181,7 +183,7 @@ fn thousands_of_partitions_are_written_and_read_by_one_request_each() {
 }
 
 #[test]
-fn a_request_of_millions_of_small_things_takes_no_more_than_its_bytes() {
+fn a_request_of_millions_of_small_elements_takes_no_more_than_its_bytes() {
     const THINGS: u32 = 3_000_000;
     let data = tempfile::tempdir().unwrap();
     let node = Node::start(data.path(), 1, &[]);
@@ -203,19 +205,19 @@ fn a_request_of_millions_of_small_things_takes_no_more_than_its_bytes() {
         assert!(answer.is_empty(), "API {api_key}: {} bytes", answer.len());
     }
     let grown = memory_peak_kib(&node).saturating_sub(before);
-    // the largest has 26 MiB, in a buffer that grows by doubling
+    // The largest request is 26 MiB, in a buffer that grows by doubling.
     assert!(grown < 100 << 10, "{grown} KiB");
 }
 
 #[test]
-fn a_request_about_very_many_groups_takes_little_more_than_its_answer() {
+fn a_request_about_very_many_groups_takes_little_more_memory_than_its_response() {
     let data = tempfile::tempdir().unwrap();
     let node = Node::start(data.path(), 1, &[]);
     let mut connection = node.connect();
     let groups: Vec<_> = (0..100_000).map(|n| GroupId(text(&format!("group-{n}")))).collect();
     let before = memory_peak_kib(&node);
     let described = connection.call(&DescribeGroupsRequest::default().with_groups(groups));
-    assert_eq!(described.expect("an answer").groups.len(), 100_000);
+    assert_eq!(described.expect("a response").groups.len(), 100_000);
     let grown = memory_peak_kib(&node).saturating_sub(before);
     assert!(grown < 100 << 10, "{grown} KiB");
 }
@@ -226,38 +228,39 @@ fn a_batch_that_has_no_room_in_the_wal_is_too_large_whatever_the_topic_allows() 
     let node = Node::start(data.path(), 1, &["millrace.wal.file.bytes=1048576"]);
     create(&node, "t", 1, &[("max.message.bytes", "4000000")]);
     let mut connection = node.connect();
-    // upon this code clients split it
+    // Clients split the batch on this error code.
     let too_large = ErrorCode::MessageTooLarge.code();
     assert_eq!(produce(&mut connection, "t", [0], &batch(2_000_000, None)), [too_large]);
     assert_eq!(produce(&mut connection, "t", [0], &batch(500_000, None)), [0]);
 }
 
 #[test]
-fn a_fetch_waits_no_longer_than_a_connection_may_be_silent() {
+fn a_fetch_waits_no_longer_than_the_connection_idle_timeout() {
     let data = tempfile::tempdir().unwrap();
     let node = Node::start(data.path(), 1, &["connections.max.idle.ms=500"]);
     create(&node, "t", 1, &[]);
     let request = fetch("t", 0..1).with_max_wait_ms(i32::MAX).with_min_bytes(1);
-    let answer = node.connect().call_up_to(&request, BY_NAME_MAX).expect("an answer");
+    let answer = node.connect().call_up_to(&request, BY_NAME_MAX).expect("a response");
     assert_eq!(answer.responses[0].partitions[0].error_code, ErrorCode::None.code());
 }
 
 #[test]
-fn names_that_no_topic_may_have_are_refused_wherever_they_stand() {
+fn invalid_topic_names_are_rejected_in_every_request() {
     let data = tempfile::tempdir().unwrap();
     let node = Node::start(data.path(), 1, &[]);
     let too_long = "x".repeat(250);
     let longest = "x".repeat(32_000);
     for name in ["..", ".", "", "a\0b", "a/../b", &too_long, &longest] {
         let new = NewTopic { name: name.into(), partitions: Some(1), ..Default::default() };
-        let refused = node.client().create_topic(&new).expect_err("it is refused").to_string();
+        let refused =
+            node.client().create_topic(&new).expect_err("the name is rejected").to_string();
         assert!(refused.contains("INVALID_TOPIC_EXCEPTION"), "{name:?}: {refused}");
         let asked = metadata_request::MetadataRequestTopic::default()
             .with_name(Some(TopicName(text(name))));
         let request = MetadataRequest::default()
             .with_topics(Some(vec![asked]))
             .with_allow_auto_topic_creation(true);
-        let answer = node.connect().call(&request).expect("an answer");
+        let answer = node.connect().call(&request).expect("a response");
         let invalid = ErrorCode::InvalidTopicException.code();
         assert_eq!(answer.topics[0].error_code, invalid, "{name:?}");
         let codes = produce(&mut node.connect(), name, [0], &batch(10, None));
@@ -273,19 +276,19 @@ fn a_fetch_of_everything_gets_fetch_max_bytes() {
     create(&node, "t", 4, &[]);
     write(&node, "t", 0, 400, 10_000);
     let mut connection = node.connect();
-    let answer = connection.call_up_to(&fetch("t", 0..4), BY_NAME_MAX).expect("an answer");
+    let answer = connection.call_up_to(&fetch("t", 0..4), BY_NAME_MAX).expect("a response");
     let partitions = answer.responses.iter().flat_map(|topic| &topic.partitions);
     let bytes: usize = partitions.filter_map(|p| p.records.as_ref()).map(|r| r.len()).sum();
     // one batch is sent whole, whatever its size: the writer's are up to 512 KiB
     assert!((1..=(512 << 10) + 20_000).contains(&bytes), "{bytes}");
 }
 
-/// A Fetch request of version 4 for all of partition 0 of topic `t`, with `ignored` bytes behind it.
+/// A version 4 Fetch request for all of partition 0 of `t`, with `ignored` trailing bytes.
 fn fetch_of_everything(wait_ms: i32, ignored: usize) -> Vec<u8> {
     let numbers =
         |numbers: &[i32]| numbers.iter().flat_map(|n| n.to_be_bytes()).collect::<Vec<_>>();
     let body = [
-        // no replica, the wait, from one byte on, as much as there is; what is not committed too
+        // Replica id -1, max wait, min bytes, max bytes; then isolation level read_uncommitted.
         &numbers(&[-1, wait_ms, 1, i32::MAX])[..],
         &[0],
         &numbers(&[1]),
@@ -298,7 +301,7 @@ fn fetch_of_everything(wait_ms: i32, ignored: usize) -> Vec<u8> {
 }
 
 #[test]
-fn fetches_that_wait_do_not_hold_what_they_ignore_of_their_requests() {
+fn waiting_fetches_do_not_hold_the_trailing_bytes_of_their_requests() {
     let data = tempfile::tempdir().unwrap();
     let node = Node::start(data.path(), 1, &["millrace.request.memory.bytes=1048576"]);
     create(&node, "t", 1, &[]);
@@ -314,12 +317,12 @@ fn fetches_that_wait_do_not_hold_what_they_ignore_of_their_requests() {
     assert_eq!(read_all(&node, "other").len(), 10);
     write(&node, "t", 0, 1, 10);
     for mut stream in waiting {
-        stream.read_exact(&mut [0; 4]).expect("an answer to each");
+        stream.read_exact(&mut [0; 4]).expect("a response to each");
     }
 }
 
 #[test]
-fn answers_that_nobody_reads_leave_less_to_the_next_fetches() {
+fn unread_responses_reduce_the_size_of_later_fetches() {
     const MIB: usize = 1 << 20;
     let data = tempfile::tempdir().unwrap();
     let node = Node::start(data.path(), 1, &[]);
@@ -331,26 +334,26 @@ fn answers_that_nobody_reads_leave_less_to_the_next_fetches() {
     }
     let answer_bytes = clients.iter_mut().map(|client| {
         let mut length = [0; 4];
-        client.read_exact(&mut length).expect("an answer");
+        client.read_exact(&mut length).expect("a response");
         u32::from_be_bytes(length) as usize
     });
     let answer_bytes: Vec<_> = answer_bytes.collect();
     assert!(answer_bytes.iter().all(|bytes| *bytes > MIB / 2), "{answer_bytes:?}");
-    // which client is served first is not said
+    // The order in which clients are served is unspecified.
     assert!(answer_bytes.iter().any(|bytes| *bytes > 50 * MIB), "{answer_bytes:?}");
-    // 256 MiB, and for each client one and what the kernel takes of its answer
+    // 256 MiB, plus for each client one batch and what the kernel buffers of its response.
     assert!(answer_bytes.iter().sum::<usize>() < 340 * MIB, "{answer_bytes:?}");
 }
 
 #[test]
-fn a_fetch_in_the_name_of_a_replica_is_refused_and_gets_no_records() {
+fn a_fetch_with_a_replica_id_is_rejected_and_gets_no_records() {
     let data = tempfile::tempdir().unwrap();
     let node = Node::start(data.path(), 1, &[]);
     create(&node, "t", 1, &[]);
     write(&node, "t", 0, 10, 100);
     for replica in [0, 1, 7, i32::MAX] {
         let request = fetch("t", 0..1).with_replica_id(BrokerId(replica));
-        let answer = node.connect().call_up_to(&request, BY_NAME_MAX).expect("an answer");
+        let answer = node.connect().call_up_to(&request, BY_NAME_MAX).expect("a response");
         let partition = &answer.responses[0].partitions[0];
         assert_eq!(partition.error_code, ErrorCode::NotLeaderOrFollower.code(), "{replica}");
         assert!(partition.records.as_ref().is_none_or(|records| records.is_empty()));
@@ -366,7 +369,7 @@ fn when_fetch_sessions_are_used_up_fetches_are_served_without_one() {
     let open = fetch("t", 0..1).with_session_epoch(0);
     let (mut first, mut second) = (node.connect(), node.connect());
     let session = |connection: &mut Connection| {
-        let answer = connection.call_up_to(&open, BY_NAME_MAX).expect("an answer");
+        let answer = connection.call_up_to(&open, BY_NAME_MAX).expect("a response");
         assert_eq!(answer.error_code, ErrorCode::None.code());
         answer.session_id
     };
@@ -377,7 +380,7 @@ fn when_fetch_sessions_are_used_up_fetches_are_served_without_one() {
 #[test]
 fn a_group_takes_no_more_members_than_group_max_size() {
     let data = tempfile::tempdir().unwrap();
-    // all of them come before the group has its first members, or when it is full
+    // Every member joins either during the initial delay or when the group is already full.
     let settings = ["group.max.size=2", "group.initial.rebalance.delay.ms=1000"];
     let node = Node::start(data.path(), 1, &settings);
     let request = JoinGroupRequest::default()
@@ -388,24 +391,25 @@ fn a_group_takes_no_more_members_than_group_max_size() {
         .with_protocols(vec![JoinGroupRequestProtocol::default().with_name(text("range"))]);
     let find = FindCoordinatorRequest::default().with_coordinator_keys(vec![text("storm")]);
     eventually("the coordinator is there", || {
-        let found = node.connect().call(&find).expect("an answer");
+        let found = node.connect().call(&find).expect("a response");
         (found.coordinators[0].error_code == ErrorCode::None.code()).then_some(())
     });
     // version 3 joins at once, without a member id first
     let join = |request: JoinGroupRequest, address: String| {
         std::thread::spawn(move || {
             let mut connection = Connection::open(&address).expect("the node accepts");
-            connection.call_up_to(&request, 3).expect("an answer").error_code
+            connection.call_up_to(&request, 3).expect("a response").error_code
         })
     };
     let joins: Vec<_> = (0..5).map(|_| join(request.clone(), node.address.clone())).collect();
-    let codes: Vec<i16> = joins.into_iter().map(|join| join.join().expect("it ends")).collect();
+    let codes: Vec<i16> =
+        joins.into_iter().map(|join| join.join().expect("the thread does not panic")).collect();
     let full = ErrorCode::GroupMaxSizeReached.code();
     assert!(codes.iter().filter(|code| **code == full).count() >= 3, "{codes:?}");
 }
 
 #[test]
-fn a_request_for_a_transaction_is_refused_and_takes_nothing() {
+fn init_producer_id_with_a_transactional_id_is_rejected() {
     let data = tempfile::tempdir().unwrap();
     let node = Node::start(data.path(), 1, &[]);
     let mut connection = node.connect();
@@ -413,7 +417,7 @@ fn a_request_for_a_transaction_is_refused_and_takes_nothing() {
         let request = InitProducerIdRequest::default()
             .with_transactional_id(Some(TransactionalId(text(&format!("tx-{id}")))))
             .with_transaction_timeout_ms(60_000);
-        let answer = connection.call(&request).expect("an answer");
+        let answer = connection.call(&request).expect("a response");
         assert_ne!(answer.error_code, ErrorCode::None.code());
     }
 }
@@ -422,7 +426,7 @@ fn a_request_for_a_transaction_is_refused_and_takes_nothing() {
 fn connection_limits_change_while_the_node_runs() {
     let data = tempfile::tempdir().unwrap();
     let node = Node::start(data.path(), 2, &[]);
-    // The node learns of a close some time after it, so nothing is closed while places are counted.
+    // The node notices a close with some delay, so close nothing while counting connections.
     let mut admin = node.connect();
     let mut set = |of, name, value| alter(&mut admin, BROKER, of, name, Some(value));
     let connect = |count| (0..count).map(|_| node.connect()).collect::<Vec<_>>();
@@ -430,21 +434,21 @@ fn connection_limits_change_while_the_node_runs() {
 
     assert_eq!(set("1", "max.connections.per.ip", "4"), ErrorCode::None);
     let few = connect(3);
-    assert!(next_is_refused(), "the fifth of an address");
+    assert!(next_is_refused(), "the fifth connection from one address");
     assert_eq!(set("", "max.connections.per.ip.overrides", "127.0.0.1:20"), ErrorCode::None);
     let _more = connect(10);
     assert_eq!(set("1", "max.connections", "15"), ErrorCode::None);
     let _last = connect(1);
-    assert!(next_is_refused(), "the sixteenth of the node");
+    assert!(next_is_refused(), "the sixteenth connection to the node");
     drop(few);
-    eventually("places are free again", || Connection::open(&node.address).ok());
+    eventually("connections are accepted again", || Connection::open(&node.address).ok());
 
     assert_eq!(set("1", "max.connections.per.ip.overrides", "nonsense"), ErrorCode::InvalidRequest);
     assert_eq!(set("1", "listeners", "PLAINTEXT://:1"), ErrorCode::InvalidRequest);
 }
 
 #[test]
-fn limits_that_topics_inherit_change_while_the_node_runs_and_survive_it() {
+fn limits_that_topics_inherit_change_at_runtime_and_survive_a_restart() {
     let data = tempfile::tempdir().unwrap();
     let node = Node::start(data.path(), 2, &[]);
     create(&node, "t", 1, &[]);
@@ -463,7 +467,7 @@ fn limits_that_topics_inherit_change_while_the_node_runs_and_survive_it() {
 }
 
 #[test]
-fn all_the_replicas_that_there_are_satisfy_min_insync_replicas() {
+fn min_insync_replicas_is_capped_at_the_replica_count() {
     let data = tempfile::tempdir().unwrap();
     let node = Node::start(data.path(), 1, &[]);
     create(&node, "t", 1, &[("min.insync.replicas", "2")]);

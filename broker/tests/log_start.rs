@@ -1,4 +1,5 @@
-//! The log start offset is replicated: retention and DeleteRecords never expose purged records again.
+//! The log start offset is replicated: retention and DeleteRecords never expose purged records
+//! again.
 
 use protocol::ErrorCode;
 
@@ -109,7 +110,7 @@ fn a_replica_that_was_down_during_retention_adopts_the_log_start_offset() {
     let only_there =
         client::Assigned { topic: "t".to_owned(), partition: partition as i32, replicas: vec![3] };
     cluster.client().reassign(&[only_there]).expect("the reassignment starts");
-    eventually("it leads", || (cluster.leader("t", partition) == 2).then_some(()));
+    eventually("node 3 leads", || (cluster.leader("t", partition) == 2).then_some(()));
     assert_eq!(offsets(&cluster, "t", partition), (4, BATCHES));
 }
 

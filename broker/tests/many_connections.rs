@@ -1,5 +1,5 @@
-//! Connections that say nothing cost next to nothing, however many; and a process that may not open enough of them shares
-//! out what it has and says so.
+//! Idle connections cost almost nothing, however many there are. A process with a low open file
+//! limit divides it between connections and files, and logs that.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -10,7 +10,7 @@ use crate::node::{Node, eventually};
 use client::Connection;
 
 const CONNECTIONS: usize = 10_000;
-/// Of the node itself; what the kernel keeps for a socket is not counted.
+/// The node's own memory; kernel socket memory is not counted.
 const BYTES_EACH_MAX: u64 = 8 << 10;
 const PLENTY: [&str; 3] = [
     "max.connections=20000",
@@ -19,14 +19,16 @@ const PLENTY: [&str; 3] = [
 ];
 
 fn status(node: &Node, field: &str) -> u64 {
-    let status = std::fs::read_to_string(format!("/proc/{}/status", node.id())).expect("it runs");
-    let line = status.lines().find_map(|line| line.strip_prefix(field)).expect("Linux says");
+    let status = std::fs::read_to_string(format!("/proc/{}/status", node.id()))
+        .expect("the node is running");
+    let line =
+        status.lines().find_map(|line| line.strip_prefix(field)).expect("/proc has the field");
     line.trim().trim_end_matches(" kB").trim().parse().expect("a number")
 }
 
-/// Raises the limit of this process as far as it may be; what it is then.
+/// Raises this process's open file limit to the hard limit and returns it, or 0 on failure.
 fn descriptors() -> usize {
-    let limits = std::fs::read_to_string("/proc/self/limits").expect("Linux says");
+    let limits = std::fs::read_to_string("/proc/self/limits").expect("/proc is mounted");
     let line = limits.lines().find(|line| line.starts_with("Max open files")).expect("a line");
     let hard = line.split_whitespace().nth(4).expect("the hard limit").to_owned();
     let me = std::process::id().to_string();
@@ -36,7 +38,7 @@ fn descriptors() -> usize {
     if raised { hard.parse().unwrap_or(usize::MAX) } else { 0 }
 }
 
-/// ApiVersions version 0, and whether an answer comes.
+/// Sends ApiVersions version 0 and returns whether a response arrives.
 fn is_answered(stream: &mut TcpStream) -> bool {
     let request = [0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 7, 0xff, 0xff];
     let mut head = [0; 10];
@@ -44,7 +46,7 @@ fn is_answered(stream: &mut TcpStream) -> bool {
 }
 
 #[test]
-fn ten_thousand_idle_connections_take_little_memory_and_are_answered() {
+fn ten_thousand_idle_connections_take_little_memory_and_are_served() {
     if descriptors() < CONNECTIONS + 3_000 {
         return eprintln!("PROVED NOTHING: this process may not open {CONNECTIONS} connections");
     }
@@ -68,7 +70,7 @@ fn ten_thousand_idle_connections_take_little_memory_and_are_answered() {
 }
 
 #[test]
-fn a_low_limit_of_open_files_is_shared_out_and_said() {
+fn a_low_open_file_limit_is_budgeted_and_logged() {
     let data = tempfile::tempdir().unwrap();
     let mut sh = Command::new("sh");
     sh.args(["-c", "ulimit -n 1024 && exec \"$@\"", "sh", env!("CARGO_BIN_EXE_millrace")]);
@@ -87,7 +89,7 @@ fn a_low_limit_of_open_files_is_shared_out_and_said() {
     said.wait_for("the limit of open files leaves room for 448 connections");
     held.truncate(400);
     eventually("there is room again", || Connection::open(&node.address).ok());
-    // files are made and read while all of them are held
+    // Files can be created and read while these connections are open.
     create(&node, "t", 20, &[]);
     write(&node, "t", 0, 2_000, 1_000);
     assert_eq!(read_all(&node, "t").len(), 2_000);

@@ -1,22 +1,24 @@
-//! Partitions without traffic cost next to nothing: about 8 KiB of memory, no descriptor, no thread; and a node with
-//! ten thousand of them starts and stops.
+//! Partitions without traffic cost next to nothing: about 8 KiB of memory, no descriptor, no
+//! thread; and a node with ten thousand of them starts and stops.
 
 use crate::node::Node;
 use crate::node::records::{create, read_all, write};
 
 const TOPICS: usize = 10;
 const PARTITIONS_EACH: i32 = 1_000;
-/// The aim is 8 KiB; pages, and copies of metadata that are still to be freed, come on top.
+/// The target is 8 KiB; page rounding and metadata copies that are not yet freed add to it.
 const BYTES_EACH_MAX: u64 = 12 << 10;
 
 fn status(node: &Node, field: &str) -> u64 {
-    let status = std::fs::read_to_string(format!("/proc/{}/status", node.id())).expect("it runs");
-    let line = status.lines().find_map(|line| line.strip_prefix(field)).expect("Linux says");
+    let status = std::fs::read_to_string(format!("/proc/{}/status", node.id()))
+        .expect("the node is running");
+    let line =
+        status.lines().find_map(|line| line.strip_prefix(field)).expect("/proc has the field");
     line.trim().trim_end_matches(" kB").trim().parse().expect("a number")
 }
 
 fn descriptors(node: &Node) -> usize {
-    std::fs::read_dir(format!("/proc/{}/fd", node.id())).expect("it runs").count()
+    std::fs::read_dir(format!("/proc/{}/fd", node.id())).expect("the node is running").count()
 }
 
 #[test]
@@ -33,15 +35,15 @@ fn ten_thousand_idle_partitions_take_little_memory_and_no_descriptor() {
     let each = (status(&node, "VmRSS:").saturating_sub(memory) << 10) / (TOPICS as u64 * 1_000);
     println!("{each} bytes of memory per idle partition");
     assert!(each < BYTES_EACH_MAX, "{each} bytes per partition");
-    // a few of the connections that created the topics may still be there, and files of the WAL
-    assert!(descriptors(&node) < open + 10, "{} descriptors were {open}", descriptors(&node));
+    // A few of the connections that created the topics, and some WAL files, may still be open.
+    assert!(descriptors(&node) < open + 10, "{} descriptors, up from {open}", descriptors(&node));
     assert!(status(&node, "Threads:") <= threads);
     write(&node, "idle-7", 0, 100, 100);
     node.kill();
     let node = Node::start(data.path(), 1, &[]);
     assert_eq!(read_all(&node, "idle-7").len(), 100);
     assert_eq!(read_all(&node, "first").len(), 10);
-    let described = node.client().describe_topic("idle-9").expect("it is there");
+    let described = node.client().describe_topic("idle-9").expect("the topic exists");
     assert_eq!(described.partitions.len(), PARTITIONS_EACH as usize);
     assert!(node.stop().success());
 }

@@ -1,4 +1,5 @@
-//! Partitions that move between three nodes: nothing that is acknowledged is lost, and groups keep what they committed.
+//! Partition reassignments between three nodes: no acknowledged record is lost, and groups keep
+//! their committed offsets.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -25,7 +26,7 @@ use crate::node::requests::{BROKER, TOPIC, alter};
 /// The last version of OffsetCommit and OffsetFetch that names topics.
 const BY_NAME_MAX: i16 = 9;
 
-/// Acknowledged records by number; those that were sent more than once may be there more than once.
+/// Acknowledged records by number; those that were retried may be stored more than once.
 #[derive(Default)]
 struct Written {
     numbers: BTreeSet<u32>,
@@ -46,11 +47,11 @@ impl Written {
     fn assert_read(&self, cluster: &Cluster, topic: &str) {
         let seen = read_numbers(&cluster.bootstrap(), topic);
         let lost: Vec<_> = self.numbers.iter().filter(|n| !seen.contains_key(n)).collect();
-        assert!(lost.is_empty(), "acknowledged and gone: {lost:?}");
+        assert!(lost.is_empty(), "acknowledged but lost: {lost:?}");
         let is_twice =
             |(number, times): &(&u32, &usize)| **times > 1 && !self.again.contains(number);
         let twice: Vec<_> = seen.iter().filter(is_twice).collect();
-        assert!(twice.is_empty(), "acknowledged once and there twice: {twice:?}");
+        assert!(twice.is_empty(), "sent once but stored twice: {twice:?}");
     }
 }
 
@@ -63,11 +64,11 @@ fn place(cluster: &Cluster, topic: &str, lists: &[&[i32]]) {
             replicas: replicas.to_vec(),
         })
         .collect();
-    eventually("the reassignment is taken", || cluster.client().reassign(&wanted).ok());
+    eventually("the reassignment is accepted", || cluster.client().reassign(&wanted).ok());
 }
 
 fn wait_placed(cluster: &Cluster, topic: &str, lists: &[&[i32]]) {
-    eventually("all partitions are where they shall be", || {
+    eventually("all partitions have their target replicas", || {
         let mut client = Client::connect(&cluster.bootstrap()).ok()?;
         let there: Vec<Vec<i32>> =
             client.describe_topic(topic).ok()?.partitions.into_iter().map(|p| p.replicas).collect();
@@ -76,7 +77,7 @@ fn wait_placed(cluster: &Cluster, topic: &str, lists: &[&[i32]]) {
 }
 
 #[test]
-fn partitions_go_from_node_to_node_and_back_and_nothing_is_lost() {
+fn partitions_are_reassigned_back_and_forth_and_nothing_is_lost() {
     let cluster = Cluster::start();
     cluster.create_with("t", 3, 1);
     let mut written = Written::default();
@@ -93,7 +94,7 @@ fn partitions_go_from_node_to_node_and_back_and_nothing_is_lost() {
         place(&cluster, "t", &lists);
         written.write(&cluster, "t", 30 * round..30 * (round + 1));
         wait_placed(&cluster, "t", &lists);
-        let described = cluster.client().describe_topic("t").expect("it is described");
+        let described = cluster.client().describe_topic("t").expect("the topic is described");
         for (partition, before) in described.partitions.iter().zip(&mut epochs) {
             assert!(partition.leader_epoch >= *before, "{partition:?} was in epoch {before}");
             *before = partition.leader_epoch;
@@ -103,7 +104,7 @@ fn partitions_go_from_node_to_node_and_back_and_nothing_is_lost() {
 }
 
 #[test]
-fn a_move_goes_on_after_the_death_of_each_node_and_what_it_carried_survives_all() {
+fn a_reassignment_survives_the_death_of_each_node_and_its_data_the_death_of_all() {
     let mut cluster = Cluster::start();
     cluster.create_with("t", 3, 2);
     let mut written = Written::default();
@@ -128,14 +129,14 @@ fn a_move_goes_on_after_the_death_of_each_node_and_what_it_carried_survives_all(
 }
 
 #[test]
-fn a_move_to_a_node_that_is_away_waits_is_shown_and_can_be_cancelled() {
+fn a_reassignment_to_an_offline_node_waits_is_listed_and_can_be_cancelled() {
     let mut cluster = one_partition_on_node_1();
     let mut written = Written::default();
     written.write(&cluster, "t", 0..10);
     cluster.kill(2);
     place(&cluster, "t", &[&[3]]);
     written.write(&cluster, "t", 10..20);
-    let shown = eventually("it is shown", || cluster.client().reassignments().ok()?.pop());
+    let shown = eventually("it is listed", || cluster.client().reassignments().ok()?.pop());
     assert_eq!((shown.adding, shown.removing), (vec![3], vec![1]));
     let replicas = &cluster.client().describe_topic("t").expect("described").partitions[0].replicas;
     assert_eq!(*replicas, [3, 1]);
@@ -160,7 +161,7 @@ fn dirs_of(cluster: &Cluster, index: usize, partition: &str) -> Vec<String> {
 }
 
 #[test]
-fn files_of_a_partition_that_moved_while_its_node_was_away_go_and_it_can_come_back() {
+fn files_of_a_replica_removed_while_its_node_was_offline_are_deleted_and_it_can_return() {
     let mut cluster = Cluster::start();
     cluster.create_with("t", 1, 3);
     let mut written = Written::default();
@@ -171,7 +172,7 @@ fn files_of_a_partition_that_moved_while_its_node_was_away_go_and_it_can_come_ba
     place(&cluster, "t", &[&[1, 2]]);
     wait_placed(&cluster, "t", &[&[1, 2]]);
     cluster.restart(2);
-    eventually("they are gone", || dirs_of(&cluster, 2, "t-0").is_empty().then_some(()));
+    eventually("the files are gone", || dirs_of(&cluster, 2, "t-0").is_empty().then_some(()));
     written.write(&cluster, "t", 20..40);
     place(&cluster, "t", &[&[3]]);
     wait_placed(&cluster, "t", &[&[3]]);
@@ -181,14 +182,14 @@ fn files_of_a_partition_that_moved_while_its_node_was_away_go_and_it_can_come_ba
 }
 
 #[test]
-fn files_of_a_deleted_topic_go_where_a_new_one_of_that_name_has_no_replica() {
+fn files_of_a_deleted_topic_are_removed_where_its_namesake_has_no_replica() {
     let mut cluster = Cluster::start();
     cluster.create_with("t", 1, 3);
     Written::default().write(&cluster, "t", 0..20);
     cluster.wait_in_sync("t");
     cluster.stop(2);
-    eventually("it is deleted", || cluster.client().delete_topic("t").ok());
-    eventually("another one is there", || {
+    eventually("the topic is deleted", || cluster.client().delete_topic("t").ok());
+    eventually("the topic is recreated", || {
         let new = NewTopic {
             name: "t".to_owned(),
             partitions: Some(1),
@@ -198,13 +199,13 @@ fn files_of_a_deleted_topic_go_where_a_new_one_of_that_name_has_no_replica() {
         cluster.client().create_topic(&new).ok()
     });
     let replicas = &cluster.client().describe_topic("t").expect("described").partitions[0].replicas;
-    assert_ne!(*replicas, [3], "who is away gets none");
+    assert_ne!(*replicas, [3], "an offline node gets no replica");
     cluster.restart(2);
-    eventually("they are gone", || dirs_of(&cluster, 2, "t-0").is_empty().then_some(()));
+    eventually("the files are gone", || dirs_of(&cluster, 2, "t-0").is_empty().then_some(()));
 }
 
 #[test]
-fn a_move_goes_on_when_a_node_that_keeps_the_partition_comes_back_with_other_shards() {
+fn a_reassignment_continues_when_a_remaining_replica_restarts_with_another_shard_count() {
     let on = |nodes: &'static [i32]| [nodes; 3];
     let mut cluster = Cluster::start();
     cluster.create_with("t", 3, 1);
@@ -218,7 +219,7 @@ fn a_move_goes_on_when_a_node_that_keeps_the_partition_comes_back_with_other_sha
     cluster.kill(1);
     cluster.restart(1);
     written.write(&cluster, "t", 60..90);
-    assert_eq!(cluster.client().reassignments().expect("they are told").len(), 3);
+    assert_eq!(cluster.client().reassignments().expect("reassignments are listed").len(), 3);
     throttle(&cluster, None);
     wait_placed(&cluster, "t", &on(&[2, 3]));
     place(&cluster, "t", &on(&[2]));
@@ -226,7 +227,7 @@ fn a_move_goes_on_when_a_node_that_keeps_the_partition_comes_back_with_other_sha
     written.assert_read(&cluster, "t");
 }
 
-/// What `kafka-reassign-partitions --throttle` sets, or takes back.
+/// Sets or removes the configs that `kafka-reassign-partitions --throttle` uses.
 fn throttle(cluster: &Cluster, rate: Option<&str>) {
     let mut connection = cluster.connect(0);
     let replicas = rate.map(|_| "*");
@@ -251,7 +252,7 @@ fn one_partition_on_node_1() -> Cluster {
 }
 
 #[test]
-fn a_throttled_move_stays_on_its_way_until_the_throttle_is_lifted() {
+fn a_throttled_reassignment_stays_in_progress_until_the_throttle_is_lifted() {
     let cluster = one_partition_on_node_1();
     let mut written = Written::default();
     written.write(&cluster, "t", 0..50);
@@ -259,7 +260,7 @@ fn a_throttled_move_stays_on_its_way_until_the_throttle_is_lifted() {
     place(&cluster, "t", &[&[3]]);
     // at one byte per second all this takes an hour
     written.write(&cluster, "t", 50..100);
-    let shown = cluster.client().reassignments().expect("they are told").pop();
+    let shown = cluster.client().reassignments().expect("reassignments are listed").pop();
     assert_eq!(shown.map(|it| (it.adding, it.removing)), Some((vec![3], vec![1])));
     throttle(&cluster, None);
     wait_placed(&cluster, "t", &[&[3]]);
@@ -267,11 +268,11 @@ fn a_throttled_move_stays_on_its_way_until_the_throttle_is_lifted() {
 }
 
 #[test]
-fn a_throttled_move_ends_although_each_piece_is_small() {
+fn a_throttled_reassignment_completes_although_each_chunk_is_small() {
     let cluster = one_partition_on_node_1();
     let mut written = Written::default();
     written.write(&cluster, "t", 0..100);
-    // some of these bytes a second, of several times as many
+    // The partition is several times as large as one second's quota.
     throttle(&cluster, Some("2000"));
     place(&cluster, "t", &[&[3]]);
     wait_placed(&cluster, "t", &[&[3]]);
@@ -292,7 +293,7 @@ fn delete_before(cluster: &Cluster, topic: &str, offset: i64) {
 }
 
 #[test]
-fn a_copy_begins_where_the_log_begins_and_is_whole_after_a_crash() {
+fn a_new_replica_starts_at_the_log_start_offset_and_is_complete_after_a_crash() {
     let mut cluster = one_partition_on_node_1();
     let mut written = Written::default();
     written.write(&cluster, "t", 0..40);
@@ -304,7 +305,7 @@ fn a_copy_begins_where_the_log_begins_and_is_whole_after_a_crash() {
         let index = 2 - round as usize;
         cluster.kill(index);
         cluster.restart(index);
-        let partition = eventually("it is led again", || {
+        let partition = eventually("the partition has a leader again", || {
             let described = cluster.client().describe_topic("t").ok()?;
             described.partitions.into_iter().next().filter(|p| p.end_offset >= 50)
         });
@@ -312,30 +313,30 @@ fn a_copy_begins_where_the_log_begins_and_is_whole_after_a_crash() {
     }
     let seen = read_numbers(&cluster.bootstrap(), "t");
     let left = written.numbers.iter().filter(|number| seen.contains_key(number)).count();
-    assert!((20..=25).contains(&left), "{left} records behind the start");
+    assert!((20..=25).contains(&left), "{left} records after the log start");
     assert!((40..50).all(|number| seen.contains_key(&number)), "{seen:?}");
 }
 
 /// Writes these numbers as one batch.
 fn write_batch(cluster: &Cluster, topic: &str, numbers: Range<u32>) {
     let mut client = cluster.client();
-    let mut writer = client.writer(topic, None, Codec::None).expect("it is there");
+    let mut writer = client.writer(topic, None, Codec::None).expect("the topic exists");
     for number in numbers {
         let value = Some(number.to_string().into_bytes());
-        writer.write(&NewRecord { value, ..Default::default() }).expect("it is taken");
+        writer.write(&NewRecord { value, ..Default::default() }).expect("the record is accepted");
     }
     writer.flush().expect("it is acknowledged");
 }
 
 #[test]
-fn a_log_that_begins_within_a_batch_goes_to_another_node() {
+fn a_log_that_starts_within_a_batch_can_be_reassigned() {
     let cluster = one_partition_on_node_1();
     write_batch(&cluster, "t", 0..10);
     write_batch(&cluster, "t", 10..20);
     delete_before(&cluster, "t", 15);
     place(&cluster, "t", &[&[2]]);
     wait_placed(&cluster, "t", &[&[2]]);
-    let seen = eventually("it is led there", || {
+    let seen = eventually("the new replica leads", || {
         let described = cluster.client().describe_topic("t").ok()?;
         let partition = described.partitions.into_iter().next()?;
         (partition.end_offset >= 20).then_some(partition.start_offset)
@@ -368,7 +369,7 @@ fn read_rounds(cluster: &Cluster, topic: &str) -> Option<Vec<(Vec<u8>, u8)>> {
 }
 
 #[test]
-fn what_compaction_left_of_a_log_is_copied_with_its_gaps() {
+fn a_compacted_log_is_copied_with_its_gaps() {
     const KEYS: u32 = 500;
     let often = |_| "log.cleaner.backoff.ms=20\nmillrace.tail.cache.bytes=1048576\n".to_owned();
     let mut cluster = Cluster::start_with(often);
@@ -382,16 +383,16 @@ fn what_compaction_left_of_a_log_is_copied_with_its_gaps() {
     wait_placed(&cluster, "t", &[&[1]]);
     for round in 0..4 {
         let mut client = cluster.client();
-        let mut writer = client.writer("t", None, Codec::None).expect("it is there");
+        let mut writer = client.writer("t", None, Codec::None).expect("the topic exists");
         for key in 0..KEYS {
             let (key, value) = (key.to_string().into_bytes(), vec![round; 3_000]);
             let record = NewRecord { key: Some(key), value: Some(value), ..Default::default() };
-            writer.write(&record).expect("it is taken");
+            writer.write(&record).expect("the record is accepted");
         }
         writer.flush().expect("it is acknowledged");
     }
-    // what is in memory still is read from there
-    eventually("old values go", || {
+    // Records that are still in the tail cache are read from there, uncompacted.
+    eventually("old values are compacted away", || {
         (read_rounds(&cluster, "t")?.len() < 3 * KEYS as usize).then_some(())
     });
     for node in [2, 3] {
@@ -407,7 +408,7 @@ fn what_compaction_left_of_a_log_is_copied_with_its_gaps() {
 }
 
 #[test]
-fn what_the_leader_cannot_read_any_more_is_copied_from_another_replica() {
+fn records_that_are_corrupt_on_the_leader_are_copied_from_another_replica() {
     let mut cluster = Cluster::start();
     cluster.create_with("t", 1, 1);
     place(&cluster, "t", &[&[1, 2]]);
@@ -417,7 +418,7 @@ fn what_the_leader_cannot_read_any_more_is_copied_from_another_replica() {
     cluster.stop(0);
     damage_first_record(&cluster.home(0).join("data/t-0"));
     cluster.restart(0);
-    eventually("it leads again", || {
+    eventually("node 1 leads again", || {
         let described = cluster.client().describe_topic("t").ok()?;
         (described.partitions.first()?.leader == 1).then_some(())
     });
@@ -426,7 +427,7 @@ fn what_the_leader_cannot_read_any_more_is_copied_from_another_replica() {
     written.assert_read(&cluster, "t");
 }
 
-/// It comes into being when the first coordinator is looked for.
+/// The first FindCoordinator request creates the offsets topic.
 fn make_offsets_topic(cluster: &Cluster) {
     eventually("a coordinator", || {
         let request = FindCoordinatorRequest::default()
@@ -437,7 +438,7 @@ fn make_offsets_topic(cluster: &Cluster) {
     });
 }
 
-/// Commits an offset, as a consumer without a group's membership does.
+/// Commits an offset as a consumer that is not a group member.
 fn commit(cluster: &Cluster, group: &str, offset: i64) {
     let partition = OffsetCommitRequestPartition::default()
         .with_partition_index(0)
@@ -467,7 +468,7 @@ fn committed(cluster: &Cluster, group: &str) -> i64 {
         .with_group_id(GroupId(StrBytes::from_string(group.to_owned())))
         .with_topics(Some(vec![topic]));
     let request = OffsetFetchRequest::default().with_groups(vec![group]);
-    eventually("the offset is told", || {
+    eventually("the offset is returned", || {
         (0..node::cluster::NODES).find_map(|index| {
             let answer = cluster.connect(index).call_up_to(&request, BY_NAME_MAX).ok()?;
             let group = answer.groups.first().filter(|group| group.error_code == 0)?;
@@ -477,7 +478,7 @@ fn committed(cluster: &Cluster, group: &str) -> i64 {
 }
 
 #[test]
-fn groups_keep_what_they_committed_when_the_offsets_topic_moves() {
+fn groups_keep_their_offsets_when_the_offsets_topic_is_reassigned() {
     let cluster = Cluster::start();
     cluster.create_with("t", 1, 3);
     let groups: Vec<String> = (0..6).map(|number| format!("g{number}")).collect();

@@ -1,5 +1,5 @@
-//! What survives `kill -9`: records acknowledged with `memory` durability, and a follower whose last
-//! WAL write is corrupt.
+//! What survives `kill -9`: records acknowledged with `memory` durability, and a follower whose
+//! last WAL write is corrupt.
 
 use std::path::Path;
 
@@ -20,8 +20,8 @@ fn end_offset(mut connection: Connection) -> Option<i64> {
     (partition.error_code == 0).then_some(partition.high_watermark)
 }
 
-/// Writes `count` batches, one at a time; returns how many were acknowledged. The first is large, so
-/// that the last ones are acknowledged while the disk is busy.
+/// Writes `count` batches, one at a time; returns how many were acknowledged. The first is large,
+/// so that the last ones are acknowledged while the disk is busy.
 fn write(connection: &mut Connection, count: usize) -> i64 {
     let sizes = [900_000].into_iter().chain([100].repeat(count - 1));
     sizes.filter(|bytes| produce(connection, "t", [0], &batch(*bytes, None)) == [0]).count() as i64

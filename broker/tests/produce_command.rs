@@ -17,8 +17,8 @@ fn round_trip(node: &Node, topic: &str, flags: &[&str]) -> Vec<KeyValue> {
     let mut command = Command::new(env!("CARGO_BIN_EXE_millrace"));
     command.args(["produce", topic, "-b", &node.address, "-k", ":", "--null", "NULL"]).args(flags);
     let mut child = command.stdin(Stdio::piped()).spawn().expect("the binary runs");
-    child.stdin.take().expect("it is piped").write_all(WINDOWS_FILE).expect("it reads");
-    assert!(child.wait().expect("it ends").success());
+    child.stdin.take().expect("it is piped").write_all(WINDOWS_FILE).expect("the write succeeds");
+    assert!(child.wait().expect("it exits").success());
     let mut client = node.client();
     let mut reader = client.reader(topic, None, Start::Beginning).expect("the topic exists");
     let mut records = Vec::new();

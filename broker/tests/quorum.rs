@@ -1,5 +1,6 @@
-//! Who belongs to a cluster and who votes in it, on real processes: clusters that begin with one node, voters that come
-//! and go, nodes that are forgotten or refused, leadership that is given back, and going on after a majority is lost.
+//! Cluster membership and metadata voters, on real processes: clusters that start with one node,
+//! added and removed voters, unregistered and rejected nodes, preferred leader election, and
+//! recovery after a majority is lost.
 
 use std::collections::BTreeSet;
 use std::process::Command;
@@ -46,7 +47,7 @@ fn a_cluster_begins_with_one_node_and_others_join_it_vote_and_leave() {
         .with_voter_id(9)
         .with_voter_directory_id(unknown)
         .with_cluster_id(None);
-    let answer = connect(second).call(&stranger).expect("an answer");
+    let answer = connect(second).call(&stranger).expect("a response");
     assert_eq!(answer.error_code, code(ErrorCode::RequestTimedOut));
     assert_eq!(add_voter(third, second), NONE);
     assert_eq!(add_voter(second, second), code(ErrorCode::DuplicateVoter));
@@ -54,12 +55,12 @@ fn a_cluster_begins_with_one_node_and_others_join_it_vote_and_leave() {
     assert_eq!(members(second), (BTreeSet::from([1, 2, 3]), BTreeSet::new()));
     create(third, "t", 3, 3);
     write(second, "t", 0..10);
-    // the leader itself leaves the voters, and any node can be asked
+    // The leader itself is removed from the voters, and any node accepts the request.
     assert_eq!(remove_voter(second, first), NONE);
     assert_eq!(members(first), (BTreeSet::from([2, 3]), BTreeSet::from([1])));
     assert_eq!(remove_voter(second, first), code(ErrorCode::VoterNotFound));
     assert_eq!(add_voter(first, first), NONE);
-    // the one that began is not needed to go on, nor to come back
+    // The cluster continues without the founding node, which can rejoin later.
     one.kill();
     write(second, "t", 10..20);
     let one = first.start(&all);
@@ -70,7 +71,7 @@ fn a_cluster_begins_with_one_node_and_others_join_it_vote_and_leave() {
 }
 
 #[test]
-fn a_node_that_was_told_once_to_begin_a_cluster_goes_on_in_it_and_others_vote_if_they_are_to() {
+fn a_standalone_node_needs_the_flag_only_once_and_others_auto_join_as_voters() {
     let dir = TempDir::new().expect("a directory");
     let places = places(dir.path(), &[1, 2, 3]);
     let [first, second, third] = &places[..] else { unreachable!() };
@@ -78,13 +79,13 @@ fn a_node_that_was_told_once_to_begin_a_cluster_goes_on_in_it_and_others_vote_if
     let joins = format!("{}\ncontroller.quorum.auto.join.enable=true", servers(&[first]));
     // with two voters the loss of either would stop the cluster
     let (two, said) = Node::run_listening(second.command(&joins, &[]));
-    said.wait_for("votes on metadata once there is a third node");
+    said.wait_for("becomes a metadata voter once there is a third node");
     assert_eq!(members(first), (BTreeSet::from([1]), BTreeSet::from([2])));
     two.kill();
     create(first, "alone", 1, 1);
     let two = second.start(&joins);
     let three = third.start(&joins);
-    let voters = eventually("all vote", || {
+    let voters = eventually("all nodes are voters", || {
         let (voters, _) = members(second);
         (voters.len() == 3).then_some(voters)
     });
@@ -110,7 +111,7 @@ fn a_node_that_was_told_once_to_begin_a_cluster_goes_on_in_it_and_others_vote_if
     drop((one, two, three));
 }
 
-/// Somebody who knows how nodes talk, and is none.
+/// A peer that speaks the inter-node protocol but is not a member.
 struct Stranger;
 
 impl rpc::Handler for Stranger {
@@ -129,7 +130,7 @@ impl rpc::Handler for Stranger {
 }
 
 #[test]
-fn a_change_of_metadata_that_contradicts_them_is_refused_whoever_sends_it() {
+fn an_inconsistent_metadata_change_is_rejected_whoever_sends_it() {
     const BEGIN_CHANGE: u16 = 3;
     const COMMIT_CHANGE: u16 = 4;
     const PATIENCE: Duration = Duration::from_secs(10);
@@ -143,7 +144,7 @@ fn a_change_of_metadata_that_contradicts_them_is_refused_whoever_sends_it() {
         let options = rpc::Options::new(9, [9; 16], ShardId(0), 1);
         let peers = Peers::new(options, Rc::new(Stranger));
         let turn = peers.call_address(&host, 9093, BEGIN_CHANGE, Vec::new(), PATIENCE).await;
-        let (turn, _): (u64, u64) = postcard::from_bytes(&turn.expect("a turn").1).unwrap();
+        let (turn, _): (u64, u64) = postcard::from_bytes(&turn.expect("a lease").1).unwrap();
         // format 1, one record: a topic of this id is deleted
         let records = [&[1_u8, 1, 4][..], &[7; 16]].concat();
         let change = postcard::to_allocvec(&(turn, records)).unwrap();
@@ -156,7 +157,7 @@ fn a_change_of_metadata_that_contradicts_them_is_refused_whoever_sends_it() {
 }
 
 #[test]
-fn a_node_that_was_alone_can_take_in_others_after_a_restart() {
+fn a_single_node_can_accept_other_nodes_after_a_restart() {
     let dir = TempDir::new().expect("a directory");
     let places = places(dir.path(), &[1, 2]);
     let [first, second] = &places[..] else { unreachable!() };
@@ -176,7 +177,7 @@ fn a_node_that_was_alone_can_take_in_others_after_a_restart() {
 }
 
 #[test]
-fn leadership_is_given_back_to_preferred_replicas_on_demand() {
+fn leadership_returns_to_preferred_replicas_on_request() {
     let dir = TempDir::new().expect("a directory");
     let places = places(dir.path(), &[1, 2, 3]);
     let quorum = voters(&places);
@@ -198,34 +199,37 @@ fn leadership_is_given_back_to_preferred_replicas_on_demand() {
             .with_election_type(kind)
             .with_topic_partitions(Some(vec![asked]))
             .with_timeout_ms(20_000);
-        let answer = connect(other).call(&request).expect("an answer");
+        let answer = connect(other).call(&request).expect("a response");
         assert_eq!(answer.error_code, NONE);
         answer.replica_election_results[0].partition_result[0].error_code
     };
     assert_eq!(elect(0, "nowhere"), code(ErrorCode::UnknownTopicOrPartition));
-    // a node without a processor for half a second misses its leader, and elections come that nobody asked for
+    // A node that gets no CPU for half a second starts an unrequested election, so retry.
     let answers = |kind: i8, error: ErrorCode| {
-        eventually("the answer is so", || (elect(kind, "t") == code(error)).then_some(()));
+        eventually("the expected error code", || (elect(kind, "t") == code(error)).then_some(()));
     };
-    eventually("it leads", || (described(other)[0].leader == preferred).then_some(()));
+    eventually("the preferred replica leads", || {
+        (described(other)[0].leader == preferred).then_some(())
+    });
     answers(0, ErrorCode::ElectionNotNeeded);
     nodes.remove(at).kill();
     let led = || described(other)[0].leader;
-    eventually("another one leads", || (led() > 0 && led() != preferred).then_some(()));
+    eventually("another replica leads", || (led() > 0 && led() != preferred).then_some(()));
     wait_fenced(other, preferred);
     answers(0, ErrorCode::PreferredLeaderNotAvailable);
     answers(1, ErrorCode::ElectionNotNeeded);
     let back = places[at].start(&quorum);
     wait_in_sync(other, "t", 3);
-    // leaders are not given back by themselves here; a follower may drop out of sync for a moment, and gets nothing then
-    eventually("it leads again", || {
+    // Automatic rebalancing is off. A follower may briefly drop out of sync and is not elected
+    // then.
+    eventually("the preferred replica leads again", || {
         let is_done = [NONE, code(ErrorCode::ElectionNotNeeded)].contains(&elect(0, "t"));
         (is_done && led() == preferred).then_some(())
     });
-    eventually("all lead what they are preferred for", || {
+    eventually("all preferred replicas lead", || {
         let all =
             ElectLeadersRequest::default().with_topic_partitions(None).with_timeout_ms(20_000);
-        let answer = connect(other).call(&all).expect("an answer");
+        let answer = connect(other).call(&all).expect("a response");
         let mut results = answer.replica_election_results.iter().flat_map(|t| &t.partition_result);
         let all_given = results.all(|partition| partition.error_code == NONE);
         let partitions = described(other);
@@ -236,7 +240,7 @@ fn leadership_is_given_back_to_preferred_replicas_on_demand() {
 }
 
 #[test]
-fn a_dead_node_is_forgotten_and_its_id_is_free_once_nothing_names_it() {
+fn a_dead_node_can_be_unregistered_and_its_id_is_free_once_no_partition_uses_it() {
     let dir = TempDir::new().expect("a directory");
     let all = places(dir.path(), &[1, 2, 3]);
     let quorum = voters(&all);
@@ -252,37 +256,37 @@ fn a_dead_node_is_forgotten_and_its_id_is_free_once_nothing_names_it() {
     let (refused, why) = unregister(&all[0], 3);
     assert_eq!(refused, code(ErrorCode::InvalidRequest));
     assert!(why.contains("controllers"), "{why}");
-    // it is not asked whether it agrees
+    // Removing a dead voter does not need its consent.
     assert_eq!(remove_voter(&all[1], &all[2]), NONE);
     assert_eq!(unregister(&all[1], 3), (NONE, String::new()));
     assert_eq!(brokers(&all[0]), [(1, false), (2, false)]);
     let left = (BTreeSet::from([1, 2]), BTreeSet::new());
-    eventually("it is told nothing any more", || (members(&all[0]) == left).then_some(()));
-    // another directory must not stand for replicas that it does not have
+    eventually("node 3 is no longer an observer", || (members(&all[0]) == left).then_some(()));
+    // A new directory must not take over an id whose replicas it does not have.
     let again = places(dir.path(), &[3]);
     let sentence = again[0].refused(&quorum);
     assert!(sentence.contains("node.id=3") && sentence.contains("1 partitions"), "{sentence}");
     let mut client = Client::connect(&all[0].address()).expect("the node accepts");
-    client.delete_topic("spread").expect("it is deleted");
+    client.delete_topic("spread").expect("the topic is deleted");
     let three = again[0].start(&servers(&[&all[0], &all[1]]));
     assert_eq!(members(&all[0]), (BTreeSet::from([1, 2]), BTreeSet::from([3])));
     assert_eq!(add_voter(&all[0], &again[0]), NONE);
     create(&all[1], "again", 2, 3);
     write(&all[1], "again", 0..10);
-    // the old directory is that of another node now
+    // The id now belongs to the new directory, so the old one is rejected.
     let sentence = all[2].refused(&quorum);
     assert!(sentence.contains("node.id=3"), "{sentence}");
     drop((nodes, three));
 }
 
 #[test]
-fn a_partition_that_was_moving_to_a_node_that_is_forgotten_stays_with_its_records() {
+fn unregistering_a_reassignment_target_leaves_the_partition_with_its_records() {
     let dir = TempDir::new().expect("a directory");
     let all = places(dir.path(), &[1, 2, 3]);
     let mut nodes = start_all(&all, &voters(&all));
     create(&all[0], "t", 2, 1);
     let home = |client: &mut Client| {
-        let described = client.describe_topic("t").expect("it is described");
+        let described = client.describe_topic("t").expect("the topic is described");
         described.partitions[0].replicas.clone()
     };
     let mut client = Client::connect(&all[0].address()).expect("the node accepts");
@@ -293,9 +297,9 @@ fn a_partition_that_was_moving_to_a_node_that_is_forgotten_stays_with_its_record
     wait_fenced(&all[0], 3);
     assert_eq!(remove_voter(&all[1], &all[2]), NONE);
     let to_the_dead = Assigned { topic: "t".to_owned(), partition: 0, replicas: vec![3] };
-    client.reassign(&[to_the_dead]).expect("node 3 is known still");
+    client.reassign(&[to_the_dead]).expect("node 3 is still registered");
     assert_eq!(unregister(&all[0], 3), (NONE, String::new()));
-    assert_eq!(client.reassignments().expect("they are told"), []);
+    assert_eq!(client.reassignments().expect("reassignments are listed"), []);
     assert_eq!(home(&mut client), before);
     write(&all[0], "t", 20..30);
     assert_eq!(read(&all[0], "t"), (0..30).collect());
@@ -303,7 +307,7 @@ fn a_partition_that_was_moving_to_a_node_that_is_forgotten_stays_with_its_record
 }
 
 #[test]
-fn a_node_of_another_cluster_is_refused_in_one_sentence_and_changes_nothing() {
+fn a_node_of_another_cluster_is_rejected_in_one_sentence_and_changes_nothing() {
     let dir = TempDir::new().expect("a directory");
     let here = places(dir.path(), &[1, 2, 3]);
     let there = places(dir.path(), &[7]);
@@ -318,13 +322,13 @@ fn a_node_of_another_cluster_is_refused_in_one_sentence_and_changes_nothing() {
     assert_eq!(brokers(&here[0]).len(), 3);
     let foreign = there[0].start(&servers(&[&there[0]]));
     let mut client = Client::connect(&there[0].address()).expect("the node accepts");
-    let topics = client.topics().expect("metadata are told");
+    let topics = client.topics().expect("topics are listed");
     assert!(topics.iter().any(|topic| topic.name == "theirs"));
     assert!(foreign.stop().success());
 }
 
 #[test]
-fn one_of_three_nodes_goes_on_after_the_others_are_lost_for_good() {
+fn one_of_three_nodes_recovers_after_the_others_are_permanently_lost() {
     let dir = TempDir::new().expect("a directory");
     let old = places(dir.path(), &[1, 2, 3]);
     let quorum = voters(&old);
@@ -335,7 +339,7 @@ fn one_of_three_nodes_goes_on_after_the_others_are_lost_for_good() {
     wait_in_sync(&old[0], "t", 3);
     nodes.into_iter().for_each(Node::kill);
     let left = &old[2];
-    // of a topic whose creation this node did not live to see
+    // A directory of a topic that is missing from this node's metadata.
     let forgotten = left.home.join("data/forgotten-0");
     std::fs::create_dir(&forgotten).expect("a directory");
     std::fs::write(
@@ -347,26 +351,26 @@ fn one_of_three_nodes_goes_on_after_the_others_are_lost_for_good() {
     assert!(!said.status.success(), "without the flag nothing is done");
     let text = String::from_utf8(said.stdout).expect("text");
     assert!(text.contains("nodes 1, 2") && text.contains("--yes-lose-data"), "{text}");
-    assert!(text.contains("no copy here: elsewhere-"), "{text}");
+    assert!(text.contains("no replica here: elsewhere-"), "{text}");
     assert!(left.recover(&quorum, &["--yes-lose-data"]).status.success());
     let survivor = left.start(&quorum);
     assert_eq!(members(left), (BTreeSet::from([3]), BTreeSet::new()));
     assert_eq!(brokers(left), [(3, false)]);
     assert_eq!(read(left, "t"), (0..40).collect());
     write(left, "t", 40..50);
-    // what it decided outlives a crash, also one in the middle of it, and the old nodes do not come back
+    // Recovery survives a crash, even one in the middle of it, and the old nodes cannot rejoin.
     survivor.kill();
     let note = left.home.join("data/.millrace/goes-on-alone");
     std::fs::write(&note, "").expect("a file");
     left.start(&quorum).kill();
     std::fs::write(&note, "").expect("a file");
-    // others join it in this very life
+    // Other nodes can join without another restart.
     let survivor = left.start(&quorum);
     assert_eq!(read(left, "t"), (0..50).collect());
     let sentence = old[0].refused(&servers(&[left]));
     assert!(sentence.contains("given up"), "{sentence}");
     let mut client = Client::connect(&left.address()).expect("the node accepts");
-    client.delete_topic("elsewhere").expect("it is deleted");
+    client.delete_topic("elsewhere").expect("the topic is deleted");
     let new = places(dir.path(), &[1, 5]);
     let join = servers(&[left, &new[0], &new[1]]);
     let joined: Vec<Node> = new.iter().map(|place| place.start(&join)).collect();
@@ -388,7 +392,7 @@ fn one_of_three_nodes_goes_on_after_the_others_are_lost_for_good() {
     assert!(kept.is_some_and(|kept| kept.join("partition.metadata").exists()));
 }
 
-/// Behind the last record in the first segment that a node has of a partition.
+/// The offset after the last record in a node's first segment of a partition.
 fn end_of_segment(place: &Place, partition: &str) -> i64 {
     let segment = place.home.join("data").join(partition).join("00000000000000000000.log");
     let bytes = std::fs::read(segment).unwrap_or_default();
@@ -401,7 +405,7 @@ fn end_of_segment(place: &Place, partition: &str) -> i64 {
 }
 
 #[test]
-fn a_partition_that_was_moving_to_the_node_that_is_left_goes_on_there() {
+fn a_partition_that_was_being_reassigned_to_the_surviving_node_continues_there() {
     let dir = TempDir::new().expect("a directory");
     let all = places(dir.path(), &[1, 2, 3]);
     let quorum = voters(&all);
@@ -409,28 +413,30 @@ fn a_partition_that_was_moving_to_the_node_that_is_left_goes_on_there() {
     create(&all[0], "t", 1, 1);
     write(&all[0], "t", 0..20);
     let mut client = Client::connect(&all[0].address()).expect("the node accepts");
-    let before = client.describe_topic("t").expect("it is described").partitions.remove(0);
+    let before = client.describe_topic("t").expect("the topic is described").partitions.remove(0);
     assert_eq!(before.replicas, [1], "the first node leads the first group");
-    // the move waits for node 3
+    // The reassignment waits for node 3.
     nodes.remove(2).kill();
     wait_fenced(&all[0], 3);
     let replicas = vec![2, 3];
-    client.reassign(&[Assigned { topic: "t".to_owned(), partition: 0, replicas }]).expect("taken");
+    client
+        .reassign(&[Assigned { topic: "t".to_owned(), partition: 0, replicas }])
+        .expect("accepted");
     let left = &all[1];
-    eventually("node 2 has all", || (end_of_segment(left, "t-0") == 20).then_some(()));
+    eventually("node 2 has all records", || (end_of_segment(left, "t-0") == 20).then_some(()));
     assert!(nodes.remove(1).stop().success());
     nodes.remove(0).kill();
     let said = left.recover(&quorum, &["--yes-lose-data"]);
     let text = String::from_utf8(said.stdout).expect("text");
-    assert!(text.contains("moving to this node: t-0 up to offset 20"), "{text}");
-    assert!(!text.contains("no copy here"), "{text}");
+    assert!(text.contains("reassigned to this node: t-0 up to offset 20"), "{text}");
+    assert!(!text.contains("no replica here"), "{text}");
     let survivor = left.start(&quorum);
     assert_eq!(read(left, "t"), (0..20).collect());
     write(left, "t", 20..30);
     let mut client = Client::connect(&left.address()).expect("the node accepts");
-    let after = client.describe_topic("t").expect("it is described").partitions.remove(0);
+    let after = client.describe_topic("t").expect("the topic is described").partitions.remove(0);
     assert!(after.leader_epoch > before.leader_epoch, "{after:?}");
-    assert_eq!((after.replicas, client.reassignments().expect("told")), (vec![2], vec![]));
+    assert_eq!((after.replicas, client.reassignments().expect("listed")), (vec![2], vec![]));
     survivor.kill();
     let survivor = left.start(&quorum);
     assert_eq!(read(left, "t"), (0..30).collect());
@@ -438,7 +444,7 @@ fn a_partition_that_was_moving_to_the_node_that_is_left_goes_on_there() {
 }
 
 #[test]
-fn recovery_is_refused_where_there_is_nothing_to_give_up() {
+fn recovery_is_rejected_for_a_missing_busy_or_single_node_directory() {
     let dir = TempDir::new().expect("a directory");
     let places = places(dir.path(), &[1]);
     let quorum = servers(&[&places[0]]);
@@ -450,6 +456,6 @@ fn recovery_is_refused_where_there_is_nothing_to_give_up() {
     assert!(running.contains("in use"), "{running}");
     assert!(node.stop().success());
     let alone = sentence(places[0].recover(&quorum, &["--yes-lose-data"]));
-    assert!(alone.contains("no others"), "{alone}");
+    assert!(alone.contains("no other nodes"), "{alone}");
     assert!(places[0].start(&quorum).stop().success());
 }

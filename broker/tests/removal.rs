@@ -1,5 +1,6 @@
-//! Nodes that leave a cluster for good, alive or dead, by `millrace cluster remove`, and directories that are lost: nothing
-//! that is acknowledged goes with them, and what would cost a majority is refused.
+//! Permanent removal of live or dead nodes with `millrace cluster remove`, and lost data
+//! directories. No acknowledged record is lost, and a removal that would lose a majority is
+//! rejected.
 
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader};
@@ -37,7 +38,7 @@ fn begin_removal(asked: &Place, node: i32) -> Child {
     let mut child = command.stderr(Stdio::piped()).spawn().expect("the binary runs");
     let said = BufReader::new(child.stderr.take().expect("it is piped"));
     let line = said.lines().map_while(Result::ok).find(|line| line.contains("stop it now"));
-    assert!(line.is_some(), "it ended without asking");
+    assert!(line.is_some(), "the command exited without asking for the stop");
     child
 }
 
@@ -45,15 +46,15 @@ fn ids(asked: &Place) -> Vec<i32> {
     brokers(asked).into_iter().map(|(id, _)| id).collect()
 }
 
-/// The nodes that have copies of a topic.
+/// The nodes that have replicas of a topic.
 fn holders(asked: &Place, topic: &str) -> BTreeSet<i32> {
     let mut client = Client::connect(&asked.address()).expect("the node accepts");
-    let described = client.describe_topic(topic).expect("it is described");
+    let described = client.describe_topic(topic).expect("the topic is described");
     described.partitions.into_iter().flat_map(|partition| partition.replicas).collect()
 }
 
 #[test]
-fn a_node_that_is_alive_is_emptied_loses_its_vote_and_is_forgotten_when_it_stops() {
+fn a_live_node_is_drained_removed_as_voter_and_unregistered_when_it_stops() {
     let dir = TempDir::new().expect("a directory");
     let all = places(dir.path(), &[1, 2, 3, 4]);
     let quorum = voters(&all[..3]);
@@ -65,15 +66,15 @@ fn a_node_that_is_alive_is_emptied_loses_its_vote_and_is_forgotten_when_it_stops
     let shown = remove(&all[0], 3, &["--dry-run"]);
     assert!(shown.status.success() && !shown.stdout.is_empty());
     assert_eq!(ids(&all[0]), [1, 2, 3, 4]);
-    // an attempt that ends early, at a node that is to go itself, leaves all in order
+    // An attempt that times out, sent to the node being removed, leaves a consistent state.
     let said = sentence(remove(&all[2], 3, &["--timeout", "0"]));
-    assert!(said.contains("no replicas and no vote") && said.contains("stop it"), "{said}");
+    assert!(said.contains("drained and not a voter") && said.contains("stop it"), "{said}");
     assert_eq!(members(&all[0]).0, BTreeSet::from([1, 2]));
     assert_eq!(holders(&all[0], "t"), BTreeSet::from([1, 2, 4]));
     write(&all[0], "t", 20..40);
     let mut removal = begin_removal(&all[1], 3);
     assert!(nodes.remove(2).stop().success());
-    assert!(removal.wait().expect("it ends").success());
+    assert!(removal.wait().expect("it exits").success());
     assert_eq!(ids(&all[0]), [1, 2, 4]);
     assert_eq!(read(&all[3], "t"), (0..40).collect());
     assert_eq!(read(&all[3], "single"), (0..20).collect());
@@ -95,9 +96,9 @@ fn a_dead_node_is_replaced_by_one_with_another_id_and_then_by_one_with_its_own()
     wait_in_sync(&all[0], "t", 3);
     nodes.remove(2).kill();
     write(&all[0], "t", 20..30);
-    // three copies do not fit on two nodes, and its directory is not replaced by an empty one
+    // Three replicas do not fit on two nodes, and an empty directory cannot take over the id.
     let said = sentence(remove(&all[0], 3, &[]));
-    assert!(said.contains("3 copies") && said.contains("add a node"), "{said}");
+    assert!(said.contains("3 replicas") && said.contains("add a node"), "{said}");
     let empty = places(dir.path(), &[3]);
     let said = empty[0].refused(&quorum);
     assert!(said.contains("node.id=3") && said.contains("another data directory"), "{said}");
@@ -111,7 +112,7 @@ fn a_dead_node_is_replaced_by_one_with_another_id_and_then_by_one_with_its_own()
     assert_eq!(members(&all[0]).0, BTreeSet::from([1, 2, 4]));
     assert_eq!(holders(&all[0], "t"), BTreeSet::from([1, 2, 4]));
     wait_in_sync(&all[0], "t", 3);
-    // its id is free now; another one is replaced by it, whose copies are the only ones of nothing
+    // Id 3 is free now. Its new node replaces node 1, which has no partition's only replica.
     nodes.push(empty[0].start(&join));
     assert_eq!(add_voter(&all[0], &empty[0]), 0);
     nodes.remove(0).kill();
@@ -127,7 +128,7 @@ fn a_dead_node_is_replaced_by_one_with_another_id_and_then_by_one_with_its_own()
 }
 
 #[test]
-fn what_would_cost_the_last_copy_or_the_majority_is_refused_and_changes_nothing() {
+fn a_removal_that_would_lose_the_last_replica_or_the_majority_is_rejected() {
     let dir = TempDir::new().expect("a directory");
     let all = places(dir.path(), &[1, 2, 3]);
     let quorum = voters(&all);
@@ -138,8 +139,8 @@ fn what_would_cost_the_last_copy_or_the_majority_is_refused_and_changes_nothing(
     three.kill();
     wait_fenced(&all[0], 3);
     let said = sentence(remove(&all[0], 3, &[]));
-    assert!(said.contains("0 of its 1 copies") && said.contains("start node 3"), "{said}");
-    // of two voters that would remain one is dead
+    assert!(said.contains("0 of its 1 replicas") && said.contains("start node 3"), "{said}");
+    // One of the two remaining voters would be dead.
     let said = sentence(remove(&all[0], 2, &["--timeout", "0"]));
     assert!(said.contains("nodes 1,3") && said.contains("majority"), "{said}");
     assert_eq!(members(&all[0]).0, BTreeSet::from([1, 2, 3]));
@@ -165,7 +166,7 @@ fn a_voter_that_lost_its_directory_does_not_make_a_majority_with_one_that_did_no
     wait_in_sync(&all[0], "t", 3);
     nodes.into_iter().for_each(Node::kill);
     std::fs::remove_dir_all(all[2].home.join("data")).expect("it was there");
-    // both start at the same time, and the third that could tell them is away
+    // Both start at the same time, while the third node is offline.
     let two = all[1].spawn(&quorum);
     let said = all[2].refused(&quorum);
     assert!(said.contains("node.id=3") && said.contains("another data directory"), "{said}");

@@ -1,5 +1,5 @@
-//! What three nodes promise about copies: how many an acknowledgement stands for, what a crash may take, which replica
-//! may be read, and where replicas go while a node is away.
+//! Replication on three nodes: how many replicas an acknowledgement stands for, what survives a
+//! crash, which replicas serve reads, and replica placement while a node is offline.
 
 use std::collections::BTreeSet;
 
@@ -20,7 +20,7 @@ use crate::node::numbers::write_number;
 use crate::node::records::damage_first_record;
 use crate::node::requests::{BY_NAME_MAX, batch, known, name, text};
 
-/// What is said to one record for partition 0 with `acks=all`, and its offset.
+/// Produces one record to partition 0 with `acks=all`; returns the error code and the offset.
 fn produce(
     connection: &mut Connection,
     topic: &str,
@@ -28,7 +28,7 @@ fn produce(
     timeout_ms: i32,
 ) -> (ErrorCode, i64) {
     let mut batch = BatchBuilder::new();
-    batch.push(1_000, None, Some(value.as_bytes()), &[]).expect("it fits");
+    batch.push(1_000, None, Some(value.as_bytes()), &[]).expect("the record fits");
     let records = bytes::Bytes::copy_from_slice(batch.finish().expect("a batch"));
     let data = PartitionProduceData::default().with_records(Some(records));
     let topic = TopicProduceData::default().with_name(name(topic)).with_partition_data(vec![data]);
@@ -36,7 +36,7 @@ fn produce(
         .with_acks(-1)
         .with_timeout_ms(timeout_ms)
         .with_topic_data(vec![topic]);
-    let answer = connection.call_up_to(&request, BY_NAME_MAX).expect("an answer");
+    let answer = connection.call_up_to(&request, BY_NAME_MAX).expect("a response");
     let answer = &answer.responses[0].partition_responses[0];
     (known(answer.error_code), answer.base_offset)
 }
@@ -65,7 +65,7 @@ fn fetch(
     if version >= 11 {
         request.rack_id = text(rack);
     }
-    let answer = connection.call_up_to(&request, version).expect("an answer");
+    let answer = connection.call_up_to(&request, version).expect("a response");
     answer.responses.into_iter().next().expect("a topic").partitions.remove(0)
 }
 
@@ -77,7 +77,7 @@ fn records(data: &PartitionData) -> usize {
     data.records.as_ref().map_or(0, bytes::Bytes::len)
 }
 
-/// A partition 0 in which this record stands at this offset, for every node that is asked.
+/// Waits until each of these nodes serves a record at `offset` of partition 0.
 fn wait_readable(cluster: &Cluster, nodes: &[usize], topic: &str, offset: i64) {
     for node in nodes {
         eventually("the record is read", || {
@@ -100,11 +100,11 @@ fn a_batch_that_all_replicas_must_have_is_not_acknowledged_by_a_majority() {
     assert_eq!(produce(&mut connection, "t", "all", 30_000), (ErrorCode::None, 0));
     cluster.pause(followers(leader)[0]);
     let (refused, _) = produce(&mut connection, "t", "two", 300);
-    // What comes after the append is judged by whether it is committed.
+    // The error after an append depends on whether the batch was committed.
     assert_eq!(refused, ErrorCode::NotEnoughReplicasAfterAppend);
     wait_readable(&cluster, &[leader], "t", 1);
-    // The node is fenced now: it is no use to append.
-    eventually("it is known that a replica is away", || {
+    // Once the node is fenced, the leader rejects the batch before appending it.
+    eventually("the leader knows that a replica is offline", || {
         (produce(&mut connection, "t", "none", 100).0 == ErrorCode::NotEnoughReplicas).then_some(())
     });
     cluster.go_on(followers(leader)[0]);
@@ -116,7 +116,7 @@ fn a_batch_that_all_replicas_must_have_is_not_acknowledged_by_a_majority() {
 }
 
 #[test]
-fn what_a_majority_holds_in_memory_survives_the_death_of_its_leader() {
+fn records_in_the_memory_of_a_majority_survive_the_death_of_the_leader() {
     let mut cluster = Cluster::start();
     cluster.create_configured("t", 1, 3, &[("millrace.durability", "memory")]);
     let mut acknowledged = BTreeSet::new();
@@ -183,7 +183,7 @@ fn consumers_read_from_the_replica_in_their_rack() {
     let read = fetch(&mut connection, "t", 0, &rack, BY_NAME_MAX);
     assert_eq!((read.error_code, read.preferred_read_replica), (0, BrokerId(-1)));
     assert!(records(&read) > 0);
-    // A consumer that waits at the end gets what comes.
+    // A consumer that waits at the log end gets new records.
     let (said, offset) = produce(&mut cluster.connect(leader), "t", "second", 5_000);
     assert_eq!((said, offset), (ErrorCode::None, 1));
     assert!(records(&fetch(&mut connection, "t", 1, &rack, BY_NAME_MAX)) > 0);
@@ -197,7 +197,7 @@ fn consumers_read_from_the_replica_in_their_rack() {
     let topic = ListOffsetsTopic::default().with_name(name("t")).with_partitions(vec![partition]);
     let request =
         ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(vec![topic]);
-    let ends = connection.call_up_to(&request, 7).expect("an answer");
+    let ends = connection.call_up_to(&request, 7).expect("a response");
     let said = ends.topics[0].partitions[0].error_code;
     assert_eq!(known(said), ErrorCode::NotLeaderOrFollower);
 }
@@ -215,7 +215,7 @@ fn a_batch_that_no_majority_gets_in_time_is_a_timeout() {
         followers(leader).into_iter().for_each(|follower| cluster.pause(follower));
         let (said, offset) = produce(&mut cluster.connect(leader), "t", "nobody", 100);
         followers(leader).into_iter().for_each(|follower| cluster.go_on(follower));
-        // on a slow machine it may have given up leading by then
+        // On a slow machine the leader may have stepped down by then.
         let allowed = [ErrorCode::RequestTimedOut, ErrorCode::NotLeaderOrFollower];
         assert!(allowed.contains(&said), "{said:?}");
         assert_eq!(offset, -1);
@@ -227,7 +227,7 @@ fn a_batch_that_no_majority_gets_in_time_is_a_timeout() {
 }
 
 #[test]
-fn who_asks_another_replica_than_the_leader_is_told_where_it_is() {
+fn a_request_to_a_follower_returns_the_current_leader() {
     let cluster = Cluster::start();
     cluster.create("t", 1);
     let leader = cluster.leader("t", 0);
@@ -242,7 +242,7 @@ fn who_asks_another_replica_than_the_leader_is_told_where_it_is() {
             .with_acks(-1)
             .with_timeout_ms(5_000)
             .with_topic_data(vec![topic]);
-        connection.call_up_to(&request, version).expect("an answer")
+        connection.call_up_to(&request, version).expect("a response")
     };
     let told = ask(&mut connection, BY_NAME_MAX);
     let partition = &told.responses[0].partition_responses[0];
@@ -256,11 +256,11 @@ fn who_asks_another_replica_than_the_leader_is_told_where_it_is() {
     let partition = &told.responses[0].partition_responses[0];
     assert_eq!(known(partition.error_code), ErrorCode::NotLeaderOrFollower);
     assert_eq!((partition.current_leader.leader_id, told.node_endpoints.len()), (BrokerId(-1), 0));
-    // Fetch tells it from version 16 on; a leader epoch that is not the follower's own makes it say no.
+    // Fetch returns the leader from version 16; a replica id makes the follower reject the request.
     let topic_id = {
         let asked = MetadataRequestTopic::default().with_name(Some(name("t")));
         let request = MetadataRequest::default().with_topics(Some(vec![asked]));
-        connection.call(&request).expect("an answer").topics[0].topic_id
+        connection.call(&request).expect("a response").topics[0].topic_id
     };
     let partition =
         FetchPartition::default().with_current_leader_epoch(-1).with_partition_max_bytes(1);
@@ -269,17 +269,17 @@ fn who_asks_another_replica_than_the_leader_is_told_where_it_is() {
         .with_session_epoch(-1)
         .with_replica_state(fetch_request::ReplicaState::default().with_replica_id(BrokerId(7)))
         .with_topics(vec![topic]);
-    let told = connection.call(&request).expect("an answer");
+    let told = connection.call(&request).expect("a response");
     let partition = &told.responses[0].partitions[0];
     assert_eq!(known(partition.error_code), ErrorCode::NotLeaderOrFollower);
     assert_eq!((partition.current_leader.leader_id, told.node_endpoints[0].node_id), (id, id));
 }
 
-/// Leader and replicas of the partitions of a topic, as one node tells them.
+/// Leader and replicas of the partitions of a topic, as one node reports them.
 fn described(connection: &mut Connection, topic: &str) -> Vec<(i32, Vec<i32>)> {
     let topic = MetadataRequestTopic::default().with_name(Some(name(topic)));
     let request = MetadataRequest::default().with_topics(Some(vec![topic]));
-    let answer = connection.call_up_to(&request, 9).expect("an answer");
+    let answer = connection.call_up_to(&request, 9).expect("a response");
     let mut partitions = answer.topics.into_iter().next().expect("the topic").partitions;
     partitions.sort_by_key(|partition| partition.partition_index);
     let ids = |ids: Vec<BrokerId>| ids.into_iter().map(|id| id.0).collect();
@@ -297,12 +297,12 @@ fn create_raw(
         .with_num_partitions(partitions)
         .with_replication_factor(replicas);
     let request = CreateTopicsRequest::default().with_timeout_ms(30_000).with_topics(vec![topic]);
-    let answer = connection.call(&request).expect("an answer");
+    let answer = connection.call(&request).expect("a response");
     known(answer.topics[0].error_code)
 }
 
 #[test]
-fn a_topic_that_was_created_has_leaders_for_whoever_created_it() {
+fn a_created_topic_has_leaders_on_the_connection_that_created_it() {
     let cluster = Cluster::start();
     for (node, replicas) in [(0, 3), (1, 2), (2, 1)] {
         let mut connection = cluster.connect(node);
@@ -315,18 +315,18 @@ fn a_topic_that_was_created_has_leaders_for_whoever_created_it() {
 }
 
 #[test]
-fn replicas_go_to_a_node_that_is_away_only_if_there_is_no_other_way() {
+fn replicas_are_placed_on_an_offline_node_only_if_there_is_no_alternative() {
     let mut cluster = Cluster::start();
     cluster.kill(1);
     eventually("the node is fenced", || {
         let request = MetadataRequest::default().with_topics(Some(Vec::new()));
-        let answer = cluster.connect(0).call_up_to(&request, 9).expect("an answer");
+        let answer = cluster.connect(0).call_up_to(&request, 9).expect("a response");
         (answer.brokers.len() == NODES - 1).then_some(())
     });
     let mut connection = cluster.connect(0);
     let mut brokers = |fenced_too: bool| {
         let request = DescribeClusterRequest::default().with_include_fenced_brokers(fenced_too);
-        let answer = connection.call(&request).expect("an answer");
+        let answer = connection.call(&request).expect("a response");
         answer.brokers.iter().map(|b| (b.broker_id.0, b.is_fenced)).collect::<Vec<_>>()
     };
     assert_eq!(brokers(false), [(1, false), (3, false)]);
@@ -340,7 +340,7 @@ fn replicas_go_to_a_node_that_is_away_only_if_there_is_no_other_way() {
     assert_eq!(
         create_raw(&mut connection, "four", 1, 4),
         ErrorCode::InvalidReplicationFactor,
-        "there are three"
+        "there are only three nodes"
     );
     let leader = cluster.leader("three", 0);
     assert_eq!(produce(&mut cluster.connect(leader), "three", "x", 5_000).0, ErrorCode::None);
@@ -349,8 +349,8 @@ fn replicas_go_to_a_node_that_is_away_only_if_there_is_no_other_way() {
     wait_readable(&cluster, &[1], "three", 0);
 }
 
-/// Three nodes with a topic `t` of one partition, of which so many replicas have a damaged first record, its
-/// leader first; with that node, and what its segment was.
+/// Three nodes with a one-partition topic `t` whose first record is corrupt on `count` replicas,
+/// starting with the leader. Also returns that node's index and the valid segment content.
 fn with_damaged_replicas(count: usize) -> (Cluster, usize, Vec<u8>) {
     let mut cluster = Cluster::start();
     cluster.create("t", 1);
@@ -360,7 +360,7 @@ fn with_damaged_replicas(count: usize) -> (Cluster, usize, Vec<u8>) {
     let leader = cluster.leader("t", 0);
     let sound = fetch(&mut cluster.connect(leader), "t", 0, "", 12).records.expect("records");
     for node in (0..NODES).map(|nth| (leader + nth) % NODES) {
-        eventually("the replica has all", || {
+        eventually("the replica has all records", || {
             let has = fetch(&mut cluster.connect(node), "t", 0, "", 12).records?;
             (has == sound).then_some(())
         });
@@ -375,20 +375,22 @@ fn with_damaged_replicas(count: usize) -> (Cluster, usize, Vec<u8>) {
 }
 
 #[test]
-fn a_consumer_notices_nothing_of_damage_while_one_replica_is_sound_and_the_segment_is_repaired() {
+fn corruption_is_hidden_from_consumers_and_repaired_while_one_replica_is_valid() {
     let (cluster, damaged, sound) = with_damaged_replicas(2);
-    let records = eventually("it serves", || {
+    let records = eventually("the node serves records", || {
         let answer = fetch(&mut cluster.connect(damaged), "t", 0, "", 12);
         assert_ne!(known(answer.error_code), ErrorCode::CorruptMessage);
         answer.records.filter(|records| !records.is_empty())
     });
     assert_eq!(records, sound);
     let segment = cluster.home(damaged).join("data/t-0/00000000000000000000.log");
-    eventually("it is repaired", || (std::fs::read(&segment).ok()? == sound).then_some(()));
+    eventually("the segment is repaired", || {
+        (std::fs::read(&segment).ok()? == sound).then_some(())
+    });
 }
 
 #[test]
-fn a_batch_that_is_damaged_on_all_replicas_is_refused_and_those_behind_it_are_read() {
+fn a_batch_that_is_corrupt_on_all_replicas_is_an_error_and_later_ones_are_readable() {
     let (cluster, node, sound) = with_damaged_replicas(NODES);
     eventually("all replicas have been asked", || {
         let answer = fetch(&mut cluster.connect(node), "t", 0, "", 12);

@@ -1,4 +1,4 @@
-//! Running a node as a person does: the commands, the files, the ports, the signals; what it says and what it leaves.
+//! Running a node as a user does: commands, files, ports and signals; its output and its cleanup.
 
 use std::collections::BTreeSet;
 use std::io::{Read, Write};
@@ -30,7 +30,7 @@ fn millrace() -> Command {
     Command::new(env!("CARGO_BIN_EXE_millrace"))
 }
 
-/// Runs a command that is to end by itself.
+/// Runs a command that exits by itself; returns whether it succeeded, and its output.
 fn output(command: &mut Command) -> (bool, String) {
     let Output { status, stdout, stderr } = command.output().expect("the binary runs");
     let text = [stdout, stderr].concat();
@@ -47,7 +47,9 @@ fn http(address: &str, path: &str) -> Option<String> {
 
 fn names(dir: &Path) -> Vec<String> {
     let entries = std::fs::read_dir(dir).expect("the directory is there");
-    entries.map(|e| e.expect("it lists").file_name().to_string_lossy().into_owned()).collect()
+    entries
+        .map(|e| e.expect("a directory entry").file_name().to_string_lossy().into_owned())
+        .collect()
 }
 
 #[test]
@@ -68,7 +70,7 @@ fn dev_names_its_temporary_directory_and_removes_it() {
 }
 
 #[test]
-fn the_nodes_of_a_development_cluster_end_with_it_however_it_ends() {
+fn the_nodes_of_a_development_cluster_exit_with_it_even_if_it_is_killed() {
     let home = tempfile::tempdir().unwrap();
     let port = free_port().to_string();
     let mut command = millrace();
@@ -81,10 +83,10 @@ fn the_nodes_of_a_development_cluster_end_with_it_however_it_ends() {
     assert_eq!(nodes.len(), 2, "{nodes:?}");
     cluster.kill();
     for node in nodes {
-        // one that has ended has no command line, whether somebody has asked for its status or not
+        // An exited process has no command line, whether or not it has been reaped.
         let command = format!("/proc/{node}/cmdline");
         let has_ended = || std::fs::read(&command).map_or(true, |line| line.is_empty());
-        eventually("a node ends", || has_ended().then_some(()));
+        eventually("the node exits", || has_ended().then_some(()));
     }
 }
 
@@ -105,7 +107,7 @@ fn a_server_properties_of_kafka_starts_a_node_unchanged() {
 }
 
 #[test]
-fn a_directory_with_partitions_of_kafka_is_refused_and_an_empty_one_is_taken() {
+fn a_directory_with_kafka_partitions_is_rejected_and_an_empty_one_is_accepted() {
     let data = tempfile::tempdir().unwrap();
     std::fs::create_dir(data.path().join("__cluster_metadata-0")).unwrap();
     std::fs::create_dir(data.path().join("orders-3")).unwrap();
@@ -117,7 +119,7 @@ fn a_directory_with_partitions_of_kafka_is_refused_and_an_empty_one_is_taken() {
 }
 
 #[test]
-fn a_stop_under_load_finishes_what_it_accepted() {
+fn a_shutdown_under_load_keeps_all_acknowledged_records() {
     let data = tempfile::tempdir().unwrap();
     let node = Node::start(data.path(), 2, &[]);
     create(&node, "t", 3, &[]);
@@ -144,8 +146,10 @@ fn a_stop_under_load_finishes_what_it_accepted() {
     let writers: Vec<_> = writers.collect();
     eventually("there is load", || (read_all(&node, "t").len() > 100).then_some(()));
     assert!(node.stop().success());
-    let all: BTreeSet<u32> =
-        writers.into_iter().flat_map(|writer| writer.join().expect("it ends")).collect();
+    let all: BTreeSet<u32> = writers
+        .into_iter()
+        .flat_map(|writer| writer.join().expect("the thread does not panic"))
+        .collect();
     let node = Node::start(data.path(), 2, &[]);
     let seen = read_all(&node, "t");
     assert!(all.len() > 100 && all.iter().all(|number| seen.contains_key(number)));
@@ -162,7 +166,7 @@ fn metrics_health_and_json_logs_are_where_they_were_asked_for() {
     assert!(http(&listen, "/ready").is_some_and(|answer| answer.contains("200 OK")));
     write(&node, "t", 0, 100, 100);
     read_all(&node, "t");
-    let all = http(&listen, "/metrics").expect("an answer");
+    let all = http(&listen, "/metrics").expect("a response");
     let value = |name: &str| -> f64 {
         let line = all.lines().find_map(|l| l.strip_prefix(&format!("millrace_{name} ")));
         line.unwrap_or_else(|| panic!("no {name} in {all}")).parse().expect("a number")
@@ -183,7 +187,7 @@ fn metrics_health_and_json_logs_are_where_they_were_asked_for() {
 }
 
 #[test]
-fn a_host_that_refuses_what_a_node_needs_is_told_in_one_sentence_with_the_remedy() {
+fn a_too_low_open_file_limit_is_reported_in_one_sentence_with_the_remedy() {
     let data = tempfile::tempdir().unwrap();
     let mut sh = Command::new("sh");
     sh.args(["-c", "ulimit -n 64 && exec \"$@\"", "sh", env!("CARGO_BIN_EXE_millrace")]);
@@ -213,7 +217,7 @@ fn check_reads_the_host_and_prints_lines_or_json() {
 }
 
 #[test]
-fn old_segments_go_by_size_and_by_time_and_their_files_follow() {
+fn old_segments_and_their_files_are_deleted_by_size_and_by_time() {
     let data = tempfile::tempdir().unwrap();
     let settings = [
         "log.segment.bytes=1048576",
@@ -223,40 +227,40 @@ fn old_segments_go_by_size_and_by_time_and_their_files_follow() {
     ];
     let node = Node::start(data.path(), 2, &settings);
     create(&node, "sized", 1, &[("retention.bytes", "1048576"), ("retention.ms", "-1")]);
-    // the records are of 1970
+    // The records have timestamps in 1970.
     create(&node, "aged", 1, &[("retention.ms", "3600000")]);
     create(&node, "kept", 1, &[("retention.ms", "-1")]);
     for topic in ["sized", "aged", "kept"] {
         write(&node, topic, 0, 5_000, 1_000);
     }
     let start = |topic: &str| {
-        let described = node.client().describe_topic(topic).expect("it is there");
+        let described = node.client().describe_topic(topic).expect("the topic exists");
         described.partitions[0].start_offset
     };
     let segments = |topic: &str| {
         let dir = data.path().join(format!("{topic}-0"));
         names(&dir).iter().filter(|name| name.contains(".log")).count()
     };
-    eventually("segments go by size", || {
+    eventually("size retention deletes segments", || {
         (start("sized") > 2_000 && segments("sized") < 4).then_some(())
     });
-    eventually("everything goes by age", || (start("aged") == 5_000).then_some(()));
-    eventually("the files go", || (segments("aged") <= 1).then_some(()));
+    eventually("time retention deletes all", || (start("aged") == 5_000).then_some(()));
+    eventually("the files are deleted", || (segments("aged") <= 1).then_some(()));
     assert_eq!(start("kept"), 0);
     assert_eq!(read_all(&node, "kept").len(), 5_000);
 }
 
 #[test]
-fn files_of_a_deleted_topic_go_after_a_restart_too() {
+fn files_of_a_deleted_topic_are_removed_after_a_restart_too() {
     let data = tempfile::tempdir().unwrap();
     let settings = ["millrace.checkpoint.interval.ms=100", "millrace.tail.cache.bytes=1048576"];
     let node = Node::start(data.path(), 1, &settings);
     create(&node, "gone", 1, &[]);
     write(&node, "gone", 0, 1_000, 1_000);
     let dirs = || names(data.path()).iter().filter(|name| name.starts_with("gone-")).count();
-    eventually("it is in segments", || (dirs() == 1).then_some(()));
-    node.client().delete_topic("gone").expect("it is deleted");
-    eventually("it is renamed", || {
+    eventually("the topic has a directory", || (dirs() == 1).then_some(()));
+    node.client().delete_topic("gone").expect("the topic is deleted");
+    eventually("the directory is renamed", || {
         names(data.path()).iter().any(|name| name.ends_with("-delete")).then_some(())
     });
     node.kill();

@@ -26,7 +26,8 @@ fn fill(node: &Node, topic: &str, partitions: i32) -> i64 {
     }
 }
 
-/// Waits until the node has accepted `count` more batches. `file.delete.delay.ms` is twice the bound.
+/// Waits until the node has accepted `count` more batches. `file.delete.delay.ms` is twice the
+/// bound.
 fn produce_resumes(node: &Node, topic: &str, count: usize) {
     let (mut connection, records) = (node.connect(), batch(BATCH_BYTES, None));
     for _ in 0..count {
@@ -56,7 +57,7 @@ fn eight_shards_fill_512_mb_and_resume_after_the_topic_is_deleted() {
         let accepted = fill(&node, "t", 8);
         assert!(accepted >= 200, "only {accepted} MB fit");
         assert_eq!(stored(&node, "t"), accepted);
-        node.client().delete_topic("t").expect("it is deleted");
+        node.client().delete_topic("t").expect("the topic is deleted");
         create(&node, "u", 1, &[("max.message.bytes", "9000000")]);
         produce_resumes(&node, "u", 60);
         let larger_than_a_wal_file = batch(8_000_000, None);
@@ -93,7 +94,7 @@ fn a_volume_filled_by_large_wal_files_opens_and_recovers() {
         node.kill();
         let node = Node::start(&data, 1, &[]);
         assert_eq!(stored(&node, "t"), accepted);
-        node.client().delete_topic("t").expect("it is deleted");
+        node.client().delete_topic("t").expect("the topic is deleted");
         create(&node, "u", 1, &KEEP_ALL);
         produce_resumes(&node, "u", 20);
         eventually("the large files are gone", || (wal_bytes(&data) < 24 << 20).then_some(()));

@@ -1,4 +1,4 @@
-//! What happens around the data path does not end or hang a node: probes, and its own output.
+//! Health probes and the node's own output can neither crash nor hang it.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;

@@ -1,5 +1,5 @@
-//! Full batches made once and sent many times: per send only the producer fields, the time stamps
-//! and the checksum change.
+//! Full batches built once and sent many times: only the producer fields, the timestamps and the
+//! checksum change per send.
 
 use anyhow::Result;
 use bytes::Bytes;
@@ -19,11 +19,13 @@ pub struct BatchTemplate {
     pub records: usize,
 }
 
-/// Marks a record of the run, not of its warming up, in the first eight bytes of its value.
+/// Size of the stamp at the start of a record's value. The stamp is the intended send time, which
+/// distinguishes measured records from warm-up records.
 pub const STAMP_BYTES: usize = 8;
 
 impl BatchTemplate {
-    /// Records of `record_bytes` (value) without keys until the next would pass `batch_bytes`.
+    /// Adds keyless records with values of `record_bytes` until the next would exceed
+    /// `batch_bytes`.
     pub fn fill(payload: &mut Payload, record_bytes: usize, batch_bytes: usize) -> Result<Self> {
         let mut builder = BatchBuilder::with_capacity(batch_bytes);
         let now = crate::clock::wall_ms();
@@ -66,7 +68,7 @@ fn put(batch: &mut [u8], at: usize, bytes: &[u8]) {
     batch[at..at + bytes.len()].copy_from_slice(bytes);
 }
 
-/// Position of the first record's value: behind length, attributes, two deltas of zero, the null
+/// Position of the first record's value: after the length, attributes, two zero deltas, the null
 /// key (one byte) and the value's length.
 fn first_value_at(batch: &[u8]) -> usize {
     let skip_varint = |mut at: usize| {

@@ -1,6 +1,6 @@
-//! Reads a topic from its end of the moment on, always with one fetch out.
+//! Reads a topic from offset 0, always with one fetch in flight.
 //!
-//! Every first record of a batch carries its intended time; with `every_record` all of them do.
+//! The first record of each batch carries its intended time; with `every_record`, all records do.
 
 use anyhow::{Result, bail};
 
@@ -91,7 +91,7 @@ fn take(
         }
         let stamps = if every_record { usize::MAX } else { 1 };
         for read in batch.records()?.take(stamps) {
-            let Ok(read) = read else { bail!("a record that cannot be read") };
+            let Ok(read) = read else { bail!("failed to decode a record") };
             if let Some(stamp) = read.value.and_then(|v| v.first_chunk::<STAMP_BYTES>()) {
                 recorder.end_to_end_latency(now, u64::from_be_bytes(*stamp));
             }

@@ -1,4 +1,4 @@
-//! Drives agents until a window has passed and their answers are in, or a limit is reached.
+//! Drives agents until the window has passed and all responses have arrived or timed out.
 
 use std::time::Duration;
 
@@ -9,14 +9,14 @@ use super::Recorder;
 use crate::clock::now_ns;
 use crate::wire::Connection;
 
-/// One connection and what is done with it.
+/// One connection and the workload that runs on it.
 pub trait Agent {
     fn connection(&mut self) -> &mut Connection;
-    /// Called all the time: send what is due.
+    /// Called in every loop iteration to send the requests that are due.
     fn tick(&mut self, now: u64, recorder: &mut Recorder) -> Result<()>;
-    /// A whole answer has come.
+    /// Handles a complete response frame.
     fn answer(&mut self, now: u64, frame: &[u8], recorder: &mut Recorder) -> Result<()>;
-    /// Nothing more is expected.
+    /// Whether no more responses are expected.
     fn is_done(&self) -> bool;
 }
 
@@ -25,7 +25,7 @@ pub struct Engine {
     epoll: rustix::fd::OwnedFd,
 }
 
-/// How long after the window answers are waited for.
+/// How long to wait for responses after the window closes.
 const DRAIN_NS: u64 = 10_000_000_000;
 
 impl Engine {
@@ -44,8 +44,8 @@ impl Engine {
     }
 
     /// Runs until the recorder's window is over and every agent is done. `at_start` and `at_end`
-    /// are called once each, when the window opens and closes. In each turn it sleeps for `nap`; what falls due or
-    /// arrives meanwhile waits, and that counts as latency.
+    /// are called once each, when the window opens and closes. Each iteration sleeps for `nap`;
+    /// sends and responses delayed by the sleep count it as latency.
     pub fn run(
         &mut self,
         recorder: &mut Recorder,
@@ -90,7 +90,7 @@ impl Engine {
             epoll::wait(&self.epoll, capacity, Some(&zero))?;
             for event in &events {
                 let agent = &mut self.agents[event.data.u64() as usize];
-                receive(agent.as_mut(), recorder).context("reading answers")?;
+                receive(agent.as_mut(), recorder).context("reading responses")?;
             }
         }
     }

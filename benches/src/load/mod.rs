@@ -1,9 +1,9 @@
 //! The load generator: agents, each with one connection, driven by one spinning thread.
 //!
-//! Nothing here sleeps: the thread owns a CPU of its own, so a send happens within a microsecond
-//! of its intended time and an answer is seen as soon as it is there. Latencies count from the
-//! *intended* time, so a broker that stalls pays for every record that should have been sent
-//! meanwhile (no coordinated omission).
+//! By default nothing here sleeps: the thread has a dedicated CPU, so a send happens within a
+//! microsecond of its intended time and a response is seen as soon as it arrives. Latencies count
+//! from the *intended* time, so a broker that stalls pays for every record that should have been
+//! sent meanwhile (no coordinated omission).
 
 mod batch_maker;
 mod consumer;

@@ -1,8 +1,8 @@
 //! A producer at a fixed rate: every record has an intended time, whatever the broker does.
 //!
-//! As Java's producer with `linger.ms=0` does: a record is sent at once while fewer than
-//! `in_flight_max` requests are out; otherwise records gather per partition, up to `batch_bytes`,
-//! and go with the next request.
+//! Like the Java producer with `linger.ms=0`, it sends a record immediately while fewer than
+//! `in_flight_max` requests are in flight. Otherwise records accumulate per partition, up to
+//! `batch_bytes`, and go out with the next request.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -18,13 +18,13 @@ use crate::wire::{Connection, PartitionBatch, encode_produce, parse_produce};
 #[derive(Clone)]
 pub struct OpenLoop {
     pub topic: String,
-    /// Those that get records, in turn.
+    /// The partitions to write to, round-robin.
     pub partitions: Vec<i32>,
     pub record_bytes: usize,
     pub per_second: f64,
     pub in_flight_max: usize,
     pub batch_bytes: usize,
-    /// Records that fall due together, to one partition: 1 is one record per tick of the clock.
+    /// Records that become due together for one partition; 1 means one record per tick.
     pub burst: usize,
     pub begin_ns: u64,
     pub end_ns: u64,
@@ -34,7 +34,7 @@ pub struct OpenLoopProducer {
     plan: OpenLoop,
     connection: Connection,
     identity: Option<ProducerIdentity>,
-    /// By place in the plan's partitions, as everywhere here.
+    /// Indexed by position in the plan's partition list, like every partition index here.
     sequences: Vec<i32>,
     /// Intended time and partition of records not sent yet.
     due: VecDeque<(u64, usize)>,
@@ -82,7 +82,7 @@ impl OpenLoopProducer {
         let mut gathered: BTreeMap<usize, Vec<u64>> = BTreeMap::new();
         let overhead = 20;
         let per_batch = (self.plan.batch_bytes / (self.value.len() + overhead)).max(1);
-        // one batch per partition and request, 1 MiB in all, as max.request.size has it
+        // One batch per partition and request, and 1 MiB in total, like max.request.size.
         let mut bytes = 0;
         while let Some(&(intended, partition)) = self.due.front() {
             let batch = gathered.entry(partition).or_default();
@@ -146,7 +146,7 @@ impl Agent for OpenLoopProducer {
             recorder.error(error);
         })?;
         let Some(sent) = self.in_flight.pop_front() else {
-            anyhow::bail!("an answer to no request");
+            anyhow::bail!("received a response with no request in flight");
         };
         if refused {
             return Ok(());

@@ -1,5 +1,5 @@
-//! What a run counted and timed. Only what was intended inside the window enters the histograms;
-//! only what was acknowledged inside it enters the throughput.
+//! The counts and latencies of a run. The histograms cover only records whose intended time is in
+//! the window; throughput covers only records acknowledged in the window.
 
 use std::collections::BTreeMap;
 
@@ -21,7 +21,7 @@ impl Window {
     }
 }
 
-/// Longest latency that is told apart.
+/// Highest latency that the histograms resolve.
 const LATENCY_NS_MAX: u64 = 300_000_000_000;
 
 pub struct Recorder {
@@ -30,7 +30,7 @@ pub struct Recorder {
     pub end_to_end: Histogram<u64>,
     pub intended_records: u64,
     pub acked_requests: u64,
-    /// In the window or not.
+    /// Acknowledged requests, inside or outside the window.
     pub all_requests: u64,
     pub acked_records: u64,
     pub acked_bytes: u64,
@@ -38,10 +38,11 @@ pub struct Recorder {
     pub consumed_bytes: u64,
     /// Count by Kafka error code, at any time.
     pub errors: BTreeMap<i16, u64>,
-    /// The longest time in which this generator could not look after an agent: latencies up to that may be its own.
+    /// The generator's longest loop iteration. Latencies up to this value may be caused by the
+    /// generator itself.
     pub longest_turn_ns: u64,
-    /// Intended time and latency of every record of the window, for who asks for it: what belongs together is known
-    /// only afterwards.
+    /// If set, collects the intended time and latency of every record in the window, for scenarios
+    /// that only know afterwards which records to report.
     pub timeline: Option<Vec<(u64, u64)>>,
 }
 

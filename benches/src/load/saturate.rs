@@ -1,4 +1,5 @@
-//! A producer that always has `in_flight_max` requests out: what a broker can take at most.
+//! A producer that always has `in_flight_max` requests in flight, to find a broker's maximum
+//! throughput.
 
 use std::collections::VecDeque;
 
@@ -9,9 +10,9 @@ use crate::wire::{Connection, PartitionBatch, encode_produce, parse_produce};
 
 pub struct Saturate {
     pub topic: String,
-    /// Partitions that this producer writes to, in turn.
+    /// Partitions that this producer writes to, round-robin.
     pub partitions: Vec<i32>,
-    /// Batches of one request, each to another partition.
+    /// Batches per request, each for a different partition.
     pub batches_per_request: usize,
     pub in_flight_max: usize,
     pub end_ns: u64,
@@ -85,7 +86,7 @@ impl Agent for SaturatingProducer {
             recorder.error(error);
         })?;
         let Some(sent) = self.in_flight.pop_front() else {
-            anyhow::bail!("an answer to no request");
+            anyhow::bail!("received a response with no request in flight");
         };
         if !refused {
             recorder.acked(now, sent.at_ns, sent.records, sent.bytes);

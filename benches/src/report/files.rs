@@ -11,7 +11,7 @@ use crate::comparison::Row;
 use crate::interleave::Measured;
 use crate::sample::Sample;
 
-/// What the figures depend on.
+/// The conditions under which the figures were measured.
 #[derive(Clone, Debug, Serialize)]
 pub struct Conditions {
     pub facts: Vec<(String, String)>,

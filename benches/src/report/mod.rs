@@ -1,5 +1,5 @@
-//! What a run leaves behind: `report.json` (everything, raw histograms too), `report.txt` (the
-//! table) and `report.html` (the table and plots, one file that needs nothing else).
+//! The output of a run: `report.json` (everything, including raw histograms), `report.txt` (the
+//! table) and `report.html` (the table and plots, self-contained).
 
 mod files;
 mod html;

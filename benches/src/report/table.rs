@@ -71,7 +71,7 @@ fn rows_table(rows: &[&Row]) -> Table {
     table
 }
 
-/// One system alone: its samples as they are.
+/// The raw samples, for a run of a single system.
 fn samples_table(scenario: u8, all: &[Measured]) -> Table {
     let mut table = Table::new();
     table.load_preset(presets::ASCII_MARKDOWN);

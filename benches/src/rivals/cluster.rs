@@ -1,8 +1,8 @@
 //! The nodes that are measured together: one, or several that replicate to each other.
 //!
-//! All share the broker's CPUs. The nodes of a cluster listen on every second port from the first
-//! one on; the port behind each is for its peers (Kafka's controller listener, which is Millrace's
-//! peer listener too).
+//! All nodes share the broker CPUs. The nodes of a cluster listen on every second port, starting at
+//! the first; the port after each is its peer port (Kafka's controller listener, which is also
+//! Millrace's peer listener).
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -13,25 +13,25 @@ use anyhow::{Context, Result, bail};
 use super::{Node, System, kafka, log_tail, millrace};
 use crate::wire::Admin;
 
-/// Where nodes live, and how many.
+/// Where the nodes run, and how many there are.
 #[derive(Clone, Debug)]
 pub struct Place {
     pub dir: PathBuf,
-    /// Of the first node.
+    /// Client address of the first node.
     pub address: SocketAddr,
     pub broker_cpus: String,
     /// Nodes of a system, and replicas of every partition.
     pub nodes: u16,
 }
 
-/// How a node goes away.
+/// How a node is taken down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Departure {
     /// kill -9.
     Kill,
-    /// Asked to stop: it may hand over first.
+    /// SIGTERM: the node may transfer leadership first.
     Stop,
-    /// Stopped by the scheduler: its connections stay and say nothing.
+    /// SIGSTOP: the node's connections stay open but silent.
     Pause,
 }
 
@@ -45,7 +45,7 @@ impl Departure {
     }
 }
 
-/// One node on paper.
+/// The static description of one node.
 #[derive(Clone, Debug)]
 pub struct Member {
     pub id: u16,
@@ -98,23 +98,23 @@ impl Cluster {
         })
     }
 
-    /// Starts every node; returns at once.
+    /// Starts every node without waiting for it to be ready.
     pub fn start(&mut self) -> Result<()> {
         self.start_in(&[])
     }
 
-    /// As `start`, with additions to the environment.
+    /// Like `start`, with additional environment variables.
     pub fn start_in(&mut self, environment: &[(&str, &Path)]) -> Result<()> {
         self.spawned = Instant::now();
         (0..self.members.len()).try_for_each(|at| self.start_member(at, environment))
     }
 
-    /// Starts a node that has ended.
+    /// Restarts a node that has exited.
     pub fn start_one(&mut self, id: u16) -> Result<()> {
         self.start_member(usize::from(id) - 1, &[])
     }
 
-    /// Lets a node depart, and does not wait for what it does upon that.
+    /// Takes a node down without waiting for its shutdown.
     pub fn take_away(&mut self, id: u16, departure: Departure) -> Result<()> {
         let node = &mut self.nodes[usize::from(id) - 1];
         match departure {
@@ -124,7 +124,8 @@ impl Cluster {
         }
     }
 
-    /// Brings back what `take_away` took, and tells when: a node that was asked to stop is awaited first.
+    /// Undoes `take_away` and returns the time of the restart. First waits for a stopping node to
+    /// exit.
     pub fn bring_back(&mut self, id: u16, departure: Departure) -> Result<Instant> {
         let at = usize::from(id) - 1;
         if departure == Departure::Stop {
@@ -149,7 +150,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Waits until every node answers and knows all others.
+    /// Waits until every node responds and all nodes are registered.
     pub fn ready(&mut self) -> Result<Admin> {
         let mut first = None;
         for node in self.nodes.iter_mut().flatten() {
@@ -160,7 +161,7 @@ impl Cluster {
         let start = Instant::now();
         while self.members.len() > 1 && admin.brokers()?.len() < self.members.len() {
             if start.elapsed() > JOIN_LIMIT {
-                bail!("the nodes do not find each other; {}", self.log_tail());
+                bail!("the nodes failed to form a cluster; {}", self.log_tail());
             }
             std::thread::sleep(Duration::from_millis(5));
         }
@@ -171,7 +172,7 @@ impl Cluster {
         self.nodes.iter().flatten().map(Node::pid).collect()
     }
 
-    /// Client address of the first node that runs.
+    /// Client address of the first running node.
     pub fn address(&self) -> SocketAddr {
         let running = self.nodes.iter().flatten().next();
         running.map_or(self.members[0].address, |node| node.address)
@@ -181,18 +182,18 @@ impl Cluster {
         &self.members
     }
 
-    /// What the nodes said last.
+    /// The last log lines of every node.
     pub fn log_tail(&self) -> String {
         let tails = self.members.iter().map(|member| log_tail(&member.dir));
         tails.collect::<Vec<_>>().join("\n")
     }
 
-    /// kill -9 of all.
+    /// Kills all nodes with SIGKILL.
     pub fn kill(&mut self) -> Result<()> {
         self.nodes.iter_mut().filter_map(Option::take).try_for_each(Node::kill)
     }
 
-    /// Asks all to stop and waits for them.
+    /// Sends SIGTERM to all nodes and waits for them to exit.
     pub fn stop(&mut self) -> Result<()> {
         let nodes: Vec<Node> = self.nodes.iter_mut().filter_map(Option::take).collect();
         let asked = Instant::now();

@@ -1,8 +1,8 @@
 //! Apache Kafka from its published jars, combined brokers and controllers (KRaft).
 //!
-//! `KAFKA_LIBS` names a directory of jars; without it Maven fetches them once into the user's
-//! cache by `benches/kafka/pom.xml`. `KAFKA_OPTS` replaces the JVM options: by default those of
-//! Kafka's own start script with a fixed heap of 1 GiB, in a cluster of 512 MiB for each broker.
+//! `KAFKA_LIBS` names a directory of jars; without it Maven fetches them once into the user's cache
+//! using `benches/kafka/pom.xml`. `KAFKA_OPTS` replaces the JVM options. The defaults are those of
+//! Kafka's start script with a fixed heap: 1 GiB, or 512 MiB per broker in a cluster.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -15,7 +15,8 @@ const VERSION: &str = "4.3.1";
 const CLUSTER_ID: &str = "MkU3OEVBNTcwNTJENDM2Qg";
 const JVM: &str = "-server -XX:+UseG1GC -XX:MaxGCPauseMillis=20 \
                    -XX:InitiatingHeapOccupancyPercent=35 -XX:+ExplicitGCInvokesConcurrent";
-/// Threads fitted to one CPU; the defaults (3 and 8) switch more and serve less there.
+/// Thread counts tuned for one CPU, where the defaults (3 and 8) cause more context switches and
+/// lower throughput.
 const THREADS: &str = "num.network.threads=1\nnum.io.threads=2\n";
 
 fn own_dir() -> PathBuf {
@@ -68,7 +69,7 @@ pub fn describe(nodes: usize) -> String {
     format!("Apache Kafka {VERSION} (KRaft, {nodes} node(s)), {java}, {options}, {threads}")
 }
 
-/// A class of Kafka's with these JVM options.
+/// A command that runs a Kafka main class with these JVM options.
 pub fn java(main: &str, options: &str) -> Result<Command> {
     let mut command = Command::new("java");
     let log4j = own_dir().join("log4j2.properties");

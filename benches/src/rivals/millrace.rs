@@ -1,4 +1,4 @@
-//! Millrace: the release binary, named by `MILLRACE_BIN` or found beside this one.
+//! Millrace: the release binary, named by `MILLRACE_BIN` or found next to this executable.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

@@ -1,4 +1,4 @@
-//! The systems that are compared: how each is fetched, configured, started and stopped.
+//! The systems under test: how each is fetched, configured, started and stopped.
 
 mod cluster;
 mod kafka;
@@ -50,7 +50,7 @@ impl System {
         }
     }
 
-    /// Fetches or finds what the system is run from; called before anything is timed.
+    /// Fetches or locates the system's binaries; called before anything is timed.
     pub fn prepare(self) -> Result<()> {
         match self {
             System::Kafka => kafka::fetch().map(drop),
@@ -67,8 +67,8 @@ impl System {
     }
 }
 
-/// The front of a command line: on these CPUs, and killed if this process ends first. Both tools
-/// replace themselves, so the process id is the broker's.
+/// A command prefix that pins the child to `cpus` and kills it if this process exits first. Both
+/// tools exec their argument, so the process id is the broker's.
 fn pinned(cpus: &str) -> Command {
     let mut command = Command::new("setpriv");
     command.args(["--pdeathsig", "KILL", "taskset", "-c", cpus]);

@@ -1,4 +1,4 @@
-//! A broker process: started, awaited, stopped or killed, by its id only.
+//! A broker process: started, awaited, and stopped or killed by process id only.
 
 use std::fs::File;
 use std::net::SocketAddr;
@@ -19,7 +19,8 @@ pub struct Node {
 
 const START_LIMIT: Duration = Duration::from_secs(180);
 const LOG: &str = "node.log";
-/// The last Kafka brokers of a cluster that stops wait minutes for a controller that has stopped already.
+/// When a Kafka cluster shuts down, the last brokers wait minutes for a controller that has already
+/// stopped.
 const STOP_LIMIT: Duration = Duration::from_secs(60);
 
 impl Node {
@@ -34,21 +35,21 @@ impl Node {
         self.child.id()
     }
 
-    /// Waits until the node answers.
+    /// Waits until the node responds.
     pub fn ready(&mut self) -> Result<Admin> {
         let admin = Admin::connect_when_ready(self.address, START_LIMIT);
         if let Ok(Some(status)) = self.child.try_wait() {
-            bail!("ended while starting ({status}); {}", log_tail(&self.dir));
+            bail!("exited during startup ({status}); {}", log_tail(&self.dir));
         }
         admin
     }
 
-    /// Asks for a clean stop.
+    /// Requests a clean shutdown.
     pub fn ask_to_stop(&self) -> Result<()> {
         self.signal(Signal::TERM)
     }
 
-    /// Takes the CPU away from it.
+    /// Suspends the process with SIGSTOP.
     pub fn pause(&self) -> Result<()> {
         self.signal(Signal::STOP)
     }
@@ -62,7 +63,8 @@ impl Node {
         Ok(kill_process(pid, signal)?)
     }
 
-    /// Waits for the end after `ask_to_stop` at `asked`; a node that takes too long is killed.
+    /// Waits for the exit after `ask_to_stop` was called at `asked`; kills a node that takes too
+    /// long.
     pub fn stopped(mut self, asked: Instant) -> Result<()> {
         while asked.elapsed() < STOP_LIMIT {
             if self.child.try_wait()?.is_some() {
@@ -83,7 +85,7 @@ impl Node {
 
 impl Drop for Node {
     fn drop(&mut self) {
-        // an error path: leave no broker behind
+        // On an error path, leave no broker running.
         if let Ok(None) = self.child.try_wait() {
             self.child.kill().ok();
             self.child.wait().ok();
@@ -91,15 +93,15 @@ impl Drop for Node {
     }
 }
 
-/// What the node of this directory said last, for the message of a failed run.
+/// The last log lines of the node in `dir`, for the error message of a failed run.
 pub fn log_tail(dir: &Path) -> String {
     const LINES: usize = 12;
     let text = std::fs::read_to_string(dir.join(LOG)).unwrap_or_default();
     let lines: Vec<&str> = text.lines().collect();
     let tail = lines.len().saturating_sub(LINES);
-    // the backtrace of a panic is long; its first lines say most
+    // A panic's backtrace is long; its first lines are the most useful.
     let panic = lines.iter().position(|line| line.contains("panicked at"));
     let start = panic.map_or(tail, |at| at.min(tail));
     let shown = &lines[start..(start + LINES).min(lines.len())];
-    format!("the node's log says:\n{}", shown.join("\n"))
+    format!("node log:\n{}", shown.join("\n"))
 }

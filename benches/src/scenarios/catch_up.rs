@@ -1,7 +1,7 @@
-//! Scenario 12: readers that begin at the first record of a backlog while a producer goes on.
+//! Scenario 12: consumers read a backlog from its first record while a producer keeps writing.
 //!
-//! The backlog is what a saturating producer writes in a window. It is larger than the tail that a
-//! broker keeps in its own memory; whether the page cache holds it is up to the machine.
+//! Saturating producers write the backlog during one window. It is larger than the tail that a
+//! broker keeps in its own memory; whether it fits in the page cache depends on the machine.
 
 use anyhow::Result;
 

@@ -1,6 +1,6 @@
-//! Scenario 15: from starting the process to the first acknowledged record, and the memory of a
-//! node that has nothing to do. Times count from before the process is made; formatting Kafka's
-//! directory, which Millrace does not need, is left out.
+//! Scenario 15: the time from process start to the first acknowledged record, and the memory of an
+//! idle node. Times count from just before the process is spawned; they exclude formatting Kafka's
+//! directory, which Millrace does not need.
 
 use std::time::{Duration, Instant};
 
@@ -25,7 +25,7 @@ pub fn run(
     points.map(|(count, durability)| run_count(system, durability, place, count)).collect()
 }
 
-/// What a node needs that nobody has asked for anything yet, in MiB.
+/// Resident memory of a fresh, idle node, in MiB.
 fn empty_resident(system: System, place: &Place) -> Result<f64> {
     let dir = tempfile::Builder::new().prefix("empty-").tempdir_in(&place.dir)?;
     let mut cluster = Cluster::format(system, dir.path(), place)?;

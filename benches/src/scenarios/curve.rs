@@ -1,5 +1,5 @@
-//! Scenario 3: latency at rising rates. Records of a millisecond gather into one batch, as linger 1
-//! and a sticky partitioner have it.
+//! Scenario 3: latency at rising rates. The records of each millisecond form one batch, as with
+//! `linger.ms=1` and a sticky partitioner.
 
 use anyhow::Result;
 

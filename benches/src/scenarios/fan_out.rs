@@ -8,7 +8,8 @@ use crate::sample::Sample;
 
 const PARTITIONS: i32 = 8;
 
-/// Scenario 2: 20 000 small records a second, ten to a request, to consumers that look at every record.
+/// Scenario 2: 20 000 small records per second, ten per request, to consumers that decode every
+/// record.
 pub fn run_trades(stage: &mut Stage<'_>) -> Result<Vec<Sample>> {
     let paced = |readers| Paced {
         record_bytes: 200,

@@ -1,4 +1,4 @@
-//! Scenarios 4 and 5: how much a broker takes in, and what a gigabyte costs it.
+//! Scenarios 4 and 5: a broker's maximum ingest rate, and its cost per gigabyte.
 
 use std::path::Path;
 
@@ -37,8 +37,8 @@ pub fn run(stage: &mut Stage<'_>, kind: &Ingest) -> Result<Vec<Sample>> {
     Ok(vec![sample])
 }
 
-/// The smallest replicas of all partitions, in percent of the largest. A majority acknowledges, and one that falls behind
-/// leaves its share of disk and CPU to the others.
+/// Total size of each partition's smallest replica, as a percentage of the largest. A majority
+/// acknowledges writes, so a lagging replica leaves its share of disk and CPU to the others.
 fn smallest_replicas(stage: &Stage<'_>, topic: &str) -> f64 {
     let (mut least, mut most) = (0, 0);
     for partition in 0..PARTITIONS {
@@ -57,7 +57,7 @@ fn segment_bytes(dir: &Path) -> u64 {
     segments.filter_map(|file| file.metadata().ok()).map(|file| file.len()).sum()
 }
 
-/// Four producers write to all partitions of `topic` as fast as they may.
+/// Four producers write to all partitions of `topic` as fast as possible.
 pub fn saturate(stage: &mut Stage<'_>, topic: &str, kind: &Ingest) -> Result<(Recorder, Usage)> {
     let mut payload = Payload::new(u64::from(kind.scenario));
     let window = stage.window(stage.settings.seconds);

@@ -1,4 +1,4 @@
-//! Which scenarios there are, and which nodes they run on.
+//! The list of scenarios, and the nodes they run on.
 
 use anyhow::Result;
 
@@ -11,7 +11,7 @@ use crate::sample::Sample;
 
 /// Scenarios that share the running nodes of a block.
 pub const SHARED: &[u8] = &[1, 2, 3, 4, 5, 6, 9, 12, 13];
-/// Scenarios that start nodes of their own. The 14th and the 20th need several.
+/// Scenarios that start their own nodes. Scenarios 14 and 20 need a cluster.
 pub const OWN: &[u8] = &[10, 14, 15, 20];
 const NODES_MIN_OF_SEVERAL: u16 = 3;
 
@@ -28,7 +28,7 @@ pub fn title(number: u8) -> &'static str {
         12 => "catch-up: 1 and 4 readers of a backlog while 30 MB/s come in",
         13 => "fan-out: 40 MB/s in, 1 / 3 / 8 consumers of everything",
         14 => {
-            "failover: a leader is killed, stopped or paused; partitions that cannot be written to"
+            "failover: a leader is killed, stopped or paused; time that partitions are unavailable"
         }
         15 => "cold start and the memory of an empty node",
         20 => "a replica catches up while 2 000 records of 1 KiB a second come in",

@@ -1,4 +1,4 @@
-//! Scenario 10: what partitions cost: creating them, writing over all of them, memory, restart.
+//! Scenario 10: the cost of many partitions: creation, writes to all of them, memory, restart.
 
 use std::time::{Duration, Instant};
 

@@ -1,5 +1,5 @@
-//! Scenario 9: the same 50 MB/s from few and from many producers. What falls due within 5 ms goes
-//! together, so many producers send small batches.
+//! Scenario 9: the same 50 MB/s from few and from many producers. Records due within 5 ms form one
+//! batch, so many producers send small batches.
 
 use anyhow::Result;
 
@@ -32,7 +32,7 @@ fn run_producers(stage: &mut Stage<'_>, producers: u32) -> Result<Sample> {
             in_flight_max: 5,
             batch_bytes: 64 << 10,
             burst: ((per_second * LINGER_SECONDS) as usize).max(1),
-            // not all at the same moment
+            // Stagger the producers.
             begin_ns: begin_ns + u64::from(number) * 1_000_000_000 / u64::from(producers),
             end_ns: window.end_ns,
         };

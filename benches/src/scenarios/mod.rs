@@ -1,4 +1,4 @@
-//! The scenarios. Numbers are those of the project's list.
+//! The scenarios, numbered as in README.md.
 
 mod catch_up;
 mod cold_start;

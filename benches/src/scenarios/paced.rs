@@ -1,4 +1,5 @@
-//! A load at a fixed rate with readers beside it: what scenarios 2, 12 and 13 measure, each with its own numbers.
+//! A fixed-rate producer with concurrent consumers; scenarios 2, 12 and 13 run it with different
+//! parameters.
 
 use anyhow::Result;
 
@@ -6,9 +7,9 @@ use super::Stage;
 use crate::load::{Engine, OpenLoop, Recorder};
 use crate::sample::Sample;
 
-/// Requests of a producer that wait for their answers, as Kafka's producer has them.
+/// In-flight requests per producer, as in Kafka's producer.
 const IN_FLIGHT_MAX: usize = 5;
-/// So long the connections have before the first record is due.
+/// Time allowed for connection setup before the first record is due.
 const BEFORE_NS: u64 = 100_000_000;
 
 /// 2 000 records of 1 KiB a second over all partitions of a topic: scenarios 10 and 20.
@@ -26,7 +27,7 @@ pub fn steady(topic: &str, end_ns: u64) -> OpenLoop {
     }
 }
 
-/// The records, and who reads them.
+/// The parameters of the producer and its consumers.
 pub struct Paced {
     pub record_bytes: usize,
     pub per_second: f64,
@@ -34,12 +35,13 @@ pub struct Paced {
     /// Records that become due together.
     pub burst: usize,
     pub readers: usize,
-    /// Each record is taken out of its batch and looked at, or batches are only received.
+    /// Whether consumers decode every record, or only the first of each batch.
     pub every_record: bool,
 }
 
 impl Paced {
-    /// Writes to `topic` and reads it from its beginning for a window; `scenario` and `variant` name the sample.
+    /// Writes to `topic` and reads it from its beginning for a window; `scenario` and `variant`
+    /// name the sample.
     pub fn run(
         &self,
         stage: &mut Stage<'_>,

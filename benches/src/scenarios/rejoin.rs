@@ -1,8 +1,8 @@
-//! Scenario 20: what producers notice of a replica that catches up.
+//! Scenario 20: how a replica's catch-up affects producers.
 //!
-//! A node is killed and misses what saturating producers write in a window, more than logs keep for
-//! it. Then it comes back while 2 000 records a second come in. Latencies count from its start until
-//! all replicas are in sync, and are put beside those of the same load right afterwards.
+//! A node is killed and misses one window of saturating writes, more than the Raft logs retain for
+//! it. It then restarts while 2 000 records per second arrive. Latencies count from its start until
+//! all replicas are in sync, and are compared with those of the same load right afterwards.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -18,7 +18,7 @@ use crate::rivals::{Cluster, Departure, Durability, Place, System};
 use crate::sample::Sample;
 use crate::wire::Admin;
 
-/// Load goes on for so long after the node's start, whether it needs that long or not.
+/// How long the load runs after the node's start, even if catch-up finishes earlier.
 const WINDOW_SECONDS: f64 = 45.0;
 const IN_SYNC_LIMIT: Duration = Duration::from_secs(300);
 const TAKEN_OVER_LIMIT: Duration = Duration::from_secs(60);
@@ -69,17 +69,18 @@ impl Rejoin<'_> {
         let topic = stage.topic("rejoin", ingest::PARTITIONS)?;
         drop(stage);
 
-        // the first node answers what the load asks
+        // Kill the last node: the first one serves the load generator's admin requests.
         let victim = cluster.members().last().context("no nodes")?.clone();
         cluster.take_away(victim.id, Departure::Kill)?;
         let victim_led = |stage: &mut Stage<'_>| {
             stage.leaders(&topic).map(|by_leader| by_leader.contains_key(&victim.address))
         };
         let (mut stage, gone) = (self.stage(cluster)?, Instant::now());
-        // a node that is no broker any more but leads still is an error, too
+        // The lookup fails if a deregistered node is still listed as leader; keep waiting then,
+        // too.
         while victim_led(&mut stage).unwrap_or(true) {
             if gone.elapsed() > TAKEN_OVER_LIMIT {
-                bail!("partitions of the node that was killed have no other leader");
+                bail!("the killed node's partitions have no new leader");
             }
             std::thread::sleep(POLL);
         }
@@ -105,8 +106,8 @@ impl Rejoin<'_> {
         Ok(sample)
     }
 
-    /// Starts the node when the window opens. Latencies of what was due until all replicas were in
-    /// sync, and how long that took.
+    /// Starts the node when the window opens. Returns the latencies of the records that were due
+    /// before all replicas were in sync, and the catch-up time.
     fn while_it_catches_up(
         &self,
         cluster: &mut Cluster,
@@ -148,7 +149,7 @@ impl Rejoin<'_> {
         Ok((latencies, (in_sync_ns - begun.into_inner()) as f64 / 1e6))
     }
 
-    /// The same load with nothing to catch up.
+    /// Runs the same load without a catch-up in progress.
     fn paced(&self, cluster: &Cluster, topic: &str) -> Result<Recorder> {
         let mut stage = self.stage(cluster)?;
         let window = stage.window(self.settings.seconds);
@@ -160,7 +161,7 @@ impl Rejoin<'_> {
     }
 }
 
-/// When every partition had all its replicas in sync after `begun` was set.
+/// Returns the first time after `begun` was set at which all replicas were in sync.
 fn watch(
     address: std::net::SocketAddr,
     topic: &str,

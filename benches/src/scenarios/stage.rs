@@ -1,4 +1,4 @@
-//! Running nodes with what a scenario needs around them: topics, connections, timed runs.
+//! Running nodes and the setup that scenarios need: topics, connections, timed runs.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -15,7 +15,7 @@ use crate::rivals::{Cluster, Departure, Durability, Place, System};
 use crate::sample::Sample;
 use crate::wire::{Admin, Connection};
 
-/// How long and how often.
+/// Durations, rates and sizes of the scenarios.
 #[derive(Clone, Debug)]
 pub struct Settings {
     /// Length of one measured window.
@@ -24,13 +24,13 @@ pub struct Settings {
     pub lead_in: f64,
     /// Load on a fresh JVM before its first point.
     pub warm_up: f64,
-    /// How long the load sleeps in each turn.
+    /// How long the load generator sleeps per iteration.
     pub nap: Duration,
     /// Rates of scenario 1; empty for all.
     pub rates: Vec<u32>,
-    /// Numbers of partitions in scenarios 10 and 14; empty for all.
+    /// Partition counts for scenarios 10 and 14; empty for all.
     pub partitions: Vec<i32>,
-    /// What happens to the leaders of scenario 14.
+    /// How leaders fail in scenario 14.
     pub departures: Vec<Departure>,
     /// Fewer and smaller points.
     pub quick: bool,
@@ -62,7 +62,7 @@ impl<'a> Stage<'a> {
         Sample::new(scenario, point, self.system, self.durability)
     }
 
-    /// A new topic of this stage's durability that accepts records on every partition asked for.
+    /// Creates a topic with this stage's durability and waits until it accepts records.
     pub fn topic(&mut self, purpose: &str, partitions: i32) -> Result<String> {
         self.topics += 1;
         let durability = match self.durability {
@@ -73,8 +73,8 @@ impl<'a> Stage<'a> {
         let configs = self.system.topic_configs(self.durability);
         self.admin.create_topic(&name, partitions, self.place.nodes, &configs)?;
         self.admin.wait_for_leaders(&name, partitions)?;
-        // The load stays with the leaders that it finds. One that went elsewhere under an earlier load would come back
-        // in the middle of the window.
+        // The load sticks to the leaders it finds. A leadership that moved during an earlier load
+        // would otherwise return to the preferred replica in the middle of the window.
         self.admin.wait_for_preferred(&name, Duration::from_secs(20))?;
         const PROBED_MAX: i32 = 64;
         for partition in (0..partitions).take(PROBED_MAX as usize).chain([partitions - 1]) {
@@ -131,7 +131,7 @@ impl<'a> Stage<'a> {
         Window { start_ns, end_ns: start_ns + (seconds * 1e9) as u64 }
     }
 
-    /// Runs the engine over the window and says what the node used in it.
+    /// Runs the engine over the window and returns the nodes' resource usage in it.
     pub fn run(&self, engine: &mut Engine, recorder: &mut Recorder) -> Result<Usage> {
         let (pids, data) = (self.cluster.pids(), &self.place.dir);
         let mut start = Snapshot::default();

@@ -26,18 +26,18 @@ const INVALID_REPLICATION_FACTOR: i16 = 38;
 const UNKNOWN_TOPIC_OR_PARTITION: i16 = 3;
 const NOT_LEADER_OR_FOLLOWER: i16 = 6;
 
-/// Partitions that are made by one request.
+/// Maximum number of partitions created by one request.
 const NEW_PARTITIONS_MAX: i32 = 2_500;
-/// With thousands of them Kafka takes minutes on a small CPU.
+/// With thousands of partitions, Kafka takes minutes on a small CPU.
 const LEADERS_WITHIN: Duration = Duration::from_secs(900);
 
 pub struct Admin {
     stream: TcpStream,
-    /// Connections to nodes that lead partitions which the first one does not.
+    /// Connections to other nodes, for partitions that the first node does not lead.
     others: BTreeMap<SocketAddr, TcpStream>,
 }
 
-/// A partition as its topic's metadata tell.
+/// A partition as described by its topic's metadata.
 #[derive(Clone, Debug)]
 pub struct Placed {
     pub partition: i32,
@@ -56,7 +56,7 @@ impl Admin {
         Ok(Admin { stream: open(address)?, others: BTreeMap::new() })
     }
 
-    /// Connects as soon as the broker answers ApiVersions.
+    /// Connects as soon as the broker responds to ApiVersions.
     pub fn connect_when_ready(address: SocketAddr, limit: Duration) -> Result<Admin> {
         let start = Instant::now();
         loop {
@@ -67,7 +67,7 @@ impl Admin {
             match attempt {
                 Ok(admin) => return Ok(admin),
                 Err(_) if start.elapsed() < limit => std::thread::sleep(Duration::from_millis(1)),
-                Err(e) => return Err(e.context(format!("no answer from {address}"))),
+                Err(e) => return Err(e.context(format!("no response from {address}"))),
             }
         }
     }
@@ -112,14 +112,15 @@ impl Admin {
         let brokers = self.brokers()?;
         let mut by_leader: BTreeMap<SocketAddr, Vec<i32>> = BTreeMap::new();
         for placed in self.placed(topic)? {
-            let leader = brokers.get(&placed.leader).context("a leader that is not a broker")?;
+            let leader =
+                brokers.get(&placed.leader).context("the leader is not in the broker list")?;
             by_leader.entry(*leader).or_default().push(placed.partition);
         }
         Ok(by_leader)
     }
 
-    /// Creates a topic, as soon as there are nodes enough; one that exists is fine. Kafka makes no more than some thousand
-    /// partitions at a time.
+    /// Creates a topic as soon as there are enough nodes; an existing topic is not an error. Kafka
+    /// creates at most a few thousand partitions per request, so larger topics grow in steps.
     pub fn create_topic(
         &mut self,
         topic: &str,
@@ -139,7 +140,7 @@ impl Admin {
             CreateTopicsRequest::default().with_topics(vec![wanted]).with_timeout_ms(120_000);
         let start = Instant::now();
         loop {
-            let created = self.ask(4, &request)?.topics.pop().context("an empty answer")?;
+            let created = self.ask(4, &request)?.topics.pop().context("empty response")?;
             match created.error_code {
                 0 | TOPIC_ALREADY_EXISTS => break,
                 INVALID_REPLICATION_FACTOR if start.elapsed() < Duration::from_secs(60) => {
@@ -159,7 +160,7 @@ impl Admin {
             let request = CreatePartitionsRequest::default()
                 .with_topics(vec![grown])
                 .with_timeout_ms(120_000);
-            let grown = self.ask(2, &request)?.results.pop().context("an empty answer")?;
+            let grown = self.ask(2, &request)?.results.pop().context("empty response")?;
             if grown.error_code != 0 {
                 bail!("growing {topic}: error {} {:?}", grown.error_code, grown.error_message);
             }
@@ -175,7 +176,7 @@ impl Admin {
                 return Ok(());
             }
             if start.elapsed() > LEADERS_WITHIN {
-                bail!("{topic} has no leaders for all of its {partitions} partitions");
+                bail!("{topic} still lacks leaders for some of its {partitions} partitions");
             }
             std::thread::sleep(Duration::from_millis(5));
         }
@@ -230,7 +231,7 @@ impl Admin {
                 return Ok(());
             }
             if start.elapsed() > limit {
-                bail!("{topic}-{partition} still refuses records: error {error}");
+                bail!("{topic}-{partition} still rejects records: error {error}");
             }
             if error == NOT_LEADER_OR_FOLLOWER || error == UNKNOWN_TOPIC_OR_PARTITION {
                 let found = self.leaders(topic)?;
@@ -266,5 +267,5 @@ fn produce_one(stream: &mut TcpStream, topic: &str, partition: i32) -> Result<i1
     let answer = read_frame(stream)?;
     let mut error = None;
     parse_produce(&answer, |code| error = Some(code))?;
-    error.context("a produce answer without a partition")
+    error.context("the produce response has no partition")
 }

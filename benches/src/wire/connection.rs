@@ -8,12 +8,12 @@ use anyhow::{Result, bail};
 use bytes::{Buf, Bytes};
 
 const READ_CHUNK: usize = 256 << 10;
-/// Segments handed to one system call.
+/// Maximum number of buffers per system call.
 const SLICES: usize = 32;
 
 pub struct Connection {
     stream: TcpStream,
-    /// Segments of frames, the first one without what is sent of it.
+    /// Unsent frame segments; the first one excludes the bytes already sent.
     out: VecDeque<Bytes>,
     incoming: Vec<u8>,
     filled: usize,
@@ -43,7 +43,7 @@ impl Connection {
         self.next_correlation
     }
 
-    /// Queues the segments of a frame and sends what the socket takes.
+    /// Queues the segments of a frame and sends as much as the socket accepts.
     pub fn send(&mut self, frame: Vec<Bytes>) -> Result<()> {
         self.out.extend(frame);
         self.flush()
@@ -81,7 +81,7 @@ impl Connection {
         !self.out.is_empty()
     }
 
-    /// Reads what is there. `false` when the socket may hold more.
+    /// Reads the available bytes. Returns `false` if the socket may hold more.
     pub fn receive(&mut self) -> Result<bool> {
         if self.filled == self.incoming.len() {
             self.incoming.resize(self.incoming.len() * 2, 0);
@@ -94,16 +94,16 @@ impl Connection {
             Err(e) => return Err(e.into()),
         };
         self.filled += n;
-        // a short read emptied the socket; save the read that would say so
+        // A short read drained the socket; skip the extra read that would confirm it.
         Ok(self.filled < self.incoming.len())
     }
 
-    /// Lends the received bytes out, so that frames can be looked at while requests are sent.
+    /// Takes the receive buffer, so that frames can be parsed while requests are sent.
     pub fn take_received(&mut self) -> Received {
         Received { bytes: std::mem::take(&mut self.incoming), filled: self.filled, at: 0 }
     }
 
-    /// Takes the buffer back, without the frames that were handed out.
+    /// Restores the receive buffer, without the frames that were consumed.
     pub fn give_back(&mut self, mut received: Received) {
         if received.at > 0 {
             received.bytes.copy_within(received.at..received.filled, 0);
@@ -113,7 +113,7 @@ impl Connection {
     }
 }
 
-/// Bytes from a connection, with a cursor behind the frames already taken.
+/// Bytes from a connection, with a cursor after the frames already consumed.
 pub struct Received {
     bytes: Vec<u8>,
     filled: usize,
@@ -121,7 +121,7 @@ pub struct Received {
 }
 
 impl Received {
-    /// The next whole frame without its length; makes room for one that is not whole yet.
+    /// The next complete frame without its length prefix. Grows the buffer for an incomplete frame.
     pub fn next_frame(&mut self) -> Option<&[u8]> {
         let length = self.bytes[self.at..self.filled].first_chunk::<4>()?;
         let length = u32::from_be_bytes(*length) as usize;

@@ -44,7 +44,7 @@ pub fn encode_fetch(
     Ok(vec![protocol::encode_request(&header, &request)?])
 }
 
-/// Calls `each` with every partition's answer; returns the error of the whole response.
+/// Calls `each` with every partition's result; returns the top-level error code.
 pub fn parse_fetch(frame: &[u8], each: impl FnMut(FetchResult)) -> Result<i16> {
     let (_, error, _) = read_fetch_response(&Bytes::copy_from_slice(frame), VERSION, each)?;
     Ok(error)

@@ -1,4 +1,4 @@
-//! The header of every request: who sends it, and in which version.
+//! The request header: client id and API version.
 
 use protocol::{ApiKey, RequestHeader, StrBytes};
 

@@ -1,4 +1,4 @@
-//! Produce: one topic, acks=all. Batches are sent from where they lie.
+//! Produce: one topic, acks=all. Large batches are sent without copying.
 
 use anyhow::Result;
 use bytes::Bytes;
@@ -6,7 +6,7 @@ use protocol::produce::{ProducePart, encode_produce_request, read_produce_respon
 use protocol::{ApiKey, Uuid};
 
 const VERSION: i16 = 11;
-/// Smaller requests are sent as one piece: that costs less than a vectored write.
+/// Smaller requests are copied into one buffer, which costs less than a vectored write.
 const ONE_PIECE_BYTES_MAX: usize = 4 << 10;
 
 pub struct PartitionBatch {

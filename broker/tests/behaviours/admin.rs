@@ -1,4 +1,4 @@
-//! Topics, configs, log directories and log starts as tools change and see them.
+//! Admin requests for topics, configs, log directories and log start offsets.
 
 use std::collections::BTreeSet;
 
@@ -39,11 +39,11 @@ fn ask_to_create(
         .with_timeout_ms(30_000)
         .with_topics(topics)
         .with_validate_only(validate_only);
-    connection.call_up_to(&request, version).expect("an answer").topics
+    connection.call_up_to(&request, version).expect("a response").topics
 }
 
 #[test]
-fn who_validates_a_topic_is_told_what_creating_it_would_and_nothing_is_made() {
+fn validate_only_returns_the_result_of_creating_a_topic_and_creates_nothing() {
     let (_data, node) = fresh(&["num.partitions=3"]);
     create(&node, "there", 1, &[]);
     let mut connection = node.connect();
@@ -55,12 +55,12 @@ fn who_validates_a_topic_is_told_what_creating_it_would_and_nothing_is_made() {
     for version in [4, 5, 7] {
         let told = ask_to_create(&mut connection, asked.clone(), true, version);
         let code = |topic: &str| {
-            told.iter().find(|t| *t.name == name(topic)).expect("answered").error_code
+            told.iter().find(|t| *t.name == name(topic)).expect("a result").error_code
         };
         assert_eq!(code("new"), 0, "version {version}");
         assert_eq!(code("there"), ErrorCode::TopicAlreadyExists.code(), "version {version}");
         assert_eq!(code("bad"), ErrorCode::InvalidConfig.code(), "version {version}");
-        let new = told.iter().find(|t| *t.name == name("new")).expect("answered");
+        let new = told.iter().find(|t| *t.name == name("new")).expect("a result");
         if version >= 5 {
             assert_eq!((new.num_partitions, new.replication_factor), (3, 1));
             let configs = new.configs.as_ref().expect("effective configs");
@@ -80,7 +80,7 @@ fn who_validates_a_topic_is_told_what_creating_it_would_and_nothing_is_made() {
 }
 
 #[test]
-fn partitions_are_added_only_where_that_is_not_a_trial() {
+fn partitions_are_added_unless_validate_only_is_set() {
     let (_data, node) = fresh(&[]);
     create(&node, "t", 2, &[]);
     let mut connection = node.connect();
@@ -93,7 +93,7 @@ fn partitions_are_added_only_where_that_is_not_a_trial() {
             .with_topics(vec![asked])
             .with_timeout_ms(30_000)
             .with_validate_only(validate_only);
-        let code = connection.call(&request).expect("an answer").results[0].error_code;
+        let code = connection.call(&request).expect("a response").results[0].error_code;
         (code, metadata_of(&mut connection, "t").partitions.len())
     };
     assert_eq!(grow(4, true), (0, 2));
@@ -111,10 +111,10 @@ fn described(connection: &mut Connection, kind: i8, of: &str) -> DescribeConfigs
         .with_resources(vec![resource])
         .with_include_synonyms(true)
         .with_include_documentation(true);
-    connection.call(&request).expect("an answer").results.remove(0)
+    connection.call(&request).expect("a response").results.remove(0)
 }
 
-/// Where a value comes from.
+/// Config sources.
 const DYNAMIC_TOPIC_CONFIG: i8 = 1;
 const DEFAULT_CONFIG: i8 = 5;
 
@@ -147,7 +147,8 @@ fn topic_configs_come_back_as_they_were_set_and_every_key_is_described_in_full()
         assert!(config.config_type > 0, "{} has no type", config.name);
         assert!(config.documentation.as_ref().is_some_and(|text| !text.is_empty()));
     }
-    let policy = told.configs.iter().find(|c| *c.name == *"cleanup.policy").expect("it is there");
+    let policy =
+        told.configs.iter().find(|c| *c.name == *"cleanup.policy").expect("the key exists");
     let synonyms = policy.synonyms.iter().map(|s| (&*s.name, s.value.as_deref(), s.source));
     let synonyms: Vec<_> = synonyms.collect();
     let inherited = ("log.cleanup.policy", Some("delete"), DEFAULT_CONFIG);
@@ -166,16 +167,16 @@ fn topic_configs_come_back_as_they_were_set_and_every_key_is_described_in_full()
     assert_eq!(
         (code, new),
         (0, vec![&"log.retention.ms".to_owned()]),
-        "what is set for all brokers"
+        "the cluster-wide broker configs"
     );
 }
 
-/// Bytes of each partition of `t`, and what the disk has in all and left.
+/// The size of each partition of `t`, and the disk's total and usable bytes.
 fn log_dir(node: &Node, asks_all: bool, version: i16) -> (Vec<(i32, i64)>, i64, i64) {
     use describe_log_dirs_request::DescribableLogDirTopic;
     let one = DescribableLogDirTopic::default().with_topic(name("t")).with_partitions(vec![1]);
     let request = DescribeLogDirsRequest::default().with_topics((!asks_all).then(|| vec![one]));
-    let mut answer = node.connect().call_up_to(&request, version).expect("an answer");
+    let mut answer = node.connect().call_up_to(&request, version).expect("a response");
     assert_eq!((answer.error_code, answer.results.len()), (0, 1));
     let dir = answer.results.remove(0);
     let partitions = dir.topics.iter().filter(|topic| *topic.name == name("t"));
@@ -187,11 +188,11 @@ fn log_dir(node: &Node, asks_all: bool, version: i16) -> (Vec<(i32, i64)>, i64, 
 }
 
 #[test]
-fn log_directories_are_told_with_the_bytes_of_each_partition_and_of_the_disk() {
+fn describe_log_dirs_reports_partition_sizes_and_disk_space() {
     let (_data, node) = fresh(&[]);
     create(&node, "t", 2, &[]);
     write(&node, "t", 0, 100, 1_000);
-    // Whether segments have it yet is nobody's business.
+    // Sizes include records that have not been flushed to segments yet.
     let (sizes, total, usable) = log_dir(&node, true, 5);
     assert!(total >= usable && usable > 0);
     assert_eq!(sizes.iter().map(|(index, _)| *index).collect::<Vec<_>>(), [0, 1]);
@@ -200,7 +201,7 @@ fn log_directories_are_told_with_the_bytes_of_each_partition_and_of_the_disk() {
     let (one, ..) = log_dir(&node, false, 5);
     assert_eq!(one, [sizes[1]]);
     let (_, total, usable) = log_dir(&node, true, 3);
-    assert_eq!((total, usable), (-1, -1), "before version 4 nobody asks for them");
+    assert_eq!((total, usable), (-1, -1), "these fields exist from version 4");
 }
 
 #[test]
@@ -219,12 +220,12 @@ fn records_are_deleted_up_to_an_offset_or_all_of_them_but_not_of_compacted_topic
             DeleteRecordsTopic::default().with_name(name(topic)).with_partitions(vec![partition]);
         let request =
             DeleteRecordsRequest::default().with_timeout_ms(30_000).with_topics(vec![topic]);
-        let answer = connection.call(&request).expect("an answer");
+        let answer = connection.call(&request).expect("a response");
         let partition = &answer.topics[0].partitions[0];
         (partition.error_code, partition.low_watermark)
     };
     assert_eq!(delete("t", 4), (0, 4));
-    assert_eq!(delete("t", 2), (0, 4), "a start never goes back");
+    assert_eq!(delete("t", 2), (0, 4), "the log start offset never decreases");
     assert_eq!(delete("t", 11), (ErrorCode::OffsetOutOfRange.code(), -1));
     assert_eq!(delete("t", -1), (0, 10), "up to the high watermark");
     assert_eq!(delete("compacted", 1), (ErrorCode::PolicyViolation.code(), -1));

@@ -1,4 +1,4 @@
-//! Fetch: when it is answered, where an answer begins and ends, and what a consumer learns of its own leader epoch.
+//! Fetch: when it completes, where a response begins and ends, and leader epoch validation.
 
 use std::thread;
 
@@ -18,11 +18,11 @@ fn code(data: &PartitionData) -> ErrorCode {
 }
 
 #[test]
-fn a_fetch_waits_for_bytes_and_not_where_there_is_something_else_to_tell() {
+fn a_fetch_waits_for_bytes_unless_it_has_an_error_or_nothing_to_wait_for() {
     let (_data, node) = fresh(&[]);
     create(&node, "t", 2, &[]);
     let mut connection = node.connect();
-    // each would wait for ever for its bytes
+    // Without the error, each of these would wait forever.
     let unknown = ErrorCode::UnknownTopicOrPartition;
     assert_eq!(code(&fetch_one(&mut connection, "t", from(7, 0))), unknown);
     assert_eq!(code(&fetch_one(&mut connection, "t", from(0, 1))), ErrorCode::OffsetOutOfRange);
@@ -35,18 +35,18 @@ fn a_fetch_waits_for_bytes_and_not_where_there_is_something_else_to_tell() {
         let empty = fetched(&mut connection, &request);
         assert!(empty.iter().all(|data| (data.error_code, bytes_of(data)) == (0, 0)));
     }
-    // whoever asks for a partition that does not exist, too, waits for the others
+    // A fetch that includes an unknown partition still waits for the others.
     let waiting = thread::spawn(move || {
         fetched(&mut connection, &fetch_of("t", vec![from(0, 0), from(7, 0), from(1, 0)]))
     });
     assert_eq!(produce(&mut node.connect(), "t", &records(&[1], 10)).error_code, 0);
-    let answer = waiting.join().expect("an answer");
+    let answer = waiting.join().expect("a response");
     assert!(bytes_of(&answer[0]) > 0);
     assert_eq!(code(&answer[1]), unknown);
 }
 
 #[test]
-fn a_fetch_does_not_wait_for_bytes_where_more_is_there_than_it_can_have() {
+fn a_fetch_does_not_wait_for_min_bytes_when_more_data_exists_than_fits() {
     let (data, node) = fresh(&[]);
     create(&node, "t", 1, &[]);
     let batch = records(&[1], 10_000);
@@ -54,7 +54,7 @@ fn a_fetch_does_not_wait_for_bytes_where_more_is_there_than_it_can_have() {
     for _ in 0..5 {
         assert_eq!(produce(&mut connection, "t", &batch).error_code, 0);
     }
-    // each would wait for ever: whole batches never are exactly what is asked for
+    // Whole batches never add up to exactly `min_bytes`, so waiting for it would hang.
     let batches = |connection: &mut Connection, bytes: i32| {
         let asked = from(0, 0).with_partition_max_bytes(bytes);
         let request = fetch_of("t", vec![asked]).with_min_bytes(bytes);
@@ -66,7 +66,7 @@ fn a_fetch_does_not_wait_for_bytes_where_more_is_there_than_it_can_have() {
     let mut connection = node.connect();
     assert_eq!(batches(&mut connection, 25_000), 2, "from a segment");
     assert_eq!(produce(&mut connection, "t", &batch).error_code, 0);
-    assert_eq!(batches(&mut connection, 1_000_000), 5, "the sixth is in memory alone");
+    assert_eq!(batches(&mut connection, 1_000_000), 5, "the sixth is only in memory");
 }
 
 #[test]
@@ -99,7 +99,7 @@ fn the_first_partition_with_data_gives_one_whole_batch_however_small_the_limits_
 }
 
 #[test]
-fn a_batch_comes_whole_from_whichever_of_its_offsets_is_asked_for() {
+fn a_fetch_at_any_offset_of_a_batch_returns_the_whole_batch() {
     let (_data, node) = fresh(&[]);
     create(&node, "t", 1, &[]);
     let mut connection = node.connect();
@@ -108,13 +108,13 @@ fn a_batch_comes_whole_from_whichever_of_its_offsets_is_asked_for() {
     }
     for (offset, base) in [(0, 0), (1, 0), (2, 0), (3, 3), (5, 3)] {
         let data = fetch_one(&mut connection, "t", from(0, offset)).records.expect("records");
-        let first = record::batches(&data).next().expect("a batch").expect("a good one");
+        let first = record::batches(&data).next().expect("a batch").expect("a valid batch");
         assert_eq!(first.header.base_offset, base, "from {offset}");
     }
 }
 
 #[test]
-fn who_asks_outside_of_the_log_is_told_no_offsets_and_who_asks_at_its_end_waits() {
+fn a_fetch_out_of_range_returns_no_offsets_and_one_at_the_log_end_waits() {
     let (_data, node) = fresh(&[]);
     create(&node, "t", 1, &[]);
     let mut connection = node.connect();
@@ -136,7 +136,7 @@ fn keyed(key: &str, value_bytes: usize) -> Vec<u8> {
     let mut builder = BatchBuilder::new();
     builder
         .push(1_000, Some(key.as_bytes()), Some(&vec![b'v'; value_bytes]), &[])
-        .expect("it fits");
+        .expect("the record fits");
     builder.finish().expect("a batch").to_vec()
 }
 
@@ -158,11 +158,11 @@ fn the_end_of_a_compacted_log_is_reached_from_each_of_its_offsets() {
     }
     // The closed segments hold three batches each, and are merged into one without the old values.
     let first = data.path().join("t-0/00000000000000000000.log");
-    eventually("old values go", || {
+    eventually("old values are compacted away", || {
         let bytes = std::fs::read(&first).ok()?;
         (record::BatchHeader::parse(&bytes).ok()?.base_offset >= 2).then_some(())
     });
-    // what is read from memory has not gone
+    // Restart, because the tail cache still has the old values.
     node.kill();
     let node = Node::start(data.path(), 1, &["log.cleaner.enable=false"]);
     let mut connection = node.connect();
@@ -171,8 +171,10 @@ fn the_end_of_a_compacted_log_is_reached_from_each_of_its_offsets() {
         while offset < BATCHES {
             let answer = fetch_one(&mut connection, "t", from(0, offset));
             assert_eq!((answer.error_code, answer.high_watermark), (0, BATCHES));
-            let records = answer.records.expect("a reader that gets none asks for ever");
-            let batches = record::batches(&records).map(|batch| batch.expect("a good one").header);
+            let records =
+                answer.records.expect("a consumer that gets no records would retry forever");
+            let batches =
+                record::batches(&records).map(|batch| batch.expect("a valid batch").header);
             let batches: Vec<_> = batches.collect();
             assert!(batches.iter().all(|header| header.records_count > 0), "{batches:?}");
             let next = batches.last().expect("a batch").next_offset();
@@ -184,7 +186,7 @@ fn the_end_of_a_compacted_log_is_reached_from_each_of_its_offsets() {
 }
 
 #[test]
-fn aborted_transactions_are_listed_for_who_reads_committed_records_alone() {
+fn aborted_transactions_are_listed_only_for_read_committed() {
     let (_data, node) = fresh(&[]);
     create(&node, "t", 1, &[]);
     let mut connection = node.connect();
@@ -198,7 +200,7 @@ fn aborted_transactions_are_listed_for_who_reads_committed_records_alone() {
 }
 
 #[test]
-fn leader_epochs_go_up_are_told_everywhere_and_judge_who_asks() {
+fn leader_epochs_increase_agree_across_apis_and_fence_stale_fetches() {
     let data = tempfile::tempdir().expect("a directory");
     let mut epochs = Vec::new();
     for start in 0..2 {
@@ -210,7 +212,7 @@ fn leader_epochs_go_up_are_told_everywhere_and_judge_who_asks() {
         let told = metadata_of(&mut connection, "t").partitions[0].leader_epoch;
         assert_eq!(produce(&mut connection, "t", &records(&[1, 2], 10)).error_code, 0);
         let batch = fetch_one(&mut connection, "t", from(0, 2 * start)).records.expect("records");
-        let stamped = record::validate(&batch).expect("a good batch").partition_leader_epoch;
+        let stamped = record::validate(&batch).expect("a valid batch").partition_leader_epoch;
         let listed = offset_at(&mut connection, "t", -1, 11).leader_epoch;
         assert_eq!((stamped, listed), (told, told));
         epochs.push(told);
@@ -229,13 +231,14 @@ fn leader_epochs_go_up_are_told_everywhere_and_judge_who_asks() {
         assert_eq!(code(&ask(old, -1, 0)), ErrorCode::FencedLeaderEpoch);
         assert_eq!(code(&ask(new + 1, -1, 0)), ErrorCode::UnknownLeaderEpoch);
         assert_eq!(code(&ask(new, -1, 0)), ErrorCode::None);
-        // the old epoch ended at 2: whoever has its record 2 has something else than we
+        // The old epoch ended at offset 2, so a client that has offset 2 in that epoch has
+        // diverged.
         let diverging = ask(new, old, 3);
         assert_eq!(code(&diverging), ErrorCode::None);
         let told = &diverging.diverging_epoch;
         assert_eq!((told.epoch, told.end_offset, bytes_of(&diverging)), (old, 2, 0));
         assert_eq!(ask(new, old, 2).diverging_epoch.epoch, -1);
-        assert_eq!(code(&ask(new, new + 5, 2)), ErrorCode::OffsetOutOfRange, "an epoch of nobody");
+        assert_eq!(code(&ask(new, new + 5, 2)), ErrorCode::OffsetOutOfRange, "an unknown epoch");
         assert_eq!(
             ends(&mut connection, &[new, new + 1, old, -1]),
             [(new, 4), (-1, -1), (old, 2), (-1, -1)]
@@ -257,7 +260,7 @@ fn ends(connection: &mut client::Connection, epochs: &[i32]) -> Vec<(i32, i64)> 
         let request = OffsetForLeaderEpochRequest::default()
             .with_replica_id(BrokerId(-1))
             .with_topics(vec![topic]);
-        let answer = connection.call(&request).expect("an answer");
+        let answer = connection.call(&request).expect("a response");
         let partition = &answer.topics[0].partitions[0];
         assert_eq!(partition.error_code, 0);
         ends.push((partition.leader_epoch, partition.end_offset));

@@ -13,10 +13,10 @@ use crate::node::records::create;
 use crate::node::requests::{BY_NAME_MAX, known};
 
 fn ask(connection: &mut Connection, request: &FetchRequest) -> FetchResponse {
-    connection.call_up_to(request, BY_NAME_MAX).expect("an answer")
+    connection.call_up_to(request, BY_NAME_MAX).expect("a response")
 }
 
-/// A session with partitions 0 and 1 of `t`; its id.
+/// Opens a session with partitions 0 and 1 of `t` and returns its id.
 fn open(connection: &mut Connection) -> i32 {
     let request = fetch_of("t", vec![from(0, 0), from(1, 0)]);
     let answer = ask(connection, &request.with_session_epoch(0).with_max_wait_ms(0));
@@ -24,7 +24,7 @@ fn open(connection: &mut Connection) -> i32 {
     answer.session_id
 }
 
-/// A fetch of a session that names no partition.
+/// An incremental fetch that lists no partitions.
 fn next(id: i32, epoch: i32) -> FetchRequest {
     let mut request = fetch_of("t", Vec::new()).with_session_id(id).with_session_epoch(epoch);
     request.topics.clear();
@@ -32,7 +32,7 @@ fn next(id: i32, epoch: i32) -> FetchRequest {
 }
 
 #[test]
-fn epochs_count_up_and_who_miscounts_or_names_no_session_of_ours_is_told() {
+fn session_epochs_increase_and_a_wrong_epoch_or_unknown_session_is_rejected() {
     let (_data, node) = fresh(&[]);
     create(&node, "t", 2, &[]);
     let mut connection = node.connect();
@@ -47,7 +47,7 @@ fn epochs_count_up_and_who_miscounts_or_names_no_session_of_ours_is_told() {
     assert_eq!(code(next(id, 3)).0, ErrorCode::InvalidFetchSessionEpoch);
     assert_eq!(code(next(id, 2)), (ErrorCode::None, id), "a wrong epoch changed nothing");
     assert_eq!(code(next(id.wrapping_add(1), 1)).0, ErrorCode::FetchSessionIdNotFound);
-    let by_id = connection.call(&next(id, 3).with_max_wait_ms(0)).expect("an answer");
+    let by_id = connection.call(&next(id, 3).with_max_wait_ms(0)).expect("a response");
     assert_eq!(by_id.error_code, ErrorCode::FetchSessionTopicIdError.code());
     // epoch -1 closes it
     let closed = ask(&mut connection, &next(id, -1).with_max_wait_ms(0));
@@ -57,7 +57,7 @@ fn epochs_count_up_and_who_miscounts_or_names_no_session_of_ours_is_told() {
 }
 
 #[test]
-fn a_request_without_partitions_waits_for_those_of_its_session_and_mentions_only_news() {
+fn an_incremental_fetch_waits_for_the_sessions_partitions_and_returns_only_changes() {
     let (_data, node) = fresh(&[]);
     create(&node, "t", 2, &[]);
     let mut connection = node.connect();
@@ -67,7 +67,7 @@ fn a_request_without_partitions_waits_for_those_of_its_session_and_mentions_only
         (connection, answer)
     });
     assert_eq!(produce(&mut node.connect(), "t", &records(&[1], 10)).error_code, 0);
-    let (mut connection, answer) = waiting.join().expect("an answer");
+    let (mut connection, answer) = waiting.join().expect("a response");
     let partitions = &answer.responses[0].partitions;
     assert_eq!((partitions.len(), partitions[0].partition_index), (1, 0));
     assert!(bytes_of(&partitions[0]) > 0);
@@ -82,7 +82,7 @@ fn a_request_without_partitions_waits_for_those_of_its_session_and_mentions_only
 }
 
 #[test]
-fn a_topic_that_is_deleted_is_an_error_of_its_partitions_and_the_session_goes_on() {
+fn a_deleted_topic_fails_its_partitions_but_keeps_the_session() {
     let (_data, node) = fresh(&[]);
     create(&node, "t", 2, &[]);
     create(&node, "other", 1, &[]);
@@ -91,12 +91,12 @@ fn a_topic_that_is_deleted_is_an_error_of_its_partitions_and_the_session_goes_on
     let mut by_id = node.connect();
     let mut request = fetch_of("", vec![from(0, 0)]).with_session_epoch(0).with_max_wait_ms(0);
     request.topics[0].topic_id = metadata_of(&mut by_id, "t").topic_id;
-    let session = by_id.call(&request).expect("an answer").session_id;
-    node.client().delete_topic("t").expect("it is there");
+    let session = by_id.call(&request).expect("a response").session_id;
+    node.client().delete_topic("t").expect("the topic exists");
     let answer = ask(&mut by_name, &next(id, 1));
     let codes: Vec<i16> = answer.responses[0].partitions.iter().map(|p| p.error_code).collect();
     assert_eq!(codes, [ErrorCode::UnknownTopicOrPartition.code(); 2]);
-    let answer = by_id.call(&next(session, 1)).expect("an answer");
+    let answer = by_id.call(&next(session, 1)).expect("a response");
     let code = answer.responses[0].partitions[0].error_code;
     assert_eq!(code, ErrorCode::UnknownTopicId.code());
     let request = fetch_of("other", vec![from(0, 0)]).with_session_id(id).with_session_epoch(2);

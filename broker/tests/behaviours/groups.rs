@@ -1,5 +1,5 @@
-//! Classic groups: how coordinators are found and groups are told. What happens inside a group is in the transcripts of
-//! `broker/coordinator/tests`.
+//! Classic groups: finding coordinators, and describing and listing groups. The transcripts in
+//! `broker/coordinator/tests` cover the behaviour inside a group.
 
 use client::Connection;
 use protocol::ErrorCode;
@@ -18,15 +18,15 @@ fn pending_member(connection: &mut Connection, group: &str) -> i16 {
         .with_rebalance_timeout_ms(30_000)
         .with_protocol_type(text("consumer"))
         .with_protocols(vec![protocol]);
-    connection.call(&request).expect("an answer").error_code
+    connection.call(&request).expect("a response").error_code
 }
 
-/// A node with group `g`, in which somebody asked for a member id.
+/// A node with group `g`, which has one pending member.
 fn with_group() -> (tempfile::TempDir, Node) {
     let (data, node) = fresh(&["offsets.topic.num.partitions=3"]);
     let mut connection = node.connect();
     let request = FindCoordinatorRequest::default().with_coordinator_keys(vec![text("g")]);
-    connection.call(&request).expect("an answer");
+    connection.call(&request).expect("a response");
     eventually("the coordinator is loaded", || {
         let code = pending_member(&mut connection, "g");
         (code == ErrorCode::MemberIdRequired.code()).then_some(())
@@ -35,18 +35,18 @@ fn with_group() -> (tempfile::TempDir, Node) {
 }
 
 #[test]
-fn each_key_of_a_question_for_coordinators_has_an_answer_of_its_own() {
+fn find_coordinator_returns_a_separate_result_for_each_key() {
     let (_data, node) = fresh(&[]);
     let mut connection = node.connect();
     let keys = vec![text("a"), text("b"), text("a b")];
     let request = FindCoordinatorRequest::default().with_coordinator_keys(keys);
     for version in [4, 6] {
-        let answer = connection.call_up_to(&request, version).expect("an answer");
+        let answer = connection.call_up_to(&request, version).expect("a response");
         assert_eq!((answer.error_code, answer.host.len(), answer.port), (0, 0, 0), "unused");
         let told: Vec<&str> = answer.coordinators.iter().map(|found| &*found.key).collect();
         assert_eq!(told, ["a", "b", "a b"]);
         for found in &answer.coordinators {
-            // the first question ever makes the topic and is answered when it is there
+            // The first request creates the offsets topic and completes once it exists.
             assert_eq!(
                 (found.error_code, format!("{}:{}", found.host, found.port)),
                 (0, node.address.clone())
@@ -54,19 +54,19 @@ fn each_key_of_a_question_for_coordinators_has_an_answer_of_its_own() {
         }
     }
     let wrong = request.with_key_type(7);
-    let answer = connection.call(&wrong).expect("an answer");
+    let answer = connection.call(&wrong).expect("a response");
     assert_eq!(answer.error_code, 0);
     let refused = ErrorCode::InvalidRequest.code();
     assert!(answer.coordinators.iter().all(|found| found.error_code == refused));
 }
 
 #[test]
-fn a_group_that_nobody_knows_is_dead_up_to_version_5_and_then_an_error() {
+fn an_unknown_group_is_dead_up_to_version_5_and_then_an_error() {
     let (_data, node) = with_group();
     let mut connection = node.connect();
     let request = DescribeGroupsRequest::default().with_groups(vec![GroupId(text("nobody"))]);
     let mut ask = |version: i16| {
-        let answer = connection.call_up_to(&request, version).expect("an answer");
+        let answer = connection.call_up_to(&request, version).expect("a response");
         let group = answer.groups.into_iter().next().expect("one");
         let message = group.error_message.map(|text| text.to_string());
         (group.error_code, group.group_state.to_string(), message)
@@ -88,7 +88,7 @@ fn groups_are_listed_by_state_and_by_type() {
         let request = ListGroupsRequest::default()
             .with_states_filter(texts(states))
             .with_types_filter(texts(types));
-        let answer = connection.call(&request).expect("an answer");
+        let answer = connection.call(&request).expect("a response");
         assert_eq!(answer.error_code, 0);
         let told = answer
             .groups
@@ -120,18 +120,18 @@ fn a_member_without_an_id_is_given_one_from_version_4_on_and_joins_at_once_befor
         .with_session_timeout_ms(30_000)
         .with_protocol_type(text("consumer"))
         .with_protocols(vec![protocol]);
-    let joined = connection.call_up_to(&request, 0).expect("an answer");
+    let joined = connection.call_up_to(&request, 0).expect("a response");
     assert_eq!((joined.error_code, joined.generation_id), (0, 1));
     assert_eq!(joined.leader, joined.member_id);
 }
 
 #[test]
-fn a_group_that_is_named_twice_is_answered_once() {
+fn a_group_that_is_named_twice_appears_once_in_the_response() {
     let (_data, node) = with_group();
     let mut connection = node.connect();
     let names = ["g", "h", "g"].map(|name| GroupId(text(name)));
     let request = DescribeGroupsRequest::default().with_groups(names.to_vec());
-    let described = connection.call(&request).expect("an answer").groups;
+    let described = connection.call(&request).expect("a response").groups;
     assert_eq!(described.iter().map(|group| &**group.group_id).collect::<Vec<_>>(), ["g", "h"]);
     let group = |name| {
         offset_fetch_request::OffsetFetchRequestGroup::default()
@@ -139,6 +139,6 @@ fn a_group_that_is_named_twice_is_answered_once() {
             .with_topics(None)
     };
     let request = OffsetFetchRequest::default().with_groups(names.map(group).to_vec());
-    let fetched = connection.call_up_to(&request, 9).expect("an answer").groups;
+    let fetched = connection.call_up_to(&request, 9).expect("a response").groups;
     assert_eq!(fetched.iter().map(|group| &**group.group_id).collect::<Vec<_>>(), ["g", "h"]);
 }

@@ -1,4 +1,4 @@
-//! Metadata and its kin: which topics are told, to whom, and what comes into being by asking.
+//! Metadata and related APIs: which topics are returned, and automatic topic creation.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +12,7 @@ use super::questions::{fetch_of, from, metadata_of, name};
 use crate::node::records::create;
 use crate::node::{Node, eventually};
 
-/// Nobody said what the caller may do.
+/// The value of authorized operations that were not requested.
 const NOT_TOLD: i32 = i32::MIN;
 
 fn by_name(topic: &str) -> MetadataRequestTopic {
@@ -24,14 +24,14 @@ fn by_id(id: Uuid) -> MetadataRequestTopic {
 }
 
 #[test]
-fn no_list_is_all_topics_and_an_empty_one_none_but_in_version_0() {
+fn a_null_list_means_all_topics_and_an_empty_one_none_except_in_version_0() {
     let (_data, node) = fresh(&[]);
     create(&node, "a", 1, &[]);
     create(&node, "b", 1, &[]);
     let mut connection = node.connect();
     let mut names = |topics: Option<Vec<MetadataRequestTopic>>, version| {
         let request = MetadataRequest::default().with_topics(topics);
-        let answer = connection.call_up_to(&request, version).expect("an answer");
+        let answer = connection.call_up_to(&request, version).expect("a response");
         let names = answer.topics.into_iter().filter_map(|topic| topic.name);
         names.map(|name| name.to_string()).collect::<BTreeSet<_>>()
     };
@@ -51,7 +51,7 @@ fn topics_are_asked_for_by_id_from_version_12_on() {
     let id = metadata_of(&mut connection, "a").topic_id;
     let mut ask = |asked: MetadataRequestTopic, version| {
         let request = MetadataRequest::default().with_topics(Some(vec![asked]));
-        connection.call_up_to(&request, version).expect("an answer").topics.remove(0)
+        connection.call_up_to(&request, version).expect("a response").topics.remove(0)
     };
     for version in [12, 13] {
         let found = ask(by_id(id), version);
@@ -62,7 +62,7 @@ fn topics_are_asked_for_by_id_from_version_12_on() {
     }
     for version in [10, 11] {
         assert_eq!(ask(by_id(id), version).error_code, ErrorCode::InvalidRequest.code());
-        assert_eq!(ask(by_name("a"), version).topic_id, id, "told nevertheless");
+        assert_eq!(ask(by_name("a"), version).topic_id, id, "the id is still returned");
     }
 }
 
@@ -70,19 +70,19 @@ fn ask_for(node: &Node, topic: &str, creates: bool) -> i16 {
     let request = MetadataRequest::default()
         .with_topics(Some(vec![by_name(topic)]))
         .with_allow_auto_topic_creation(creates);
-    node.connect().call(&request).expect("an answer").topics[0].error_code
+    node.connect().call(&request).expect("a response").topics[0].error_code
 }
 
 #[test]
-fn a_topic_comes_into_being_by_asking_only_where_client_and_node_want_it() {
+fn a_topic_is_auto_created_only_if_both_client_and_node_allow_it() {
     let unknown = ErrorCode::UnknownTopicOrPartition.code();
     let (_data, node) = fresh(&["num.partitions=3"]);
     for _ in 0..20 {
         assert_eq!(ask_for(&node, "t", false), unknown);
         assert_eq!(ask_for(&node, "a b", true), ErrorCode::InvalidTopicException.code());
     }
-    assert_eq!(ask_for(&node, "t", true), unknown, "the first answer sends a client to ask again");
-    eventually("it is there", || (ask_for(&node, "t", true) == 0).then_some(()));
+    assert_eq!(ask_for(&node, "t", true), unknown, "the first response makes a client retry");
+    eventually("the topic exists", || (ask_for(&node, "t", true) == 0).then_some(()));
     let made = metadata_of(&mut node.connect(), "t");
     assert_eq!(made.partitions.len(), 3);
     assert!(made.partitions.iter().all(|p| p.leader_id.0 >= 0), "never success without a leader");
@@ -94,7 +94,7 @@ fn a_topic_comes_into_being_by_asking_only_where_client_and_node_want_it() {
 }
 
 #[test]
-fn what_the_caller_may_do_is_told_only_where_it_is_asked_for() {
+fn authorized_operations_are_returned_only_when_requested() {
     let (_data, node) = fresh(&[]);
     create(&node, "t", 1, &[]);
     let mut connection = node.connect();
@@ -102,7 +102,7 @@ fn what_the_caller_may_do_is_told_only_where_it_is_asked_for() {
         let mut request = MetadataRequest::default().with_topics(Some(vec![by_name("t")]));
         request.include_topic_authorized_operations = operations;
         request.include_cluster_authorized_operations = operations && version <= 10;
-        let answer = connection.call_up_to(&request, version).expect("an answer");
+        let answer = connection.call_up_to(&request, version).expect("a response");
         (answer.topics[0].topic_authorized_operations, answer.cluster_authorized_operations)
     };
     for version in [8, 10, 11, 13] {
@@ -111,10 +111,10 @@ fn what_the_caller_may_do_is_told_only_where_it_is_asked_for() {
         assert!(topic > 0 && (version > 10 || cluster > 0), "version {version}");
     }
     let asked = DescribeClusterRequest::default();
-    let answer = connection.call(&asked).expect("an answer");
+    let answer = connection.call(&asked).expect("a response");
     assert_eq!(answer.cluster_authorized_operations, NOT_TOLD);
     let asked = asked.with_include_cluster_authorized_operations(true);
-    assert!(connection.call(&asked).expect("an answer").cluster_authorized_operations > 0);
+    assert!(connection.call(&asked).expect("a response").cluster_authorized_operations > 0);
 }
 
 #[test]
@@ -124,10 +124,11 @@ fn the_ids_of_a_cluster_and_its_nodes_never_change() {
     for shards in [1, 2, 1] {
         let node = Node::start(data.path(), shards, &[]);
         let request = MetadataRequest::default().with_topics(Some(Vec::new()));
-        let answer = node.connect().call(&request).expect("an answer");
+        let answer = node.connect().call(&request).expect("a response");
         let brokers: Vec<i32> = answer.brokers.iter().map(|broker| broker.node_id.0).collect();
         assert!(brokers.contains(&answer.controller_id.0), "a broker that is alive");
-        let described = node.connect().call(&DescribeClusterRequest::default()).expect("an answer");
+        let described =
+            node.connect().call(&DescribeClusterRequest::default()).expect("a response");
         let id = answer.cluster_id.expect("never null");
         assert_eq!(described.cluster_id, id);
         seen.insert((id.to_string(), brokers));
@@ -137,19 +138,19 @@ fn the_ids_of_a_cluster_and_its_nodes_never_change() {
 }
 
 #[test]
-fn a_topic_that_is_made_again_is_another_one_for_who_knows_the_old_id() {
+fn a_recreated_topic_is_unknown_under_its_old_id() {
     let (_data, node) = fresh(&[]);
     create(&node, "t", 1, &[]);
     let mut connection = node.connect();
     let old = metadata_of(&mut connection, "t").topic_id;
-    node.client().delete_topic("t").expect("it is there");
+    node.client().delete_topic("t").expect("the topic exists");
     create(&node, "t", 1, &[]);
     let new = metadata_of(&mut connection, "t");
     assert_ne!(new.topic_id, old);
     let mut fetch = |id: Uuid| {
         let mut request = fetch_of("", vec![from(0, 0)]).with_max_wait_ms(0);
         request.topics[0].topic_id = id;
-        connection.call(&request).expect("an answer").responses[0].partitions[0].error_code
+        connection.call(&request).expect("a response").responses[0].partitions[0].error_code
     };
     assert_eq!(fetch(old), ErrorCode::UnknownTopicId.code());
     assert_eq!(fetch(new.topic_id), 0);
@@ -170,7 +171,7 @@ fn partitions_are_described_in_pages_that_begin_at_the_cursor() {
             .with_topics(topics.clone())
             .with_response_partition_limit(limit)
             .with_cursor(cursor);
-        let answer = connection.call(&request).expect("an answer");
+        let answer = connection.call(&request).expect("a response");
         let mut told = Vec::new();
         for topic in &answer.topics {
             let named = topic.name.as_ref().expect("a name").to_string();
@@ -184,19 +185,19 @@ fn partitions_are_described_in_pages_that_begin_at_the_cursor() {
     };
     assert_eq!(page(None, 3), ("a0 a1 b0".to_owned(), Some("b1".to_owned())));
     assert_eq!(page(Some(("b", 1)), 3), ("b1 b2".to_owned(), None));
-    assert_eq!(page(None, 100), ("a0 a1 b0 b1".to_owned(), Some("b2".to_owned())), "the node's");
+    assert_eq!(page(None, 100), ("a0 a1 b0 b1".to_owned(), Some("b2".to_owned())), "node limit");
     let (told, next) = page(Some(("aa", 0)), 3);
     let refused = ErrorCode::InvalidRequest.code();
     assert_eq!((told, next), (format!("b: {refused} a: {refused}"), None), "no such cursor");
 }
 
 #[test]
-fn a_cluster_is_described_to_brokers_clients_and_endpoint_types_are_told_apart() {
+fn describe_cluster_serves_the_broker_endpoint_type_and_rejects_others() {
     let (_data, node) = fresh(&[]);
     let mut connection = node.connect();
     let mut ask = |kind: i8, version| {
         let request = DescribeClusterRequest::default().with_endpoint_type(kind);
-        let answer = connection.call_up_to(&request, version).expect("an answer");
+        let answer = connection.call_up_to(&request, version).expect("a response");
         (answer.error_code, answer.brokers.len())
     };
     assert_eq!((ask(1, 0), ask(1, 1), ask(1, 2)), ((0, 1), (0, 1), (0, 1)));

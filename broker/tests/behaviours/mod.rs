@@ -1,5 +1,6 @@
-//! What clients rely on and other makers' brokers got wrong, asked of a whole node over the wire: one file per subject.
-//! `net/BEHAVIOURS.md` lists all of it, with what is proven elsewhere.
+//! Behaviours that clients rely on and other brokers got wrong, tested against a whole node over
+//! the wire, one file per subject. `net/BEHAVIOURS.md` lists them all, including those tested
+//! elsewhere.
 
 mod admin;
 mod fetch;

@@ -16,7 +16,7 @@ use crate::node::records::create;
 use crate::node::requests::text;
 
 #[test]
-fn special_timestamps_have_their_versions_and_without_tiers_the_local_log_is_all() {
+fn special_timestamps_require_their_versions_and_the_whole_log_is_local() {
     let (_data, node) = fresh(&[]);
     create(&node, "t", 1, &[]);
     let mut connection = node.connect();
@@ -55,7 +55,7 @@ fn special_timestamps_have_their_versions_and_without_tiers_the_local_log_is_all
 }
 
 #[test]
-fn a_partition_that_is_asked_for_twice_is_refused() {
+fn a_partition_that_is_listed_twice_is_rejected() {
     let (_data, node) = fresh(&[]);
     create(&node, "t", 2, &[]);
     let topic = ListOffsetsTopic::default().with_name(name("t")).with_partitions(vec![
@@ -65,7 +65,7 @@ fn a_partition_that_is_asked_for_twice_is_refused() {
     ]);
     let answer = offsets(&mut node.connect(), vec![topic], 11);
     let code =
-        |index| answer.iter().find(|p| p.partition_index == index).expect("answered").error_code;
+        |index| answer.iter().find(|p| p.partition_index == index).expect("a result").error_code;
     assert_eq!((code(0), code(1)), (ErrorCode::InvalidRequest.code(), 0));
 }
 
@@ -80,7 +80,7 @@ fn commit(connection: &mut Connection, group: &str, generation: i32, version: i1
         .with_group_id(GroupId(text(group)))
         .with_generation_id_or_member_epoch(generation)
         .with_topics(vec![topic]);
-    let answer = connection.call_up_to(&request, version).expect("an answer");
+    let answer = connection.call_up_to(&request, version).expect("a response");
     answer.topics[0].partitions[0].error_code
 }
 
@@ -92,7 +92,7 @@ fn committed(connection: &mut Connection, group: &str, names_them: bool) -> Vec<
         .with_group_id(GroupId(text(group)))
         .with_topics(names_them.then(|| vec![topic]));
     let request = OffsetFetchRequest::default().with_groups(vec![group]).with_require_stable(true);
-    let answer = connection.call_up_to(&request, 9).expect("an answer").groups.remove(0);
+    let answer = connection.call_up_to(&request, 9).expect("a response").groups.remove(0);
     assert_eq!(answer.error_code, 0);
     let partitions = answer.topics.into_iter().flat_map(|topic| topic.partitions);
     let told = partitions.map(|p| {
@@ -105,14 +105,14 @@ fn committed(connection: &mut Connection, group: &str, names_them: bool) -> Vec<
 
 fn wait_for_coordinator(connection: &mut Connection) {
     let request = FindCoordinatorRequest::default().with_coordinator_keys(vec![text("g")]);
-    connection.call(&request).expect("an answer");
+    connection.call(&request).expect("a response");
     eventually("the coordinator is loaded", || {
         (commit(connection, "ready", -1, 9) == 0).then_some(())
     });
 }
 
 #[test]
-fn what_is_not_committed_is_minus_1_and_no_error_and_all_topics_are_those_with_commits() {
+fn an_uncommitted_offset_is_minus_1_and_a_null_topic_list_returns_only_commits() {
     let (_data, node) = fresh(&["offsets.topic.num.partitions=1"]);
     create(&node, "t", 2, &[]);
     let mut connection = node.connect();
@@ -125,7 +125,7 @@ fn what_is_not_committed_is_minus_1_and_no_error_and_all_topics_are_those_with_c
 }
 
 #[test]
-fn a_generation_of_a_group_that_nobody_knows_is_named_by_the_version_of_the_request() {
+fn the_error_for_a_commit_to_an_unknown_group_depends_on_the_request_version() {
     let (_data, node) = fresh(&["offsets.topic.num.partitions=1"]);
     create(&node, "t", 1, &[]);
     let mut connection = node.connect();
@@ -137,5 +137,5 @@ fn a_generation_of_a_group_that_nobody_knows_is_named_by_the_version_of_the_requ
     ] {
         assert_eq!(commit(&mut connection, "nobody", 4, version), error.code(), "{version}");
     }
-    assert_eq!(commit(&mut connection, "nobody", -1, 2), 0, "an outsider makes a group");
+    assert_eq!(commit(&mut connection, "nobody", -1, 2), 0, "a non-member creates it");
 }

@@ -1,4 +1,4 @@
-//! Produce: what a producer is told of a batch, and what becomes of one that it sends again.
+//! Produce: the response for a batch, and the handling of retried batches.
 
 use client::Connection;
 use protocol::ErrorCode;
@@ -18,7 +18,7 @@ fn said(connection: &mut Connection, batch: &[u8]) -> (ErrorCode, i64) {
 }
 
 #[test]
-fn a_batch_that_comes_again_gets_its_first_offset_also_after_a_crash() {
+fn a_retried_batch_gets_its_original_offset_even_after_a_crash() {
     let data = tempfile::tempdir().expect("a directory");
     let node = Node::start(data.path(), 2, &[]);
     create(&node, "t", 1, &[]);
@@ -42,7 +42,7 @@ fn a_batch_that_comes_again_gets_its_first_offset_also_after_a_crash() {
 }
 
 #[test]
-fn a_producer_that_nobody_knows_goes_on_where_it_was_and_one_that_counts_anew_brings_an_epoch() {
+fn an_unknown_producer_may_start_at_any_sequence_and_a_new_epoch_starts_at_0() {
     let (_data, node) = fresh(&[]);
     create(&node, "t", 1, &[]);
     let mut connection = node.connect();
@@ -55,7 +55,7 @@ fn a_producer_that_nobody_knows_goes_on_where_it_was_and_one_that_counts_anew_br
 }
 
 #[test]
-fn a_batch_behind_one_that_came_before_the_topic_waits_for_that_one() {
+fn later_batches_wait_for_the_retry_of_one_sent_before_the_topic_existed() {
     let (_data, node) = fresh(&[]);
     let mut connection = node.connect();
     let (refused, _) = said(&mut connection, &sequenced(7, 0, 0));
@@ -63,33 +63,33 @@ fn a_batch_behind_one_that_came_before_the_topic_waits_for_that_one() {
     create(&node, "t", 1, &[]);
     for sequence in [1, 2] {
         let (early, _) = said(&mut connection, &sequenced(7, 0, sequence));
-        assert_eq!(early, ErrorCode::NotLeaderOrFollower, "its first batch has not come again");
+        assert_eq!(early, ErrorCode::NotLeaderOrFollower, "its first batch has not been retried");
     }
     for sequence in 0..3 {
         let taken = said(&mut connection, &sequenced(7, 0, sequence));
         assert_eq!(taken, (ErrorCode::None, sequence.into()));
     }
     let (gap, _) = said(&mut connection, &sequenced(7, 0, 5));
-    assert_eq!(gap, ErrorCode::OutOfOrderSequenceNumber, "nothing was refused before it");
+    assert_eq!(gap, ErrorCode::OutOfOrderSequenceNumber, "nothing was rejected before it");
 }
 
 /// How many producers the node remembers on partition 0.
 fn remembered(connection: &mut Connection) -> usize {
     let topic = TopicRequest::default().with_name(name("t")).with_partition_indexes(vec![0]);
     let request = DescribeProducersRequest::default().with_topics(vec![topic]);
-    let answer = connection.call(&request).expect("an answer");
+    let answer = connection.call(&request).expect("a response");
     answer.topics[0].partitions[0].active_producers.len()
 }
 
 #[test]
-fn a_producer_is_remembered_as_long_as_the_node_was_told_to() {
+fn producer_state_expires_after_the_configured_time() {
     let check_often = "log.retention.check.interval.ms=20";
     let keep = "log.retention.ms=-1";
     let (_data, node) = fresh(&["producer.id.expiration.ms=1", check_often, keep]);
     create(&node, "t", 1, &[]);
     let mut connection = node.connect();
     assert_eq!(said(&mut connection, &sequenced(9, 0, 0)).0, ErrorCode::None);
-    eventually("it is forgotten", || (remembered(&mut connection) == 0).then_some(()));
+    eventually("the producer expires", || (remembered(&mut connection) == 0).then_some(()));
     let (_data, node) = fresh(&[check_often, keep]);
     create(&node, "t", 1, &[]);
     let mut connection = node.connect();
@@ -100,7 +100,7 @@ fn a_producer_is_remembered_as_long_as_the_node_was_told_to() {
 }
 
 #[test]
-fn whoever_asks_for_a_producer_id_gets_a_new_one_with_epoch_0() {
+fn init_producer_id_always_returns_a_new_id_with_epoch_0() {
     let data = tempfile::tempdir().expect("a directory");
     let mut seen = std::collections::BTreeSet::new();
     for _ in 0..2 {
@@ -109,12 +109,12 @@ fn whoever_asks_for_a_producer_id_gets_a_new_one_with_epoch_0() {
         let asked = InitProducerIdRequest::default().with_transactional_id(None);
         let mut told: Vec<_> = Vec::new();
         for version in [0, 2, 3, 5] {
-            told.push(connection.call_up_to(&asked, version).expect("an answer"));
+            told.push(connection.call_up_to(&asked, version).expect("a response"));
         }
-        // an id that it had before is not given back
+        // A producer that sends its previous id still gets a new one.
         let had = told[3].producer_id;
         let again = asked.with_producer_id(had).with_producer_epoch(0);
-        told.push(connection.call(&again).expect("an answer"));
+        told.push(connection.call(&again).expect("a response"));
         assert!(told.iter().all(|answer| (answer.error_code, answer.producer_epoch) == (0, 0)));
         assert!(told.iter().all(|answer| seen.insert(answer.producer_id.0)), "{seen:?}");
         node.kill();
@@ -122,7 +122,7 @@ fn whoever_asks_for_a_producer_id_gets_a_new_one_with_epoch_0() {
 }
 
 #[test]
-fn the_time_of_a_batch_is_its_own_or_that_of_the_append_and_only_the_latter_is_told() {
+fn a_batch_keeps_its_create_time_or_gets_and_returns_the_log_append_time() {
     let (_data, node) = fresh(&[]);
     create(&node, "t", 1, &[]);
     create(&node, "appended", 1, &[("message.timestamp.type", "LogAppendTime")]);
@@ -135,8 +135,8 @@ fn the_time_of_a_batch_is_its_own_or_that_of_the_append_and_only_the_latter_is_t
     assert!(appended.log_append_time_ms > 1_000_000_000_000);
     let mut stored = |topic: &str| {
         let data = fetch_one(&mut connection, topic, from(0, 0)).records.expect("records");
-        // judges the checksum, too
-        let header = record::validate(&data).expect("a good batch");
+        // This also validates the checksum.
+        let header = record::validate(&data).expect("a valid batch");
         let times = (header.base_timestamp, header.max_timestamp);
         (times, header.attributes.timestamp_type() == TimestampType::LogAppendTime)
     };

@@ -1,4 +1,4 @@
-//! Requests about one partition, and the part of the answer that is about it.
+//! Requests for one partition, and that partition's part of the response.
 
 use client::Connection;
 use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
@@ -15,15 +15,15 @@ use record::{BatchBuilder, ProducerFields};
 use crate::node::requests::BY_NAME_MAX;
 pub use crate::node::requests::name;
 
-/// Nobody waits that long: an answer comes because there is something to tell.
+/// Effectively infinite, so a response never comes from a timeout.
 pub const FOR_EVER_MS: i32 = i32::MAX;
 
-/// A batch of records with these timestamps, each with a value of so many bytes.
+/// A batch of records with these timestamps, each with a value of `bytes` bytes.
 pub fn records(timestamps: &[i64], bytes: usize) -> Vec<u8> {
     finish(BatchBuilder::new(), timestamps, bytes)
 }
 
-/// The same by an idempotent producer.
+/// A one-record batch from an idempotent producer.
 pub fn sequenced(producer_id: i64, producer_epoch: i16, base_sequence: i32) -> Vec<u8> {
     let fields = ProducerFields { producer_id, producer_epoch, base_sequence };
     finish(BatchBuilder::new().producer(fields), &[1_000], 10)
@@ -31,7 +31,7 @@ pub fn sequenced(producer_id: i64, producer_epoch: i16, base_sequence: i32) -> V
 
 fn finish(mut builder: BatchBuilder, timestamps: &[i64], bytes: usize) -> Vec<u8> {
     for at in timestamps {
-        builder.push(*at, None, Some(&vec![b'v'; bytes]), &[]).expect("it fits");
+        builder.push(*at, None, Some(&vec![b'v'; bytes]), &[]).expect("the record fits");
     }
     builder.finish().expect("a batch").to_vec()
 }
@@ -45,11 +45,11 @@ pub fn produce(connection: &mut Connection, topic: &str, batch: &[u8]) -> Partit
         .with_acks(-1)
         .with_timeout_ms(30_000)
         .with_topic_data(vec![topic]);
-    let mut answer = connection.call_up_to(&request, BY_NAME_MAX).expect("an answer");
+    let mut answer = connection.call_up_to(&request, BY_NAME_MAX).expect("a response");
     answer.responses.remove(0).partition_responses.remove(0)
 }
 
-/// What a consumer asks of a partition that it knows nothing of.
+/// A consumer's fetch of a partition whose leader epoch it does not know.
 pub fn from(partition: i32, offset: i64) -> FetchPartition {
     FetchPartition::default()
         .with_partition(partition)
@@ -72,9 +72,9 @@ pub fn fetch_of(topic: &str, partitions: Vec<FetchPartition>) -> FetchRequest {
         .with_topics(vec![topic])
 }
 
-/// The partitions of the answer, topics forgotten.
+/// The partitions of the response, flattened across topics.
 pub fn fetched(connection: &mut Connection, request: &FetchRequest) -> Vec<PartitionData> {
-    let answer = connection.call_up_to(request, BY_NAME_MAX).expect("an answer");
+    let answer = connection.call_up_to(request, BY_NAME_MAX).expect("a response");
     assert_eq!(answer.error_code, 0);
     answer.responses.into_iter().flat_map(|topic| topic.partitions).collect()
 }
@@ -112,15 +112,15 @@ pub fn offsets(
     version: i16,
 ) -> Vec<ListOffsetsPartitionResponse> {
     let request = ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(topics);
-    let answer = connection.call_up_to(&request, version).expect("an answer");
+    let answer = connection.call_up_to(&request, version).expect("a response");
     answer.topics.into_iter().flat_map(|topic| topic.partitions).collect()
 }
 
-/// What Metadata tells of a topic, which is not created by asking.
+/// A topic's Metadata entry, without auto-creation.
 pub fn metadata_of(connection: &mut Connection, topic: &str) -> MetadataResponseTopic {
     let topic = MetadataRequestTopic::default().with_name(Some(name(topic)));
     let request = MetadataRequest::default()
         .with_topics(Some(vec![topic]))
         .with_allow_auto_topic_creation(false);
-    connection.call(&request).expect("an answer").topics.remove(0)
+    connection.call(&request).expect("a response").topics.remove(0)
 }

@@ -1,5 +1,5 @@
-//! Addresses that nobody else takes while a node is away: what the system gives out with port 0 lies where it takes the ports
-//! of outgoing connections from, and a node that starts again may find its own taken.
+//! Addresses that stay free while a node is down. Port 0 would pick from the ephemeral range, where
+//! an outgoing connection may take the port before the node restarts.
 
 use std::net::{Ipv4Addr, TcpListener};
 use std::sync::atomic::{AtomicU16, Ordering};
@@ -7,11 +7,11 @@ use std::sync::atomic::{AtomicU16, Ordering};
 static HOSTS: AtomicU16 = AtomicU16::new(0);
 static PORTS: AtomicU16 = AtomicU16::new(0);
 
-/// Below the ports of outgoing connections (`net.ipv4.ip_local_port_range`).
+/// Below the ephemeral range (`net.ipv4.ip_local_port_range`).
 const PORTS_FROM: u16 = 20_000;
 const PORTS_WITHIN: u16 = 12_000;
 
-/// A loopback address of this process alone, another one each time: all its ports are free.
+/// A new loopback address that only this process uses, so all its ports are free.
 pub fn own_host() -> Ipv4Addr {
     // 14 bits of the process id, then 10 of a counter; 127.0.0.1 and 127.0.1.1 are in use.
     let process = 1 + std::process::id() % 16_382;

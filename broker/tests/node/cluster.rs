@@ -16,10 +16,10 @@ pub const NODES: usize = 3;
 /// Three nodes; `None` where one is dead.
 pub struct Cluster {
     pub dir: TempDir,
-    /// Each node's own.
+    /// One loopback address per node.
     pub hosts: Vec<Ipv4Addr>,
     pub running: Vec<Option<Child>>,
-    /// More lines in the file of each node, given by its index; in force from its next start on.
+    /// Extra config lines for each node, by index; they apply from its next start.
     pub settings: fn(usize) -> String,
 }
 
@@ -28,14 +28,14 @@ impl Cluster {
         Cluster::start_with(|_| String::new())
     }
 
-    /// With more lines in the file of each node, given by its index.
+    /// Starts a cluster with extra config lines for each node, by index.
     pub fn start_with(settings: fn(usize) -> String) -> Cluster {
         let cluster = Cluster::start_first(NODES, settings);
         cluster.wait_acquainted();
         cluster
     }
 
-    /// Only the first ones; the others have never been there.
+    /// Starts only the first `count` nodes.
     pub fn start_first(count: usize, settings: fn(usize) -> String) -> Cluster {
         let dir = TempDir::new().expect("a directory");
         let hosts = (0..NODES).map(|_| own_host()).collect();
@@ -46,7 +46,8 @@ impl Cluster {
         cluster
     }
 
-    /// Each node is ready when it is registered itself; a topic with three replicas takes that of all.
+    /// Waits until all nodes know each other. A node is ready once it is registered itself, but a
+    /// topic with three replicas needs all registrations.
     fn wait_acquainted(&self) {
         let mut wait = Command::new(env!("CARGO_BIN_EXE_millrace"));
         let ended = wait.args(["cluster", "wait", "-b", &self.bootstrap()]).output();
@@ -92,21 +93,24 @@ impl Cluster {
         self.running[index] = Some(wait_ready(child));
     }
 
-    /// Stops a node's process where it is; it answers nothing until [`Cluster::go_on`]. Its threads stop once one of them
-    /// has taken the signal, which on a busy machine may be a while later.
+    /// Suspends a node until [`Cluster::go_on`], and waits for all its threads to stop. They stop
+    /// once one of them has received the signal, which may take a while on a busy machine.
     pub fn pause(&self, index: usize) {
         self.signal(index, "-STOP");
-        let threads = format!("/proc/{}/task", self.running[index].as_ref().expect("it runs").id());
+        let threads = format!(
+            "/proc/{}/task",
+            self.running[index].as_ref().expect("the node is running").id()
+        );
         let is_stopped = |thread: std::io::Result<std::fs::DirEntry>| {
             let stat =
                 thread.and_then(|thread| std::fs::read_to_string(thread.path().join("stat")));
-            // behind the name, which is in parentheses
+            // The state follows the name, which is in parentheses.
             stat.is_ok_and(|stat| {
                 stat.rsplit(") ").next().is_some_and(|rest| rest.starts_with('T'))
             })
         };
         eventually("all threads have stopped", || {
-            let mut threads = std::fs::read_dir(&threads).expect("it runs");
+            let mut threads = std::fs::read_dir(&threads).expect("the node is running");
             threads.all(is_stopped).then_some(())
         });
     }
@@ -116,7 +120,7 @@ impl Cluster {
     }
 
     fn signal(&self, index: usize, signal: &str) {
-        let pid = self.running[index].as_ref().expect("it runs").id().to_string();
+        let pid = self.running[index].as_ref().expect("the node is running").id().to_string();
         let sent = Command::new("kill").args([signal, &pid]).status().expect("kill runs");
         assert!(sent.success());
     }
@@ -148,18 +152,18 @@ impl Cluster {
 
     /// `kill -9`.
     pub fn kill(&mut self, index: usize) {
-        let mut child = self.running[index].take().expect("it runs");
-        child.kill().expect("it runs");
-        child.wait().expect("it ends");
+        let mut child = self.running[index].take().expect("the node is running");
+        child.kill().expect("the node is running");
+        child.wait().expect("it exits");
     }
 
-    /// SIGTERM, and waits.
+    /// Sends SIGTERM and waits for a clean exit.
     pub fn stop(&mut self, index: usize) {
-        let mut child = self.running[index].take().expect("it runs");
+        let mut child = self.running[index].take().expect("the node is running");
         let pid = child.id().to_string();
         let sent = Command::new("kill").args(["-TERM", &pid]).status().expect("kill runs");
         assert!(sent.success());
-        assert!(child.wait().expect("it ends").success());
+        assert!(child.wait().expect("it exits").success());
     }
 
     pub fn bootstrap(&self) -> String {
@@ -200,7 +204,7 @@ impl Cluster {
         self.client().create_topic(&new).expect("the topic is created");
     }
 
-    /// The node that leads a partition, once one does that runs.
+    /// Waits until a running node leads the partition and returns its index.
     pub fn leader(&self, topic: &str, partition: usize) -> usize {
         eventually("a leader", || {
             let described = self.client().describe_topic(topic).ok()?;
@@ -209,9 +213,10 @@ impl Cluster {
         })
     }
 
-    /// Waits until the segments and the tail of a node hold as many records as its leaders': it leads again.
+    /// Waits until the node leads a partition of the topic again, which shows that it has caught
+    /// up.
     pub fn wait_caught_up(&self, node: usize, topic: &str) {
-        eventually("it leads what it is preferred for", || {
+        eventually("the node leads a partition again", || {
             let described = self.client().describe_topic(topic).ok()?;
             let led = described.partitions.iter().filter(|p| p.leader == node as i32 + 1).count();
             (led > 0).then_some(())
@@ -238,7 +243,7 @@ impl Drop for Cluster {
 pub fn wait_ready(mut child: Child) -> Child {
     let out = child.stdout.take().expect("its output is piped");
     let mut line = String::new();
-    BufReader::new(out).read_line(&mut line).expect("it says that it is ready");
+    BufReader::new(out).read_line(&mut line).expect("a ready line");
     assert!(line.contains("is ready"), "not ready: {line:?}");
     child
 }

@@ -1,4 +1,4 @@
-//! A client that writes numbered records until it is told to stop or its node has ended, and remembers which of them
+//! A client that writes numbered records until it is stopped or its node exits, and remembers which
 //! were acknowledged.
 
 use std::collections::BTreeSet;
@@ -16,7 +16,7 @@ use super::eventually;
 const RECORD_BYTES: usize = 4_000;
 const RECORDS_PER_REQUEST: u32 = 50;
 
-/// Load on topic `t` with its two partitions. Errors that Kafka calls retriable are counted, another ends it.
+/// Load on the two partitions of topic `t`. Retriable errors are counted; any other ends the load.
 pub struct Load {
     stop: Arc<AtomicBool>,
     acknowledged: Arc<AtomicU32>,
@@ -57,7 +57,7 @@ impl Load {
         Load { stop, acknowledged, refused, thread: std::thread::spawn(run) }
     }
 
-    /// Waits until so many more were acknowledged.
+    /// Waits until `more` further records are acknowledged.
     pub fn progress(&self, more: u32) {
         let goal = self.acknowledged.load(Ordering::Relaxed) + more;
         eventually("more is acknowledged", || {
@@ -65,15 +65,15 @@ impl Load {
         });
     }
 
-    /// Waits until a produce request was refused from now on.
-    pub fn refusal(&self) {
+    /// Waits until another produce request is rejected.
+    pub fn wait_for_rejection(&self) {
         let before = self.refused.load(Ordering::Relaxed);
-        eventually("produce is refused", || {
+        eventually("produce is rejected", || {
             (self.refused.load(Ordering::Relaxed) > before).then_some(())
         });
     }
 
-    /// Stops it, while the node serves; what was acknowledged.
+    /// Stops the load while the node is serving; returns the acknowledged records.
     pub fn end(self) -> BTreeSet<u32> {
         self.stop.store(true, Ordering::Relaxed);
         let (acknowledged, error) = self.thread.join().expect("it does not panic");
@@ -81,10 +81,10 @@ impl Load {
         acknowledged
     }
 
-    /// Waits until the node has gone away under it; what was acknowledged.
+    /// Waits until the node's exit ends the load; returns the acknowledged records.
     pub fn cut_off(self) -> BTreeSet<u32> {
         let (acknowledged, error) = self.thread.join().expect("it does not panic");
-        assert!(!matches!(error, Some(ClientError::Refused { .. })), "refused: {error:?}");
+        assert!(!matches!(error, Some(ClientError::Refused { .. })), "rejected: {error:?}");
         acknowledged
     }
 }
@@ -96,7 +96,7 @@ fn send(address: &str, numbers: Range<u32>) -> Result<(), ClientError> {
     for number in numbers {
         let mut value = number.to_string().into_bytes();
         value.resize(RECORD_BYTES, b' ');
-        // of now: retention deletes what is old
+        // Use the current time, or retention would delete the records.
         let timestamp_ms =
             SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |t| t.as_millis());
         let timestamp_ms = timestamp_ms as i64;

@@ -1,5 +1,5 @@
-//! What the tests of whole processes share: the built binary as a child, records that name their number and load
-//! made of them, disks that are small enough to be filled or promise more than they have.
+//! Fixtures for process tests: the built binary as a child process, numbered records and load made
+//! of them, and disks that are small enough to fill or thinly provisioned.
 
 pub mod address;
 pub mod cluster;

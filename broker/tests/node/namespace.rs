@@ -1,19 +1,20 @@
-//! A test that runs itself again in a mount namespace of its own, where it may mount what it needs; the namespace and all
-//! in it vanish with the process. Where that is not allowed the test says so and proves nothing.
+//! Reruns a test in its own mount namespace, where it may mount what it needs; the namespace and
+//! its mounts vanish with the process. If the host forbids that, the test prints a notice and
+//! proves nothing.
 
 use std::path::Path;
 use std::process::Command;
 
-/// Set in the inner run; the directory on which it may mount.
+/// Set in the inner run to the directory on which it may mount.
 const POINT: &str = "MILLRACE_TEST_MOUNT_POINT";
 
-/// Root's own mounts.
+/// `unshare` options for root.
 pub const AS_ROOT: &[&str] = &["--mount"];
-/// Anybody's, where the kernel lets them be root of a user namespace.
+/// `unshare` options for other users, if the kernel allows user namespaces.
 pub const AS_ANYBODY: &[&str] = &["--mount", "--user", "--map-root-user"];
 
-/// Runs `body` of test `name` with an empty directory in which the shell has run `script` (it finds the directory in
-/// `$1`), in the first of these ways in which the script succeeds.
+/// Runs `body` of test `name` with a new directory that the shell `script` has prepared (as `$1`).
+/// Uses the first set of `unshare` options in `ways` under which the script succeeds.
 pub fn with(name: &str, ways: &[&[&str]], script: &str, body: impl FnOnce(&Path)) {
     if let Some(point) = std::env::var_os(POINT) {
         return body(Path::new(&point));
@@ -35,7 +36,8 @@ pub fn with(name: &str, ways: &[&[&str]], script: &str, body: impl FnOnce(&Path)
     assert!(run(way, &inner), "the inner run failed");
 }
 
-/// The module path of test `name`. A filter that matches nothing would pass without running anything.
+/// The module path of test `name`. A filter that matches nothing would pass without running
+/// anything.
 fn test_path(binary: &str, name: &str) -> String {
     let list = Command::new(binary).args(["--list", name]).output().expect("the tests are listed");
     let list = String::from_utf8(list.stdout).expect("in UTF-8");

@@ -1,4 +1,4 @@
-//! Records that are numbers, for tests that count what was acknowledged and what is there while nodes come and go.
+//! Numbered records, for tests that compare acknowledged and stored records while nodes restart.
 
 use std::collections::BTreeMap;
 
@@ -6,8 +6,8 @@ use client::{Client, Codec, NewRecord, Start};
 
 use super::eventually;
 
-/// Writes one number, again and again until it is acknowledged; how often. What was sent more than once may be there more
-/// than once.
+/// Writes one number, retrying until it is acknowledged; returns the number of sends. A record sent
+/// more than once may be stored more than once.
 pub fn write_number(address: &str, topic: &str, number: u32) -> u64 {
     let mut sends = 0;
     eventually("the record is acknowledged", || {
@@ -22,7 +22,7 @@ pub fn write_number(address: &str, topic: &str, number: u32) -> u64 {
     sends
 }
 
-/// All numbers of a topic, and how often each is there.
+/// All numbers in a topic, with the count of each.
 pub fn read_numbers(address: &str, topic: &str) -> BTreeMap<u32, usize> {
     eventually("everything is read", || {
         let mut client = Client::connect(address).ok()?;

@@ -1,4 +1,5 @@
-//! Nodes of a cluster that come and go: where each is, how it is started or refused, and what it tells of the others.
+//! Nodes that join and leave a cluster: their addresses, their startup or its failure, and their
+//! view of the membership.
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -18,7 +19,7 @@ use super::numbers::{read_numbers, write_number};
 use super::process::Starting;
 use super::{Node, eventually};
 
-/// Where a node is and where others meet it.
+/// A node's id, address and directory.
 pub struct Place {
     pub id: i32,
     pub host: Ipv4Addr,
@@ -83,7 +84,7 @@ impl Place {
         Node::spawn(self.command(quorum, &[]))
     }
 
-    /// Starts and expects that the node ends by itself; the sentence that it says.
+    /// Starts the node, expects startup to fail, and returns the error message.
     pub fn refused(&self, quorum: &str) -> String {
         sentence(super::process::refused(self.command(quorum, &[])))
     }
@@ -107,10 +108,10 @@ impl Place {
 }
 
 pub fn sentence(output: Output) -> String {
-    assert!(!output.status.success(), "it was not refused");
+    assert!(!output.status.success(), "the command unexpectedly succeeded");
     let said = String::from_utf8(output.stderr).expect("text");
     let sentence = said.lines().find_map(|line| line.strip_prefix("millrace: "));
-    sentence.unwrap_or_else(|| panic!("no sentence in {said:?}")).to_owned()
+    sentence.unwrap_or_else(|| panic!("no error message in {said:?}")).to_owned()
 }
 
 pub fn start_all(places: &[Place], quorum: &str) -> Vec<Node> {
@@ -133,10 +134,10 @@ pub fn quorum_of(place: &Place) -> DescribeQuorumResponse {
     let name = TopicName(StrBytes::from_static_str("__cluster_metadata"));
     let topic = TopicData::default().with_topic_name(name).with_partitions(partitions);
     let request = DescribeQuorumRequest::default().with_topics(vec![topic]);
-    connect(place).call(&request).expect("an answer")
+    connect(place).call(&request).expect("a response")
 }
 
-/// Voters and observers, as a node tells them.
+/// Voters and observers, as one node reports them.
 pub fn members(place: &Place) -> (BTreeSet<i32>, BTreeSet<i32>) {
     let told = quorum_of(place);
     let partition = &told.topics[0].partitions[0];
@@ -152,7 +153,7 @@ pub fn add_voter(asked: &Place, added: &Place) -> i16 {
         .with_timeout_ms(20_000)
         .with_voter_id(added.id)
         .with_voter_directory_id(added.directory());
-    connect(asked).call(&request).expect("an answer").error_code
+    connect(asked).call(&request).expect("a response").error_code
 }
 
 pub fn remove_voter(asked: &Place, removed: &Place) -> i16 {
@@ -160,20 +161,20 @@ pub fn remove_voter(asked: &Place, removed: &Place) -> i16 {
         .with_cluster_id(None)
         .with_voter_id(removed.id)
         .with_voter_directory_id(removed.directory());
-    connect(asked).call(&request).expect("an answer").error_code
+    connect(asked).call(&request).expect("a response").error_code
 }
 
 pub fn unregister(asked: &Place, id: i32) -> (i16, String) {
     let request = UnregisterBrokerRequest::default().with_broker_id(BrokerId(id));
-    let answer = connect(asked).call(&request).expect("an answer");
+    let answer = connect(asked).call(&request).expect("a response");
     (answer.error_code, answer.error_message.map(|text| text.to_string()).unwrap_or_default())
 }
 
-/// Nodes that a node tells of, and which of them are fenced.
+/// The brokers that one node reports, and whether each is fenced.
 pub fn brokers(asked: &Place) -> Vec<(i32, bool)> {
     let request =
         DescribeClusterRequest::default().with_endpoint_type(1).with_include_fenced_brokers(true);
-    let answer = connect(asked).call(&request).expect("an answer");
+    let answer = connect(asked).call(&request).expect("a response");
     answer.brokers.iter().map(|broker| (broker.broker_id.0, broker.is_fenced)).collect()
 }
 
@@ -207,5 +208,5 @@ pub fn wait_in_sync(asked: &Place, topic: &str, replicas: usize) {
 }
 
 pub fn wait_fenced(asked: &Place, id: i32) {
-    eventually("it is fenced", || brokers(asked).contains(&(id, true)).then_some(()));
+    eventually("the node is fenced", || brokers(asked).contains(&(id, true)).then_some(()));
 }

@@ -8,13 +8,13 @@ use std::time::{Duration, Instant};
 
 use client::{Client, Connection};
 
-/// Longest that anything is waited for.
+/// The timeout of every wait.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 pub struct Node {
     child: Child,
     pub address: String,
-    /// What it said when it was ready.
+    /// The node's ready line.
     pub line: String,
 }
 
@@ -28,7 +28,7 @@ fn dev(data: &Path, shards: usize, settings: &[&str]) -> Command {
     command
 }
 
-/// Runs a start that is to be refused. A node that gets ready fails the test, and is not waited for.
+/// Runs a start that must fail. If the node becomes ready, it is killed and the test fails.
 pub fn refused(mut command: Command) -> Output {
     let command = command.stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn().expect("the binary runs");
@@ -37,13 +37,13 @@ pub fn refused(mut command: Command) -> Output {
     if is_ready {
         child.kill().expect("the node runs");
     }
-    let output = child.wait_with_output().expect("it ends");
-    assert!(!is_ready && !output.status.success(), "it started: {command:?}");
+    let output = child.wait_with_output().expect("it exits");
+    assert!(!is_ready && !output.status.success(), "the node unexpectedly started: {command:?}");
     output
 }
 
 impl Node {
-    /// What a node says that does not start on `data`.
+    /// The standard error of a node that fails to start on `data`.
     pub fn refusal(data: &Path, shards: usize, settings: &[&str]) -> String {
         String::from_utf8_lossy(&refused(dev(data, shards, settings)).stderr).into_owned()
     }
@@ -53,30 +53,30 @@ impl Node {
         Node::run(dev(data, shards, settings))
     }
 
-    /// The same, and what it says on standard error.
+    /// Like [`Node::start`], but also captures standard error.
     pub fn start_listening(data: &Path, shards: usize, settings: &[&str]) -> (Node, Said) {
         Node::run_listening(dev(data, shards, settings))
     }
 
-    /// Runs this command and waits until it says that it is ready.
+    /// Runs this command and waits for its ready line.
     pub fn run(command: Command) -> Node {
         Node::launch(command, Stdio::inherit())
     }
 
-    /// The same, and what it says on standard error.
+    /// Like [`Node::run`], but also captures standard error.
     pub fn run_listening(command: Command) -> (Node, Said) {
         let mut node = Node::launch(command, Stdio::piped());
         let said = Said::of(node.child.stderr.take().expect("it is piped"));
         (node, said)
     }
 
-    /// Runs this command and does not wait until it says that it is ready.
+    /// Runs this command without waiting for its ready line.
     pub fn spawn(mut command: Command) -> Starting {
         let command = command.stdout(Stdio::piped());
         Starting(Some(command.spawn().expect("the binary runs")))
     }
 
-    /// The same, and its standard error.
+    /// Like [`Node::spawn`], but also captures standard error.
     pub fn spawn_listening(mut command: Command) -> (Starting, Said) {
         command.stderr(Stdio::piped());
         let mut starting = Node::spawn(command);
@@ -84,7 +84,7 @@ impl Node {
         (starting, Said::of(stderr.expect("it is piped")))
     }
 
-    /// Runs this command with the output that it names; the node will listen at `address`.
+    /// Runs this command with its own output settings; the node will listen on `address`.
     pub fn unobserved(mut command: Command, address: String) -> Node {
         Node { child: command.spawn().expect("the binary runs"), address, line: String::new() }
     }
@@ -97,7 +97,7 @@ impl Node {
     fn ready(mut child: Child) -> Node {
         let out = child.stdout.take().expect("its output is piped");
         let mut lines = BufReader::new(out).lines().map_while(Result::ok);
-        let line = lines.find(|line| line.contains("is ready")).expect("it says that it is ready");
+        let line = lines.find(|line| line.contains("is ready")).expect("a ready line");
         let address =
             line.split_whitespace().find_map(|word| word.strip_prefix("bootstrap.servers="));
         let address = address.unwrap_or_else(|| panic!("no address: {line:?}")).to_owned();
@@ -115,10 +115,10 @@ impl Node {
     /// `kill -9`.
     pub fn kill(mut self) {
         self.child.kill().expect("the node runs");
-        self.child.wait().expect("it ends");
+        self.child.wait().expect("it exits");
     }
 
-    /// The process.
+    /// The process id.
     pub fn id(&self) -> u32 {
         self.child.id()
     }
@@ -128,15 +128,15 @@ impl Node {
         self.child.try_wait().expect("it is our child").is_none()
     }
 
-    /// SIGTERM; what the node ends with.
+    /// Sends SIGTERM and returns the exit status.
     pub fn stop(self) -> ExitStatus {
         self.terminate();
         self.wait()
     }
 
-    /// Waits until it has ended by itself; with what.
+    /// Waits for the node to exit by itself and returns the exit status.
     pub fn wait(mut self) -> ExitStatus {
-        eventually("the node ends", || self.child.try_wait().expect("it is our child"))
+        eventually("the node exits", || self.child.try_wait().expect("it is our child"))
     }
 
     /// Sends SIGTERM and does not wait.
@@ -154,11 +154,11 @@ impl Drop for Node {
     }
 }
 
-/// A node that is on its way.
+/// A node that has been spawned but may not be ready yet.
 pub struct Starting(Option<Child>);
 
 impl Starting {
-    /// Waits until it says that it is ready.
+    /// Waits for the ready line.
     pub fn ready(mut self) -> Node {
         Node::ready(self.0.take().expect("once"))
     }
@@ -173,7 +173,7 @@ impl Drop for Starting {
     }
 }
 
-/// What a node says on standard error, as it comes.
+/// A node's standard error, captured as it is written.
 pub struct Said(Arc<Mutex<String>>);
 
 impl Said {
@@ -182,7 +182,7 @@ impl Said {
         let lines = said.clone();
         std::thread::spawn(move || {
             for line in BufReader::new(stderr).lines().map_while(Result::ok) {
-                lines.lock().expect("nobody panics with it").extend([line.as_str(), "\n"]);
+                lines.lock().expect("the lock is not poisoned").extend([line.as_str(), "\n"]);
             }
         });
         Said(said)
@@ -190,30 +190,32 @@ impl Said {
 
     /// Everything so far.
     pub fn so_far(&self) -> String {
-        self.0.lock().expect("nobody panics with it").clone()
+        self.0.lock().expect("the lock is not poisoned").clone()
     }
 
-    /// Waits until it has said `words`.
+    /// Waits until the output contains `words`.
     pub fn wait_for(&self, words: &str) {
         eventually(words, || self.so_far().contains(words).then_some(()));
     }
 }
 
-/// Asks until there is an answer; fails the test after a bound.
+/// Polls until `ask` returns a value; fails the test on timeout.
 pub fn eventually<T>(what: &str, mut ask: impl FnMut() -> Option<T>) -> T {
     let began = Instant::now();
     loop {
         if let Some(answer) = ask() {
             return answer;
         }
-        assert!(began.elapsed() < PATIENCE, "{what}: not within {PATIENCE:?}");
+        assert!(began.elapsed() < PATIENCE, "{what}: timed out after {PATIENCE:?}");
         std::thread::sleep(Duration::from_millis(5));
     }
 }
 
 /// Largest resident memory of a node so far.
 pub fn memory_peak_kib(node: &Node) -> u64 {
-    let status = std::fs::read_to_string(format!("/proc/{}/status", node.id())).expect("it runs");
-    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).expect("Linux says");
+    let status = std::fs::read_to_string(format!("/proc/{}/status", node.id()))
+        .expect("the node is running");
+    let line =
+        status.lines().find_map(|line| line.strip_prefix("VmHWM:")).expect("/proc has the field");
     line.trim().trim_end_matches(" kB").trim().parse().expect("a number")
 }

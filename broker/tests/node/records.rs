@@ -1,4 +1,4 @@
-//! Records that name their number, so that what is read can be compared with what was acknowledged.
+//! Records that carry their number, so that read records can be compared with acknowledged ones.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,14 +17,14 @@ pub fn create(node: &Node, topic: &str, partitions: i32, configs: &[(&str, &str)
 /// Writes records `from..to`, each naming its number, and returns when all are acknowledged.
 pub fn write(node: &Node, topic: &str, from: u32, to: u32, bytes: usize) {
     let mut client = node.client();
-    let mut writer = client.writer(topic, None, Codec::None).expect("the topic is there");
+    let mut writer = client.writer(topic, None, Codec::None).expect("the topic exists");
     for number in from..to {
         let mut value = number.to_string().into_bytes();
         value.resize(bytes, b' ');
         let key = Some(number.to_string().into_bytes());
         let record =
             NewRecord { key, value: Some(value), timestamp_ms: 1_000, ..Default::default() };
-        writer.write(&record).expect("the record is taken");
+        writer.write(&record).expect("the record is accepted");
     }
     writer.flush().expect("everything is acknowledged");
 }
@@ -32,10 +32,10 @@ pub fn write(node: &Node, topic: &str, from: u32, to: u32, bytes: usize) {
 /// Numbers read from the beginning, with how often each was seen; offsets have no gaps.
 pub fn read_all(node: &Node, topic: &str) -> BTreeMap<u32, usize> {
     let mut client = node.client();
-    let mut reader = client.reader(topic, None, Start::Beginning).expect("the topic is there");
+    let mut reader = client.reader(topic, None, Start::Beginning).expect("the topic exists");
     let mut seen = BTreeMap::new();
     let mut next: BTreeMap<i32, i64> = BTreeMap::new();
-    while reader.lag().expect("ends are known") > 0 {
+    while reader.lag().expect("end offsets are known") > 0 {
         for record in reader.read().expect("records are read") {
             let expected = next.entry(record.partition).or_insert(record.offset);
             assert_eq!(record.offset, *expected, "a gap in partition {}", record.partition);
@@ -52,16 +52,16 @@ pub fn assert_once_each(seen: &BTreeMap<u32, usize>, count: u32) {
     assert!(seen.values().all(|n| *n == 1), "a record was read twice");
 }
 
-/// Whatever else is in topic `t`, nothing acknowledged is missing.
+/// Checks that topic `t` contains every acknowledged record; it may contain others too.
 pub fn assert_all_there(node: &Node, acknowledged: &BTreeSet<u32>) {
     let seen = read_all(node, "t");
     let lost: Vec<_> = acknowledged.iter().filter(|number| !seen.contains_key(number)).collect();
-    assert!(lost.is_empty(), "{} acknowledged records are lost, as {:?}", lost.len(), lost[0]);
+    assert!(lost.is_empty(), "{} acknowledged records are lost, such as {:?}", lost.len(), lost[0]);
 }
 
 /// Changes a bit of the first record of a partition, in its first segment. The node must not run.
 pub fn damage_first_record(partition: &std::path::Path) {
-    // behind the header of its batch, where only the checksum tells
+    // After the batch header, where only the checksum detects the change.
     const AT: usize = 64;
     let segment = partition.join("00000000000000000000.log");
     let mut bytes = std::fs::read(&segment).expect("a segment");

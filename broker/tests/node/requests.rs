@@ -1,4 +1,4 @@
-//! Requests as a client library would not send them, and the codes that come back.
+//! Raw requests, without a client library's checks and retries, and their error codes.
 
 use client::Connection;
 use protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
@@ -13,7 +13,7 @@ use record::{BatchBuilder, ProducerFields};
 
 use super::Node;
 
-/// The last version that names topics, of Produce and of Fetch.
+/// The last version of Produce and Fetch that identifies topics by name.
 pub const BY_NAME_MAX: i16 = 12;
 
 pub fn text(text: &str) -> StrBytes {
@@ -25,7 +25,7 @@ pub fn name(topic: &str) -> TopicName {
 }
 
 pub fn known(code: i16) -> ErrorCode {
-    ErrorCode::from_code(code).expect("a code of Kafka's")
+    ErrorCode::from_code(code).expect("a Kafka error code")
 }
 
 pub fn produce(
@@ -45,7 +45,7 @@ pub fn produce(
         .with_acks(-1)
         .with_timeout_ms(30_000)
         .with_topic_data(vec![topic]);
-    let answer = connection.call_up_to(&request, BY_NAME_MAX).expect("an answer");
+    let answer = connection.call_up_to(&request, BY_NAME_MAX).expect("a response");
     let answers = answer.responses.iter().flat_map(|topic| &topic.partition_responses);
     answers.map(|answer| answer.error_code).collect()
 }
@@ -59,7 +59,7 @@ pub fn batch(value_bytes: usize, producer: Option<i64>) -> Vec<u8> {
             base_sequence: 0,
         });
     }
-    builder.push(1_000, None, Some(&vec![b'v'; value_bytes]), &[]).expect("it fits");
+    builder.push(1_000, None, Some(&vec![b'v'; value_bytes]), &[]).expect("the record fits");
     builder.finish().expect("a batch").to_vec()
 }
 
@@ -101,13 +101,13 @@ pub fn alter_broker(node: &Node, broker: &str, name: &str, value: &str) -> Error
     alter(&mut node.connect(), BROKER, broker, name, Some(value))
 }
 
-/// Alters a config of a topic, or has it inherit again.
+/// Alters a topic config, or deletes it if `value` is `None`.
 pub fn alter_topic(node: &Node, topic: &str, name: &str, value: Option<&str>) {
     let altered = alter(&mut node.connect(), TOPIC, topic, name, value);
     assert_eq!(altered, ErrorCode::None, "{name}={value:?}");
 }
 
-/// Alters a config, or has it inherit again.
+/// Alters a config, or deletes it if `value` is `None`.
 pub fn alter(
     connection: &mut Connection,
     resource: i8,
@@ -125,6 +125,6 @@ pub fn alter(
         .with_resource_name(text(of))
         .with_configs(vec![config]);
     let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
-    let answer = connection.call(&request).expect("an answer");
+    let answer = connection.call(&request).expect("a response");
     known(answer.responses[0].error_code)
 }

@@ -1,4 +1,5 @@
-//! Partitions of several segments: writing them, fetching their batches, and tampering with their files.
+//! Partitions of several segments: writing them, fetching their batches, and tampering with their
+//! files.
 
 use std::collections::BTreeSet;
 use std::io::{Read, Write};

@@ -1,7 +1,7 @@
-//! A disk that promises more than it has, as thin volumes do: the file system on it takes writes into its cache, and
-//! syncing them fails with an error of the device once what is beneath has run out.
+//! A thinly provisioned disk: its file system accepts writes into the page cache, and syncing them
+//! fails with a device error once the backing store is full.
 //!
-//! An ext4 on a loop device over a sparse file on a small tmpfs; only root may have it.
+//! It is ext4 on a loop device over a sparse file on a small tmpfs, and needs root.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -28,25 +28,25 @@ impl ThinDisk {
         self.point.join("disk")
     }
 
-    /// Takes what is left beneath the file system, which does not know of it.
+    /// Fills the backing store, which the file system does not notice.
     pub fn run_out(&self) -> Foreign {
         Foreign::fill(&self.point, "foreign")
     }
 
-    /// Makes the file system find itself broken, as the kernel does when its metadata make no sense: it is read-only from
-    /// now on.
+    /// Triggers a file system error, as the kernel does on corrupt metadata; the file system
+    /// becomes read-only.
     pub fn turn_read_only(&self) {
-        let mounts = std::fs::read_to_string("/proc/self/mounts").expect("Linux says");
+        let mounts = std::fs::read_to_string("/proc/self/mounts").expect("/proc is mounted");
         let disk = self.path();
         let at_disk = |line: &&str| line.split(' ').nth(1).is_some_and(|at| Path::new(at) == disk);
         let mount = mounts.lines().find(at_disk).expect("it is mounted");
         let device = mount.split(' ').next().and_then(|device| device.strip_prefix("/dev/"));
         let device = device.expect("it is a device");
         let trigger = format!("/sys/fs/ext4/{device}/trigger_fs_error");
-        std::fs::write(trigger, "a test").expect("ext4 can be told so");
+        std::fs::write(trigger, "a test").expect("ext4 accepts the trigger");
     }
 
-    /// Mounts it anew, as after a reboot.
+    /// Remounts the file system, as after a reboot.
     pub fn mount_again(&self) {
         let script = "umount \"$1/disk\" && mount -o loop \"$1/image\" \"$1/disk\"";
         let mut sh = Command::new("sh");

@@ -64,7 +64,8 @@ fn described(leader: BrokerId, isr: &[BrokerId], offline: &[BrokerId]) -> Descri
     Described { leader: leader.0, isr: ids(isr), offline: ids(offline) }
 }
 
-/// Waits until Metadata and DescribeTopicPartitions agree on a description of `t-<index>` that fits.
+/// Waits until Metadata and DescribeTopicPartitions agree on a description of `t-<index>` that
+/// fits.
 pub fn wait_described(node: &mut Connection, index: usize, fits: impl Fn(&Described) -> bool) {
     let topic = MetadataRequestTopic::default().with_name(Some(name("t")));
     let metadata = MetadataRequest::default().with_topics(Some(vec![topic]));
@@ -84,7 +85,7 @@ pub fn wait_described(node: &mut Connection, index: usize, fits: impl Fn(&Descri
 /// Produces one record of `bytes` bytes to `t-<index>`, with `number` as its timestamp.
 pub fn send(node: &mut Connection, index: i32, number: i64, bytes: usize) -> ErrorCode {
     let mut batch = BatchBuilder::new();
-    batch.push(number, Some(b"key"), Some(&vec![b'v'; bytes]), &[]).expect("it fits");
+    batch.push(number, Some(b"key"), Some(&vec![b'v'; bytes]), &[]).expect("the record fits");
     known(produce(node, "t", [index], batch.finish().expect("a batch"))[0])
 }
 

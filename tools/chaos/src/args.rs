@@ -6,19 +6,19 @@ use std::path::PathBuf;
 #[derive(Parser, Debug, Clone)]
 #[command(
     name = "cargo xtask chaos",
-    about = "Real nodes under real faults, judged by the checker"
+    about = "Real nodes under real faults, verified by the checker"
 )]
 pub struct Args {
-    /// How long faults rotate; starting, healing and checking come on top
+    /// How long faults are injected, excluding startup, recovery and checking
     #[arg(long, default_value_t = 10.0)]
     pub minutes: f64,
     /// How many nodes, 3 to 5
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(3..=5))]
     pub nodes: u32,
-    /// When a record counts as safe; also decides which faults it has to survive
+    /// When a record counts as durable; also determines which faults it must survive
     #[arg(long, value_enum, default_value = "disk")]
     pub durability: Durability,
-    /// The schedule (default: from the clock)
+    /// Seed of the fault schedule (default: from the clock)
     #[arg(long)]
     pub seed: Option<u64>,
     /// Only faults whose name contains this (may be repeated); --list names them
@@ -27,7 +27,7 @@ pub struct Args {
     /// Seconds from one fault to the next
     #[arg(long, default_value_t = 30)]
     pub slot: u64,
-    /// Records per second of all producers together
+    /// Total records per second of all producers
     #[arg(long, default_value_t = 600)]
     pub rate: u64,
     /// Partitions of the topic
@@ -39,31 +39,31 @@ pub struct Args {
     /// Shards of each node
     #[arg(long, default_value_t = 2)]
     pub shards: u32,
-    /// Without the Java clients
+    /// Run without the Java clients
     #[arg(long)]
     pub no_java: bool,
     /// Where the report, the history and the logs of the nodes go (default: target/chaos/SEED)
     #[arg(long)]
     pub out: Option<PathBuf>,
-    /// Judge the history of an earlier run again and end
+    /// Check the history of an earlier run again and exit
     #[arg(long, value_name = "HISTORY")]
     pub check: Option<PathBuf>,
-    /// Show the schedule and end
+    /// Show the schedule and exit
     #[arg(long)]
     pub plan: bool,
-    /// List the faults and end
+    /// List the faults and exit
     #[arg(long)]
     pub list: bool,
-    /// We are in our namespaces already
+    /// Internal: the process already runs inside its namespaces
     #[arg(long, hide = true)]
     pub inside: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Durability {
-    /// Acknowledged is what a majority has synced: all nodes may lose their power at once
+    /// Records are acknowledged once a majority has synced them: all nodes may lose power at once
     Disk,
-    /// Acknowledged is what a majority has in memory: one node at a time may die
+    /// Records are acknowledged once a majority has them in memory: one node may die at a time
     Memory,
 }
 

@@ -1,4 +1,4 @@
-//! All nodes, the faults that are on, and what came of nodes that ended without one.
+//! The nodes, fault injection and healing, and detection of nodes that exit unexpectedly.
 
 use crate::args::Args;
 use crate::disk::Spared;
@@ -12,13 +12,13 @@ use std::net::Ipv4Addr;
 use std::path::Path;
 use std::time::Duration;
 
-/// Between two nodes of a rolling restart, for leaders to settle.
+/// Pause between two nodes of a rolling restart, for leaders to settle.
 const ROLLING_PAUSE: Duration = Duration::from_secs(2);
 
 pub struct Cluster {
     pub(crate) nodes: Vec<Node>,
     pub(crate) seeded: Seeded,
-    /// What should not have happened, in the order in which it did.
+    /// Unexpected events, in the order in which they occurred.
     pub failures: Vec<String>,
 }
 
@@ -26,7 +26,7 @@ fn sender(number: usize) -> Ipv4Addr {
     if number == 0 { network::CLIENTS } else { network::address(number) }
 }
 
-/// Where these nodes are.
+/// The bootstrap string for these nodes.
 pub(crate) fn bootstrap(ids: impl Iterator<Item = usize>) -> String {
     ids.map(Node::bootstrap).collect::<Vec<_>>().join(",")
 }
@@ -63,7 +63,7 @@ impl Cluster {
         match fault {
             Fault::Kill { node } => self.node(*node).kill()?,
             Fault::KillAll => {
-                // All before the first is waited for: at once.
+                // Signal all nodes before waiting for any, so that they die at once.
                 self.nodes.iter().try_for_each(|node| node.signal(Signal::KILL))?;
                 self.nodes.iter_mut().try_for_each(Node::kill)?;
             }
@@ -101,13 +101,14 @@ impl Cluster {
         Ok(())
     }
 
-    /// All disks before the first process is killed: at one instant, as when a fuse blows.
+    /// Cuts all disks before killing any process, so power fails at one instant, as when a fuse
+    /// blows.
     fn cut_power(&mut self, ids: &[usize], spared: Spared) -> Result<()> {
         let mut seeded = self.seeded.clone();
         self.seeded.next();
         for id in ids {
             let lost = self.node(*id).disk.cut_power(spared, &mut seeded)?;
-            eprintln!("  node {id} loses {lost} sectors that were not flushed");
+            eprintln!("  node {id} loses {lost} unflushed sectors");
         }
         for id in ids {
             self.node(*id).signal(Signal::KILL)?;
@@ -127,7 +128,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Takes a fault back and starts what does not run, without waiting for it.
+    /// Heals a fault and starts the affected nodes that are down, without waiting for readiness.
     pub fn heal(&mut self, fault: &Fault) -> Result<()> {
         for (receiver, from) in fault.cuts(self.nodes.len()) {
             network::mend(receiver, sender(from))?;
@@ -154,10 +155,11 @@ impl Cluster {
         Ok(())
     }
 
-    /// A node whose disk failed to flush has ended by itself; what was not flushed is gone.
+    /// Resets a disk that failed to flush, dropping unflushed data. Its node must have exited.
     fn replace_disk_state(&mut self, id: usize) -> Result<()> {
         if self.node(id).is_running() {
-            self.failures.push(format!("node {id} goes on although its disk cannot flush"));
+            self.failures
+                .push(format!("node {id} is still running although its disk cannot flush"));
         }
         let mut seeded = self.seeded.clone();
         self.seeded.next();
@@ -165,7 +167,7 @@ impl Cluster {
         self.node(id).power_on()
     }
 
-    /// After healing: every node runs and says that it is ready.
+    /// After healing, waits until every node is running and ready.
     pub fn wait_ready(&mut self) {
         for index in 0..self.nodes.len() {
             let ready = self.nodes[index].wait_ready();
@@ -174,7 +176,7 @@ impl Cluster {
         }
     }
 
-    /// The same for what cannot be taken back while nodes are away.
+    /// Undoes the parts of a fault that can only be undone once all nodes are back.
     pub fn settle(&mut self, fault: &Fault) {
         match fault {
             Fault::Move => self.make_whole(),
@@ -198,12 +200,12 @@ impl Cluster {
         }
     }
 
-    /// Nodes that ended and should not have are told and started again.
+    /// Reports and restarts nodes that exited unexpectedly.
     pub fn watch(&mut self) -> Result<()> {
         for node in self.nodes.iter_mut().filter(|node| !node.excused) {
             if let Some(status) = node.exited()? {
                 let words = node.last_words();
-                self.failures.push(format!("node {} ended with {status}: {words}", node.id));
+                self.failures.push(format!("node {} exited with {status}: {words}", node.id));
                 node.kill()?;
                 node.start()?;
             }
@@ -211,7 +213,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// A clean stop of all at once, and what the logs say of panics.
+    /// Shuts all nodes down cleanly and reports any panics in their logs.
     pub fn stop(&mut self) -> Result<()> {
         for index in 0..self.nodes.len() {
             let stopped = self.nodes[index].stop();
@@ -224,7 +226,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// How often each disk was flushed: the load of the disks.
+    /// The number of flushes of each disk, as a measure of disk load.
     pub fn flushes(&self) -> Vec<u64> {
         self.nodes.iter().map(|node| node.disk.disk.flushes()).collect()
     }

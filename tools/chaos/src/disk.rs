@@ -1,11 +1,12 @@
-//! A disk with a volatile write cache, that can be slow, refuse to sync, and lose its power.
+//! A disk with a volatile write cache that can be slow, fail to flush, and lose power.
 //!
-//! What was written is durable only when a flush that began after it has ended. Until then it lies in the cache, which a
-//! power cut loses: all of it, none of it, or any of its sectors, as the seed says. That is the worst that a disk may do
-//! which keeps its word, and what `kill -9` cannot show: the page cache of the host survives it.
+//! A write is durable only once a flush that began after it has completed. Until then it sits in
+//! the cache, of which a power cut loses all, none, or any subset of sectors, depending on the
+//! seed. That is the worst that a correct disk may do, and `kill -9` cannot show it, because the
+//! host's page cache survives.
 //!
-//! From the cut to the next `power_on` every request is held back, so that nobody is told of a write or a flush that did
-//! not happen; then it fails.
+//! After a cut every request blocks, so that no caller sees success for a write or flush that did
+//! not happen. Requests then fail from `fail` until the next `power_on`.
 
 use crate::seeded::Seeded;
 use std::collections::BTreeMap;
@@ -17,11 +18,11 @@ use std::time::Duration;
 
 pub const SECTOR: u64 = 512;
 
-/// What of the write cache a power cut spares.
+/// How much of the write cache survives a power cut.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Spared {
     Nothing,
-    /// Each sector with the chance of a coin.
+    /// Each sector survives with probability 1/2.
     Some,
     Everything,
 }
@@ -65,7 +66,7 @@ impl Disk {
         self.state.lock().unwrap_or_else(|poisoned| poisoned.into_inner())
     }
 
-    /// Waits until the disk has power or has none for good, and for as long as it is slow.
+    /// Sleeps for the configured delay, then waits until the power is either on or off.
     fn powered(&self) -> io::Result<MutexGuard<'_, State>> {
         let mut state = self.lock();
         if !state.delay.is_zero() {
@@ -98,12 +99,15 @@ impl Disk {
         Ok(bytes)
     }
 
-    /// Into the cache. Parts of sectors are completed from what is there.
+    /// Writes into the cache. Partial sectors are filled from the existing content.
     pub fn write(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         let mut state = self.powered()?;
         let end = offset + bytes.len() as u64;
         if end > self.size {
-            return Err(io::Error::new(io::ErrorKind::StorageFull, "behind the end of the disk"));
+            return Err(io::Error::new(
+                io::ErrorKind::StorageFull,
+                "write past the end of the disk",
+            ));
         }
         for sector in offset / SECTOR..end.div_ceil(SECTOR) {
             let at = sector * SECTOR;
@@ -125,7 +129,7 @@ impl Disk {
         Ok(())
     }
 
-    /// Everything that was written before is durable when this returns.
+    /// All earlier writes are durable when this returns.
     pub fn flush(&self) -> io::Result<()> {
         let mut state = self.powered()?;
         if state.flushes_fail {
@@ -136,7 +140,7 @@ impl Disk {
         self.store(cache.iter().map(|(sector, data)| (*sector, &data[..])))
     }
 
-    /// Neighbours in one write.
+    /// Writes sectors to the media file, coalescing adjacent ones.
     fn store<'a>(&self, sectors: impl Iterator<Item = (u64, &'a [u8])>) -> io::Result<()> {
         let mut run: Vec<u8> = Vec::new();
         let mut first = 0;
@@ -165,7 +169,7 @@ impl Disk {
         self.lock().flushes
     }
 
-    /// The power goes, at this instant; how many sectors were lost. Requests wait until [`Self::fail`].
+    /// Cuts the power and returns the number of lost sectors. Requests wait until [`Self::fail`].
     pub fn cut(&self, spared: Spared, seeded: &mut Seeded) -> io::Result<usize> {
         let mut state = self.lock();
         state.power = Power::Cut;
@@ -180,13 +184,13 @@ impl Disk {
         Ok(before - cache.len())
     }
 
-    /// What waits for the disk is told that it failed.
+    /// Fails all waiting requests.
     pub fn fail(&self) {
         self.lock().power = Power::Off;
         self.changed.notify_all();
     }
 
-    /// A new start, with what survived.
+    /// Restores power, keeping the data that survived.
     pub fn power_on(&self) {
         let mut state = self.lock();
         let flushes = state.flushes;
@@ -216,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_written_is_read_back_before_and_after_a_flush() {
+    fn writes_are_read_back_before_and_after_a_flush() {
         let disk = disk();
         disk.write(700, b"across sectors, and not at their start").unwrap();
         let expected = [&[0; 4][..], b"across sectors, and not at their start", &[0; 4]].concat();
@@ -228,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn a_power_cut_loses_what_was_not_flushed_and_nothing_else() {
+    fn a_power_cut_loses_only_unflushed_writes() {
         let disk = disk();
         disk.write(0, &[1; 1024]).unwrap();
         disk.flush().unwrap();
@@ -251,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flush_that_fails_keeps_nothing_and_a_write_behind_the_end_is_refused() {
+    fn a_failed_flush_persists_nothing_and_a_write_past_the_end_is_rejected() {
         let disk = disk();
         disk.write(0, b"lost").unwrap();
         disk.set_flushes_fail(true);

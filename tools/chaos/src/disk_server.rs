@@ -1,7 +1,8 @@
-//! A node's disk as the node meets it: a file of ours that FUSE serves, a loop device on it, ext4 on that.
+//! A node's disk stack: a file that we serve through FUSE, a loop device on it, and ext4 on top.
 //!
-//! The loop device turns ext4's barriers and every fdatasync into an fsync of the file, which is a flush of the `Disk`.
-//! The file is opened past the page cache, so that nothing but the `Disk` remembers anything across a power cut.
+//! The loop device turns ext4's barriers and every fdatasync into an fsync of the file, which
+//! flushes the `Disk`. The file bypasses the page cache, so only the `Disk` keeps data across a
+//! power cut.
 
 use crate::disk::{Disk, Spared};
 use crate::seeded::Seeded;
@@ -21,7 +22,7 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 const FILE: INodeNo = INodeNo(2);
 const FILE_NAME: &str = "disk";
 const FOR_EVER: Duration = Duration::from_secs(3600);
-/// A slow disk shall not make a fast request wait for a thread.
+/// Enough threads that a fast request does not queue after one delayed by a slow disk.
 const SERVER_THREADS: usize = 4;
 const INODES: &str = "16384";
 const UNMOUNT_PATIENCE: Duration = Duration::from_secs(20);
@@ -108,7 +109,7 @@ impl Filesystem for Server {
         }
     }
 
-    /// A closed file is not a synced one.
+    /// Closing a file does not sync it.
     fn flush(&self, _: &Request, _: INodeNo, _: FileHandle, _: LockOwner, reply: ReplyEmpty) {
         reply.ok();
     }
@@ -125,13 +126,14 @@ impl Filesystem for Server {
 pub struct MountedDisk {
     pub disk: Arc<Disk>,
     image: PathBuf,
-    /// Where the node finds it.
+    /// The mount point that the node uses.
     pub root: PathBuf,
     _served: BackgroundSession,
 }
 
 impl MountedDisk {
-    /// `base` is a folder for mount points; `media` a file for what is durable, which has no name when this returns.
+    /// `base` is the directory for mount points. `media` is the file for durable content; it is
+    /// unlinked before this returns.
     pub fn create(base: &Path, node: usize, media: &Path, bytes: u64) -> Result<Self> {
         let file = fs::File::options().read(true).write(true).create_new(true).open(media);
         let file = file.with_context(|| format!("cannot create {}", media.display()))?;
@@ -156,20 +158,22 @@ impl MountedDisk {
         Ok(mounted)
     }
 
-    /// Mounts the file system, which is repaired first if that is what it needs: after a failed flush ext4 writes its
-    /// superblock outside of its journal, and a power cut may spare one of its two sectors. A host's boot does the same.
+    /// Mounts the file system, running e2fsck first if necessary, as a host's boot would. After a
+    /// failed flush ext4 writes its superblock outside the journal, and a power cut may keep only
+    /// one of its two sectors.
     fn mount(&self) -> Result<()> {
         let (image, root) = (self.image.to_string_lossy(), self.root.to_string_lossy());
         let mount =
             || shell::run("mount", &["-t", "ext4", "-o", "loop,noatime", &image, &root]).map(drop);
         mount().or_else(|refusal| {
-            // its status says what it found, and whether that helps the mount says
+            // e2fsck's status only reports its findings; the next mount shows whether the repair
+            // worked.
             let repaired = shell::run("e2fsck", &["-f", "-y", &image]);
             mount().with_context(|| format!("{refusal:#}; e2fsck: {repaired:?}"))
         })
     }
 
-    /// After whoever used it is gone: the file system goes, whatever it still wanted to write.
+    /// Unmounts the file system after its last user has exited, even if it has unwritten data.
     fn unmount(&self) -> Result<()> {
         let end = Instant::now() + UNMOUNT_PATIENCE;
         let root = self.root.to_string_lossy();
@@ -183,10 +187,10 @@ impl MountedDisk {
     }
 
     pub fn cut_power(&self, spared: Spared, seeded: &mut Seeded) -> Result<usize> {
-        self.disk.cut(spared, seeded).context("the disk's file")
+        self.disk.cut(spared, seeded).context("cannot write the disk's media file")
     }
 
-    /// After a cut, when nobody uses it any more.
+    /// Restores power after a cut. No process may still use the disk.
     pub fn power_on(&self) -> Result<()> {
         self.unmount()?;
         self.disk.power_on();
@@ -197,12 +201,13 @@ impl MountedDisk {
         self.root.join("filler")
     }
 
-    /// Takes all space but `left` bytes.
+    /// Fills the disk, leaving `left` bytes free.
     pub fn fill(&self, left: u64) -> Result<()> {
         let free = rustix::fs::statvfs(&self.root)?;
         let free = free.f_bavail * free.f_frsize;
         let (length, filler) = (free.saturating_sub(left).max(1), self.filler());
-        // The node writes meanwhile: that not all of it was there any more is just as full.
+        // The node writes concurrently; if the allocation fails for lack of space, the disk is full
+        // anyway.
         let _ = shell::run("fallocate", &["-l", &length.to_string(), &filler.to_string_lossy()]);
         Ok(())
     }

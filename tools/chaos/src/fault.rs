@@ -1,20 +1,20 @@
-//! What can go wrong, and in which words it is told.
+//! The faults and their descriptions.
 //!
-//! Nodes are numbers from 1. A fault is brought by `Cluster::inject` and taken back by `Cluster::heal`.
+//! Nodes are numbered from 1. `Cluster::inject` applies a fault and `Cluster::heal` removes it.
 
 use crate::disk::Spared;
 use std::fmt;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Fault {
-    /// Nothing, to see the cluster at rest.
+    /// No fault, as a baseline.
     Calm,
-    /// `kill -9`; what it had given to its kernel survives.
+    /// `kill -9`; data already handed to the kernel survives.
     Kill {
         node: usize,
     },
     KillAll,
-    /// The machine loses its power, and the disk its write cache.
+    /// The machine loses power, and the disk loses its write cache.
     PowerCut {
         node: usize,
         spared: Spared,
@@ -22,34 +22,35 @@ pub enum Fault {
     PowerCutAll {
         spared: Spared,
     },
-    /// SIGSTOP: it is there, and does nothing.
+    /// SIGSTOP: the process exists but does nothing.
     Pause {
         node: usize,
     },
-    /// SIGSTOP, so that others take over what this node leads; a preferred leader election afterwards.
+    /// SIGSTOP, so that other nodes take over this node's leaderships, followed by a preferred
+    /// leader election.
     Lead {
         node: usize,
     },
-    /// Nobody reaches it and it reaches nobody, clients included.
+    /// The node is cut off in both directions from all nodes and clients.
     Isolate {
         node: usize,
     },
-    /// These nodes and the others do not reach each other; clients reach all.
+    /// These nodes are partitioned from the others; clients reach all nodes.
     Split {
         side: Vec<usize>,
     },
-    /// The node hears nothing from these, which hear it.
+    /// The node receives nothing from the `from` nodes, which still receive its packets.
     OneWay {
         node: usize,
         from: Vec<usize>,
     },
-    /// Two sides that both reach the node between them, and not each other.
+    /// Two sides that cannot reach each other, but both reach the node between them.
     Bridge {
         between: usize,
         left: Vec<usize>,
         right: Vec<usize>,
     },
-    /// No space but for this many bytes.
+    /// The disk is full except for `left` bytes.
     FullDisk {
         node: usize,
         left: u64,
@@ -59,23 +60,23 @@ pub enum Fault {
         node: usize,
         delay_ms: u64,
     },
-    /// Flushes fail; the node has to end, and its disk forgets what was not flushed.
+    /// Flushes fail; the node must exit, and its disk loses unflushed data.
     DiskError {
         node: usize,
     },
-    /// SIGTERM and a new start, one node after the other.
+    /// SIGTERM and restart, one node after another.
     RollingRestart,
-    /// Every partition goes to other replicas, some to fewer of them, and back to three in other places.
+    /// Every partition is reassigned, some to fewer replicas, and then back to three replicas.
     Move,
-    /// The node loses its vote on metadata, and gets it back.
+    /// The node is removed from the metadata voters and added back.
     Vote {
         node: usize,
     },
-    /// The node dies for good: all that it had goes to the others, and one without data takes its place.
+    /// The node dies permanently: its replicas are reassigned, and an empty node replaces it.
     Replace {
         node: usize,
     },
-    /// Two at a time.
+    /// Two faults at once.
     Both(Box<Fault>, Box<Fault>),
 }
 
@@ -104,7 +105,7 @@ impl Fault {
         }
     }
 
-    /// Pairs of a receiver and a sender that it does not hear; a sender 0 are the clients.
+    /// The (receiver, sender) pairs whose traffic is dropped; sender 0 stands for the clients.
     pub fn cuts(&self, nodes: usize) -> Vec<(usize, usize)> {
         let both_ways = |left: &[usize], right: &[usize]| -> Vec<(usize, usize)> {
             let pairs = left.iter().flat_map(|a| right.iter().map(move |b| (*a, *b)));
@@ -126,7 +127,7 @@ impl Fault {
         }
     }
 
-    /// Nodes that may end, or serve nobody, because of it.
+    /// Nodes that may exit or stop serving because of this fault.
     pub fn nodes(&self, nodes: usize) -> Vec<usize> {
         match self {
             Fault::Kill { node }
@@ -149,7 +150,7 @@ impl fmt::Display for Fault {
         let spared = |spared: &Spared| match spared {
             Spared::Nothing => "all of its write cache lost",
             Spared::Some => "any sectors of its write cache lost",
-            Spared::Everything => "its write cache spared",
+            Spared::Everything => "its write cache intact",
         };
         match self {
             Fault::Calm => write!(f, "nothing"),
@@ -165,24 +166,24 @@ impl fmt::Display for Fault {
             Fault::Lead { node } => {
                 write!(f, "pause of node {node}, then preferred leader election")
             }
-            Fault::Isolate { node } => write!(f, "node {node} cut off from all and everybody"),
+            Fault::Isolate { node } => write!(f, "node {node} cut off from all nodes and clients"),
             Fault::Split { side } => write!(f, "nodes {side:?} cut off from the others"),
             Fault::OneWay { node, from } => {
-                write!(f, "node {node} does not hear nodes {from:?}, which hear it")
+                write!(f, "node {node} drops packets from nodes {from:?} (one-way)")
             }
             Fault::Bridge { between, left, right } => {
                 write!(f, "nodes {left:?} and {right:?} cut off, node {between} reaches both")
             }
             Fault::FullDisk { node, left } => {
-                write!(f, "disk of node {node} full but for {} KiB", left >> 10)
+                write!(f, "disk of node {node} full except for {} KiB", left >> 10)
             }
             Fault::SlowDisk { node, delay_ms } => {
                 write!(f, "disk of node {node} slower by {delay_ms} ms per request")
             }
             Fault::DiskError { node } => write!(f, "disk of node {node} fails to flush"),
             Fault::RollingRestart => write!(f, "rolling restart"),
-            Fault::Move => write!(f, "all partitions change their replicas"),
-            Fault::Vote { node } => write!(f, "node {node} loses its vote and gets it back"),
+            Fault::Move => write!(f, "reassignment of all partitions"),
+            Fault::Vote { node } => write!(f, "node {node} is removed as a voter and added back"),
             Fault::Replace { node } => write!(f, "node {node} is replaced by an empty one"),
             Fault::Both(one, other) => write!(f, "{one}; and {other}"),
         }
@@ -202,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn an_isolated_node_does_not_hear_clients_either() {
+    fn an_isolated_node_is_also_cut_off_from_clients() {
         assert!(Fault::Isolate { node: 1 }.cuts(3).contains(&(1, 0)));
     }
 

@@ -1,4 +1,4 @@
-//! The client programs (`clients/README.md`): how they are installed, started, listened to and ended.
+//! Installs, starts, monitors and stops the client programs (`clients/README.md`).
 
 use crate::args::Args;
 use crate::recorder::{OPS_PER_PROGRAM_MAX, Recorder};
@@ -19,14 +19,14 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 pub const TOPIC: &str = "chaos";
-/// Mean bytes of a record are about this.
+/// Upper bound on the variable part of a record's size, in bytes.
 const SIZE: u64 = 300;
 const GROUP: &str = "chaos-group";
-/// Process numbers of a role: a producer takes the next one after a fatal error.
+/// Process numbers reserved per role: a producer takes the next one after a fatal error.
 const PROCESSES_PER_ROLE: u32 = 1000;
-/// The producers of the first library are the first role.
+/// Process numbers of the librdkafka producer, which is the first role.
 pub const LIBRDKAFKA_PRODUCERS: Range<u32> = PROCESSES_PER_ROLE..2 * PROCESSES_PER_ROLE;
-/// Producers give a record up after 60 s and say so.
+/// Long enough for producers to time out a record (60 s) and report it.
 pub const END_PATIENCE: Duration = Duration::from_secs(100);
 const READ_PATIENCE: Duration = Duration::from_secs(600);
 const LISTEN: Duration = Duration::from_millis(50);
@@ -42,7 +42,7 @@ fn folder(name: &str) -> PathBuf {
 }
 
 impl Clients {
-    /// From the cache, or by cargo, Maven and javac.
+    /// Takes the clients from the cache, or builds them with cargo, Maven and javac.
     pub fn install(args: &Args) -> Result<Self> {
         let cache = Cache::open()?;
         let sources = ["Cargo.toml", "Cargo.lock", "src"].map(|f| folder("rdkafka").join(f));
@@ -70,12 +70,12 @@ impl Clients {
     }
 }
 
-/// A running program whose lines become history.
+/// A running program whose output lines become the history.
 struct Running {
     name: &'static str,
-    /// Its listener; nothing when it was waited for.
+    /// The thread that reads the program's output; `None` once joined.
     process: Option<JoinHandle<Result<Process>>>,
-    /// Whether it may go on: when this is unset its input ends.
+    /// Clearing this flag closes the program's input, which asks it to stop.
     go_on: Arc<AtomicBool>,
 }
 
@@ -131,7 +131,7 @@ impl Load {
         self.start("librdkafka", &words, roles)?.end(END_PATIENCE)
     }
 
-    /// Producers, followers and members of one group, of every library.
+    /// Starts a producer, a tailing consumer and a group member for every library.
     pub fn begin(&mut self, rate: u64) -> Result<()> {
         let libraries: Vec<(&'static str, Vec<OsString>)> =
             self.clients.libraries().into_iter().map(|(n, words)| (n, words.to_vec())).collect();
@@ -149,23 +149,24 @@ impl Load {
         Ok(())
     }
 
-    /// Programs that ended although nobody asked them to.
+    /// Describes the programs that exited unexpectedly.
     pub fn ended(&mut self) -> Vec<String> {
         let mut told = Vec::new();
         for running in &mut self.running {
             if running.process.as_ref().is_some_and(JoinHandle::is_finished) {
                 let why = match running.end(Duration::ZERO) {
-                    Ok(()) => "without a reason".to_owned(),
+                    Ok(()) => "no error reported".to_owned(),
                     Err(error) => format!("{error:#}"),
                 };
-                told.push(format!("the {} clients ended: {why}", running.name));
+                told.push(format!("the {} clients exited: {why}", running.name));
             }
         }
         self.running.retain(|running| running.process.is_some());
         told
     }
 
-    /// No more records; what was sent is acknowledged or given up. What programs said of fatal errors is returned.
+    /// Stops producing and waits until every sent record is acknowledged or has failed. Returns the
+    /// fatal errors that the programs reported.
     pub fn finish(&mut self) -> Vec<String> {
         for running in &self.running {
             running.go_on.store(false, Ordering::Relaxed);
@@ -193,7 +194,7 @@ impl Load {
 }
 
 impl Running {
-    /// Waits for the program's own end; its complaint if it has one.
+    /// Waits for the program to exit; returns its error, if any.
     fn end(&mut self, patience: Duration) -> Result<()> {
         let Some(listener) = self.process.take() else {
             return Ok(());
@@ -203,7 +204,7 @@ impl Running {
             std::thread::sleep(LISTEN);
         }
         if !listener.is_finished() {
-            bail!("the {} clients do not end within {} s", self.name, patience.as_secs());
+            bail!("the {} clients did not exit within {} s", self.name, patience.as_secs());
         }
         let Ok(process) = listener.join() else { bail!("listening to {} panicked", self.name) };
         let mut process = process?;

@@ -1,11 +1,12 @@
 //! `cargo xtask chaos`: real nodes under real faults.
 //!
-//! Three to five `millrace` processes, each in a network namespace of its own and on a disk that we can break, with
-//! librdkafka and Java clients as producers and consumers. A seeded schedule brings one fault after the other (`fault`,
-//! `schedule`); all that the clients saw goes to the checker that also judges the simulator. What runs, runs in a PID, mount
-//! and network namespace that dies with us (`sandbox`), so nothing is left behind, however we end.
+//! Runs three to five `millrace` processes, each in its own network namespace and on a disk with
+//! fault injection, with librdkafka and Java clients as producers and consumers. A seeded schedule
+//! injects one fault after another (`fault`, `schedule`). The history that the clients observed
+//! goes to the same checker as the simulator's. Everything runs in PID, mount and network
+//! namespaces that die with this process (`sandbox`), so nothing is left over however it exits.
 
-// A tool for the outside of the node: real processes, files and clocks are its subject.
+// This tool runs outside the node and works with real processes, files and clocks.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)]
 
 mod args;

@@ -1,26 +1,29 @@
-//! Changes of the cluster itself as faults: replicas that move, votes that are taken and given, a node that is replaced.
+//! Membership changes as faults: partition reassignments, voter removal and addition, and node
+//! replacement.
 //!
-//! They go over the wire, as an operator's. Each is insisted on, for nodes are away and leaders change meanwhile; one that
-//! does not come about in time although a majority is there is a failure of its own.
+//! They use the Kafka protocol, as an operator would. Each is retried, because nodes are offline
+//! and leaders change meanwhile. A change that times out although a majority is available is a
+//! failure.
 
 use crate::cluster::{Cluster, bootstrap};
 use anyhow::{Result, bail, ensure};
 use client::{Assigned, Client, Registered};
 use std::time::{Duration, Instant};
 
-/// As many replicas as all topics have when nothing moves.
+/// Replication factor of all topics outside of reassignments.
 const REPLICAS: usize = 3;
 const PATIENCE: Duration = Duration::from_secs(60);
 const AGAIN: Duration = Duration::from_millis(200);
 
-/// Tries until it is done; the last complaint if it never is. An attempt that finds that things go on sets `since` anew.
+/// Retries until success, or returns the last error on timeout. An attempt that sees progress
+/// resets `since`.
 fn insist<T>(what: &str, mut attempt: impl FnMut(&mut Instant) -> Result<T>) -> Result<T> {
     let mut since = Instant::now();
     loop {
         match attempt(&mut since) {
             Ok(done) => return Ok(done),
             Err(error) if since.elapsed() > PATIENCE => {
-                bail!("{what}: not within {} s: {error:#}", PATIENCE.as_secs())
+                bail!("{what}: timed out after {} s: {error:#}", PATIENCE.as_secs())
             }
             Err(_) => std::thread::sleep(AGAIN),
         }
@@ -31,11 +34,11 @@ fn id(node: usize) -> i32 {
     i32::try_from(node).unwrap_or(i32::MAX)
 }
 
-/// Every partition gets these replicas, and has them when this returns.
+/// Reassigns every partition as `wanted` specifies and waits for completion.
 fn place(bootstrap: &str, wanted: impl Fn(&mut Vec<Assigned>)) -> Result<()> {
     let mut goal: Option<Vec<Assigned>> = None;
     let mut fewest = usize::MAX;
-    insist("new replicas", |since| {
+    insist("complete reassignments", |since| {
         let mut client = Client::connect(bootstrap)?;
         let now = client.assignments()?;
         let goal = goal.get_or_insert_with(|| {
@@ -52,10 +55,10 @@ fn place(bootstrap: &str, wanted: impl Fn(&mut Vec<Assigned>)) -> Result<()> {
             client.reassign(&away)?;
         }
         if !moving.is_empty() && moving.len() < fewest {
-            // the later in a run, the more there is to copy
+            // Progress extends the timeout: the later in a run, the more data there is to copy.
             (fewest, *since) = (moving.len(), Instant::now());
         }
-        bail!("{} partitions are on their way", moving.len())
+        bail!("{} partitions are being reassigned", moving.len())
     })
 }
 
@@ -64,12 +67,12 @@ impl Cluster {
         bootstrap(self.nodes.iter().map(|it| it.id).filter(|id| *id != node))
     }
 
-    /// Two or three replicas for each partition, on any nodes in any order. They are not waited for.
+    /// Starts reassigning each partition to two or three random replicas, without waiting.
     pub(crate) fn scatter(&mut self) {
         let all: Vec<i32> = self.nodes.iter().map(|node| id(node.id)).collect();
         let bootstrap = self.bootstrap();
         let seeded = &mut self.seeded;
-        let done = insist("replicas begin to move", |_| {
+        let done = insist("start reassignments", |_| {
             let mut client = Client::connect(&bootstrap)?;
             let mut wanted = client.assignments()?;
             for partition in &mut wanted {
@@ -82,7 +85,7 @@ impl Cluster {
         self.note(done);
     }
 
-    /// Three replicas for each partition again, preferred leaders all over the nodes.
+    /// Restores three replicas per partition, with preferred leaders spread over all nodes.
     pub(crate) fn make_whole(&mut self) {
         let nodes = self.nodes.len();
         let done = place(&self.bootstrap(), |wanted| {
@@ -94,10 +97,10 @@ impl Cluster {
         self.note(done);
     }
 
-    /// The first replica of every partition leads it again, at once.
+    /// Runs a preferred leader election for every partition.
     pub(crate) fn lead_as_preferred(&mut self) {
         let bootstrap = self.bootstrap();
-        let done = insist("preferred replicas lead", |_| {
+        let done = insist("elect preferred leaders", |_| {
             Ok(Client::connect(&bootstrap)?.elect_preferred()?)
         });
         self.note(done);
@@ -105,7 +108,7 @@ impl Cluster {
 
     pub(crate) fn take_vote(&mut self, node: usize) {
         let bootstrap = self.beside(node);
-        let done = insist("a vote is taken", |_| {
+        let done = insist("remove voter", |_| {
             let mut client = Client::connect(&bootstrap)?;
             match client.voters()?.into_iter().find(|voter| voter.id == id(node)) {
                 Some(voter) => Ok(client.remove_voter(voter)?),
@@ -117,19 +120,19 @@ impl Cluster {
 
     pub(crate) fn give_vote(&mut self, node: usize) {
         let bootstrap = self.beside(node);
-        let done = insist("a vote is given", |_| {
+        let done = insist("add voter", |_| {
             let mut client = Client::connect(&bootstrap)?;
             if client.voters()?.iter().any(|voter| voter.id == id(node)) {
                 return Ok(());
             }
             let able = client.observers()?.into_iter().find(|it| it.id == id(node));
-            let Some(able) = able else { bail!("node {node} does not follow the metadata") };
+            let Some(able) = able else { bail!("node {node} is not a metadata observer") };
             Ok(client.add_voter(able)?)
         });
         self.note(done);
     }
 
-    /// A dead node is forgotten: its vote, its replicas, its registration.
+    /// Decommissions a dead node: removes it as a voter, reassigns its replicas and unregisters it.
     pub(crate) fn let_go(&mut self, node: usize) {
         self.take_vote(node);
         let bootstrap = self.beside(node);
@@ -145,11 +148,11 @@ impl Cluster {
             }
         });
         self.note(moved);
-        let done = insist("a dead node is forgotten", |_| {
+        let done = insist("unregister dead node", |_| {
             let mut client = Client::connect(&bootstrap)?;
             let known = client.registered_nodes()?;
             let is_alive = known.contains(&Registered { id: id(node), alive: true });
-            ensure!(!is_alive, "node {node} still counts as alive");
+            ensure!(!is_alive, "node {node} is still considered alive");
             Ok(client.unregister(id(node))?)
         });
         self.note(done);

@@ -1,14 +1,15 @@
 //! A bridge with a network namespace per node, and cuts between them.
 //!
-//! A cut is a rule in the receiver's namespace that drops what comes from an address. It is silent, as a broken cable
-//! is: the sender is told nothing, and connections that exist stall and go on when it heals. It works in one direction;
-//! a partition is a cut on both sides. Clients live on the bridge's own address.
+//! A cut is a rule in the receiver's namespace that drops packets from one address. It is silent,
+//! like a broken cable: the sender gets no error, and existing connections stall and resume when it
+//! heals. A cut is one-way; a network partition is a cut on both sides. Clients use the bridge's
+//! own address.
 
 use crate::shell;
 use anyhow::Result;
 use std::net::Ipv4Addr;
 
-/// Where clients are.
+/// The clients' address.
 pub const CLIENTS: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 1);
 const RULE_PRIORITY: u32 = 10;
 
@@ -20,7 +21,7 @@ fn namespace(node: usize) -> String {
     format!("node{node}")
 }
 
-/// What a program has to be started with to run in a node's namespace.
+/// The command prefix that runs a program in a node's namespace.
 pub fn entry(node: usize) -> [String; 2] {
     ["nsenter".to_owned(), format!("--net=/run/netns/{}", namespace(node))]
 }
@@ -44,7 +45,7 @@ fn attach(node: usize) -> Result<()> {
         format!("ip -n {name} addr add {address}/24 dev eth0"),
         format!("ip -n {name} link set eth0 up"),
         format!("ip -n {name} link set lo up"),
-        // The rule for the host's own addresses comes first by default; cuts have to come before it.
+        // The rule for local addresses comes first by default; move it so that cuts precede it.
         format!("ip -n {name} rule add prio 100 lookup local"),
         format!("ip -n {name} rule del prio 0"),
     ] {
@@ -53,7 +54,7 @@ fn attach(node: usize) -> Result<()> {
     Ok(())
 }
 
-/// From here on `node` hears nothing from `from`.
+/// Drops all packets from `from` to `node`.
 pub fn cut(node: usize, from: Ipv4Addr) -> Result<()> {
     rule("add", node, from)
 }

@@ -31,7 +31,7 @@ pub struct Node {
     properties: String,
     log: PathBuf,
     process: Option<Child>,
-    /// Since when it may be killed, paused or without a disk by our doing.
+    /// Whether an injected fault may currently kill or pause the node, or break its disk.
     pub excused: bool,
 }
 
@@ -61,7 +61,7 @@ impl Node {
         Ok(())
     }
 
-    /// Its own word that it serves (`/ready`).
+    /// Whether the node's `/ready` endpoint returns 200.
     pub fn is_ready(&self) -> bool {
         let address = SocketAddr::from((network::address(self.id), HTTP_PORT));
         let asked = || -> std::io::Result<bool> {
@@ -79,7 +79,11 @@ impl Node {
         let end = Instant::now() + READY_PATIENCE;
         while !self.is_ready() {
             if let Some(status) = self.exited()? {
-                bail!("node {} ended with {status} at its start: {}", self.id, self.last_words());
+                bail!(
+                    "node {} exited with {status} during startup: {}",
+                    self.id,
+                    self.last_words()
+                );
             }
             if Instant::now() > end {
                 let waited = READY_PATIENCE.as_secs();
@@ -90,7 +94,7 @@ impl Node {
         Ok(())
     }
 
-    /// How it ended, if it did and had been started.
+    /// The exit status, if the node was started and has exited.
     pub fn exited(&mut self) -> Result<Option<ExitStatus>> {
         match &mut self.process {
             Some(child) => Ok(child.try_wait()?),
@@ -110,7 +114,7 @@ impl Node {
         Ok(())
     }
 
-    /// `kill -9`. Waits for its end unless its disk holds it.
+    /// Sends SIGKILL and waits for the exit, which blocks while the disk holds a request.
     pub fn kill(&mut self) -> Result<()> {
         if self.is_running() {
             self.signal(Signal::KILL)?;
@@ -121,13 +125,13 @@ impl Node {
         Ok(())
     }
 
-    /// As an operator stops it.
+    /// Stops the node with SIGTERM, as an operator would.
     pub fn stop(&mut self) -> Result<()> {
         self.signal(Signal::TERM)?;
         let end = Instant::now() + STOP_PATIENCE;
         while self.is_running() {
             if Instant::now() > end {
-                bail!("node {} does not stop: {}", self.id, self.last_words());
+                bail!("node {} did not stop: {}", self.id, self.last_words());
             }
             std::thread::sleep(POLL);
         }
@@ -138,7 +142,8 @@ impl Node {
         }
     }
 
-    /// The power of the machine goes: the disk first, so that nothing that the dying process still does counts.
+    /// Cuts the machine's power, the disk first, so that no late write of the dying process
+    /// persists.
     pub fn cut_power(&mut self, spared: Spared, seeded: &mut Seeded) -> Result<usize> {
         let lost = self.disk.cut_power(spared, seeded)?;
         if self.is_running() {
@@ -147,14 +152,14 @@ impl Node {
         Ok(lost)
     }
 
-    /// The power comes back; the node is not started.
+    /// Restores power without starting the node.
     pub fn power_on(&mut self) -> Result<()> {
         self.disk.disk.fail();
         self.kill()?;
         self.disk.power_on()
     }
 
-    /// What it stored is gone, and it will look for the others as one that does not belong to them yet.
+    /// Deletes the node's data and configures it to join the cluster as a new node.
     pub fn begin_anew(&mut self) -> Result<()> {
         let data = self.disk.root.join("data");
         if data.exists() {
@@ -171,7 +176,7 @@ impl Node {
         Ok(())
     }
 
-    /// The last line of its log, or what a panic said.
+    /// The panic message in the node's log, or else its last line.
     pub fn last_words(&self) -> String {
         let log = fs::read(&self.log).unwrap_or_default();
         let log = String::from_utf8_lossy(&log).into_owned();
@@ -179,11 +184,11 @@ impl Node {
         let panic: Vec<&str> = panic.collect();
         match panic.is_empty() {
             false => panic.join(" "),
-            true => log.lines().last().unwrap_or("it said nothing").to_owned(),
+            true => log.lines().last().unwrap_or("no output").to_owned(),
         }
     }
 
-    /// Lines of its log that no fault excuses.
+    /// The panic lines in the node's log; no fault excuses a panic.
     pub fn panics(&self) -> Vec<String> {
         let log = fs::read(&self.log).unwrap_or_default();
         let log = String::from_utf8_lossy(&log).into_owned();

@@ -1,9 +1,11 @@
-//! When the librdkafka producer raised its epoch for a reason of its own, out of the log of its program.
+//! Finds the epoch bumps that the librdkafka producer caused itself, by parsing its log.
 //!
-//! A request that fails inside the client (the metadata name its broker no longer, say) leaves a hole in front of those that
-//! are out behind it: they are refused as out of order, rightly, and librdkafka raises its epoch and sends all of them again
-//! under new sequences. Sequences are compared within an epoch (KIP-98, KIP-360), so no broker can know a record again that
-//! it had stored before. Such a record may stand twice and is no anomaly; one after a refusal that the broker began is.
+//! A request that fails inside the client (for example, because its broker left the metadata)
+//! leaves a sequence gap before the requests in flight after it. The broker correctly rejects those
+//! as out of order, and librdkafka bumps its epoch and resends all of them with new sequence
+//! numbers. Sequences are compared within an epoch (KIP-98, KIP-360), so no broker can recognize a
+//! record that it had already stored. Such a duplicate is not an anomaly; a duplicate after an
+//! error that originated at the broker is.
 
 use crate::load::LIBRDKAFKA_PRODUCERS;
 use anyhow::{Context, Result};
@@ -12,20 +14,21 @@ use std::fs::File;
 use std::io::{BufRead, BufReader};
 use std::path::Path;
 
-/// Nanoseconds of a tick of the log's times.
+/// Resolution of the log's timestamps, in nanoseconds.
 const TICK_NS: u64 = 1_000_000;
 const LOG_SUFFIX: &str = "-librdkafka.log";
-/// Behind this, an `ERRSEQ` line names the error that left the hole; librdkafka's own ones begin with `_`.
+/// In an `ERRSEQ` line, the error that caused the gap follows this text. The names of client-side
+/// errors begin with `_`.
 const CAUSE: &str = "caused by previous failed request (";
 const RAISED: &str = "epoch bump";
 const FOR_A_HOLE: &str = ": skipped sequence numbers";
 
-/// Times of raises, ns of the host's clock, cut to milliseconds.
+/// Times of epoch bumps, in nanoseconds of the host's clock, truncated to milliseconds.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Raises(Vec<u64>);
 
 impl Raises {
-    /// From all logs of librdkafka in the folder of a history. No log, no raises.
+    /// Reads all librdkafka logs in the history's directory. Without a log there are no bumps.
     pub fn beside(history: &Path) -> Result<Self> {
         let folder =
             history.parent().filter(|f| !f.as_os_str().is_empty()).unwrap_or(Path::new("."));
@@ -58,7 +61,8 @@ impl Raises {
         Ok(Self(raises))
     }
 
-    /// Whether an anomaly is a record that its client may have written again by itself: the epoch was raised while it was out.
+    /// Whether an anomaly is a duplicate that the client may have caused itself, because it bumped
+    /// its epoch while the record was in flight.
     pub fn explain(&self, anomaly: &Anomaly, history: &History) -> bool {
         let Anomaly::Duplicate { value, .. } = anomaly else { return false };
         let mut ops = history.ops().iter().filter(|op| LIBRDKAFKA_PRODUCERS.contains(&op.process));
@@ -92,7 +96,7 @@ mod tests {
         )
     }
 
-    /// A record that stands at two offsets, sent by `process` between two times.
+    /// A record stored at two offsets, sent by `process` between two times.
     fn twice(process: u32, from: u64, to: u64) -> (Anomaly, History) {
         let mut builder = History::builder();
         let partition = builder.partition("chaos-3");
@@ -103,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hole_that_the_client_made_itself_is_its_own() {
+    fn only_bumps_after_client_side_errors_are_attributed_to_the_client() {
         let raises = Raises::in_log(hole("_DESTROY_BROKER").as_bytes()).unwrap();
         assert_eq!(raises, Raises(vec![1_795_387_563_121_000_000]));
         let raises = Raises::in_log(hole("UNKNOWN_PRODUCER_ID").as_bytes()).unwrap();
@@ -111,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn only_records_that_were_out_at_that_time_are_explained() {
+    fn only_records_in_flight_during_a_bump_are_explained() {
         let raises = Raises(vec![5_000_000]);
         let is_explained = |process, from, to| {
             let (anomaly, history) = twice(process, from, to);
@@ -119,7 +123,10 @@ mod tests {
         };
         let librdkafka = LIBRDKAFKA_PRODUCERS.start;
         assert!(is_explained(librdkafka, 4_000_000, 9_000_000));
-        assert!(is_explained(librdkafka, 5_600_000, 9_000_000), "the log's times are cut");
+        assert!(
+            is_explained(librdkafka, 5_600_000, 9_000_000),
+            "the log's timestamps are truncated"
+        );
         assert!(!is_explained(librdkafka, 6_000_000, 9_000_000));
         assert!(!is_explained(librdkafka, 1_000_000, 4_999_999));
         assert!(!is_explained(LIBRDKAFKA_PRODUCERS.end, 4_000_000, 9_000_000), "another client");

@@ -1,4 +1,4 @@
-//! Joins what all client programs print into one history, and counts along.
+//! Merges the output of all client programs into one history and keeps running counts.
 
 use crate::fault::Fault;
 use crate::timeline::Timeline;
@@ -26,13 +26,13 @@ pub struct Recorder {
     state: Mutex<State>,
 }
 
-/// Nanoseconds of the host's clock, as the client programs tell it.
+/// Nanoseconds of the host's clock, which the client programs also use.
 pub fn now() -> u64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     u64::try_from(since.as_nanos()).unwrap_or(u64::MAX)
 }
 
-/// What clients have been told so far.
+/// The outcomes of sends so far.
 pub struct Counts {
     pub acknowledged: u64,
     pub unknown: u64,
@@ -57,14 +57,14 @@ impl Recorder {
         self.state.lock().unwrap_or_else(|poisoned| poisoned.into_inner())
     }
 
-    /// Where the operations of one more program begin.
+    /// Registers another program and returns its first operation id.
     pub fn add_program(&self) -> u64 {
         let mut state = self.lock();
         state.programs += 1;
         state.programs * OPS_PER_PROGRAM_MAX
     }
 
-    /// One line that a program printed.
+    /// Records one line that a program printed.
     pub fn note(&self, first_op: u64, line: &str) -> Result<()> {
         let event: Event =
             serde_json::from_str(line).with_context(|| format!("not an event: {line}"))?;
@@ -99,7 +99,7 @@ impl Recorder {
         self.lock().timeline.end_slot(fault, from, to, now(), quiet)
     }
 
-    /// Everything is in the file; the timeline.
+    /// Flushes the history file and returns the timeline.
     pub fn finish(&self) -> Result<Timeline> {
         let mut state = self.lock();
         state.file.flush()?;

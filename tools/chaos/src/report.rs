@@ -1,4 +1,4 @@
-//! The report of a run: a page with throughput and faults over time, and the same in words for the console.
+//! The report of a run: an HTML page with throughput and faults over time, and a text summary.
 
 use crate::args::Args;
 use crate::timeline::{SECOND_NS, Second, Timeline};
@@ -15,14 +15,14 @@ const MARGIN: f64 = 48.0;
 const COLOURS: [(&str, &str); 3] =
     [("acknowledged", "#1b6ca8"), ("read, all readers together", "#5a8f29"), ("fault", "#e8a0a0")];
 
-/// All that is known of a finished run.
+/// The results of a finished run.
 pub struct Run<'a> {
     pub args: &'a Args,
     pub seed: u64,
     pub timeline: &'a Timeline,
     pub verdict: &'a Verdict,
     pub failures: &'a [String],
-    /// Producers that met a fatal error and began anew; no failure by itself.
+    /// Producers that hit a fatal error and restarted; not a failure by itself.
     pub notes: &'a [String],
     pub unknown: u64,
     pub flushes: &'a [u64],
@@ -48,7 +48,7 @@ impl Run<'_> {
         let metrics = &self.verdict.metrics;
         let _ = writeln!(
             text,
-            "{} records acknowledged, {} of unknown fate; {} operations in the history; disks flushed {:?} times",
+            "{} records acknowledged, {} with unknown outcome; {} operations in the history; disks flushed {:?} times",
             self.timeline.total_acknowledged(),
             self.unknown,
             metrics.ops,
@@ -57,7 +57,7 @@ impl Run<'_> {
         for (name, count, median, worst) in self.timeline.gaps() {
             let _ = writeln!(
                 text,
-                "  {name:<16} {count:>4} times; a partition took nothing for {:>6.2} s (median of the worst), {:>6.2} s (worst)",
+                "  {name:<16} {count:>4} times; a partition was unavailable for {:>6.2} s (median of the worst), {:>6.2} s (worst)",
                 seconds(median),
                 seconds(worst)
             );
@@ -107,7 +107,7 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Two lines over bands, with a tip on every band.
+    /// Plots two throughput lines over one band per fault, with a tooltip on every band.
     fn plot(&self) -> String {
         let all = &self.timeline.seconds;
         let last = all.len().max(2) - 1;

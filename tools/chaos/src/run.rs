@@ -14,16 +14,18 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-/// Mount points; a file system in memory of our own lies on it.
+/// Directory for mount points; a private tmpfs is mounted on it.
 const BASE: &str = "/mnt";
 /// Load without a fault at the beginning and at the end.
 const WARM_UP: Duration = Duration::from_secs(5);
-/// A partition that acknowledged nothing for this long, at the end of a slot in which all was healed, is stuck.
+/// A partition that acknowledged nothing for this long, at the end of a slot in which all was
+/// healed, is stuck.
 const QUIET_NS: u64 = 5_000_000_000;
 const WATCH: Duration = Duration::from_millis(200);
 const TELL: Duration = Duration::from_secs(30);
 
-/// Set by the first interrupt: no more faults, then the verdict as always. The second one ends everything.
+/// Set by the first interrupt, which stops fault injection but still produces a verdict. A second
+/// interrupt exits immediately.
 fn interrupted() -> Result<Arc<AtomicBool>> {
     let flag = Arc::new(AtomicBool::new(false));
     for signal in [SIGINT, SIGTERM] {
@@ -70,7 +72,7 @@ pub fn run(args: &Args) -> Result<bool> {
     running.wait_until(Instant::now() + WARM_UP)?;
     for step in &steps {
         if running.stop.load(Ordering::Relaxed) {
-            println!("interrupted; a second time ends without a verdict");
+            println!("interrupted; interrupt again to exit without a verdict");
             break;
         }
         running.bring(step)?;
@@ -79,7 +81,7 @@ pub fn run(args: &Args) -> Result<bool> {
 }
 
 impl Running<'_> {
-    /// One slot: the fault, its end, and the rest for recovery.
+    /// Runs one slot: injects the fault, heals it, and leaves the remaining time for recovery.
     fn bring(&mut self, step: &Step) -> Result<()> {
         let end = Instant::now() + Duration::from_secs(self.args.slot);
         self.recorder.begin_slot();
@@ -94,7 +96,10 @@ impl Running<'_> {
         self.wait_until(end.max(Instant::now() + WARM_UP * 2))?;
         let stuck = self.recorder.end_slot(&step.fault, from, to, QUIET_NS);
         if !stuck.is_empty() {
-            self.fail(format!("after {}, these partitions take nothing: {stuck:?}", step.fault));
+            self.fail(format!(
+                "after {}, these partitions accept no writes: {stuck:?}",
+                step.fault
+            ));
         }
         Ok(())
     }
@@ -104,7 +109,7 @@ impl Running<'_> {
         self.cluster.failures.push(why);
     }
 
-    /// Watches nodes and clients until then, and tells how it goes.
+    /// Monitors nodes and clients until `end`, printing progress.
     fn wait_until(&mut self, end: Instant) -> Result<()> {
         while Instant::now() < end {
             std::thread::sleep(WATCH);
@@ -120,7 +125,7 @@ impl Running<'_> {
                 self.told = Instant::now();
                 let counts = self.recorder.counts();
                 println!(
-                    "{:>6} s  {} acknowledged, {} unknown, {} refused",
+                    "{:>6} s  {} acknowledged, {} unknown, {} rejected",
                     self.began.elapsed().as_secs(),
                     counts.acknowledged,
                     counts.unknown,
@@ -131,9 +136,9 @@ impl Running<'_> {
         Ok(())
     }
 
-    /// Load ends, everything is read, nodes stop, the checker judges.
+    /// Stops the load, reads everything back, stops the nodes and runs the checker.
     fn conclude(mut self, seed: u64, out: &Path) -> Result<bool> {
-        println!("{:>6} s  the last reading", self.began.elapsed().as_secs());
+        println!("{:>6} s  final read", self.began.elapsed().as_secs());
         let notes = self.load.finish();
         let read = self.load.read_all();
         let came_through = read.is_ok();
@@ -143,7 +148,7 @@ impl Running<'_> {
         self.cluster.stop()?;
         let counts = self.recorder.counts();
         let timeline = self.recorder.finish()?;
-        println!("{:>6} s  the checker", self.began.elapsed().as_secs());
+        println!("{:>6} s  checking the history", self.began.elapsed().as_secs());
         let verdict = verdict::judge(&self.recorder.path, came_through)?;
         let run = Run {
             args: self.args,

@@ -1,8 +1,9 @@
-//! Namespaces that take everything with them when they end.
+//! Namespaces that clean up all processes and resources on exit.
 //!
-//! Chaos becomes `unshare`, which starts it again as the first process of a PID namespace, with mounts and a network of its
-//! own. When that process ends, in whatever way, the kernel kills what it has started, and with the last of them go mounts,
-//! loop devices, bridges and addresses. `--kill-child` does the same should `unshare` itself be killed.
+//! Chaos execs `unshare`, which restarts it as the first process of a PID namespace with its own
+//! mounts and network. However that process exits, the kernel kills its descendants, and the
+//! mounts, loop devices, bridges and addresses go with the last of them. `--kill-child` does the
+//! same if `unshare` itself is killed.
 
 use crate::args::Args;
 use crate::load::Clients;
@@ -13,7 +14,7 @@ use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Command;
 
-/// Programs that we need from the host, and Debian's packages of them.
+/// Required host programs and their Debian packages.
 const NEEDS: [(&str, &str); 6] = [
     ("unshare", "util-linux"),
     ("nsenter", "util-linux"),
@@ -23,7 +24,7 @@ const NEEDS: [(&str, &str); 6] = [
     ("fallocate", "util-linux"),
 ];
 
-/// Starts this program again inside; never returns if that works.
+/// Re-executes this program inside the namespaces; does not return if that succeeds.
 pub fn enter(args: &Args) -> Result<bool> {
     if args.list {
         schedule::names().iter().for_each(|name| println!("{name}"));
@@ -37,7 +38,7 @@ pub fn enter(args: &Args) -> Result<bool> {
         return Ok(true);
     }
     check_host()?;
-    // Inside there is no network to install anything from.
+    // Install first: the namespaces have no external network.
     Clients::install(args)?;
     let mut unshare = Command::new("unshare");
     unshare.args(["--net", "--mount", "--pid", "--fork", "--mount-proc", "--kill-child"]);
@@ -63,7 +64,8 @@ fn check_host() -> Result<()> {
     Ok(())
 }
 
-/// The first thing inside: names of network namespaces are files, and ours shall not outlive us.
+/// The first step inside the sandbox. Network namespace names are files, so keep them on a private
+/// tmpfs that disappears on exit.
 pub fn settle() -> Result<()> {
     fs::create_dir_all("/run/netns")?;
     shell::words("mount -t tmpfs netns /run/netns")?;

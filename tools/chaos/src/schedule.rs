@@ -1,8 +1,9 @@
-//! Which fault comes when, by seed.
+//! The fault schedule, derived from a seed.
 //!
-//! Slots of equal length: a fault begins with its slot, is held for part of it, and the rest is for the cluster to show
-//! that it is well again. In `disk` every fault is fair, for all nodes at once too. In `memory` the promise is that a
-//! majority does not lose its memory at once, so at most one node does in a slot.
+//! Slots have equal length. A fault begins with its slot and lasts for part of it; in the rest the
+//! cluster must show that it has recovered. With `disk` durability every fault is allowed, even on
+//! all nodes at once. `memory` durability assumes that a majority never loses its memory at once,
+//! so at most one node does per slot.
 
 use crate::args::{Args, Durability};
 use crate::disk::Spared;
@@ -13,17 +14,17 @@ use std::time::Duration;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Step {
     pub fault: Fault,
-    /// From the beginning of its slot.
+    /// How long the fault lasts, from the start of its slot.
     pub hold: Duration,
 }
 
-/// What of a node's a fault destroys.
+/// The state that a fault destroys.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Loses {
     Nothing,
-    /// What one node has in memory.
+    /// The memory of one node.
     Memory,
-    /// What all have.
+    /// The memory of all nodes.
     AllMemory,
 }
 
@@ -112,8 +113,8 @@ fn bridge(seeded: &mut Seeded, nodes: usize) -> Fault {
     Fault::Bridge { between, left, right }
 }
 
-/// Two faults of one node each, on different nodes, of which one at most loses memory; or one while replicas move or votes
-/// change.
+/// Two single-node faults on different nodes, of which at most one loses memory; or one such fault
+/// during a reassignment or voter change.
 fn both(seeded: &mut Seeded, nodes: usize) -> Fault {
     let two = shuffled(seeded, nodes);
     let changes = match seeded.between(0, 4) {
@@ -150,7 +151,7 @@ pub fn steps(args: &Args, seed: u64) -> Vec<Step> {
     let bag: Vec<&Kind> =
         kinds.iter().flat_map(|kind| (0..kind.weight).map(move |_| *kind)).collect();
     let count = (args.minutes * 60.0 / args.slot as f64).ceil() as usize;
-    // A bag is emptied before it is filled again, so that every fault has its turn.
+    // Draw without replacement and refill only when empty, so that every fault occurs.
     let mut left: Vec<&Kind> = Vec::new();
     let mut steps = Vec::new();
     while steps.len() < count && !bag.is_empty() {
@@ -186,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn a_seed_is_a_schedule_and_another_seed_another() {
+    fn the_seed_determines_the_schedule() {
         let args = args("--minutes 30 --nodes 5");
         assert_eq!(steps(&args, 1), steps(&args, 1));
         assert_ne!(steps(&args, 1), steps(&args, 2));
@@ -194,14 +195,14 @@ mod tests {
     }
 
     #[test]
-    fn every_fault_has_its_turn() {
+    fn every_fault_is_scheduled() {
         let all = steps(&args("--minutes 30"), 3);
         let seen: BTreeSet<&str> = all.iter().map(|step| step.fault.name()).collect();
         assert_eq!(seen, BTreeSet::from_iter(names()));
     }
 
     #[test]
-    fn in_memory_not_all_nodes_lose_their_memory() {
+    fn memory_durability_excludes_faults_on_all_nodes() {
         let all = steps(&args("--minutes 120 --durability memory"), 4);
         assert!(all.iter().all(|step| !step.fault.name().ends_with("-all")));
     }

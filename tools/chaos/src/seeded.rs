@@ -1,4 +1,4 @@
-//! Numbers that follow from a seed (SplitMix64), so that a schedule can be run again.
+//! A seeded random number generator (SplitMix64), so that a schedule can be replayed.
 
 #[derive(Debug, Clone)]
 pub struct Seeded(u64);
@@ -16,7 +16,7 @@ impl Seeded {
         z ^ (z >> 31)
     }
 
-    /// From `from` up to and without `to`.
+    /// A number in `from..to`.
     pub fn between(&mut self, from: u64, to: u64) -> u64 {
         from + self.next() % (to - from).max(1)
     }

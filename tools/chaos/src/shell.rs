@@ -1,9 +1,9 @@
-//! Other programs of the host: what they are asked, and what they said if they could not.
+//! Runs host programs and reports their error output on failure.
 
 use anyhow::{Context, Result, bail};
 use std::process::Command;
 
-/// Runs a program to its end; its output if it succeeded.
+/// Runs a program to completion and returns its output if it succeeded.
 pub fn run(program: &str, args: &[&str]) -> Result<String> {
     let output = Command::new(program)
         .args(args)
@@ -16,7 +16,7 @@ pub fn run(program: &str, args: &[&str]) -> Result<String> {
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
-/// Words of a command line without quotes.
+/// Runs a command line, split at whitespace; quoting is not supported.
 pub fn words(line: &str) -> Result<String> {
     let mut words = line.split_whitespace();
     let program = words.next().context("an empty command")?;

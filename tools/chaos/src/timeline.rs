@@ -1,4 +1,4 @@
-//! What happened when: records per second, faults, and how long each partition took nothing.
+//! The timeline of a run: records per second, faults, and how long partitions were unavailable.
 
 use crate::fault::Fault;
 use std::collections::BTreeMap;
@@ -11,7 +11,7 @@ pub struct Second {
     pub read: u32,
 }
 
-/// A fault as it was.
+/// A fault that was injected.
 #[derive(Debug, Clone)]
 pub struct Happened {
     pub name: &'static str,
@@ -19,7 +19,7 @@ pub struct Happened {
     /// Nanoseconds since the run began.
     pub from: u64,
     pub to: u64,
-    /// The longest time for which a partition acknowledged nothing, counted from an acknowledgement before to one after.
+    /// The longest interval between two consecutive acknowledgements of any one partition.
     pub worst_gap: u64,
 }
 
@@ -61,12 +61,13 @@ impl Timeline {
         self.second(time).read += records as u32;
     }
 
-    /// A slot begins: gaps are counted anew.
+    /// Starts a slot and resets the worst gap.
     pub fn begin_slot(&mut self) {
         self.worst_gap = 0;
     }
 
-    /// A slot ends, with the fault it had; partitions that took nothing in the last `quiet` nanoseconds.
+    /// Ends a slot and records its fault. Returns the partitions that acknowledged nothing in the
+    /// last `quiet` nanoseconds.
     pub fn end_slot(
         &mut self,
         fault: &Fault,
@@ -92,7 +93,7 @@ impl Timeline {
         self.seconds.iter().map(|second| u64::from(second.acknowledged)).sum()
     }
 
-    /// By kind of fault: how often it came, and the median and the worst of its worst gaps.
+    /// For each kind of fault: its count, and the median and maximum of its worst gaps.
     pub fn gaps(&self) -> Vec<(&'static str, usize, u64, u64)> {
         let mut kinds: BTreeMap<&'static str, Vec<u64>> = BTreeMap::new();
         for fault in &self.faults {
@@ -112,7 +113,7 @@ mod tests {
     use crate::fault::Fault;
 
     #[test]
-    fn the_worst_gap_of_a_slot_is_that_of_one_partition_from_acknowledgement_to_acknowledgement() {
+    fn the_worst_gap_is_the_longest_interval_between_acknowledgements_of_one_partition() {
         let mut timeline = Timeline::new(100);
         timeline.acknowledged("t-0", 100);
         timeline.acknowledged("t-1", 110);
@@ -125,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn a_partition_that_takes_nothing_any_more_is_told() {
+    fn a_stuck_partition_is_reported() {
         let mut timeline = Timeline::new(0);
         timeline.acknowledged("t-0", SECOND_NS);
         timeline.acknowledged("t-1", 9 * SECOND_NS);

@@ -1,4 +1,4 @@
-//! What the checker says of a run.
+//! The checker's verdict on a run.
 
 use crate::raises::Raises;
 use anyhow::{Context, Result};
@@ -7,22 +7,22 @@ use std::fs::File;
 use std::io::BufReader;
 use std::path::Path;
 
-/// Anomalies that are told one by one; of the rest only how many.
+/// Maximum number of anomalies listed individually; the rest are only counted.
 const TOLD_MAX: usize = 20;
 
-/// What stands in front of these.
-pub const EXPLAINED: &str = "librdkafka raised its epoch by itself and wrote again";
+/// The prefix of lines that report an explained duplicate.
+pub const EXPLAINED: &str = "librdkafka bumped its own epoch and resent";
 
 pub struct Verdict {
     pub metrics: Metrics,
     pub anomalies: usize,
-    /// The first ones, in words.
+    /// Descriptions of the first anomalies.
     pub told: Vec<String>,
-    /// Records that a client wrote twice by itself ([`crate::raises`]), in words; no anomalies.
+    /// Descriptions of duplicates that the client caused itself ([`crate::raises`]); not anomalies.
     pub explained: Vec<String>,
 }
 
-/// Judges a history; `read_to_the_end` says that the last readers came through.
+/// Checks a history; `read_to_the_end` is whether the final reads completed.
 pub fn judge(path: &Path, read_to_the_end: bool) -> Result<Verdict> {
     let file = File::open(path).with_context(|| format!("cannot open {}", path.display()))?;
     let history = checker::json::read(BufReader::with_capacity(1 << 20, file), read_to_the_end)?;
@@ -46,7 +46,7 @@ pub fn judge(path: &Path, read_to_the_end: bool) -> Result<Verdict> {
     })
 }
 
-/// The history of an earlier run.
+/// Checks the history of an earlier run.
 pub fn check_again(path: &Path) -> Result<bool> {
     let verdict = judge(path, true)?;
     println!("{:#?}", verdict.metrics);

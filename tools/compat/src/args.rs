@@ -14,25 +14,26 @@ pub struct Args {
     /// Test a broker that already runs at host:port instead
     #[arg(long)]
     pub bootstrap: Option<String>,
-    /// How many nodes a fresh broker is; with 3 or more, topics have 3 replicas and leaders are killed
+    /// Number of nodes in a fresh cluster; with 3 or more, topics have 3 replicas and leaders are
+    /// killed
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=5))]
     pub nodes: u8,
-    /// How many suites run at a time; they wait for session timeouts most of their time
+    /// Number of suites to run concurrently; they mostly wait for session timeouts
     #[arg(long, default_value_t = 4)]
     pub jobs: usize,
-    /// Leave data and logs of every node where they are
+    /// Keep the data and logs of every node
     #[arg(long)]
     pub keep: bool,
     /// Write the matrix into docs/compatibility.md and the results into tools/compat/results
     #[arg(long)]
     pub update: bool,
-    /// Compare answers with Apache Kafka's, request by request, instead of running clients
+    /// Compare responses with Apache Kafka's, request by request, instead of running clients
     #[arg(long)]
     pub differential: bool,
     /// With --differential: the seed of the random requests (default: from the clock)
     #[arg(long)]
     pub seed: Option<u64>,
-    /// List the suites and end
+    /// List the suites and exit
     #[arg(long)]
     pub list: bool,
 }

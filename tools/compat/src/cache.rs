@@ -1,8 +1,9 @@
-//! Where installed clients are kept between runs: a folder per client and per state of what it is made from.
+//! Caches installed clients between runs: one folder per client and hash of its sources.
 //!
-//! `$XDG_CACHE_HOME/millrace-compat` (default `~/.cache`). A folder counts only with its `.complete` file, so an
-//! installation that was cut off is done again. A changed manifest or program gets a folder of its own; older ones of
-//! the same client are removed then. Runs at the same time wait for each other's installations.
+//! The root is `$XDG_CACHE_HOME/millrace-compat` (default `~/.cache`). A folder is valid only if it
+//! has a `.complete` file, so an interrupted installation is repeated. A changed manifest or
+//! program gets a new folder, and the client's older folders are removed. Concurrent runs wait for
+//! each other's installations.
 
 use anyhow::{Context, Result};
 use std::fs;
@@ -22,7 +23,7 @@ impl Cache {
         Ok(Self { root: base.join("millrace-compat") })
     }
 
-    /// The folder of `name` made from `sources` (files or folders); `install` fills it if it is not there yet.
+    /// The folder of `name` built from `sources` (files or folders); `install` fills it on a miss.
     pub fn folder(
         &self,
         name: &str,
@@ -86,7 +87,7 @@ mod tests {
     use std::sync::Barrier;
 
     #[test]
-    fn who_wants_the_same_at_the_same_time_waits_for_it() {
+    fn concurrent_installations_of_one_client_wait_for_each_other() {
         let dir = tempfile::tempdir().unwrap();
         let cache = Cache { root: dir.path().join("new") };
         let source = dir.path().join("manifest");

@@ -10,9 +10,9 @@ use std::path::PathBuf;
 
 pub struct Client {
     pub name: &'static str,
-    /// Who makes it, for the matrix.
+    /// The display name in the matrix.
     pub title: &'static str,
-    /// What names its version in the manifest that it is installed by.
+    /// Where to find the client's version.
     version: Version,
     install: fn(&Client, &Cache) -> Result<Program>,
     /// Whether it has an admin client to create topics with.
@@ -21,7 +21,7 @@ pub struct Client {
 
 enum Version {
     Kafka,
-    /// A file of `clients/` and the text that stands right before the version.
+    /// A file in `clients/` and the text that directly precedes the version.
     Manifest(&'static str, &'static str),
     /// The system's package.
     Kcat,
@@ -163,7 +163,7 @@ fn kcat(_: &Client, _: &Cache) -> Result<Program> {
     Ok(words([OsString::from(PYTHON.program), folder("kcat/kcat.py").into()]))
 }
 
-/// One virtual environment for the three of them.
+/// The three Python clients share one virtual environment.
 fn python(cache: &Cache, script: &str) -> Result<Program> {
     let requirements = folder("python/requirements.txt");
     let venv = cache.folder("python", std::slice::from_ref(&requirements), |folder| {
@@ -194,7 +194,7 @@ fn node(_: &Client, cache: &Cache) -> Result<Program> {
     Ok(words([OsString::from("node"), installed.join("kafkajs.js").into()]))
 }
 
-/// One build for the three of them.
+/// The three Go clients share one build.
 fn go(client: &Client, cache: &Cache) -> Result<Program> {
     let binaries = cache.folder("go", &[folder("go")], |folder_out| {
         let mut go = GO.command()?;
@@ -203,7 +203,7 @@ fn go(client: &Client, cache: &Cache) -> Result<Program> {
     Ok(words([binaries.join(client.name)]))
 }
 
-/// A cargo project of its own beside the workspace, for librdkafka takes a minute to build.
+/// A separate cargo project outside the workspace, because librdkafka takes a minute to build.
 fn rdkafka(_: &Client, cache: &Cache) -> Result<Program> {
     let sources = ["Cargo.toml", "Cargo.lock", "src"].map(|file| folder("rdkafka").join(file));
     let built = cache.folder("rdkafka", &sources, |out| {

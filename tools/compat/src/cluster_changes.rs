@@ -1,8 +1,8 @@
-//! Apache Kafka's tools that change a cluster, or look into it, with their ordinary options: replicas that move with and
-//! without a throttle, elections, voters, configs of nodes.
+//! Runs Apache Kafka's tools that change or inspect a cluster, with their ordinary options:
+//! reassignments with and without a throttle, elections, voters, broker configs.
 //!
-//! Part of the suite of `cluster_tools.rs`, on a topic of its own. What takes time is asked for until it is there; what
-//! must not be over yet is held up by a throttle that lets next to nothing pass.
+//! Part of the `cluster_tools.rs` suite, on a separate topic. Slow operations are polled until they
+//! complete; a reassignment that must stay in progress is held up by a very low throttle.
 
 use crate::cluster_tools::{Check, eventually};
 use crate::process::{Line, Process};
@@ -51,13 +51,13 @@ fn is_placed(kit: &Kit<'_>, replicas: &[&str]) -> Result<()> {
     let output = kit.tool(TOPICS, &["--describe", "--topic", TOPIC])?;
     let rows = output.lines().filter_map(|line| line.split("Replicas: ").nth(1));
     let found: Vec<&str> = rows.filter_map(|rest| rest.split_whitespace().next()).collect();
-    ensure!(found == replicas, "the replicas are {found:?}, and should be {replicas:?}");
+    ensure!(found == replicas, "the replicas are {found:?}, expected {replicas:?}");
     Ok(())
 }
 
-/// A file with what the tool shall read; it goes with the cluster.
+/// Writes an input file for a tool; it is deleted with the cluster.
 fn file(kit: &Kit<'_>, name: &str, content: &serde_json::Value) -> Result<String> {
-    let data = kit.data.as_ref().context("a cluster that was there before has no folder")?;
+    let data = kit.data.as_ref().context("an external cluster has no data directory")?;
     let path = data.join(name);
     std::fs::write(&path, content.to_string())?;
     Ok(path.to_string_lossy().into_owned())
@@ -109,7 +109,7 @@ fn throttle_and_cancel(kit: &Kit<'_>) -> Result<()> {
     kit.shows(REASSIGN, &["--list"], &["No partition reassignments found."])?;
     is_placed(kit, &["3,2,1", "2,3", "3"])?;
     let left = kit.tool(CONFIGS, &of_topic)?;
-    ensure!(!left.contains("throttled"), "the throttle is still there: {left}");
+    ensure!(!left.contains("throttled"), "the throttle was not removed: {left}");
     let execute = ["--reassignment-json-file", &file, "--execute", "--throttle", "100000000"];
     kit.shows(REASSIGN, &execute, &["Successfully started partition reassignment"])?;
     let verify = ["--reassignment-json-file", &file, "--verify"];
@@ -158,7 +158,7 @@ fn describe_quorum(kit: &Kit<'_>) -> Result<()> {
     Ok(())
 }
 
-/// The directory of a node, as the quorum tells it; nothing if it does not vote.
+/// The directory id of a node as the quorum reports it, or `None` if the node is not a voter.
 fn voter(kit: &Kit<'_>, id: &str) -> Result<Option<String>> {
     let output = kit.tool(QUORUM, &["describe", "--replication"])?;
     let rows = output.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
@@ -167,14 +167,14 @@ fn voter(kit: &Kit<'_>, id: &str) -> Result<Option<String>> {
 }
 
 fn change_voters(kit: &Kit<'_>) -> Result<()> {
-    let directory = voter(kit, "3")?.context("node 3 does not vote")?;
+    let directory = voter(kit, "3")?.context("node 3 is not a voter")?;
     let remove = ["remove-controller", "--controller-id", "3", "--controller-directory-id"];
     kit.tool(QUORUM, &[&remove[..], &[&directory]].concat())?;
-    eventually("node 3 to lose its vote", || Ok(voter(kit, "3")?.is_none().then_some(())))?;
-    let data = kit.data.as_ref().context("a cluster that was there before has no folder")?;
+    eventually("node 3 to be removed as a voter", || Ok(voter(kit, "3")?.is_none().then_some(())))?;
+    let data = kit.data.as_ref().context("an external cluster has no data directory")?;
     let properties = data.join("node-3/server.properties").to_string_lossy().into_owned();
     kit.tool(QUORUM, &["--command-config", &properties, "add-controller"])?;
-    eventually("node 3 to vote again", || {
+    eventually("node 3 to be a voter again", || {
         Ok((voter(kit, "3")?.as_ref() == Some(&directory)).then_some(()))
     })
 }
@@ -204,12 +204,12 @@ fn configure_brokers(kit: &Kit<'_>) -> Result<()> {
             &[&of[..], &["--alter", "--delete-config", "message.max.bytes"]].concat(),
         )?;
         let left = kit.tool(CONFIGS, &[&of[..], &["--describe"]].concat())?;
-        ensure!(!left.contains(&setting), "it is still there: {left}");
+        ensure!(!left.contains(&setting), "the config was not deleted: {left}");
     }
     Ok(())
 }
 
-/// It never ends; its first report is enough.
+/// The tool never exits; its first report is enough.
 fn verify_replicas(kit: &Kit<'_>) -> Result<()> {
     let mut command = kit.suites.jars.java(VERIFY);
     command.args(["--broker-list", &kit.bootstrap, "--topics-include", TOPIC]);
@@ -218,11 +218,11 @@ fn verify_replicas(kit: &Kit<'_>) -> Result<()> {
     while Instant::now() < end {
         match process.line(Duration::from_millis(100)) {
             Line::Text(line) if line.contains("max lag is 0 for partition placed") => return Ok(()),
-            Line::Ended => bail!("it ended: {}", last_line(&process.errors())),
+            Line::Ended => bail!("the tool exited: {}", last_line(&process.errors())),
             Line::Text(_) | Line::NotYet => {}
         }
     }
-    bail!("it told nothing in {} s: {}", PATIENCE.as_secs(), last_line(&process.errors()))
+    bail!("no report within {} s: {}", PATIENCE.as_secs(), last_line(&process.errors()))
 }
 
 fn refuse_to_unregister(kit: &Kit<'_>) -> Result<()> {

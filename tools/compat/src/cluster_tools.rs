@@ -1,6 +1,6 @@
-//! Apache Kafka's tools for clusters, against several nodes, of which one dies on the way.
+//! Runs Apache Kafka's cluster tools against several nodes, one of which is killed midway.
 //!
-//! They share one cluster and one topic; the checks are in the order in which they change it.
+//! The checks share one cluster and one topic, so their order matters.
 
 use crate::cluster_changes::CHANGES;
 use crate::node::leader_of;
@@ -52,7 +52,7 @@ pub fn run(suites: &Suites, report: &mut Report) -> Result<()> {
     node.check_alive()
 }
 
-/// What `topics --describe` says of a partition.
+/// One partition in the output of `topics --describe`.
 #[derive(Debug)]
 struct Row {
     leader: String,
@@ -81,20 +81,20 @@ fn create(kit: &Kit<'_>) -> Result<()> {
     let (partitions, nodes) = (PARTITIONS.to_string(), kit.suites.brokers.nodes);
     let args = ["--create", "--topic", TOPIC, "--partitions", &partitions];
     shows(&kit.tool(TOPICS, &args)?, &["Created topic cluster."])?;
-    // In sync is who has told the leader so; the first round of that may be under way.
+    // A replica is in sync once it has reported to the leader; its first report may be pending.
     let rows = eventually("all replicas in sync", || {
         let rows = described(kit, &[])?;
         Ok(rows.iter().all(|row| row.in_sync.len() == nodes).then_some(rows))
     })?;
-    ensure!(rows.len() == PARTITIONS, "{PARTITIONS} partitions were asked for: {rows:?}");
+    ensure!(rows.len() == PARTITIONS, "expected {PARTITIONS} partitions: {rows:?}");
     let leaders: BTreeSet<&String> = rows.iter().map(|row| &row.leader).collect();
-    ensure!(leaders.len() == nodes, "not every node leads some of it: {rows:?}");
+    ensure!(leaders.len() == nodes, "not every node leads a partition: {rows:?}");
     let replicas = rows.iter().all(|row| row.replicas.len() == nodes);
     ensure!(replicas, "not every node has a replica: {rows:?}");
     Ok(())
 }
 
-/// Tries again until there is something; the last word if there never is.
+/// Polls until `ask` returns a value or the timeout expires.
 pub fn eventually<T>(what: &str, mut ask: impl FnMut() -> Result<Option<T>>) -> Result<T> {
     let end = Instant::now() + PATIENCE;
     loop {
@@ -109,14 +109,14 @@ pub fn eventually<T>(what: &str, mut ask: impl FnMut() -> Result<Option<T>>) -> 
 
 fn nothing_is_under_replicated(kit: &Kit<'_>) -> Result<()> {
     let rows = described(kit, &["--under-replicated-partitions"])?;
-    ensure!(rows.is_empty(), "all nodes run, and these are listed: {rows:?}");
+    ensure!(rows.is_empty(), "under-replicated although all nodes are up: {rows:?}");
     Ok(())
 }
 
 fn every_node_tells_its_versions(kit: &Kit<'_>) -> Result<()> {
     let output = kit.tool("org.apache.kafka.tools.BrokerApiVersionsCommand", &[])?;
     let nodes = output.lines().filter(|line| line.contains("(id: ")).count();
-    ensure!(nodes == kit.suites.brokers.nodes, "{nodes} nodes answered: {output}");
+    ensure!(nodes == kit.suites.brokers.nodes, "{nodes} nodes responded: {output}");
     Ok(())
 }
 
@@ -126,7 +126,7 @@ fn cluster_id(kit: &Kit<'_>) -> Result<()> {
     let first = ask(servers[0])?;
     shows(&first, &["Cluster ID:"])?;
     let other = ask(servers[servers.len() - 1])?;
-    ensure!(first == other, "two nodes, two clusters: {first} {other}");
+    ensure!(first == other, "the nodes report different cluster ids: {first} {other}");
     Ok(())
 }
 
@@ -144,12 +144,12 @@ fn all_are_under_replicated(kit: &Kit<'_>) -> Result<()> {
     })
 }
 
-/// `min.insync.replicas` is 2 of 3 here, so one dead node leaves just as many.
+/// `min.insync.replicas` is 2 of 3 here, so one dead node leaves exactly the minimum.
 fn all_are_at_their_minimum(kit: &Kit<'_>) -> Result<()> {
     let rows = described(kit, &["--at-min-isr-partitions"])?;
     ensure!(rows.len() == PARTITIONS, "only these are listed: {rows:?}");
     let under = described(kit, &["--under-min-isr-partitions"])?;
-    ensure!(under.is_empty(), "below their minimum: {under:?}");
+    ensure!(under.is_empty(), "under min ISR: {under:?}");
     Ok(())
 }
 

@@ -1,8 +1,10 @@
-//! `--differential`: the same requests to Apache Kafka and to the broker under test, the answers compared.
+//! `--differential`: sends the same requests to Apache Kafka and to the broker under test, and
+//! compares the responses.
 //!
-//! The program is Java (`differential/`), for Kafka's jars hold the schema of every request and answer. Both brokers are
-//! fresh and start from the same `server.properties`, apart from ports and folders. With `--nodes` both are clusters, and
-//! what says something about several nodes is compared.
+//! The program is in Java (`differential/`), because Kafka's jars hold the schema of every request
+//! and response. Both brokers are fresh and start from the same `server.properties`, apart from
+//! ports and folders. With `--nodes` both are clusters, and the APIs that describe the nodes are
+//! compared.
 
 use crate::args::Broker;
 use crate::jars::Jars;
@@ -10,7 +12,8 @@ use crate::node::{Brokers, Node, fresh_folder};
 use anyhow::{Context, Result};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-/// Runs it with this seed, or one from the clock; what it prints goes to standard output. True if no answer differs.
+/// Runs the test with this seed, or one from the clock, printing to standard output. Returns true
+/// if no response differs.
 pub fn run(brokers: &Brokers, jars: &Jars, seed: Option<u64>) -> Result<bool> {
     let seed = match seed {
         Some(seed) => seed,

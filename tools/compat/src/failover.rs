@@ -1,8 +1,9 @@
-//! What every client has to do when a leader dies: go on, and neither lose nor double a record.
+//! Leader failover: every client must continue without losing or duplicating a record.
 //!
-//! Nothing sleeps. A producer sends a chunk per line of its input and tells when it is acknowledged, so the leader of its
-//! first partition is killed with a chunk in flight. A consumer has read part of the log when the leader goes, and the
-//! rest is written after that. The dead node comes back for the next scenario.
+//! Nothing sleeps. A producer sends one chunk per line of input and reports its acknowledgement, so
+//! the leader of the first partition can be killed with a chunk in flight. A consumer has read part
+//! of the log when the leader dies, and the rest is written afterwards. The dead node is restarted
+//! for the next scenario.
 
 use crate::clients::Client;
 use crate::node::{Node, leader_of};
@@ -16,9 +17,10 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-/// Libraries that cannot do this with any broker. kafkajs sends what a retry leaves only to nodes that have not answered
-/// yet (`sendMessages.js`): what goes to a new leader that has acknowledged other partitions is dropped and reported as
-/// sent. And its consumer begins again at what it committed last.
+/// Libraries that fail these scenarios with any broker. kafkajs retries only against nodes that
+/// have not responded yet (`sendMessages.js`): records for a new leader that has already
+/// acknowledged other partitions are dropped but reported as sent. Its consumer also restarts from
+/// its last committed offset.
 const UNABLE: [&str; 1] = ["kafkajs"];
 
 pub const NAMES: [&str; 2] = ["leader dies, produce", "leader dies, consume"];
@@ -27,10 +29,10 @@ const PARTITIONS: i32 = 3;
 const CHUNK: i64 = 20;
 const CHUNKS: i64 = 30;
 const RECORDS: i64 = CHUNK * CHUNKS;
-/// The longest wait of a library with its defaults before it looks for the new leader.
+/// Covers the longest time that a library, with its defaults, waits before finding the new leader.
 const PATIENCE: Duration = Duration::from_secs(90);
 
-/// A client and a cluster that may be hurt.
+/// A client, and a cluster whose nodes may be killed.
 pub struct Victim<'a> {
     pub client: &'a Client,
     pub program: &'a Program,
@@ -78,7 +80,7 @@ impl Victim<'_> {
             }
             wait_for(&producer, &format!("chunk {chunk}"), |event| *event == Event::Sent)?;
         }
-        wait_for(&producer, "its end", |event| *event == Event::Done)?;
+        wait_for(&producer, "the last chunk", |event| *event == Event::Done)?;
         let records = self.read(&topic)?;
         match idempotent {
             true => has_numbers(&records, 0..RECORDS),
@@ -86,7 +88,8 @@ impl Victim<'_> {
         }
     }
 
-    /// All that is in the topic, read by the Java client: it counts, and does not stop at a number.
+    /// Reads the whole topic with the Java client, up to the end offsets, so duplicates are
+    /// included.
     fn read(&self, topic: &str) -> Result<Vec<Record>> {
         let described = crate::node::describe(self.millrace, &self.node.bootstrap, topic)?;
         let partitions = described["partitions"].as_array().context("no partitions")?;
@@ -112,7 +115,7 @@ impl Victim<'_> {
     }
 }
 
-/// The next event that the caller waits for; others are passed over.
+/// Waits for the next event that matches `wanted`, skipping others.
 fn wait_for(process: &Process, what: &str, wanted: impl Fn(&Event) -> bool) -> Result<Event> {
     let end = Instant::now() + PATIENCE;
     loop {
@@ -121,7 +124,9 @@ fn wait_for(process: &Process, what: &str, wanted: impl Fn(&Event) -> bool) -> R
                 Some(event) if wanted(&event) => return Ok(event),
                 _ => {}
             },
-            Line::Ended => bail!("it ended before {what}: {}", last_line(&process.errors())),
+            Line::Ended => {
+                bail!("the client exited before {what}: {}", last_line(&process.errors()))
+            }
             Line::NotYet if Instant::now() > end => {
                 let waited = PATIENCE.as_secs();
                 bail!("waited {waited} s for {what}: {}", last_line(&process.errors()))
@@ -141,7 +146,7 @@ fn read_until(consumer: &Process, records: &mut Vec<Record>, count: usize) -> Re
     Ok(())
 }
 
-/// Without idempotence a record may come twice; none may be missing.
+/// Without idempotence a record may be duplicated, but none may be missing.
 fn has_all(records: &[Record], mut expected: std::ops::Range<i64>) -> Result<()> {
     let seen: BTreeSet<i64> = records.iter().filter_map(Record::number).collect();
     let missing = expected.find(|number| !seen.contains(number));

@@ -33,7 +33,7 @@ impl Jars {
         jars.compile(cache, "java-programs", &[sources.join("src"), clients::differential()])
     }
 
-    /// The same jars with the programs in these folders instead of ours; `name` is theirs in the cache.
+    /// The same jars with the programs in these folders instead of ours; `name` is their cache key.
     pub fn compile(&self, cache: &Cache, name: &str, programs: &[PathBuf]) -> Result<Self> {
         let mut made_from = programs.to_vec();
         made_from.push(clients::folder("java").join("pom.xml"));
@@ -55,8 +55,8 @@ impl Jars {
 
     pub fn java_with(&self, class: &str, options: &[&str]) -> Command {
         let mut java = Command::new("java");
-        // Shared performance data is named by process id: two sandboxes with process ids of their own would fight for
-        // the file, and the loser warns on its standard output.
+        // The JVM's performance data file is named by process id. Two sandboxes with separate PID
+        // namespaces would collide on it, and the loser would print a warning to standard output.
         java.args(["-XX:+UseSerialGC", "-XX:-UsePerfData"]).args(options);
         java.arg(format!("-Dlog4j2.configurationFile={}", self.logging.display()));
         java.arg("-cp").arg(format!("{}:{}/*", self.classes.display(), self.libs.display()));

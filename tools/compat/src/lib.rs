@@ -1,13 +1,14 @@
-//! `cargo xtask compat`: real clients, of many makers, against a fresh node.
+//! `cargo xtask compat`: runs real clients from many vendors against a fresh node.
 //!
-//! Every client is installed by its ordinary package manager into a cache, runs with its defaults, and gets a node of
-//! its own on an empty directory. The scenarios are written once (`scenarios`, `membership`); the programs in
-//! `clients/` show how each library does a thing. The same run against Apache Kafka (`--broker kafka`) says which
-//! failures are the client's own. The results become the matrix in `docs/compatibility.md` (`--update`).
+//! Every client is installed into a cache by its usual package manager, runs with its defaults, and
+//! gets its own node on an empty directory. The scenarios are written once (`scenarios`,
+//! `membership`); the programs in `clients/` adapt them to each library. The same run against
+//! Apache Kafka (`--broker kafka`) shows which failures are the client's fault. The results become
+//! the matrix in `docs/compatibility.md` (`--update`).
 //!
-//! A library for `chaos`, which installs and watches its client programs in the same way.
+//! `chaos` uses this crate as a library to install and monitor its own client programs.
 
-// A tool for the outside of the node: real processes, files and clocks are its subject.
+// This tool runs outside the node and works with real processes, files and clocks.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)]
 
 pub mod args;

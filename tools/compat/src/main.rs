@@ -1,4 +1,4 @@
-//! The program of `cargo xtask compat`; what it does stands at the head of the library.
+//! The binary behind `cargo xtask compat`; the library's crate docs describe it.
 
 use clap::Parser;
 use compat::{args, run};

@@ -1,7 +1,8 @@
 //! The results as a file and as the matrix in `docs/compatibility.md`.
 //!
-//! `tools/compat/results/{millrace,kafka}.json` hold the last recorded runs (`--update`), `...-cluster.json` those with several
-//! nodes; each matrix shows Millrace's, with a note for each thing that does not pass and whether Apache Kafka passes it.
+//! `tools/compat/results/{millrace,kafka}.json` hold the last recorded single-node runs
+//! (`--update`), and `...-cluster.json` the multi-node runs. Each matrix shows Millrace's results,
+//! with a note for each failure that says whether Apache Kafka passes.
 
 use crate::args::Broker;
 use crate::outcome::{Kind, Outcome, Report, Scenario};
@@ -13,7 +14,7 @@ use std::path::{Path, PathBuf};
 
 const PAGE: &str = "docs/compatibility.md";
 
-/// How the place of the matrix in the docs, and the files of its results, are called.
+/// The name of the markers that delimit the matrix in the docs.
 fn place(nodes: usize) -> &'static str {
     if nodes > 1 { "compat-cluster" } else { "compat" }
 }
@@ -32,14 +33,14 @@ fn results(broker: Broker, nodes: usize) -> PathBuf {
 fn load(file: &Path) -> Result<Vec<Report>> {
     match fs::read(file) {
         Ok(bytes) => {
-            serde_json::from_slice(&bytes).with_context(|| format!("{} is damaged", file.display()))
+            serde_json::from_slice(&bytes).with_context(|| format!("{} is corrupt", file.display()))
         }
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(Vec::new()),
         Err(error) => Err(error).with_context(|| format!("cannot read {}", file.display())),
     }
 }
 
-/// What Apache Kafka passed when it was last asked.
+/// Apache Kafka's last recorded results.
 pub fn reference(nodes: usize) -> Result<Vec<Report>> {
     load(&results(Broker::Kafka, nodes))
 }
@@ -49,7 +50,8 @@ pub fn fails_on_kafka(reference: &[Report], report: &Report, scenario: &Scenario
     matches!(kafka.and_then(|kafka| kafka.outcome(&scenario.name)), Some(Outcome::Failed(_)))
 }
 
-/// Always beside the build, and with `update` into the repository; suites that did not run keep what is recorded.
+/// Saves the results under `target/` and, with `update`, in the repository. Suites that did not run
+/// keep their recorded results.
 pub fn save(broker: Broker, nodes: usize, reports: &[Report], update: bool) -> Result<()> {
     let latest = root().join("target/compat");
     fs::create_dir_all(&latest)?;
@@ -85,7 +87,7 @@ fn write_page(nodes: usize, reports: &[Report], reference: &[Report]) -> Result<
     let (first, last) =
         (format!("<!-- {}:begin -->", place(nodes)), format!("<!-- {}:end -->", place(nodes)));
     let (Some(begin), Some(end)) = (page.find(&first), page.find(&last)) else {
-        eprintln!("{PAGE} has no place for the matrix: {first} and {last}");
+        eprintln!("{PAGE} has no markers for the matrix: {first} and {last}");
         return Ok(());
     };
     let matrix = render(&scenarios::names(nodes), reports, reference);

@@ -1,8 +1,9 @@
-//! A consumer group's life: join, rebalance, leave, crash, resume; one topic of four partitions, one group. Then, for every
-//! client-side assignor that a library lets one choose: a second member comes and goes.
+//! The lifecycle of one consumer group on a topic of four partitions: join, rebalance, leave,
+//! crash, resume. Then, for every client-side assignor that a library offers, a second member joins
+//! and leaves.
 //!
-//! Session timeouts are the library's own, so a crash takes up to 45 s to be noticed. Nothing sleeps for a fixed time:
-//! each step waits for its condition with a bound.
+//! Session timeouts are the library's defaults, so detecting a crash takes up to 45 s. Nothing
+//! sleeps for a fixed time: each step waits for its condition with a timeout.
 
 use crate::outcome::Report;
 use crate::process::{Line, Process};
@@ -15,15 +16,15 @@ use std::ops::Range;
 use std::time::{Duration, Instant};
 
 const PARTITIONS: [i32; 4] = [0, 1, 2, 3];
-/// A rebalance, with the slowest heartbeat and back-off of all the libraries.
+/// Covers a rebalance with the slowest heartbeat and backoff of all the libraries.
 const PATIENCE: Duration = Duration::from_secs(60);
 /// The longest default session timeout is 45 s; then comes a rebalance.
 const CRASH_PATIENCE: Duration = Duration::from_secs(120);
 const NAMES: [&str; 5] = ["join", "rebalance", "leave", "crash", "resume"];
-/// Eager ones, and one that hands partitions over without stopping the others (KIP-429).
+/// Three eager assignors and the cooperative one (KIP-429).
 const ASSIGNORS: [&str; 4] = ["range", "roundrobin", "sticky", "cooperative-sticky"];
 
-/// A running member and what it has said so far.
+/// A running member and the state that it has reported so far.
 struct Member {
     process: Process,
     assigned: BTreeSet<i32>,
@@ -72,7 +73,7 @@ impl Member {
         self.records.iter().any(|record| record.number() == Some(number))
     }
 
-    /// Politely: its input ends, it leaves and exits.
+    /// Closes the member's input, so that it leaves the group cleanly and exits.
     fn leave(mut self) -> Result<Vec<Record>> {
         self.process.end_input();
         wait(&mut [&mut self], PATIENCE, "the member to leave", |members| members[0].ended)?;
@@ -81,7 +82,7 @@ impl Member {
     }
 }
 
-/// Listens to the members until the condition holds.
+/// Reads the members' output until the condition holds.
 fn wait(
     members: &mut [&mut Member],
     patience: Duration,
@@ -97,7 +98,7 @@ fn wait(
             return Ok(());
         }
         if let Some(gone) = members.iter().find(|member| member.ended) {
-            bail!("waiting for {what}, but a member ended: {}", last_line(&gone.process.errors()));
+            bail!("waiting for {what}, but a member exited: {}", last_line(&gone.process.errors()));
         }
         if Instant::now() > end {
             let has: Vec<_> =
@@ -111,7 +112,7 @@ fn wait(
     }
 }
 
-/// All partitions are owned, each by one member, and none by nobody's share.
+/// Whether every partition has exactly one owner and every member owns at least one.
 fn shared_out(members: &[&mut Member]) -> bool {
     let owned: usize = members.iter().map(|member| member.assigned.len()).sum();
     let all: BTreeSet<i32> =
@@ -133,7 +134,7 @@ pub fn run(bench: &Bench<'_>, report: &mut Report) {
             return;
         }
     };
-    // Each step stands on the one before it, so the first failure ends the story.
+    // Each step depends on the previous one, so stop at the first failure.
     let steps = [Group::join, Group::rebalance, Group::leave, Group::crash, Group::resume];
     for (name, step) in NAMES.into_iter().zip(steps) {
         if !report.note(name, step(&mut group)) {
@@ -142,7 +143,7 @@ pub fn run(bench: &Bench<'_>, report: &mut Report) {
     }
 }
 
-/// The members agree on one assignor, and the broker hands its assignments through.
+/// The members agree on one assignor, and the broker passes its assignments through.
 pub fn assignors(bench: &Bench<'_>, abilities: &Result<Abilities>, report: &mut Report) {
     for assignor in ASSIGNORS {
         if_able(assignor, abilities, |able| &able.assignors, report, || share_by(bench, assignor));
@@ -199,7 +200,7 @@ impl<'a> Group<'a> {
 
     /// Waits until the present members own everything, sends, and waits until they have read it.
     fn settle(&mut self, patience: Duration) -> Result<()> {
-        wait(&mut self.members(), patience, "the partitions to be shared out", shared_out)?;
+        wait(&mut self.members(), patience, "the partitions to be assigned", shared_out)?;
         let numbers = self.send()?;
         wait(&mut self.members(), PATIENCE, "the records", |members| {
             all_seen(members, numbers.clone())
@@ -223,7 +224,7 @@ impl<'a> Group<'a> {
         self.settle(PATIENCE)
     }
 
-    /// What the dead member had read but not committed may come again, so records may be seen twice here; none is lost.
+    /// Records that the dead member read but did not commit may be delivered twice; none is lost.
     fn crash(&mut self) -> Result<()> {
         self.rebalance()?;
         if let Some(mut second) = self.second.take() {
@@ -232,7 +233,7 @@ impl<'a> Group<'a> {
         self.settle(CRASH_PATIENCE)
     }
 
-    /// A member that comes after all have left gets exactly what nobody has read.
+    /// A member that joins after all others have left gets exactly the unread records.
     fn resume(&mut self) -> Result<()> {
         if let Some(first) = self.first.take() {
             first.leave()?;

@@ -1,5 +1,5 @@
-//! A fresh broker on an empty directory: Millrace as built, or Apache Kafka from its jars, or one that runs already.
-//! With `--nodes`, a cluster of them, of which one can be killed and started again.
+//! The broker under test: a fresh Millrace build or Apache Kafka on an empty directory, or an
+//! external broker. With `--nodes` it is a cluster, whose nodes can be killed and restarted.
 
 use crate::args::Broker;
 use crate::jars::Jars;
@@ -16,11 +16,11 @@ const START_PATIENCE: Duration = Duration::from_secs(90);
 const STOP_PATIENCE: Duration = Duration::from_secs(60);
 const CLUSTER_ID: &str = "bWlsbHJhY2UtY29tcGF0MA";
 
-/// How brokers are made in this run.
+/// How brokers are started in this run.
 pub struct Brokers {
     pub kind: Broker,
     pub bootstrap: Option<String>,
-    /// How many nodes a fresh broker is.
+    /// Number of nodes in a fresh cluster.
     pub nodes: usize,
     pub keep: bool,
     /// The binary under test.
@@ -30,13 +30,13 @@ pub struct Brokers {
 
 pub struct Node {
     pub bootstrap: String,
-    /// Where the broker keeps its data; nothing for a broker that was there before.
+    /// The broker's data directory; `None` for an external broker.
     pub data: Option<PathBuf>,
     members: Vec<Member>,
     keep: bool,
 }
 
-/// One process of a broker, and how it is started again.
+/// One broker process and the command that restarts it.
 struct Member {
     kind: Broker,
     port: u16,
@@ -68,7 +68,7 @@ impl Brokers {
         self.launch(vec![(command, ports[0])], self.kind, &data)
     }
 
-    /// As many nodes as asked for, each in both roles, in folders of their own.
+    /// A cluster of combined broker and controller nodes, each in its own folder.
     pub fn cluster(&self, kind: Broker, data: &Path) -> Result<Node> {
         let ports = free_ports(2 * self.nodes)?;
         let ports: Vec<(u16, u16)> = ports.chunks(2).map(|pair| (pair[0], pair[1])).collect();
@@ -102,7 +102,7 @@ impl Brokers {
             .into_iter()
             .map(|(command, port)| Member { kind, port, command, process: None })
             .collect();
-        // All are started before the first is waited for: alone it may have no majority.
+        // Start all nodes before waiting for any: one node alone may have no majority.
         members.iter_mut().try_for_each(Member::start)?;
         members.iter_mut().try_for_each(Member::wait_until_ready)?;
         if members.len() > 1 {
@@ -112,7 +112,8 @@ impl Brokers {
         Ok(Node { bootstrap, data, members, keep: self.keep })
     }
 
-    /// A node is ready when it is registered itself; a replicated topic needs all of them, whichever is asked.
+    /// A node is ready once it is registered itself, but creating a replicated topic needs every
+    /// node to know all the others.
     fn wait_until_acquainted(&self, bootstrap: &[String]) -> Result<()> {
         let mut wait = self.binary()?;
         let patience = START_PATIENCE.as_secs().to_string();
@@ -122,12 +123,13 @@ impl Brokers {
 
     fn binary(&self) -> Result<Command> {
         if !self.millrace.is_file() {
-            bail!("{} is not there; cargo xtask compat builds it", self.millrace.display());
+            bail!("{} does not exist; cargo xtask compat builds it", self.millrace.display());
         }
         Ok(Command::new(&self.millrace))
     }
 
-    /// One of several nodes, in both roles, from a `server.properties`. Kafka's directory is formatted if it is new.
+    /// The command for one combined broker and controller node, with a `server.properties`. Formats
+    /// Kafka's directory if it is new.
     fn configured(
         &self,
         kind: Broker,
@@ -155,7 +157,7 @@ impl Brokers {
     }
 }
 
-/// What is replicated has a replica on every node.
+/// Replicated topics get a replica on every node.
 fn kafka_properties(index: usize, ports: &[(u16, u16)], data: &Path) -> String {
     let (port, controller) = ports[index];
     let voters: Vec<String> = (1..)
@@ -187,8 +189,8 @@ fn kafka_properties(index: usize, ports: &[(u16, u16)], data: &Path) -> String {
     )
 }
 
-/// Kafka says that it has started on standard error, Millrace on standard output: by then it is one of the cluster's
-/// nodes, which its port does not tell.
+/// Waits for the startup message (Kafka: standard error; Millrace: standard output). The message
+/// shows that the node has joined the cluster, which an open port does not.
 fn wait_until_ready(process: &mut Process, kind: Broker, port: u16) -> Result<()> {
     let end = Instant::now() + START_PATIENCE;
     let mut told = false;
@@ -201,9 +203,9 @@ fn wait_until_ready(process: &mut Process, kind: Broker, port: u16) -> Result<()
             return Ok(());
         }
         if let Some(status) = process.exited()? {
-            bail!("{} ended with {status} at start: {}", kind.name(), process.last_words());
+            bail!("{} exited with {status} during startup: {}", kind.name(), process.last_words());
         }
-        // Its output is read, so that it never waits for us.
+        // Drain the output, so that the broker never blocks on the pipe.
         if let Line::Text(line) = process.line(Duration::from_millis(20)) {
             told |= line.contains("is ready");
         }
@@ -229,28 +231,28 @@ impl Member {
             return Ok(());
         };
         process.terminate();
-        let status = process.wait(STOP_PATIENCE).context("the broker does not stop")?;
-        // 143 is how the JVM says that SIGTERM ended it.
+        let status = process.wait(STOP_PATIENCE).context("the broker did not stop")?;
+        // The JVM exits with 143 after SIGTERM.
         if !status.success() && status.code() != Some(143) {
-            bail!("the broker ended with {status}: {}", process.last_words());
+            bail!("the broker exited with {status}: {}", process.last_words());
         }
         Ok(())
     }
 }
 
 impl Node {
-    /// A clean stop, as by SIGTERM; the directory stays.
+    /// Shuts down cleanly with SIGTERM and keeps the directory.
     pub fn stop(&mut self) -> Result<()> {
         self.members.iter_mut().try_for_each(Member::stop)
     }
 
-    /// Nothing if the broker is alive (or not ours), else what it said last.
+    /// Succeeds if the broker is alive or external; otherwise the error has its last output.
     pub fn check_alive(&mut self) -> Result<()> {
         for member in &mut self.members {
             if let Some(process) = &mut member.process
                 && let Some(status) = process.exited()?
             {
-                bail!("the broker ended with {status}: {}", process.last_words());
+                bail!("the broker exited with {status}: {}", process.last_words());
             }
         }
         Ok(())
@@ -259,11 +261,11 @@ impl Node {
     /// `kill -9` of the node with this id, from 1.
     pub fn kill(&mut self, id: usize) -> Result<()> {
         let member = self.members.get_mut(id - 1).context("no such node")?;
-        member.process.take().context("the node does not run")?.crash();
+        member.process.take().context("the node is not running")?.crash();
         Ok(())
     }
 
-    /// Starts what was killed, and waits until it serves.
+    /// Restarts the killed nodes and waits until they are ready.
     pub fn start_again(&mut self) -> Result<()> {
         for member in self.members.iter_mut().filter(|member| member.process.is_none()) {
             member.start()?;
@@ -284,7 +286,7 @@ impl Drop for Node {
     }
 }
 
-/// A topic as `millrace topic describe` tells it.
+/// The output of `millrace topic describe` for a topic.
 pub fn describe(millrace: &Path, bootstrap: &str, topic: &str) -> Result<serde_json::Value> {
     let mut command = Command::new(millrace);
     command.args(["topic", "describe", topic, "-o", "json", "--bootstrap", bootstrap]);
@@ -292,7 +294,7 @@ pub fn describe(millrace: &Path, bootstrap: &str, topic: &str) -> Result<serde_j
     if !output.status.success() {
         bail!("{}", String::from_utf8_lossy(&output.stderr).trim());
     }
-    serde_json::from_slice(&output.stdout).context("`topic describe` printed something else")
+    serde_json::from_slice(&output.stdout).context("`topic describe` printed invalid JSON")
 }
 
 /// The id of the node that leads the first partition of a topic.
@@ -311,8 +313,8 @@ pub fn fresh_folder() -> Result<PathBuf> {
     Ok(folder)
 }
 
-/// Ports that were free a moment ago, all different. Not of those that the system gives to outgoing connections
-/// (`net.ipv4.ip_local_port_range`): a client could take one while its node is away.
+/// Distinct ports that were free a moment ago. They are outside the ephemeral range
+/// (`net.ipv4.ip_local_port_range`), where a client could take one while its node is offline.
 fn free_ports(count: usize) -> Result<Vec<u16>> {
     static NEXT: AtomicU16 = AtomicU16::new(0);
     let first = std::process::id() as u16;

@@ -1,4 +1,4 @@
-//! What came of a scenario, and of a whole suite.
+//! The outcomes of scenarios and suites.
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -7,9 +7,9 @@ use std::fmt;
 #[serde(rename_all = "lowercase")]
 pub enum Outcome {
     Passed,
-    /// With the reason, as a person would tell it.
+    /// Failed, with a human-readable reason.
     Failed(String),
-    /// The client has no such thing.
+    /// The client does not support this feature.
     Absent,
 }
 
@@ -23,7 +23,7 @@ pub struct Scenario {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Report {
     pub suite: String,
-    /// What was installed, for the matrix: `kafkajs 2.2.4`.
+    /// The installed client and version, for the matrix: `kafkajs 2.2.4`.
     pub title: String,
     pub kind: Kind,
     pub scenarios: Vec<Scenario>,
@@ -34,7 +34,7 @@ pub struct Report {
 pub enum Kind {
     /// A client library or command-line client: a row of the matrix.
     Client,
-    /// A list of things that each stand for themselves.
+    /// A list of independent checks.
     List,
 }
 
@@ -43,7 +43,7 @@ impl Report {
         Self { suite: suite.to_owned(), title: title.to_owned(), kind, scenarios: Vec::new() }
     }
 
-    /// Notes the result of a scenario and tells it at once; true if it passed.
+    /// Records and prints the result of a scenario; returns true if it passed.
     pub fn note(&mut self, name: &str, result: anyhow::Result<()>) -> bool {
         let outcome = match result {
             Ok(()) => Outcome::Passed,

@@ -1,4 +1,4 @@
-//! The client commands of the `millrace` binary itself, as a person types them.
+//! Tests the client commands of the `millrace` binary, as a user would type them.
 
 use crate::clients::java_program;
 use crate::outcome::Report;
@@ -40,7 +40,7 @@ pub fn run(suites: &Suites, report: &mut Report) -> Result<()> {
 }
 
 impl Shell<'_> {
-    /// Standard output if it exits with 0, else what it told.
+    /// Returns standard output if the command exits with 0, and its error output otherwise.
     fn run(&self, words: &str, input: &str) -> Result<String> {
         let mut command = Command::new(&self.suites.brokers.millrace);
         command.args(words.split(' ')).args(["--bootstrap", &self.bootstrap]);
@@ -53,7 +53,7 @@ impl Shell<'_> {
             match process.line(Duration::from_millis(50)) {
                 Line::Text(line) => output = output + &line + "\n",
                 Line::Ended => break,
-                Line::NotYet if Instant::now() > end => bail!("`{words}` does not end"),
+                Line::NotYet if Instant::now() > end => bail!("`{words}` did not exit"),
                 Line::NotYet => {}
             }
         }
@@ -73,12 +73,12 @@ impl Shell<'_> {
         output.lines().map(|line| serde_json::from_str(line).context("not JSON")).collect()
     }
 
-    /// The command fails and says this.
+    /// Checks that the command fails with an error that contains `expected`.
     fn refuses(&self, words: &str, expected: &str) -> Result<()> {
         match self.run(words, "") {
-            Ok(output) => bail!("`{words}` succeeds: {output}"),
+            Ok(output) => bail!("`{words}` unexpectedly succeeded: {output}"),
             Err(told) if told.to_string().contains(expected) => Ok(()),
-            Err(told) => bail!("`{words}` tells: {told}"),
+            Err(told) => bail!("`{words}` failed with a different error: {told}"),
         }
     }
 }
@@ -104,7 +104,7 @@ fn produce_and_consume(shell: &Shell<'_>) -> Result<()> {
     let lines: String = (0..100).map(|i| format!("k{i}:v{i}\n")).collect();
     shell.run("produce orders --key-separator :", &lines)?;
     let records = shell.consume("orders")?;
-    ensure!(records.len() == 100, "{} of 100 records came", records.len());
+    ensure!(records.len() == 100, "{} of 100 records arrived", records.len());
     let odd = records.iter().find(|record| {
         let key = record["key"].as_str().unwrap_or_default();
         record["value"].as_str() != Some(&key.replacen('k', "v", 1))
@@ -134,7 +134,7 @@ fn places(shell: &Shell<'_>) -> Result<()> {
     Ok(())
 }
 
-/// Of a group that another client has left.
+/// Describes and lists a group while a Java consumer is a member, and after it has left.
 fn groups(shell: &Shell<'_>) -> Result<()> {
     let request = json!({"command": "member", "bootstrap": shell.bootstrap, "topic": "orders", "group": "readers"});
     let mut member = java_program(&shell.suites.jars).start(&request)?;
@@ -143,7 +143,7 @@ fn groups(shell: &Shell<'_>) -> Result<()> {
     while read < 100 {
         match member.line(Duration::from_millis(100)) {
             Line::Text(line) => read += i32::from(line.contains("\"record\"")),
-            _ => ensure!(Instant::now() < end, "{read} of 100 records came"),
+            _ => ensure!(Instant::now() < end, "{read} of 100 records arrived"),
         }
     }
     let described = shell.json("group describe readers")?;

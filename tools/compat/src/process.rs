@@ -1,7 +1,7 @@
-//! A child process that is watched line by line and can be stopped politely or not at all politely.
+//! A child process whose output is read line by line and that can be terminated or killed.
 //!
-//! It leads a process group of its own, so that a crash takes everything that it has started. Dropping it kills it: no
-//! test leaves a process behind.
+//! The child leads its own process group, so killing it also kills its descendants. Dropping it
+//! kills it, so no test leaks a process.
 
 use anyhow::{Context, Result, bail};
 use signal_hook::consts::{SIGINT, SIGTERM};
@@ -15,7 +15,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
-/// Of standard error the end is kept, for the reason of a failure.
+/// How much of the end of standard error is kept, to explain failures.
 const STDERR_KEPT_BYTES_MAX: usize = 64 * 1024;
 const POLL: Duration = Duration::from_millis(20);
 
@@ -31,7 +31,7 @@ impl Process {
         Self::start_logged(command, None)
     }
 
-    /// As [`Self::start`]; all that it says on standard error also goes to `log`, as it comes.
+    /// Like [`Self::start`], but also streams standard error to `log`.
     pub fn start_logged(command: &mut Command, mut log: Option<File>) -> Result<Self> {
         command
             .stdin(Stdio::piped())
@@ -50,7 +50,7 @@ impl Process {
         let kept = stderr.clone();
         std::thread::spawn(move || {
             read_lines(errors, |line| {
-                // A log that cannot be written stops nothing.
+                // A failure to write the log is ignored.
                 let _ = log.as_mut().map(|log| writeln!(log, "{line}"));
                 let mut kept = kept.lock().unwrap_or_else(|poisoned| poisoned.into_inner());
                 kept.push_str(&line);
@@ -67,7 +67,7 @@ impl Process {
         Ok(Self { child, input, lines, stderr })
     }
 
-    /// The next line of standard output, or nothing after `patience` or when there are no more.
+    /// The next line of standard output, waiting for at most `patience`.
     pub fn line(&self, patience: Duration) -> Line {
         match self.lines.recv_timeout(patience) {
             Ok(line) => Line::Text(line),
@@ -76,20 +76,20 @@ impl Process {
         }
     }
 
-    /// What standard error said, at most its end.
+    /// The retained end of standard error.
     pub fn errors(&self) -> String {
         let text = self.stderr.lock().unwrap_or_else(|poisoned| poisoned.into_inner());
         text.trim().to_owned()
     }
 
-    /// Why it ended, in one line: a panic's, else the last.
+    /// The reason for the exit in one line: the panic message, or else the last line of errors.
     pub fn last_words(&self) -> String {
         let errors = self.errors();
         let mut lines =
             errors.lines().map(str::trim).skip_while(|line| !line.contains("panicked at"));
         match (lines.next(), lines.next()) {
             (Some(place), Some(message)) => format!("{place} {message}"),
-            _ => errors.lines().last().unwrap_or("it said nothing").to_owned(),
+            _ => errors.lines().last().unwrap_or("no output").to_owned(),
         }
     }
 
@@ -108,7 +108,7 @@ impl Process {
 
     /// `kill -9` of the process and all that it started.
     pub fn crash(&mut self) {
-        // An id that was waited for may belong to somebody else by now.
+        // A reaped process id may already belong to another process.
         if matches!(self.child.try_wait(), Ok(None)) {
             signal("KILL", self.child.id());
             let _ = self.child.wait();
@@ -144,20 +144,20 @@ impl Drop for Process {
     }
 }
 
-/// To a whole process group. By the shell's own kill: it would be the only unsafe code here.
+/// Signals a whole process group using the shell's `kill`, which avoids unsafe code.
 fn signal(signal: &str, group: u32) {
     let kill = format!("kill -s {signal} -- -{group}");
     let _ = Command::new("sh").args(["-c", &kill]).stderr(Stdio::null()).status();
 }
 
-/// Groups that still run, for the case that a person stops us.
+/// Running process groups, to be killed if the user interrupts this program.
 static RUNNING: Mutex<BTreeSet<u32>> = Mutex::new(BTreeSet::new());
 
 fn running() -> MutexGuard<'static, BTreeSet<u32>> {
     RUNNING.lock().unwrap_or_else(|poisoned| poisoned.into_inner())
 }
 
-/// From here on an interrupt takes the children with it, which have left our process group.
+/// Installs a handler that kills the children on interrupt; they are outside our process group.
 pub fn stop_children_when_interrupted() -> Result<()> {
     let mut signals = Signals::new([SIGINT, SIGTERM]).context("cannot watch signals")?;
     std::thread::spawn(move || {

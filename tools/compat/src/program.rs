@@ -1,4 +1,4 @@
-//! A client program (`clients/README.md`): what it can be asked, what it prints.
+//! A client program (`clients/README.md`): its requests and its output events.
 
 use crate::process::{Line, Process};
 use anyhow::{Context, Result, bail};
@@ -10,7 +10,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 const PATIENCE: Duration = Duration::from_secs(60);
-/// For what is asked once more.
+/// The timeout for a second attempt.
 const MORE_PATIENCE: Duration = Duration::from_secs(180);
 
 /// How a client program is started.
@@ -33,7 +33,7 @@ pub enum Event {
     Codecs(Abilities),
 }
 
-/// What a library can do besides what all can.
+/// A library's optional features.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 pub struct Abilities {
     pub codecs: Vec<String>,
@@ -50,7 +50,7 @@ pub struct Record {
     pub partition: i32,
     pub offset: i64,
     pub key: String,
-    /// Without its padding; `size` is with it.
+    /// The value without its padding; `size` includes the padding.
     pub value: String,
     pub size: usize,
     pub timestamp: i64,
@@ -73,7 +73,7 @@ impl Program {
         Process::start(command.args(args).arg(request.to_string()))
     }
 
-    /// Runs a request that ends by itself and returns what it printed.
+    /// Runs a request to completion and returns the events that it printed.
     pub fn run(&self, request: &Value) -> Result<Vec<Event>> {
         self.run_within(PATIENCE, request)
     }
@@ -89,7 +89,7 @@ impl Program {
                 Line::NotYet if Instant::now() > end => {
                     let seen = events.len();
                     bail!(
-                        "no end after {} s, {seen} lines so far. {}",
+                        "still running after {} s, {seen} lines so far. {}",
                         patience.as_secs(),
                         last_line(&process.errors())
                     );
@@ -104,7 +104,7 @@ impl Program {
         Ok(events)
     }
 
-    /// With as many replicas as the broker has nodes, all of which `bootstrap` names.
+    /// Creates a topic with one replica per node; `bootstrap` must list all nodes.
     pub fn create(&self, bootstrap: &str, topic: &str, partitions: i32) -> Result<()> {
         let replicas = bootstrap.split(',').count();
         let request = json!({
@@ -146,14 +146,15 @@ impl Program {
         Ok(events.into_iter().filter_map(Event::record).collect())
     }
 
-    /// What the library can do. The broker has no part in it, so a failure says something of this host only, and it is
-    /// asked once more; another one is the caller's to tell, or the matrix would be short without a word.
+    /// Queries the library's features. No broker is involved, so a failure points at this host and
+    /// is retried once. The caller must report a second failure, or the matrix would silently omit
+    /// scenarios.
     pub fn abilities(&self) -> Result<Abilities> {
         match self.abilities_within(PATIENCE) {
             Ok(abilities) => Ok(abilities),
             Err(first) => self
                 .abilities_within(MORE_PATIENCE)
-                .with_context(|| format!("asked twice what it can do; first: {first:#}")),
+                .with_context(|| format!("feature query failed twice; first error: {first:#}")),
         }
     }
 
@@ -175,7 +176,7 @@ impl Event {
     }
 }
 
-/// An event, or nothing where a library writes to standard output on its own.
+/// Parses an event; `None` for lines that a library itself writes to standard output.
 pub fn parse(line: &str) -> Result<Option<Event>> {
     if !line.starts_with('{') {
         return Ok(None);
@@ -184,7 +185,7 @@ pub fn parse(line: &str) -> Result<Option<Event>> {
 }
 
 pub fn last_line(text: &str) -> &str {
-    text.lines().map(str::trim).rfind(|line| !line.is_empty()).unwrap_or("it said nothing")
+    text.lines().map(str::trim).rfind(|line| !line.is_empty()).unwrap_or("no output")
 }
 
 #[cfg(test)]
@@ -192,7 +193,7 @@ mod tests {
     use super::{Event, Program, parse};
 
     #[test]
-    fn the_lines_of_the_protocol_are_understood() {
+    fn protocol_lines_are_parsed() {
         let line = r#"{"event":"record","partition":1,"offset":2,"key":"k7","value":"v7","size":9,"timestamp":3}"#;
         let record = parse(line).unwrap().and_then(Event::record).unwrap();
         assert_eq!((record.number(), record.size), (Some(7), 9));
@@ -202,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn a_program_that_does_not_say_what_it_can_do_is_an_error_and_one_that_comes_round_is_not() {
+    fn a_failed_feature_query_is_retried_once_and_then_reported() {
         let dir = tempfile::tempdir().unwrap();
         let asked = dir.path().join("asked");
         let program = |script: String| {

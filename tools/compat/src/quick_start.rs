@@ -1,5 +1,5 @@
-//! The last steps of Apache Kafka's quick start: Kafka Connect copies a file through a topic into another file, and Kafka
-//! Streams counts words.
+//! The last steps of Apache Kafka's quick start: Kafka Connect copies a file through a topic into
+//! another file, and Kafka Streams counts words.
 
 use crate::node::{Node, fresh_folder};
 use crate::outcome::Report;
@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 const PATIENCE: Duration = Duration::from_secs(120);
 const LOOK_AGAIN: Duration = Duration::from_millis(100);
 const CONNECT: &str = "org.apache.kafka.connect.cli.ConnectStandalone";
-/// What is copied first, and what is added to it while it is copied.
+/// The file's initial content, and the text appended while Connect is running.
 const TEXT: [&str; 2] = ["foo\nbar\n", "another line\n"];
 /// The last counts of `WordCount.java`.
 const COUNTS: [&str; 8] =

@@ -1,4 +1,4 @@
-//! Which suites run, how many at a time, and what their results come to.
+//! Selects the suites, runs them concurrently and summarizes their results.
 
 use crate::args::{Args, Broker};
 use crate::cache::Cache;
@@ -23,7 +23,7 @@ enum Suite {
     List { name: &'static str, title: &'static str, run: fn(&Suites, &mut Report) -> Result<()> },
 }
 
-/// With one node: its files are looked at, and the tools are those of daily use.
+/// Suites for a single node: its segment files and the everyday tools.
 const LISTS: [Suite; 4] = [
     Suite::List { name: "millrace-client", title: "`millrace` as a client", run: own_client::run },
     Suite::List {
@@ -35,7 +35,7 @@ const LISTS: [Suite; 4] = [
     Suite::List { name: "quick-start", title: "Kafka's quick start", run: quick_start::run },
 ];
 
-/// With several.
+/// Suites for a cluster.
 const CLUSTER_LISTS: [Suite; 3] = [
     Suite::List { name: "millrace-client", title: "`millrace` as a client", run: own_client::run },
     Suite::List {
@@ -50,7 +50,7 @@ const CLUSTER_LISTS: [Suite; 3] = [
     },
 ];
 
-/// What every suite needs.
+/// State shared by all suites.
 pub struct Suites {
     pub brokers: Brokers,
     pub jars: Jars,
@@ -100,7 +100,7 @@ fn run_client(client: &Client, suites: &Suites, report: &mut Report) -> Result<(
 }
 
 fn chosen(args: &Args) -> Vec<Suite> {
-    // The lists first: they are the longest.
+    // Start the lists first: they take the longest.
     let lists = if args.nodes > 1 { CLUSTER_LISTS.to_vec() } else { LISTS.to_vec() };
     let all = lists.into_iter().chain(CLIENTS.iter().map(Suite::Client));
     all.filter(|suite| {
@@ -142,7 +142,8 @@ fn binary() -> PathBuf {
         .map_or_else(|| matrix::root().join("target/release/millrace"), PathBuf::from)
 }
 
-/// One after the other: several share a folder. What cannot be installed is told again where its suite runs.
+/// Installs clients sequentially, because several share a folder. A failure is reported again when
+/// the client's suite runs.
 fn install(chosen: &[Suite], cache: &Cache) {
     for suite in chosen {
         if let Suite::Client(client) = suite
@@ -175,9 +176,10 @@ fn run_all(chosen: Vec<Suite>, suites: &Suites, jobs: usize) -> Vec<Report> {
     reports
 }
 
-/// The failures once more, and the count. What Apache Kafka fails too is the client's own and counts for nothing.
+/// Prints the failures and the totals. A scenario that also fails on Apache Kafka is the client's
+/// fault and is not counted.
 fn tell(broker: Broker, nodes: usize, reports: &[Report]) -> Result<bool> {
-    let reference = matrix::reference(nodes).context("the results of Apache Kafka")?;
+    let reference = matrix::reference(nodes).context("cannot load Apache Kafka's results")?;
     let (mut passed, mut failed) = (0, 0);
     for report in reports {
         for scenario in &report.scenarios {

@@ -1,4 +1,4 @@
-//! What every client has to do against a fresh node, apart from groups (`membership`).
+//! The scenarios that every client runs against a fresh node, except for groups (`membership`).
 
 use crate::clients::Client;
 use crate::compacted;
@@ -12,7 +12,7 @@ use serde_json::json;
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-/// What a client has to do with one node as with several, in the order of the matrix.
+/// The scenarios for any number of nodes, in matrix order.
 const ALONE: [&str; 20] = [
     "create topic",
     "produce",
@@ -45,10 +45,11 @@ pub fn names(nodes: usize) -> Vec<&'static str> {
 const CODECS: [&str; 4] = ["gzip", "snappy", "lz4", "zstd"];
 const RECORDS: i64 = 100;
 const LARGE_BYTES: usize = 900_000;
-/// Not the broker's own clock, and not so old that retention takes it.
+/// Record age: distinct from the broker's clock, but within the retention period.
 const AGO: Duration = Duration::from_secs(3600);
 
-/// A client at work: its program, the node, and Java's program, which creates topics where the client cannot.
+/// A client under test: its program, the node, and the Java program, which creates topics if the
+/// client cannot.
 pub struct Bench<'a> {
     pub client: &'a Client,
     pub program: &'a Program,
@@ -114,7 +115,8 @@ pub fn run(bench: &Bench<'_>, report: &mut Report) {
     report.note(compacted::NAME, prepared.and_then(|()| compacted::check(bench)));
 }
 
-/// What only some libraries can: absent where one cannot, failed where it does not say.
+/// Runs a scenario for an optional feature. It is absent if the library lacks the feature, and
+/// failed if the feature query failed.
 pub fn if_able(
     name: &str,
     abilities: &Result<Abilities>,
@@ -133,14 +135,14 @@ pub fn if_able(
     }
 }
 
-/// Into a topic that does not exist yet; all other scenarios create theirs.
+/// Produces to a topic that does not exist yet; all other scenarios create theirs.
 fn produce(bench: &Bench<'_>) -> Result<()> {
     let topic = bench.topic("plain");
     bench.produce(&topic, 0..RECORDS, json!({}))?;
     has_numbers(&bench.read_back(&topic, RECORDS as usize)?, 0..RECORDS)
 }
 
-/// From all partitions.
+/// Consumes all partitions from the beginning.
 fn from_beginning(bench: &Bench<'_>) -> Result<()> {
     let topic = bench.topic("several");
     bench.create(&topic, 3)?;
@@ -163,7 +165,7 @@ fn headers(bench: &Bench<'_>) -> Result<()> {
             "header n of record {number}: {:?}",
             record.headers
         );
-        // kcat takes headers as text, so its bytes are others; all have to come back.
+        // kcat takes headers as text, so it sends different bytes; they must come back unchanged.
         let binary = record.headers.get("bin").map(String::as_str);
         ensure!(
             matches!(binary, Some("00ff" | "01")),
@@ -177,7 +179,7 @@ fn headers(bench: &Bench<'_>) -> Result<()> {
 fn large(bench: &Bench<'_>) -> Result<()> {
     let topic = bench.topic("large");
     bench.create(&topic, 2)?;
-    // One by one: kafkajs puts all that it is given into one batch, which then is too large.
+    // Send one by one: kafkajs puts all its input into one batch, which would be too large.
     for number in 0..3 {
         bench.produce(&topic, number..number + 1, json!({"size": LARGE_BYTES}))?;
     }
@@ -188,8 +190,8 @@ fn large(bench: &Bench<'_>) -> Result<()> {
     Ok(())
 }
 
-/// Two rounds, the second one later. Reading from the time of the second gives exactly what is at or behind the first
-/// record of that time in each partition.
+/// Produces two rounds with increasing timestamps. Reading from the second round's time must return
+/// exactly the records at or after the first record with that time.
 fn by_timestamp(bench: &Bench<'_>) -> Result<()> {
     let topic = bench.topic("time");
     bench.create(&topic, 1)?;
@@ -200,12 +202,17 @@ fn by_timestamp(bench: &Bench<'_>) -> Result<()> {
     let all = bench.consume(&topic, 10, None)?;
     has_numbers(&all, 0..10)?;
     let from = all[5].timestamp;
-    ensure!(from > all[4].timestamp, "timestamps do not grow: {} after {}", from, all[4].timestamp);
+    ensure!(
+        from > all[4].timestamp,
+        "timestamps do not increase: {} after {}",
+        from,
+        all[4].timestamp
+    );
     let later = bench.consume(&topic, 5, Some(from))?;
     has_numbers(&later, 5..10)
 }
 
-/// Records large enough and alike, so that compression is worth it; several batches.
+/// Produces several batches of large, similar records, so that compression pays off.
 fn compressed(bench: &Bench<'_>, codec: &str) -> Result<()> {
     let topic = bench.topic(codec);
     bench.create(&topic, 2)?;
@@ -214,7 +221,7 @@ fn compressed(bench: &Bench<'_>, codec: &str) -> Result<()> {
     has_numbers(&records, 0..200)
 }
 
-/// Exactly these numbers, each once, and in each partition in the order of their offsets.
+/// Checks for exactly these numbers, each once, in offset order within each partition.
 pub fn has_numbers(records: &[Record], expected: std::ops::Range<i64>) -> Result<()> {
     let mut seen = BTreeMap::new();
     let mut ends = BTreeMap::new();
@@ -224,7 +231,7 @@ pub fn has_numbers(records: &[Record], expected: std::ops::Range<i64>) -> Result
         };
         if let Some(other) = seen.insert(number, record) {
             bail!(
-                "record {number} came twice, at {}-{} and {}-{}",
+                "record {number} was read twice, at {}-{} and {}-{}",
                 other.partition,
                 other.offset,
                 record.partition,
@@ -265,24 +272,24 @@ mod tests {
     }
 
     #[test]
-    fn what_a_library_does_not_tell_of_has_failed_and_what_it_cannot_is_absent() {
+    fn a_failed_feature_query_fails_the_scenario_and_a_missing_feature_is_absent() {
         let mut report = Report::new("x", "x 1", Kind::Client);
         let can = Abilities { codecs: vec!["gzip".to_owned()], ..Abilities::default() };
         for (name, abilities) in [
             ("gzip", Ok(can.clone())),
             ("lz4", Ok(can)),
-            ("zstd", Err(anyhow::anyhow!("no end after 60 s"))),
+            ("zstd", Err(anyhow::anyhow!("still running after 60 s"))),
         ] {
             if_able(name, &abilities, |able| &able.codecs, &mut report, || Ok(()));
         }
         assert_eq!(report.outcome("gzip"), Some(&Outcome::Passed));
         assert_eq!(report.outcome("lz4"), Some(&Outcome::Absent));
-        let failed = Outcome::Failed("no end after 60 s".to_owned());
+        let failed = Outcome::Failed("still running after 60 s".to_owned());
         assert_eq!(report.outcome("zstd"), Some(&failed));
     }
 
     #[test]
-    fn lost_doubled_disordered_and_strange_records_are_each_told() {
+    fn lost_duplicated_reordered_and_unexpected_records_are_each_reported() {
         assert!(has_numbers(&[record(0, 0), record(1, 1)], 0..2).is_ok());
         let told = |records: &[Record]| has_numbers(records, 0..2).unwrap_err().to_string();
         assert!(told(&[record(0, 0)]).contains("missing"));

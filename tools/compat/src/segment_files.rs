@@ -1,9 +1,9 @@
-//! The files that a broker leaves behind, as Apache Kafka sees them.
+//! Verifies a broker's segment files with Apache Kafka.
 //!
-//! Its own DumpLogSegments reads every segment and checks every index. Then Apache Kafka itself adopts the partition
-//! directories: it creates the same topic, so that it has an id for it, is stopped, gets the segment files in place of
-//! its own empty ones, forgets that it was shut down cleanly, so that it recovers every segment (and rebuilds and compares what it
-//! needs), and serves the records to its own client.
+//! Kafka's DumpLogSegments reads every segment and checks every index. Then Apache Kafka adopts the
+//! partition directories: it creates the same topic to get a topic id, stops, and has its empty
+//! segment files replaced. Its clean-shutdown marker is removed, so it recovers every segment on
+//! restart, and it then serves the records to its own client.
 
 use crate::args::Broker;
 use crate::clients::java_program;
@@ -24,7 +24,7 @@ const PER_ROUND: i64 = 400;
 const TOTAL: usize = CODECS.len() * PER_ROUND as usize;
 /// Small enough for several segments per partition, and every 4 KiB has its index entry.
 const SEGMENT_BYTES: &str = "segment.bytes=1048576";
-/// What belongs to the broker that wrote it and may not move: the topic's id.
+/// The one file that must not be copied: it holds the writing broker's topic id.
 const OWN_FILE: &str = "partition.metadata";
 
 pub fn run(suites: &Suites, report: &mut Report) -> Result<()> {
@@ -38,7 +38,7 @@ pub fn run(suites: &Suites, report: &mut Report) -> Result<()> {
     node.stop()?;
     let partitions = partition_folders(&data)?;
     report.note("kafka-dump-log reads every segment", dump(suites, &partitions, &written));
-    report.note("kafka-dump-log finds every index sound", check_indexes(suites, &partitions));
+    report.note("kafka-dump-log finds every index valid", check_indexes(suites, &partitions));
     report.note(
         "Apache Kafka serves the files as its own",
         adopt(suites, &program, &partitions, &written),
@@ -129,7 +129,7 @@ fn dump_log(suites: &Suites, files: &[PathBuf], more: &[&str]) -> Result<String>
     ensure!(
         output.status.success() && complaint.is_none(),
         "{}",
-        complaint.unwrap_or("it failed without a word")
+        complaint.unwrap_or("DumpLogSegments failed without a message")
     );
     Ok(told)
 }
@@ -147,7 +147,7 @@ fn dump(suites: &Suites, partitions: &[PathBuf], written: &[Record]) -> Result<(
     Ok(())
 }
 
-/// With the sanity check, and once more entry by entry against the log beside it.
+/// Runs the index sanity check, then verifies every index entry against its log.
 fn check_indexes(suites: &Suites, partitions: &[PathBuf]) -> Result<()> {
     let all = files(partitions, &["index", "timeindex", "txnindex", "snapshot"])?;
     let indexes = files(partitions, &["index", "timeindex"])?;

@@ -1,9 +1,9 @@
-//! The package managers that clients come from. Each missing one is told in one sentence with what to install.
+//! The package managers that install clients. A missing one is reported with installation advice.
 
 use anyhow::{Context, Result, bail};
 use std::process::Command;
 
-/// A program and how a person gets it.
+/// A program and how to install it.
 pub struct Tool {
     pub program: &'static str,
     pub remedy: &'static str,
@@ -27,7 +27,7 @@ pub const KCAT: Tool = Tool { program: "kcat", remedy: "install kcat (apt-get in
 pub const CARGO: Tool = Tool { program: "cargo", remedy: "install Rust (https://rustup.rs)" };
 
 impl Tool {
-    /// A command of this tool, or one sentence if it is not on the PATH.
+    /// A command for this tool, or an error with the remedy if it is not on the PATH.
     pub fn command(&self) -> Result<Command> {
         let path = std::env::var_os("PATH").unwrap_or_default();
         if !std::env::split_paths(&path).any(|dir| dir.join(self.program).is_file()) {
@@ -45,5 +45,5 @@ pub fn must(command: &mut Command) -> Result<()> {
         return Ok(());
     }
     let told = [output.stdout, output.stderr].concat();
-    bail!("{program} ended with {}:\n{}", output.status, String::from_utf8_lossy(&told).trim())
+    bail!("{program} exited with {}:\n{}", output.status, String::from_utf8_lossy(&told).trim())
 }

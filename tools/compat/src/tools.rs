@@ -1,7 +1,7 @@
-//! Apache Kafka's own command-line tools against a node, in the order in which a person would try them.
+//! Runs Apache Kafka's command-line tools against a node, in the order a user would try them.
 //!
-//! Each check runs one tool with ordinary arguments and looks for what it has to print. They share one node and build
-//! on each other's topics, so a failure names the tool, and what follows may fail because of it.
+//! Each check runs one tool with ordinary arguments and looks for the expected output. The checks
+//! share one node and build on each other's topics, so one failure may cause later ones.
 
 use crate::node::Node;
 use crate::outcome::Report;
@@ -19,7 +19,7 @@ const PERF_RECORDS: &str = "20000";
 pub struct Kit<'a> {
     pub suites: &'a Suites,
     pub bootstrap: String,
-    /// Where the cluster keeps its data, if it is ours.
+    /// The cluster's data directory, unless the cluster is external.
     pub data: Option<PathBuf>,
 }
 
@@ -60,15 +60,15 @@ pub fn run(suites: &Suites, report: &mut Report) -> Result<()> {
 }
 
 impl Kit<'_> {
-    /// Runs a tool to its end; its output if it exits with 0.
+    /// Runs a tool to completion and returns its output if it exits with 0.
     pub fn tool(&self, class: &str, args: &[&str]) -> Result<String> {
         self.fed(class, args, "")
     }
 
-    /// Runs a tool that has to fail and say why.
+    /// Runs a tool that must fail with a message containing `why`.
     pub fn refused(&self, class: &str, args: &[&str], why: &str) -> Result<()> {
         let (status, told) = self.run(class, args, "")?;
-        ensure!(!status.success(), "it was not refused: {}", last_line(&told));
+        ensure!(!status.success(), "the tool unexpectedly succeeded: {}", last_line(&told));
         shows(&told, &[why])
     }
 
@@ -78,14 +78,14 @@ impl Kit<'_> {
         Ok(told)
     }
 
-    /// How a tool ends, and all that it says.
+    /// Returns a tool's exit status and all its output.
     fn run(&self, class: &str, args: &[&str], input: &str) -> Result<(ExitStatus, String)> {
         let mut command: Command = self.suites.jars.java(class);
         if !NAMES_SERVER_ITSELF.contains(&class) {
             command.args(["--bootstrap-server", &self.bootstrap]);
         }
         let mut process = Process::start(command.args(args))?;
-        // A tool that fails early does not read its input; its own words say why.
+        // A tool that fails early does not read its input; its error output explains the failure.
         let _ = process.write(input.as_bytes());
         process.end_input();
         let output = read(&process)?;
@@ -106,14 +106,18 @@ fn read(process: &Process) -> Result<String> {
             Line::Text(line) => output = output + &line + "\n",
             Line::Ended => return Ok(output),
             Line::NotYet if Instant::now() > end => {
-                bail!("no end after {} s: {}", PATIENCE.as_secs(), last_line(&process.errors()))
+                bail!(
+                    "still running after {} s: {}",
+                    PATIENCE.as_secs(),
+                    last_line(&process.errors())
+                )
             }
             Line::NotYet => {}
         }
     }
 }
 
-/// Every expected text stands in the output; blanks count as one.
+/// Checks that the output contains every expected text, with runs of whitespace collapsed.
 pub fn shows(output: &str, expected: &[&str]) -> Result<()> {
     let flat = output.split_whitespace().collect::<Vec<_>>().join(" ");
     let missing = expected.iter().find(|text| !flat.contains(**text));
@@ -125,7 +129,7 @@ pub fn shows(output: &str, expected: &[&str]) -> Result<()> {
 
 pub const PERFORMANCE: &str = "org.apache.kafka.tools.ProducerPerformance";
 pub const CLUSTER: &str = "org.apache.kafka.tools.ClusterTool";
-/// Tools that take the server elsewhere than first.
+/// Tools that do not take `--bootstrap-server` as their first argument.
 const NAMES_SERVER_ITSELF: [&str; 2] = [PERFORMANCE, CLUSTER];
 pub const TOPICS: &str = "org.apache.kafka.tools.TopicCommand";
 const GROUPS: &str = "org.apache.kafka.tools.consumer.group.ConsumerGroupCommand";
@@ -203,7 +207,7 @@ fn fifty(output: &str) -> Result<()> {
     let mut found: Vec<&str> = output.lines().filter(|line| line.starts_with("value")).collect();
     found.sort_unstable();
     found.dedup();
-    ensure!(found.len() == 50, "50 values were sent, {} came", found.len());
+    ensure!(found.len() == 50, "50 values were sent, {} arrived", found.len());
     Ok(())
 }
 
@@ -262,14 +266,12 @@ fn end_offsets(kit: &Kit<'_>, time: &str) -> Result<i64> {
         .lines()
         .filter(|line| line.starts_with("tools:"))
         .map(|line| line.rsplit(':').next());
-    ends.map(|end| {
-        end.and_then(|end| end.parse::<i64>().ok()).context("an offset that is no number")
-    })
-    .sum()
+    ends.map(|end| end.and_then(|end| end.parse::<i64>().ok()).context("an offset is not a number"))
+        .sum()
 }
 
 fn offsets(kit: &Kit<'_>) -> Result<()> {
-    ensure!(end_offsets(kit, "latest")? == 50, "the end offsets are not 50 together");
+    ensure!(end_offsets(kit, "latest")? == 50, "the end offsets do not add up to 50");
     ensure!(end_offsets(kit, "earliest")? == 0, "the log does not start at 0");
     Ok(())
 }
@@ -312,7 +314,7 @@ fn producer_perf(kit: &Kit<'_>) -> Result<()> {
 fn consumer_perf(kit: &Kit<'_>) -> Result<()> {
     let args = ["--topic", "perf", "--num-records", PERF_RECORDS, "--timeout", "60000"];
     let output = kit.tool("org.apache.kafka.tools.ConsumerPerformance", &args)?;
-    ensure!(output.contains("20000"), "not all records came: {}", last_line(&output));
+    ensure!(output.contains("20000"), "not all records arrived: {}", last_line(&output));
     Ok(())
 }
 
@@ -325,7 +327,7 @@ fn verifiable_producer(kit: &Kit<'_>) -> Result<()> {
     )
 }
 
-/// It runs until it has verified as many, then leaves the group.
+/// The tool runs until it has verified `--max-messages` records, then leaves the group.
 fn verifiable_consumer(kit: &Kit<'_>) -> Result<()> {
     let args = [
         "--topic",

@@ -1,4 +1,4 @@
-//! One topic per number of partitions, one departure after the other.
+//! Runs one topic per partition count and takes its leaders down one after another.
 
 use std::time::{Duration, Instant};
 
@@ -18,7 +18,7 @@ const REPEATS_QUICK: usize = 3;
 /// Partitions that are written to.
 const WATCHED_MAX: usize = 24;
 const BEFORE: Duration = Duration::from_secs(1);
-/// Longer is not waited for.
+/// Maximum time to wait for a partition to become available again.
 const UNAVAILABLE_MAX: Duration = Duration::from_secs(120);
 const IN_SYNC_LIMIT: Duration = Duration::from_secs(120);
 
@@ -41,7 +41,7 @@ pub fn run(
     Ok(samples)
 }
 
-/// What one departure did.
+/// The result of one failover.
 struct Outcome {
     unavailable_ms: Vec<f64>,
     lost: u64,
@@ -91,7 +91,7 @@ fn summary(mut sample: Sample, outcomes: &[Outcome]) -> Sample {
     sample
 }
 
-/// Takes the node away that leads most, and lets it come back.
+/// Takes down the node that leads the most partitions, then brings it back.
 fn depart_once(
     cluster: &mut Cluster,
     topic: &str,
@@ -103,12 +103,12 @@ fn depart_once(
     let addresses: Vec<_> = cluster.members().iter().map(|m| m.address).collect();
     let mut writers = writers::Writers::open(topic, &watched, &addresses)?;
     writers.run_for(BEFORE, UNAVAILABLE_MAX)?;
-    // who acknowledges leads; a node that has just started may tell of leaders of before
-    let leader = writers.busiest().context("nobody acknowledges")?;
+    // Identify leaders by acknowledgements: a freshly started node may return stale metadata.
+    let leader = writers.busiest().context("no node acknowledged a record")?;
     let victim = cluster.members().iter().find(|m| m.address == leader);
-    let victim = victim.context("a leader that was not started")?.id;
+    let victim = victim.context("the leader is not one of the started nodes")?.id;
     let since = match departure {
-        // it goes on acknowledging until it has handed over
+        // The node keeps acknowledging until it has transferred leadership.
         Departure::Stop => writers::Since::LastAcknowledged,
         Departure::Kill | Departure::Pause => writers::Since::At(now_ns()),
     };
@@ -117,7 +117,7 @@ fn depart_once(
     let acknowledged = writers.finish()?;
 
     let survivor = addresses.iter().find(|address| **address != leader);
-    let survivor = *survivor.context("one node only")?;
+    let survivor = *survivor.context("failover needs more than one node")?;
     let lost = verification::count_lost(survivor, topic, &acknowledged)
         .with_context(|| format!("after {} of {leader}", departure.name()))?;
     let restarted = cluster.bring_back(victim, departure)?;
@@ -142,7 +142,7 @@ fn wait_until_in_sync(cluster: &Cluster, topic: &str, count: i32) -> Result<()> 
         if start.elapsed() > IN_SYNC_LIMIT {
             bail!("only {full} of {count} partitions have all replicas in sync");
         }
-        // the answer is long where there are many
+        // With many partitions the response is large, so poll less often.
         std::thread::sleep(Duration::from_millis(50 + count as u64 / 20));
     }
 }

@@ -1,4 +1,4 @@
-//! Looks for every acknowledged record in the logs of the leaders of now.
+//! Verifies that the current leaders' logs contain every acknowledged record.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -13,7 +13,7 @@ const LIMIT: Duration = Duration::from_secs(60);
 const ANSWER_LIMIT: Duration = Duration::from_secs(5);
 const FETCH_BYTES: i32 = 1 << 20;
 
-/// How many acknowledged records are not there.
+/// Counts the acknowledged records that are missing.
 pub fn count_lost(node: SocketAddr, topic: &str, acknowledged: &Acknowledged) -> Result<u64> {
     let mut lost = 0;
     let mut leaders: BTreeMap<SocketAddr, Vec<i32>> = BTreeMap::new();
@@ -51,7 +51,7 @@ fn missing(
             break;
         }
         if start.elapsed() > LIMIT {
-            bail!("{topic}-{partition} cannot be read");
+            bail!("timed out reading {topic}-{partition}");
         }
     }
     Ok(wanted.len() as u64)
@@ -91,7 +91,7 @@ fn fetch(
             return Ok(end);
         }
         if asked.elapsed() > ANSWER_LIMIT {
-            bail!("no answer to a fetch");
+            bail!("timed out waiting for a fetch response");
         }
     }
 }

@@ -1,5 +1,5 @@
-//! One writer per watched partition and node, each with a connection of its own and at most one
-//! record out. Who does not lead refuses; who has ended is left alone.
+//! One writer per watched partition and node, each with its own connection and at most one record
+//! in flight. Followers reject the records; a writer stops when its node has exited.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -12,10 +12,10 @@ use record::BatchBuilder;
 use crate::clock::{now_ns, wall_ms};
 use crate::wire::{Connection, PartitionBatch, encode_produce, parse_produce};
 
-/// Between two records of a writer.
+/// Interval between two records of a writer.
 const PACE_NS: u64 = 25_000_000;
 
-/// Numbers of acknowledged records by partition.
+/// Ids of the acknowledged records, by partition.
 pub type Acknowledged = BTreeMap<i32, Vec<u64>>;
 
 pub struct Writers {
@@ -23,24 +23,24 @@ pub struct Writers {
     writers: Vec<Writer>,
     next_number: u64,
     acknowledged: Acknowledged,
-    /// Who acknowledged last, and when.
+    /// For each partition, the node that acknowledged last, and when.
     leaders: BTreeMap<i32, (SocketAddr, u64)>,
 }
 
-/// From when the time without a leader counts.
+/// The start of the measured unavailability.
 #[derive(Clone, Copy, Debug)]
 pub enum Since {
     At(u64),
-    /// From what the old leader acknowledged last, partition by partition.
+    /// The old leader's last acknowledgement, per partition.
     LastAcknowledged,
 }
 
 struct Writer {
     node: SocketAddr,
     partition: i32,
-    /// None: the node has ended.
+    /// `None` once the node has exited.
     connection: Option<Connection>,
-    /// The record that is out.
+    /// The record in flight.
     sent: Option<u64>,
     next_ns: u64,
 }
@@ -73,7 +73,8 @@ impl Writers {
         Ok(Writers { topic, writers, next_number: 1, acknowledged, leaders })
     }
 
-    /// Runs for `time`, and on until every watched partition has accepted a record, at most for `limit` in all.
+    /// Runs for at least `time` and until every watched partition has accepted a record, but for at
+    /// most `limit` in total.
     pub fn run_for(&mut self, time: Duration, limit: Duration) -> Result<()> {
         let begin = now_ns();
         loop {
@@ -82,7 +83,7 @@ impl Writers {
             match self.acknowledged.iter().find(|(_, numbers)| numbers.is_empty()) {
                 None if ran >= time => return Ok(()),
                 Some((partition, _)) if ran >= limit => {
-                    bail!("{}-{partition} accepts nothing in {limit:?}", self.topic)
+                    bail!("{}-{partition} accepted no record within {limit:?}", self.topic)
                 }
                 _ => {}
             }
@@ -98,8 +99,8 @@ impl Writers {
         led.into_iter().max_by_key(|(_, count)| *count).map(|(leader, _)| leader)
     }
 
-    /// Runs until a survivor has acknowledged a record of every partition that `gone` led; tells
-    /// how long after `since` each was, in nanoseconds.
+    /// Runs until a survivor has acknowledged a record for every partition that `gone` led. Returns
+    /// each partition's time from `since`, in nanoseconds.
     pub fn until_available(
         &mut self,
         gone: SocketAddr,
@@ -125,13 +126,13 @@ impl Writers {
             }
             if now_ns() - begin > limit.as_nanos() as u64 {
                 let missing = last.len() - back.len();
-                bail!("{missing} partitions accept nothing after {limit:?}");
+                bail!("{missing} partitions are still unavailable after {limit:?}");
             }
         }
         Ok(back.into_values().collect())
     }
 
-    /// Goes on for a moment; gives what was acknowledged in all.
+    /// Runs briefly, then returns all acknowledged records.
     pub fn finish(mut self) -> Result<Acknowledged> {
         const AFTER: Duration = Duration::from_millis(500);
         self.run_for(AFTER, AFTER)?;
@@ -145,7 +146,7 @@ impl Writers {
                 continue;
             }
             if writer.turn(&self.topic, &mut self.next_number, &mut acks).is_err() {
-                // the end of a connection, with whatever was out
+                // The connection closed; the record in flight is abandoned.
                 writer.connection = None;
             }
         }

@@ -35,7 +35,7 @@ import org.apache.kafka.common.errors.RebalanceInProgressException;
 import org.apache.kafka.common.serialization.ByteArrayDeserializer;
 import org.apache.kafka.common.serialization.ByteArraySerializer;
 
-/** Load and readers on Kafka's Java client; see ../README.md for what this program is asked and prints. */
+/** Producers and consumers on Kafka's Java client; ../README.md describes the input and output. */
 public final class Load {
     private static final ObjectMapper JSON = new ObjectMapper();
     private static final PrintStream OUT = new PrintStream(System.out, false);
@@ -43,7 +43,7 @@ public final class Load {
     private static final Duration POLL = Duration.ofMillis(100);
     private static final Duration ASK = Duration.ofSeconds(5);
     private static final long INTERVAL_NS = TimeUnit.MILLISECONDS.toNanos(700);
-    private static final long READ_PATIENCE_NS = TimeUnit.SECONDS.toNanos(180);
+    private static final long READ_TIMEOUT_NS = TimeUnit.SECONDS.toNanos(180);
 
     private static JsonNode request;
     private static String topic;
@@ -62,7 +62,7 @@ public final class Load {
             try {
                 System.in.readAllBytes();
             } catch (java.io.IOException gone) {
-                // the same as its end
+                // Treat a read error as end of input.
             }
             stopped = true;
         });
@@ -99,11 +99,11 @@ public final class Load {
         }
     }
 
-    // The lines of the history.
+    // History events.
 
     private record Op(long id, long process, String op) {
         void end(String outcome, ObjectNode more) {
-            say(this, outcome, now(), more);
+            emit(this, outcome, now(), more);
         }
     }
 
@@ -114,11 +114,11 @@ public final class Load {
 
     private static Op begin(long process, String name, long time, ObjectNode more) {
         Op op = new Op(NEXT_OP.getAndIncrement(), process, name);
-        say(op, "invoke", time, more);
+        emit(op, "invoke", time, more);
         return op;
     }
 
-    private static void say(Op op, String event, long time, ObjectNode more) {
+    private static void emit(Op op, String event, long time, ObjectNode more) {
         ObjectNode line = JSON.createObjectNode().put("id", op.id).put("process", op.process).put("time", time)
             .put("type", event).put("op", op.op);
         line.setAll(more);
@@ -190,7 +190,7 @@ public final class Load {
                     if (early > 0) {
                         LockSupport.parkNanos(early);
                     } else {
-                        // After a pause it goes on at its rate and does not catch up.
+                        // After a pause, resume at the normal rate instead of catching up.
                         next = Math.max(next, System.nanoTime() - TimeUnit.SECONDS.toNanos(1));
                     }
                 }
@@ -216,7 +216,8 @@ public final class Load {
                 op.end(error == null ? "ok" : fenced ? "fail" : "info", sends(partition, value, offset));
             });
         } catch (KafkaException error) {
-            // It has no metadata or has failed for good. The callback may have told already, so this is not repeated.
+            // The producer has no metadata or failed fatally. The callback may already have
+            // recorded the outcome, so it is not recorded here.
             if (!(error instanceof org.apache.kafka.common.errors.TimeoutException)) {
                 fatal.compareAndSet(null, error);
             }
@@ -243,7 +244,7 @@ public final class Load {
         return all;
     }
 
-    /** Polls once; where each partition stands after it. */
+    /** Polls once; returns the next offset of each partition that returned records. */
     private static TreeMap<Integer, Long> poll(KafkaConsumer<byte[], byte[]> consumer, long process, boolean[] rebalanced) {
         TreeMap<Integer, Long> next = new TreeMap<>();
         long began = now();
@@ -383,7 +384,7 @@ public final class Load {
         try (var consumer = consumer("unused")) {
             consumer.assign(all());
             consumer.seekToBeginning(all());
-            Map<TopicPartition, Long> ends = consumer.endOffsets(all(), Duration.ofNanos(READ_PATIENCE_NS));
+            Map<TopicPartition, Long> ends = consumer.endOffsets(all(), Duration.ofNanos(READ_TIMEOUT_NS));
             TreeMap<Integer, Long> left = new TreeMap<>();
             ends.forEach((partition, end) -> {
                 if (end > 0) {
@@ -397,8 +398,8 @@ public final class Load {
                     moved = System.nanoTime();
                 }
                 left.entrySet().removeIf(end -> next.getOrDefault(end.getKey(), 0L) >= end.getValue());
-                if (System.nanoTime() - moved > READ_PATIENCE_NS) {
-                    throw new IllegalStateException("these partitions cannot be read to their ends: " + left);
+                if (System.nanoTime() - moved > READ_TIMEOUT_NS) {
+                    throw new IllegalStateException("timed out reading these partitions to the end: " + left);
                 }
             }
         }

@@ -1,4 +1,4 @@
-"""kcat, the command-line client on librdkafka: its arguments and output, told in the lines of ../README.md."""
+"""Adapts kcat, the command-line client on librdkafka, to the protocol in ../README.md."""
 
 import json
 import re
@@ -10,11 +10,11 @@ import threading
 FORMAT = "%p\x1f%o\x1f%k\x1f%S\x1f%T\x1f%h\x1f%s\n"
 
 
-# Threads speak, too, and print writes a line and its end apart.
+# Several threads print, and print writes a line and its newline separately.
 OUTPUT = threading.Lock()
 
 
-def say(event, **fields):
+def emit(event, **fields):
     with OUTPUT:
         print(json.dumps({"event": event, **fields}), flush=True)
 
@@ -31,15 +31,15 @@ def produce(req):
         args += ["-X", "enable.idempotence=true"]
     for i in range(req["first"], req["first"] + req["count"]):
         value = f"v{i}".ljust(req.get("size") or 0, ".")
-        # Headers are arguments of a whole run of kcat, so records with headers are sent by a run each.
+        # Headers apply to a whole kcat invocation, so each record with headers needs its own.
         headers = ["-H", f"n=h{i}", "-H", "bin=\x01"] if req.get("headers") else []
         if headers or i == req["first"]:
             run = kcat(req, *args, *headers, stdin=subprocess.PIPE)
         if req.get("chunk") and (i - req["first"]) % req["chunk"] == 0:
             if i > req["first"]:
-                # handed to kcat; whether all was acknowledged is known when it ends
+                # Handed to kcat; only its exit status shows whether all were acknowledged.
                 run.stdin.flush()
-                say("sent")
+                emit("sent")
             if not sys.stdin.readline():
                 break
         run.stdin.write(f"k{i}\x1f{value}\n".encode())
@@ -48,20 +48,20 @@ def produce(req):
     if not req.get("headers"):
         finish(run)
     if req.get("chunk"):
-        say("sent")
-    say("done")
+        emit("sent")
+    emit("done")
 
 
 def finish(run):
     run.stdin.close()
     if run.wait():
-        raise SystemExit(f"kcat ended with {run.returncode}")
+        raise SystemExit(f"kcat exited with {run.returncode}")
 
 
-def say_line(line):
+def emit_line(line):
     partition, offset, key, size, timestamp, headers, value = line.rstrip("\n").split("\x1f")
     pairs = (pair.split("=", 1) for pair in headers.split(",") if pair)
-    say(
+    emit(
         "record",
         partition=int(partition),
         offset=int(offset),
@@ -78,7 +78,7 @@ def consume(req):
     args = ["-C", "-t", req["topic"], "-o", start, "-u", "-f", FORMAT]
     with kcat(req, *args, stdout=subprocess.PIPE, text=True) as run:
         for _, line in zip(range(req["count"]), run.stdout):
-            say_line(line)
+            emit_line(line)
         run.terminate()
 
 
@@ -92,21 +92,21 @@ def member(req):
     def assignments():
         for line in run.stderr:
             if "rebalanced" in line and ": assigned:" in line:
-                say("assigned", partitions=sorted(map(int, re.findall(r"\[(\d+)\]", line.split(": assigned:")[1]))))
+                emit("assigned", partitions=sorted(map(int, re.findall(r"\[(\d+)\]", line.split(": assigned:")[1]))))
             elif "rebalanced" not in line and not line.startswith("% Waiting") and not line.startswith("% Reached"):
                 sys.stderr.write(line)
 
     threading.Thread(target=assignments, daemon=True).start()
     threading.Thread(target=lambda: (sys.stdin.read(), run.terminate()), daemon=True).start()
     for line in run.stdout:
-        say_line(line)
+        emit_line(line)
     run.wait()
-    say("left")
+    emit("left")
 
 
 def codecs(_req):
     # kcat itself cannot follow an incremental rebalance
-    say("codecs", codecs=["gzip", "snappy", "lz4", "zstd"], assignors=["range", "roundrobin"], idempotent=True)
+    emit("codecs", codecs=["gzip", "snappy", "lz4", "zstd"], assignors=["range", "roundrobin"], idempotent=True)
 
 
 if __name__ == "__main__":

@@ -1,5 +1,6 @@
-// kafkajs. It reads only through groups, so `consume` makes one up. Gzip is its own codec; the others are
-// plugged in. Its makers' plugins for lz4 and zstd are native modules that a current Node.js does not build; these are not.
+// kafkajs. It only consumes through groups, so `consume` invents one. Gzip is built in; the other
+// codecs are plugins. The official lz4 and zstd plugins are native modules that do not build on
+// current Node.js, so this program uses non-native libraries.
 const { Kafka, CompressionTypes, CompressionCodecs, logLevel } = require('kafkajs');
 const lz4 = require('lz4js');
 const xxh32 = require('lz4js/xxh32');
@@ -37,7 +38,7 @@ process.env.KAFKAJS_NO_PARTITIONER_WARNING = '1';
 
 const request = JSON.parse(process.argv[2]);
 const kafka = new Kafka({ clientId: 'compat', brokers: (request.bootstrap || '').split(','), logLevel: logLevel.ERROR });
-const say = (event, fields) => process.stdout.write(JSON.stringify({ event, ...fields }) + '\n');
+const emit = (event, fields) => process.stdout.write(JSON.stringify({ event, ...fields }) + '\n');
 
 function records() {
   const { first, count, size, headers, timestamp } = request;
@@ -58,16 +59,16 @@ async function* chunks() {
   }
   for await (const _ of require('readline').createInterface({ input: process.stdin })) {
     yield all.splice(0, request.chunk);
-    // whoever took the piece has waited for its acknowledgements
-    say('sent');
+    // The caller has waited for the chunk's acknowledgements.
+    emit('sent');
     if (all.length === 0) return;
   }
 }
 
-function sayRecord({ partition, message }) {
+function emitRecord({ partition, message }) {
   const value = message.value.toString();
   const headers = Object.entries(message.headers || {}).map(([name, data]) => [name, data.toString('hex')]);
-  say('record', {
+  emit('record', {
     partition,
     offset: Number(message.offset),
     key: message.key.toString(),
@@ -84,7 +85,7 @@ const commands = {
     await admin.connect();
     await admin.createTopics({ topics: [{ topic: request.topic, numPartitions: request.partitions }] });
     await admin.disconnect();
-    say('done');
+    emit('done');
   },
 
   async produce() {
@@ -100,7 +101,7 @@ const commands = {
       });
     }
     await producer.disconnect();
-    say('done');
+    emit('done');
   },
 
   async consume() {
@@ -120,7 +121,7 @@ const commands = {
         eachMessage: async (message) => {
           const start = starts.find(({ partition }) => partition === message.partition);
           if (left === 0 || (start && Number(message.message.offset) < Number(start.offset))) return;
-          sayRecord(message);
+          emitRecord(message);
           left -= 1;
           if (left === 0) done();
         },
@@ -133,23 +134,23 @@ const commands = {
   async member() {
     const consumer = kafka.consumer({ groupId: request.group });
     consumer.on(consumer.events.GROUP_JOIN, ({ payload }) => {
-      say('assigned', { partitions: (payload.memberAssignment[request.topic] || []).sort() });
+      emit('assigned', { partitions: (payload.memberAssignment[request.topic] || []).sort() });
     });
     await consumer.connect();
     await consumer.subscribe({ topics: [request.topic], fromBeginning: true });
-    await consumer.run({ eachMessage: async (message) => sayRecord(message) });
+    await consumer.run({ eachMessage: async (message) => emitRecord(message) });
     process.stdin.resume();
     await new Promise((ended) => process.stdin.on('end', ended));
     await consumer.disconnect();
-    say('left');
+    emit('left');
   },
 
   async codecs() {
-    say('codecs', { codecs: ['gzip', 'snappy', 'lz4', 'zstd'], idempotent: true });
+    emit('codecs', { codecs: ['gzip', 'snappy', 'lz4', 'zstd'], idempotent: true });
   },
 };
 
-// Else the last line of what Node.js says of it is its own version.
+// Otherwise the last line of Node.js's error output is its own version.
 process.on('uncaughtException', (error) => {
   console.error(`uncaught: ${(error.stack || String(error)).split('\n').slice(0, 4).join(' ')}`);
   process.exit(1);

@@ -14,12 +14,12 @@ import driver
 async def create(req):
     admin = AIOKafkaAdminClient(bootstrap_servers=req["bootstrap"])
     await admin.start()
-    answer = await admin.create_topics([NewTopic(req["topic"], num_partitions=req["partitions"], replication_factor=req["replicas"])])
+    response = await admin.create_topics([NewTopic(req["topic"], num_partitions=req["partitions"], replication_factor=req["replicas"])])
     await admin.close()
-    failed = [error for error in answer.topic_errors if error[1]]
+    failed = [error for error in response.topic_errors if error[1]]
     if failed:
         raise SystemExit(str(failed))
-    driver.say("done")
+    driver.emit("done")
 
 
 async def produce(req):
@@ -34,11 +34,11 @@ async def produce(req):
             ]
             for future in sent:
                 await future
-    driver.say("done")
+    driver.emit("done")
 
 
-def say_message(message):
-    driver.say_record(
+def emit_message(message):
+    driver.emit_record(
         message.partition, message.offset, message.key, message.value, message.timestamp, message.headers
     )
 
@@ -58,7 +58,7 @@ async def consume(req):
                 else:
                     consumer.seek(partition, offset.offset)
         for _ in range(req["count"]):
-            say_message(await consumer.getone())
+            emit_message(await consumer.getone())
 
 
 ASSIGNORS = {
@@ -73,7 +73,7 @@ class Listener(ConsumerRebalanceListener):
         pass
 
     def on_partitions_assigned(self, assigned):
-        driver.say("assigned", partitions=sorted(p.partition for p in assigned))
+        driver.emit("assigned", partitions=sorted(p.partition for p in assigned))
 
 
 async def member(req):
@@ -87,13 +87,13 @@ async def member(req):
     while not ended.is_set():
         for messages in (await consumer.getmany(timeout_ms=100)).values():
             for message in messages:
-                say_message(message)
+                emit_message(message)
     await consumer.stop()
-    driver.say("left")
+    driver.emit("left")
 
 
 async def codecs(_req):
-    driver.say("codecs", codecs=["gzip", "snappy", "lz4", "zstd"], assignors=list(ASSIGNORS), idempotent=True)
+    driver.emit("codecs", codecs=["gzip", "snappy", "lz4", "zstd"], assignors=list(ASSIGNORS), idempotent=True)
 
 
 if __name__ == "__main__":

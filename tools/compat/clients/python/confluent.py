@@ -10,7 +10,7 @@ def create(req):
     admin = AdminClient({"bootstrap.servers": req["bootstrap"]})
     for future in admin.create_topics([NewTopic(req["topic"], num_partitions=req["partitions"])]).values():
         future.result()
-    driver.say("done")
+    driver.emit("done")
 
 
 def produce(req):
@@ -33,14 +33,14 @@ def produce(req):
         producer.flush()
         if errors:
             raise SystemExit(errors[0])
-    driver.say("done")
+    driver.emit("done")
 
 
-def say_message(message):
+def emit_message(message):
     if message.error():
         raise SystemExit(str(message.error()))
     kind, timestamp = message.timestamp()
-    driver.say_record(
+    driver.emit_record(
         message.partition(),
         message.offset(),
         message.key(),
@@ -63,7 +63,7 @@ def consume(req):
     while left:
         message = consumer.poll(1.0)
         if message is not None:
-            say_message(message)
+            emit_message(message)
             left -= 1
     consumer.close()
 
@@ -76,25 +76,25 @@ def member(req):
 
     def assigned(_consumer, partitions):
         owned.update(p.partition for p in partitions)
-        driver.say("assigned", partitions=sorted(owned))
+        driver.emit("assigned", partitions=sorted(owned))
 
     def revoked(_consumer, partitions):
         owned.difference_update(p.partition for p in partitions)
-        driver.say("assigned", partitions=sorted(owned))
+        driver.emit("assigned", partitions=sorted(owned))
 
     consumer.subscribe([req["topic"]], on_assign=assigned, on_revoke=revoked, on_lost=revoked)
     while not ended.is_set():
         message = consumer.poll(0.1)
         if message is not None:
-            say_message(message)
+            emit_message(message)
     consumer.close()
-    driver.say("left")
+    driver.emit("left")
 
 
 def codecs(_req):
     # librdkafka's own set
     assignors = ["range", "roundrobin", "cooperative-sticky"]
-    driver.say("codecs", codecs=["gzip", "snappy", "lz4", "zstd"], assignors=assignors, idempotent=True)
+    driver.emit("codecs", codecs=["gzip", "snappy", "lz4", "zstd"], assignors=assignors, idempotent=True)
 
 
 if __name__ == "__main__":

@@ -1,4 +1,5 @@
-"""What the three Python programs share: the request, the records and the lines they print (see ../README.md)."""
+"""Code shared by the Python programs: the request, the records and the output (see
+../README.md)."""
 
 import json
 import sys
@@ -9,11 +10,11 @@ def request():
     return json.loads(sys.argv[1])
 
 
-# Threads speak, too, and print writes a line and its end apart.
+# Several threads print, and print writes a line and its newline separately.
 OUTPUT = threading.Lock()
 
 
-def say(event, **fields):
+def emit(event, **fields):
     with OUTPUT:
         print(json.dumps({"event": event, **fields}), flush=True)
 
@@ -28,7 +29,7 @@ def records(req):
 
 
 def chunks(req):
-    """The records in the pieces in which they are to be sent: all at once, or `chunk` of them per line of input."""
+    """Yields the records to send: all at once, or `chunk` of them per line of input."""
     everything, size = list(records(req)), req.get("chunk")
     if not size:
         yield everything
@@ -37,12 +38,12 @@ def chunks(req):
         if not sys.stdin.readline():
             return
         yield everything[start : start + size]
-        # whoever took the piece has waited for its acknowledgements
-        say("sent")
+        # The caller has waited for the chunk's acknowledgements.
+        emit("sent")
 
 
-def say_record(partition, offset, key, value, timestamp, headers):
-    say(
+def emit_record(partition, offset, key, value, timestamp, headers):
+    emit(
         "record",
         partition=partition,
         offset=offset,

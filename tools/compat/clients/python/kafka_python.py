@@ -14,7 +14,7 @@ def create(req):
     admin = KafkaAdminClient(bootstrap_servers=req["bootstrap"])
     admin.create_topics([NewTopic(req["topic"], num_partitions=req["partitions"], replication_factor=-1)])
     admin.close()
-    driver.say("done")
+    driver.emit("done")
 
 
 def produce(req):
@@ -28,11 +28,11 @@ def produce(req):
         for future in sent:
             future.get(timeout=60)
     producer.close()
-    driver.say("done")
+    driver.emit("done")
 
 
-def say_message(message):
-    driver.say_record(
+def emit_message(message):
+    driver.emit_record(
         message.partition, message.offset, message.key, message.value, message.timestamp, message.headers
     )
 
@@ -50,7 +50,7 @@ def consume(req):
             else:
                 consumer.seek(partition, found.offset)
     for _, message in zip(range(req["count"]), consumer):
-        say_message(message)
+        emit_message(message)
     consumer.close()
 
 
@@ -71,20 +71,20 @@ def member(req):
     consumer.subscribe([req["topic"]])
     assigned = None
     while not ended.is_set():
-        # A listener of a cooperative assignor is told what is added or taken away; this is all of it.
+        # With a cooperative assignor a listener only sees changes; this is the full assignment.
         now = sorted(p.partition for p in consumer.assignment())
         if now != assigned:
             assigned = now
-            driver.say("assigned", partitions=assigned)
+            driver.emit("assigned", partitions=assigned)
         for messages in consumer.poll(timeout_ms=100).values():
             for message in messages:
-                say_message(message)
+                emit_message(message)
     consumer.close()
-    driver.say("left")
+    driver.emit("left")
 
 
 def codecs(_req):
-    driver.say("codecs", codecs=["gzip", "snappy", "lz4", "zstd"], assignors=list(ASSIGNORS), idempotent=True)
+    driver.emit("codecs", codecs=["gzip", "snappy", "lz4", "zstd"], assignors=list(ASSIGNORS), idempotent=True)
 
 
 if __name__ == "__main__":

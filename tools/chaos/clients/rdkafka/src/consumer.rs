@@ -1,4 +1,4 @@
-//! Readers: one that follows the log, a member of a group, and one that reads everything once.
+//! Consumers: one that tails the log, a consumer group member, and one that reads everything once.
 
 use crate::history;
 use crate::{Done, Job};
@@ -16,12 +16,12 @@ use std::time::{Duration, Instant};
 const POLL: Duration = Duration::from_millis(100);
 const RECORDS_PER_POLL_MAX: usize = 500;
 const ASK: Duration = Duration::from_secs(5);
-/// How often watermarks are asked for, and offsets committed.
+/// How often watermarks are queried and offsets are committed.
 const INTERVAL: Duration = Duration::from_millis(700);
-/// The last reading waits for leaders as long as this.
+/// How long the final read waits for leaders.
 const READ_PATIENCE: Duration = Duration::from_secs(180);
 
-/// Notes that the group has rebalanced.
+/// Records that the group has rebalanced.
 #[derive(Default)]
 struct Rebalances {
     happened: AtomicBool,
@@ -37,7 +37,7 @@ impl ConsumerContext for Rebalances {
 
 type Reader = BaseConsumer<Rebalances>;
 
-/// Records of one poll, and where each partition stands after it.
+/// The records of one poll, and each partition's next offset.
 #[derive(Default)]
 struct Polled {
     reads: Vec<Value>,
@@ -80,7 +80,7 @@ fn poll(job: &Job, consumer: &Reader, process: u64, subscribed: bool) -> BTreeMa
         }
         match consumer.poll(left) {
             Some(Ok(message)) => take(job, &mut polled, &message),
-            // A leader that is gone, a coordinator that moves: it goes on by itself.
+            // librdkafka recovers by itself from a lost leader or a coordinator change.
             Some(Err(_)) | None => {}
         }
     }
@@ -108,7 +108,7 @@ fn take(job: &Job, polled: &mut Polled, message: &impl Message) {
     }
 }
 
-/// Follows all partitions from their start, and the high watermarks.
+/// Tails all partitions from their start and samples the high watermarks.
 pub fn follow(job: &Job, process: u64) -> Done {
     let (consumer, _) = reader(job, "unused")?;
     assign_all(job, &consumer)?;
@@ -139,7 +139,7 @@ fn ask_watermark(job: &Job, consumer: &Reader, process: u64, partition: i32) {
     }
 }
 
-/// Reads in a group, commits now and then, and asks for what is committed.
+/// Consumes as a group member, commits periodically, and fetches the committed offsets.
 pub fn be_member(job: &Job, process: u64, group: &str) -> Done {
     let (consumer, _) = reader(job, group)?;
     consumer.subscribe(&[&job.topic])?;
@@ -222,7 +222,7 @@ fn ask_committed(
     op.end("ok", &json!({"told": told}));
 }
 
-/// Reads every partition from its start to where it ended when the reading began.
+/// Reads every partition from its start to its end offset at the time of the call.
 pub fn read_all(job: &Job, process: u64) -> Done {
     let (consumer, _) = reader(job, "unused")?;
     let patience = Instant::now() + READ_PATIENCE;
@@ -232,7 +232,10 @@ pub fn read_all(job: &Job, process: u64) -> Done {
             match consumer.fetch_watermarks(&job.topic, partition, ASK) {
                 Ok((_, end)) => break end,
                 Err(error) if Instant::now() > patience => {
-                    return Err(format!("partition {partition} has no end: {error}").into());
+                    return Err(format!(
+                        "cannot get the end offset of partition {partition}: {error}"
+                    )
+                    .into());
                 }
                 Err(_) => std::thread::sleep(POLL),
             }
@@ -250,7 +253,7 @@ pub fn read_all(job: &Job, process: u64) -> Done {
         }
         ends.retain(|partition, end| next.get(partition).is_none_or(|next| next < end));
         if moved.elapsed() > READ_PATIENCE {
-            return Err(format!("these partitions cannot be read to their ends: {ends:?}").into());
+            return Err(format!("timed out reading partitions to the end: {ends:?}").into());
         }
     }
     Ok(())

@@ -1,4 +1,4 @@
-//! The lines that a history is made of.
+//! Prints the events that make up a history.
 
 use serde_json::{Value, json};
 use std::io::Write;
@@ -41,7 +41,7 @@ impl Op {
             line[name] = value.clone();
         }
         let text = format!("{line}\n");
-        // Nobody listens any more: the run is over.
+        // The harness closed the pipe, so the run is over.
         if std::io::stdout().lock().write_all(text.as_bytes()).is_err() {
             std::process::exit(1);
         }

@@ -1,6 +1,6 @@
-//! Load and readers on librdkafka; see ../../README.md for what this program is asked and prints.
+//! Producers and consumers on librdkafka; ../../README.md describes the input and output.
 
-// A client program of its own: it has no shard and no simulated world.
+// A standalone client program: it runs outside shards and the simulator.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)]
 
 mod consumer;
@@ -18,17 +18,17 @@ use std::time::{Duration, Instant};
 
 pub type Done = Result<(), Box<dyn std::error::Error>>;
 
-/// Creating the topic has to survive a node that is just starting.
+/// Topic creation must outlast a node that is still starting.
 const CREATE_PATIENCE: Duration = Duration::from_secs(60);
 
-/// What all roles of the run share.
+/// Settings shared by all roles of the run.
 #[derive(Clone)]
 pub struct Job {
     pub bootstrap: String,
     pub topic: String,
     pub partitions: i32,
     pub size: u64,
-    /// Standard input has ended.
+    /// Set when standard input ends.
     pub stop: Arc<AtomicBool>,
 }
 
@@ -120,12 +120,12 @@ fn create(job: &Job, replicas: i32) -> Done {
             Ok(results) => match results.into_iter().next() {
                 Some(Ok(_)) | Some(Err((_, RDKafkaErrorCode::TopicAlreadyExists))) => return Ok(()),
                 Some(Err((_, code))) => code.to_string(),
-                None => "no answer".to_owned(),
+                None => "no response".to_owned(),
             },
             Err(error) => error.to_string(),
         };
         if Instant::now() > end || job.stopped() {
-            return Err(format!("the topic cannot be created: {why}").into());
+            return Err(format!("cannot create the topic: {why}").into());
         }
         std::thread::sleep(Duration::from_millis(300));
     }

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 const DELIVERY_TIMEOUT_MS: u64 = 60_000;
 const FLUSH_PATIENCE: Duration = Duration::from_millis(DELIVERY_TIMEOUT_MS + 5_000);
 
-/// Writes down what became of each record.
+/// Records the delivery outcome of each record.
 struct Deliveries {
     topic: String,
 }
@@ -24,8 +24,8 @@ struct Sent {
 }
 
 impl ClientContext for Deliveries {
-    /// What it makes of refusals, above all when it gives its records other sequences: without that nobody can say whose a
-    /// record is that stands there twice.
+    /// Logs how librdkafka handles errors, especially when it assigns new sequence numbers. Without
+    /// this log a duplicate record cannot be attributed to the client or the broker.
     fn log(&self, _: RDKafkaLogLevel, facility: &str, message: &str) {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         eprintln!("{}.{:03} {facility}: {message}", now.as_secs(), now.subsec_millis());
@@ -37,7 +37,7 @@ impl ProducerContext for Deliveries {
 
     fn delivery(&self, result: &DeliveryResult<'_>, sent: Box<Sent>) {
         let (outcome, offset, partition) = match result {
-            // A batch that was found again by its sequence has no offset.
+            // A batch that the broker deduplicated by sequence number may have no offset.
             Ok(message) => ("ok", Some(message.offset()).filter(|o| *o >= 0), message.partition()),
             Err((error, message)) => (outcome_of(error), None, message.partition()),
         };
@@ -77,14 +77,14 @@ pub fn run(job: &Job, first_process: u64, rate: u64) -> Done {
             next += step;
             match next.checked_duration_since(Instant::now()) {
                 Some(early) => std::thread::sleep(early),
-                // After a pause it goes on at its rate and does not catch up.
+                // After a pause, resume at the normal rate instead of catching up.
                 None => next = next.max(Instant::now() - Duration::from_secs(1)),
             }
         }
         if let Some((code, why)) = producer.client().fatal_error() {
             eprintln!("fatal: librdkafka producer {process}: {code}: {why}");
         }
-        // What is not delivered by then has told its time-out.
+        // Any record not delivered by then has reported its timeout.
         let _ = producer.flush(FLUSH_PATIENCE);
         if job.stopped() {
             return Ok(());
@@ -102,7 +102,7 @@ fn send(job: &Job, producer: &ThreadedProducer<Deliveries>, process: u64, value:
     let record =
         BaseRecord::<(), [u8], _>::with_opaque_to(&job.topic, Box::new(Sent { op, value }));
     if let Err((_, record)) = producer.send(record.partition(partition).payload(&payload)) {
-        // Its queue is full, or it has failed for good: this record never left.
+        // The queue is full or the producer failed fatally, so this record was never sent.
         record.delivery_opaque.op.end("fail", &more);
         std::thread::sleep(Duration::from_millis(20));
     }

@@ -1,4 +1,5 @@
-// Package driver is what the Go programs share: the request, the records and the lines they print (see ../README.md).
+// Package driver holds the code that the Go programs share: the request, the records and the output
+// lines (see ../README.md).
 package driver
 
 import (
@@ -35,7 +36,7 @@ type Request struct {
 	From       json.RawMessage `json:"from"`
 }
 
-// FromTime says where reading starts: at a time, or (false) at the beginning.
+// FromTime returns the time at which reading starts, or false to start at the beginning.
 func (r Request) FromTime() (time.Time, bool) {
 	var ms int64
 	if json.Unmarshal(r.From, &ms) != nil {
@@ -50,7 +51,7 @@ type Header struct {
 	Data []byte
 }
 
-// Record to send. Time is zero where the library is to choose it.
+// Record to send. A zero Time lets the library choose the timestamp.
 type Record struct {
 	Key, Value []byte
 	Headers    []Header
@@ -75,13 +76,13 @@ func (r Request) Records() []Record {
 	return records
 }
 
-// Servers to begin with.
+// Servers returns the bootstrap servers.
 func (r Request) Servers() []string {
 	return strings.Split(r.Bootstrap, ",")
 }
 
-// EachChunk hands out the records to send: all at once, or so many per line of input. What send returns without an error
-// is acknowledged.
+// EachChunk passes the records to send: all at once, or Chunk of them per line of input. A chunk
+// counts as acknowledged when send returns without an error.
 func (r Request) EachChunk(send func([]Record) error) {
 	records := r.Records()
 	if r.Chunk == 0 {
@@ -93,14 +94,14 @@ func (r Request) EachChunk(send func([]Record) error) {
 		chunk := records[:min(r.Chunk, len(records))]
 		records = records[len(chunk):]
 		Must(send(chunk))
-		Say("sent", nil)
+		Emit("sent", nil)
 	}
 }
 
 var output sync.Mutex
 
-// Say prints one line.
-func Say(event string, fields map[string]any) {
+// Emit prints one line.
+func Emit(event string, fields map[string]any) {
 	output.Lock()
 	defer output.Unlock()
 	line := map[string]any{"event": event}
@@ -110,13 +111,13 @@ func Say(event string, fields map[string]any) {
 	Must(json.NewEncoder(os.Stdout).Encode(line))
 }
 
-// SayRecord prints a record that was read.
-func SayRecord(partition int, offset int64, record Record) {
+// EmitRecord prints a record that was read.
+func EmitRecord(partition int, offset int64, record Record) {
 	headers := map[string]string{}
 	for _, header := range record.Headers {
 		headers[header.Name] = hex.EncodeToString(header.Data)
 	}
-	Say("record", map[string]any{
+	Emit("record", map[string]any{
 		"partition": partition,
 		"offset":    offset,
 		"key":       string(record.Key),
@@ -127,13 +128,13 @@ func SayRecord(partition int, offset int64, record Record) {
 	})
 }
 
-// SayAssigned prints all partitions that the member has now.
-func SayAssigned(partitions []int) {
+// EmitAssigned prints the member's current assignment.
+func EmitAssigned(partitions []int) {
 	slices.Sort(partitions)
 	if partitions == nil {
 		partitions = []int{}
 	}
-	Say("assigned", map[string]any{"partitions": partitions})
+	Emit("assigned", map[string]any{"partitions": partitions})
 }
 
 // EndOfInput is closed when standard input ends.
@@ -152,16 +153,16 @@ func Run(codecs, assignors []string, idempotent bool, commands map[string]func(R
 	var request Request
 	Must(json.Unmarshal([]byte(os.Args[1]), &request))
 	if request.Command == "codecs" {
-		Say("codecs", map[string]any{"codecs": codecs, "assignors": assignors, "idempotent": idempotent})
+		Emit("codecs", map[string]any{"codecs": codecs, "assignors": assignors, "idempotent": idempotent})
 		return
 	}
 	commands[request.Command](request)
 	if request.Command == "create" || request.Command == "produce" {
-		Say("done", nil)
+		Emit("done", nil)
 	}
 }
 
-// Must ends the program at an error.
+// Must exits the program on an error.
 func Must(err error) {
 	if err != nil {
 		log.Fatal(err)

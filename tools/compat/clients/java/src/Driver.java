@@ -50,7 +50,7 @@ public final class Driver {
             case "produce" -> driver.produce();
             case "consume" -> driver.consume();
             case "member" -> driver.member();
-            case "codecs" -> say("codecs", line -> line.putPOJO("codecs", List.of("gzip", "snappy", "lz4", "zstd"))
+            case "codecs" -> emit("codecs", line -> line.putPOJO("codecs", List.of("gzip", "snappy", "lz4", "zstd"))
                 .putPOJO("assignors", List.copyOf(ASSIGNORS.keySet())).put("idempotent", true));
             default -> throw new IllegalArgumentException(args[0]);
         }
@@ -61,7 +61,7 @@ public final class Driver {
         void put(ObjectNode line);
     }
 
-    private static synchronized void say(String event, Fields fields) {
+    private static synchronized void emit(String event, Fields fields) {
         ObjectNode line = JSON.createObjectNode().put("event", event);
         fields.put(line);
         System.out.println(line);
@@ -78,7 +78,7 @@ public final class Driver {
             NewTopic created = new NewTopic(topic, Optional.of(request.path("partitions").asInt()), Optional.empty());
             admin.createTopics(List.of(created)).all().get();
         }
-        say("done", line -> { });
+        emit("done", line -> { });
     }
 
     private void produce() throws Exception {
@@ -88,7 +88,7 @@ public final class Driver {
         }
         int first = request.get("first").asInt();
         int end = first + request.get("count").asInt();
-        // All at once, or so many per line of input.
+        // All records at once, or `chunk` of them per line of input.
         int chunk = request.path("chunk").asInt(end - first);
         var input = new BufferedReader(new InputStreamReader(System.in));
         try (var producer = new KafkaProducer<>(config, new ByteArraySerializer(), new ByteArraySerializer())) {
@@ -97,15 +97,15 @@ public final class Driver {
                 for (int i = next; i < Math.min(next + chunk, end); i++) {
                     sent.add(producer.send(record(i)));
                 }
-                for (Future<?> answer : sent) {
-                    answer.get();
+                for (Future<?> response : sent) {
+                    response.get();
                 }
                 if (request.has("chunk")) {
-                    say("sent", line -> { });
+                    emit("sent", line -> { });
                 }
             }
         }
-        say("done", line -> { });
+        emit("done", line -> { });
     }
 
     private ProducerRecord<byte[], byte[]> record(int i) {
@@ -145,15 +145,15 @@ public final class Driver {
             int left = request.get("count").asInt();
             while (left > 0) {
                 for (ConsumerRecord<byte[], byte[]> record : consumer.poll(POLL)) {
-                    sayRecord(record);
+                    emitRecord(record);
                     left--;
                 }
             }
         }
     }
 
-    private static void sayRecord(ConsumerRecord<byte[], byte[]> record) {
-        say("record", line -> {
+    private static void emitRecord(ConsumerRecord<byte[], byte[]> record) {
+        emit("record", line -> {
             line.put("partition", record.partition()).put("offset", record.offset());
             line.put("key", new String(record.key())).put("value", new String(record.value()).replaceAll("\\.+$", ""));
             line.put("size", record.value().length).put("timestamp", record.timestamp());
@@ -174,7 +174,7 @@ public final class Driver {
             try {
                 System.in.readAllBytes();
             } catch (java.io.IOException gone) {
-                // the same as its end
+                // Treat a read error as end of input.
             }
             ended.set(true);
         });
@@ -187,14 +187,14 @@ public final class Driver {
 
                 @Override
                 public void onPartitionsAssigned(Collection<TopicPartition> assigned) {
-                    say("assigned", line -> consumer.assignment().stream().map(TopicPartition::partition).sorted()
+                    emit("assigned", line -> consumer.assignment().stream().map(TopicPartition::partition).sorted()
                         .forEach(line.withArray("partitions")::add));
                 }
             });
             while (!ended.get()) {
-                consumer.poll(POLL).forEach(Driver::sayRecord);
+                consumer.poll(POLL).forEach(Driver::emitRecord);
             }
         }
-        say("left", line -> { });
+        emit("left", line -> { });
     }
 }

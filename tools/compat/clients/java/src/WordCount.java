@@ -18,8 +18,9 @@ import org.apache.kafka.streams.StreamsBuilder;
 import org.apache.kafka.streams.kstream.Produced;
 
 /**
- * Kafka Streams counts the words of some lines, by way of a topic that it repartitions over and a store with a log of its
- * changes; prints each count that it writes. Arguments: the servers and a folder for the store.
+ * Counts the words of a few lines with Kafka Streams, using a repartition topic and a state store
+ * with a changelog, and prints each count that it writes. Arguments: the bootstrap servers and the
+ * state directory.
  */
 public final class WordCount {
     private static final String LINES = "lines";

@@ -1,6 +1,6 @@
 //! rdkafka (librdkafka for Rust); see ../../README.md for the protocol that this program speaks.
 
-// A client program of its own: it has no shard and no simulated world.
+// A standalone client program: it runs outside shards and the simulator.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)]
 
 use rdkafka::admin::{AdminClient, AdminOptions, NewTopic, TopicReplication};
@@ -108,7 +108,7 @@ fn produce(request: &Request) -> Done {
     let producer: ThreadedProducer<Deliveries> = config.create_with_context(context)?;
     let size = usize::try_from(request.number("size"))?;
     let first = request.number("first");
-    // All at once, or so many per line of input.
+    // All records at once, or `chunk` of them per line of input.
     let chunk = request.0["chunk"].as_i64();
     for i in first..first + request.number("count") {
         if chunk.is_some_and(|chunk| (i - first) % chunk == 0) {
@@ -122,7 +122,7 @@ fn produce(request: &Request) -> Done {
         }
         let key = format!("k{i}");
         let mut value = format!("v{i}");
-        // Not by a format's width, which ends at 65 535.
+        // A format width cannot be used: it is limited to 65 535.
         value.push_str(&".".repeat(size.saturating_sub(value.len())));
         let mut record = BaseRecord::to(request.text("topic"))
             .key(&key)
@@ -183,7 +183,7 @@ fn say_message(message: &BorrowedMessage<'_>) {
     }));
 }
 
-/// librdkafka tells of a lost connection among the messages, and goes on by itself.
+/// librdkafka reports a lost connection in the message stream and reconnects by itself.
 fn heals(error: &KafkaError) -> bool {
     let code = error.rdkafka_error_code();
     matches!(
@@ -229,7 +229,7 @@ impl ClientContext for Assignments {}
 
 impl ConsumerContext for Assignments {
     fn post_rebalance(&self, consumer: &BaseConsumer<Self>, rebalance: &Rebalance<'_>) {
-        // A cooperative assignor tells what is added or taken away; this is all of it.
+        // With a cooperative assignor the event only has changes; print the full assignment.
         if let (Rebalance::Assign(_) | Rebalance::Revoke(_), Ok(list)) =
             (rebalance, consumer.assignment())
         {

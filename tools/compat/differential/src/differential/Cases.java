@@ -14,7 +14,9 @@ import org.apache.kafka.common.message.ApiMessageType;
 import org.apache.kafka.common.record.internal.MemoryRecords;
 import org.apache.kafka.common.record.internal.SimpleRecord;
 
-/** What is asked: per API a valid request or a short story, and where random values come from. */
+/**
+ * The test cases: for each API a valid request or short scenario, and the source of random values.
+ */
 final class Cases {
     private Cases() { }
 
@@ -34,8 +36,10 @@ final class Cases {
         ApiMessageType.UPDATE_FEATURES, ApiMessageType.UNREGISTER_BROKER, ApiMessageType.ADD_RAFT_VOTER, ApiMessageType.REMOVE_RAFT_VOTER);
 
     /**
-     * Metadata that cannot say so creates topics, at once or a moment later; a list of groups of every state is what time
-     * has made of them. Kafka was gone after a random addition of a voter, with listeners that nobody has.
+     * Whether to send random requests. Metadata before v4 cannot disable auto-creation, so it
+     * creates topics with varying delay. ListGroups before v4 cannot filter by state, so its result
+     * depends on timing. Kafka became unreachable after adding a random voter with nonexistent
+     * listeners.
      */
     static boolean hasRandom(ApiMessageType api, short version) {
         return switch (api) {
@@ -47,8 +51,9 @@ final class Cases {
     }
 
     /**
-     * What a random request may not say: which topic to delete of those that others mean, that no answer is wanted, what
-     * Kafka never answers or stumbles over inside (net/PROTOCOL.md), what belongs to transactions, a thing twice.
+     * Removes from a random request: deletion of the topic that other requests use, acks=0, inputs
+     * on which Kafka never responds or fails internally (net/PROTOCOL.md), transactional fields,
+     * and duplicates.
      */
     static Map<String, Object> tamed(ApiMessageType api, Map<String, Object> request) {
         int[] named = {0};
@@ -63,9 +68,9 @@ final class Cases {
             });
             case INIT_PRODUCER_ID -> request.computeIfPresent("transactional_id", (field, id) -> "");
             case LIST_GROUPS -> request.put("states_filter", List.of("Dead"));
-            // A node would be gone.
+            // Do not unregister a real node.
             case UNREGISTER_BROKER -> request.computeIfPresent("broker_id", (field, id) -> id.equals(1) || id.equals(2) ? 0 : id);
-            // What is still on its way can be cancelled, or not any more.
+            // Whether a reassignment can still be cancelled depends on timing.
             case ALTER_PARTITION_REASSIGNMENTS -> change(request, (field, value) ->
                 field.equals("replicas") && value == null && !Cluster.isOne() ? List.of(1) : value);
             case PRODUCE -> change(request, (field, value) -> switch (field) {
@@ -95,14 +100,17 @@ final class Cases {
         });
     }
 
-    /** One request of a story; `keep` names fields of the answer that later requests refer to. */
+    /** One request of a scenario; `keep` names response fields that later requests refer to. */
     record Step(ApiMessageType api, Map<String, ?> request, Map<String, String> keep) {
         Step(ApiMessageType api, Map<String, ?> request) {
             this(api, request, Map.of());
         }
     }
 
-    /** The valid story of an API; its own request comes last. Names are unique per version, so that stories do not meet. */
+    /**
+     * The valid scenario for an API; the API's own request comes last. Names are unique per
+     * version, so that scenarios do not interfere.
+     */
     static List<Step> story(ApiMessageType api, short version) {
         String topic = "t-" + api.name + "-" + version;
         String group = "g-" + api.name + "-" + version;
@@ -229,7 +237,7 @@ final class Cases {
         };
     }
 
-    /** Names that exist, names that do not, names that may not be; numbers at the borders. */
+    /** Picks existing, missing and illegal names, and boundary numbers. */
     static Object pick(String field, String type, Random random) {
         if (type.contains("STRING")) {
             return one(random, "common", "common", "absent", "", "a b", "retention.ms", "1000", "x".repeat(300));
@@ -241,17 +249,17 @@ final class Cases {
             return one(random, new byte[0], new byte[] {0, 1, 2});
         }
         return switch (type) {
-            // A topic that is created by asking is there at once or a moment later, as the broker likes.
+            // An auto-created topic appears immediately or a moment later, depending on the broker.
             case "BOOLEAN" -> !field.equals("allow_auto_topic_creation") && random.nextBoolean();
             case "UUID" -> one(random, new Ref("id of common"), new org.apache.kafka.common.Uuid(7, 7));
             case "FLOAT64" -> 0.5;
-            // A broker that gives up early answers by how fast it is.
+            // With a short timeout the response would depend on the broker's speed.
             default -> field.equals("timeout_ms") ? 30000 : field.endsWith("_ms") ? one(random, 0, 1, 100) : number(field, random);
         };
     }
 
     private static Object number(String field, Random random) {
-        // Sizes and counts that a broker acts on stay small, whatever it thinks of them.
+        // Keep sizes and counts small, whether or not the broker accepts them.
         return switch (field) {
             case "replica_id" -> -1;
             case "leader_epoch" -> one(random, -1, 0, 1, 127);

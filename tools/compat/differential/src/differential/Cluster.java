@@ -10,12 +10,15 @@ import java.util.stream.IntStream;
 import org.apache.kafka.common.Uuid;
 import org.apache.kafka.common.message.ApiMessageType;
 
-/** What the tools of a cluster ask: replicas, leaders, voters, log directories. Nodes are numbered from 1 on. */
+/**
+ * Requests of the cluster tools: replicas, leaders, voters, log directories. Nodes are numbered
+ * from 1.
+ */
 final class Cluster {
     private Cluster() { }
 
     private static final int ABSENT = 99;
-    /** Of metadata.version, in Kafka 4.3. */
+    /** The metadata.version level of Kafka 4.3. */
     private static final int LEVEL = 30;
     /** How many nodes each side has. */
     private static int nodes = 1;
@@ -33,7 +36,7 @@ final class Cluster {
         return IntStream.rangeClosed(1, nodes).boxed().toArray(Integer[]::new);
     }
 
-    /** What is compared where there are several nodes: whatever says something about them. */
+    /** The APIs compared on multi-node clusters: those whose responses describe the nodes. */
     static List<ApiMessageType> apis() {
         List<ApiMessageType> apis = new ArrayList<>(List.of(ApiMessageType.METADATA, ApiMessageType.DESCRIBE_CLUSTER,
             ApiMessageType.DESCRIBE_TOPIC_PARTITIONS, ApiMessageType.CREATE_TOPICS, ApiMessageType.CREATE_PARTITIONS, ApiMessageType.DELETE_TOPICS));
@@ -41,7 +44,10 @@ final class Cluster {
         return apis;
     }
 
-    /** Kafka changes no voters that stand in `controller.quorum.voters`; a node does (net/PROTOCOL.md). */
+    /**
+     * Kafka cannot change voters listed in `controller.quorum.voters`; Millrace can
+     * (net/PROTOCOL.md).
+     */
     private static boolean changesVoters(ApiMessageType api) {
         return api == ApiMessageType.ADD_RAFT_VOTER || api == ApiMessageType.REMOVE_RAFT_VOTER;
     }
@@ -54,7 +60,7 @@ final class Cluster {
         };
     }
 
-    /** A request about a topic that is there, and where it can be said about one that is not. */
+    /** A request for an existing topic and, where the API allows it, also for a missing one. */
     static Map<String, ?> request(ApiMessageType api, String topic) {
         return switch (api) {
             case DESCRIBE_LOG_DIRS -> Map.of("topics", List.of(partitions("topic", topic, "partitions", 0, 1, 9),
@@ -95,13 +101,13 @@ final class Cluster {
             case ALTER_PARTITION_REASSIGNMENTS -> {
                 traps.add(new Trap("no topics", made, Map.of("timeout_ms", 30000, "topics", List.of())));
                 traps.add(new Trap("no partitions", made, reassign(topic)));
-                traps.add(new Trap("nobody", made, reassign(topic, place(0))));
+                traps.add(new Trap("no replicas", made, reassign(topic, place(0))));
                 traps.add(new Trap("a node twice", made, reassign(topic, place(0, 1, 1))));
-                traps.add(new Trap("a node that is not there", made, reassign(topic, place(0, ABSENT))));
-                traps.add(new Trap("one that is there and one that is not", made, reassign(topic, place(0, 1, ABSENT))));
+                traps.add(new Trap("an unknown node", made, reassign(topic, place(0, ABSENT))));
+                traps.add(new Trap("a known and an unknown node", made, reassign(topic, place(0, 1, ABSENT))));
                 traps.add(new Trap("a negative node", made, reassign(topic, place(0, -1))));
                 traps.add(new Trap("a negative partition", made, reassign(topic, place(-1, 1))));
-                traps.add(new Trap("a good one beside bad ones", made, reassign(topic, place(0, 1), place(1, ABSENT), place(2, 1, 1))));
+                traps.add(new Trap("valid and invalid partitions together", made, reassign(topic, place(0, 1), place(1, ABSENT), place(2, 1, 1))));
                 traps.add(new Trap("nothing to cancel", made, reassign(topic, Map.of("partition_index", 0), Map.of("partition_index", 9))));
                 traps.add(new Trap("a topic without a name", made, reassign("", place(0, 1))));
                 traps.add(new Trap("another replication factor is not allowed", made,
@@ -113,29 +119,29 @@ final class Cluster {
                 traps.add(placed("on all nodes", topic + "-all", place(0, all()), place(1, all())));
                 traps.add(placed("on one node", topic + "-one", place(0, 1)));
                 traps.add(placed("a node twice", topic, place(0, 1, 1)));
-                traps.add(placed("a node that is not there", topic, place(0, ABSENT)));
+                traps.add(placed("an unknown node", topic, place(0, ABSENT)));
                 traps.add(placed("a negative node", topic, place(0, -1)));
-                traps.add(placed("on nobody", topic, place(0)));
+                traps.add(placed("an empty replica list", topic, place(0)));
                 traps.add(placed("partitions that do not begin with 0", topic, place(1, 1)));
                 traps.add(placed("a negative partition", topic, place(-1, 1)));
                 traps.add(placed("a gap", topic, place(0, 1), place(2, 1)));
                 traps.add(placed("a partition twice", topic, place(0, 1), place(0, 1)));
-                traps.add(placed("not as many replicas each", topic, place(0, 1), place(1, 1, 2)));
+                traps.add(placed("unequal replica counts", topic, place(0, 1), place(1, 1, 2)));
                 traps.add(new Trap("assignments and a number of partitions", List.of(), Map.of("timeout_ms", 30000, "topics", List.of(
                     Map.of("name", topic, "num_partitions", 1, "replication_factor", -1, "assignments", assignments(place(0, 1)))))));
                 traps.add(new Trap("assignments and a number of replicas", List.of(), Map.of("timeout_ms", 30000, "topics", List.of(
                     Map.of("name", topic, "num_partitions", -1, "replication_factor", 1, "assignments", assignments(place(0, 1)))))));
             }
             case CREATE_PARTITIONS -> {
-                traps.add(grown("two more, placed", made, topic, 5, List.of(all()), List.of(all())));
+                traps.add(grown("two more, with assignments", made, topic, 5, List.of(all()), List.of(all())));
                 traps.add(grown("fewer", made, topic, 2));
-                traps.add(grown("as many", made, topic, 5));
-                traps.add(grown("not as many places as partitions", made, topic, 7, List.of(all())));
-                traps.add(grown("too many places", made, topic, 6, List.of(all()), List.of(all())));
+                traps.add(grown("the same count", made, topic, 5));
+                traps.add(grown("fewer assignments than partitions", made, topic, 7, List.of(all())));
+                traps.add(grown("too many assignments", made, topic, 6, List.of(all()), List.of(all())));
                 traps.add(grown("a node twice", made, topic, 6, List.of(1, 1)));
-                traps.add(grown("a node that is not there", made, topic, 6, List.of(ABSENT)));
+                traps.add(grown("an unknown node", made, topic, 6, List.of(ABSENT)));
                 traps.add(grown("a negative node", made, topic, 6, List.of(-1)));
-                traps.add(grown("on nobody", made, topic, 6, List.of()));
+                traps.add(grown("an empty replica list", made, topic, 6, List.of()));
                 traps.add(grown("another number of replicas", made, topic, 6, List.of(1, 2, 3, 4)));
             }
             case LIST_PARTITION_REASSIGNMENTS -> {

@@ -14,11 +14,13 @@ import org.apache.kafka.common.protocol.types.Schema;
 import org.apache.kafka.common.protocol.types.Struct;
 
 /**
- * Differential REFERENCE TESTED SEED [NODES]: the same requests to two fresh brokers, or clusters of so many nodes, the answers
- * compared. A broker is given as host:port; of a cluster, that of the node that is asked.
+ * Differential REFERENCE TESTED SEED [NODES]: sends the same requests to two fresh brokers, or
+ * clusters of NODES nodes, and compares the responses. A broker is given as host:port; for a
+ * cluster, that of the node that receives the requests.
  *
- * Every API that a node serves, in every version that Kafka has: a valid story, the same request cut short and with bytes
- * too many, a declared length that is not there, traps, and random requests of the right types. The last line counts.
+ * For every served API, in every version that Kafka has, it sends a valid scenario, the same
+ * request truncated and empty, a declared length that exceeds the data, edge cases (traps), and
+ * random well-typed requests. The last line of output has the totals.
  */
 public final class Differential {
     private static final int RANDOM_PER_VERSION = 12;
@@ -31,7 +33,7 @@ public final class Differential {
     private int passed;
     private int failed;
 
-    /** One side: its connection and what it has told us. */
+    /** One side: its connection and the values remembered from its responses. */
     private static final class Broker {
         final Wire wire;
         final Map<String, Object> known = new HashMap<>();
@@ -51,22 +53,22 @@ public final class Differential {
             return bytes.array();
         }
 
-        /** The answer as lines; fields that are to be kept are remembered. */
+        /** Returns the response as lines and remembers the fields named in `keep`. */
         List<String> ask(ApiMessageType api, short version, byte[] body, Map<String, String> keep) throws Exception {
-            Wire.Answer answer = wire.exchange(api, version, body);
-            if (answer.body() == null) {
-                return new ArrayList<>(List.of(answer.otherwise()));
+            Wire.Response response = wire.exchange(api, version, body);
+            if (response.body() == null) {
+                return new ArrayList<>(List.of(response.otherwise()));
             }
             try {
-                Struct struct = api.responseSchemas()[version].read(answer.body());
+                Struct struct = api.responseSchemas()[version].read(response.body());
                 keep.forEach((field, name) -> remember(struct, field, name));
-                List<String> lines = new ArrayList<>(Answers.lines(api, struct));
-                if (answer.body().hasRemaining()) {
-                    lines.add("and " + answer.body().remaining() + " bytes more");
+                List<String> lines = new ArrayList<>(Responses.lines(api, struct));
+                if (response.body().hasRemaining()) {
+                    lines.add("and " + response.body().remaining() + " trailing bytes");
                 }
                 return lines;
             } catch (RuntimeException unreadable) {
-                return new ArrayList<>(List.of("answers with bytes that are no such answer: " + unreadable.getMessage()));
+                return new ArrayList<>(List.of("malformed response: " + unreadable.getMessage()));
             }
         }
 
@@ -99,7 +101,7 @@ public final class Differential {
         for (ApiMessageType api : Cluster.isOne() ? Cases.APIS : Cluster.apis()) {
             for (short version = api.lowestSupportedVersion(); version <= api.highestSupportedVersion(false); version++) {
                 run.story(api, version);
-                run.damaged(api, version);
+                run.malformed(api, version);
                 run.traps(api, version);
                 if (Cases.hasRandom(api, version)) {
                     run.random(api, version, new Random(seed + api.apiKey() * 100L + version));
@@ -115,7 +117,7 @@ public final class Differential {
         return api.highestSupportedVersion(false);
     }
 
-    /** The topic that random requests mean, and a group coordinator that is at work. */
+    /** Creates the topic that random requests refer to and waits for a group coordinator. */
     private void prepare() throws Exception {
         Map<String, ?> topic = Map.of("name", "common", "num_partitions", 2, "replication_factor", Cluster.all().length);
         for (Broker broker : List.of(reference, tested)) {
@@ -137,22 +139,22 @@ public final class Differential {
         return broker.ask(step.api(), version, broker.encode(step.api(), version, step.request()), step.keep());
     }
 
-    /** A broker that has just created something knows it everywhere a moment later; it says so with one of these. */
-    private static boolean soon(ApiMessageType api, List<String> answer) {
+    /** Whether the response has a transient error, as returned while new metadata propagates. */
+    private static boolean soon(ApiMessageType api, List<String> response) {
         String codes = api == ApiMessageType.METADATA ? "3|5|14|15|16" : "5|6|14|15|16";
-        return answer.stream().anyMatch(line -> line.matches(".*error_code = (" + codes + ")"));
+        return response.stream().anyMatch(line -> line.matches(".*error_code = (" + codes + ")"));
     }
 
     private List<String> settled(Broker broker, Cases.Step step) throws Exception {
-        List<String> answer = ask(broker, step);
-        for (int tries = 0; tries < TRIES && soon(step.api(), answer); tries++) {
+        List<String> response = ask(broker, step);
+        for (int tries = 0; tries < TRIES && soon(step.api(), response); tries++) {
             Thread.sleep(PAUSE_MS);
-            answer = ask(broker, step);
+            response = ask(broker, step);
         }
-        return answer;
+        return response;
     }
 
-    /** The steps before the last only prepare, in the newest version. */
+    /** All steps but the last are setup and use the newest version. */
     private void story(ApiMessageType api, short version) throws Exception {
         List<Cases.Step> steps = Cases.story(api, version);
         for (Broker broker : List.of(reference, tested)) {
@@ -176,20 +178,20 @@ public final class Differential {
         }
     }
 
-    private interface Damage {
+    private interface Corruption {
         byte[] of(byte[] body);
     }
 
-    private void damaged(ApiMessageType api, short version) throws Exception {
-        // ApiVersions of a version that parses is answered even so; its body is not read closely.
+    private void malformed(ApiMessageType api, short version) throws Exception {
+        // ApiVersions with a known version gets a response anyway; its body is not parsed strictly.
         List<Cases.Step> steps = Cases.story(api, version);
         Map<String, ?> request = steps.get(steps.size() - 1).request();
         compare(api, version, "cut short", request, body -> java.util.Arrays.copyOf(body, body.length / 2));
         compare(api, version, "empty", request, body -> new byte[0]);
         if (api == ApiMessageType.FETCH) {
-            return; // It begins with the id of a replica, and replicas are another matter.
+            return; // The body begins with a replica id; replica fetches are out of scope.
         }
-        compare(api, version, "a length that is not there", request, body -> {
+        compare(api, version, "a length that exceeds the data", request, body -> {
             byte[] bad = body.clone();
             java.util.Arrays.fill(bad, 0, Math.min(bad.length, 5), (byte) 0x7f);
             return bad;
@@ -209,38 +211,39 @@ public final class Differential {
         return text.length() <= 400 ? text : text.substring(0, 400) + "...";
     }
 
-    private void compare(ApiMessageType api, short version, String what, Map<String, ?> request, Damage damage) throws Exception {
-        // What is valid succeeds in the end; anything else may be refused for good with the same codes.
-        boolean isMeant = what.equals("valid") || what.startsWith(TRAP);
-        int tries = isMeant ? TRIES : 0;
-        List<String> expected = answer(reference, api, version, request, damage, tries);
-        List<String> got = answer(tested, api, version, request, damage, tries);
+    private void compare(ApiMessageType api, short version, String what, Map<String, ?> request, Corruption corruption) throws Exception {
+        // Valid requests succeed eventually; others may fail permanently with the same codes.
+        boolean isIntended = what.equals("valid") || what.startsWith(TRAP);
+        int tries = isIntended ? TRIES : 0;
+        List<String> expected = response(reference, api, version, request, corruption, tries);
+        List<String> got = response(tested, api, version, request, corruption, tries);
         if (api == ApiMessageType.FETCH) {
-            // Kafka names a topic again for the partitions that it could not read, or not, as it happens to collect them.
+            // Whether Kafka repeats a topic for its unreadable partitions depends on collection
+            // order.
             expected.removeIf(Differential::isGrouping);
             got.removeIf(Differential::isGrouping);
         }
         if (api == ApiMessageType.ELECT_LEADERS && !Cluster.isOne()) {
-            // Who led before is for each to decide.
+            // The leader before the election may differ between the clusters.
             expected.replaceAll(Differential::elected);
             got.replaceAll(Differential::elected);
         }
         if (!Cluster.isOne()) {
-            // How often leaders were elected is for each to decide.
+            // The number of leader elections may differ between the clusters.
             expected.removeIf(line -> line.contains("/leader_epoch = "));
             got.removeIf(line -> line.contains("/leader_epoch = "));
         }
-        if (api == ApiMessageType.DESCRIBE_LOG_DIRS && !(isMeant && Cluster.isOne())) {
-            // How well the records of all stories compress and what coordinators note differs; a follower may lack something yet.
+        if (api == ApiMessageType.DESCRIBE_LOG_DIRS && !(isIntended && Cluster.isOne())) {
+            // Sizes differ with compression and coordinator records, and a follower may be lagging.
             expected.removeIf(Differential::isSize);
             got.removeIf(Differential::isSize);
         }
-        if (!isMeant) {
-            // Whether a refusal comes with words is compared where a person would read them.
+        if (!isIntended) {
+            // The presence of an error message is compared only where a user would read it.
             expected.removeIf(Differential::isMessage);
             got.removeIf(Differential::isMessage);
         }
-        List<String> differences = Answers.differences(expected, got);
+        List<String> differences = Responses.differences(expected, got);
         if (differences.isEmpty()) {
             passed++;
             return;
@@ -266,14 +269,14 @@ public final class Differential {
         return line.matches(".*message = (some|empty|null)");
     }
 
-    private static List<String> answer(Broker broker, ApiMessageType api, short version, Map<String, ?> request, Damage damage,
+    private static List<String> response(Broker broker, ApiMessageType api, short version, Map<String, ?> request, Corruption corruption,
             int again) throws Exception {
-        byte[] body = damage.of(broker.encode(api, version, request));
-        List<String> answer = broker.ask(api, version, body, Map.of());
-        for (int tries = 0; tries < again && soon(api, answer); tries++) {
+        byte[] body = corruption.of(broker.encode(api, version, request));
+        List<String> response = broker.ask(api, version, body, Map.of());
+        for (int tries = 0; tries < again && soon(api, response); tries++) {
             Thread.sleep(PAUSE_MS);
-            answer = broker.ask(api, version, body, Map.of());
+            response = broker.ask(api, version, body, Map.of());
         }
-        return answer;
+        return response;
     }
 }

@@ -13,13 +13,14 @@ import org.apache.kafka.common.record.internal.MemoryRecords;
 import org.apache.kafka.common.record.internal.SimpleRecord;
 
 /**
- * Requests that brokers of other make are known to answer in their own way, or that surprised us in Kafka: things named
- * twice or not at all, refusals with several reasons, codecs and time stamps that a topic has a word in.
+ * Edge cases on which other broker implementations are known to differ, or on which Kafka's
+ * behaviour is surprising: duplicate or missing names, requests with several errors, and codecs and
+ * timestamps that topic configs affect.
  */
 final class Traps {
     private Traps() { }
 
-    /** What is prepared, then the request whose answers are compared. */
+    /** The setup steps, then the request whose responses are compared. */
     record Trap(String name, List<Step> before, Map<String, ?> request) { }
 
     private static final Ref ID = new Ref("id of topic");
@@ -38,7 +39,7 @@ final class Traps {
                     topicOf("name", "absent", "partitions", List.of()))));
             case OFFSET_COMMIT -> List.of(
                 new Trap("a topic twice", made, commit(group, topic, commits(0), commits(1, 0))),
-                new Trap("a topic twice, with a partition that is not there", made, commit(group, topic, commits(0), commits(1, 0, 7))),
+                new Trap("a topic twice, with an unknown partition", made, commit(group, topic, commits(0), commits(1, 0, 7))),
                 new Trap("no partitions", made, commit(group, topic, List.of(), List.of())),
                 new Trap("a generation without a group", made, with(commit("no-" + group, topic, commits(0)), "generation_id_or_member_epoch", 3)));
             case OFFSET_DELETE -> {
@@ -56,7 +57,7 @@ final class Traps {
                 new Trap("a topic without a name", made, Map.of("response_partition_limit", 5, "topics", List.of(Map.of("name", ""), Map.of("name", topic)))),
                 new Trap("a page ends within a topic", made, Map.of("response_partition_limit", 2, "topics", List.of(Map.of("name", topic), Map.of("name", "absent")))));
             case ALTER_CONFIGS -> List.of(
-                new Trap("a broker's key that nobody knows", List.of(), resources(4, "", config("no.such.key", "1"))),
+                new Trap("an unknown broker config key", List.of(), resources(4, "", config("no.such.key", "1"))),
                 new Trap("a key twice", made, resources(2, topic, config("retention.ms", "5"), config("retention.ms", "6"))));
             case INCREMENTAL_ALTER_CONFIGS -> {
                 List<Trap> traps = new ArrayList<>();
@@ -86,7 +87,9 @@ final class Traps {
         return new Step(ApiMessageType.METADATA, Map.of("topics", List.of(Map.of("name", topic))), Map.of("topic_id", "id of topic"));
     }
 
-    /** Every partition answers: a broker names leaders a moment before they serve. */
+    /**
+     * Waits until every partition responds: a broker advertises leaders shortly before they serve.
+     */
     static Step ready(String topic, int partitions) {
         List<Map<String, ?>> asked = new ArrayList<>();
         for (int partition = 0; partition < partitions; partition++) {
@@ -163,7 +166,10 @@ final class Traps {
         return Map.of("acks", -1, "timeout_ms", 30000, "topic_data", List.of(Map.of("name", topic, "topic_id", ID, "partition_data", data)));
     }
 
-    /** Records from before and after what a topic takes, alone and beside good ones; on a topic that sets the time itself. */
+    /**
+     * Batches with timestamps before, within and after the topic's limits, next to valid records,
+     * for CreateTime and LogAppendTime topics.
+     */
     private static List<Trap> timeStamps(String topic) {
         long now = System.currentTimeMillis();
         long hour = 3_600_000;
@@ -194,7 +200,7 @@ final class Traps {
             Map.entry("session_epoch", -1), Map.entry("topics", List.of(Map.of("topic", topic, "topic_id", ID, "partitions", asked))));
     }
 
-    /** The first batch comes whole however small the limit; the next ones only if they fit. */
+    /** The first batch is returned whole however small the limit; later ones only if they fit. */
     private static List<Trap> limits(String topic) {
         long now = System.currentTimeMillis();
         byte[] records = records(Compression.NONE, 500, now, now, now);
@@ -207,7 +213,7 @@ final class Traps {
         return traps;
     }
 
-    /** Every codec of a client into every codec of a topic, read back. */
+    /** Produces with every client codec into every topic codec and reads the result back. */
     private static List<Trap> codecs(String topic) {
         long now = System.currentTimeMillis();
         List<Trap> traps = new ArrayList<>();

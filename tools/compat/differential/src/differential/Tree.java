@@ -18,8 +18,9 @@ import org.apache.kafka.common.protocol.types.Type;
 import org.apache.kafka.common.record.internal.MemoryRecords;
 
 /**
- * Requests as trees of maps, lists and plain values, which fit any version: a schema takes the fields that it has, and
- * what the tree leaves out is neutral (0, empty, null). A {@link Ref} stands for what each broker has chosen itself.
+ * Requests as trees of maps, lists and plain values, which fit any version: a schema takes the
+ * fields that it has, and omitted fields are neutral (0, empty, null). A {@link Ref} stands for a
+ * value that each broker chose itself.
  */
 final class Tree {
     private Tree() { }
@@ -81,7 +82,7 @@ final class Tree {
         return name.equals("BOOLEAN") ? (Object) false : plain(type, 0L);
     }
 
-    /** Numbers in the width that the schema wants, bytes in their own copy. */
+    /** Converts numbers to the width that the schema needs, and copies bytes. */
     private static Object plain(Type type, Object value) {
         if (value instanceof Number number) {
             return switch (type.toString()) {
@@ -99,7 +100,7 @@ final class Tree {
         return value;
     }
 
-    /** A request that the schema allows, from values that are likely to mean something. */
+    /** A schema-valid request built from values that are likely to be meaningful. */
     static Map<String, Object> random(Schema schema, Random random, Values values) {
         Map<String, Object> tree = new TreeMap<>();
         for (BoundField field : schema.fields()) {
@@ -119,7 +120,7 @@ final class Tree {
             Set<Object> named = new HashSet<>();
             for (int left = random.nextInt(3); left >= 0; left--) {
                 Object element = random(name, type.arrayElementType().get(), random, values);
-                // Naming a thing twice in a request is answered by accidents of the broker's collections.
+                // Avoid duplicates: the response to them depends on the broker's collection types.
                 if (named.add(identity(element))) {
                     list.add(element);
                 }
@@ -132,7 +133,7 @@ final class Tree {
         return values.pick(name, type.toString(), random);
     }
 
-    /** What an element of an array is about. */
+    /** The key that identifies an array element. */
     private static Object identity(Object element) {
         if (!(element instanceof Map<?, ?> fields)) {
             return element instanceof byte[] ? new Object() : element;
@@ -148,7 +149,7 @@ final class Tree {
     private static final List<String> NAMES = List.of("resource_name", "name", "topic", "topic_id", "partition_index", "partition",
         "group_id", "member_id");
 
-    /** Where random values come from. */
+    /** The source of random values. */
     interface Values {
         Object pick(String field, String type, Random random);
     }

@@ -9,9 +9,9 @@ import java.net.SocketTimeoutException;
 import java.nio.ByteBuffer;
 import org.apache.kafka.common.message.ApiMessageType;
 
-/** One connection to one broker: frames out, frames in. What is not a frame is an answer too. */
+/** One connection to one broker. A closed connection or a timeout also counts as an outcome. */
 final class Wire implements AutoCloseable {
-    private static final int PATIENCE_MS = 15_000;
+    private static final int TIMEOUT_MS = 15_000;
     private static final byte[] CLIENT_ID = "differential".getBytes();
 
     private final String host;
@@ -25,14 +25,14 @@ final class Wire implements AutoCloseable {
         port = Integer.parseInt(address.substring(colon + 1));
     }
 
-    /** The body of an answer, or how the broker went without one. */
-    record Answer(ByteBuffer body, String otherwise) { }
+    /** The response body, or a description of why there was none. */
+    record Response(ByteBuffer body, String otherwise) { }
 
-    Answer exchange(ApiMessageType api, short version, byte[] body) throws IOException {
+    Response exchange(ApiMessageType api, short version, byte[] body) throws IOException {
         if (socket == null) {
             socket = new Socket(host, port);
             socket.setTcpNoDelay(true);
-            socket.setSoTimeout(PATIENCE_MS);
+            socket.setSoTimeout(TIMEOUT_MS);
         }
         int headerVersion = api.requestHeaderVersion(version);
         int tags = headerVersion >= 2 ? 1 : 0;
@@ -46,22 +46,22 @@ final class Wire implements AutoCloseable {
         try {
             socket.getOutputStream().write(frame.array());
             DataInputStream input = new DataInputStream(socket.getInputStream());
-            byte[] answer = new byte[input.readInt()];
-            input.readFully(answer);
-            ByteBuffer bytes = ByteBuffer.wrap(answer);
+            byte[] response = new byte[input.readInt()];
+            input.readFully(response);
+            ByteBuffer bytes = ByteBuffer.wrap(response);
             if (bytes.getInt() != correlationId) {
-                throw new IOException("an answer to another request");
+                throw new IOException("correlation id mismatch");
             }
             if (api.responseHeaderVersion(version) >= 1) {
                 bytes.get();
             }
-            return new Answer(bytes, null);
+            return new Response(bytes, null);
         } catch (EOFException | SocketException closed) {
             close();
-            return new Answer(null, "closes the connection");
+            return new Response(null, "closes the connection");
         } catch (SocketTimeoutException silent) {
             close();
-            return new Answer(null, "does not answer in " + PATIENCE_MS / 1000 + " s");
+            return new Response(null, "no response within " + TIMEOUT_MS / 1000 + " s");
         }
     }
 

@@ -53,12 +53,12 @@ func produce(r driver.Request) {
 	})
 }
 
-func say(record *kgo.Record) {
+func emit(record *kgo.Record) {
 	read := driver.Record{Key: record.Key, Value: record.Value, Time: record.Timestamp}
 	for _, header := range record.Headers {
 		read.Headers = append(read.Headers, driver.Header{Name: header.Key, Data: header.Value})
 	}
-	driver.SayRecord(int(record.Partition), record.Offset, read)
+	driver.EmitRecord(int(record.Partition), record.Offset, read)
 }
 
 func consume(r driver.Request) {
@@ -71,7 +71,7 @@ func consume(r driver.Request) {
 	for left := r.Count; left > 0; {
 		fetches := client.PollRecords(background, left)
 		driver.Must(fetches.Err())
-		fetches.EachRecord(say)
+		fetches.EachRecord(emit)
 		left -= fetches.NumRecords()
 	}
 }
@@ -89,7 +89,7 @@ func member(r driver.Request) {
 				owned[int(partition)] = has
 			}
 			maps.DeleteFunc(owned, func(_ int, has bool) bool { return !has })
-			driver.SayAssigned(slices.Collect(maps.Keys(owned)))
+			driver.EmitAssigned(slices.Collect(maps.Keys(owned)))
 		}
 	}
 	var chosen []kgo.Opt
@@ -105,11 +105,11 @@ func member(r driver.Request) {
 		stop()
 	}()
 	for ctx.Err() == nil {
-		client.PollFetches(ctx).EachRecord(say)
+		client.PollFetches(ctx).EachRecord(emit)
 	}
 	driver.Must(client.CommitUncommittedOffsets(background))
 	client.Close()
-	driver.Say("left", nil)
+	driver.Emit("left", nil)
 }
 
 func main() {

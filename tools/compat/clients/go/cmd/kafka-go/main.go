@@ -1,4 +1,5 @@
-// segmentio/kafka-go. Its Writer acknowledges nothing and creates no topic unless asked, so both are asked for.
+// segmentio/kafka-go. By default its Writer requests no acks and creates no topics; both are
+// enabled.
 package main
 
 import (
@@ -26,11 +27,11 @@ const (
 
 func create(r driver.Request) {
 	client := &kafka.Client{Addr: kafka.TCP(r.Servers()...)}
-	answer, err := client.CreateTopics(background, &kafka.CreateTopicsRequest{
+	response, err := client.CreateTopics(background, &kafka.CreateTopicsRequest{
 		Topics: []kafka.TopicConfig{{Topic: r.Topic, NumPartitions: r.Partitions, ReplicationFactor: r.Replicas}},
 	})
 	driver.Must(err)
-	driver.Must(answer.Errors[r.Topic])
+	driver.Must(response.Errors[r.Topic])
 }
 
 func produce(r driver.Request) {
@@ -41,7 +42,8 @@ func produce(r driver.Request) {
 		Addr: kafka.TCP(r.Servers()...), Topic: r.Topic, Compression: codecs[r.Codec],
 		RequiredAcks: kafka.RequireAll, AllowAutoTopicCreation: true,
 	}
-	// A topic that is created on demand is not there yet for who asked first; this library leaves asking again to its callers.
+	// An auto-created topic does not exist yet for the first request, and this library leaves the
+	// retry to its caller.
 	write := func(messages []kafka.Message) error {
 		for attempt := 1; ; attempt++ {
 			err := writer.WriteMessages(background, messages...)
@@ -66,12 +68,12 @@ func produce(r driver.Request) {
 	driver.Must(writer.Close())
 }
 
-func say(message kafka.Message) {
+func emit(message kafka.Message) {
 	read := driver.Record{Key: message.Key, Value: message.Value, Time: message.Time}
 	for _, header := range message.Headers {
 		read.Headers = append(read.Headers, driver.Header{Name: header.Key, Data: header.Value})
 	}
-	driver.SayRecord(message.Partition, message.Offset, read)
+	driver.EmitRecord(message.Partition, message.Offset, read)
 }
 
 func consume(r driver.Request) {
@@ -94,14 +96,14 @@ func consume(r driver.Request) {
 		}()
 	}
 	for range r.Count {
-		say(<-messages)
+		emit(<-messages)
 	}
 }
 
 var assigned = regexp.MustCompile(`partition:(\d+)`)
 
-// sayLogged finds the assignment in what the Reader logs; it has no other way to tell.
-func sayLogged(format string, args ...any) {
+// emitLogged extracts the assignment from the Reader's log, the only place that exposes it.
+func emitLogged(format string, args ...any) {
 	if !strings.HasPrefix(format, "subscribed to topics and partitions") {
 		return
 	}
@@ -111,7 +113,7 @@ func sayLogged(format string, args ...any) {
 		driver.Must(err)
 		partitions = append(partitions, partition)
 	}
-	driver.SayAssigned(partitions)
+	driver.EmitAssigned(partitions)
 }
 
 var balancers = map[string]kafka.GroupBalancer{
@@ -121,7 +123,7 @@ var balancers = map[string]kafka.GroupBalancer{
 func member(r driver.Request) {
 	config := kafka.ReaderConfig{
 		Brokers: r.Servers(), GroupID: r.Group, Topic: r.Topic,
-		StartOffset: kafka.FirstOffset, Logger: kafka.LoggerFunc(sayLogged),
+		StartOffset: kafka.FirstOffset, Logger: kafka.LoggerFunc(emitLogged),
 	}
 	if balancer, ok := balancers[r.Assignor]; ok {
 		config.GroupBalancers = []kafka.GroupBalancer{balancer}
@@ -138,10 +140,10 @@ func member(r driver.Request) {
 			break
 		}
 		driver.Must(err)
-		say(message)
+		emit(message)
 	}
 	driver.Must(reader.Close())
-	driver.Say("left", nil)
+	driver.Emit("left", nil)
 }
 
 func main() {

@@ -38,7 +38,7 @@ func produce(r driver.Request) {
 		config.Producer.Idempotent = true
 		config.Producer.RequiredAcks = sarama.WaitForAll
 		config.Net.MaxOpenRequests = 1  // both are required of an idempotent producer
-		config.Producer.Retry.Max = 100 // three retries are over before a leader is elected
+		config.Producer.Retry.Max = 100 // three retries run out before a leader is elected
 	}
 	producer, err := sarama.NewSyncProducer(r.Servers(), config)
 	driver.Must(err)
@@ -58,12 +58,12 @@ func produce(r driver.Request) {
 	driver.Must(producer.Close())
 }
 
-func say(message *sarama.ConsumerMessage) {
+func emit(message *sarama.ConsumerMessage) {
 	read := driver.Record{Key: message.Key, Value: message.Value, Time: message.Timestamp}
 	for _, header := range message.Headers {
 		read.Headers = append(read.Headers, driver.Header{Name: string(header.Key), Data: header.Value})
 	}
-	driver.SayRecord(int(message.Partition), message.Offset, read)
+	driver.EmitRecord(int(message.Partition), message.Offset, read)
 }
 
 func consume(r driver.Request) {
@@ -89,11 +89,11 @@ func consume(r driver.Request) {
 		}()
 	}
 	for range r.Count {
-		say(<-messages)
+		emit(<-messages)
 	}
 }
 
-// handler prints what a session of the group brings.
+// handler prints the assignments and records of a group session.
 type handler struct{ topic string }
 
 func (h handler) Setup(session sarama.ConsumerGroupSession) error {
@@ -101,7 +101,7 @@ func (h handler) Setup(session sarama.ConsumerGroupSession) error {
 	for _, partition := range session.Claims()[h.topic] {
 		partitions = append(partitions, int(partition))
 	}
-	driver.SayAssigned(partitions)
+	driver.EmitAssigned(partitions)
 	return nil
 }
 
@@ -109,7 +109,7 @@ func (handler) Cleanup(sarama.ConsumerGroupSession) error { return nil }
 
 func (handler) ConsumeClaim(session sarama.ConsumerGroupSession, claim sarama.ConsumerGroupClaim) error {
 	for message := range claim.Messages() {
-		say(message)
+		emit(message)
 		session.MarkMessage(message, "")
 	}
 	return nil
@@ -136,7 +136,7 @@ func member(r driver.Request) {
 		driver.Must(group.Consume(ctx, []string{r.Topic}, handler{r.Topic}))
 	}
 	driver.Must(group.Close())
-	driver.Say("left", nil)
+	driver.Emit("left", nil)
 }
 
 func main() {

@@ -16,11 +16,12 @@ import org.apache.kafka.common.record.internal.RecordBatch;
 import org.apache.kafka.common.record.internal.Records;
 
 /**
- * Answers as texts that two brokers of the same behaviour have in common. Masked is what each may choose: ids, times,
- * addresses, the words of a message (whether there are any is compared, and whether they are null or empty), the order of arrays.
+ * Normalizes responses to text that is equal for two brokers with the same behaviour. It masks the
+ * values that each broker may choose: ids, times, addresses, the order of arrays, and the wording
+ * of messages (whether a message is present, null or empty is still compared).
  */
-final class Answers {
-    private Answers() { }
+final class Responses {
+    private Responses() { }
 
     private static final Set<String> CHOSEN = Set.of(
         "throttle_time_ms", "host", "port", "rack", "node_id", "leader_id", "controller_id", "broker_id", "replica_nodes",
@@ -29,16 +30,16 @@ final class Answers {
         "log_append_time_ms", "endpoints", "node_endpoints");
     private static final Set<String> BY_PRESENCE = Set.of("error_message", "message", "batch_index_error_message", "documentation");
 
-    /** What one API alone leaves to each: how far the metadata log is, where data lies and how much room there is. */
+    /** Fields masked for one API only: metadata log positions, data directories and disk space. */
     private static final Map<ApiMessageType, Set<String>> CHOSEN_IN = Map.of(
         ApiMessageType.DESCRIBE_QUORUM, Set.of("leader_epoch", "high_watermark", "log_end_offset", "last_fetch_timestamp",
             "last_caught_up_timestamp", "replica_directory_id", "listeners"),
         ApiMessageType.DESCRIBE_LOG_DIRS, Set.of("log_dir", "total_bytes", "usable_bytes"));
 
-    /** One line per value: its path and what it is. */
-    static List<String> lines(ApiMessageType api, Struct answer) {
+    /** One line per value, with its path. */
+    static List<String> lines(ApiMessageType api, Struct response) {
         List<String> lines = new ArrayList<>();
-        walk("", answer, lines);
+        walk("", response, lines);
         Set<String> chosen = CHOSEN_IN.getOrDefault(api, Set.of());
         lines.removeIf(line -> Stream.of(line.split(" ")[0].split("[/\\[\\]]+")).anyMatch(chosen::contains));
         return lines;
@@ -74,7 +75,7 @@ final class Answers {
         }
     }
 
-    /** What other APIs a broker serves, and what other configurations it has, is its own affair. */
+    /** Ignores APIs outside the tested set and Millrace-specific configs. */
     private static boolean isCommon(String path, Object element) {
         if (path.equals("/api_keys")) {
             short key = ((Struct) element).getShort("api_key");
@@ -112,7 +113,7 @@ final class Answers {
         return String.valueOf(value);
     }
 
-    /** The lines in which two answers differ, at most a handful. */
+    /** The first few lines in which two responses differ. */
     static List<String> differences(List<String> a, List<String> b) {
         List<String> onlyA = new ArrayList<>(a);
         List<String> onlyB = new ArrayList<>(b);
@@ -121,9 +122,9 @@ final class Answers {
         if (onlyA.isEmpty() && onlyB.isEmpty()) {
             return Collections.emptyList();
         }
-        List<String> told = new ArrayList<>();
-        onlyA.stream().limit(6).forEach(line -> told.add("reference: " + line));
-        onlyB.stream().limit(6).forEach(line -> told.add("tested:    " + line));
-        return told;
+        List<String> found = new ArrayList<>();
+        onlyA.stream().limit(6).forEach(line -> found.add("reference: " + line));
+        onlyB.stream().limit(6).forEach(line -> found.add("tested:    " + line));
+        return found;
     }
 }
