@@ -1,41 +1,40 @@
-//! What a history must not hold.
+//! The anomalies that a valid history must not contain.
 
 use crate::history::{OpId, PartitionId};
 
-/// One anomaly, with what is needed to look at it. `Display` needs no names: partitions are shown
-/// by number; [`crate::Report::describe`] shows their names.
+/// One anomaly, with the details needed to investigate it. `Debug` shows partitions by number;
+/// [`crate::Report::describe`] shows their names.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Anomaly {
     /// Several values were seen or acknowledged at one offset.
     InconsistentOffsets { partition: PartitionId, offset: i64, values: Vec<u64> },
-    /// One value lies at several offsets.
+    /// One value is stored at several offsets.
     Duplicate { partition: PartitionId, value: u64, offsets: Vec<i64> },
-    /// A value was read whose send has certainly failed.
+    /// A value was read although its send definitely failed.
     AbortedRead { partition: PartitionId, value: u64, reader: OpId, writer: OpId },
-    /// A value was read that nobody sent.
+    /// A value was read that no client sent.
     Phantom { partition: PartitionId, value: u64, offset: i64, reader: OpId },
-    /// A value that must be in the log was passed over by every reader, though later ones were
-    /// read.
+    /// Every reader skipped a value that must be in the log, although later values were read.
     LostWrite { partition: PartitionId, value: u64, writer: OpId },
-    /// An acknowledged value was not seen by the reads to the end.
+    /// The final reads did not return an acknowledged value.
     Unseen { partition: PartitionId, value: u64, writer: OpId },
-    /// A value lay in the log, as somebody was told or saw, and the last reader did not find it.
+    /// A value was acknowledged or read earlier, but the last reader did not find it.
     Vanished { partition: PartitionId, value: u64, offset: i64 },
-    /// An operation read what it was itself about to write.
+    /// An operation read its own uncommitted write.
     PrecommittedRead { partition: PartitionId, value: u64, op: OpId },
-    /// Inside one operation, reads jumped over values.
+    /// Within one operation, reads skipped values.
     IntPollSkip { partition: PartitionId, op: OpId, from: u64, to: u64, skipped: usize },
-    /// Inside one operation, reads went back or stood still.
+    /// Within one operation, reads went backwards or repeated a value.
     IntNonmonotonicPoll { partition: PartitionId, op: OpId, from: u64, to: u64 },
-    /// Between two polls of one consumer, values were jumped over.
+    /// Between two polls of one consumer, values were skipped.
     PollSkip { partition: PartitionId, op: OpId, from: u64, to: u64, skipped: usize },
-    /// Between two polls of one consumer, reads went back or stood still.
+    /// Between two polls of one consumer, reads went backwards or repeated a value.
     NonmonotonicPoll { partition: PartitionId, op: OpId, from: u64, to: u64 },
-    /// Inside one operation, sends came to lie in another order than they were sent.
+    /// Within one operation, sends were stored out of order.
     IntNonmonotonicSend { partition: PartitionId, op: OpId, from: u64, to: u64 },
-    /// Sends of one process, one after the other, came to lie in another order.
+    /// Consecutive sends of one process were stored out of order.
     NonmonotonicSend { partition: PartitionId, op: OpId, from: u64, to: u64 },
-    /// High watermark, last stable offset or log start went back for one client.
+    /// One client saw the high watermark, last stable offset or log start offset decrease.
     OffsetRegression {
         partition: PartitionId,
         op: OpId,
@@ -43,9 +42,9 @@ pub enum Anomaly {
         before: i64,
         after: i64,
     },
-    /// The leader epoch went back for one client.
+    /// One client saw the leader epoch decrease.
     LeaderEpochRegression { partition: PartitionId, op: OpId, before: i32, after: i32 },
-    /// A group's committed offset was told lower than it was committed.
+    /// An offset fetch returned less than the group had committed.
     GroupOffsetRegression {
         group: u32,
         generation: i32,
@@ -54,9 +53,9 @@ pub enum Anomaly {
         committed: i64,
         fetched: i64,
     },
-    /// A value was acknowledged that fewer replicas had than `min.insync.replicas` asks for.
+    /// A value was acknowledged while fewer than `min.insync.replicas` replicas had it.
     AckedBelowMinInSync { partition: PartitionId, value: u64, op: OpId, copies: u32, wanted: u32 },
-    /// A record came back with other bytes than were sent.
+    /// The bytes of a record that was read differ from those that were sent.
     Corrupt { partition: PartitionId, offset: i64, reader: OpId },
     /// Operations of this kind were tried and none ever succeeded: the history proves nothing.
     NeverOk { kind: crate::history::OpKind, tried: usize },

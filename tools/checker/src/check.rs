@@ -1,4 +1,4 @@
-//! The judgement of a whole history.
+//! Runs all checks on a history.
 
 use std::collections::BTreeMap;
 
@@ -9,12 +9,12 @@ use crate::history::{Assignment, History, OpKind, Outcome, PartitionId};
 use crate::log_order::{PartitionLog, log_order};
 use crate::{observations, polls, writes};
 
-/// What the workload promised.
+/// The guarantees that the workload provides.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Options {
     /// Producers were idempotent: one value at two offsets is an anomaly.
     pub idempotent: bool,
-    /// No group rebalanced: consumers of groups may not skip or go back either.
+    /// No group rebalanced, so group consumers may not skip or go backwards either.
     pub stable_groups: bool,
 }
 
@@ -24,7 +24,7 @@ impl Default for Options {
     }
 }
 
-/// Figures that are not anomalies.
+/// Statistics of a history; none of them is an anomaly.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Metrics {
     pub ops: usize,
@@ -34,12 +34,12 @@ pub struct Metrics {
     /// Values sent by `ok` operations, and values read by them (each once).
     pub sent_ok: usize,
     pub seen: usize,
-    /// The longest time for which a poll came back empty-handed of a record that was known to
-    /// exist, nanoseconds.
+    /// The longest time for which a record was known to exist before a poll missed it, in
+    /// nanoseconds.
     pub worst_realtime_lag_ns: u64,
     /// Values that group consumers read more than once.
     pub consumed_again: usize,
-    /// What would be an anomaly under stricter [`Options`].
+    /// Counts of findings that would be anomalies under stricter [`Options`].
     pub allowed: BTreeMap<AnomalyKind, usize>,
 }
 
@@ -151,11 +151,11 @@ fn metrics(history: &History, logs: &[PartitionLog]) -> Metrics {
     m
 }
 
-/// How long, at most, a record had been known to exist when the poll that should have returned it
-/// began without having it: for each `ok` poll and partition, the time since the first evidence of
-/// the place behind the last one it read.
+/// The longest time for which a record was known to exist before a poll that missed it began. For
+/// each `ok` poll and partition, this is the time since the first evidence of the record after the
+/// last one that the poll read.
 fn worst_realtime_lag(history: &History, logs: &[PartitionLog]) -> u64 {
-    // When each place of each partition was first known.
+    // The time at which each position of each partition was first known.
     let mut known: Vec<Vec<u64>> = logs.iter().map(|l| vec![u64::MAX; l.by_index.len()]).collect();
     let mut note = |partition: PartitionId, value: u64, time: u64| {
         if let Some(place) = logs[partition.0 as usize].places.get(&value) {

@@ -1,7 +1,7 @@
-//! Histories and how they are made.
+//! Histories and their builder.
 //!
-//! Operations lie in the order in which they ended; sends and reads of all of them lie in two
-//! arrays that operations point into, so that ten million of them fit in memory. Times are
+//! Operations are stored in completion order. All their sends and reads are stored in two shared
+//! arrays that the operations index, so that ten million operations fit in memory. Times are
 //! nanoseconds on one clock.
 
 use hashbrown::HashMap;
@@ -10,22 +10,22 @@ use hashbrown::HashMap;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct PartitionId(pub u32);
 
-/// An operation that has begun. Ids are given out once.
+/// Identifies an operation. Ids are never reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct OpId(pub u64);
 
 /// How an operation ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Outcome {
-    /// It happened.
+    /// The operation took effect.
     Ok,
-    /// It may have happened.
+    /// The operation may have taken effect.
     Info,
-    /// It did not happen and never will.
+    /// The operation did not take effect and never will.
     Fail,
 }
 
-/// What an operation was, for the question whether any of its kind ever succeeded.
+/// The kind of an operation, used to check that each kind succeeded at least once.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum OpKind {
     Send,
@@ -40,19 +40,19 @@ pub enum OpKind {
 /// How a consumer got its partitions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Assignment {
-    /// By itself: it may neither skip nor go back between polls.
+    /// Manual assignment: the consumer may neither skip nor go backwards between polls.
     #[default]
     Assigned,
-    /// By a consumer group: after a rebalance it may.
+    /// Assignment by a consumer group: the consumer may skip or go backwards after a rebalance.
     Subscribed,
 }
 
-/// One value sent. A value is sent to a partition once in a history, retries inside a client aside.
+/// One sent value. A history sends each value to a partition once, apart from client retries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Send {
     pub partition: PartitionId,
     pub value: u64,
-    /// From the acknowledgement.
+    /// The offset in the acknowledgement.
     pub offset: Option<i64>,
 }
 
@@ -64,7 +64,7 @@ pub struct Read {
     pub value: u64,
 }
 
-/// What a client was told about a partition or a group.
+/// State of a partition or a group that a client observed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Observation {
     HighWatermark {
@@ -75,7 +75,7 @@ pub enum Observation {
         partition: PartitionId,
         offset: i64,
     },
-    /// Also says that what lies before may be gone (retention, DeleteRecords).
+    /// Also implies that earlier records may have been deleted (retention, DeleteRecords).
     LogStart {
         partition: PartitionId,
         offset: i64,
@@ -90,7 +90,7 @@ pub enum Observation {
         partition: PartitionId,
         offset: i64,
     },
-    /// -1 if none was told.
+    /// The offset is -1 if none is committed.
     FetchedCommit {
         group: u32,
         generation: i32,
@@ -102,15 +102,15 @@ pub enum Observation {
         partition: Option<PartitionId>,
         from_start: bool,
     },
-    /// So many replicas had an acknowledged value on their disks when its producer heard of it, and so many had to
-    /// (`min.insync.replicas`).
+    /// The number of replicas that had a value on disk when its producer received the
+    /// acknowledgement, and the required number (`min.insync.replicas`).
     Copies {
         partition: PartitionId,
         value: u64,
         copies: u32,
         wanted: u32,
     },
-    /// A record whose bytes were not those that were sent (checksum, timestamp, length).
+    /// A record whose bytes differ from those that were sent (checksum, timestamp, length).
     Corrupt {
         partition: PartitionId,
         offset: i64,
@@ -125,7 +125,7 @@ pub struct Op {
     pub kind: OpKind,
     pub outcome: Outcome,
     pub assignment: Assignment,
-    /// Its group rebalanced while it ran.
+    /// The consumer's group rebalanced during the operation.
     pub rebalanced: bool,
     pub invoked: u64,
     pub completed: u64,
@@ -146,7 +146,7 @@ pub struct History {
     /// The keys of values that were sent to compacted partitions.
     pub(crate) keys: HashMap<(PartitionId, u64), u64>,
     pub(crate) read_to_the_end: bool,
-    /// Who read everything last.
+    /// The process that performed the final read of all partitions.
     pub(crate) last_reader: Option<u32>,
 }
 
@@ -159,7 +159,7 @@ impl History {
         HistoryBuilder::default()
     }
 
-    /// In the order in which they ended.
+    /// The operations in completion order.
     pub fn ops(&self) -> &[Op] {
         &self.ops
     }
@@ -203,10 +203,10 @@ struct Open {
     observations: Vec<Observation>,
 }
 
-/// Collects a history while it happens.
+/// Records a history as it happens.
 ///
-/// An operation begins with [`Self::invoke`], gets its parts, and ends with [`Self::complete`]. What
-/// has not ended when the history is finished counts as `info`.
+/// An operation begins with [`Self::invoke`], collects sends, reads and observations, and ends with
+/// [`Self::complete`]. Operations still open when the history is finished count as `info`.
 #[derive(Debug, Default)]
 pub struct HistoryBuilder {
     history: History,
@@ -217,7 +217,7 @@ pub struct HistoryBuilder {
 }
 
 impl HistoryBuilder {
-    /// The number of a partition, by any name that is its own (`topic-0`).
+    /// The id of a partition, given any unique name (`topic-0`).
     pub fn partition(&mut self, name: &str) -> PartitionId {
         if let Some(id) = self.partition_ids.get(name) {
             return *id;
@@ -239,8 +239,8 @@ impl HistoryBuilder {
         id
     }
 
-    /// Begins an operation. A process is one client: one that crashed comes back under another
-    /// number.
+    /// Begins an operation. A process is one client; a client that crashed returns under a new
+    /// process number.
     pub fn invoke(&mut self, process: u32, kind: OpKind, time: u64) -> OpId {
         let id = OpId(self.next);
         self.next += 1;
@@ -262,18 +262,18 @@ impl HistoryBuilder {
         f(self.open.get_mut(&op).expect("the operation has begun and has not ended"));
     }
 
-    /// Notes a value before it is sent.
+    /// Records a value before it is sent.
     pub fn send(&mut self, op: OpId, partition: PartitionId, value: u64) {
         self.with(op, |o| o.sends.push(Send { partition, value, offset: None }));
     }
 
-    /// Notes the key of a value sent to a compacted partition. The value may disappear if a later
+    /// Records the key of a value sent to a compacted partition. The value may disappear if a later
     /// record of the partition has the same key.
     pub fn keyed(&mut self, partition: PartitionId, value: u64, key: u64) {
         self.history.keys.insert((partition, value), key);
     }
 
-    /// Notes the acknowledged offset of a value noted before.
+    /// Records the acknowledged offset of a value passed to [`Self::send`].
     pub fn acknowledged(&mut self, op: OpId, partition: PartitionId, value: u64, offset: i64) {
         self.with(op, |o| {
             let sent = o.sends.iter_mut().find(|s| s.partition == partition && s.value == value);
@@ -281,12 +281,12 @@ impl HistoryBuilder {
         });
     }
 
-    /// Notes a value that a poll returned, in the order of the poll.
+    /// Records a value that a poll returned. Call this in the order of the poll's records.
     pub fn read(&mut self, op: OpId, partition: PartitionId, offset: i64, value: u64) {
         self.with(op, |o| o.reads.push(Read { partition, offset, value }));
     }
 
-    /// Says how the polling consumer got its partitions, and whether it lost or won some meanwhile.
+    /// Records how the consumer got its partitions, and whether they changed during the poll.
     pub fn polled_as(&mut self, op: OpId, assignment: Assignment, rebalanced: bool) {
         self.with(op, |o| (o.assignment, o.rebalanced) = (assignment, rebalanced));
     }
@@ -321,25 +321,25 @@ impl HistoryBuilder {
         });
     }
 
-    /// Ends a send with acks=0: nobody will ever know.
+    /// Ends a send with acks=0, whose outcome is never known.
     pub fn unacked(&mut self, op: OpId, time: u64) {
         self.complete(op, Outcome::Info, time);
     }
 
-    /// Says that at the end, after healing, every partition was polled from its start to its end:
-    /// what was acknowledged and not seen by then is an anomaly.
+    /// Declares that every partition was read from start to end after healing, which makes any
+    /// acknowledged value that was never read an anomaly.
     pub fn read_to_the_end(&mut self) {
         self.history.read_to_the_end = true;
     }
 
-    /// As [`HistoryBuilder::read_to_the_end`], and all of it was read by this process: what anybody
-    /// saw before must be there, too.
+    /// Like [`HistoryBuilder::read_to_the_end`], with one process doing all final reads. That
+    /// process must also have found every value that any client saw earlier.
     pub fn read_to_the_end_by(&mut self, process: u32) {
         self.read_to_the_end();
         self.history.last_reader = Some(process);
     }
 
-    /// The history; what is open counts as `info`, ended at `u64::MAX`.
+    /// Returns the history. Open operations count as `info` and end at `u64::MAX`.
     pub fn finish(mut self) -> History {
         let mut open: Vec<OpId> = self.open.keys().copied().collect();
         open.sort_unstable();

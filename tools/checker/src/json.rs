@@ -7,8 +7,8 @@
 //! {"id":8,"process":3,"time":230,"type":"ok","op":"poll","reads":[["t-0",1203,41]]}
 //! ```
 //!
-//! A line that begins an operation and is followed by nothing is an operation nobody knows about. A
-//! last line that was cut (the writer was killed) is ignored; any other bad line is an error.
+//! An operation with an invoke line but no completion line has an unknown outcome. A truncated last
+//! line (the writer was killed) is ignored; any other invalid line is an error.
 
 use hashbrown::HashMap;
 use std::io::{BufRead, Write};
@@ -46,7 +46,7 @@ pub enum EventOp {
     Observe,
 }
 
-/// What a client was told, by name of partition and group.
+/// An observation in JSON form, with partitions and groups given by name.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Told {
@@ -60,7 +60,7 @@ pub enum Told {
     /// Partition and whether positions were reset to the start.
     Assigned(Option<String>, bool),
     Corrupt(String, i64),
-    /// Partition, value, copies, copies wanted.
+    /// Partition, value, replicas that had the value, replicas required.
     Copies(String, u64, u32, u32),
 }
 
@@ -88,7 +88,7 @@ pub struct Event {
     pub rebalanced: bool,
 }
 
-/// Writes one line; a history survives its writer up to the last whole line.
+/// Writes one line. If the writer crashes, the history is readable up to the last complete line.
 pub fn write(out: &mut impl Write, event: &Event) -> std::io::Result<()> {
     serde_json::to_writer(&mut *out, event)?;
     out.write_all(b"\n")
@@ -110,7 +110,7 @@ pub fn read(mut input: impl BufRead, read_to_the_end: bool) -> Result<History, J
             Ok(()) => {}
         }
     }
-    // The values of operations without an end are known from their beginning.
+    // For operations that never completed, take the values from the invoke line.
     let mut unknown: Vec<(OpId, Event)> = open.into_values().collect();
     unknown.sort_by_key(|(id, _)| *id);
     for (id, begun) in unknown {
@@ -143,7 +143,7 @@ fn event(
     let Some((id, begun)) = open.remove(&event.id) else {
         return Err("the end of an operation that has not begun".into());
     };
-    // An end may leave out what the beginning said.
+    // A completion line may omit the sends of its invoke line.
     let mut event = event;
     if event.sends.is_empty() {
         event.sends = begun.sends;

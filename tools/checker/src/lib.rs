@@ -1,17 +1,17 @@
-//! The history checker: what clients saw of a log, judged after the fact.
+//! The history checker: validates afterwards what clients observed of a log.
 //!
-//! A [`History`] holds operations (sends, polls, transactions, group commits, what ListOffsets and
-//! Metadata said), each with who did it, when it began and ended, and how: `ok`, `info` (nobody
-//! knows) or `fail` (certainly not). [`check`] names every [`Anomaly`]. The simulator fills the
-//! history in memory; real processes write it as JSON lines ([`json`]). The same checker judges
-//! both.
+//! A [`History`] holds operations (sends, polls, transactions, offset commits, ListOffsets and
+//! Metadata responses), each with its process, start and end time, and outcome: `ok`, `info`
+//! (unknown) or `fail` (definitely no effect). [`check`] reports every [`Anomaly`]. The simulator
+//! builds the history in memory; real processes write it as JSON lines ([`json`]). The same checker
+//! validates both.
 //!
-//! The definitions are those of the published Kafka workload of Jepsen, in the part that does not
-//! need dependency cycles between transactions, with additions for offsets, groups and leader
-//! epochs. Everything is linear in the history, but for one sort of the offsets of each partition.
+//! The definitions follow Jepsen's published Kafka workload, except for those that need dependency
+//! cycles between transactions, with additions for offsets, groups and leader epochs. The cost is
+//! linear in the history, apart from one sort of each partition's offsets.
 //!
-//! Getting outcomes wrong makes a checker lie: a time-out, a disconnect, an unknown server error
-//! and NOT_LEADER_OR_FOLLOWER are `info`; an authorization, an invalid topic, a fenced or
+//! Misclassified outcomes make the results wrong. A timeout, a disconnect, an unknown server error
+//! and NOT_LEADER_OR_FOLLOWER are `info`; an authorization error, an invalid topic and a fenced or
 //! out-of-order producer are `fail`. A send with acks=0 is never `ok` ([`HistoryBuilder::unacked`]
 //! ends it).
 

@@ -1,22 +1,22 @@
 //! The order of each partition's log, as far as clients saw it.
 //!
-//! Evidence of what lies at an offset: every read (also of operations that failed: a consumer must
-//! only ever be given safe data), and the acknowledged offset of every send that must have
-//! committed. Offsets without evidence are dropped, so that neighbours in the order are neighbours
-//! in the log as far as anybody knows.
+//! The evidence for the value at an offset is every read (including reads by failed operations: a
+//! consumer must only ever receive safe data), and the acknowledged offset of every send that must
+//! have committed. Offsets without evidence are dropped, so adjacent positions in this order are
+//! adjacent in the log as far as any client knows.
 
 use hashbrown::{HashMap, HashSet};
 
 use crate::history::{History, Outcome, PartitionId, Send};
 
-/// What is known of one partition.
+/// The known content of one partition.
 #[derive(Debug, Default)]
 pub(crate) struct PartitionLog {
-    /// The offset and one value of each place, ascending.
+    /// The offset and one value for each position, in offset order.
     pub by_index: Vec<(i64, u64)>,
-    /// First and last place of each value.
+    /// The first and last position of each value.
     pub places: HashMap<u64, (u32, u32)>,
-    /// Who sent each value.
+    /// The operation that sent each value.
     pub writers: HashMap<u64, Writer>,
     /// Offsets with several values.
     pub conflicts: Vec<(i64, Vec<u64>)>,
@@ -40,7 +40,7 @@ impl PartitionLog {
         offset < self.log_start || self.superseded.contains(&offset)
     }
 
-    /// Steps from one value to another in the log; 1 if either place is unknown.
+    /// The number of positions from one value to another; 1 if either position is unknown.
     pub fn distance(&self, from: u64, to: u64) -> i64 {
         match (self.places.get(&from), self.places.get(&to)) {
             (Some(from), Some(to)) => i64::from(to.0) - i64::from(from.1),
@@ -48,7 +48,7 @@ impl PartitionLog {
         }
     }
 
-    /// Places strictly between two values whose offsets were never deleted.
+    /// Counts the positions strictly between two values whose records cannot have been removed.
     pub fn kept_between(&self, from: u64, to: u64) -> usize {
         let (Some(from), Some(to)) = (self.places.get(&from), self.places.get(&to)) else {
             return 0;
@@ -100,8 +100,8 @@ fn note_writers(history: &History, logs: &mut [PartitionLog]) {
     }
 }
 
-/// An operation nobody knows about has committed if an `ok` operation read something of it; then
-/// all it wrote has.
+/// An operation with an unknown outcome has committed if an `ok` operation read any of its values.
+/// All its other values have then committed too.
 fn mark_committed(history: &History, logs: &mut [PartitionLog]) {
     let mut proven = vec![false; history.ops.len()];
     for op in history.ops.iter().filter(|op| op.outcome == Outcome::Ok) {
@@ -133,15 +133,15 @@ fn note_log_starts(history: &History, logs: &mut [PartitionLog]) {
     }
 }
 
-/// Whether the writer of a sent value must have committed. A value sent twice belongs to the
-/// sender noted last.
+/// Whether the writer of a sent value must have committed. A value sent twice belongs to the sender
+/// that was recorded last.
 fn committed(logs: &[PartitionLog], send: &Send) -> bool {
     logs[send.partition.0 as usize].writers.get(&send.value).is_some_and(|w| w.committed)
 }
 
 type Evidence = HashMap<i64, u64>;
 
-/// One value per offset and partition, and what contradicts it.
+/// For each partition, one value per offset, and the evidence that contradicts those values.
 fn evidence(history: &History, logs: &[PartitionLog]) -> Vec<(Evidence, Vec<(i64, u64)>)> {
     let mut all: Vec<(Evidence, Vec<(i64, u64)>)> =
         (0..history.partition_count()).map(|_| Default::default()).collect();
@@ -183,7 +183,7 @@ fn arrange(log: &mut PartitionLog, (evidence, contradictions): (Evidence, Vec<(i
         let place = log.places.entry(*value).or_insert((i as u32, i as u32));
         place.1 = i as u32;
     }
-    // Values that lost their offset to another have a place too, that of the offset.
+    // Conflicting values all get the position of their offset.
     for (offset, values) in &log.conflicts {
         let Ok(i) = log.by_index.binary_search_by_key(offset, |(o, _)| *o) else {
             continue;

@@ -1,16 +1,17 @@
-//! What clients were told beside records: watermarks, leader epochs, committed offsets.
+//! Checks observations other than records: watermarks, leader epochs and committed offsets.
 
 use hashbrown::HashMap;
 
 use crate::anomaly::Anomaly;
 use crate::history::{History, Observation, Op, Outcome, PartitionId};
 
-/// Offsets and epochs that went back for one client; records with other bytes than sent; acknowledged values with too
-/// few copies.
+/// Finds offsets and epochs that decreased for one client, corrupt records, and values that were
+/// acknowledged with too few replicas.
 ///
-/// Two answers are compared only if the later was asked for after the earlier had come.
+/// Two responses are compared only if the later request was sent after the earlier response
+/// arrived.
 pub(crate) fn regressions(history: &History, out: &mut Vec<Anomaly>) {
-    // The highest answer so far, and when it came, by process, partition and what it is about.
+    // The highest value so far and its arrival time, by process, partition and kind of value.
     let mut highest: HashMap<(u32, PartitionId, &str), (i64, u64)> = HashMap::new();
     for op in history.ops.iter().filter(|op| op.outcome == Outcome::Ok) {
         for observation in history.observations(op) {
@@ -74,14 +75,14 @@ fn regression(
 struct Commit {
     offset: i64,
     invoked: u64,
-    /// `u64::MAX` if nobody knows.
+    /// `u64::MAX` if the outcome is unknown.
     completed: u64,
 }
 
 type Position = (u32, i32, PartitionId);
 
-/// A committed offset is a register of its group, generation and partition: a fetch must tell the
-/// last commit that had ended before it began, or one that may have come after that.
+/// A committed offset is a register per group, generation and partition. A fetch must return the
+/// last commit that completed before the fetch began, or one that may have taken effect later.
 pub(crate) fn group_offsets(history: &History, out: &mut Vec<Anomaly>) {
     let mut commits: HashMap<Position, Vec<Commit>> = HashMap::new();
     for op in history.ops.iter().filter(|op| op.outcome != Outcome::Fail) {
@@ -96,8 +97,8 @@ pub(crate) fn group_offsets(history: &History, out: &mut Vec<Anomaly>) {
             }
         }
     }
-    // Ascending by end, so that the last one that ended before a fetch is found by bisection, and
-    // all that end later than any given one lie behind it.
+    // Sort by completion time, so that binary search finds the last commit before a fetch and all
+    // later commits follow it.
     for list in commits.values_mut() {
         list.sort_unstable_by_key(|c| c.completed);
     }
@@ -126,7 +127,7 @@ pub(crate) fn group_offsets(history: &History, out: &mut Vec<Anomaly>) {
     }
 }
 
-/// The commit that `fetched` is too low for, if no commit explains it.
+/// The committed offset that `fetched` falls short of, unless another commit explains `fetched`.
 fn overtaken(list: &[Commit], op: &Op, fetched: i64) -> Option<i64> {
     let ended = list.partition_point(|c| c.completed <= op.invoked);
     let last = list[..ended].last()?;

@@ -1,4 +1,4 @@
-//! The order in which one client reads and writes.
+//! Checks the order in which each client reads and writes.
 
 use hashbrown::HashMap;
 
@@ -6,14 +6,14 @@ use crate::anomaly::Anomaly;
 use crate::history::{Assignment, History, Observation, Op, OpKind, Outcome, PartitionId};
 use crate::log_order::PartitionLog;
 
-/// Reads inside one operation and from one poll of a consumer to the next.
+/// Checks the reads within one operation and between consecutive polls of a consumer.
 pub(crate) fn polls(
     history: &History,
     logs: &[PartitionLog],
     out: &mut Vec<Anomaly>,
     allowed: &mut Vec<Anomaly>,
 ) {
-    // Of each process: the last value it read of each partition.
+    // The last value that each process read from each partition.
     let mut positions: HashMap<u32, HashMap<PartitionId, u64>> = HashMap::new();
     let mut last_in_op: HashMap<PartitionId, u64> = HashMap::new();
     for op in &history.ops {
@@ -84,8 +84,8 @@ fn step(
     }
 }
 
-/// Sends inside one operation, and of one process from operation to operation when the later one
-/// began after the earlier had ended.
+/// Checks the order of sends within one operation, and between non-overlapping operations of one
+/// process.
 pub(crate) fn sends(history: &History, logs: &[PartitionLog], out: &mut Vec<Anomaly>) {
     let mut last: HashMap<(u32, PartitionId), (u64, u64)> = HashMap::new();
     let mut last_in_op: HashMap<PartitionId, u64> = HashMap::new();

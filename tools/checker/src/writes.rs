@@ -1,4 +1,4 @@
-//! What became of the values that were sent.
+//! Checks what happened to the values that were sent.
 
 use hashbrown::{HashMap, HashSet};
 
@@ -6,7 +6,7 @@ use crate::anomaly::Anomaly;
 use crate::history::{History, Op, Outcome, PartitionId};
 use crate::log_order::PartitionLog;
 
-/// Several values at one offset, one value at several.
+/// Finds several values at one offset, and one value at several offsets.
 pub(crate) fn offsets(
     logs: &[PartitionLog],
     out: &mut Vec<Anomaly>,
@@ -44,7 +44,7 @@ pub(crate) fn offsets(
     }
 }
 
-/// Values read by those of the `ok` operations, by partition.
+/// The values read by the `ok` operations that match the predicate, by partition.
 pub(crate) fn seen(history: &History, those: impl Fn(&Op) -> bool) -> Vec<HashSet<u64>> {
     let mut seen: Vec<HashSet<u64>> = vec![HashSet::new(); history.partition_count()];
     for op in history.ops.iter().filter(|op| op.outcome == Outcome::Ok && those(op)) {
@@ -55,7 +55,7 @@ pub(crate) fn seen(history: &History, those: impl Fn(&Op) -> bool) -> Vec<HashSe
     seen
 }
 
-/// Reads of what failed, of what nobody sent, and of the reader's own writes.
+/// Finds reads of failed sends, of values that were never sent, and of the reader's own writes.
 pub(crate) fn reads(history: &History, logs: &[PartitionLog], out: &mut Vec<Anomaly>) {
     let mut told: HashSet<(PartitionId, u64)> = HashSet::new();
     for op in &history.ops {
@@ -82,7 +82,7 @@ pub(crate) fn reads(history: &History, logs: &[PartitionLog], out: &mut Vec<Anom
     }
 }
 
-/// Values before the furthest one read that no `ok` operation read, and must be there.
+/// Finds committed values that precede the furthest read but that no `ok` operation read.
 pub(crate) fn lost(
     history: &History,
     logs: &[PartitionLog],
@@ -109,7 +109,7 @@ pub(crate) fn lost(
     }
 }
 
-/// Acknowledged values that the reads to the end did not find; a lost write is not told again.
+/// Finds acknowledged values that the final reads missed. Lost writes are not reported again.
 pub(crate) fn unseen(
     history: &History,
     logs: &[PartitionLog],
@@ -138,7 +138,8 @@ pub(crate) fn unseen(
     }
 }
 
-/// What lay in a log and was not found by the last reader; what is lost or unseen is not told again.
+/// Finds values that were in a log but that the last reader missed. Lost and unseen values are not
+/// reported again.
 pub(crate) fn vanished(
     history: &History,
     logs: &[PartitionLog],

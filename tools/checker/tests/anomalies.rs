@@ -1,9 +1,8 @@
-//! Each anomaly shown by a small history and caught; the histories around it that are no anomaly
-//! pass.
+//! Each anomaly is detected in a small history, and similar valid histories pass.
 
 use checker::*;
 
-/// A history with one partition, times counting up by themselves.
+/// Builds a history with one partition and a clock that advances automatically.
 struct Story {
     b: HistoryBuilder,
     t: PartitionId,
@@ -135,7 +134,7 @@ fn a_read_of_a_send_that_failed_is_an_aborted_read() {
 }
 
 #[test]
-fn a_read_of_a_send_nobody_knows_about_is_fine() {
+fn a_read_of_a_send_with_an_unknown_outcome_is_valid() {
     let mut s = Story::new();
     s.sent(9, 0);
     s.send(1, 1, Outcome::Info, None);
@@ -144,7 +143,7 @@ fn a_read_of_a_send_nobody_knows_about_is_fine() {
 }
 
 #[test]
-fn a_read_of_what_nobody_sent_is_a_phantom() {
+fn a_read_of_a_value_that_was_never_sent_is_a_phantom() {
     let mut s = Story::new();
     s.sent(1, 0);
     s.poll(2, &[(0, 1), (1, 77)]);
@@ -152,7 +151,7 @@ fn a_read_of_what_nobody_sent_is_a_phantom() {
 }
 
 #[test]
-fn an_acknowledged_value_that_all_readers_passed_over_is_lost() {
+fn an_acknowledged_value_that_all_readers_skipped_is_lost() {
     let mut s = Story::new();
     s.sent(1, 0);
     let writer = s.sent(2, 1);
@@ -165,7 +164,7 @@ fn an_acknowledged_value_that_all_readers_passed_over_is_lost() {
 }
 
 #[test]
-fn a_value_behind_all_reads_is_not_lost_and_a_failed_one_never_is() {
+fn a_value_after_all_reads_is_not_lost_and_a_failed_one_never_is() {
     let mut s = Story::new();
     s.sent(1, 0);
     s.send(1, 5, Outcome::Fail, None);
@@ -175,7 +174,7 @@ fn a_value_behind_all_reads_is_not_lost_and_a_failed_one_never_is() {
 }
 
 #[test]
-fn an_unknown_send_of_which_a_part_was_read_must_be_there_whole() {
+fn a_partly_read_send_with_an_unknown_outcome_must_be_complete() {
     let mut s = Story::new();
     s.sent(9, 0);
     let time = s.tick();
@@ -193,7 +192,7 @@ fn an_unknown_send_of_which_a_part_was_read_must_be_there_whole() {
 }
 
 #[test]
-fn an_acknowledged_value_that_the_reads_to_the_end_miss_is_unseen() {
+fn an_acknowledged_value_that_the_final_reads_miss_is_unseen() {
     let mut s = Story::new();
     s.sent(1, 0);
     s.sent(2, 1);
@@ -203,7 +202,7 @@ fn an_acknowledged_value_that_the_reads_to_the_end_miss_is_unseen() {
 }
 
 #[test]
-fn what_somebody_saw_and_the_last_reader_does_not_find_has_vanished() {
+fn a_value_that_was_seen_but_that_the_last_reader_misses_has_vanished() {
     let story = || {
         let mut s = Story::new();
         s.sent(1, 0);
@@ -241,7 +240,7 @@ fn deleted_records_are_neither_lost_nor_unseen_nor_skipped() {
 }
 
 #[test]
-fn a_transaction_that_reads_its_own_writes_reads_too_early() {
+fn a_transaction_that_reads_its_own_writes_is_a_precommitted_read() {
     let mut s = Story::new();
     let op = s.b.invoke(1, OpKind::Transaction, 1);
     s.b.send(op, s.t, 5);
@@ -289,7 +288,7 @@ fn a_jump_between_two_polls_is_a_skip_for_assigned_consumers() {
 }
 
 #[test]
-fn going_back_between_two_polls_is_nonmonotonic_unless_the_consumer_was_assigned_anew() {
+fn going_back_between_two_polls_is_nonmonotonic_unless_the_consumer_was_reassigned() {
     for (assign, kinds) in [(false, &[AnomalyKind::NonmonotonicPoll][..]), (true, &[][..])] {
         let mut s = Story::new();
         s.sent(1, 0);
@@ -315,7 +314,7 @@ fn a_gap_of_offsets_without_records_is_no_skip() {
 }
 
 #[test]
-fn sends_of_one_operation_that_lie_in_another_order_are_internally_nonmonotonic() {
+fn sends_of_one_operation_stored_out_of_order_are_internally_nonmonotonic() {
     let mut s = Story::new();
     let op = s.b.invoke(1, OpKind::Send, 1);
     for (value, offset) in [(1, 1), (2, 0)] {
@@ -328,7 +327,7 @@ fn sends_of_one_operation_that_lie_in_another_order_are_internally_nonmonotonic(
 }
 
 #[test]
-fn sends_one_after_the_other_that_lie_in_another_order_are_nonmonotonic_if_they_did_not_overlap() {
+fn consecutive_sends_stored_out_of_order_are_nonmonotonic_if_they_did_not_overlap() {
     let mut s = Story::new();
     s.sent(1, 1);
     s.sent(2, 0);
@@ -374,7 +373,7 @@ fn a_leader_epoch_that_goes_back_is_a_regression() {
 }
 
 #[test]
-fn a_committed_offset_that_is_told_lower_is_a_regression() {
+fn a_fetched_offset_below_the_committed_one_is_a_regression() {
     let mut s = Story::new();
     let (partition, group) = (s.t, s.b.group("g"));
     let generation = 4;
@@ -389,7 +388,7 @@ fn a_committed_offset_that_is_told_lower_is_a_regression() {
 }
 
 #[test]
-fn a_committed_offset_that_was_set_back_may_be_told() {
+fn a_committed_offset_that_was_reset_may_be_fetched() {
     let mut s = Story::new();
     let (partition, group) = (s.t, s.b.group("g"));
     let generation = 4;
@@ -398,7 +397,7 @@ fn a_committed_offset_that_was_set_back_may_be_told() {
     s.told(1, OpKind::Commit, commit(8));
     s.told(1, OpKind::Commit, commit(5));
     s.told(1, OpKind::FetchCommitted, fetch(5));
-    // Nobody knows when this one took effect.
+    // This commit never completes, so it may take effect at any time.
     let op = s.b.invoke(2, OpKind::Commit, 1);
     s.b.observe(op, commit(3));
     s.told(1, OpKind::FetchCommitted, fetch(3));
@@ -406,7 +405,7 @@ fn a_committed_offset_that_was_set_back_may_be_told() {
 }
 
 #[test]
-fn a_record_with_other_bytes_is_corrupt() {
+fn a_record_with_changed_bytes_is_corrupt() {
     let mut s = Story::new();
     let partition = s.t;
     s.told(1, OpKind::Poll, Observation::Corrupt { partition, offset: 3 });

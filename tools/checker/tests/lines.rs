@@ -1,4 +1,4 @@
-//! Histories as JSON lines, and what a large one looks like.
+//! Tests of the JSON lines format and of a large history.
 
 use checker::json::{self, Event, EventOp, EventType, Told};
 use checker::{AnomalyKind, History, OpKind, Outcome, check};
@@ -43,11 +43,11 @@ fn story() -> Vec<Event> {
 }
 
 #[test]
-fn a_history_of_lines_is_read_and_judged() {
+fn a_history_of_lines_is_read_and_checked() {
     let h = json::read(&lines(&story())[..], true).unwrap();
     assert_eq!(h.ops().len(), 3);
     assert_eq!(h.ops()[2].outcome, Outcome::Info);
-    assert_eq!(h.sends(&h.ops()[2])[0].value, 1, "what was begun keeps its values");
+    assert_eq!(h.sends(&h.ops()[2])[0].value, 1, "an open operation keeps its values");
     assert!(check(&h).is_valid(), "{}", check(&h).describe(&h, 9));
     let mut story = story();
     story[3].reads[0].2 = 40;
@@ -58,7 +58,7 @@ fn a_history_of_lines_is_read_and_judged() {
 }
 
 #[test]
-fn a_cut_last_line_is_ignored_and_a_bad_line_before_it_is_an_error() {
+fn a_truncated_last_line_is_ignored_and_a_bad_line_before_it_is_an_error() {
     let whole = lines(&story());
     let cut = &whole[..whole.len() - 9];
     assert_eq!(json::read(cut, false).unwrap().ops().len(), 2);

@@ -1,4 +1,5 @@
-//! The client commands alone, without the broker: `cargo run -p cli --example millrace-client -- topic list`.
+//! The client commands without the broker: `cargo run -p cli --example millrace-client -- topic
+//! list`.
 
 use clap::Parser;
 

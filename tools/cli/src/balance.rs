@@ -1,8 +1,9 @@
-//! Spreading replicas and leaders over the nodes: of everything, and of each topic.
+//! Balances replicas and leaders across the nodes, both in total and per topic.
 //!
-//! Pure, as `plan.rs`. Copies move until no node has two more than another; which ones is decided by topic, so that a topic
-//! does not end on one node. Then topics that do are evened out, in exchange for others. Leaders follow by the same rule
-//! among the copies that are there, which moves no data.
+//! Pure, like `plan.rs`. Replicas move until no node has two more than another. They are chosen by
+//! topic, so that a topic does not end up on one node. Topics that are still skewed are then evened
+//! out by swapping with other topics. Leaders are balanced by the same rule among the existing
+//! replicas, which moves no data.
 
 use std::collections::BTreeMap;
 
@@ -10,10 +11,10 @@ use client::{Assigned, Node};
 
 use crate::plan::{Counts, Step, step};
 
-/// Moves that one plan may consist of.
+/// The maximum number of moves in one plan.
 const MOVES_MAX: usize = 100_000;
 
-/// How much of something each node has, in all and of each topic.
+/// The number of replicas or leaders on each node, in total and per topic.
 struct Load {
     in_all: BTreeMap<i32, usize>,
     of_topic: Vec<BTreeMap<i32, usize>>,
@@ -25,7 +26,7 @@ impl Load {
         Load { in_all: none.clone(), of_topic: vec![none; topics] }
     }
 
-    /// Nodes that are away are not counted: nothing goes there, and nothing comes from there.
+    /// Offline nodes are not counted: they are neither sources nor targets of a move.
     fn change(&mut self, topic: usize, node: i32, by: isize) {
         for counts in [&mut self.in_all, &mut self.of_topic[topic]] {
             if let Some(count) = counts.get_mut(&node) {
@@ -34,13 +35,13 @@ impl Load {
         }
     }
 
-    /// How many more of a topic `rich` has than `poor`.
+    /// How much the topic's count on `source` exceeds that on `target`.
     fn excess(&self, topic: usize, rich: i32, poor: i32) -> isize {
         let of = |node| self.of_topic[topic].get(&node).map_or(0, |count| *count as isize);
         of(rich) - of(poor)
     }
 
-    /// Nodes of which the first has two more than the second at least, the largest differences first.
+    /// Pairs of nodes where the first has at least two more than the second, largest first.
     fn uneven(&self) -> impl Iterator<Item = (i32, i32)> + use<> {
         let mut by_load: Vec<(usize, i32)> =
             self.in_all.iter().map(|(id, count)| (*count, *id)).collect();
@@ -53,7 +54,8 @@ impl Load {
         })
     }
 
-    /// Who has most and who has least of a topic, if that is uneven and the first has no less in all.
+    /// The nodes with the highest and lowest count of a topic, if the counts differ by at least two
+    /// and the first node's total is not the smaller one.
     fn uneven_in(&self, topic: usize) -> Option<(i32, i32)> {
         let load = |(id, count): (&i32, &usize)| (*count, self.in_all[id], *id);
         let rich = self.of_topic[topic].iter().map(load).max()?;
@@ -65,14 +67,14 @@ impl Load {
 struct Balance<'a> {
     counts: Counts<'a>,
     lists: Vec<Vec<i32>>,
-    /// The places of each topic's partitions in `lists`.
+    /// The indexes of each topic's partitions in `lists`.
     topics: Vec<Vec<usize>>,
     copies: Load,
     leaders: Load,
 }
 
-/// Spreads replicas, then preferred leaders, until nodes differ by one at most or nothing can be moved. Partitions of which
-/// most copies are away stay as they are.
+/// Balances replicas, then preferred leaders, until nodes differ by at most one or nothing can be
+/// moved. Partitions without a majority of live replicas are left unchanged.
 pub fn balance(nodes: &[Node], assigned: &[Assigned]) -> Vec<Step> {
     let mut of_name: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
     for (at, partition) in assigned.iter().enumerate() {
@@ -112,7 +114,7 @@ impl Balance<'_> {
         self.count(topic, at, 1);
     }
 
-    /// Evens out a load by moves from one node to another, each of a partition of a certain topic.
+    /// Evens out a load with moves that each take one partition of a topic to another node.
     fn spread(
         &mut self,
         load: impl Fn(&Self) -> &Load,
@@ -122,8 +124,8 @@ impl Balance<'_> {
         while moves < MOVES_MAX && self.move_one(&load, &one) {
             moves += 1;
         }
-        // One is evened out in exchange for others, so they are all looked at again. The sum of squares falls each time,
-        // unless racks stand in the way: then it ends by number.
+        // Evening out one topic shifts others, so all are checked again. The sum of squares falls
+        // each time unless racks prevent it; in that case the move limit ends the loop.
         let moves_max = MOVES_MAX.min(moves + 2 * self.lists.len());
         let mut evened = true;
         while std::mem::take(&mut evened) {
@@ -141,7 +143,7 @@ impl Balance<'_> {
         }
     }
 
-    /// Moves what the richer node has most of compared with the poorer one.
+    /// Makes one move, preferring the topic where the busier node has the largest excess.
     fn move_one(
         &mut self,
         load: &impl Fn(&Self) -> &Load,
@@ -158,7 +160,7 @@ impl Balance<'_> {
         false
     }
 
-    /// Gives `poor` a copy that `rich` has of this topic, if no rack gets two of it by that.
+    /// Moves a replica of this topic from `source` to `target`, unless that adds a rack conflict.
     fn move_copy(&mut self, topic: usize, rich: i32, poor: i32) -> bool {
         for at in self.topics[topic].clone() {
             let list = &self.lists[at];
@@ -177,7 +179,7 @@ impl Balance<'_> {
         false
     }
 
-    /// Lets `poor` lead a partition of this topic that `rich` leads.
+    /// Makes `target` the preferred leader of a partition of this topic in place of `source`.
     fn move_lead(&mut self, topic: usize, rich: i32, poor: i32) -> bool {
         for at in self.topics[topic].clone() {
             let list = &self.lists[at];
@@ -210,7 +212,7 @@ mod tests {
         partitions.collect()
     }
 
-    /// The largest difference between nodes in leaders and copies of one topic.
+    /// The largest difference between nodes in replicas and in leaders of one topic.
     fn spread_of(nodes: &[Node], assigned: &[Assigned], topic: &str) -> (usize, usize) {
         let of_it = assigned.iter().filter(|partition| partition.topic == topic);
         spread(nodes, &of_it.cloned().collect::<Vec<_>>())
@@ -230,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn topics_that_lie_on_one_node_each_are_spread_although_nodes_have_equally_much() {
+    fn topics_on_one_node_each_are_spread_even_if_node_totals_are_equal() {
         let nodes = nodes(&["", "", ""]);
         let on = |node: &'static [i32]| [node; 6];
         let before =

@@ -1,4 +1,5 @@
-//! `millrace cluster nodes|health|drain|balance|remove`, and carrying out plans for replicas with a view of their progress.
+//! `millrace cluster nodes|health|drain|balance|remove`, and the execution of reassignment plans
+//! with a progress bar.
 
 use crate::balance::balance;
 use crate::command::{Connect, Output};
@@ -16,39 +17,42 @@ use serde_json::{Value, json};
 use std::thread::sleep;
 use std::time::Duration;
 
-/// Partitions that are asked for at a time: the cluster copies them, and what comes later can still be stopped.
+/// Partitions submitted at a time. Later batches are not started if the command is interrupted.
 const STEPS_AT_ONCE: usize = 64;
 pub const LOOK_AGAIN: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// List the nodes: which are alive, which vote on metadata, what they have
+    /// List the nodes with their state, metadata quorum role and replica counts
     Nodes {
         #[command(flatten)]
         connect: Connect,
     },
     /// Check the cluster; exit with 1 and list the problems if it is not healthy
     ///
-    /// Problems are: no metadata majority, fenced or unreachable nodes, offline or under-replicated partitions, and
-    /// offline replicas.
+    /// Problems are: no metadata majority, fenced or unreachable nodes, offline or under-replicated
+    /// partitions, and offline replicas.
     Health(health::Args),
-    /// Move everything away from a node, which may be alive or dead
+    /// Move all replicas off a node, which may be alive or dead
     ///
-    /// New topics may come to it until it is stopped; `cluster remove` lets a node go for good.
+    /// New topics may be placed on the node until it is stopped; `cluster remove` removes a node
+    /// permanently.
     Drain {
-        /// Its node.id
+        /// The node.id of the node to drain
         node: i32,
         #[command(flatten)]
         how: How,
         #[command(flatten)]
         connect: Connect,
     },
-    /// Let a node go, which may be alive or dead: its replicas move, its vote is taken, and it is forgotten
+    /// Remove a live or dead node: move its replicas, remove it as a voter and unregister it
     ///
-    /// Stop the node when you are told to. The command can be interrupted and repeated at any time. A dead node is
-    /// replaced so: start another one under another node.id, then remove the dead one.
+    /// Stop the node when the command asks you to. The command can be interrupted and repeated at
+    /// any time. To replace a dead node, start a new one with a different node.id, then remove the
+    /// dead one.
     Remove(remove::Args),
-    /// Wait until all nodes named by --bootstrap know each other to be alive, so that topics can be replicated
+    /// Wait until all nodes in --bootstrap see each other as alive, so that topics can be
+    /// replicated
     Wait {
         /// Seconds after which to give up
         #[arg(long, default_value_t = 60)]
@@ -56,7 +60,7 @@ pub enum Command {
         #[command(flatten)]
         connect: Connect,
     },
-    /// Spread replicas and leaders over all nodes, as after one was added
+    /// Balance replicas and leaders across all nodes, for example after adding a node
     Balance {
         #[command(flatten)]
         how: How,
@@ -67,7 +71,7 @@ pub enum Command {
 
 #[derive(Clone, Copy, Debug, Args)]
 pub struct How {
-    /// Show what would be moved, and move nothing
+    /// Show the planned reassignments without executing them
     #[arg(long)]
     pub dry_run: bool,
 }
@@ -79,7 +83,7 @@ pub fn run(command: Command) -> Result<()> {
         Command::Drain { node, how, connect } => {
             let mut client = connect.client()?;
             if drain(&mut client, node, how, connect.output)? {
-                let sentence = format!("node {node} has no replicas any more");
+                let sentence = format!("node {node} has no replicas left");
                 done(connect.output, &sentence, &json!({ "drained": node }))?;
             }
             Ok(())
@@ -105,7 +109,7 @@ pub fn run(command: Command) -> Result<()> {
     }
 }
 
-/// Whether the node is empty now; a dry run leaves it as it is.
+/// Returns whether the node is now empty; a dry run changes nothing.
 fn drain(client: &mut Client, node: i32, how: How, output: Output) -> Result<bool> {
     refuse_if_moving(client)?;
     let (nodes, assigned) = (client.live_nodes()?, client.assignments()?);
@@ -121,12 +125,12 @@ fn drain(client: &mut Client, node: i32, how: How, output: Output) -> Result<boo
     carry_out(client, &steps, how, output)
 }
 
-/// A plan counts replicas as they are: what moves already would be counted wrongly.
+/// A plan counts the current replicas, so ongoing reassignments would be counted wrongly.
 pub fn refuse_if_moving(client: &mut Client) -> Result<()> {
     match client.reassignments()?.len() {
         0 => Ok(()),
         moving => {
-            bail!("{moving} partitions are on their way already; wait for them or cancel them")
+            bail!("{moving} partitions are already being reassigned; wait or cancel that first")
         }
     }
 }
@@ -135,13 +139,13 @@ pub fn sentence(NoPlan(sentence): NoPlan) -> anyhow::Error {
     anyhow!(sentence)
 }
 
-/// Has the cluster do what was planned and waits for it. False if it was only shown.
+/// Submits the planned reassignments and waits for them. Returns false for a dry run.
 pub fn carry_out(client: &mut Client, steps: &[Step], how: How, output: Output) -> Result<bool> {
     if how.dry_run {
         show(steps, output)?;
         return Ok(false);
     }
-    // hidden where standard error is no terminal
+    // The bar is hidden if standard error is not a terminal.
     let bar = ProgressBar::new(steps.len() as u64);
     let style = ProgressStyle::with_template("{bar:30} {pos}/{len} partitions, {msg} ({elapsed})");
     bar.set_style(style?);
@@ -177,7 +181,7 @@ fn without_majority<'a>(steps: &'a [Step], live: &[Node]) -> Option<&'a Step> {
     steps.iter().find(|step| 2 * step.from.iter().filter(is_live).count() <= step.from.len())
 }
 
-/// How many partitions are not where they are wanted, with the name of the first.
+/// The number of partitions that have not reached their target, with the name of the first.
 fn not_there(client: &mut Client, wanted: &[Assigned]) -> Result<Option<(usize, String)>> {
     let moving = client.reassignments()?;
     let there = client.assignments()?;
@@ -185,7 +189,7 @@ fn not_there(client: &mut Client, wanted: &[Assigned]) -> Result<Option<(usize, 
         let is = |topic: &str, partition| topic == wanted.topic && partition == wanted.partition;
         let moves = moving.iter().any(|other| is(&other.topic, other.partition));
         let now = there.iter().find(|now| is(&now.topic, now.partition));
-        // a topic that was deleted meanwhile has nothing to wait for
+        // A topic that has been deleted in the meantime counts as done.
         now.is_none_or(|now| now.replicas == wanted.replicas && !moves)
     };
     let mut left = wanted.iter().filter(|wanted| !arrived(wanted));
@@ -197,7 +201,7 @@ fn not_there(client: &mut Client, wanted: &[Assigned]) -> Result<Option<(usize, 
             .any(|other| (&other.topic, other.partition) == (&now.topic, now.partition))
         && !same_nodes(&now.replicas, &first.replicas)
     {
-        bail!("the move of {}-{} was cancelled", first.topic, first.partition);
+        bail!("the reassignment of {}-{} was cancelled", first.topic, first.partition);
     }
     Ok(Some((1 + left.count(), format!("{}-{}", first.topic, first.partition))))
 }

@@ -1,4 +1,4 @@
-//! The commands and what they share.
+//! The top-level commands and their shared options.
 
 use crate::output::note;
 use crate::{cluster, consume, group, produce, topic};
@@ -18,7 +18,7 @@ pub enum Command {
     /// List and describe consumer groups
     #[command(subcommand)]
     Group(group::Command),
-    /// Check the cluster, and change where data lives
+    /// Check the cluster and manage replica placement
     #[command(subcommand)]
     Cluster(cluster::Command),
 }
@@ -52,7 +52,7 @@ impl Connect {
     }
 }
 
-/// Runs a command; the exit code is 0, or 1 after one sentence on standard error.
+/// Runs a command and returns its exit code: 0, or 1 after printing the error on standard error.
 pub fn run(command: Command) -> i32 {
     let done = match command {
         Command::Topic(command) => topic::run(command),
@@ -71,7 +71,7 @@ pub fn run(command: Command) -> i32 {
     }
 }
 
-/// `millrace consume t | head` is no failure.
+/// A closed pipe, as in `millrace consume t | head`, is not a failure.
 fn output_closed(error: &anyhow::Error) -> bool {
     error
         .downcast_ref::<std::io::Error>()
@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn the_commands_of_the_readme_are_understood() {
+    fn the_commands_in_the_readme_parse() {
         for line in [
             "millrace topic create t",
             "millrace topic create t --partitions 3 --replication 1 --config retention.ms=1000 --config cleanup.policy=delete",
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn nonsense_is_refused() {
+    fn invalid_commands_are_rejected() {
         for line in [
             "millrace topic",
             "millrace topic create",

@@ -1,4 +1,4 @@
-//! `millrace consume`: records to standard output, as they come.
+//! `millrace consume`: prints records to standard output as they arrive.
 
 use crate::command::{Connect, Output};
 use crate::place;
@@ -17,10 +17,10 @@ pub struct Args {
     /// Read this partition only
     #[arg(short, long, value_parser = clap::value_parser!(i32).range(0..))]
     partition: Option<i32>,
-    /// End after so many records
+    /// Exit after this many records
     #[arg(short = 'n', long)]
     count: Option<u64>,
-    /// Wait for further records at the end of the topic, until Ctrl-C; `--from end` always does
+    /// Keep waiting for new records until Ctrl-C; implied by `--from end`
     #[arg(short = 'F', long)]
     follow: bool,
     #[command(flatten)]
@@ -30,10 +30,10 @@ pub struct Args {
 pub fn run(args: Args) -> Result<()> {
     let mut client = args.connect.client()?;
     let mut reader = client.reader(&args.topic, args.partition, args.from)?;
-    // From the end there is nothing to see but what comes.
+    // Starting from the end only makes sense when following.
     let follow = args.follow || args.from == Start::End;
     let mut left = args.count.unwrap_or(u64::MAX);
-    // What is there now: a topic that is written to all the time has no other end.
+    // Stop at the current end offsets; otherwise a busy topic would never end.
     let ends = reader.ends()?;
     let mut out = BufWriter::new(std::io::stdout().lock());
     while left > 0 && (follow || reader.lag_to(&ends) > 0) {
@@ -49,7 +49,8 @@ pub fn run(args: Args) -> Result<()> {
     Ok(())
 }
 
-/// By time, as far as that leaves each partition in the order of its offsets: a record is as late as the latest before it.
+/// Sorts by timestamp while keeping each partition in offset order: each record is sorted by the
+/// highest timestamp of its partition so far.
 fn merge(records: Vec<ReadRecord>) -> impl Iterator<Item = ReadRecord> {
     let mut latest = BTreeMap::new();
     let timed = records.into_iter().map(|record| {
@@ -62,7 +63,8 @@ fn merge(records: Vec<ReadRecord>) -> impl Iterator<Item = ReadRecord> {
     timed.into_iter().map(|(_, record)| record)
 }
 
-/// Partition, offset, time, key, value, separated by tabs. Key and value are the bytes as they are, null is a dash.
+/// Partition, offset, time, key and value, separated by tabs. Key and value are raw bytes; null is
+/// a dash.
 fn as_line(record: &ReadRecord) -> Vec<u8> {
     let time = place::show(record.timestamp_ms);
     let mut line = format!("{}\t{}\t{time}", record.partition, record.offset).into_bytes();
@@ -74,7 +76,7 @@ fn as_line(record: &ReadRecord) -> Vec<u8> {
     line
 }
 
-/// Text where it is UTF-8, else a list of bytes; null is null.
+/// A string for valid UTF-8, otherwise a list of bytes; null stays null.
 fn bytes_as_json(bytes: Option<&Vec<u8>>) -> Value {
     match bytes {
         None => Value::Null,
@@ -116,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn records_are_printed_with_their_place_and_null_is_told_from_text() {
+    fn records_are_printed_with_their_position_and_null_differs_from_text() {
         let record = ReadRecord {
             value: Some(b"hello".to_vec()),
             headers: vec![("h".to_owned(), Some(vec![0xff]))],
@@ -134,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_that_are_no_text_are_printed_as_they_are() {
+    fn binary_data_is_printed_unchanged() {
         let record = ReadRecord { value: Some(vec![0xff, 0]), ..record(0, 0, 0) };
         assert!(as_line(&record).ends_with(b"\t\xff\0\n"));
     }

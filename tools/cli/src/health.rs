@@ -82,7 +82,8 @@ fn observe(bootstrap: &str) -> Result<Observation, ClientError> {
     };
     let registered = client.registered_nodes()?;
     let mut partitions = client.partition_statuses()?;
-    // As in Kafka, a replica that a reassignment is still adding makes no partition under-replicated.
+    // As in Kafka, a replica that a reassignment is still adding does not make its partition
+    // under-replicated.
     for moving in if has_majority { client.reassignments()? } else { Vec::new() } {
         let key = (&moving.topic, moving.partition);
         if let Ok(at) = partitions.binary_search_by(|it| (&it.topic, it.partition).cmp(&key)) {

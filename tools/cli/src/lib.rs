@@ -1,9 +1,11 @@
-//! The client side of the `millrace` program: topics, produce, consume, groups, where data lives.
+//! The client commands of the `millrace` program: topics, produce, consume, groups and replica
+//! placement.
 //!
-//! The broker's main embeds [`Command`] among its own commands and gives it to [`run`]. Results go to standard output,
-//! as tables or JSON; everything else (errors, progress) to standard error, so that output can be piped.
+//! The broker's main embeds [`Command`] among its own commands and passes it to [`run`]. Results go
+//! to standard output as tables or JSON. Errors and progress go to standard error, so that the
+//! output can be piped.
 
-// A command-line client: no shard, no simulated world, so plain input, output and clocks are right here.
+// The CLI runs outside shards and the simulator, so it may use plain I/O and clocks.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)]
 
 mod balance;

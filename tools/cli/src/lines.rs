@@ -1,32 +1,33 @@
 //! Lines of an input that may pause, such as `tail -f`.
 //!
-//! A thread reads ahead, so that the caller learns when there is nothing more right now, and what comes while a batch is
-//! on its way makes the next one. It holds [`BLOCKS_AHEAD`] blocks at most and ends with the input or the process.
+//! A thread reads ahead, so the caller can detect that no input is available, and lines that arrive
+//! while a batch is in flight form the next batch. The thread buffers at most [`BLOCKS_AHEAD`]
+//! blocks and ends with the input or the process.
 
 use anyhow::{Context, Result, bail};
 use std::io::{BufRead, Cursor, ErrorKind, Read};
 use std::sync::mpsc::{Receiver, SyncSender, TryRecvError, sync_channel};
 
-/// What a pipe holds.
+/// The capacity of a pipe.
 const BLOCK_BYTES: usize = 64 * 1024;
 const BLOCKS_AHEAD: usize = 32;
-/// What the default socket.request.max.bytes takes; below it max.message.bytes of the topic decides.
+/// The default socket.request.max.bytes. Shorter lines are still subject to max.message.bytes.
 const LINE_BYTES_MAX: usize = 100 * 1024 * 1024;
 
 #[derive(Debug, PartialEq, Eq)]
 pub enum Input {
-    /// Without its end.
+    /// A line without its line feed.
     Line(Vec<u8>),
-    /// The next call waits; this may be the time to pass on what has come.
+    /// The next call blocks, so this is the time to flush.
     Pause,
     End,
 }
 
 pub struct Lines {
     blocks: Receiver<std::io::Result<Vec<u8>>>,
-    /// What is left of the last one.
+    /// The unread part of the last block.
     block: Cursor<Vec<u8>>,
-    /// A line whose end has not come.
+    /// The incomplete current line.
     line: Vec<u8>,
     has_paused: bool,
 }
@@ -45,7 +46,7 @@ impl Lines {
                 return Ok(Input::Line(std::mem::take(&mut self.line)));
             }
             if self.line.len() > LINE_BYTES_MAX {
-                bail!("a line has more than {LINE_BYTES_MAX} bytes, which no record may have");
+                bail!("a line exceeds the maximum record size of {LINE_BYTES_MAX} bytes");
             }
             let block = match self.blocks.try_recv() {
                 Err(TryRecvError::Empty) if !self.has_paused => {
@@ -65,7 +66,7 @@ impl Lines {
     }
 }
 
-/// Until the end of the input, an error, or nobody listens any more.
+/// Reads until the input ends, an error occurs or the receiver is dropped.
 fn read_ahead(mut input: impl Read, blocks: &SyncSender<std::io::Result<Vec<u8>>>) {
     loop {
         let mut block = vec![0; BLOCK_BYTES];
@@ -86,7 +87,7 @@ fn read_ahead(mut input: impl Read, blocks: &SyncSender<std::io::Result<Vec<u8>>
 mod tests {
     use super::*;
 
-    /// An input that gives one piece after the other and waits for the next as long as there is a sender.
+    /// An input that returns one piece per read and blocks for the next while a sender exists.
     struct Pieces(Receiver<&'static [u8]>);
 
     impl Read for Pieces {
@@ -97,7 +98,7 @@ mod tests {
         }
     }
 
-    /// Lines until the input pauses behind one, or ends.
+    /// Collects lines until the input pauses after at least one, or ends.
     fn until_pause(lines: &mut Lines) -> Vec<String> {
         let mut seen = Vec::new();
         loop {
@@ -111,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn what_has_come_is_told_before_more_is_waited_for() {
+    fn available_lines_are_returned_before_blocking() {
         let (input, pieces) = sync_channel(1);
         let mut lines = Lines::of(Pieces(pieces));
         input.send(b"a\n\nb\nbegun").unwrap();
@@ -125,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_that_does_not_end_is_refused() {
+    fn an_endless_line_is_rejected() {
         let mut lines = Lines::of(std::io::repeat(b'x'));
         let refused = std::iter::repeat_with(|| lines.next()).find_map(Result::err);
         assert!(refused.unwrap().to_string().contains("bytes"));

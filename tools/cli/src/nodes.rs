@@ -1,4 +1,4 @@
-//! `millrace cluster nodes`: who is there, who votes on metadata, and how much each one has.
+//! `millrace cluster nodes`: lists the nodes with their state, quorum role and replica counts.
 
 use crate::command::{Connect, Output};
 use crate::output::{json, note, table};
@@ -8,9 +8,9 @@ use serde_json::{Value, json};
 
 struct Row {
     id: i32,
-    /// Unknown without a majority of the voters: nobody fences nodes then.
+    /// Unknown without a majority of the voters, because no controller fences nodes then.
     alive: Option<bool>,
-    /// Nobody knows without a majority of the voters.
+    /// Whether the node is a metadata voter; unknown without a majority of the voters.
     votes: Option<bool>,
     leads: usize,
     replicas: usize,
@@ -33,9 +33,7 @@ pub fn run(connect: &Connect) -> Result<()> {
     let mut registered = client.registered_nodes()?;
     let voters = match client.voters() {
         Err(error) if error.code() == Some(ErrorCode::NotLeaderOrFollower) => {
-            note(
-                "millrace: no majority of the nodes that vote on metadata answers; start those that are away",
-            );
+            note("millrace: no majority of the metadata voters responds; start the offline ones");
             None
         }
         voters => Some(voters?),

@@ -7,7 +7,8 @@ use serde_json::Value;
 use std::fmt::Display;
 use std::io::Write;
 
-/// A table without lines, so that it can be cut and sorted; the first row names the columns.
+/// Prints a table without borders, so that it works with `cut` and `sort`. The first row is the
+/// header.
 pub fn table(columns: &[&str], rows: impl IntoIterator<Item = Vec<String>>) -> Result<()> {
     let mut table = Table::new();
     table.load_preset(NOTHING);
@@ -32,7 +33,7 @@ pub fn json(value: &Value) -> Result<()> {
     Ok(())
 }
 
-/// Plain lines; an output that is closed is an error, as it is everywhere here, and no panic as in `println!`.
+/// Prints plain lines. A closed output is an error, not a panic as with `println!`.
 pub fn lines<T: Display>(lines: impl IntoIterator<Item = T>) -> Result<()> {
     let mut out = std::io::stdout().lock();
     for line in lines {
@@ -41,12 +42,12 @@ pub fn lines<T: Display>(lines: impl IntoIterator<Item = T>) -> Result<()> {
     Ok(())
 }
 
-/// A line of a program that goes on, whether somebody listens or not.
+/// Prints a line and ignores a closed output, for programs that must keep running.
 pub fn say(line: impl Display) {
     let _ = lines([line]);
 }
 
-/// What was done, in one line.
+/// Prints the result of a command as one line or as JSON.
 pub fn done(output: crate::command::Output, sentence: &str, value: &Value) -> Result<()> {
     match output {
         crate::command::Output::Json => json(value),
@@ -57,12 +58,12 @@ pub fn done(output: crate::command::Output, sentence: &str, value: &Value) -> Re
     }
 }
 
-/// Something beside the result, for a person; if nobody listens, that is no failure.
+/// Prints a message for the user on standard error; write errors are ignored.
 pub fn note(sentence: &str) {
     let _ = writeln!(std::io::stderr().lock(), "{sentence}");
 }
 
-/// What is not known is a dash.
+/// An unknown number is printed as a dash.
 pub fn number_or_dash(number: Option<i64>) -> String {
     number.map_or_else(|| "-".to_owned(), |number| number.to_string())
 }

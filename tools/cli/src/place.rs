@@ -1,4 +1,4 @@
-//! Where reading starts, as a person writes it: `beginning`, `end`, an offset, or a time.
+//! Parses the start position of a consumer: `beginning`, `end`, an offset, or a time.
 
 use client::Start;
 
@@ -11,7 +11,7 @@ pub fn parse(text: &str) -> Result<Start, String> {
         "end" => Ok(Start::End),
         _ => match text.parse::<u32>().map(i64::from).or_else(|_| text.parse::<i64>()) {
             Ok(offset) if offset >= 0 => Ok(Start::Offset(offset)),
-            Ok(_) => Err("an offset is not negative".to_owned()),
+            Ok(_) => Err("an offset must not be negative".to_owned()),
             Err(_) => time(text).map(Start::Time).ok_or_else(|| {
                 format!("`{text}` is none of: beginning, end, an offset, a time like 2026-01-31T12:00:00Z")
             }),
@@ -31,7 +31,7 @@ fn time(text: &str) -> Option<i64> {
     let (hour, minute) = (clock.next()?.parse::<i64>().ok()?, clock.next()?.parse::<i64>().ok()?);
     let second = clock.next().unwrap_or("0").parse::<f64>().ok()?;
     let sound = (1..=12).contains(&month) && (0..24).contains(&hour);
-    // 1970 to 9999; the 31st of February is no day
+    // Accept 1970 to 9999, and reject dates such as 31 February.
     let exists = (1970..=9999).contains(&year) && (1..=days_of_month(year, month)).contains(&day);
     if !sound || !exists || !(0..60).contains(&minute) || !(0.0..60.0).contains(&second) {
         return None;
@@ -43,7 +43,7 @@ fn time(text: &str) -> Option<i64> {
     )
 }
 
-/// `month` from 1 to 12; nothing else has days.
+/// Returns 0 unless `month` is between 1 and 12.
 fn days_of_month(year: i64, month: i64) -> i64 {
     match month {
         1..12 => days(year, month + 1, 1) - days(year, month, 1),
@@ -52,7 +52,8 @@ fn days_of_month(year: i64, month: i64) -> i64 {
     }
 }
 
-/// Days since 1970-01-01 in the Gregorian calendar, with years that begin in March, so that the leap day is the last.
+/// Days since 1970-01-01 in the Gregorian calendar. The calculation starts years in March, so that
+/// the leap day comes last.
 fn days(year: i64, month: i64, day: i64) -> i64 {
     let year = if month <= 2 { year - 1 } else { year };
     let era = year.div_euclid(400);
@@ -84,7 +85,7 @@ mod tests {
     use client::Start;
 
     #[test]
-    fn places_are_read_as_a_person_writes_them() {
+    fn start_positions_are_parsed() {
         assert_eq!(parse("beginning"), Ok(Start::Beginning));
         assert_eq!(parse("17"), Ok(Start::Offset(17)));
         assert_eq!(parse("2023-11-14T22:13:20Z"), Ok(Start::Time(1_700_000_000_000)));
@@ -106,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn a_time_that_is_shown_is_read_as_the_same() {
+    fn a_formatted_time_parses_to_the_same_value() {
         for ms in [0, 951_782_400_000, 1_700_000_000_123, 4_107_542_399_999] {
             assert_eq!(parse(&show(ms)), Ok(Start::Time(ms)), "{}", show(ms));
         }

@@ -1,13 +1,15 @@
-//! Which replicas go where: plans for emptying a node and for another number of copies (`balance.rs` spreads load).
+//! Reassignment plans that drain a node or change a replication factor (`balance.rs` balances
+//! load).
 //!
-//! Pure: from the nodes that are alive and the replicas as they are to the lists that change. A plan moves as little as it
-//! can, puts no two copies of a partition on one node, and prefers racks that have none. The first of a list is preferred
-//! to lead. Load is the number of replicas of a node, ties go to the smaller id, so a plan depends on its input alone.
+//! Pure functions from the live nodes and current assignments to the replica lists that change. A
+//! plan moves as little as possible, never puts two replicas of a partition on one node, and
+//! prefers racks that have none. The first replica in a list is the preferred leader. A node's load
+//! is its replica count and ties go to the smaller id, so plans are deterministic.
 
 use client::{Assigned, Node};
 use std::collections::BTreeMap;
 
-/// Why there is no plan, in one sentence.
+/// The reason why no plan exists, as a message for the user.
 #[derive(Debug, PartialEq, Eq)]
 pub struct NoPlan(pub String);
 
@@ -21,14 +23,14 @@ pub struct Step {
 }
 
 impl Step {
-    /// What the cluster is asked for.
+    /// The target assignment to submit to the cluster.
     pub fn wanted(&self) -> Assigned {
         let (topic, partition) = (self.topic.clone(), self.partition);
         Assigned { topic, partition, replicas: self.to.clone() }
     }
 }
 
-/// Replicas and preferred leaders of the nodes, counted while a plan grows.
+/// Replica and preferred leader counts per node, updated as the plan is built.
 pub(crate) struct Counts<'a> {
     racks: BTreeMap<i32, Option<&'a str>>,
     replicas: BTreeMap<i32, usize>,
@@ -65,18 +67,18 @@ impl<'a> Counts<'a> {
         rack.is_some() && list.iter().any(|n| self.racks.get(n).copied().flatten() == rack)
     }
 
-    /// The best node for one more copy beside those of `list`, which is not `but`.
+    /// The best node for a replica in addition to those in `list`, excluding `but`.
     fn best(&self, list: &[i32], but: Option<i32>) -> Option<i32> {
         let able = self.racks.keys().filter(|id| !list.contains(id) && Some(**id) != but);
         able.copied().min_by_key(|id| (self.shares_rack(*id, list), self.replicas[id], *id))
     }
 
-    /// Whether most of these nodes are alive.
+    /// Whether a majority of these nodes is alive.
     pub(crate) fn has_majority(&self, list: &[i32]) -> bool {
         2 * list.iter().filter(|id| self.racks.contains_key(id)).count() > list.len()
     }
 
-    /// The list with the member in front that leads least.
+    /// Moves the node with the fewest preferred leaderships to the front of the list.
     fn led_by_least(&self, mut list: Vec<i32>) -> Vec<i32> {
         let led = |id: &i32| self.leaders.get(id).copied().unwrap_or(usize::MAX);
         if let Some(at) = (0..list.len()).min_by_key(|at| (led(&list[*at]), *at)) {
@@ -91,7 +93,7 @@ pub(crate) fn step(partition: &Assigned, to: Vec<i32>) -> Step {
     Step { topic, partition: partition.partition, from, to }
 }
 
-/// A partition moves only if a majority of its copies is there to hand it over.
+/// A partition can be reassigned only while a majority of its replicas is alive.
 fn check_majority(counts: &Counts<'_>, partition: &Assigned) -> Result<(), NoPlan> {
     if counts.has_majority(&partition.replicas) {
         return Ok(());
@@ -101,8 +103,8 @@ fn check_majority(counts: &Counts<'_>, partition: &Assigned) -> Result<(), NoPla
     let (copies, nodes) =
         (partition.replicas.len(), if dead.len() == 1 { "node" } else { "nodes" });
     Err(NoPlan(format!(
-        "{}-{} cannot be moved: only {} of its {copies} copies are on nodes that are alive, and a majority \
-         has to be; start {nodes} {} again, or delete the topic",
+        "{}-{} cannot be moved: only {} of its {copies} replicas are on live nodes, and a majority \
+         is required; start {nodes} {} again, or delete the topic",
         partition.topic,
         partition.partition,
         copies - dead.len(),
@@ -110,7 +112,7 @@ fn check_majority(counts: &Counts<'_>, partition: &Assigned) -> Result<(), NoPla
     )))
 }
 
-/// Takes everything from a node.
+/// Plans to move all replicas off a node.
 pub fn drain(nodes: &[Node], assigned: &[Assigned], node: i32) -> Result<Vec<Step>, NoPlan> {
     let mut counts = Counts::new(nodes, assigned);
     let mut steps = Vec::new();
@@ -120,8 +122,8 @@ pub fn drain(nodes: &[Node], assigned: &[Assigned], node: i32) -> Result<Vec<Ste
         let heir = counts.best(&rest, Some(node)).ok_or_else(|| {
             let others = nodes.iter().filter(|other| other.id != node).count();
             NoPlan(format!(
-                "node {node} cannot be drained: {}-{} has {} copies and only {others} other nodes \
-                 are alive; add a node or lower the topic's replication factor",
+                "node {node} cannot be drained: {}-{} has {} replicas and only {others} other \
+                 nodes are alive; add a node or lower the topic's replication factor",
                 partition.topic,
                 partition.partition,
                 partition.replicas.len()
@@ -138,7 +140,7 @@ pub fn drain(nodes: &[Node], assigned: &[Assigned], node: i32) -> Result<Vec<Ste
     Ok(steps)
 }
 
-/// Gives every partition of a topic this number of copies.
+/// Plans to give every partition of a topic this replication factor.
 pub fn replicate(
     nodes: &[Node],
     assigned: &[Assigned],
@@ -147,7 +149,7 @@ pub fn replicate(
 ) -> Result<Vec<Step>, NoPlan> {
     if copies > nodes.len() {
         return Err(NoPlan(format!(
-            "topic {topic} cannot have {copies} copies: only {} nodes are alive",
+            "topic {topic} cannot have {copies} replicas: only {} nodes are alive",
             nodes.len()
         )));
     }
@@ -160,7 +162,7 @@ pub fn replicate(
                 to.remove(dead);
                 continue;
             }
-            // the first leads and stays; of the others the one with most load goes
+            // Keep the preferred leader, and drop the most loaded of the other replicas.
             let load = |at: &usize| (counts.replicas.get(&to[*at]).copied(), *at);
             match (1..to.len()).max_by_key(load) {
                 Some(at) => drop(to.remove(at)),
@@ -230,7 +232,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_drained_node_has_nothing_and_the_others_share_it() {
+    fn a_drained_nodes_replicas_are_spread_over_the_others() {
         let nodes = nodes(&["", "", "", ""]);
         let assigned = topic(&[&[1, 2], &[1, 3], &[2, 1], &[3, 1], &[2, 3]]);
         let steps = drain(&nodes, &assigned, 1).expect("there is room");
@@ -242,10 +244,10 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_node_whose_copies_fit_nowhere_is_not_drained() {
+    fn a_node_whose_replicas_fit_nowhere_is_not_drained() {
         let nodes = nodes(&["", "", ""]);
         let NoPlan(sentence) = drain(&nodes, &topic(&[&[1, 2, 3]]), 3).expect_err("no room");
-        assert!(sentence.contains("t-0 has 3 copies and only 2 other nodes"), "{sentence}");
+        assert!(sentence.contains("t-0 has 3 replicas and only 2 other nodes"), "{sentence}");
     }
 
     #[test]
@@ -255,16 +257,16 @@ pub(crate) mod tests {
         let steps = drain(&four, &topic(&[&[2, 1, 3], &[3, 1]]), 2).expect("there is room");
         assert_eq!(steps.len(), 1);
         assert_eq!(steps[0].to.iter().collect::<BTreeSet<_>>(), BTreeSet::from([&1, &3, &4]));
-        // of two copies one is no majority: nobody could hand the partition over
+        // One of two replicas is not a majority, so the partition cannot be reassigned.
         let NoPlan(sentence) = drain(&alive, &topic(&[&[2, 1]]), 2).expect_err("one of two");
-        assert!(sentence.contains("only 1 of its 2 copies"), "{sentence}");
-        let NoPlan(sentence) = drain(&alive, &topic(&[&[2]]), 2).expect_err("the last copy");
+        assert!(sentence.contains("only 1 of its 2 replicas"), "{sentence}");
+        let NoPlan(sentence) = drain(&alive, &topic(&[&[2]]), 2).expect_err("the last replica");
         assert!(sentence.contains("0 of its 1") && sentence.contains("start node 2"), "{sentence}");
         assert_eq!(balance(&alive, &topic(&[&[2, 1], &[2, 1], &[2, 1]])), []);
     }
 
     #[test]
-    fn a_new_node_gets_its_share_of_copies_and_of_leaders() {
+    fn a_new_node_gets_its_share_of_replicas_and_of_leaders() {
         let nodes = nodes(&["", "", "", ""]);
         let lists: Vec<Vec<i32>> =
             (0..24).map(|i| vec![i % 3 + 1, (i + 1) % 3 + 1, (i + 2) % 3 + 1]).collect();
@@ -283,7 +285,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn copies_stay_in_different_racks() {
+    fn replicas_stay_in_different_racks() {
         let nodes = nodes(&["a", "a", "b", "b"]);
         let assigned = topic(&[&[1, 3], &[1, 3], &[3, 1], &[1, 3]]);
         let after = after(&assigned, &balance(&nodes, &assigned));
@@ -301,7 +303,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn the_number_of_copies_goes_up_and_down_and_the_leader_stays() {
+    fn the_replication_factor_goes_up_and_down_and_the_leader_stays() {
         let nodes = nodes(&["", "", ""]);
         let assigned = topic(&[&[1], &[2], &[3]]);
         let steps = replicate(&nodes, &assigned, "t", 3).expect("three nodes");

@@ -1,6 +1,6 @@
 //! `millrace produce`: each line of standard input is a record.
 //!
-//! Records go out as soon as there is no further line, and in large batches while lines come faster than that.
+//! Records are sent as soon as the input pauses, and in large batches while it does not.
 
 use crate::command::{Connect, Output};
 use crate::lines::{Input, Lines};
@@ -19,10 +19,11 @@ use std::time::{SystemTime, UNIX_EPOCH};
 #[derive(Debug, clap::Args)]
 pub struct Args {
     topic: String,
-    /// Split each line at the first of these into key and value
+    /// Split each line into key and value at the first occurrence of this text
     #[arg(short, long, value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
     key_separator: Option<String>,
-    /// A key or value that is this text is null; a null value deletes its key from a compacted topic
+    /// Treat a key or value equal to this text as null; a null value deletes its key from a
+    /// compacted topic
     #[arg(long, value_name = "TEXT")]
     null: Option<String>,
     /// Keep a leading byte order mark and the carriage returns of Windows line ends
@@ -65,7 +66,7 @@ impl From<CodecName> for Codec {
 pub fn run(args: Args) -> Result<()> {
     let mut client = args.connect.client()?;
     let mut writer = client.writer(&args.topic, args.partition, args.codec.into())?;
-    // hidden where standard error is no terminal
+    // The spinner is hidden if standard error is not a terminal.
     let mut progress = ProgressBar::new_spinner();
     if std::io::stdin().is_terminal() {
         note("one record per line; end with Ctrl-D");
@@ -85,7 +86,7 @@ pub fn run(args: Args) -> Result<()> {
     Ok(())
 }
 
-/// Writes lines to the end of the input, or to one that is no record: what came before it is written, too.
+/// Writes lines until the input ends or a line is invalid. Lines before an invalid one are flushed.
 fn copy(
     mut lines: Lines,
     args: &Args,
@@ -115,7 +116,7 @@ fn copy(
     ended
 }
 
-/// The record of a line, or what is wrong with it.
+/// Parses a line into a record, or returns why the line is invalid.
 fn record(line: &[u8], args: &Args) -> Result<NewRecord, String> {
     let (key, value) = match &args.key_separator {
         None => (None, line),
@@ -160,19 +161,19 @@ mod tests {
     }
 
     #[test]
-    fn a_line_that_is_no_record_says_why() {
+    fn an_invalid_line_reports_the_reason() {
         let args = args("produce t -k ::").unwrap();
         assert_eq!(record(b"a:b", &args).unwrap_err(), "has no `::`");
         assert_eq!(record(b"a::b", &args).unwrap().key.as_deref(), Some(&b"a"[..]));
     }
 
     #[test]
-    fn a_separator_has_a_character() {
+    fn an_empty_separator_is_rejected() {
         assert!(args("produce t -k ").is_none());
     }
 
     #[test]
-    fn null_is_told_from_nothing() {
+    fn null_differs_from_empty() {
         let args = args("produce t -k : --null NULL").unwrap();
         let parts = |line| record(line, &args).map(|record| (record.key, record.value)).unwrap();
         assert_eq!(parts(b"a:NULL"), (Some(b"a".to_vec()), None));

@@ -1,9 +1,9 @@
-//! `millrace cluster remove`: a node leaves the cluster for good.
+//! `millrace cluster remove`: removes a node from the cluster permanently.
 //!
-//! In this order, so that nothing is ever at risk: everything moves away from it, its vote on metadata is taken, it is
-//! stopped (by whoever runs it), it is forgotten. Each step looks at how things are and does what is left to do, so the
-//! command can be interrupted and repeated. What would leave a partition or the metadata without a majority is refused
-//! before anything happens.
+//! The order keeps data safe throughout: the node is drained, removed from the metadata voters,
+//! stopped (by the operator) and unregistered. Each step checks the current state and does only
+//! what remains, so the command can be interrupted and repeated. A removal that would leave a
+//! partition or the metadata quorum without a majority is rejected before anything changes.
 
 use std::thread::sleep;
 use std::time::{Duration, Instant};
@@ -20,11 +20,11 @@ use crate::plan;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Its node.id
+    /// The node.id of the node to remove
     node: i32,
     #[command(flatten)]
     how: How,
-    /// How many seconds to wait for the node to be stopped; without it as long as that takes
+    /// Seconds to wait for the node to be stopped (default: no limit)
     #[arg(long, value_name = "SECONDS")]
     timeout: Option<u64>,
     #[command(flatten)]
@@ -36,7 +36,7 @@ pub fn run(args: &Args) -> Result<()> {
     let mut client = beside(&mut args.connect.client()?, node)?;
     let nodes = [client.registered_nodes()?, client.dedicated_controllers()?].concat();
     let voters = client.voters()?;
-    // No list shows a controller without a vote: only trying to unregister it finds one.
+    // A controller that is not a voter appears in no list; only unregistering it reveals it.
     if !is_known(&mut client, node, &nodes, &voters)?
         && (args.how.dry_run || unregister_if_stopped(&mut client, node)?)
     {
@@ -59,7 +59,7 @@ pub fn run(args: &Args) -> Result<()> {
             client.remove_voter(voter)?;
         }
         if unregister_if_stopped(&mut client, node)? {
-            // a topic may have been created since
+            // A topic may have been created on the node since it was drained.
             if !has_replicas(&mut client, node)? {
                 break;
             }
@@ -67,11 +67,12 @@ pub fn run(args: &Args) -> Result<()> {
         }
         if args.timeout.is_some_and(|most| since.elapsed() >= Duration::from_secs(most)) {
             bail!(
-                "node {node} has no replicas and no vote any more, but it runs; stop it, then remove it again"
+                "node {node} is drained and not a voter, but still running; stop it, then \
+                 remove it again"
             );
         }
         if !is_told {
-            note(&format!("node {node} has no replicas and no vote any more; stop it now"));
+            note(&format!("node {node} is drained and not a voter; stop it now"));
             is_told = true;
         }
         sleep(LOOK_AGAIN);
@@ -79,8 +80,8 @@ pub fn run(args: &Args) -> Result<()> {
     let voters: Vec<i32> = client.voters()?.iter().map(|voter| voter.id).collect();
     if voters.len().is_multiple_of(2) {
         note(&format!(
-            "nodes {} vote on metadata now; an odd number bears the same failures with one node less, or \
-             more with one node more (kafka-metadata-quorum add-controller)",
+            "the metadata voters are now nodes {}; one voter fewer tolerates as many failures, \
+             and one more tolerates more (kafka-metadata-quorum add-controller)",
             list(&voters)
         ));
     }
@@ -101,7 +102,7 @@ fn unregister_if_stopped(client: &mut Client, node: i32) -> Result<bool> {
     }
 }
 
-/// A client that does not depend on the node that goes.
+/// A client that does not depend on the node being removed.
 fn beside(client: &mut Client, node: i32) -> Result<Client> {
     let mut others = client.live_nodes()?;
     others.retain(|other| other.id != node);
@@ -128,7 +129,7 @@ fn is_known(
     Ok(is_member || votes || has_replicas(client, node)?)
 }
 
-/// The others must be able to decide without it; before anything is moved.
+/// Checks, before anything is moved, that the remaining voters have a live majority.
 fn check_votes(node: i32, nodes: &[Registered], voters: &[Voter]) -> Result<()> {
     let votes = |id: i32| voters.iter().any(|voter| voter.id == id);
     if !votes(node) {
@@ -137,7 +138,7 @@ fn check_votes(node: i32, nodes: &[Registered], voters: &[Voter]) -> Result<()> 
     let left: Vec<i32> = voters.iter().map(|voter| voter.id).filter(|id| *id != node).collect();
     if left.is_empty() {
         bail!(
-            "node {node} cannot be removed: no other node votes on metadata; let another one vote first \
+            "node {node} cannot be removed: it is the only metadata voter; add another one first \
              (kafka-metadata-quorum add-controller)"
         );
     }
@@ -145,15 +146,15 @@ fn check_votes(node: i32, nodes: &[Registered], voters: &[Voter]) -> Result<()> 
     let alive = left.iter().filter(is_alive).count();
     if 2 * alive <= left.len() {
         bail!(
-            "node {node} cannot be removed: nodes {} would decide about metadata, of which {alive} are alive, \
-             and a majority has to be; start them again, or remove those first that are dead",
+            "node {node} cannot be removed: nodes {} would remain as metadata voters, but {alive} \
+             are alive and a majority is required; restart the dead ones, or remove them first",
             list(&left)
         );
     }
     Ok(())
 }
 
-/// Moves everything away from the node: what an earlier attempt began comes to its end first.
+/// Moves all replicas off the node, after waiting for reassignments that are already running.
 fn empty(client: &mut Client, args: &Args) -> Result<()> {
     let node = args.node;
     let coming: Vec<(String, i32)> = client
@@ -165,7 +166,7 @@ fn empty(client: &mut Client, args: &Args) -> Result<()> {
     if !coming.is_empty() {
         client.cancel_reassignment(&coming)?;
     }
-    // hidden where standard error is no terminal
+    // The spinner is hidden if standard error is not a terminal.
     let spinner = ProgressBar::new_spinner();
     spinner.set_style(ProgressStyle::with_template("{spinner} {msg} ({elapsed})")?);
     loop {
@@ -173,7 +174,7 @@ fn empty(client: &mut Client, args: &Args) -> Result<()> {
         let Some(first) = moving.first() else { break };
         let (topic, partition) = (&first.topic, first.partition);
         spinner.set_message(format!(
-            "{} partitions are on their way already, {topic}-{partition} first",
+            "{} partitions are already being reassigned, {topic}-{partition} first",
             moving.len()
         ));
         spinner.tick();

@@ -16,7 +16,7 @@ pub enum Command {
         /// Number of partitions (default: the broker's num.partitions)
         #[arg(short, long, value_parser = clap::value_parser!(i32).range(1..))]
         partitions: Option<i32>,
-        /// Copies of each partition (default: the broker's default.replication.factor)
+        /// Replication factor (default: the broker's default.replication.factor)
         #[arg(short, long, value_parser = clap::value_parser!(i16).range(1..))]
         replication: Option<i16>,
         /// A topic configuration; may be repeated
@@ -27,7 +27,7 @@ pub enum Command {
     },
     /// List all topics
     List {
-        /// Also those that the broker keeps for itself
+        /// Include internal topics
         #[arg(long)]
         internal: bool,
         #[command(flatten)]
@@ -39,10 +39,10 @@ pub enum Command {
         #[command(flatten)]
         connect: Connect,
     },
-    /// Change how many copies each partition has
+    /// Change the replication factor of a topic
     Alter {
         topic: String,
-        /// Copies of each partition
+        /// The new replication factor
         #[arg(short, long, value_parser = clap::value_parser!(u16).range(1..))]
         replication: u16,
         #[command(flatten)]
@@ -89,7 +89,7 @@ pub fn run(command: Command) -> Result<()> {
             let steps = crate::plan::replicate(&nodes, &assigned, &topic, replication.into());
             let steps = steps.map_err(cluster::sentence)?;
             if cluster::carry_out(&mut client, &steps, how, connect.output)? {
-                let sentence = format!("each partition of {topic} has {replication} copies");
+                let sentence = format!("each partition of {topic} has {replication} replicas");
                 let value = json!({ "altered": topic, "replication": replication });
                 done(connect.output, &sentence, &value)?;
             }
@@ -125,7 +125,7 @@ fn print_list(topics: &[Topic], output: Output) -> Result<()> {
     table(&["topic", "partitions", "replication"], rows)
 }
 
-/// Nothing for -1, which stands for a leader that is not there and for offsets that nobody knows.
+/// `None` for -1, which stands for a missing leader or an unknown offset.
 fn known(number: impl Into<i64>) -> Option<i64> {
     Some(number.into()).filter(|number| *number >= 0)
 }
@@ -178,7 +178,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn what_nobody_knows_is_null() {
+    fn an_unknown_number_is_null() {
         assert_eq!(json!([known(-1), known(0), known(i64::MAX)]), json!([null, 0, i64::MAX]));
     }
 

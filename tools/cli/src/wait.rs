@@ -1,7 +1,7 @@
-//! `millrace cluster wait`: until the nodes of a cluster have found each other.
+//! `millrace cluster wait`: waits until the nodes of a cluster see each other.
 //!
-//! A node serves as soon as it is registered itself. A topic with three replicas needs three nodes that are alive in the
-//! eyes of whichever node is asked, so each is asked for what it knows.
+//! A node serves as soon as it is registered. Creating a topic with three replicas needs three live
+//! nodes in the metadata of whichever node gets the request, so every node is polled.
 
 use client::Client;
 use std::thread::sleep;
@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 
 const LOOK_AGAIN: Duration = Duration::from_millis(50);
 
-/// Waits until each node, by its address, knows that `nodes` are alive, or until `patience` has passed: then names one
-/// that does not.
+/// Waits until the node at each address reports `nodes` live nodes. After `timeout`, the error
+/// names a node that does not.
 pub fn wait_for_nodes(
     addresses: &[String],
     nodes: usize,
@@ -20,7 +20,7 @@ pub fn wait_for_nodes(
     for address in addresses {
         while !knows(address, nodes) {
             if patience.is_some_and(|patience| begin.elapsed() > patience) {
-                return Err(format!("{address} does not know of {nodes} nodes that are alive"));
+                return Err(format!("{address} does not report {nodes} live nodes"));
             }
             sleep(LOOK_AGAIN);
         }

@@ -1,7 +1,7 @@
-//! The nodes of a cluster, found through any of them, and found again when they come and go.
+//! The client: discovers a cluster's nodes from any one of them and follows membership changes.
 //!
-//! A connection that breaks is not the end: the next request opens another one, to whichever known node answers, and
-//! what may be asked twice is asked again for [`RETRY_PATIENCE`].
+//! After a connection breaks, the next request connects to any known node that responds. Requests
+//! that are safe to repeat are retried for [`RETRY_TIMEOUT`].
 
 use crate::connection::Connection;
 use crate::error::ClientError;
@@ -12,24 +12,24 @@ use protocol::{ApiRequest, ErrorCode, StrBytes};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-/// A topic that was just created, a coordinator that is loading, or a node that starts again is there soon.
+/// Long enough for a topic to be created, a coordinator to load or a node to restart.
 const RETRY_PATIENCE: Duration = Duration::from_secs(10);
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 const GROUP_KEY: i8 = 0;
 
 pub struct Client {
-    /// As the caller gave them; nodes advertise themselves under others, perhaps.
+    /// The addresses that the caller gave; nodes may advertise different ones.
     bootstrap: Vec<String>,
-    /// The address that is asked what any node can answer.
+    /// The address used for requests that any node can serve.
     home: String,
-    /// By address; one that is broken is replaced when it is needed.
+    /// Connections by address; a broken one is replaced on its next use.
     connections: BTreeMap<String, Connection>,
     /// Node id to address, from the last metadata.
     addresses: BTreeMap<i32, String>,
 }
 
 impl Client {
-    /// Connects to the first of the comma-separated addresses that answers.
+    /// Connects to the first of the comma-separated addresses that responds.
     pub fn connect(bootstrap: &str) -> Result<Self, ClientError> {
         let addresses = bootstrap.split(',').map(str::trim).filter(|address| !address.is_empty());
         let addresses: Vec<String> = addresses.map(str::to_owned).collect();
@@ -44,7 +44,7 @@ impl Client {
                         bootstrap: addresses,
                     });
                 }
-                // Nobody has ever answered there, so it may be something else.
+                // This address has never responded, so it may not be a broker.
                 Err(ClientError::Closed { address }) => last = ClientError::NoBroker { address },
                 Err(error) => last = error,
             }
@@ -52,7 +52,8 @@ impl Client {
         Err(last)
     }
 
-    /// Any node: the same one as long as its connection holds, then the first other one that answers.
+    /// A connection to any node: the same node until its connection breaks, then the first other
+    /// node that responds.
     pub(crate) fn any(&mut self) -> Result<&mut Connection, ClientError> {
         if self.connections.get(&self.home).is_none_or(Connection::is_broken) {
             let known = self.bootstrap.iter().chain(self.addresses.values());
@@ -79,7 +80,7 @@ impl Client {
         Ok(self.connections.get_mut(address).expect("inserted above"))
     }
 
-    /// Asks any node, and again if the connection is lost: for requests that may be carried out twice.
+    /// Sends a request to any node and retries on connection loss. The request must be idempotent.
     pub(crate) fn ask<T: ApiRequest>(&mut self, request: &T) -> Result<T::Response, ClientError> {
         retry(|| self.any()?.call(request))
     }
@@ -107,7 +108,8 @@ impl Client {
         Ok(answer)
     }
 
-    /// Metadata of one topic, or why there is none. With `create` the broker may create it, which is waited for.
+    /// Metadata of one topic. With `create`, the broker may auto-create the topic, and the call
+    /// waits for that.
     pub(crate) fn topic(
         &mut self,
         topic: &str,
@@ -121,7 +123,7 @@ impl Client {
         }
     }
 
-    /// The same, asked once.
+    /// Like [`Self::topic`], without retries.
     pub(crate) fn look_up(
         &mut self,
         topic: &str,
@@ -137,8 +139,8 @@ impl Client {
         Ok(found)
     }
 
-    /// After a failure that may come from old leaders: who leads the partitions of `topic` now. If nobody can say, that
-    /// shows when it is tried again.
+    /// Refreshes the leaders of `topic` after a failure that stale metadata may have caused. If the
+    /// refresh fails, the next attempt reports the error.
     pub(crate) fn look_again<T>(
         &mut self,
         topic: &mut MetadataResponseTopic,
@@ -202,9 +204,9 @@ pub(crate) fn check_partition(
     }
 }
 
-/// What to ask each leader about the partitions of a topic.
+/// Builds a request item for each partition of a topic and groups the items by leader.
 ///
-/// Errors: `NoLeader` if one has none.
+/// Errors: `NoLeader` if a partition has no leader.
 pub(crate) fn by_leader<T>(
     topic: &MetadataResponseTopic,
     ask: impl Fn(&MetadataResponsePartition) -> T,
@@ -220,7 +222,8 @@ pub(crate) fn by_leader<T>(
     Ok(by_leader)
 }
 
-/// Again while it may work soon. Patience begins with the first failure, which may itself have been waited for.
+/// Retries transient errors. The timeout starts at the first failure, because that attempt may
+/// itself have taken long.
 pub(crate) fn retry<T>(
     mut attempt: impl FnMut() -> Result<T, ClientError>,
 ) -> Result<T, ClientError> {
@@ -245,9 +248,9 @@ fn may_pass(error: &ClientError) -> bool {
         | ClientError::Broken { .. }
         | ClientError::Silent { .. }
         | ClientError::Closed { .. } => true,
-        // Kafka calls it retriable, but what is damaged on a disk stays so; its consumer gives up, too.
+        // Kafka marks this retriable, but corruption on disk persists; its consumer gives up too.
         ClientError::Refused { code: ErrorCode::CorruptMessage, .. } => false,
-        // The node lost what it had acknowledged in memory; the next attempt is under a new producer id.
+        // The node lost records acknowledged from memory; the retry uses a new producer id.
         ClientError::Refused { code: ErrorCode::OutOfOrderSequenceNumber, .. } => true,
         ClientError::Refused { code, .. } => code.is_retriable(),
         _ => false,
@@ -260,7 +263,7 @@ mod tests {
     use crate::stand_in;
 
     #[test]
-    fn tls_is_suspected_only_where_nobody_has_answered_yet() {
+    fn tls_is_suspected_only_if_the_address_never_responded() {
         let (address, cluster) = stand_in::start(1, &[1]);
         let mut client = Client::connect(&address).unwrap();
         cluster.lock().unwrap().nodes.clear();
@@ -271,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_known_from_metadata_answers_when_the_one_that_was_named_is_gone() {
+    fn a_node_known_from_metadata_is_used_when_the_bootstrap_node_is_gone() {
         let (addresses, cluster) = stand_in::start(2, &[1]);
         let mut client = Client::connect(addresses.split(',').next().unwrap()).unwrap();
         assert_eq!(client.live_nodes().unwrap().len(), 2);

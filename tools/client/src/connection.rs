@@ -1,4 +1,4 @@
-//! One socket to one node: a request, then its answer, never two at a time.
+//! A connection to one node, with at most one request in flight.
 
 use crate::error::ClientError;
 use bytes::{Bytes, BytesMut};
@@ -10,11 +10,12 @@ use std::net::{TcpStream, ToSocketAddrs};
 use std::time::Duration;
 
 const CLIENT_ID: &str = "millrace-cli";
-/// For the socket, and for the first answer: a node that hangs must not keep us from the next one.
+/// Applies to connecting and to the first response, so that a hung node does not block trying the
+/// next one.
 const CONNECT_PATIENCE: Duration = Duration::from_secs(10);
-/// Longer than any request of ours may take at the broker.
+/// Longer than the broker may take for any request of this client.
 const ANSWER_PATIENCE: Duration = Duration::from_secs(60);
-/// A fetch answer is the largest; more than this is not Kafka's protocol.
+/// Fetch responses are the largest; a larger size means that the peer does not speak Kafka.
 const ANSWER_BYTES_MAX: i32 = 512 * 1024 * 1024;
 
 pub struct Connection {
@@ -23,7 +24,7 @@ pub struct Connection {
     correlation_id: i32,
     /// API key to the versions that the node serves.
     served: BTreeMap<i16, (i16, i16)>,
-    /// A request has no answer, or not all of it: what comes next could belong to any.
+    /// A response is missing or incomplete, so further bytes cannot be matched to a request.
     is_broken: bool,
 }
 
@@ -47,7 +48,7 @@ impl Connection {
         Ok(connection)
     }
 
-    /// Version 3 first; a node that does not know it says so in version 0, which everybody understands.
+    /// Tries version 3 first. A node that lacks it responds with an error in version 0.
     fn learn_versions(&mut self) -> Result<(), ClientError> {
         let request = ApiVersionsRequest::default()
             .with_client_software_name(StrBytes::from_static_str(CLIENT_ID))
@@ -71,7 +72,7 @@ impl Connection {
         Ok(())
     }
 
-    /// Whether it is of no use any more.
+    /// Whether the connection can no longer be used.
     pub(crate) fn is_broken(&self) -> bool {
         self.is_broken
     }
@@ -92,12 +93,12 @@ impl Connection {
         }
     }
 
-    /// Sends a request in the highest common version and waits for its answer.
+    /// Sends a request in the highest common version and waits for its response.
     pub fn call<T: ApiRequest>(&mut self, request: &T) -> Result<T::Response, ClientError> {
         self.call_up_to(request, i16::MAX)
     }
 
-    /// The same in no higher version than `limit`, for requests written for that version.
+    /// Like [`Self::call`], but in version `limit` at most, for requests built for that version.
     pub fn call_up_to<T: ApiRequest>(
         &mut self,
         request: &T,
@@ -129,7 +130,7 @@ impl Connection {
         }
     }
 
-    /// Sends the segments of one frame and returns the answer behind its length.
+    /// Sends the segments of one frame and returns the response without its length prefix.
     pub(crate) fn exchange(
         &mut self,
         header: &RequestHeader,
@@ -218,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_broker_is_told_as_such() {
+    fn a_peer_that_is_not_a_broker_is_reported() {
         assert!(matches!(refusal(b""), ClientError::Closed { .. }));
         assert!(matches!(
             refusal(b"HTTP/1.1 400 Bad Request\r\n\r\n"),
@@ -231,12 +232,12 @@ mod tests {
     }
 
     #[test]
-    fn an_address_without_a_port_is_told_as_such() {
+    fn an_address_without_a_port_is_reported() {
         assert!(matches!(Connection::open("localhost"), Err(ClientError::Address { .. })));
     }
 
     #[test]
-    fn a_port_where_nobody_listens_is_told_with_its_address() {
+    fn a_closed_port_is_reported_with_its_address() {
         let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
         let told = Connection::open(&format!("127.0.0.1:{port}")).err().unwrap().to_string();
         assert!(told.contains(&port.to_string()) && told.contains("--bootstrap"), "{told}");

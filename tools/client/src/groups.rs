@@ -7,7 +7,7 @@ use protocol::messages::{DescribeGroupsRequest, GroupId, ListGroupsRequest, Offs
 use protocol::{ApiKey, ErrorCode, StrBytes};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// From here on OffsetFetch takes several groups; from version 10 on it names topics by id only.
+/// From version 8, OffsetFetch takes several groups; from version 10, it names topics by id only.
 const OFFSET_FETCH_BATCHED: i16 = 8;
 const OFFSET_FETCH_BY_NAME_MAX: i16 = 9;
 const DEAD: &str = "Dead";
@@ -47,22 +47,22 @@ pub struct GroupMember {
 pub struct CommittedOffset {
     pub topic: String,
     pub partition: i32,
-    /// Nothing where a member owns the partition but has committed nothing.
+    /// `None` if a member owns the partition but no offset is committed.
     pub committed: Option<i64>,
-    /// Nothing where nobody leads the partition, or the topic is deleted.
+    /// `None` if the partition has no leader or the topic is deleted.
     pub end_offset: Option<i64>,
     pub member: Option<String>,
 }
 
 impl CommittedOffset {
-    /// How many records are still to come.
+    /// The number of records not yet consumed.
     pub fn lag(&self) -> Option<i64> {
         Some((self.end_offset? - self.committed?).max(0))
     }
 }
 
 impl Client {
-    /// All groups by name; each node tells of those that it coordinates.
+    /// All groups, sorted by name. Each node lists the groups that it coordinates.
     pub fn groups(&mut self) -> Result<Vec<Group>, ClientError> {
         let mut groups = retry(|| {
             let mut groups = Vec::new();
@@ -120,7 +120,7 @@ impl Client {
         })
     }
 
-    /// What is committed and what is owned, each partition once.
+    /// One entry for each partition that has a committed offset or an owner.
     fn group_offsets(
         &mut self,
         id: GroupId,
@@ -142,7 +142,7 @@ impl Client {
         for topic in topics {
             let ends_of = match self.bounds(&topic) {
                 Ok((_, _, ends)) => ends,
-                // What was committed for a topic is shown also when it is deleted.
+                // Committed offsets of a deleted topic are still shown.
                 Err(ClientError::NoTopic { .. }) => continue,
                 Err(error) => return Err(error),
             };
@@ -198,8 +198,8 @@ impl Client {
     }
 }
 
-/// What a member of the consumer protocol owns (ConsumerProtocolAssignment: version, topics with partitions, user
-/// data); other protocols, and bytes that do not parse, say nothing.
+/// The partitions in a ConsumerProtocolAssignment (version, topics with partitions, user data).
+/// Empty for other protocols and for bytes that do not parse.
 fn assignment(bytes: &[u8]) -> BTreeSet<(String, i32)> {
     parse_assignment(bytes).unwrap_or_default()
 }
@@ -230,7 +230,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_assignment_is_read_and_a_cut_one_says_nothing() {
+    fn an_assignment_is_parsed_and_a_truncated_one_is_empty() {
         let bytes = b"\0\x03\0\0\0\x01\0\x02ab\0\0\0\x02\0\0\0\x05\0\0\0\x07\xff\xff\xff\xff";
         let expected = BTreeSet::from([("ab".to_owned(), 5), ("ab".to_owned(), 7)]);
         assert_eq!(assignment(bytes), expected);
@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn lag_is_what_is_still_to_come_and_unknown_without_an_end() {
+    fn lag_counts_unread_records_and_needs_both_offsets() {
         let lag = |committed, end_offset| {
             let (topic, member) = ("t".to_owned(), None);
             CommittedOffset { topic, partition: 0, committed, end_offset, member }.lag()

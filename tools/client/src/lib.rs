@@ -1,10 +1,10 @@
-//! A blocking Kafka client on plain sockets: what the command line and the tools need, and no more.
+//! A minimal blocking Kafka client on plain sockets, for the CLI and the tools.
 //!
-//! One [`Client`] keeps a connection per node, asks each which versions it serves, and takes the highest that both
-//! know. Answers are complete or an error with one sentence that says what happened and what to do. There is no
-//! background thread: nothing is sent or received outside a call.
+//! A [`Client`] keeps one connection per node and uses the highest API versions that both sides
+//! support. A call returns a complete result, or an error that says what happened and what to do.
+//! There is no background thread: nothing is sent or received outside a call.
 
-// A tool beside the broker: no shard, no simulated world, so plain sockets are right here.
+// The client runs outside shards and the simulator, so it may use plain sockets.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)]
 
 mod client;

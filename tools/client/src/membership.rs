@@ -1,4 +1,4 @@
-//! Who belongs to the cluster, who votes on its metadata, and letting a node go.
+//! Cluster membership: registered nodes, metadata voters and node removal.
 
 use crate::client::{Client, name};
 use crate::error::ClientError;
@@ -21,15 +21,15 @@ const CONTROLLER_SILENCE_MS_MAX: i64 = 3_000;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Registered {
     pub id: i32,
-    /// It is heard of.
+    /// The node is not fenced or, for a dedicated controller, has responded recently.
     pub alive: bool,
 }
 
-/// A node that votes on metadata, or could.
+/// A voter or observer of the metadata quorum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Voter {
     pub id: i32,
-    /// Its directory; zero if it is not registered.
+    /// The node's directory id; zero if the node is not registered.
     pub directory: Uuid,
 }
 
@@ -53,18 +53,18 @@ impl Client {
         Ok(nodes)
     }
 
-    /// Who votes on metadata, by id.
+    /// The voters of the metadata quorum, sorted by id.
     pub fn voters(&mut self) -> Result<Vec<Voter>, ClientError> {
         self.replicas_of_metadata(|quorum| &quorum.current_voters)
     }
 
-    /// Who follows the metadata without a vote, by id.
+    /// The observers of the metadata quorum, sorted by id.
     pub fn observers(&mut self) -> Result<Vec<Voter>, ClientError> {
         self.replicas_of_metadata(|quorum| &quorum.observers)
     }
 
-    /// The voters that are not brokers (`process.roles=controller`), by id. Only the metadata quorum
-    /// lists them; one is alive if it has responded to the quorum's leader recently.
+    /// The voters that are not brokers (`process.roles=controller`), by id. Only the metadata
+    /// quorum lists them; one is alive if it has responded to the quorum's leader recently.
     pub fn dedicated_controllers(&mut self) -> Result<Vec<Registered>, ClientError> {
         let voters = self.replica_states(|quorum| &quorum.current_voters)?;
         Ok(controllers_among(&voters, &self.registered_nodes()?))
@@ -100,7 +100,7 @@ impl Client {
         Ok(replicas)
     }
 
-    /// Gives a node a vote on metadata; one that has it is fine.
+    /// Adds a metadata voter. Succeeds if the node is already a voter.
     pub fn add_voter(&mut self, voter: Voter) -> Result<(), ClientError> {
         let request = AddRaftVoterRequest::default()
             .with_cluster_id(None)
@@ -108,24 +108,24 @@ impl Client {
             .with_voter_id(voter.id)
             .with_voter_directory_id(voter.directory);
         let answer = self.ask(&request)?;
-        let what = || format!("give node {} a vote", voter.id);
+        let what = || format!("add node {} as a voter", voter.id);
         let done = ClientError::check(what, answer.error_code, answer.error_message.as_deref());
         unless(done, ErrorCode::DuplicateVoter)
     }
 
-    /// Takes a node's vote on metadata; one that has none any more is fine.
+    /// Removes a metadata voter. Succeeds if the node is not a voter.
     pub fn remove_voter(&mut self, voter: Voter) -> Result<(), ClientError> {
         let request = RemoveRaftVoterRequest::default()
             .with_cluster_id(None)
             .with_voter_id(voter.id)
             .with_voter_directory_id(voter.directory);
         let answer = self.ask(&request)?;
-        let what = || format!("take the vote of node {}", voter.id);
+        let what = || format!("remove node {} as a voter", voter.id);
         let done = ClientError::check(what, answer.error_code, answer.error_message.as_deref());
         unless(done, ErrorCode::VoterNotFound)
     }
 
-    /// Has the first replica of every partition lead it; those that do already are fine.
+    /// Elects the preferred leader of every partition. Succeeds where it already leads.
     pub fn elect_preferred(&mut self) -> Result<(), ClientError> {
         let request = ElectLeadersRequest::default()
             .with_election_type(PREFERRED)
@@ -145,11 +145,11 @@ impl Client {
         Ok(())
     }
 
-    /// Has the cluster forget a node that is not alive; one that is not registered any more is fine.
+    /// Unregisters a node that is not alive. Succeeds if the node is not registered.
     pub fn unregister(&mut self, node: i32) -> Result<(), ClientError> {
         let request = UnregisterBrokerRequest::default().with_broker_id(BrokerId(node));
         let answer = self.ask(&request)?;
-        let what = || format!("forget node {node}");
+        let what = || format!("unregister node {node}");
         let done = ClientError::check(what, answer.error_code, answer.error_message.as_deref());
         unless(done, ErrorCode::BrokerIdNotRegistered)
     }

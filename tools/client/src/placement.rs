@@ -1,4 +1,4 @@
-//! Where data lives: nodes, replicas of every partition, and changing them.
+//! Replica placement: live nodes, partition assignments and reassignments.
 
 use crate::client::{Client, name};
 use crate::error::ClientError;
@@ -21,7 +21,7 @@ pub struct Node {
     pub rack: Option<String>,
 }
 
-/// The replicas of one partition; the first is preferred to lead.
+/// The replicas of one partition; the first is the preferred leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Assigned {
     pub topic: String,
@@ -40,7 +40,7 @@ pub struct PartitionStatus {
     pub offline: Vec<i32>,
 }
 
-/// A partition on its way.
+/// An ongoing reassignment of one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reassigned {
     pub topic: String,
@@ -66,7 +66,7 @@ impl Client {
         Ok(nodes)
     }
 
-    /// Every partition of every topic, the broker's own included, with its replicas.
+    /// Every partition of every topic, internal topics included, with its replicas.
     pub fn assignments(&mut self) -> Result<Vec<Assigned>, ClientError> {
         let mut all = Vec::new();
         for topic in self.metadata()?.topics {
@@ -102,13 +102,13 @@ impl Client {
         Ok(all)
     }
 
-    /// Gives partitions these replicas; returns when the cluster has begun to.
+    /// Reassigns partitions to these replicas. Returns once the reassignments have started.
     pub fn reassign(&mut self, wanted: &[Assigned]) -> Result<(), ClientError> {
         let wanted = wanted.iter().map(|w| (w.topic.as_str(), w.partition, Some(&w.replicas)));
         self.alter(wanted)
     }
 
-    /// Leaves partitions that are on their way where they were.
+    /// Cancels the ongoing reassignments of these partitions.
     pub fn cancel_reassignment(&mut self, of: &[(String, i32)]) -> Result<(), ClientError> {
         self.alter(of.iter().map(|(topic, partition)| (topic.as_str(), *partition, None)))
     }
@@ -144,7 +144,7 @@ impl Client {
         Ok(())
     }
 
-    /// All partitions that are on their way.
+    /// All ongoing reassignments.
     pub fn reassignments(&mut self) -> Result<Vec<Reassigned>, ClientError> {
         let request = ListPartitionReassignmentsRequest::default()
             .with_timeout_ms(TIMEOUT_MS)

@@ -1,4 +1,4 @@
-//! Reading a topic without a group: from a place on, partition by partition, as records come.
+//! Reads a topic from a start position, without a consumer group.
 
 use crate::client::{Client, by_leader, check_partition, name, retry};
 use crate::error::ClientError;
@@ -10,7 +10,7 @@ use protocol::messages::{BrokerId, FetchRequest};
 use record::{BatchError, BatchView, Decompressor, Records};
 use std::collections::BTreeMap;
 
-/// For news, at all leaders together.
+/// The wait for new records, summed over all leaders.
 const WAIT_MS: i32 = 500;
 const ANSWER_BYTES: i32 = 16 * 1024 * 1024;
 const PARTITION_BYTES: i32 = 1024 * 1024;
@@ -18,7 +18,7 @@ const PARTITION_BYTES: i32 = 1024 * 1024;
 const BATCH_BYTES_MAX: usize = 256 * 1024 * 1024;
 /// From version 13 on topics are named by id only.
 const BY_NAME_MAX: i16 = 12;
-/// No fetch session: each request says all.
+/// The session epoch of a full fetch request without a session.
 const NO_SESSION: i32 = -1;
 
 /// Where reading begins.
@@ -26,9 +26,10 @@ const NO_SESSION: i32 = -1;
 pub enum Start {
     Beginning,
     End,
-    /// In each partition as near to it as the log goes: one may be shorter, or begin later.
+    /// This offset, clamped to each partition's log start and end offsets.
     Offset(i64),
-    /// The first record at or after this time, in milliseconds since 1970; the end if there is none.
+    /// The first record at or after this time, in milliseconds since 1970; the end if there is
+    /// none.
     Time(i64),
 }
 
@@ -44,9 +45,9 @@ pub struct ReadRecord {
 
 pub struct Reader<'a> {
     client: &'a mut Client,
-    /// With those partitions alone that are read: others need no leader.
+    /// Lists only the partitions being read, so the others need no leader.
     topic: MetadataResponseTopic,
-    /// Next offset of each of them.
+    /// The next offset of each partition being read.
     next: Offsets,
     decompressor: Decompressor,
 }
@@ -91,7 +92,7 @@ impl Client {
             let end = ends.get(&partition).copied().unwrap_or(found);
             let place = match start {
                 Start::Offset(offset) => offset.min(end).max(found),
-                // no record is that late
+                // No record is that recent.
                 Start::Time(_) if found < 0 => end,
                 _ => found,
             };
@@ -102,8 +103,8 @@ impl Client {
 }
 
 impl Reader<'_> {
-    /// The next records, at most half a second later; none if there are none yet. Those of one partition are in the order
-    /// of their offsets.
+    /// The next records, waiting at most half a second; empty if there are none yet. Records of one
+    /// partition are in offset order.
     pub fn read(&mut self) -> Result<Vec<ReadRecord>, ClientError> {
         let mut records = Vec::new();
         retry(|| {
@@ -114,7 +115,7 @@ impl Reader<'_> {
         Ok(records)
     }
 
-    /// Where the partitions end now.
+    /// The current end offsets of the partitions.
     pub fn ends(&mut self) -> Result<BTreeMap<i32, i64>, ClientError> {
         retry(|| {
             let ends = self.client.offsets(&self.topic, LATEST);
@@ -123,19 +124,19 @@ impl Reader<'_> {
         })
     }
 
-    /// How many records are still to come up to these ends.
+    /// The number of unread records before these end offsets.
     pub fn lag_to(&self, ends: &BTreeMap<i32, i64>) -> i64 {
         let next = |partition| self.next.get(partition).copied().unwrap_or(i64::MAX);
         ends.iter().map(|(partition, end)| end.saturating_sub(next(partition)).max(0)).sum()
     }
 
-    /// How many records are still to come up to the present ends.
+    /// The number of unread records before the current end offsets.
     pub fn lag(&mut self) -> Result<i64, ClientError> {
         let ends = self.ends()?;
         Ok(self.lag_to(&ends))
     }
 
-    /// Adds what there is. After an error it goes on behind what was added.
+    /// Appends the available records. After an error, the next call resumes after those appended.
     fn read_once(&mut self, records: &mut Vec<ReadRecord>) -> Result<(), ClientError> {
         let ask = |partition: &MetadataResponsePartition| {
             let index = partition.partition_index;
@@ -147,7 +148,7 @@ impl Reader<'_> {
                 .with_partition_max_bytes(PARTITION_BYTES)
         };
         let leaders = by_leader(&self.topic, ask)?;
-        // One that has nothing new must not hold back what another has, so all are asked before any is waited for.
+        // Poll all leaders before waiting on any, so that an idle leader does not delay the others.
         for wait_ms in [0, WAIT_MS / leaders.len().max(1) as i32] {
             for (leader, partitions) in &leaders {
                 self.fetch(*leader, partitions.clone(), wait_ms, records)?;
@@ -193,7 +194,8 @@ impl Reader<'_> {
         Ok(())
     }
 
-    /// Records from the wanted offset on: a batch comes whole, its beginning may be known already, and the last one may be cut.
+    /// Decodes the records from the next offset on. The first batch may start before that offset,
+    /// and the last batch may be truncated.
     fn unpack(
         &mut self,
         partition: i32,

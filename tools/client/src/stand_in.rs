@@ -1,5 +1,5 @@
-//! A cluster for tests of the client: a few nodes in this process with one topic `t`, which answer what the client asks,
-//! and die, lose answers and change leaders when they are told to.
+//! A mock cluster for the client's tests: a few in-process nodes with one topic `t`. Tests can kill
+//! nodes, drop responses and change leaders.
 
 use bytes::Bytes;
 use protocol::messages::fetch_response::{FetchableTopicResponse, PartitionData};
@@ -30,13 +30,13 @@ use crate::topics::LATEST;
 
 #[derive(Default)]
 pub struct Cluster {
-    /// Ports of the nodes that live, by id; one that is taken out says nothing any more.
+    /// Ports of the live nodes by id; a node removed from this map stops responding.
     pub nodes: BTreeMap<i32, u16>,
-    /// Of each partition; -1 for none.
+    /// The leader of each partition; -1 for none.
     pub leaders: Vec<i32>,
     /// Batches of each partition.
     pub logs: Vec<Vec<Bytes>>,
-    /// The next answer of this API is lost with its connection, after the request was carried out.
+    /// The next request of this API is executed, then its connection closes without a response.
     pub loses_answer: Option<ApiKey>,
     producers: i64,
 }
@@ -63,7 +63,7 @@ pub fn start(nodes: i32, leaders: &[i32]) -> (String, Arc<Mutex<Cluster>>) {
     (addresses.join(","), cluster)
 }
 
-/// Answers until the client goes or the node is dead; nothing when an answer is to be lost.
+/// Serves requests until the client disconnects, the node is dead or a response is to be dropped.
 fn serve(mut stream: TcpStream, node: i32, cluster: &Mutex<Cluster>) -> Option<()> {
     loop {
         let mut size = [0; 4];
@@ -106,7 +106,7 @@ impl Cluster {
             ApiKey::Produce => write(header, &self.produce(read(header, body))),
             ApiKey::ListOffsets => write(header, &self.list_offsets(read(header, body))),
             ApiKey::Fetch => write(header, &self.fetch(read(header, body))),
-            other => panic!("{other:?} is not answered here"),
+            other => panic!("{other:?} is not mocked"),
         }
     }
 
@@ -141,7 +141,7 @@ impl Cluster {
         ProduceResponse::default().with_responses(vec![topic])
     }
 
-    /// As its sequence says: not if it is there already, nor behind a gap.
+    /// Appends the batch unless its sequence number shows a duplicate or a gap.
     fn append(&mut self, partition: i32, mut batch: Vec<u8>) -> ErrorCode {
         let end = self.end(partition);
         let log = &mut self.logs[partition as usize];

@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 const TIMEOUT_MS: i32 = 30_000;
 const TOPIC_RESOURCE: i8 = 2;
-/// Where a configuration's value comes from: the topic itself.
+/// The config source of a value that is set on the topic itself.
 const SOURCE_TOPIC: i8 = 1;
 pub(crate) const EARLIEST: i64 = -2;
 pub(crate) const LATEST: i64 = -1;
@@ -43,21 +43,21 @@ pub struct Topic {
 pub struct TopicDescription {
     pub topic: Topic,
     pub partitions: Vec<Partition>,
-    /// What differs from the broker's defaults.
+    /// The configs that are set on the topic itself.
     pub configs: Vec<TopicConfig>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Partition {
     pub index: i32,
-    /// -1 if nobody leads it now.
+    /// -1 if the partition has no leader.
     pub leader: i32,
     pub leader_epoch: i32,
     pub replicas: Vec<i32>,
     pub in_sync: Vec<i32>,
-    /// First offset that can be read; -1 without a leader that answers.
+    /// First offset that can be read; -1 without a reachable leader.
     pub start_offset: i64,
-    /// Exclusive: the next record gets it; -1 without a leader that answers.
+    /// The offset of the next record; -1 without a reachable leader.
     pub end_offset: i64,
 }
 
@@ -105,7 +105,7 @@ impl Client {
         let answer = connection.call(&request)?;
         answer.responses.iter().try_for_each(|deleted| {
             let what = || format!("delete topic {topic}");
-            // Kafka's own words for this case speak of a server and a partition
+            // Kafka's message for this case misleadingly mentions a server and a partition.
             let missing = deleted.error_code == ErrorCode::UnknownTopicOrPartition.code();
             let message = deleted.error_message.as_deref().filter(|_| !missing);
             ClientError::check(what, deleted.error_code, message)
@@ -142,7 +142,7 @@ impl Client {
         })
     }
 
-    /// A topic with the first and the end offsets of its partitions, as far as there are leaders to tell them.
+    /// A topic with the start and end offsets of those partitions that have a reachable leader.
     pub(crate) fn bounds(
         &mut self,
         topic: &str,
@@ -153,7 +153,7 @@ impl Client {
                 found.partitions.iter().map(|partition| partition.leader_id.0).collect();
             let (mut starts, mut ends) = (Offsets::new(), Offsets::new());
             for leader in leaders.into_iter().filter(|leader| *leader >= 0) {
-                // One that has just died is told as the leader for some seconds more: too long to wait for a view.
+                // Metadata names a dead leader for a few more seconds; do not wait for that.
                 if self.node(leader).is_err() {
                     continue;
                 }
@@ -166,7 +166,7 @@ impl Client {
         })
     }
 
-    /// What is set for the topic itself.
+    /// The configs that are set on the topic itself.
     pub(crate) fn topic_configs(&mut self, topic: &str) -> Result<Vec<TopicConfig>, ClientError> {
         let resource = DescribeConfigsResource::default()
             .with_resource_type(TOPIC_RESOURCE)
@@ -188,9 +188,10 @@ impl Client {
         Ok(configs)
     }
 
-    /// The offset for a time (or -1 end, -2 beginning) in every partition; -1 where no record is that late. Asked once.
+    /// The offset for a timestamp (or -1 for the end, -2 for the beginning) in every partition; -1
+    /// where no record is that recent. Does not retry.
     ///
-    /// Errors: `NoLeader` if a partition has none.
+    /// Errors: `NoLeader` if a partition has no leader.
     pub(crate) fn offsets(
         &mut self,
         topic: &MetadataResponseTopic,
@@ -247,7 +248,7 @@ mod tests {
     use crate::{Client, stand_in};
 
     #[test]
-    fn a_topic_is_described_also_where_nobody_leads_or_the_leader_has_just_died() {
+    fn a_topic_is_described_even_if_a_leader_is_missing_or_has_just_died() {
         let (address, cluster) = stand_in::start(1, &[1, -1, 2]);
         let nobody_listens = 1;
         cluster.lock().unwrap().nodes.insert(2, nobody_listens);

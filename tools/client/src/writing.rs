@@ -1,7 +1,9 @@
-//! Sending records: a batch per partition is filled, sent with acks=all and answered before the next one.
+//! The producer: fills one batch per partition, sends it with acks=all and waits for the response
+//! before sending the next.
 //!
-//! A batch without an answer is sent again under the same producer id and sequence, so the broker writes it once. After one
-//! that was given up, which may be there or not, the partition gets a new id.
+//! A batch without a response is retried with the same producer id and sequence, so the broker
+//! writes it once. After giving up on a batch, which may or may not be stored, the writer uses a
+//! new producer id for that partition.
 
 use crate::client::{Client, check_partition, retry};
 use crate::error::ClientError;
@@ -27,26 +29,29 @@ pub struct NewRecord {
     pub timestamp_ms: i64,
 }
 
-/// Writes to one topic. Records are sent when a batch is full and at [`Writer::flush`]; dropping loses the rest, and so does
-/// an error for those of its batch, which may be there or not.
+/// Writes to one topic. Records are sent when a batch is full and at [`Writer::flush`]. Dropping
+/// the writer discards unsent records. An error discards the failed batch, which may or may not be
+/// stored.
 pub struct Writer<'a> {
     client: &'a mut Client,
     topic: MetadataResponseTopic,
     partition: Option<i32>,
     batches: BTreeMap<i32, BatchBuilder>,
-    /// No batch has more, unless a single record does.
+    /// The size limit of a batch; only a single larger record exceeds it.
     batch_bytes_max: usize,
     codec: Codec,
-    /// Where records without a key go, until a batch is sent.
+    /// The partition for records without a key; changes after each batch.
     sticky: i32,
-    /// As whom to send the next batch to a partition. Each has an id of its own, so that one can begin anew.
+    /// The producer id and sequence for each partition's next batch. Each partition has its own id,
+    /// so that it can be reset independently.
     producers: BTreeMap<i32, ProducerFields>,
     written: u64,
     sends: u64,
 }
 
 impl Client {
-    /// To all partitions by key, or to one. The topic is created by the broker if it may.
+    /// A writer to one partition, or to all partitions by key. The broker may auto-create the
+    /// topic.
     pub fn writer(
         &mut self,
         topic: &str,
@@ -57,7 +62,7 @@ impl Client {
         if let Some(partition) = partition {
             check_partition(&found, partition)?;
         }
-        // Who may write but not read this gets the default.
+        // A user who may write but not describe configs gets the default.
         let configs = self.topic_configs(topic).unwrap_or_default();
         let own = configs.iter().find(|config| config.name == "max.message.bytes");
         let own = own.and_then(|config| config.value.parse().ok()).unwrap_or(BATCH_BYTES);
@@ -75,7 +80,7 @@ impl Client {
         })
     }
 
-    /// Asked once.
+    /// Requests a producer id, without retries.
     fn new_producer(&mut self) -> Result<ProducerFields, ClientError> {
         let request = InitProducerIdRequest::default().with_transactional_id(None);
         let answer = self.any()?.call(&request)?;
@@ -105,7 +110,7 @@ impl Writer<'_> {
         let bytes = batch.size() + batch.record_size(time, key, value, &headers);
         if bytes > self.batch_bytes_max && !batch.is_empty() {
             self.send(partition)?;
-            // into an empty batch, and without a key to another partition
+            // Start a new batch; a record without a key goes to the next partition.
             return self.write(record);
         }
         batch.push(time, key, value, &headers)?;
@@ -115,24 +120,24 @@ impl Writer<'_> {
         Ok(())
     }
 
-    /// Sends what is left; returns how many records are acknowledged in all.
+    /// Sends all pending batches and returns the total number of acknowledged records.
     pub fn flush(&mut self) -> Result<u64, ClientError> {
         let partitions: Vec<i32> = self.batches.keys().copied().collect();
         partitions.into_iter().try_for_each(|partition| self.send(partition))?;
         Ok(self.written)
     }
 
-    /// Records that are acknowledged.
+    /// The number of acknowledged records.
     pub fn written(&self) -> u64 {
         self.written
     }
 
-    /// How often batches were sent, those that were sent again included.
+    /// The number of batches sent, including retries.
     pub fn sends(&self) -> u64 {
         self.sends
     }
 
-    /// Kafka's choice: the key's murmur2 hash, or one partition for a whole batch of records without keys.
+    /// As in Kafka: the key's murmur2 hash, or the sticky partition for records without a key.
     fn partition_of(&self, key: Option<&[u8]>) -> i32 {
         let count = self.topic.partitions.len().max(1);
         match (self.partition, key) {
@@ -146,7 +151,8 @@ impl Writer<'_> {
         let Some(mut batch) = self.batches.remove(&partition) else {
             return Ok(());
         };
-        // Kept only if the batch is acknowledged: one that may be there or not must not share its sequence with the next.
+        // Put back only on acknowledgement: a batch with an unknown outcome must not share its
+        // sequence with the next one.
         let mut producer = self.producers.remove(&partition);
         retry(|| {
             let sent = self.send_once(partition, &mut batch, &mut producer);
@@ -176,7 +182,7 @@ impl Writer<'_> {
         batch.set_producer(known);
         let sent = self.request(partition, Bytes::copy_from_slice(batch.finish()?));
         let code = sent.as_ref().err().and_then(ClientError::code);
-        // The node lost what it had acknowledged in memory, and takes what follows from a new producer only.
+        // The node lost records acknowledged from memory; only a new producer id can continue.
         if code == Some(ErrorCode::OutOfOrderSequenceNumber) {
             *producer = None;
         }
@@ -211,7 +217,7 @@ impl Writer<'_> {
     }
 }
 
-/// The next partition that somebody leads, in a circle; the same one if nobody leads any.
+/// The next partition that has a leader, wrapping around; the same partition if none has one.
 fn led_after(topic: &MetadataResponseTopic, partition: i32) -> i32 {
     let led = topic.partitions.iter().filter(|has| has.leader_id.0 >= 0);
     let led = led.map(|has| has.partition_index);
@@ -219,7 +225,8 @@ fn led_after(topic: &MetadataResponseTopic, partition: i32) -> i32 {
     next.or_else(|| led.min()).unwrap_or(partition.max(0))
 }
 
-/// Kafka's partitioner hash (`Utils.murmur2`), so that the command line and Java agree where a key lives.
+/// Kafka's partitioner hash (`Utils.murmur2`), so that the CLI and the Java client map a key to the
+/// same partition.
 fn murmur2(data: &[u8]) -> u32 {
     const M: u32 = 0x5bd1_e995;
     let mut hash = 0x9747_b28c ^ data.len() as u32;
@@ -251,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_whose_answer_is_lost_is_sent_again_and_written_once() {
+    fn a_batch_whose_response_is_lost_is_sent_again_and_written_once() {
         let (address, cluster) = stand_in::start(1, &[1]);
         let mut client = Client::connect(&address).unwrap();
         let mut writer = client.writer("t", None, Codec::None).unwrap();
@@ -265,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_that_dies_is_followed_by_the_next_one() {
+    fn the_writer_switches_to_the_new_leader_when_one_dies() {
         let (addresses, cluster) = stand_in::start(2, &[1]);
         let mut client = Client::connect(addresses.split(',').next().unwrap()).unwrap();
         let mut writer = client.writer("t", None, Codec::None).unwrap();
@@ -281,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_lost_what_it_had_acknowledged_in_memory_takes_what_follows() {
+    fn writing_continues_after_a_node_lost_records_acknowledged_from_memory() {
         let (address, cluster) = stand_in::start(1, &[1]);
         let mut client = Client::connect(&address).unwrap();
         let mut writer = client.writer("t", None, Codec::None).unwrap();

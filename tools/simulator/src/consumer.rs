@@ -1,7 +1,7 @@
-//! Consumers that assign their partitions themselves, with and without fetch sessions.
+//! Consumers with manual assignment, with and without fetch sessions.
 //!
-//! What may be gone (DeleteRecords, retention) and what may be damaged ([`Run::damaged`]) is known here: everything else
-//! that is not the next record is an anomaly.
+//! The run tracks which records may be deleted (DeleteRecords, retention) or corrupt
+//! ([`Run::corrupted`]). Otherwise, anything but the next record is an anomaly.
 
 use crate::shared::{Deletions, RETRY_PAUSE, Run, payload, text, topic_name};
 use crate::wire::Connection;
@@ -17,7 +17,7 @@ use std::rc::Rc;
 
 pub type Positions = BTreeMap<(String, i32), i64>;
 
-/// Reads partitions from positions on.
+/// Reads partitions from given positions.
 pub struct Consumer {
     run: Rc<Run>,
     pub process: u32,
@@ -26,16 +26,16 @@ pub struct Consumer {
     pub next: Positions,
     with_session: bool,
     session: (i32, i32),
-    /// What the session of the node knows.
+    /// The positions that the node's fetch session has.
     told: Positions,
-    /// High watermarks as last told.
+    /// The last high watermarks received.
     pub ends: Positions,
     /// The largest leader epoch seen in a batch.
     epochs: BTreeMap<(String, i32), i32>,
     decompressor: Decompressor,
 }
 
-/// The log start of a partition for ListOffsets.
+/// The ListOffsets timestamp of the log start offset.
 const EARLIEST: i64 = -2;
 
 /// Reads everything until the run is quiet.
@@ -67,7 +67,7 @@ impl Consumer {
         }
     }
 
-    /// One fetch. Says whether it was answered.
+    /// Fetches once; returns whether the fetch got a response without a top-level error.
     pub async fn poll(&mut self) -> bool {
         let stale = self.stale_epoch();
         let request = self.request(&stale);
@@ -140,17 +140,17 @@ impl Consumer {
         match error {
             Some(ErrorCode::OffsetOutOfRange) => self.begin_anew(at, next).await,
             Some(ErrorCode::CorruptMessage) if self.run.may_be_damaged() => {
-                self.run.mark("a fetch of damaged records was refused");
+                self.run.mark("a fetch of corrupt records was rejected");
             }
             Some(error) if error.is_retriable() && error != ErrorCode::CorruptMessage => {}
             _ => {
-                let text = format!("fetch of {at:?} from {next} was answered {error:?}");
+                let text = format!("fetch of {at:?} from {next} failed with {error:?}");
                 self.run.violation(text);
             }
         }
     }
 
-    /// What lay at `next` is gone: goes on at the log start, which must be behind it.
+    /// `next` was out of range: resumes at the log start offset, which must be greater.
     async fn begin_anew(&mut self, at: &(String, i32), next: i64) {
         let part = ListOffsetsPartition::default()
             .with_partition_index(at.1)
@@ -177,11 +177,12 @@ impl Consumer {
             let text = format!("{at:?} begins at {}, but {next} was out of range", told.offset);
             self.run.violation(text);
         }
-        self.run.mark("a consumer went on at the log start");
+        self.run.mark("a consumer resumed at the log start offset");
         self.next.insert(at.clone(), told.offset.max(next));
     }
 
-    /// Checks a log start against what was deleted (`known` when the question was asked) and notes it.
+    /// Records a log start offset and checks it against the deletions; `known` is their state when
+    /// the request was sent.
     fn begins(&self, op: OpId, at: &(String, i32), start: i64, known: &Deletions) {
         let name = format!("{}-{}", at.0, at.1);
         let partition = self.run.history.borrow_mut().partition(&name);
@@ -190,12 +191,12 @@ impl Consumer {
         let least = known.get(at).map_or(0, |deletion| deletion.done);
         let most = self.run.deletions.borrow().get(at).map_or(0, |deletion| deletion.asked);
         if start < least || (start > most && !self.run.is_retained(at)) {
-            let text = format!("{name} begins at {start}; deleted were {least}, asked was {most}");
+            let text = format!("{name} begins at {start}; deleted up to {least}, requested {most}");
             self.run.violation(text);
         }
     }
 
-    /// Now and then a leader epoch that is certainly old, for one partition.
+    /// Occasionally returns a leader epoch that is definitely stale, for one partition.
     fn stale_epoch(&mut self) -> Option<((String, i32), i32)> {
         if self.run.below(20) > 0 {
             return None;
@@ -210,11 +211,13 @@ impl Consumer {
         match ErrorCode::from_code(code) {
             Some(ErrorCode::FencedLeaderEpoch) => self.run.mark("an old leader epoch was fenced"),
             Some(error) if error.is_retriable() => {}
-            error => self.run.violation(format!("an old epoch of {at:?} was answered {error:?}")),
+            error => {
+                self.run.violation(format!("a fetch of {at:?} with an old epoch got {error:?}"))
+            }
         }
     }
 
-    /// All partitions, or those that the session does not know to be at this position.
+    /// Requests all partitions or, with a session, those whose position has changed.
     fn request(&mut self, stale: &Option<((String, i32), i32)>) -> FetchRequest {
         let mut topics: BTreeMap<String, Vec<FetchPartition>> = BTreeMap::new();
         for (at, offset) in &self.next {
@@ -246,7 +249,7 @@ impl Consumer {
             .with_topics(topics.collect())
     }
 
-    /// Notes the records from the position on and moves it.
+    /// Adds the records from the current position to the history and advances the position.
     fn take(&mut self, op: OpId, at: &(String, i32), partition: PartitionId, bytes: &[u8]) {
         let Some(mut next) = self.next.get(at).copied() else { return };
         for batch in record::batches(bytes) {
@@ -265,7 +268,7 @@ impl Consumer {
         self.next.insert(at.clone(), next);
     }
 
-    /// Nothing if the batch is not one.
+    /// Returns `None` if the batch is invalid.
     fn take_batch(
         &mut self,
         op: OpId,

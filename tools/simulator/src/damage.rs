@@ -1,15 +1,17 @@
-//! Bits that flip, and what a node may make of it.
+//! Bit flips, and the reactions to them that are allowed.
 //!
-//! **In the WAL** a bit of a frame flips that was durable when another one was written: the node either does not need
-//! the frame any more, or refuses to start, naming file and position. Never does it go on without the frame, which the
-//! checker would see as lost writes. A flip in the very last write cannot be told from a write that a crash interrupted;
-//! only clusters get one, where other replicas have the entries.
+//! **In the WAL**, a bit flips in a frame that was durable before a later write. The node either no
+//! longer needs the frame, or refuses to start and names the file and position. It must never
+//! continue without the frame, which the checker would report as lost writes. A flip in the last
+//! write is indistinguishable from a torn write, so it is injected only in clusters, where other
+//! replicas have the entries.
 //!
-//! **In a segment** a bit of a batch flips that its checksum covers, or its length: a fetch is refused with
-//! CORRUPT_MESSAGE, and no reader sees the batch. A node that starts with another number of shards moves logs,
-//! and refuses to start over a segment that it cannot go on in, naming it. Base offset and leader epoch are outside of the checksum, as
-//! in Kafka's format, and are left alone here. Afterwards the bit is set right again, as if the disk had
-//! come back from a backup, and everything has to be readable.
+//! **In a segment**, a bit flips in a batch's length or in the bytes that its checksum covers. A
+//! fetch fails with CORRUPT_MESSAGE, and no consumer sees the batch. A node that starts with a
+//! different shard count moves logs; if it cannot continue a segment, it refuses to start and names
+//! the segment. Base offset and leader epoch are outside the checksum in Kafka's format, and are
+//! not flipped. Afterwards the bit is restored, as if from a backup, and everything must be
+//! readable.
 
 use crate::faults::start;
 use crate::shared::Run;
@@ -19,10 +21,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 const BLOCK: usize = 4096;
-/// So many of the newest frames are worth harming.
+/// Only this many of the newest frames are worth corrupting.
 const RECENT: usize = 12;
 const FRAME_MAGIC: &[u8] = b"MRWF";
-/// Bytes of a batch before and behind the leader epoch that a flip is noticed in.
+/// The bytes before and after the leader epoch in which a flip is detectable.
 const LENGTH: std::ops::Range<usize> = 8..12;
 const CHECKED_FROM: usize = 16;
 /// A batch is at least as long as its header.
@@ -40,36 +42,36 @@ struct Frame {
     tag: (u64, u64),
 }
 
-/// Kills the node, flips a bit in its WAL, and looks what it does.
+/// Kills the node, flips a bit in its WAL, and checks how it restarts.
 pub async fn flip_in_wal(run: &Run) {
     run.node.crash(Crash::Kill);
     run.node.ended().await;
     let Some((flip, path)) = flip_a_frame(&run.node, &|bound| run.below(bound)) else {
-        return run.mark("no frame of the WAL to harm");
+        return run.mark("no WAL frame to corrupt");
     };
     run.crashes.set(run.crashes.get() + 1);
     start(run);
     let refused = timeout(Duration::from_secs(5), run.node.ended()).await.is_ok();
     if !refused {
-        return run.mark("a bit flipped in the WAL where nobody looked");
+        return run.mark("a bit flipped in an unread WAL frame");
     }
     let reason = run.context.take().and_then(|life| life.failure.get().cloned());
     let named = format!("WAL {} is corrupt at ", path.display());
     match reason {
-        Some(reason) if reason.contains(&named) => run.mark("a node refused a damaged WAL"),
-        other => run.violation(format!("a damaged {} was met with {other:?}", path.display())),
+        Some(reason) if reason.contains(&named) => run.mark("a node rejected a corrupt WAL"),
+        other => run.violation(format!("corruption in {} led to {other:?}", path.display())),
     }
     flip.undo();
 }
 
-/// Flips a bit of a durable frame; nothing if there is none.
+/// Flips a bit of a durable frame; `None` if there is no such frame.
 pub fn flip_a_frame(node: &NodeHandle, below: &dyn Fn(u64) -> u64) -> Option<(BitFlip, PathBuf)> {
     let streams = node.with_disk(|disk| disk.files("*/stream"));
     let dirs: Vec<PathBuf> =
         streams.iter().filter_map(|path| Some(path.parent()?.into())).collect();
     let dir = dirs.get(below(dirs.len().max(1) as u64) as usize)?;
     let frames = durable_frames(node, dir);
-    // Among the newest ones: the others are in checkpoints.
+    // Older frames are already covered by checkpoints.
     let recent = &frames[frames.len().saturating_sub(RECENT)..];
     let frame = recent.get(below(recent.len().max(1) as u64) as usize)?;
     let byte = frame.at as u64 + below(frame.bytes as u64);
@@ -101,7 +103,7 @@ pub fn flip_in_last_write(node: &NodeHandle, wanted: &[u8], below: &dyn Fn(u64) 
     false
 }
 
-/// The frames of the last life that ended before its last write began.
+/// The frames that the last incarnation completed before its last write began.
 fn durable_frames(node: &NodeHandle, dir: &std::path::Path) -> Vec<Frame> {
     let mut frames = frames(node, dir);
     let last = frames.last().map_or(0, |last| last.write_first);
@@ -109,7 +111,7 @@ fn durable_frames(node: &NodeHandle, dir: &std::path::Path) -> Vec<Frame> {
     frames
 }
 
-/// The frames of the last life in order, without their padding.
+/// The frames of the last incarnation in order, without their padding.
 fn frames(node: &NodeHandle, dir: &std::path::Path) -> Vec<Frame> {
     let files = node.with_disk(|disk| disk.files("*.wal"));
     let mut frames = Vec::new();
@@ -119,7 +121,8 @@ fn frames(node: &NodeHandle, dir: &std::path::Path) -> Vec<Frame> {
         for (nth, block) in content.chunks_exact(BLOCK).enumerate() {
             let u64_at = |at: usize| u64::from_le_bytes(block[at..at + 8].try_into().expect("8"));
             let at = nth * BLOCK;
-            // Sequence, file and offset, in this order; a recycled file holds frames of other places.
+            // Check the file number and offset: a recycled file still holds frames from its last
+            // use.
             if block.starts_with(FRAME_MAGIC)
                 && Some(u64_at(40)) == number
                 && u64_at(48) == at as u64
@@ -143,15 +146,15 @@ fn frames(node: &NodeHandle, dir: &std::path::Path) -> Vec<Frame> {
     frames
 }
 
-/// Flips bits of segments, has the clients meet them, and sets them right.
+/// Flips bits in segments, lets clients run into them, and restores them.
 pub async fn flip_in_segments(run: &Run) {
     let flips: Vec<BitFlip> = (0..1 + run.below(3))
         .filter_map(|_| flip_a_batch(&run.node, &|bound| run.below(bound)))
         .collect();
     if flips.is_empty() {
-        return run.mark("no segment to harm");
+        return run.mark("no segment to corrupt");
     }
-    run.damage(true);
+    run.set_corrupted(true);
     run.mark("a bit flipped in a segment");
     if run.below(2) == 0 {
         run.node.crash(Crash::Kill);
@@ -160,20 +163,20 @@ pub async fn flip_in_segments(run: &Run) {
         start(run);
     }
     sleep(Duration::from_millis(run.below(5_000))).await;
-    // the last one first: two may have hit one byte
+    // Undo in reverse order, because two flips may have hit the same byte.
     for flip in flips.into_iter().rev() {
         flip.undo();
     }
-    run.damage(false);
+    run.set_corrupted(false);
 }
 
-/// Flips a bit of a batch in a segment where it is noticed; nothing if there is none.
+/// Flips a detectable bit of a batch in a segment; `None` if there is no batch.
 pub fn flip_a_batch(node: &NodeHandle, below: &dyn Fn(u64) -> u64) -> Option<BitFlip> {
     let files = node.with_disk(|disk| disk.files("*.log"));
     flip_a_batch_of(node, &files, below)
 }
 
-/// The same in one of these segments.
+/// Like [`flip_a_batch`], in one of these segments.
 pub fn flip_a_batch_of(
     node: &NodeHandle,
     files: &[PathBuf],

@@ -1,4 +1,4 @@
-//! What breaks while clients work, and how it is made good again.
+//! Injects faults into a single node while clients run, and heals them.
 
 use crate::damage;
 use crate::plan::{Fault, RESERVE_BYTES};
@@ -9,15 +9,15 @@ use runtime::sim::{Crash, DiskFaults, DiskOperation, FaultRule, NetworkFaults};
 use runtime::time::{sleep, timeout};
 use std::time::Duration;
 
-/// A node whose disk refuses a sync must have ended by then.
+/// A node must exit within this time after a failed sync.
 const ENDED: Duration = Duration::from_secs(60);
 
-/// Starts the node with any number of shards.
+/// Starts the node with a random number of shards.
 pub fn start(run: &Run) {
     start_with(run, 1 + run.below(4) as usize);
 }
 
-/// Starts the node with so many shards.
+/// Starts the node with this number of shards.
 pub fn start_with(run: &Run, shards: usize) {
     let text = run.plan.properties(run.address, shards);
     let (config, _) = NodeConfig::from_properties(&text).expect("the plan's configuration");
@@ -27,19 +27,20 @@ pub fn start_with(run: &Run, shards: usize) {
     run.node.start(shards, move |shard| shard_main(shard, context.clone()));
 }
 
-/// A node that ended by itself says why; only a failed sync is a reason, and that is asked elsewhere.
+/// Reports a violation if the last incarnation exited with an error. Faults that justify an exit
+/// take the error first.
 pub fn check_last_life(run: &Run) {
     if let Some(reason) = run.context.take().and_then(|life| life.failure.get().cloned()) {
-        run.violation(format!("a node ended by itself: {reason}"));
+        run.violation(format!("a node exited unexpectedly: {reason}"));
     }
 }
 
-/// One fault after another, each with time to work before.
+/// Injects one fault after another, each preceded by a fault-free period.
 pub async fn break_things(run: &Run) {
     for _ in 0..run.plan.faults {
         sleep(Duration::from_millis(run.below(2_000))).await;
         let kind = run.plan.kinds[run.below(run.plan.kinds.len() as u64) as usize];
-        // A crash that the last fault waited for in vain is not one of this fault.
+        // Disarm any crash that the previous fault scheduled but never triggered.
         run.node.with_disk(|disk| disk.forget_rules());
         break_one(run, kind).await;
         run_again(run).await;
@@ -58,7 +59,7 @@ async fn break_one(run: &Run, kind: Fault) {
         Fault::Stop => {
             run.node.stop();
             if timeout(Duration::from_secs(120), run.node.ended()).await.is_err() {
-                run.violation("a node that was asked to stop did not".to_owned());
+                run.violation("a node did not stop when requested".to_owned());
             }
         }
         Fault::SyncError => refuse_sync(run).await,
@@ -82,7 +83,7 @@ async fn break_one(run: &Run, kind: Fault) {
             run.mark("the network was cut");
             run.world.cut(run.world.driver(), &run.node);
             sleep(Duration::from_millis(run.below(30_000))).await;
-            // Answers that were on their way are lost for good then.
+            // A kill now permanently loses the responses in flight.
             if run.plan.kinds.contains(&Fault::Kill) && run.below(2) == 0 {
                 run.node.kill();
             }
@@ -95,21 +96,21 @@ async fn break_one(run: &Run, kind: Fault) {
     }
 }
 
-/// The disk has less room than the reserve, or next to none, until it has space again.
+/// Leaves the disk with less free space than the reserve, or almost none, for a while.
 async fn fill_disk(run: &Run) {
     let left = [RESERVE_BYTES / 2, 64 << 10][run.below(2) as usize];
     run.node.with_disk(|disk| disk.faults_mut().capacity = disk.used() + left);
     run.mark("the disk was full");
     let full = timeout(Duration::from_millis(run.below(15_000)), run.node.ended()).await;
     run.node.with_disk(|disk| disk.faults_mut().capacity = DiskFaults::default().capacity);
-    // Without any room for another WAL file the node cannot go on.
+    // The node cannot continue without space for another WAL file.
     if full.is_ok() && left < RESERVE_BYTES / 2 {
-        run.mark("a disk without any room ended the node");
+        run.mark("a full disk stopped the node");
         run.context.take();
     }
 }
 
-/// The wall clock jumps, by less than producers, records and offsets may be old or clients ahead.
+/// Makes the wall clock jump, by less than any expiry time or allowed timestamp skew.
 fn set_clock(run: &Run) {
     const BACK_MS: i64 = 50 * 60_000;
     const FORTH_MS: u64 = 12 * 3_600_000;
@@ -122,7 +123,7 @@ fn any_crash(run: &Run) -> Crash {
     if run.below(2) == 0 { Crash::Kill } else { Crash::PowerCut }
 }
 
-/// Lives that end while they begin, some of them several times in a row.
+/// Crashes the node during startup, up to three times in a row.
 async fn crash_at_boot(run: &Run) {
     run.node.crash(any_crash(run));
     run.node.ended().await;
@@ -138,7 +139,7 @@ async fn crash_at_boot(run: &Run) {
     }
 }
 
-/// The node must end at the first sync of its WAL that fails; what it could not sync is gone then.
+/// The node must exit at the first failed WAL sync; its unsynced data is then lost.
 async fn refuse_sync(run: &Run) {
     let rule = FaultRule {
         path: "*.wal".to_owned(),
@@ -148,24 +149,26 @@ async fn refuse_sync(run: &Run) {
     };
     run.node.with_disk(|disk| disk.fail(rule));
     match timeout(ENDED, run.node.ended()).await {
-        Ok(()) => run.mark("a failed sync ended the node"),
-        Err(_) if run.node.with_disk(|disk| disk.rules()) > 0 => run.mark("no sync came to fail"),
-        Err(_) if failure(run).is_some() => {
-            run.violation("a node that cannot go on waits for ever".to_owned());
+        Ok(()) => run.mark("a failed sync stopped the node"),
+        Err(_) if run.node.with_disk(|disk| disk.rules()) > 0 => {
+            run.mark("the sync fault never triggered")
         }
-        Err(_) => run.violation("a node went on after its WAL could not be synced".to_owned()),
+        Err(_) if failure(run).is_some() => {
+            run.violation("a node hangs after a fatal error".to_owned());
+        }
+        Err(_) => run.violation("a node continued after a failed WAL sync".to_owned()),
     }
     run.node.with_disk(|disk| disk.forget_rules());
     run.context.take();
     run.node.power_cut();
 }
 
-/// What the node says it ends for.
+/// The fatal error that the node has reported, if any.
 fn failure(run: &Run) -> Option<String> {
     run.context.borrow().as_ref()?.failure.get().cloned()
 }
 
-/// Has a node that ended (the crash takes effect when this task waits) live again.
+/// Restarts the node if it is down. A crash takes effect only when this task yields.
 async fn run_again(run: &Run) {
     sleep(Duration::from_millis(1 + run.below(500))).await;
     if !run.node.is_running() {
@@ -174,7 +177,7 @@ async fn run_again(run: &Run) {
     }
 }
 
-/// No more faults.
+/// Ends all faults.
 pub async fn heal(run: &Run) {
     run.world.mend_all();
     run.world.set_network(NetworkFaults::default());

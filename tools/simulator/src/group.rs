@@ -13,11 +13,11 @@ use std::time::Duration;
 
 const GROUP: &str = "g";
 const LONER: &str = "loner";
-/// Commits of all generations are one sequence: a fenced member cannot commit, and who takes a partition over goes on
-/// from what is committed.
+/// The commits of all generations form one sequence: a fenced member cannot commit, and a
+/// partition's new owner resumes from the committed offset.
 const ONE_SEQUENCE: i32 = 0;
 
-/// Why a member has to begin anew.
+/// The reason why a member must start over.
 enum Again {
     Lost,
     Refused,
@@ -48,7 +48,7 @@ pub async fn member(run: Rc<Run>) {
     }
 }
 
-/// Asks for the coordinator; the first question of all makes the topic that coordinators live on.
+/// Finds the coordinator. The first such request creates the offsets topic.
 async fn find_coordinator(connection: &mut Connection) -> Result<(), Again> {
     let find = FindCoordinatorRequest::default().with_coordinator_keys(vec![text(GROUP)]);
     let found = connection.call(&find).await?;
@@ -101,7 +101,9 @@ async fn join(run: &Run, connection: &mut Connection) -> Result<Joined, Again> {
         let other = run.owners.borrow_mut().insert(key, member.clone());
         if let Some(other) = other.filter(|other| *other != member) {
             let generation = answer.generation_id;
-            run.violation(format!("{at:?}: of {other} and {member} in generation {generation}"));
+            run.violation(format!(
+                "{at:?}: owned by {other} and {member} in generation {generation}"
+            ));
         }
     }
     Ok(Joined { member: answer.member_id, generation: answer.generation_id, owned })
@@ -150,7 +152,7 @@ async fn commit(
     accepted(code)
 }
 
-/// What is committed for partitions; -1 where nothing is.
+/// The committed offsets of partitions; -1 where there is none.
 async fn committed(
     run: &Run,
     connection: &mut Connection,
@@ -187,13 +189,13 @@ async fn committed(
     Ok(offsets)
 }
 
-/// The last look at what is committed.
+/// The final fetch of the committed offsets.
 pub async fn fetch_committed(run: &Run) {
     let mut connection = run.connect().await;
     let partitions = run.partitions();
     loop {
         let fetched = async {
-            // No member may have come so far as to ask.
+            // Possibly no member got far enough to create the offsets topic.
             find_coordinator(&mut connection).await?;
             committed(run, &mut connection, &partitions).await
         };
@@ -205,12 +207,12 @@ pub async fn fetch_committed(run: &Run) {
     }
 }
 
-/// What a group without members is asked to do, one after the other: every request is repeated until it is answered, so
-/// what is committed is always known.
+/// Commits and deletes offsets of a group without members, one request at a time. Each request is
+/// retried until it gets a response, so the committed offset is always known.
 pub async fn loner(run: Rc<Run>) {
     let at = ("t0".to_owned(), 0);
     let mut connection = run.connect().await;
-    // The first search for a coordinator makes the topic that offsets are kept in.
+    // The first FindCoordinator request creates the offsets topic.
     let find = FindCoordinatorRequest::default().with_coordinator_keys(vec![text(LONER)]);
     let code = |answer: &FindCoordinatorResponse| answer.coordinators[0].error_code;
     if let Err(error) = until_done(&run, &mut connection, &find, code).await {
@@ -247,7 +249,7 @@ pub async fn loner(run: Rc<Run>) {
             }
         };
         if let Err(error) = what {
-            return run.violation(format!("a group without members was answered {error:?}"));
+            return run.violation(format!("a group without members got {error:?}"));
         }
         sleep(Duration::from_millis(run.below(1_000))).await;
         let told = offset_of_loner(&run, &mut connection, &at).await;
@@ -269,7 +271,7 @@ fn delete_offset(at: &(String, i32)) -> OffsetDeleteRequest {
     OffsetDeleteRequest::default().with_group_id(GroupId(text(LONER))).with_topics(vec![topic])
 }
 
-/// Repeats a request until it is done, or has nothing to do.
+/// Retries a request until it succeeds or the group does not exist.
 async fn until_done<T: protocol::ApiRequest>(
     run: &Run,
     connection: &mut Connection,

@@ -1,4 +1,4 @@
-//! `--log FILTER`: what the nodes of a run say, each line with the virtual time and the node.
+//! `--log FILTER`: prints the nodes' logs, each line with the virtual time and the node.
 
 use std::fmt;
 use tracing_subscriber::EnvFilter;
@@ -16,7 +16,7 @@ impl FormatTime for Here {
     }
 }
 
-/// From now on to standard error: what `filter` lets through, for example `debug` or `raft_group=trace`.
+/// Logs to standard error whatever `filter` selects, for example `debug` or `raft_group=trace`.
 pub fn print(filter: &str) {
     tracing_subscriber::fmt()
         .with_env_filter(EnvFilter::new(filter))

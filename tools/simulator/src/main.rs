@@ -1,7 +1,8 @@
-//! Whole nodes in the simulated world, by seed: clients work, things break, the history is judged.
+//! Runs whole nodes with clients and faults in a simulated world, and checks the history.
 //!
-//! Everything about a run follows from its seed. A seed that fails says what went wrong and how to see it again. Only
-//! built with `--cfg simulation`; `cargo xtask sim` does so. [`scenario`] is one run, [`plan`] what a seed stands for.
+//! The seed determines the whole run. A failing seed prints what went wrong and how to replay it.
+//! Requires `--cfg simulation`, which `cargo xtask sim` sets. [`scenario`] executes one run, and
+//! [`plan`] derives it from the seed.
 #![allow(
     clippy::disallowed_methods,
     clippy::disallowed_types,

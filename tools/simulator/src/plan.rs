@@ -1,4 +1,5 @@
-//! What a seed stands for: shards, topics, clients and faults of one run (a swarm: every seed leaves something out).
+//! Derives a single-node run from its seed: shards, topics, clients and faults. As in swarm
+//! testing, every seed leaves something out.
 
 use runtime::sim::World;
 
@@ -12,17 +13,18 @@ pub struct Plan {
     pub members: u32,
     /// Further clients.
     pub clients: Vec<Client>,
-    /// What producers make use of.
+    /// The features that producers use.
     pub habits: Vec<Habit>,
-    /// How often something breaks.
+    /// The number of faults.
     pub faults: u64,
     /// Kinds of faults that may occur.
     pub kinds: Vec<Fault>,
-    /// Names are durable only once their directory was synced, as POSIX has it; else in order and with any sync.
+    /// Directory entries are durable only after a directory sync, as in POSIX. Otherwise they
+    /// become durable in order, with any sync.
     pub strict_names: bool,
-    /// What the first topic keeps, if it does not keep everything.
+    /// The retention limit of the first topic, if any.
     pub retention: Option<Retention>,
-    /// The last topic is acknowledged from memory: only in runs in which no process dies.
+    /// The last topic has `memory` durability; only in runs in which no process dies.
     pub memory: bool,
     /// Batches that each producer sends at most.
     pub batches: u64,
@@ -34,32 +36,32 @@ pub struct Plan {
     pub segment_bytes: u64,
 }
 
-/// A client beside producers and consumers.
+/// A client other than producers and consumers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Client {
-    /// Makes, writes to and deletes topics.
+    /// Creates, writes to and deletes topics.
     Churn,
     /// DeleteRecords.
     Deleter,
-    /// Sets configs of topics and looks whether they hold.
+    /// Sets topic configs and checks that they persist.
     Configurer,
-    /// Gives topics more partitions.
+    /// Adds partitions to topics.
     Grower,
-    /// A group without members whose offsets come and go.
+    /// A group without members that commits and deletes offsets.
     Loner,
 }
 
-/// What producers may do.
+/// A feature that producers may use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Habit {
-    /// Several requests on their way.
+    /// Several requests in flight.
     Pipelining,
     /// Several partitions in one request.
     Spreading,
     Compression,
     /// Without producer id, also with acks 0 and 1.
     Plain,
-    /// New producer epochs, and batches of old ones that must be refused.
+    /// New producer epochs, and batches of old epochs that must be rejected.
     Epochs,
 }
 
@@ -104,14 +106,14 @@ impl Fault {
         Fault::Clock,
     ];
 
-    /// The process may end without having written what it holds.
+    /// Whether the process may exit without flushing its data.
     fn kills(self) -> bool {
         let gentle = [Fault::Stop, Fault::SlowDisk, Fault::Resets, Fault::Cut, Fault::Clock];
         !gentle.contains(&self)
     }
 }
 
-/// Free space below which produce is refused.
+/// Free space below which produce requests are rejected.
 pub const RESERVE_BYTES: u64 = 32 << 20;
 
 impl Plan {
@@ -176,7 +178,7 @@ impl Plan {
             self.wal_file_bytes,
             self.checkpoint_ms,
             self.tail_cache_bytes,
-            // all changed segments by one sync, or each by its own
+            // Sync all changed segments with one syncfs, or each one separately.
             [1, 1_000][(self.batches % 2) as usize],
         )
     }

@@ -1,5 +1,5 @@
-//! Producers. An idempotent one repeats a batch with its sequence until the node says what became of it; a plain one
-//! sends once and, with acks 0, never hears of it.
+//! Producers. An idempotent producer retries a batch with the same sequence until it gets a
+//! definite response. A plain producer sends once and, with acks=0, gets no response.
 
 use crate::plan::Habit;
 use crate::shared::{At, RETRY_PAUSE, Run, payload};
@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
-/// Requests of one producer that are on their way at once: as many batches as the node remembers for deduplication.
+/// The maximum of requests in flight: as many batches as the node remembers for deduplication.
 const REQUESTS_MAX: u64 = 5;
 const CODECS: [Codec; 5] = [Codec::None, Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd];
 
@@ -27,7 +27,7 @@ struct Batch {
     records: Bytes,
 }
 
-/// What the node said about a batch.
+/// The node's response for one batch.
 #[derive(Clone, Copy)]
 enum Answer {
     Stands(i64),
@@ -38,19 +38,19 @@ struct Producer {
     run: Rc<Run>,
     process: u32,
     connection: Connection,
-    /// Absent for plain ones.
+    /// `None` for a plain producer.
     id: Option<i64>,
     epoch: i16,
     acks: i16,
     codec: Codec,
     sequences: BTreeMap<At, i32>,
-    /// Where sequences of the epoch before ended.
+    /// The next sequence numbers of the previous epoch.
     before: BTreeMap<At, i32>,
     /// The last batch of each partition, with its base offset.
     last: BTreeMap<At, (Bytes, i64)>,
 }
 
-/// Writes until the run is quiet or its batches are sent; every batch it began it brings to an end.
+/// Writes until the run is quiet or all batches are sent, and completes every batch that it starts.
 pub async fn produce(run: Rc<Run>) {
     let mut producer = Producer::new(run.clone()).await;
     let mut sent = 0;
@@ -111,7 +111,8 @@ impl Producer {
             let batches = if run.has(Habit::Spreading) { 1 + run.below(4) } else { 1 };
             let any = |_| partitions[run.below(partitions.len() as u64) as usize].clone();
             let targets: BTreeSet<At> = (0..batches).map(any).collect();
-            // An unknown producer may begin at any sequence: its first batch must stand before the next one is sent.
+            // An unknown producer may start at any sequence, so its first batch must be appended
+            // before the next one is sent.
             let begins = targets.iter().any(|at| !self.sequences.contains_key(at));
             all.push(targets.into_iter().map(|at| self.next_batch(at)).collect());
             if begins {
@@ -145,13 +146,14 @@ impl Producer {
         Batch { op, at, values, records }
     }
 
-    /// Sends until every batch stands in the log. False if the node refuses one, which is a violation.
+    /// Retries until every batch is appended. Returns false if one is rejected, which is a
+    /// violation.
     async fn bring_in(&mut self, mut left: Vec<Vec<Batch>>) -> bool {
         let mut refused = false;
         while !left.is_empty() {
             let (answers, lost) = self.exchange(&left).await;
             let mut again = Vec::new();
-            // Behind a batch that has to be sent again all of its partition are out of order.
+            // After a batch that needs a retry, all later ones of its partition are out of order.
             let mut behind = BTreeSet::new();
             for (nth, request) in left.into_iter().enumerate() {
                 let mut rest = Vec::new();
@@ -164,14 +166,14 @@ impl Producer {
                         {
                             refused = true;
                             self.run.violation(format!(
-                                "produce to {:?} was answered {error:?}",
+                                "produce to {:?} failed with {error:?}",
                                 batch.at
                             ));
                             self.run.end(batch.op, Outcome::Info);
                         }
                         _ => {
                             if answer.is_some() {
-                                self.run.mark("produce answered with a retriable error");
+                                self.run.mark("produce failed with a retriable error");
                             }
                             behind.insert(batch.at.clone());
                             rest.push(batch);
@@ -184,7 +186,7 @@ impl Producer {
             }
             left = again;
             if lost {
-                self.run.mark("produce repeated on a new connection");
+                self.run.mark("produce retried on a new connection");
                 self.connection = self.run.connect().await;
             } else if !left.is_empty() {
                 sleep(RETRY_PAUSE).await;
@@ -193,7 +195,7 @@ impl Producer {
         !refused
     }
 
-    /// Sends once. What is not answered may or may not come to stand in the log.
+    /// Sends once; a batch without a response may or may not be appended.
     async fn try_once(&mut self, requests: Vec<Vec<Batch>>) -> bool {
         let (answers, lost) = self.exchange(&requests).await;
         for (nth, request) in requests.into_iter().enumerate() {
@@ -205,7 +207,7 @@ impl Producer {
                     }
                     Some(Answer::Error(error)) if !may_retry(error, false) => {
                         self.run
-                            .violation(format!("produce to {:?} was answered {error:?}", batch.at));
+                            .violation(format!("produce to {:?} failed with {error:?}", batch.at));
                         self.run.end(batch.op, Outcome::Info);
                     }
                     _ => {
@@ -219,7 +221,7 @@ impl Producer {
             self.run.mark("a batch was sent without acknowledgement");
         }
         if lost {
-            // What the old connection still carries may come after what the new one brings: another client.
+            // Requests on the old connection may arrive after new ones, so count as a new client.
             self.connection = self.run.connect().await;
             self.process = self.run.process();
         }
@@ -240,8 +242,8 @@ impl Producer {
         }
     }
 
-    /// Sends a batch that stands in the log again, as a client does that never got the answer: it must be told where it
-    /// stands, also by a node that was started since.
+    /// Resends an appended batch, like a client that missed the response. The node must return the
+    /// original offset, even after a restart.
     async fn repeat(&mut self) {
         let nth = self.run.below(self.last.len().max(1) as u64) as usize;
         let Some((at, (records, base))) = self.last.iter().nth(nth) else {
@@ -253,14 +255,15 @@ impl Producer {
         let (answers, lost) = self.exchange(&[vec![batch]]).await;
         match answers.first().map(|answers| answers[0]) {
             Some(Answer::Stands(found)) => {
-                self.run.mark("a batch was repeated");
+                self.run.mark("a batch was resent");
                 if found != base {
-                    self.run
-                        .violation(format!("a repeated batch of {at:?} at {base} came to {found}"));
+                    self.run.violation(format!(
+                        "a resent batch of {at:?} at {base} got offset {found}"
+                    ));
                 }
             }
             Some(Answer::Error(error)) if !may_retry(error, false) => {
-                self.run.violation(format!("a repeated batch of {at:?} was answered {error:?}"));
+                self.run.violation(format!("a resent batch of {at:?} failed with {error:?}"));
             }
             _ => {}
         }
@@ -270,7 +273,8 @@ impl Producer {
         }
     }
 
-    /// Sends all requests, then reads their answers; as many as came, and whether the connection broke.
+    /// Sends all requests, then reads the responses. Returns those that arrived, and whether the
+    /// connection broke.
     async fn exchange(&mut self, requests: &[Vec<Batch>]) -> (Vec<Vec<Answer>>, bool) {
         let mut headers = Vec::new();
         for request in requests {
@@ -298,8 +302,8 @@ impl Producer {
         (answers, false)
     }
 
-    /// Goes on in a new epoch, as a client does that cannot know what became of a batch; then the old epoch is fenced
-    /// wherever the new one has written.
+    /// Bumps the epoch, like a client that cannot know a batch's outcome. The old epoch must then
+    /// be fenced in every partition that the new one has written to.
     async fn change_epoch(&mut self) {
         self.epoch += 1;
         self.before = std::mem::take(&mut self.sequences);
@@ -322,11 +326,11 @@ impl Producer {
         let (answers, lost) = self.exchange(&[vec![zombie]]).await;
         match answers.first().map(|answers| answers[0]) {
             Some(Answer::Error(Some(ErrorCode::InvalidProducerEpoch))) => {
-                self.run.mark("a batch of an old producer epoch was refused");
+                self.run.mark("a batch of an old producer epoch was rejected");
                 self.run.end(op, Outcome::Fail);
             }
             Some(Answer::Stands(base)) => {
-                self.run.violation(format!("a batch of an old producer epoch was taken at {base}"));
+                self.run.violation(format!("an old producer epoch could append at {base}"));
                 self.run.end(op, Outcome::Info);
             }
             _ => self.run.end(op, Outcome::Info),
@@ -348,7 +352,7 @@ impl Batch {
     }
 }
 
-/// Whether the batch may be sent again; one that follows another that must be sent again is out of order.
+/// Whether the batch may be retried. It may be out of order if an earlier one needs a retry.
 fn may_retry(error: Option<ErrorCode>, behind: bool) -> bool {
     match error {
         None | Some(ErrorCode::None) => false,
@@ -357,10 +361,10 @@ fn may_retry(error: Option<ErrorCode>, behind: bool) -> bool {
     }
 }
 
-/// What the answer says of each batch of its request.
+/// The result of each batch of the request.
 fn read_answer(answer: Bytes, header: &RequestHeader, request: &[Batch]) -> Vec<Answer> {
     let answer = protocol::decode_response::<ProduceResponse>(answer, header.api_version);
-    let (_, answer) = answer.unwrap_or_else(|cause| panic!("not a Produce answer: {cause}"));
+    let (_, answer) = answer.unwrap_or_else(|cause| panic!("invalid Produce response: {cause}"));
     let mut found = BTreeMap::new();
     for topic in &answer.responses {
         for part in &topic.partition_responses {
@@ -373,15 +377,15 @@ fn read_answer(answer: Bytes, header: &RequestHeader, request: &[Batch]) -> Vec<
         }
     }
     let of = |batch: &Batch| found.get(&batch.at).copied();
-    request.iter().map(|batch| of(batch).expect("every partition is answered")).collect()
+    request.iter().map(|batch| of(batch).expect("a response for every partition")).collect()
 }
 
-/// A batch of records that stand for `values`.
+/// A batch with one record for each of `values`.
 pub fn build(values: &[u64], producer: ProducerFields, bytes_max: u64) -> Bytes {
     build_with(Codec::None, values, producer, bytes_max)
 }
 
-/// The same with a key for each value for which `key` gives one.
+/// Like [`build`], with a key for each value for which `key` returns one.
 pub fn build_keyed(
     values: &[u64],
     key: impl Fn(u64) -> Option<u64>,
@@ -417,7 +421,7 @@ async fn init_producer_id(run: &Run, connection: &mut Connection) -> i64 {
         match connection.call(&request).await {
             Ok(answer) if answer.error_code == 0 => return answer.producer_id.0,
             Ok(_) => {
-                run.mark("a producer id was refused");
+                run.mark("a producer id request failed");
                 sleep(RETRY_PAUSE).await;
             }
             Err(Lost) => *connection = run.connect().await,
@@ -425,7 +429,7 @@ async fn init_producer_id(run: &Run, connection: &mut Connection) -> i64 {
     }
 }
 
-/// Sends a batch once: error code and base offset.
+/// Sends a batch once; returns the error code and base offset.
 pub async fn send_once(
     connection: &mut Connection,
     (topic, index): &(String, i32),
@@ -438,10 +442,10 @@ pub async fn send_once(
     Ok(read_one(answer, &header))
 }
 
-/// Error code and base offset in the answer about one batch.
+/// The error code and base offset in the response for a single batch.
 pub fn read_one(answer: Bytes, header: &RequestHeader) -> (i16, i64) {
     let answer = protocol::decode_response::<ProduceResponse>(answer, header.api_version);
-    let (_, answer) = answer.unwrap_or_else(|cause| panic!("not a Produce answer: {cause}"));
+    let (_, answer) = answer.unwrap_or_else(|cause| panic!("invalid Produce response: {cause}"));
     let part = &answer.responses[0].partition_responses[0];
     (part.error_code, part.base_offset)
 }

@@ -1,4 +1,4 @@
-//! What clients ask a group's coordinator, and what a leader of members makes of its answer.
+//! Builds the requests to a group coordinator, including the group leader's assignment.
 
 use crate::shared::{At, text, topic_name};
 use protocol::StrBytes;
@@ -11,10 +11,10 @@ use protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFe
 use protocol::messages::sync_group_request::SyncGroupRequestAssignment;
 use protocol::messages::*;
 
-/// After this long without a heartbeat a member is dead, and so long a rebalance waits for members.
+/// The session timeout and the rebalance timeout.
 const SESSION_MS: i32 = 6_000;
 
-/// Asks to be a member; without an id to get one.
+/// A JoinGroup request; an empty member id requests a new one.
 pub fn join(group: &str, member: &StrBytes) -> JoinGroupRequest {
     let protocol = JoinGroupRequestProtocol::default()
         .with_name(text("range"))
@@ -28,7 +28,7 @@ pub fn join(group: &str, member: &StrBytes) -> JoinGroupRequest {
         .with_protocols(vec![protocol])
 }
 
-/// Asks for an assignment. Whoever leads the members tells all of theirs along: every partition to one of them, in turn.
+/// A SyncGroup request. The group leader includes a round-robin assignment for all members.
 pub fn sync(group: &str, joined: &JoinGroupResponse, partitions: &[At]) -> SyncGroupRequest {
     let members = joined.members.len().max(1);
     let assignments = joined.members.iter().enumerate().map(|(nth, member)| {
@@ -69,7 +69,7 @@ pub fn leave(group: &str, member: &StrBytes) -> LeaveGroupRequest {
     LeaveGroupRequest::default().with_group_id(GroupId(text(group))).with_members(vec![leaving])
 }
 
-/// Commits an offset; as nobody in particular with generation -1 and no member.
+/// An OffsetCommit request; generation -1 and an empty member id make it a standalone commit.
 pub fn commit(
     group: &str,
     generation: i32,
@@ -91,7 +91,7 @@ pub fn commit(
         .with_topics(vec![topic])
 }
 
-/// Asks for committed offsets that no transaction may still change.
+/// An OffsetFetch request for stable offsets, which no open transaction can change.
 pub fn committed(group: &str, of: &[At]) -> OffsetFetchRequest {
     let topics = of.iter().map(|(topic, index)| {
         OffsetFetchRequestTopics::default()

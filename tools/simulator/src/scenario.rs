@@ -1,4 +1,4 @@
-//! One run: topics, clients and faults, then healing, then the judgement.
+//! One single-node run: topics, clients and faults, then healing, then the final checks.
 
 use crate::consumer::{Consumer, consume};
 use crate::faults::{self, start};
@@ -15,13 +15,13 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-/// After healing, everything must be done in so much virtual time.
+/// After healing, everything must finish within this much virtual time.
 const HEALED: Duration = Duration::from_secs(300);
 
-/// Files of what was deleted must be gone then.
+/// The files of deleted partitions must be gone within this time.
 const LEFT_OVERS_GONE: Duration = Duration::from_secs(20);
 
-/// What a run showed.
+/// The result of a run.
 #[derive(Debug)]
 pub struct Verdict {
     pub trace_hash: u64,
@@ -29,7 +29,7 @@ pub struct Verdict {
     pub crashes: u64,
     pub acknowledged: u64,
     pub marks: BTreeMap<&'static str, u64>,
-    /// Nothing if all is well.
+    /// `None` if the run passed.
     pub failure: Option<String>,
 }
 
@@ -44,8 +44,8 @@ pub fn run(seed: u64) -> Verdict {
     let history = run.history.take().finish();
     faults::check_last_life(&run);
     let mut report = checker::check(&history);
-    // A run is short: it may try something once, lose the connection and never come to try it again. That clients
-    // get anywhere at all is said by the sum of many seeds, which counts what was acknowledged.
+    // A run is short: a client may try an operation once, lose the connection and never retry. The
+    // total of acknowledged records over many seeds shows that clients make progress.
     report.anomalies.retain(|anomaly| !matches!(anomaly, Anomaly::NeverOk { .. }));
     let mut failures = run.violations.take();
     failures.extend(finished.err());
@@ -92,7 +92,7 @@ async fn live(run: Rc<Run>) -> Result<(), String> {
         }
     };
     let stuck = |what: &str| format!("{what} in {HEALED:?} after healing");
-    timeout(HEALED, ended).await.map_err(|_| stuck("clients did not come to an end"))?;
+    timeout(HEALED, ended).await.map_err(|_| stuck("clients did not finish"))?;
     timeout(HEALED, judge(run)).await.map_err(|_| stuck("the last read did not end"))?
 }
 
@@ -100,7 +100,7 @@ async fn judge(run: Rc<Run>) -> Result<(), String> {
     let next = run.partitions().into_iter().map(|at| (at, 0)).collect();
     let mut consumer = Consumer::new(run.clone(), next, Assignment::Assigned).await;
     if !consumer.read_to_the_end().await {
-        return Err("the last read never came to the end".to_owned());
+        return Err("the final read never reached the end".to_owned());
     }
     run.history.borrow_mut().read_to_the_end_by(consumer.process);
     if run.plan.members > 0 {
@@ -111,7 +111,7 @@ async fn judge(run: Rc<Run>) -> Result<(), String> {
     for left_over in ["removed-", "-delete/"] {
         let found = run.node.with_disk(|disk| disk.files(left_over));
         if let Some(path) = found.first() {
-            run.violation(format!("{} was deleted and is still there", path.display()));
+            run.violation(format!("{} was deleted but still exists", path.display()));
         }
     }
     Ok(())

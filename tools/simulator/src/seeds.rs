@@ -1,4 +1,4 @@
-//! The command: which seeds run, what is said about them.
+//! The command line: selects the seeds, runs them and prints the results.
 
 use crate::cluster::{Feature, Features};
 use crate::scenario::{self, Verdict};
@@ -9,15 +9,15 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process::ExitCode;
 use std::time::Duration;
 
-/// Seeds that run if nobody says how many.
+/// The default number of seeds.
 const SEEDS: u64 = 20;
 
 #[derive(Parser)]
 struct Args {
-    /// Run so many seeds (default: 20, or as many as a mutant may take)
+    /// Run this many seeds (default: 20, or 600 per mutant with --mutants)
     #[arg(long)]
     seeds: Option<u64>,
-    /// The first of them
+    /// The first seed
     #[arg(long, default_value_t = 1)]
     first: u64,
     /// Run this seed only
@@ -29,19 +29,20 @@ struct Args {
     /// Three to seven nodes instead of one
     #[arg(long)]
     cluster: bool,
-    /// Give a cluster exactly these features instead of those that its seed draws; without a value, none
+    /// Use exactly these cluster features instead of drawing them from the seed; no value: none
     #[arg(long, requires = "cluster", value_delimiter = ',', num_args = 0..)]
     features: Option<Vec<Feature>>,
-    /// Print what the nodes say, as far as this filter lets it through: debug, raft_group=trace, ...
+    /// Print the nodes' logs with this filter: debug, raft_group=trace, ...
     #[arg(long)]
     log: Option<String>,
-    /// Run the seeds that once failed
+    /// Run the regression seeds
     #[arg(long)]
     kept: bool,
     /// Run with this seeded defect; with --mutants, hunt only this one
     #[arg(long)]
     mutant: Option<String>,
-    /// Hunt every seeded defect of one node, or with --cluster of clusters, over the seeds: each must be caught
+    /// Hunt every single-node seeded defect, or with --cluster every cluster one; each must be
+    /// caught
     #[arg(long)]
     mutants: bool,
 }
@@ -101,7 +102,7 @@ pub fn main() -> ExitCode {
     if summary.failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-/// Runs the seeds that once failed.
+/// Runs the regression seeds.
 fn run_kept() -> ExitCode {
     let (mut one, mut several) = (Summary::default(), Summary::default());
     several.cluster = true;
@@ -111,7 +112,7 @@ fn run_kept() -> ExitCode {
         summary.features = kept.cluster.then(|| kept.features());
         summary.add(kept.seed, &kept.run());
         if summary.failed > failed {
-            println!("  it once found: {}", kept.found);
+            println!("  regression seed for: {}", kept.found);
         }
     }
     let (passed, failed) = (one.passed + several.passed, one.failed + several.failed);
@@ -119,18 +120,18 @@ fn run_kept() -> ExitCode {
     if failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-/// A mutant that panics is caught; what it has to say stands in the table.
+/// A panic counts as catching the mutant, and its message appears in the result table.
 fn quiet_panics() {
     std::panic::set_hook(Box::new(|_| {}));
 }
 
-/// A run that panics is one that failed.
+/// Runs a seed; a panic counts as a failure.
 pub fn run(seed: u64, twice: bool, scenario: impl Fn(u64) -> Verdict) -> Result<Verdict, String> {
     let once = || {
         catch_unwind(AssertUnwindSafe(|| scenario(seed))).map_err(|panic| {
             let text = panic.downcast_ref::<String>().map(String::as_str);
             let text = text.or_else(|| panic.downcast_ref::<&str>().copied());
-            format!("panicked: {}", text.unwrap_or("without words"))
+            format!("panicked: {}", text.unwrap_or("no message"))
         })
     };
     let verdict = once()?;
@@ -166,7 +167,7 @@ impl Summary {
                 let features = self.features.as_ref().map(Features::to_argument);
                 let features =
                     features.map(|list| format!(" --features {list}")).unwrap_or_default();
-                println!("  again: cargo xtask sim {cluster}--seed {seed}{features}");
+                println!("  replay: cargo xtask sim {cluster}--seed {seed}{features}");
             }
         }
     }
@@ -187,13 +188,13 @@ impl Summary {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn a_cluster_of_a_seed_is_one_run_and_no_other() {
+    fn a_cluster_run_is_deterministic() {
         let (one, two) = (crate::cluster::run(1), crate::cluster::run(1));
         assert_eq!(one.trace_hash, two.trace_hash);
     }
 
     #[test]
-    fn a_seed_is_one_run_and_no_other() {
+    fn a_single_node_run_is_deterministic() {
         for seed in 1..4 {
             let (one, two) = (crate::scenario::run(seed), crate::scenario::run(seed));
             assert_eq!(one.trace_hash, two.trace_hash, "seed {seed}");

@@ -1,4 +1,4 @@
-//! What the clients of one run share: the history, the counters, the values.
+//! The state that the clients of one run share: the history, counters and record values.
 
 use crate::plan::{Client, Habit, Plan};
 use crate::wire::{Connection, Lost};
@@ -17,7 +17,7 @@ use std::time::Duration;
 
 pub const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
-/// How far DeleteRecords was asked to go in a partition, and how far it is known to have gone.
+/// The highest offset requested by DeleteRecords in a partition, and the highest one confirmed.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Deletion {
     pub asked: i64,
@@ -33,27 +33,27 @@ pub struct Run {
     pub address: SocketAddr,
     pub plan: Plan,
     pub history: RefCell<HistoryBuilder>,
-    /// The life of the node that began last.
+    /// The context of the node's latest incarnation.
     pub context: RefCell<Option<Arc<NodeContext>>>,
-    /// No new work is begun.
+    /// Once set, clients start no new work.
     pub quiet: Cell<bool>,
     pub acknowledged: Cell<u64>,
     pub crashes: Cell<u64>,
-    /// Things that sometimes happen, and how often they did.
+    /// Coverage marks: how often each rare event occurred.
     pub marks: RefCell<BTreeMap<&'static str, u64>>,
-    /// What went wrong and is no matter of histories.
+    /// Failures found outside the history checker.
     pub violations: RefCell<Vec<String>>,
-    /// Topics that must be there, or must not, at the end.
+    /// For each topic, whether it must exist at the end.
     pub expected: RefCell<BTreeMap<String, bool>>,
-    /// Partitions of each topic with history, as far as they are known to be there.
+    /// The confirmed partition count of each topic in the history.
     pub topics: RefCell<Vec<i32>>,
     pub deletions: RefCell<Deletions>,
-    /// High watermarks that somebody was told.
+    /// The high watermarks that consumers have seen.
     pub ends: RefCell<BTreeMap<(String, i32), i64>>,
-    /// Bits in segments are flipped right now; and when that last began or ended.
+    /// Whether bits in segments are currently flipped, and when that last changed.
     pub damaged: Cell<bool>,
     pub damage_changed: Cell<u64>,
-    /// Who owns which partition in a generation of the group.
+    /// The owner of each partition in each generation of the group.
     pub owners: RefCell<BTreeMap<(i32, At), String>>,
     next_process: Cell<u32>,
     next_value: Cell<u64>,
@@ -95,12 +95,12 @@ impl Run {
         self.plan.clients.contains(&client)
     }
 
-    /// Whether retention may take records of a partition.
+    /// Whether retention may delete records of a partition.
     pub fn is_retained(&self, at: &(String, i32)) -> bool {
         self.plan.retention.is_some() && at.0 == "t0"
     }
 
-    /// Whether an answer that comes now may be about damaged records.
+    /// Whether a response that arrives now may concern corrupt records.
     pub fn may_be_damaged(&self) -> bool {
         const ANSWER: u64 = 60_000_000_000;
         let recently =
@@ -108,8 +108,8 @@ impl Run {
         self.damaged.get() || recently
     }
 
-    /// Bits in segments are flipped, or set right again.
-    pub fn damage(&self, there: bool) {
+    /// Records that bits in segments were flipped or restored.
+    pub fn set_corrupted(&self, there: bool) {
         self.damaged.set(there);
         self.damage_changed.set(self.now().max(1));
     }
@@ -157,7 +157,7 @@ impl Run {
         }
     }
 
-    /// All partitions with history, by topic name and index.
+    /// All partitions in the history, by topic name and index.
     pub fn partitions(&self) -> Vec<(String, i32)> {
         let topics = self.topics.borrow();
         let named = topics.iter().enumerate();
@@ -176,10 +176,10 @@ pub fn topic_name(name: &str) -> TopicName {
     TopicName(text(name))
 }
 
-/// A topic's name and the number of a partition.
+/// A topic name and a partition index.
 pub type At = (String, i32);
 
-/// The bytes of a record that stands for `value`: the number, then as many bytes as the number says.
+/// The record bytes for `value`: the number, then filler whose length and content derive from it.
 pub fn payload(value: u64, bytes_max: u64) -> Vec<u8> {
     let filler = value.wrapping_mul(0x9E37_79B9_7F4A_7C15) % bytes_max;
     let mut bytes = value.to_be_bytes().to_vec();

@@ -1,4 +1,4 @@
-//! Starts of a node after something went wrong at one exact place.
+//! Tests of node startup after a fault at a specific disk operation.
 
 use crate::faults::{start, start_with};
 use crate::plan::Plan;
@@ -31,7 +31,7 @@ fn run_with(seed: u64, disk: DiskFaults, checkpoint_ms: u64) -> Rc<Run> {
 }
 
 #[test]
-fn a_node_ends_when_any_of_its_shards_cannot_start() {
+fn a_node_exits_when_any_of_its_shards_cannot_start() {
     let mut with_others = 0;
     for seed in 1..30 {
         let run = run(seed);
@@ -58,7 +58,8 @@ fn a_node_ends_when_any_of_its_shards_cannot_start() {
     assert!(with_others > 0);
 }
 
-/// Deletes a topic with records in segments; the node is killed at its `operation`-th change of the disk from then on.
+/// Deletes a topic with records in segments, and kills the node at its `operation`-th disk change
+/// from then on.
 async fn delete_and_crash(run: Rc<Run>, operation: u64) -> bool {
     start(&run);
     create_topic(&run, "doomed", 3, Vec::new()).await.expect("a topic");
@@ -101,8 +102,9 @@ fn no_directory_of_a_deleted_topic_outlives_a_crash_anywhere_in_the_deletion() {
     assert!(crashes > 4, "only {crashes} crashes");
 }
 
-/// Makes a topic and writes to it; the node is killed at its `operation`-th change of the disk from the first batch on,
-/// goes on, and loses its power later. Returns whether it was killed and how many partitions are there then.
+/// Creates a topic and writes to it. The node is killed at its `operation`-th disk change from the
+/// first batch on, restarts, and later loses power. Returns whether it was killed and how many
+/// partitions remain.
 async fn write_and_lose_power(run: Rc<Run>, operation: u64) -> (bool, usize) {
     start(&run);
     create_topic(&run, "written", 3, Vec::new()).await.expect("a topic");
@@ -118,7 +120,7 @@ async fn write_and_lose_power(run: Rc<Run>, operation: u64) -> (bool, usize) {
     write_everywhere(&run, "written", 3).await;
     let killed = timeout(Duration::from_secs(2), killed).await.is_ok();
     run.node.with_disk(|disk| disk.forget_rules());
-    // Checkpoints vouch for the segments.
+    // Wait for checkpoints to cover the segments.
     sleep(Duration::from_secs(5)).await;
     run.node.power_cut();
     run.node.ended().await;
@@ -126,7 +128,7 @@ async fn write_and_lose_power(run: Rc<Run>, operation: u64) -> (bool, usize) {
 }
 
 #[test]
-fn a_directory_that_a_killed_node_made_is_there_after_a_power_cut() {
+fn a_directory_that_a_killed_node_created_survives_a_power_cut() {
     let mut kills = 0;
     for operation in 1..60 {
         let run =
@@ -138,7 +140,8 @@ fn a_directory_that_a_killed_node_made_is_there_after_a_power_cut() {
     assert!(kills > 10, "only {kills} kills");
 }
 
-/// Writes a record to each partition of a topic and returns their offsets; waits for a node that serves.
+/// Writes a record to each partition of a topic, retrying until the node serves; returns the
+/// offsets.
 async fn write_everywhere(run: &Run, topic: &str, partitions: i32) -> Vec<i64> {
     let mut offsets = Vec::new();
     for partition in 0..partitions {
@@ -154,8 +157,8 @@ async fn write_everywhere(run: &Run, topic: &str, partitions: i32) -> Vec<i64> {
     offsets
 }
 
-/// Starts the node with so many shards and kills it at its `operation`-th change of the disk; false if it does not get
-/// there soon.
+/// Starts the node with this number of shards and kills it at its `operation`-th disk change.
+/// Returns false if it does not reach that change soon.
 async fn start_and_crash(run: &Run, shards: usize, operation: u64) -> bool {
     run.node.crash_at_disk_operation(operation, Crash::Kill);
     start_with(run, shards);
@@ -166,8 +169,9 @@ async fn start_and_crash(run: &Run, shards: usize, operation: u64) -> bool {
 
 const PARTITIONS: i32 = 6;
 
-/// A node of one shard gets two; it is killed at its `first` change of the disk while it starts, and at its `second`
-/// after the next start. Returns whether both happened, and what offsets are given at last.
+/// Grows a node from one shard to two. It is killed at its `first` disk change during startup, and
+/// at its `second` after the next start. Returns whether both kills happened, and the offsets of
+/// the final writes.
 async fn grow_and_crash_twice(run: Rc<Run>, first: u64, second: u64) -> (bool, Vec<i64>) {
     start_with(&run, 1);
     create_topic(&run, "grown", PARTITIONS, Vec::new()).await.expect("a topic");
@@ -201,8 +205,9 @@ fn logs_survive_two_crashes_anywhere_after_the_number_of_shards_changed() {
     assert!(crashes > 100, "only {crashes} crashes");
 }
 
-/// A node of four shards gets one; it is killed at its `operation`-th change of the disk while it starts, starts again,
-/// and loses its power. Returns whether it was killed, and what offsets are given at last.
+/// Shrinks a node from four shards to one. It is killed at its `operation`-th disk change during
+/// startup, restarts and loses power. Returns whether it was killed, and the offsets of the final
+/// writes.
 async fn shrink_and_lose_power(run: Rc<Run>, operation: u64) -> (bool, Vec<i64>) {
     start_with(&run, 4);
     create_topic(&run, "shrunk", PARTITIONS, Vec::new()).await.expect("a topic");
@@ -221,7 +226,7 @@ async fn shrink_and_lose_power(run: Rc<Run>, operation: u64) -> (bool, Vec<i64>)
 }
 
 #[test]
-fn streams_of_shards_that_are_gone_do_not_come_back_in_part() {
+fn wal_streams_of_removed_shards_do_not_partly_reappear() {
     let mut kills = 0;
     for (operation, seed) in (1..80).flat_map(|operation| (1..9).map(move |seed| (operation, seed)))
     {
@@ -233,9 +238,9 @@ fn streams_of_shards_that_are_gone_do_not_come_back_in_part() {
     assert!(kills > 50, "only {kills} kills");
 }
 
-/// Starts the node and has it crash while a copy of `batch` is written to a WAL stream, and not yet synced.
+/// Starts the node and crashes it when a copy of `batch` is written to a WAL stream but not synced.
 async fn crash_in_the_copy(run: &Run, shards: usize, stream: u16, batch: &[u8], crash: Crash) {
-    /// The node writes offset and epoch into so many first bytes.
+    /// The node stamps the offset and epoch into this many leading bytes.
     const STAMPED: usize = 16;
     /// No stream of the test gets longer.
     const STREAM_BYTES: usize = 256 << 10;
@@ -261,8 +266,8 @@ async fn crash_in_the_copy(run: &Run, shards: usize, stream: u16, batch: &[u8], 
     run.node.ended().await;
 }
 
-/// A node is killed while a group moves to a second shard, and loses its power while it moves back. Returns what offsets are
-/// given then.
+/// Kills a node while a group moves to a second shard, and cuts its power while the group moves
+/// back. Returns the offsets of the final writes.
 async fn move_there_and_back(run: Rc<Run>) -> Vec<i64> {
     start_with(&run, 2);
     create_topic(&run, "moved", 2, Vec::new()).await.expect("a topic");

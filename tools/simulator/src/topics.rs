@@ -1,6 +1,6 @@
-//! Clients that change topics: make and delete them, delete records, give them partitions and configs.
+//! Admin clients: they create and delete topics, delete records, add partitions and set configs.
 //!
-//! Every change is repeated until the node has answered it, so that what must be there afterwards is known.
+//! Every change is retried until the node responds, so the expected final state is known.
 
 use crate::plan::Client;
 use crate::producer::{build, send_once};
@@ -27,12 +27,12 @@ use std::time::Duration;
 
 /// Partitions that a topic grows to.
 const PARTITIONS_MAX: i32 = 8;
-/// A config that a run without large batches does not feel.
+/// A config that has no effect on a run without large batches.
 const CONFIG: &str = "max.message.bytes";
-/// Kafka's number for topics.
+/// Kafka's resource type for topics.
 const TOPIC: i8 = 2;
 
-/// Makes a topic; repeated until it is there.
+/// Creates a topic, retrying until it exists.
 pub async fn create_topic(
     run: &Run,
     name: &str,
@@ -68,11 +68,11 @@ pub async fn create_topic(
     Ok(())
 }
 
-/// Makes topics, writes to them and deletes some.
+/// Creates topics, writes to them and deletes some.
 pub async fn churn(run: Rc<Run>) {
     let mut nth = 0u64;
     while !run.quiet.get() && nth < 20 {
-        // A name comes again now and then: its new directory must not be taken for the old one.
+        // Names are sometimes reused: the new directory must not be confused with the old one.
         let name = format!("churn{}", run.below(nth + 1));
         nth += 1;
         let configs = run.plan.topic_configs(run.plan.topics.len());
@@ -107,7 +107,7 @@ pub async fn delete(run: &Run, name: &str) {
     run.expected.borrow_mut().insert(name.to_owned(), false);
 }
 
-/// Deletes records from the start of partitions on.
+/// Repeatedly deletes a prefix of a random partition.
 pub async fn delete_records(run: Rc<Run>) {
     let mut connection = run.connect().await;
     while !run.quiet.get() {
@@ -117,7 +117,7 @@ pub async fn delete_records(run: Rc<Run>) {
             continue;
         }
         let (at, end) = ends[run.below(ends.len() as u64) as usize].clone();
-        // All of it, or up to somewhere that is known to be committed.
+        // Delete everything, or up to an offset that is known to be committed.
         let before = if run.below(5) == 0 { -1 } else { run.below(end.max(0) as u64 + 1) as i64 };
         let asked = if before < 0 { i64::MAX } else { before };
         let most = run.deletions.borrow().get(&at).map_or(0, |deletion| deletion.asked);
@@ -132,7 +132,7 @@ pub async fn delete_records(run: Rc<Run>) {
         };
         let answer = match until(&run, &mut connection, &request, code).await {
             Ok(answer) => answer,
-            // The log start went past it meanwhile, or all behind it: then it is not what was asked for.
+            // Retention has moved the log start offset past the requested offset in the meantime.
             Err(Some(ErrorCode::OffsetOutOfRange)) if run.is_retained(&at) => continue,
             Err(error) => {
                 return run.violation(format!("DeleteRecords {at:?} to {before}: {error:?}"));
@@ -152,13 +152,13 @@ pub async fn delete_records(run: Rc<Run>) {
 /// Sets a config and reads it back.
 pub async fn configure(run: Rc<Run>) {
     let mut connection = run.connect().await;
-    // Values that may be set once more at any time.
+    // Values from abandoned requests, which may take effect again at any time.
     let mut late = Vec::new();
     while !run.quiet.get() {
         let value = 2_000_000 + run.below(1_000_000) as i64;
         let mut configs = vec![setting(CONFIG, &value.to_string())];
         if run.plan.memory && run.plan.topics.len() == 1 {
-            // batches of both kinds are on their way together
+            // This puts batches of both durabilities in flight together.
             configs.push(setting("millrace.durability", ["disk", "memory"][value as usize % 2]));
         }
         let resource = AlterConfigsResource::default()
@@ -170,7 +170,7 @@ pub async fn configure(run: Rc<Run>) {
         let mut given_up = false;
         let done = until_answered(&run, &mut connection, &request, code, &mut given_up);
         if let Err(error) = done.await {
-            return run.violation(format!("a config was refused: {error:?}"));
+            return run.violation(format!("a config was rejected: {error:?}"));
         }
         let value = value.to_string();
         if given_up {
@@ -204,7 +204,7 @@ async fn config_of(run: &Run, connection: &mut Connection) -> Option<String> {
     Some(config.value.as_ref()?.to_string())
 }
 
-/// Gives topics partitions, one after the other.
+/// Adds partitions to topics, one at a time.
 pub async fn grow(run: Rc<Run>) {
     let mut connection = run.connect().await;
     for _ in 0..PARTITIONS_MAX {
@@ -222,16 +222,16 @@ pub async fn grow(run: Rc<Run>) {
             CreatePartitionsRequest::default().with_topics(vec![topic]).with_timeout_ms(10_000);
         let done = until(&run, &mut connection, &request, |answer| answer.results[0].error_code);
         match done.await {
-            // An earlier attempt had done it.
+            // An earlier attempt succeeded.
             Ok(_) | Err(Some(ErrorCode::InvalidPartitions)) => {}
-            Err(error) => return run.violation(format!("a partition was refused: {error:?}")),
+            Err(error) => return run.violation(format!("CreatePartitions failed: {error:?}")),
         }
         run.mark("a topic got a partition");
         run.topics.borrow_mut()[nth] = count;
     }
 }
 
-/// Repeats a request until it is done, or refused for good.
+/// Retries a request until it succeeds or fails with a non-retriable error.
 async fn until<T: ApiRequest>(
     run: &Run,
     connection: &mut Connection,
@@ -241,7 +241,8 @@ async fn until<T: ApiRequest>(
     until_answered(run, connection, request, code, &mut false).await
 }
 
-/// Also tells whether an attempt was given up without an answer: what was sent may still arrive, when the network heals.
+/// Also reports whether an attempt was abandoned without a response. Such a request may still
+/// arrive when the network heals.
 async fn until_answered<T: ApiRequest>(
     run: &Run,
     connection: &mut Connection,
@@ -264,7 +265,7 @@ async fn until_answered<T: ApiRequest>(
     }
 }
 
-/// Starts the clients of this file that the plan has.
+/// Starts those of this file's clients that the plan includes.
 pub fn clients(run: &Rc<Run>) -> Vec<runtime::task::Task<()>> {
     use runtime::task::{Class, spawn};
     let mut tasks = Vec::new();
@@ -283,7 +284,7 @@ pub fn clients(run: &Rc<Run>) -> Vec<runtime::task::Task<()>> {
     tasks
 }
 
-/// Looks whether the topics are those that must be there, with all their partitions.
+/// Checks that the expected topics exist with all their partitions, and that deleted ones do not.
 pub async fn judge_topics(run: &Run) {
     let mut connection = run.connect().await;
     let request = MetadataRequest::default().with_topics(None);
@@ -296,14 +297,14 @@ pub async fn judge_topics(run: &Run) {
     for (topic, there) in run.expected.borrow().iter() {
         let name = topic_name(topic);
         if answer.topics.iter().any(|has| has.name.as_ref() == Some(&name)) != *there {
-            let what = if *there { "was created and is gone" } else { "was deleted and is there" };
+            let what = if *there { "was created but is missing" } else { "was deleted but exists" };
             run.violation(format!("topic {topic} {what}"));
         }
-        // What is renamed goes later; see [`crate::scenario`].
+        // Renamed directories are removed later; see [`crate::scenario`].
         let files = run.node.with_disk(|disk| disk.files(&format!("/data/{topic}-")));
         let served = files.iter().find(|path| !path.to_string_lossy().contains("-delete/"));
         if let Some(path) = served.filter(|_| !there) {
-            run.violation(format!("{} of a deleted topic is there", path.display()));
+            run.violation(format!("{} of a deleted topic still exists", path.display()));
         }
     }
     for (nth, least) in run.topics.borrow().iter().enumerate() {

@@ -1,7 +1,7 @@
 //! One connection to the node under test, in the simulated world.
 //!
-//! Requests are sent in fixed versions that name topics by name. Whatever goes wrong on the way is
-//! [`Lost`]: nobody knows whether the node did what was asked.
+//! Requests use fixed versions that identify topics by name. Any transport failure is [`Lost`]: it
+//! is unknown whether the node executed the request.
 
 use bytes::{Bytes, BytesMut};
 use protocol::{ApiKey, ApiRequest, RequestHeader, StrBytes};
@@ -14,14 +14,14 @@ use std::time::Duration;
 const PRODUCE: i16 = 12;
 const FETCH: i16 = 12;
 const OFFSETS: i16 = 9;
-/// So long (in virtual time) a client waits for an answer or a connection.
+/// How long a client waits for a response or a connection, in virtual time.
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// The connection broke, or the answer did not come in time.
+/// The connection broke, or the response timed out.
 #[derive(Debug)]
 pub struct Lost;
 
-/// A connection; after [`Lost`] it is of no use.
+/// A connection; it is unusable after [`Lost`].
 pub struct Connection {
     stream: TcpStream,
     buffer: BytesMut,
@@ -29,14 +29,14 @@ pub struct Connection {
 }
 
 impl Connection {
-    /// Connects within the patience of a client.
+    /// Connects, with a timeout.
     pub async fn open(address: SocketAddr) -> Result<Connection, Lost> {
         let stream = timeout(PATIENCE, TcpStream::connect(address)).await;
         let stream = stream.map_err(|_| Lost)?.map_err(|_| Lost)?;
         Ok(Connection { stream, buffer: BytesMut::new(), correlation_id: 0 })
     }
 
-    /// Sends a request and waits for its answer.
+    /// Sends a request and waits for its response.
     pub async fn call<T: ApiRequest>(&mut self, request: &T) -> Result<T::Response, Lost> {
         let header = self.header(T::API);
         let frame = protocol::encode_request(&header, request)
@@ -44,8 +44,8 @@ impl Connection {
         self.send(vec![frame]).await?;
         let answer = self.receive(&header).await?;
         let decoded = protocol::decode_response::<T::Response>(answer, header.api_version);
-        let (_, body) = decoded
-            .unwrap_or_else(|cause| panic!("the answer to {:?} is not one: {cause}", T::API));
+        let (_, body) =
+            decoded.unwrap_or_else(|cause| panic!("invalid response to {:?}: {cause}", T::API));
         Ok(body)
     }
 
@@ -75,11 +75,11 @@ impl Connection {
             .map_err(|_| Lost)
     }
 
-    /// The answer to the oldest request that was not answered, behind its length.
+    /// The response to the oldest outstanding request, without its length prefix.
     pub async fn receive(&mut self, header: &RequestHeader) -> Result<Bytes, Lost> {
         let answer = timeout(PATIENCE, self.read_frame()).await.map_err(|_| Lost)??;
         let id = answer.first_chunk().map(|id| i32::from_be_bytes(*id));
-        assert_eq!(id, Some(header.correlation_id), "answers come in the order of requests");
+        assert_eq!(id, Some(header.correlation_id), "responses arrive in request order");
         Ok(answer)
     }
 

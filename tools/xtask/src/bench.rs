@@ -4,7 +4,8 @@ use crate::step;
 use anyhow::Result;
 
 pub fn run(args: &[String]) -> Result<bool> {
-    // By itself: together with the benches it would get their features, and be built anew.
+    // Built separately: together with the benches, the broker would get their features and be
+    // rebuilt.
     step::must(step::cargo().args(["build", "--release", "--package", "broker"]))?;
     let mut benches = step::cargo();
     benches.args(["run", "--quiet", "--release", "--package", "benches", "--"]).args(args);

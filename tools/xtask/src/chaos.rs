@@ -1,10 +1,10 @@
-//! `cargo xtask chaos`: builds the node as users get it and brings faults over it (`tools/chaos`).
+//! `cargo xtask chaos`: builds the release binary and runs it under faults (`tools/chaos`).
 
 use crate::step;
 use anyhow::Result;
 
 pub fn run(args: &[String]) -> Result<bool> {
-    // A broker of the caller's choice is not built.
+    // Skip the build if the caller supplies a binary.
     let binary = match std::env::var_os("MILLRACE_BIN") {
         Some(binary) => binary.into(),
         None => {

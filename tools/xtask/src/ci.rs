@@ -1,4 +1,5 @@
-//! `cargo xtask ci`: runs `.ci/run`, which is bash because it must work before anything is installed or built.
+//! `cargo xtask ci`: runs `.ci/run`, which is bash because it must work before anything is
+//! installed or built.
 
 use crate::step;
 use anyhow::Result;

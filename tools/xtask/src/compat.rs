@@ -1,7 +1,7 @@
 //! `cargo xtask compat`: builds the node and runs real clients against it (`tools/compat`).
 //!
-//! The node is the release build. With `--debug` it is the build of the tests, which saves minutes of
-//! optimizing; `--features NAME` goes to cargo. Other arguments go to `compat`.
+//! The node is the release build. With `--debug` it is the test build, which saves minutes of
+//! optimization; `--features NAME` goes to cargo. Other arguments go to `compat`.
 
 use crate::step;
 use anyhow::Result;
@@ -20,7 +20,7 @@ pub fn run(args: &[String]) -> Result<bool> {
             _ => passed.push(arg),
         }
     }
-    // With a broker of the caller's choice there is nothing of ours to build.
+    // Skip the build if the caller supplies a broker.
     let foreign =
         passed.iter().any(|arg| arg.starts_with("--bootstrap") || arg.starts_with("--help"));
     let mut compat = step::cargo();

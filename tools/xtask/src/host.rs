@@ -1,14 +1,14 @@
-//! What the build and the tests need from the machine, and how it gets there.
+//! Checks and installs the host prerequisites of the build and the tests.
 //!
-//! Rust and a C compiler are the reader's; the rest (make for liburing, a limit of open files) is looked
-//! for. As root on a machine with a known package manager a missing program is installed; otherwise one sentence says
-//! what to run. Limits are never changed behind the reader's back, only explained.
+//! The user provides Rust; the rest (a C compiler, make for liburing, git, the open file limit) is
+//! checked. As root with a known package manager, a missing program is installed; otherwise the
+//! error says what to run. Limits are never changed, only reported.
 
 use crate::step;
 use anyhow::{Result, bail};
 use std::process::Stdio;
 
-/// A program that has to be on the PATH and the package that brings it.
+/// A program that must be on the PATH, and the package that provides it.
 struct Need {
     programs: &'static [&'static str],
     package: &'static str,
@@ -18,10 +18,10 @@ struct Need {
 const NEEDS: [Need; 3] = [
     Need { programs: &["cc", "gcc", "clang"], package: "gcc", why: "zstd and liburing are C" },
     Need { programs: &["make"], package: "make", why: "liburing is built with it" },
-    Need { programs: &["git"], package: "git", why: "the list of files comes from it" },
+    Need { programs: &["git"], package: "git", why: "it lists the repository's files" },
 ];
 
-/// Package managers with the arguments that install without a question.
+/// Package managers with their arguments for a non-interactive install.
 const MANAGERS: [(&str, &[&str]); 5] = [
     ("apt-get", &["install", "-y", "-q", "--no-install-recommends"]),
     ("dnf", &["install", "-y", "-q"]),
@@ -32,7 +32,7 @@ const MANAGERS: [(&str, &[&str]); 5] = [
 
 const NOFILE_MIN: u64 = 1024;
 
-/// Makes the machine fit to build and test, or says in one sentence what is in the way.
+/// Prepares the host for building and testing, or returns an error that says what is missing.
 pub fn prepare() -> Result<()> {
     if !cfg!(target_os = "linux") {
         bail!("Millrace runs on Linux only; use a Linux machine, container or VM");
@@ -70,7 +70,7 @@ pub fn is_root() -> Result<bool> {
     Ok(step::output(step::command("id").arg("-u"))?.trim() == "0")
 }
 
-/// The limits of a shell that we start are those that the tests inherit.
+/// A child shell has the same limits as the tests will inherit.
 fn check_limits() -> Result<()> {
     let nofile = limit("-n")?;
     if nofile.is_some_and(|files| files < NOFILE_MIN) {
@@ -79,7 +79,7 @@ fn check_limits() -> Result<()> {
     Ok(())
 }
 
-/// A soft limit of this process, or nothing if it is unlimited.
+/// A soft limit of this process, or `None` if it is unlimited.
 fn limit(flag: &str) -> Result<Option<u64>> {
     let mut shell = step::command("sh");
     let text = step::output(shell.arg("-c").arg(format!("ulimit {flag}")).stdin(Stdio::null()))?;

@@ -1,10 +1,11 @@
-//! `cargo xtask`: every chore of the repository, in Rust and in one place.
+//! `cargo xtask`: all development tasks of the repository, in Rust and in one place.
 //!
-//! `test` sets up what the tests need and runs them; `tidy` checks the rules of the house; `compat`, `chaos`, `sim` and `bench`
-//! build what their tool needs, in the profile it needs, and hand their arguments on; `ci` runs all that CI runs.
-//! Each ends with `N passed, N failed` and an exit code that says the same. Nothing here is linked into the broker.
+//! `test` sets up the tests' prerequisites and runs them; `tidy` checks the repository's
+//! conventions; `compat`, `chaos`, `sim` and `bench` build their tool in the right profile and
+//! forward their arguments; `ci` runs everything that CI runs. Each ends with `N passed, N failed`
+//! and a matching exit code. Nothing here is linked into the broker.
 
-// A build tool: it lives outside every shard, so the real file system, clock and processes are its business.
+// A build tool runs outside shards, so it may use the real file system, clock and processes.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)]
 
 mod bench;
@@ -23,7 +24,7 @@ use clap::{Parser, Subcommand};
 use std::process::ExitCode;
 
 #[derive(Parser)]
-#[command(name = "cargo xtask", about = "Chores of the Millrace repository")]
+#[command(name = "cargo xtask", about = "Development tasks of the Millrace repository")]
 struct Args {
     #[command(subcommand)]
     command: Command,
@@ -33,12 +34,12 @@ struct Args {
 enum Command {
     /// Install what the tests need and run all of them
     Test(test::Args),
-    /// Check the rules of the house: arrows, names, sizes, formats, documents
+    /// Check the repository's conventions: dependencies, names, sizes, formatting, documents
     Tidy(tidy::Args),
-    /// Real clients, of many makers, against a fresh node
+    /// Run real third-party clients against a fresh node
     #[command(disable_help_flag = true)]
     Compat(Passed),
-    /// Real nodes in network namespaces under rotating faults, judged by the checker
+    /// Run real nodes in network namespaces under rotating faults and check the history
     #[command(disable_help_flag = true)]
     Chaos(Passed),
     /// Whole nodes under seeded faults in virtual time
@@ -46,11 +47,11 @@ enum Command {
     /// Load scenarios against Millrace and Apache Kafka
     #[command(disable_help_flag = true)]
     Bench(Passed),
-    /// The landing gate; with --full also the slow suites
+    /// Run the merge gate; with --full also the slow suites
     Ci(ci::Args),
 }
 
-/// Arguments that another program of the repository understands.
+/// Arguments that are forwarded to another program of the repository.
 #[derive(clap::Args)]
 struct Passed {
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]

@@ -1,10 +1,10 @@
 //! `cargo xtask sim`: whole nodes in the simulated world, by seed.
 //!
-//! The simulator is the same code built with `--cfg simulation` into a target folder of its own, optimised but with
-//! its assertions; seeded defects (`--cfg mutants`) are compiled in and none is chosen, so that `--mutants`, which hunts
-//! them all, needs no build of its own. `--minutes` and `--fresh` turn it into a search of fresh seeds, in rounds on every
-//! core: until the time is over, or until so many have run; `--minutes` runs the seeds that once failed before. Other
-//! arguments go to the simulator as they stand.
+//! The simulator is the same code built with `--cfg simulation` in a separate target directory,
+//! optimised but with assertions. Seeded defects (`--cfg mutants`) are compiled in but inactive, so
+//! `--mutants`, which hunts them all, needs no separate build. `--minutes` and `--fresh` search
+//! fresh seeds in rounds on every core, until the time or the count is reached; `--minutes` runs
+//! the regression seeds first. Other arguments are forwarded to the simulator unchanged.
 
 use crate::step;
 use crate::tally::Tally;
@@ -16,19 +16,20 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 #[derive(clap::Args)]
 pub struct Args {
-    /// Search fresh seeds for this long, at least
+    /// Search fresh seeds for at least this many minutes
     #[arg(long)]
     minutes: Option<f64>,
-    /// Search so many fresh seeds, at least
+    /// Search at least this many fresh seeds
     #[arg(long, conflicts_with = "minutes")]
     fresh: Option<u64>,
-    /// The fixed seeds of the landing gate: the regression seeds, then the first ones of both kinds
+    /// Run the merge gate's seeds: the regression seeds, then the first single-node and cluster
+    /// seeds
     #[arg(long, conflicts_with_all = ["minutes", "fresh", "mutants"])]
     gate: bool,
     /// Hunt the seeded defects: each must be caught
     #[arg(long)]
     mutants: bool,
-    /// Handed to the simulator: --seeds N, --seed S, ...
+    /// Forwarded to the simulator: --seeds N, --seed S, ...
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
     args: Vec<String>,
 }
@@ -40,7 +41,7 @@ pub const SIMULATED: [&str; 4] = ["runtime", "rpc", "storage", "simulator"];
 const GATE_SEEDS: u64 = 300;
 const GATE_CLUSTER_SEEDS: u64 = 150;
 const SEEDS_PER_ROUND: u64 = 50;
-/// In the target folder: other flags, other builds.
+/// A subdirectory of the target directory, because different flags need a separate build.
 const FOLDER: &str = "simulation";
 
 /// Cargo, building for the simulated world.
@@ -52,7 +53,8 @@ pub fn cargo() -> Command {
 }
 
 pub fn run(args: &Args) -> Result<bool> {
-    // These packages and an example give dependencies the features that they have in the tests, whose build is then used.
+    // Selecting these packages and an example gives dependencies the same features as in the tests,
+    // so the test build is reused.
     let mut build = cargo();
     build.args(["build", "--bin", "simulator", "--example", "kafka_partition"]).args(PROFILE);
     step::must(build.args(SIMULATED.iter().flat_map(|name| ["--package", name])))?;
@@ -94,7 +96,8 @@ fn fresh_seed() -> Result<u64> {
     Ok(clock.as_secs() * 1_000)
 }
 
-/// Runs rounds of seeds starting at `from` on every core, until one fails or `over` is true of the number of seeds begun.
+/// Runs rounds of seeds starting at `from` on every core, until one fails or `over` returns true
+/// for the number of seeds started.
 fn search(
     program: &std::path::Path,
     from: u64,

@@ -1,7 +1,7 @@
-//! One command of a chore: where it runs, what is shown, what is read from it.
+//! Runs the external commands of a task.
 //!
-//! Every command runs in the root of the repository with the caller's environment. `CARGO` is the cargo that started
-//! us, so a toolchain override holds for what we start too.
+//! Every command runs in the repository root with the caller's environment. `CARGO` is the cargo
+//! that started xtask, so a toolchain override also applies to child processes.
 
 use anyhow::{Context, Result, bail};
 use std::io::{BufRead, BufReader};
@@ -14,7 +14,7 @@ pub fn root() -> PathBuf {
     here.ancestors().nth(2).unwrap_or(here).to_path_buf()
 }
 
-/// Where cargo puts what it builds, the default profile's parent.
+/// Cargo's target directory, the parent of the profile directories.
 pub fn target_dir() -> PathBuf {
     match std::env::var_os("CARGO_TARGET_DIR") {
         Some(dir) => root().join(dir),
@@ -32,14 +32,14 @@ pub fn command(program: impl AsRef<std::ffi::OsStr>) -> Command {
     command
 }
 
-/// Says what is run, so that a person can run it alone.
+/// Prints the command line, so that the user can run it separately.
 pub fn show(command: &Command) {
     let words = std::iter::once(command.get_program()).chain(command.get_args());
     let line: Vec<_> = words.map(|word| word.to_string_lossy()).collect();
     eprintln!("$ {}", line.join(" "));
 }
 
-/// Runs to the end with the caller's output; true if it exits with 0.
+/// Runs a command with inherited output; returns true if it exits with 0.
 pub fn succeeds(command: &mut Command) -> Result<bool> {
     show(command);
     let status = command.status().with_context(|| not_started(command))?;
@@ -64,7 +64,8 @@ pub fn output(command: &mut Command) -> Result<String> {
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
-/// Runs to the end, passes standard output on line by line, and gives each line to `each`; true if it exits with 0.
+/// Runs a command, echoes its standard output and passes each line to `each`; returns true if it
+/// exits with 0.
 pub fn watched(command: &mut Command, mut each: impl FnMut(&str)) -> Result<bool> {
     show(command);
     let child = command.stdout(Stdio::piped()).spawn();

@@ -1,8 +1,8 @@
-//! How many tests passed and failed, added up over everything that a chore runs.
+//! Counts passed and failed tests across all commands of a task.
 //!
-//! Two kinds of lines are understood: libtest's `test result: ok. 12 passed; 0 failed; ...` and our own tools'
-//! last line `12 passed, 0 failed`. A command that fails without saying so counts as one failure, so a crash or a
-//! compile error never ends in a green line.
+//! Two line formats are recognised: libtest's `test result: ok. 12 passed; 0 failed; ...` and our
+//! tools' last line `12 passed, 0 failed`. A command that fails without reporting a failure counts
+//! as one, so a crash or a compile error never looks like success.
 
 use anyhow::Result;
 use std::fmt;
@@ -24,7 +24,7 @@ impl Tally {
         self.failed == 0
     }
 
-    /// What a line of output says about tests.
+    /// Parses the test counts in a line of output.
     pub fn of_line(line: &str) -> Option<Tally> {
         let counts = match line.strip_prefix("test result: ") {
             Some(rest) => rest.split_once(". ")?.1.split(';'),
@@ -44,7 +44,7 @@ impl Tally {
         })
     }
 
-    /// Runs a command and adds what its lines count.
+    /// Runs a command and adds the counts in its output.
     pub fn run(&mut self, command: &mut Command) -> Result<bool> {
         let mut seen = Tally::default();
         let green = crate::step::watched(command, |line| {

@@ -1,7 +1,8 @@
-//! `cargo xtask test`: from a fresh machine with Rust and a C compiler to tests that have run.
+//! `cargo xtask test`: runs all tests, even on a fresh machine with only Rust and a C compiler.
 //!
-//! Two builds: the workspace as it runs, and the crates whose behaviour depends on it once more in the simulated world
-//! (`--cfg simulation`, a target folder of its own). A failing test never hides another one: all binaries run.
+//! There are two builds: the normal workspace, and the crates with simulated tests (`--cfg
+//! simulation`, in a separate target directory). All test binaries run, so one failure never hides
+//! another.
 
 use crate::tally::Tally;
 use crate::{host, sim, step};

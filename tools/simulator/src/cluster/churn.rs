@@ -1,4 +1,4 @@
-//! Clients that make and delete topics and records.
+//! Clients that create and delete topics, and delete records.
 
 use super::client::Client;
 use super::plan::Topic;
@@ -18,18 +18,18 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
-/// Topics that one founder makes.
+/// The number of topics that [`create_topics`] creates at most.
 const FOUNDED_MAX: u64 = 6;
 /// How long one attempt to write may take.
 const PATIENCE: Duration = Duration::from_secs(3);
 
-/// Makes topics, writes to them and deletes some.
+/// Creates topics, writes to them and deletes some.
 pub async fn churn(cluster: Rc<Cluster>) {
     let mut client = Client::new(&cluster);
     let mut nth = 0;
     let mut doubtful = BTreeSet::new();
     while !cluster.quiet.get() && nth < 12 {
-        // A name comes again now and then: its new directory must not be taken for the old one.
+        // Names are sometimes reused: the new directory must not be confused with the old one.
         let name = format!("churn{}", cluster.below(nth + 1));
         nth += 1;
         let replication = 1 + cluster.below(cluster.nodes.len().min(3) as u64) as i16;
@@ -45,7 +45,7 @@ pub async fn churn(cluster: Rc<Cluster>) {
         client.forget_leaders();
         let leader = timeout(PATIENCE, client.leader(&at)).await;
         if leader.is_err() {
-            // Answers may be on their way.
+            // Responses may still be in flight on the old connections.
             client = Client::new(&cluster);
         }
         if let Ok(leader) = leader
@@ -66,15 +66,15 @@ pub async fn churn(cluster: Rc<Cluster>) {
             doubtful.insert(name.clone());
         }
         if doubtful.contains(&name) {
-            // A request that nobody waits for any more may still be carried out.
+            // An abandoned request may still be executed.
             cluster.expected.borrow_mut().remove(&name);
         }
         sleep(Duration::from_millis(cluster.below(1_000))).await;
     }
 }
 
-/// Makes topics that stay and writes to them at once: some nodes may not have heard of them yet.
-pub async fn found(cluster: Rc<Cluster>) {
+/// Creates permanent topics and writes to them at once, while some nodes may not know them yet.
+pub async fn create_topics(cluster: Rc<Cluster>) {
     let mut client = Client::new(&cluster);
     let mut producer = Producer::idempotent(&cluster).await;
     for nth in 0..FOUNDED_MAX {
@@ -89,7 +89,7 @@ pub async fn found(cluster: Rc<Cluster>) {
         if let Err(refused) = client.create_topic(&name, topic).await {
             return cluster.violation(refused);
         }
-        cluster.mark("a topic was made while things broke");
+        cluster.mark("a topic was created during faults");
         let partitions = (0..topic.partitions).map(|index| (name.clone(), index));
         cluster.partitions.borrow_mut().extend(partitions);
         for _ in 0..1 + cluster.below(10) {
@@ -110,8 +110,8 @@ pub async fn delete(
     cluster.expected.borrow_mut().remove(name);
     let topic = DeleteTopicState::default().with_name(Some(topic_name(name)));
     let request = DeleteTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(10_000);
-    // Unknown is what an earlier attempt leaves; also what a controller says that does not know yet that another one
-    // leads: then nothing is known.
+    // UNKNOWN_TOPIC_OR_PARTITION may follow an earlier successful attempt, or come from a deposed
+    // controller, so it leaves the outcome unknown.
     let unknown = Cell::new(false);
     let code = |code| match ErrorCode::from_code(code) {
         Some(ErrorCode::UnknownTopicOrPartition) => {
@@ -128,7 +128,7 @@ pub async fn delete(
     Ok(())
 }
 
-/// Deletes records from the start of partitions on.
+/// Repeatedly deletes a prefix of a random partition.
 pub async fn delete_records(cluster: Rc<Cluster>) {
     let mut client = Client::new(&cluster);
     while !cluster.quiet.get() {
@@ -162,7 +162,7 @@ pub async fn delete_records(cluster: Rc<Cluster>) {
     }
 }
 
-/// Asks the leader until it is done; the log start then.
+/// Retries DeleteRecords at the leader until it succeeds; returns the new log start offset.
 pub async fn delete_before(
     client: &mut Client,
     at: &At,

@@ -1,6 +1,7 @@
-//! A client of several nodes: it finds the leader of a partition by asking any node, and asks again when it is another.
+//! A cluster client: finds partition leaders through any node, and refreshes them when they change.
 //!
-//! As Kafka's clients do, it does not go back to a leader of an older epoch that a node with old metadata names.
+//! Like Kafka's clients, it ignores a leader of an older epoch that a node with stale metadata
+//! reports.
 
 use super::plan::{CLIENT_PORT, Topic};
 use super::topic_kind::TopicKind;
@@ -18,19 +19,19 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
 
-/// A client asks another node when one does not answer for so long.
+/// The client tries another node after this long without a response.
 const PATIENCE: Duration = Duration::from_secs(3);
 
-/// Connections to all nodes, and who leads what.
+/// Connections to all nodes, and a cache of partition leaders.
 pub struct Client {
     pub cluster: Rc<Cluster>,
     /// The nodes that take requests which any node can serve.
     bootstrap: Vec<usize>,
     connections: BTreeMap<usize, Connection>,
     leaders: BTreeMap<At, usize>,
-    /// The newest leader epoch that was heard of.
+    /// The newest leader epoch seen for each partition.
     pub epochs: BTreeMap<At, i32>,
-    /// Questions without an answer, or with one that leaves it open: what they ask for may still be done, much later.
+    /// Requests with no response or an inconclusive one. They may still be executed much later.
     pub unanswered: u64,
 }
 
@@ -59,12 +60,12 @@ impl Client {
         self.connections.get_mut(&node).ok_or(Lost)
     }
 
-    /// The connection broke, or nobody knows what comes next on it.
+    /// Drops a connection that is broken or has responses outstanding.
     pub fn hang_up(&mut self, node: usize) {
         self.connections.remove(&node);
     }
 
-    /// Asks a node; a connection that broke is forgotten.
+    /// Sends a request to a node, and drops the connection on failure.
     pub async fn ask<R: protocol::ApiRequest>(
         &mut self,
         node: usize,
@@ -79,7 +80,7 @@ impl Client {
         answer
     }
 
-    /// Asks one node after another until one answers.
+    /// Tries random nodes until one responds.
     pub async fn ask_any<R: protocol::ApiRequest>(&mut self, request: &R) -> R::Response {
         loop {
             let node = *self.cluster.pick(&self.bootstrap).expect("at least one node");
@@ -90,7 +91,7 @@ impl Client {
         }
     }
 
-    /// Asks any node, again and again, until it is done; the error if it is refused for good.
+    /// Retries a request on any node until it succeeds or fails with a non-retriable error.
     pub async fn until<R: protocol::ApiRequest>(
         &mut self,
         request: &R,
@@ -124,9 +125,9 @@ impl Client {
         loop {
             match self.until(&request, |answer| answer.topics[0].error_code).await {
                 Ok(_) => break,
-                // By an earlier attempt; or so says a controller that does not know yet that another one leads.
+                // An earlier attempt created it, or the response came from a deposed controller.
                 Err(Some(ErrorCode::TopicAlreadyExists)) => return Ok(()),
-                // not all nodes are there
+                // Not all nodes are registered yet.
                 Err(Some(ErrorCode::InvalidReplicationFactor)) => sleep(RETRY_PAUSE).await,
                 Err(error) => return Err(format!("topic {name} was not created: {error:?}")),
             }
@@ -135,17 +136,17 @@ impl Client {
         Ok(())
     }
 
-    /// What any node knows of all topics.
+    /// The metadata of all topics, from any node.
     pub async fn metadata(&mut self) -> MetadataResponse {
         self.ask_any(&MetadataRequest::default().with_topics(None)).await
     }
 
-    /// The next question about a leader is asked anew.
+    /// Clears the leader cache, so that the next lookup fetches metadata.
     pub fn forget_leaders(&mut self) {
         self.leaders.clear();
     }
 
-    /// Who leads a partition.
+    /// The leader of a partition.
     pub async fn leader(&mut self, at: &At) -> usize {
         loop {
             if let Some(leader) = self.leaders.get(at) {

@@ -1,4 +1,4 @@
-//! A group without members: its offsets are committed and asked for again, whichever node coordinates it.
+//! A group without members that commits and fetches offsets while its coordinator changes.
 
 use super::Cluster;
 use super::coordinated::{Coordinated, Offsets, Refusal};
@@ -7,10 +7,10 @@ use runtime::time::sleep;
 use std::rc::Rc;
 use std::time::Duration;
 
-/// Commits ever larger offsets; one that was acknowledged must be told from then on, or a later one that was asked for.
+/// Commits increasing offsets. A fetch must return the last acknowledged offset or a later one.
 pub async fn commit(cluster: Rc<Cluster>) {
     if let Err(error) = commit_until_quiet(&cluster).await {
-        cluster.violation(format!("a group without members was answered {error:?}"));
+        cluster.violation(format!("a group without members got {error:?}"));
     }
 }
 

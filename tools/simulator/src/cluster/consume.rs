@@ -1,4 +1,4 @@
-//! Consumers that read from the leaders, whoever they are.
+//! Consumers that follow leader changes.
 
 use super::client::Client;
 use super::partition_view::EARLIEST;
@@ -35,9 +35,9 @@ pub struct Reader {
     process: u32,
     next: BTreeMap<At, i64>,
     rack: String,
-    /// Where leaders have sent it to.
+    /// The preferred read replicas that leaders have returned.
     preferred: BTreeMap<At, usize>,
-    /// Where each log began, as a node has told in that life of it.
+    /// The log start offset last reported, by partition, node and incarnation of the node.
     starts: BTreeMap<(At, usize, usize), i64>,
 }
 
@@ -76,7 +76,7 @@ impl Reader {
         }
     }
 
-    /// Reads one partition from one of its replicas, as far as that answers.
+    /// Reads one partition from one of its replicas, until the end or the first failure.
     pub async fn read_replica(&mut self, at: &At, node: usize) {
         loop {
             self.preferred.insert(at.clone(), node);
@@ -86,7 +86,7 @@ impl Reader {
         }
     }
 
-    /// One fetch from the leader; the high watermark, if it was answered.
+    /// Fetches once from the leader or preferred replica; returns the high watermark on success.
     async fn poll(&mut self, at: &At) -> Option<i64> {
         let cluster = self.client.cluster.clone();
         let leader = self.client.leader(at).await;
@@ -124,8 +124,8 @@ impl Reader {
         if answer.error_code != 0 {
             cluster.end(op, Outcome::Fail);
             match self.preferred.remove(at) {
-                // It may be behind: the leader knows.
-                Some(_) => cluster.mark("a fetch from a follower was refused"),
+                // The follower may be lagging, so go back to the leader.
+                Some(_) => cluster.mark("a fetch from a follower was rejected"),
                 None => self.refused(at, offset, answer.error_code).await,
             }
             sleep(RETRY_PAUSE).await;
@@ -156,35 +156,35 @@ impl Reader {
                 self.begin_anew(at, offset).await;
             }
             Some(ErrorCode::CorruptMessage) if cluster.may_be_damaged() => {
-                cluster.mark("a fetch of damaged records was refused");
+                cluster.mark("a fetch of corrupt records was rejected");
             }
             Some(ErrorCode::FencedLeaderEpoch | ErrorCode::UnknownLeaderEpoch) => {
-                cluster.mark("a fetch of another leader epoch was refused");
+                cluster.mark("a fetch with a different leader epoch was rejected");
             }
             Some(error)
                 if error.is_retriable()
                     && error != ErrorCode::OffsetOutOfRange
                     && error != ErrorCode::CorruptMessage => {}
             error => {
-                let what = format!("fetch of {at:?} from {offset} was answered {error:?}");
+                let what = format!("fetch of {at:?} from {offset} failed with {error:?}");
                 cluster.violation(what);
             }
         }
     }
 
-    /// What lay at `next` is gone: goes on at the log start, which must be behind it.
+    /// `next` was out of range: resumes at the log start offset, which must be greater.
     async fn begin_anew(&mut self, at: &At, next: i64) {
         let Some(start) = self.earliest(at).await else { return };
         let cluster = &self.client.cluster;
         if start <= next {
             cluster.violation(format!("{at:?} begins at {start}, but {next} was out of range"));
         }
-        cluster.mark("a consumer went on at the log start");
+        cluster.mark("a consumer resumed at the log start offset");
         self.next.insert(at.clone(), start.max(next));
     }
 
-    /// Where the log begins, as its leader says: nobody else answers this. An acknowledged deletion holds for all leaders
-    /// to come.
+    /// The log start offset, which only the leader reports. An acknowledged deletion must hold for
+    /// all later leaders.
     async fn earliest(&mut self, at: &At) -> Option<i64> {
         let cluster = self.client.cluster.clone();
         let leader = self.client.leader(at).await;
@@ -221,8 +221,9 @@ impl Reader {
         Some(start)
     }
 
-    /// A fetch is answered by followers, too, and by a node that led before it was started again and does not know yet
-    /// what it led to. As in Kafka, such a node hears later where the log begins; in one life it does not go back.
+    /// Checks that a node's log start offset never decreases within one incarnation. Followers and
+    /// restarted former leaders also serve fetches and, as in Kafka, learn the log start offset
+    /// late, so offsets are not compared across nodes or restarts.
     fn goes_on(&mut self, at: &At, node: usize, life: usize, start: i64) {
         let told = self.starts.entry((at.clone(), node, life)).or_insert(start);
         if start < *told {
@@ -232,7 +233,7 @@ impl Reader {
         *told = start.max(*told);
     }
 
-    /// No log begins behind what was deleted.
+    /// Checks that the log start offset does not exceed what DeleteRecords or retention allows.
     fn was_asked_for(&self, at: &At, start: i64) {
         let cluster = &self.client.cluster;
         let most = cluster.deletions.borrow().get(at).map_or(0, |deletion| deletion.asked);
@@ -244,12 +245,12 @@ impl Reader {
                 cluster.violation(format!("retention deleted too much: {at:?} begins at {start}"));
             }
         } else if start > most {
-            let text = format!("{at:?} begins at {start}, but only {most} was asked for");
+            let text = format!("{at:?} begins at {start}, but deletion was requested up to {most}");
             cluster.violation(text);
         }
     }
 
-    /// Puts what was read into the history.
+    /// Adds the fetched records to the history.
     fn take(&mut self, op: OpId, at: &At, bytes: &[u8]) {
         let cluster = self.client.cluster.clone();
         let mut history = cluster.history.borrow_mut();
@@ -266,7 +267,7 @@ impl Reader {
             *next = from.max(batch.header.next_offset());
             let records = Records::new(&batch.header, batch.records_bytes());
             if records.clone().count() as i64 != *next - from.min(batch.header.base_offset) {
-                cluster.mark("a consumer passed over compacted records");
+                cluster.mark("a consumer skipped compacted records");
             }
             for read in records.clone() {
                 let read = read.expect("a record of a whole batch");

@@ -1,5 +1,5 @@
-//! A group as its clients have it: they find the node that coordinates it, and find it again when that is another one; and
-//! what they committed is what they are told.
+//! A client of a group coordinator: finds the coordinator, follows it when it moves, and checks
+//! that offset fetches return what was committed.
 
 use super::client::Client;
 use super::{At, Cluster};
@@ -13,20 +13,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
-/// What a coordinator will never do, however often it is asked; none if the code is no error that Kafka knows.
+/// A non-retriable error from the coordinator; `None` if Kafka does not define the code.
 pub type Refusal = Option<ErrorCode>;
 
-/// A client asks again when it got no answer for so long.
+/// The client retries after this long without a response.
 pub const PATIENCE: Duration = Duration::from_secs(3);
 
-/// What the clients of a group have committed, by partition.
+/// The offsets that a group's clients have committed, by partition.
 pub type Offsets = RefCell<BTreeMap<At, Committed>>;
 
-/// Ever larger offsets that were committed for a partition, from 0 on; -1 stands for none.
+/// The commits of one partition, whose offsets increase from 0; -1 stands for none.
 pub struct Committed {
     sent: i64,
     acknowledged: i64,
-    /// Sent and not answered: they may be carried out behind later ones.
+    /// Commits without a response, which may be executed after later ones.
     unanswered: BTreeSet<i64>,
 }
 
@@ -37,7 +37,7 @@ impl Default for Committed {
 }
 
 impl Committed {
-    /// Whether a coordinator may tell this one to somebody who asked when `acknowledged` was.
+    /// Whether a fetch may return this offset, given the offset acknowledged before it was sent.
     fn may_be(&self, told: i64, acknowledged: i64) -> bool {
         (acknowledged..=self.sent).contains(&told) || self.unanswered.contains(&told)
     }
@@ -66,7 +66,8 @@ impl Coordinated {
         self.coordinator
     }
 
-    /// Asks once. Nothing comes back if it may be asked again, a pause later and perhaps of somebody else.
+    /// Sends a request once. `Ok(None)` means that the caller should retry: the call has already
+    /// paused, and the next one looks up the coordinator again.
     pub async fn ask<R: ApiRequest>(
         &mut self,
         request: &R,
@@ -103,7 +104,8 @@ impl Coordinated {
         answer
     }
 
-    /// Commits the next offset of a partition, as a member or as nobody (generation -1); whether it was acknowledged.
+    /// Commits a partition's next offset, as a member or standalone (generation -1). Returns
+    /// whether the commit was acknowledged.
     pub async fn commit(
         &mut self,
         generation: i32,
@@ -129,7 +131,8 @@ impl Coordinated {
         Ok(acknowledged)
     }
 
-    /// Asks until it is told how far partitions are committed: at least as far as was acknowledged before.
+    /// Fetches the committed offsets, with retries, and checks that none is below the last
+    /// acknowledged commit.
     pub async fn check(&mut self, of: &[At], offsets: &Offsets) -> Result<(), Refusal> {
         loop {
             let acknowledged: Vec<i64> = {
@@ -140,7 +143,7 @@ impl Coordinated {
             let offsets = offsets.borrow();
             for ((at, told), known) in of.iter().zip(told).zip(acknowledged) {
                 if !offsets[at].may_be(told, known) {
-                    let what = format!("offset {told} of {at:?} is told; {known} was committed");
+                    let what = format!("fetched offset {told} of {at:?}; {known} was committed");
                     self.client.cluster.violation(format!("group {}: {what}", self.group));
                 }
             }
@@ -148,7 +151,7 @@ impl Coordinated {
         }
     }
 
-    /// What is committed for partitions, -1 where nothing is; nothing if it may be asked again.
+    /// The committed offsets of partitions, -1 where there is none; `None` on a retriable error.
     async fn committed(&mut self, of: &[At]) -> Result<Option<Vec<i64>>, Refusal> {
         let request = requests::committed(&self.group, of);
         let code = |answer: &OffsetFetchResponse| {

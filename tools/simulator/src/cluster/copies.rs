@@ -1,16 +1,16 @@
-//! How many replicas have what was just acknowledged on their disks: as many as `min.insync.replicas` says.
+//! Check: `min.insync.replicas` replicas have a record on disk when it is acknowledged.
 
 use super::{At, Cluster};
 use crate::shared::payload;
 use checker::{Observation, OpId};
 
-/// One batch in so many is looked for.
+/// One in this many batches is checked.
 const LOOKED_FOR: u64 = 8;
-/// So many bytes of a record are looked for; with fewer they could be others.
+/// The length of the record prefix to search for; a shorter one could match other data.
 const BYTES: std::ops::RangeInclusive<usize> = 16..=64;
 
-/// Tells the history on how many disks one of the values is that `op` has sent to a partition. A power cut at this moment
-/// would leave it there.
+/// Records in the history how many disks hold one of the values that `op` sent to a partition. Only
+/// bytes that would survive a power cut at this moment count.
 pub fn count(cluster: &Cluster, at: &At, op: OpId, values: &[u64]) {
     let plan = &cluster.plan;
     if !plan.all_in_sync() || !plan.keeps_copies() || cluster.below(LOOKED_FOR) > 0 {
@@ -31,7 +31,7 @@ pub fn count(cluster: &Cluster, at: &At, op: OpId, values: &[u64]) {
         })
     });
     let copies = on_disk.count() as u32;
-    cluster.mark("copies of an acknowledged record were counted");
+    cluster.mark("replicas of an acknowledged record were counted");
     let mut history = cluster.history.borrow_mut();
     let partition = history.partition(&format!("{}-{}", at.0, at.1));
     let wanted = topic.replication as u32;

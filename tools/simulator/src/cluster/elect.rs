@@ -1,4 +1,4 @@
-//! A client that has preferred replicas lead again, or asks for leaders where there are none.
+//! A client that requests preferred and unclean leader elections.
 
 use super::Cluster;
 use super::client::Client;
@@ -13,7 +13,7 @@ use std::time::Duration;
 const PREFERRED: i8 = 0;
 const UNCLEAN: i8 = 1;
 
-/// Asks for elections of one partition or all of them.
+/// Requests elections for one partition or for all.
 pub async fn elect(cluster: Rc<Cluster>) {
     let mut client = Client::new(&cluster);
     while !cluster.quiet.get() {
@@ -34,21 +34,21 @@ pub async fn elect(cluster: Rc<Cluster>) {
         let codes = topics.flat_map(|topic| topic.partition_result).map(|told| told.error_code);
         for code in codes {
             match ErrorCode::from_code(code) {
-                Some(ErrorCode::None) => cluster.mark("a leader was elected that was asked for"),
+                Some(ErrorCode::None) => cluster.mark("a requested election succeeded"),
                 Some(ErrorCode::ElectionNotNeeded) => {}
                 Some(ErrorCode::PreferredLeaderNotAvailable) => {
                     cluster.mark("a preferred leader was not available");
                 }
                 Some(ErrorCode::EligibleLeadersNotAvailable) => {
-                    cluster.mark("nobody could be elected");
+                    cluster.mark("no leader was eligible");
                 }
-                // so says a node that has not heard of the topic yet
+                // The node does not know the topic yet.
                 Some(ErrorCode::UnknownTopicOrPartition) => {}
-                error => return cluster.violation(format!("an election was answered {error:?}")),
+                error => return cluster.violation(format!("an election failed with {error:?}")),
             }
         }
         if answer.error_code != 0 {
-            return cluster.violation(format!("an election was answered {}", answer.error_code));
+            return cluster.violation(format!("an election failed with {}", answer.error_code));
         }
     }
 }

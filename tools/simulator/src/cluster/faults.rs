@@ -1,4 +1,4 @@
-//! What breaks while clients work, several things at once, and how it is made good again.
+//! Injects overlapping faults while clients run, and heals them.
 
 use super::plan::{Client as Kind, Fault, RESERVE_BYTES};
 use super::progress::{self, Trouble};
@@ -15,25 +15,25 @@ use std::path::PathBuf;
 use std::rc::Rc;
 use std::time::Duration;
 
-/// A node that cannot go on, or was asked to stop, must have ended by then.
+/// A node that has failed or was asked to stop must exit within this time.
 const ENDED: Duration = Duration::from_secs(60);
-/// A node that refuses to start has done so by then.
+/// A node that refuses to start exits within this time.
 const REFUSED: Duration = Duration::from_secs(5);
-/// So many times longer may it take where operations of the disk stall: at a stop two checkpoints, one behind the other, sync
-/// dozens of files.
+/// The timeout multiplier while the disk stalls: a shutdown takes two consecutive checkpoints,
+/// which sync dozens of files.
 const STALLING: u32 = 10;
 
-/// What a fault leaves to be done when it is over.
+/// The checks and cleanup that remain when a fault ends.
 enum After {
-    /// A sync of a WAL had to fail on this node, and the node to end.
+    /// A WAL sync was set to fail on this node, which must then exit.
     Synced(usize),
-    /// This node had next to no room.
+    /// This node had almost no free space.
     Full(usize),
-    /// A bit of this node's WAL is wrong.
+    /// A bit in this node's WAL is flipped.
     Flipped(usize, BitFlip, PathBuf),
-    /// Bits of segments are.
+    /// Bits in segments are flipped.
     Segments(Vec<BitFlip>),
-    /// This node got no CPU.
+    /// This node is paused.
     Paused(usize),
 }
 
@@ -49,7 +49,7 @@ impl After {
     }
 }
 
-/// Rounds of faults, each with time to work before.
+/// Runs rounds of faults, each preceded by a fault-free period.
 pub async fn break_things(cluster: &Rc<Cluster>) {
     cluster.tails_fall.set(cluster.plan.tails_fall());
     for _ in 0..cluster.plan.rounds {
@@ -59,7 +59,7 @@ pub async fn break_things(cluster: &Rc<Cluster>) {
             let kinds = &cluster.plan.kinds;
             let kind = kinds[cluster.below(kinds.len() as u64) as usize];
             let index = cluster.below(cluster.nodes.len() as u64) as usize;
-            // A node in trouble is left alone: how it ends is looked at.
+            // Spare a node that already has a fault, because the way it exits is checked.
             if after.iter().all(|after: &After| after.node() != Some(index)) {
                 widen(&mut trouble, cluster, kind, index);
                 after.extend(begin(cluster, kind, index).await);
@@ -108,7 +108,7 @@ fn widen(trouble: &mut Trouble, cluster: &Cluster, kind: Fault, index: usize) {
     }
 }
 
-/// No more faults; every node runs.
+/// Ends all faults and starts every node that is down.
 pub async fn heal(cluster: &Cluster) {
     cluster.tails_fall.set(false);
     lasting::heal(cluster);
@@ -120,7 +120,7 @@ pub async fn heal(cluster: &Cluster) {
     run_again(cluster).await;
 }
 
-/// A node ends and comes back when others lead what it led.
+/// Stops or crashes a node, and restarts it once other nodes have taken over its leaderships.
 pub async fn end_for_a_while(cluster: &Cluster, index: usize) {
     let node = &cluster.nodes[index];
     match cluster.below(3) {
@@ -132,7 +132,7 @@ pub async fn end_for_a_while(cluster: &Cluster, index: usize) {
     run_again(cluster).await;
 }
 
-/// Network and disks are as they were.
+/// Restores the network and the disks.
 pub fn calm(cluster: &Cluster) {
     if cluster.voter_doom.take() == VoterDoom::Fell {
         cluster.mark("a node lost power when it voted");
@@ -202,7 +202,7 @@ async fn begin(cluster: &Rc<Cluster>, kind: Fault, index: usize) -> Option<After
             cluster.mark("a disk was full");
             let left = [RESERVE_BYTES / 2, 64 << 10][cluster.below(2) as usize];
             node.with_disk(|disk| disk.faults_mut().capacity = disk.used() + left);
-            // It needs a file of the WAL for each shard; without room for those it may end.
+            // The node needs a WAL file per shard, and may exit without space for them.
             let wal = SHARDS_MAX * cluster.plan.wal_file_bytes;
             return (left < RESERVE_BYTES / 2 || left <= wal).then_some(After::Full(index));
         }
@@ -220,7 +220,7 @@ async fn begin(cluster: &Rc<Cluster>, kind: Fault, index: usize) -> Option<After
             }
         }
         Fault::Pause => {
-            cluster.mark("a node got no CPU");
+            cluster.mark("a node was paused");
             node.pause();
             return Some(After::Paused(index));
         }
@@ -250,8 +250,8 @@ async fn kill_after_acknowledgement(cluster: &Cluster, index: usize) -> Option<A
     Some(After::Paused(index))
 }
 
-/// Has somebody fall who votes for the one that takes over from a node that fell: the vote must be known afterwards. Or has
-/// votes come so late that their candidates have asked again.
+/// After a node has crashed, crashes the next node that votes in the election, which must remember
+/// its vote. Or delays votes until their candidates have started another election.
 fn trouble_voters(cluster: &Cluster) {
     const STALL: Duration = Duration::from_millis(1_500);
     if cluster.plan.voters_fall() {
@@ -276,18 +276,18 @@ pub async fn stop(cluster: &Cluster, node: &NodeHandle) {
     cluster.mark("a node was stopped");
     node.stop();
     if !ends_within(node, ENDED).await {
-        cluster.violation("a node that was asked to stop did not".to_owned());
+        cluster.violation("a node did not stop when requested".to_owned());
     }
 }
 
-/// Whether the life of `node` ends in time; a disk that stalls makes it longer.
+/// Whether `node` exits in time. A stalling disk extends the timeout.
 async fn ends_within(node: &NodeHandle, patience: Duration) -> bool {
     let stalls = node.with_disk(|disk| disk.faults_mut().stall > 0.0);
     let patience = if stalls { patience * STALLING } else { patience };
     timeout(patience, node.ended()).await.is_ok()
 }
 
-/// Lives that end while they begin, some of them several times in a row.
+/// Crashes a node during startup, up to three times in a row.
 async fn crash_at_boot(cluster: &Cluster, index: usize) {
     let node = &cluster.nodes[index];
     node.crash(any_crash(cluster));
@@ -310,23 +310,23 @@ fn cut(cluster: &Cluster, index: usize, kind: Fault) {
     let other = (index + 1 + cluster.below(others as u64) as usize) % nodes.len();
     match kind {
         Fault::Cut => {
-            cluster.mark("two nodes did not see each other");
+            cluster.mark("the link between two nodes was cut");
             world.cut(&nodes[index], &nodes[other]);
         }
         Fault::Alone => {
-            cluster.mark("a node was alone");
+            cluster.mark("a node was isolated");
             let rest = nodes.iter().enumerate().filter(|(at, _)| *at != index);
             rest.for_each(|(_, node)| world.cut(&nodes[index], node));
         }
         Fault::OneWay => {
-            cluster.mark("a node was not heard");
+            cluster.mark("a node's outgoing traffic was cut");
             let all = cluster.below(2) == 0;
             let heard = |at: usize| at != index && (all || at == other);
             let deaf = (0..nodes.len()).filter(|at| heard(*at));
             deaf.for_each(|at| world.cut_one_way(&nodes[index], &nodes[at]));
         }
         Fault::Bridge => {
-            cluster.mark("two halves met in one node only");
+            cluster.mark("two halves were connected through one node only");
             for a in (0..nodes.len()).filter(|a| *a != index) {
                 for b in (0..a).filter(|b| *b != index && (a + b) % 2 == 1) {
                     world.cut(&nodes[a], &nodes[b]);
@@ -334,7 +334,7 @@ fn cut(cluster: &Cluster, index: usize, kind: Fault) {
             }
         }
         _ => {
-            cluster.mark("clients did not see a node");
+            cluster.mark("clients were cut off from a node");
             world.cut(world.driver(), &nodes[index]);
         }
     }
@@ -351,13 +351,13 @@ fn refuse_sync(index: usize, node: &NodeHandle) -> Option<After> {
     Some(After::Synced(index))
 }
 
-/// Kills a node and flips a bit in its WAL: it must not start, or not need the frame.
+/// Kills a node and flips a bit in its WAL. It must refuse to start, unless the frame is obsolete.
 async fn flip_in_wal(cluster: &Cluster, index: usize) -> Option<After> {
     let node = &cluster.nodes[index];
     node.crash(Crash::Kill);
     node.ended().await;
     let Some((flip, path)) = damage::flip_a_frame(node, &|bound| cluster.below(bound)) else {
-        cluster.mark("no frame of the WAL to harm");
+        cluster.mark("no WAL frame to corrupt");
         return None;
     };
     cluster.crashes.set(cluster.crashes.get() + 1);
@@ -368,7 +368,8 @@ async fn flip_in_wal(cluster: &Cluster, index: usize) -> Option<After> {
 fn flip_in_segments(cluster: &Cluster, node: &NodeHandle) -> Option<After> {
     let below = |bound| cluster.below(bound);
     let flips = (0..1 + below(3)).filter_map(|_| damage::flip_a_batch(node, &below));
-    // A reassignment gives up records that are corrupt on all its sources, then deletes the sources.
+    // A reassignment gives up records that are corrupt on all its sources, then deletes the
+    // sources.
     let mut movable = cluster.partitions.borrow().clone();
     movable.retain(|_| cluster.with(Kind::Reassigner));
     let before: Vec<Stored> = movable.iter().map(|at| Stored::read(node, at)).collect();
@@ -378,11 +379,11 @@ fn flip_in_segments(cluster: &Cluster, node: &NodeHandle) -> Option<After> {
         flips.drain(..).rev().for_each(BitFlip::undo);
     }
     if flips.is_empty() {
-        cluster.mark("no segment to harm");
+        cluster.mark("no segment to corrupt");
         return None;
     }
     cluster.mark("a bit flipped in a segment");
-    cluster.damage(true);
+    cluster.set_corrupted(true);
     Some(After::Segments(flips))
 }
 
@@ -393,7 +394,7 @@ async fn end(cluster: &Cluster, after: After) {
             let node = &cluster.nodes[index];
             node.with_disk(|disk| disk.faults_mut().capacity = DiskFaults::default().capacity);
             if !node.is_running() {
-                cluster.mark("a disk without any room ended a node");
+                cluster.mark("a full disk stopped a node");
                 cluster.forget_life(index);
             }
         }
@@ -403,43 +404,43 @@ async fn end(cluster: &Cluster, after: After) {
         }
         After::Segments(flips) => {
             flips.into_iter().rev().for_each(BitFlip::undo);
-            cluster.damage(false);
+            cluster.set_corrupted(false);
         }
         After::Paused(index) => cluster.nodes[index].resume(),
     }
 }
 
-/// A node must end at the first sync of its WAL that fails; what it could not sync is gone then.
+/// A node must exit at the first failed WAL sync; its unsynced data is then lost.
 async fn ended_for_its_sync(cluster: &Cluster, index: usize) {
     let node = &cluster.nodes[index];
     if node.with_disk(|disk| disk.rules()) > 0 {
-        return cluster.mark("no sync came to fail");
+        return cluster.mark("the sync fault never triggered");
     }
     match ends_within(node, ENDED).await {
-        true => cluster.mark("a failed sync ended a node"),
-        false => cluster.violation("a node went on after its WAL was not synced".to_owned()),
+        true => cluster.mark("a failed sync stopped a node"),
+        false => cluster.violation("a node continued after a failed WAL sync".to_owned()),
     }
     cluster.forget_life(index);
     node.power_cut();
 }
 
-/// A node with a damaged WAL has said so, or did not look there.
+/// A node with a corrupt WAL must report the corruption, unless it never read the frame.
 async fn refused_its_wal(cluster: &Cluster, index: usize, path: &std::path::Path) {
     let node = &cluster.nodes[index];
     if !ends_within(node, REFUSED).await {
-        return cluster.mark("a bit flipped in a WAL where nobody looked");
+        return cluster.mark("a bit flipped in an unread WAL frame");
     }
     let reason = cluster.forget_life(index);
     let named = format!("WAL {} is corrupt at ", path.display());
     match reason {
-        Some(reason) if reason.contains(&named) => cluster.mark("a node refused a damaged WAL"),
-        // Another fault ended it.
+        Some(reason) if reason.contains(&named) => cluster.mark("a node rejected a corrupt WAL"),
+        // Another fault stopped the node.
         None => {}
         Some(reason) if reason.contains("no storage space") => {
-            cluster.mark("a disk without any room ended a node");
+            cluster.mark("a full disk stopped a node");
         }
         Some(reason) => {
-            cluster.violation(format!("a damaged {} was met with {reason}", path.display()));
+            cluster.violation(format!("corruption in {} led to {reason}", path.display()));
         }
     }
 }

@@ -1,5 +1,5 @@
-//! After healing, in some seeds: a node that does not vote on metadata dies, is forgotten while partitions are to go to it,
-//! and comes back with what it had.
+//! Scenario after healing, in some seeds: a node that is not a metadata voter dies, is unregistered
+//! while reassignments to it are pending, and restarts with its old data.
 
 use super::client::Client;
 use super::{Cluster, judge, reassign, voters};
@@ -9,13 +9,13 @@ use runtime::time::{sleep, timeout};
 use std::rc::Rc;
 use std::time::Duration;
 
-/// A dead node can be forgotten so long after its end.
+/// A dead node can be unregistered within this time after its exit.
 const FORGOTTEN: Duration = Duration::from_secs(20);
-/// Partitions that are asked to go to it.
+/// The number of reassignments to the dead node.
 const MOVES: u64 = 3;
 const LOOK_AGAIN: Duration = Duration::from_millis(50);
 
-/// Everything must be as before.
+/// Afterwards every partition must have a leader and all its records.
 pub async fn one_is_forgotten(cluster: &Rc<Cluster>) -> Result<(), String> {
     if !cluster.plan.one_is_forgotten() {
         return Ok(());
@@ -37,15 +37,15 @@ pub async fn one_is_forgotten(cluster: &Rc<Cluster>) -> Result<(), String> {
         reassign::ask(&mut client, &cluster.any_partition(), Some(vec![id])).await;
     }
     let forgotten = timeout(FORGOTTEN, forget(&mut client, id)).await;
-    forgotten.map_err(|_| format!("dead node {id:?} was not forgotten within {FORGOTTEN:?}"))?;
-    cluster.mark("a node was forgotten and came back");
+    forgotten.map_err(|_| format!("dead node {id:?} was not unregistered in {FORGOTTEN:?}"))?;
+    cluster.mark("a node was unregistered and restarted");
     cluster.crashes.set(cluster.crashes.get() + 1);
     cluster.start(index);
     judge::leaders_are_there(cluster).await?;
     judge::everything_is_read(cluster).await
 }
 
-/// Asks until the node is fenced and goes.
+/// Retries until the node is fenced and unregistered.
 async fn forget(client: &mut Client, id: BrokerId) {
     let request = UnregisterBrokerRequest::default().with_broker_id(id);
     let gone = [ErrorCode::None, ErrorCode::BrokerIdNotRegistered];

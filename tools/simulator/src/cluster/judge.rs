@@ -1,4 +1,5 @@
-//! After healing: leaders are there soon, everything acknowledged is read, all nodes know the same, nothing is left over.
+//! Liveness checks after healing: leaders are elected promptly, every acknowledged record is
+//! readable, all nodes have the same metadata, and no deleted files remain.
 
 use super::client::Client;
 use super::consume::Reader;
@@ -10,24 +11,25 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-/// Every node must serve so long after the last fault.
+/// Every node must be ready within this time after the last fault.
 const READY: Duration = Duration::from_secs(30);
-/// Every partition must have a leader that every node names so long after that.
+/// Within this further time, all nodes must report the same leader for every partition.
 const LEADERS: Duration = Duration::from_secs(3);
-/// Everything acknowledged must be read in so much time.
+/// All acknowledged records must be read within this time.
 const READ: Duration = Duration::from_secs(10);
-/// No partition may be on its way to other replicas then; one whose seal was broken rests first.
+/// All reassignments must end within this time; one whose seal was aborted backs off first.
 const ARRIVED: Duration = Duration::from_secs(70);
-/// All nodes must know the same then.
+/// All nodes must have the same metadata within this time.
 const AGREED: Duration = Duration::from_secs(10);
-/// Files of what was deleted must be gone then.
+/// The files of deleted partitions must be gone within this time.
 const LEFT_OVERS_GONE: Duration = Duration::from_secs(20);
 const LOOK_AGAIN: Duration = Duration::from_millis(50);
 
-/// Waits until every node serves, and all name the same leader for every partition.
+/// Waits until every node is ready and all report the same leader for every partition.
 ///
-/// One that was cut off names the leader of before until it has heard of another, and answers consumers up to the end
-/// that it knows, as a Kafka broker does: what is read then says nothing of what was acknowledged.
+/// A node that was isolated reports the old leader until it learns of the new one, and serves
+/// consumers up to its stale high watermark, as a Kafka broker does. Reads during that time prove
+/// nothing about acknowledged records.
 pub async fn leaders_are_there(cluster: &Rc<Cluster>) -> Result<(), String> {
     let ready = async {
         while !(0..cluster.nodes.len()).all(|index| cluster.is_ready(index)) {
@@ -50,7 +52,7 @@ pub async fn leaders_are_there(cluster: &Rc<Cluster>) -> Result<(), String> {
                 let answer = client.ask(node, &MetadataRequest::default().with_topics(None)).await;
                 missing = missing.or(match answer {
                     Ok(answer) => leaderless(cluster, &answer, &mut named),
-                    Err(_) => Some(format!("node {node} did not answer")),
+                    Err(_) => Some(format!("node {node} did not respond")),
                 });
             }
             match missing {
@@ -69,7 +71,8 @@ pub async fn leaders_are_there(cluster: &Rc<Cluster>) -> Result<(), String> {
     }
 }
 
-/// A partition without a leader, as a node sees it, or with another one than other nodes have `named` with its epoch.
+/// Describes a partition that has no leader in this response, or whose leader or epoch differs from
+/// what other nodes have `named`.
 fn leaderless(
     cluster: &Cluster,
     answer: &MetadataResponse,
@@ -103,13 +106,14 @@ pub async fn everything_is_read(cluster: &Rc<Cluster>) -> Result<(), String> {
     Ok(())
 }
 
-/// Sends the last batch of every producer to every partition once more: whoever leads must say where it stands.
+/// Resends every producer's last batch to each partition; the leader must return its original
+/// offset.
 pub async fn last_batches_stand(cluster: &Rc<Cluster>) -> Result<(), String> {
     let repeated = timeout(READ, produce::repeat_last(cluster)).await;
-    repeated.map_err(|_| format!("batches that were repeated were not answered in {READ:?}"))
+    repeated.map_err(|_| format!("resent batches got no response in {READ:?}"))
 }
 
-/// Has every node end and come back, one after the other, so that others lead what it led: everything must be as before.
+/// Restarts each node in turn so that leadership moves, and repeats the checks.
 pub async fn others_lead(cluster: &Rc<Cluster>) -> Result<(), String> {
     if !cluster.plan.ends_in_turn() {
         return Ok(());
@@ -119,11 +123,11 @@ pub async fn others_lead(cluster: &Rc<Cluster>) -> Result<(), String> {
         leaders_are_there(cluster).await?;
         last_batches_stand(cluster).await?;
     }
-    cluster.mark("all nodes ended and came back, one after the other");
+    cluster.mark("all nodes restarted in turn");
     everything_is_read(cluster).await
 }
 
-/// Waits until no partition changes its replicas any more.
+/// Waits until no reassignment is in progress.
 pub async fn nothing_is_on_its_way(cluster: &Rc<Cluster>) -> Result<(), String> {
     if !cluster.with(Kind::Reassigner) {
         return Ok(());
@@ -143,7 +147,7 @@ pub async fn nothing_is_on_its_way(cluster: &Rc<Cluster>) -> Result<(), String> 
     })
 }
 
-/// Whether all nodes name the same topics and leaders, and no files are left of what is gone.
+/// Checks that all nodes report the same topics and leaders, and keep no files of removed replicas.
 pub async fn nodes_agree(cluster: &Rc<Cluster>) -> Result<(), String> {
     let mut client = Client::new(cluster);
     let agreed = async {
@@ -162,7 +166,7 @@ pub async fn nodes_agree(cluster: &Rc<Cluster>) -> Result<(), String> {
             let found = node.with_disk(|disk| disk.files(left_over));
             if let Some(path) = found.first() {
                 let path = path.display();
-                cluster.violation(format!("node {index}: {path} was deleted and is still there"));
+                cluster.violation(format!("node {index}: {path} was deleted but still exists"));
             }
         }
         let known = view(client.metadata().await);
@@ -171,9 +175,9 @@ pub async fn nodes_agree(cluster: &Rc<Cluster>) -> Result<(), String> {
             let Some((topic, partition)) = partition_of(&path) else { continue };
             let path = path.display();
             match known.get(topic).map(|told| told.iter().find(|told| told.index == partition)) {
-                None => cluster.violation(format!("node {index}: {path} of no topic is there")),
+                None => cluster.violation(format!("node {index}: {path} belongs to no topic")),
                 Some(told) if told.is_none_or(|told| !told.replicas.contains(&id)) => {
-                    cluster.violation(format!("node {index}: {path} of other nodes is there"));
+                    cluster.violation(format!("node {index}: {path} belongs to other nodes"));
                 }
                 Some(_) => {}
             }
@@ -182,14 +186,14 @@ pub async fn nodes_agree(cluster: &Rc<Cluster>) -> Result<(), String> {
     Ok(())
 }
 
-/// The partition in whose directory a file lies.
+/// The partition whose directory contains this file.
 pub fn partition_of(path: &std::path::Path) -> Option<(&str, i32)> {
     let dir = path.parent()?.file_name()?.to_str()?;
     let (topic, index) = dir.rsplit_once('-')?;
     Some((topic, index.parse().ok()?)).filter(|(topic, _)| *topic != "wal")
 }
 
-/// What a node says of a partition.
+/// One partition in a node's Metadata response.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Told {
     pub index: i32,
@@ -204,15 +208,15 @@ async fn difference(cluster: &Cluster, client: &mut Client) -> Option<String> {
     let mut first: Option<View> = None;
     for node in 0..cluster.nodes.len() {
         let answer = client.ask(node, &MetadataRequest::default().with_topics(None)).await;
-        let Ok(answer) = answer else { return Some(format!("node {node} did not answer")) };
+        let Ok(answer) = answer else { return Some(format!("node {node} did not respond")) };
         if cluster.with(Kind::Voters) && voters::describe(client, node).await.is_err() {
-            return Some(format!("node {node} does not know who leads the metadata"));
+            return Some(format!("node {node} does not know the metadata leader"));
         }
         let view = view(answer);
         for (topic, there) in cluster.expected.borrow().iter() {
             if view.contains_key(topic) != *there {
                 let what =
-                    if *there { "was created and is gone" } else { "was deleted and is there" };
+                    if *there { "was created but is missing" } else { "was deleted but exists" };
                 return Some(format!("node {node}: topic {topic} {what}"));
             }
         }

@@ -1,7 +1,8 @@
 //! Scenario: a replica restarts far behind, and a second replica stops before it has caught up.
 //!
-//! The group then needs the lagging replica for its majority. With bit rot, the only replica that it
-//! can copy from is corrupt in one partition, which must not hold up the group's other partitions.
+//! The group then needs the lagging replica for its majority. With bit rot, the only replica that
+//! it can copy from is corrupt in one partition, which must not hold up the group's other
+//! partitions.
 
 use super::client::Client;
 use super::features::Feature;

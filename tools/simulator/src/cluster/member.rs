@@ -1,8 +1,8 @@
 //! A classic consumer group while its coordinator changes: members join, commit, leave and die.
 //!
-//! No partition has two owners in one generation, whichever nodes coordinated it; what a member committed is what the next
-//! owner is told; and once everything is well again, all members that are left come to stand in one generation that shares
-//! out every partition.
+//! Checks that no partition has two owners in one generation, whichever nodes coordinated it; that
+//! the next owner fetches the offsets that a member committed; and that after healing all remaining
+//! members settle in one generation that assigns every partition.
 
 use super::coordinated::{Coordinated, Offsets, PATIENCE, Refusal};
 use super::{At, Cluster};
@@ -16,21 +16,22 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-/// An answer to a member that joins takes as long as the others do.
+/// A JoinGroup response waits for the other members.
 const REBALANCE: Duration = Duration::from_secs(15);
-/// After healing all members stand in one generation by then: some that died are waited for, and some answers are lost.
+/// After healing, all members must be in one generation within this time. It allows for waiting on
+/// dead members and for lost responses.
 const SETTLED: Duration = Duration::from_secs(60);
 /// The longest pause between heartbeats.
 const PAUSE_MS: u64 = 500;
 
-/// What the members of one group share.
+/// The state that the members of one group share.
 struct Group {
     name: String,
     partitions: Vec<At>,
-    /// Who owned a partition in a generation.
+    /// The owner of each partition in each generation.
     owners: RefCell<BTreeMap<(i32, At), StrBytes>>,
     offsets: Offsets,
-    /// In which generation each member stands, after healing.
+    /// The current generation of each member, after healing.
     standing: RefCell<Vec<Option<i32>>>,
     settled: Cell<bool>,
 }
@@ -48,7 +49,7 @@ struct Member {
     id: StrBytes,
 }
 
-/// Runs a group until the run is quiet, and until it has settled then.
+/// Runs a group until the run is quiet and the group has settled.
 pub async fn members(cluster: Rc<Cluster>) {
     let count = 2 + cluster.below(2) as usize;
     let partitions = (0..cluster.plan.topics[0].partitions).map(|at| ("t0".to_owned(), at));
@@ -82,12 +83,12 @@ impl Member {
         };
         if let Err(error) = lived.await {
             let name = &self.group.name;
-            self.cluster.violation(format!("a member of group {name} was answered {error:?}"));
+            self.cluster.violation(format!("a member of group {name} got {error:?}"));
             self.group.settled.set(true);
         }
     }
 
-    /// Joins, works for a while, and leaves, dies or goes on as the same member.
+    /// Joins, works for a while, then leaves, dies or continues as the same member.
     async fn membership(&mut self) -> Result<(), Refusal> {
         let Some(joined) = self.join().await? else { return Ok(()) };
         self.coordinated.check(&joined.owned, &self.group.offsets).await?;
@@ -115,10 +116,10 @@ impl Member {
         Ok(())
     }
 
-    /// Joins the group and gets partitions; nothing if it has to try again.
+    /// Joins the group and gets an assignment; `None` if the member must retry.
     async fn join(&mut self) -> Result<Option<Joined>, Refusal> {
         let request = requests::join(&self.group.name, &self.id);
-        // an id that a coordinator gives comes with an error
+        // The coordinator assigns the member id together with this error.
         let code = |answer: &JoinGroupResponse| match ErrorCode::from_code(answer.error_code) {
             Some(ErrorCode::MemberIdRequired) => ErrorCode::None.code(),
             _ => answer.error_code,
@@ -141,14 +142,15 @@ impl Member {
             let other = self.group.owners.borrow_mut().insert(key, self.id.clone());
             if let Some(other) = other.filter(|other| *other != self.id) {
                 let (id, generation) = (&self.id, joined.generation);
-                let what = format!("{at:?}: of {other:?} and {id:?} in generation {generation}");
+                let what =
+                    format!("{at:?}: owned by {other:?} and {id:?} in generation {generation}");
                 self.cluster.violation(what);
             }
         }
         Ok(Some(joined))
     }
 
-    /// Whether it is a member of this generation still.
+    /// Sends a heartbeat; returns whether this is still a member of the generation.
     async fn beat(&mut self, generation: i32) -> Result<bool, Refusal> {
         let beat = requests::heartbeat(&self.group.name, generation, &self.id);
         let code = |answer: &HeartbeatResponse| answer.error_code;
@@ -156,7 +158,7 @@ impl Member {
         Ok(self.allowed(answer)?.is_some())
     }
 
-    /// Commits one of its partitions a little further; false if it is to join again.
+    /// Commits the next offset of an owned partition; returns false if the member must rejoin.
     async fn commit(&mut self, joined: &Joined) -> Result<bool, Refusal> {
         let nth = self.cluster.below(joined.owned.len().max(1) as u64) as usize;
         let Some(at) = joined.owned.get(nth) else { return Ok(true) };
@@ -169,7 +171,7 @@ impl Member {
         Ok(is_done)
     }
 
-    /// After healing: joins and stays until all members stand in one generation.
+    /// After healing: joins and stays until all members are in one generation.
     async fn settle(&mut self) -> Result<(), Refusal> {
         let began = Instant::now();
         let mut joined = None;
@@ -177,7 +179,7 @@ impl Member {
             if began.elapsed() > SETTLED {
                 let (name, standing) = (&self.group.name, self.group.standing.borrow());
                 let what = format!("group {name} has not settled {SETTLED:?} after healing");
-                self.cluster.violation(format!("{what}: its members stand in {standing:?}"));
+                self.cluster.violation(format!("{what}: member generations are {standing:?}"));
                 self.group.settled.set(true);
                 return Ok(());
             }
@@ -214,7 +216,7 @@ impl Member {
         }
     }
 
-    /// Takes refusals that a member has to live with for "try again".
+    /// Turns the errors that a member must expect into a retry.
     fn allowed<T>(&mut self, answer: Result<Option<T>, Refusal>) -> Result<Option<T>, Refusal> {
         match answer {
             Err(Some(ErrorCode::RebalanceInProgress | ErrorCode::IllegalGeneration)) => Ok(None),

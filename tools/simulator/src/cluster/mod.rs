@@ -1,8 +1,10 @@
-//! Three to seven nodes under seeded faults: clients find leaders that change, things break (several at once), and when
-//! everything is well again, leaders must be there soon and everything acknowledged must be read, once.
+//! Three to seven nodes under seeded, overlapping faults, with clients that follow leader changes.
+//! After healing, leaders must be elected promptly and every acknowledged record must be read
+//! exactly once.
 //!
-//! First safety: the history is judged by the checker, and the rules of Raft at every step ([`raft_rules`]). Then, after
-//! healing, liveness ([`judge`]). [`plan`] is what a seed stands for, and [`features`] what it adds to that.
+//! Safety: the checker validates the history, and Raft's invariants are checked at every step
+//! ([`raft_rules`]). Liveness is checked after healing ([`liveness`]). [`plan`] derives a run from
+//! its seed, and [`features`] adds to that.
 
 mod bulk;
 mod churn;

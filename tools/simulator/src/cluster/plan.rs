@@ -1,5 +1,5 @@
-//! What a seed stands for in a cluster: nodes, topics, clients, faults, how network and disks are (a swarm: every seed
-//! leaves something out).
+//! Derives a cluster run from its seed: nodes, topics, clients, faults, network and disks. As in
+//! swarm testing, every seed leaves something out.
 
 use super::At;
 use super::features::{self, Feature, Features};
@@ -11,7 +11,7 @@ use std::time::Duration;
 
 pub const CLIENT_PORT: u16 = 9092;
 pub const PEER_PORT: u16 = 9093;
-/// Free space below which produce is refused.
+/// Free space below which produce requests are rejected.
 pub const RESERVE_BYTES: u64 = 16 << 20;
 /// The size of each node's volume with [`Feature::SmallVolume`].
 pub const SMALL_VOLUME_BYTES: u64 = 64 << 20;
@@ -24,24 +24,25 @@ pub struct Plan {
     pub seed: u64,
     pub features: Features,
     pub nodes: usize,
-    /// The first so many nodes vote on metadata; the others only listen.
+    /// The first this many nodes are metadata voters; the others are observers.
     pub voters: usize,
     pub topics: Vec<Topic>,
     pub producers: u64,
     pub consumers: u64,
     pub clients: Vec<Client>,
-    /// Producers send several batches before they hear of the first.
+    /// Producers keep several batches in flight.
     pub pipelining: bool,
-    /// Nodes stand in racks, and some consumers read from the replica in theirs.
+    /// Nodes have racks, and some consumers read from the replica in their own rack.
     pub racks: bool,
     /// Some producers have no id and send once.
     pub plain: bool,
-    /// How often something breaks.
+    /// The number of fault rounds.
     pub rounds: u64,
     pub kinds: Vec<Fault>,
     /// All nodes lose power before everything is read a last time.
     pub ends_dark: bool,
-    /// Names are durable only once their directory was synced, as POSIX has it; else in order and with any sync.
+    /// Directory entries are durable only after a directory sync, as in POSIX. Otherwise they
+    /// become durable in order, with any sync.
     pub strict_names: bool,
     pub latency: Range<Duration>,
     pub loss: f64,
@@ -61,24 +62,24 @@ pub struct Topic {
     pub replication: i16,
 }
 
-/// A client beside producers and consumers.
+/// A client other than producers and consumers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Client {
-    /// Makes, writes to and deletes topics.
+    /// Creates, writes to and deletes topics.
     Churn,
-    /// Makes topics that stay while things break; all producers write to them as soon as they are there.
+    /// Creates permanent topics during faults; all producers write to them as soon as they exist.
     Founder,
     /// DeleteRecords.
     Deleter,
-    /// A group without members whose offsets come and go.
+    /// A group without members that commits and fetches offsets.
     Committer,
-    /// A group whose members come, go and die.
+    /// A group whose members join, leave and die.
     Members,
-    /// Partitions change their replicas.
+    /// Reassigns partitions.
     Reassigner,
-    /// Preferred replicas lead again.
+    /// Requests leader elections.
     Elector,
-    /// Who votes on metadata changes.
+    /// Adds and removes metadata voters.
     Voters,
 }
 
@@ -103,7 +104,7 @@ pub enum Fault {
     WalFlip,
     SegmentFlip,
     Clock,
-    /// Not among [`Fault::ALL`], so that seeds without it are what they were.
+    /// Not in [`Fault::ALL`], so that it does not shift the random draws of other seeds.
     Pause,
     /// Of [`Feature::ProcessCrashes`]: processes die right after a batch is acknowledged.
     KillAfterAcknowledgement,
@@ -136,14 +137,14 @@ impl Fault {
     ];
 }
 
-/// Clients that are not drawn, so that seeds without them are what they were.
+/// Clients derived from `batches` rather than drawn, so that they do not shift the random draws.
 fn not_drawn(batches: u64) -> impl Iterator<Item = Client> {
     let founder = batches.is_multiple_of(5).then_some(Client::Founder);
     let members = (batches % 8 < 3).then_some(Client::Members);
     of_membership(batches).chain(founder).chain(members)
 }
 
-/// Who changes which nodes do what.
+/// The clients that change replicas, leaders and voters.
 fn of_membership(batches: u64) -> impl Iterator<Item = Client> {
     let all = [(Client::Reassigner, 1), (Client::Elector, 3), (Client::Voters, 9)];
     let chosen =
@@ -291,17 +292,17 @@ impl Plan {
         1_024 + 6 * self.value_bytes
     }
 
-    /// Whether a second node falls after the first, at the moment in which it votes.
+    /// Whether a second node crashes after the first, at the moment when it votes.
     pub fn voters_fall(&self) -> bool {
         self.batches.is_multiple_of(4)
     }
 
-    /// Whether the disks of all others are slow after a node fell, while they vote.
+    /// Whether all disks are slow during the election that follows a crash.
     pub fn voters_are_slow(&self) -> bool {
         self.batches % 4 == 2
     }
 
-    /// Whether nodes fall soon after a tail of one of their logs was replaced.
+    /// Whether nodes crash soon after the tail of one of their Raft logs was replaced.
     pub fn tails_fall(&self) -> bool {
         self.batches % 4 == 1
     }
@@ -311,7 +312,7 @@ impl Plan {
         (self.batches / 4).is_multiple_of(3)
     }
 
-    /// Whether disks keep what was written to them, nothing is deleted, and replicas stay where they are.
+    /// Whether disks keep their data, nothing is deleted, and replicas are not reassigned.
     pub fn keeps_copies(&self) -> bool {
         let harm = [Fault::WalFlip, Fault::SegmentFlip, Fault::Corruption];
         !self.kinds.iter().any(|kind| harm.contains(kind))
@@ -323,22 +324,22 @@ impl Plan {
         self.batches.is_multiple_of(2)
     }
 
-    /// Whether nodes get no CPU for a while.
+    /// Whether nodes are paused for a while.
     pub fn nodes_are_paused(&self) -> bool {
         (self.batches / 2).is_multiple_of(3)
     }
 
-    /// Whether after healing every node ends once more, one after the other, and others lead what it led.
+    /// Whether a rolling restart follows healing, so that every leadership moves.
     pub fn ends_in_turn(&self) -> bool {
         self.batches % 7 < 2
     }
 
-    /// Whether a node is forgotten after healing, and comes back.
+    /// Whether a node is unregistered after healing and then restarts.
     pub fn one_is_forgotten(&self) -> bool {
         (self.batches / 3).is_multiple_of(2)
     }
 
-    /// Whether bits of one replica flip after healing, for good.
+    /// Whether one replica is permanently corrupted after healing.
     pub fn one_rots(&self) -> bool {
         self.batches % 5 < 2
     }
@@ -353,7 +354,7 @@ impl Plan {
         }
     }
 
-    /// The network as it is while nobody harms it.
+    /// The network conditions while no fault is active.
     pub fn network(&self) -> NetworkFaults {
         NetworkFaults { latency: self.latency.clone(), loss: self.loss, ..NetworkFaults::default() }
     }

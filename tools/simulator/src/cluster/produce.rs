@@ -1,5 +1,5 @@
-//! Producers. An idempotent one sends a batch until a leader says where it stands, and asks again later, when another
-//! node leads: it must be told the same. A plain one sends once.
+//! Producers. An idempotent producer retries a batch until a leader returns its offset, and resends
+//! it later, when another node may lead: the offset must be the same. A plain producer sends once.
 
 use super::client::Client;
 use super::features::Feature;
@@ -19,11 +19,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
-/// Batches on their way at once: as many as a leader remembers for deduplication.
+/// The maximum of batches in flight: as many as a leader remembers for deduplication.
 const BATCHES_MAX: u64 = 5;
-/// Between batches that are on their way together, at most.
+/// The longest pause between pipelined batches.
 const PAUSE_US: u64 = 100_000;
-/// A client asks another node when one does not answer for so long.
+/// The producer tries another node after this long without a response.
 const PATIENCE: Duration = Duration::from_secs(3);
 /// Where producer state is bounded, a partition may reject a new producer for minutes. The producer
 /// continues there without its id after this time.
@@ -39,33 +39,34 @@ struct Batch {
     is_idempotent: bool,
 }
 
-/// What a leader said about a batch.
+/// The leader's response for one batch.
 enum Answer {
     Stands(i64),
     Error(Option<ErrorCode>),
 }
 
-/// The last batch of each partition that a producer, by its process, wrote to, with its base offset.
+/// A producer's process number, and its last batch and base offset for each partition.
 pub type LastBatches = (u32, BTreeMap<At, (Bytes, i64)>);
 
-/// Whoever writes.
+/// An idempotent or plain producer.
 pub struct Producer {
     cluster: Rc<Cluster>,
     client: Client,
     process: u32,
-    /// Absent for plain ones.
+    /// `None` for a plain producer.
     id: Option<i64>,
     acks: i16,
     sequences: BTreeMap<At, i32>,
     /// Partitions that never accepted this producer's id.
     unadmitted: BTreeSet<At>,
-    /// Batches.
+    /// The number of batches sent.
     sent: u64,
     /// The last batch of each partition, with its base offset.
     last: BTreeMap<At, (Bytes, i64)>,
 }
 
-/// Writes until the run is quiet or its batches are sent; every batch that an idempotent one began it brings to an end.
+/// Writes until the run is quiet or all batches are sent. An idempotent producer completes every
+/// batch that it starts.
 pub async fn produce(cluster: Rc<Cluster>) {
     let is_plain = cluster.plan.plain && cluster.below(2) == 0;
     let mut producer = match is_plain {
@@ -84,7 +85,7 @@ pub async fn produce(cluster: Rc<Cluster>) {
     producer.ends();
 }
 
-/// Sends the last batches of all producers once more, until each was answered.
+/// Resends the last batches of all producers until each has a response.
 pub async fn repeat_last(cluster: &Rc<Cluster>) {
     let ended = cluster.last_batches.borrow().clone();
     for (process, last) in ended {
@@ -133,13 +134,13 @@ impl Producer {
         Producer::new(client, Some(id))
     }
 
-    /// It writes no more; others may repeat what it wrote last.
+    /// Ends the producer and saves its last batches for [`repeat_last`].
     pub fn ends(self) {
         self.cluster.last_batches.borrow_mut().push((self.process, self.last));
     }
 
-    /// Writes one batch, or several before it hears of the first; an idempotent producer does not go on before they stand.
-    /// False after a violation.
+    /// Writes one batch, or several pipelined ones. An idempotent producer waits until they are
+    /// appended. Returns false after a violation.
     pub async fn write(&mut self, at: &At) -> bool {
         let pipelines = self.cluster.plan.pipelining;
         let count = if pipelines { 1 + self.cluster.below(BATCHES_MAX) } else { 1 };
@@ -179,7 +180,8 @@ impl Producer {
         Batch { op, values, records, created: Instant::now(), is_idempotent: id.is_some() }
     }
 
-    /// Sends until every batch stands in the log. False if one is refused, which is a violation.
+    /// Retries until every batch is appended. Returns false if one is rejected, which is a
+    /// violation.
     async fn bring_in(&mut self, at: &At, mut left: Vec<Batch>) -> bool {
         while !left.is_empty() {
             let is_new = self.cluster.has(Feature::ProducerBound) && !self.last.contains_key(at);
@@ -194,13 +196,13 @@ impl Producer {
                 match answers.next() {
                     Some(Answer::Stands(base)) => self.stands(at, batch, base),
                     Some(Answer::Error(error)) if !may_retry(error) => {
-                        let what = format!("produce to {at:?} was answered {error:?}");
+                        let what = format!("produce to {at:?} failed with {error:?}");
                         self.cluster.violation(what);
                         self.cluster.end(batch.op, Outcome::Info);
                         return false;
                     }
                     Some(Answer::Error(_)) => {
-                        self.cluster.mark("produce answered with a retriable error");
+                        self.cluster.mark("produce failed with a retriable error");
                         again.push(batch);
                     }
                     None => again.push(batch),
@@ -208,7 +210,7 @@ impl Producer {
             }
             left = again;
             if lost {
-                self.cluster.mark("produce repeated on a new connection");
+                self.cluster.mark("produce retried on a new connection");
             }
             if !left.is_empty() {
                 self.client.forget_leaders();
@@ -239,7 +241,7 @@ impl Producer {
                     self.stands(at, batch, base);
                 }
                 Some(Answer::Error(error)) if !may_retry(error) => {
-                    self.cluster.violation(format!("produce to {at:?} was answered {error:?}"));
+                    self.cluster.violation(format!("produce to {at:?} failed with {error:?}"));
                     self.cluster.end(batch.op, Outcome::Info);
                     return None;
                 }
@@ -252,7 +254,7 @@ impl Producer {
         self.cluster.mark("a batch was sent by a plain producer");
         self.client.forget_leaders();
         if lost {
-            // What the old connection still carries may come after what the new one brings: another client.
+            // Requests on the old connection may arrive after new ones, so count as a new client.
             self.process = self.cluster.process();
         }
         Some(acknowledged)
@@ -293,8 +295,8 @@ impl Producer {
         }
     }
 
-    /// Sends a batch that stands in the log again, as a client does that never got the answer: whoever leads must say
-    /// where it stands. False if nobody did.
+    /// Resends an appended batch, like a client that missed the response. The leader must return
+    /// the original offset. Returns false if no leader did.
     async fn repeat(&mut self, at: &At) -> bool {
         let (records, base) = self.last[at].clone();
         let op = self.cluster.begin(self.process, OpKind::Observe);
@@ -303,15 +305,15 @@ impl Producer {
         let (answers, _) = self.exchange(at, &[batch]).await;
         let answered = match answers.first() {
             Some(Answer::Stands(found)) => {
-                self.cluster.mark("a batch was repeated");
+                self.cluster.mark("a batch was resent");
                 if *found != base {
-                    let what = format!("a repeated batch of {at:?} at {base} came to {found}");
+                    let what = format!("a resent batch of {at:?} at {base} got offset {found}");
                     self.cluster.violation(what);
                 }
                 true
             }
             Some(Answer::Error(error)) if !may_retry(*error) => {
-                let what = format!("a repeated batch of {at:?} was answered {error:?}");
+                let what = format!("a resent batch of {at:?} failed with {error:?}");
                 self.cluster.violation(what);
                 true
             }
@@ -324,7 +326,8 @@ impl Producer {
         answered
     }
 
-    /// Sends all batches to the leader, then reads its answers; as many as came, and whether the connection broke.
+    /// Sends all batches to the leader, then reads the responses. Returns those that arrived, and
+    /// whether the connection broke.
     async fn exchange(&mut self, at: &At, batches: &[Batch]) -> (Vec<Answer>, bool) {
         let leader = self.client.leader(at).await;
         let mut answers = Vec::new();
@@ -345,7 +348,7 @@ impl Producer {
                         connection.send(frame).await?;
                         headers.push(header);
                         if batches.len() > 1 && self.cluster.below(3) == 0 {
-                            // Whoever leads may change between two batches.
+                            // The leader may change between two batches.
                             sleep(Duration::from_micros(self.cluster.below(PAUSE_US))).await;
                         }
                     }
@@ -371,8 +374,9 @@ impl Producer {
     }
 }
 
-/// Whether the batch may be sent again. One that follows another that must be sent again is refused like that one: a
-/// client that hears OUT_OF_ORDER_SEQUENCE_NUMBER instead may send records twice, under new sequences.
+/// Whether the batch may be retried. A batch that follows a retriable failure must get a retriable
+/// error too: a client that gets OUT_OF_ORDER_SEQUENCE_NUMBER may resend the records under new
+/// sequence numbers and duplicate them.
 fn may_retry(error: Option<ErrorCode>) -> bool {
     error.is_some_and(|error| error.is_retriable())
 }

@@ -1,14 +1,15 @@
-//! What must hold of all Raft groups of all nodes, judged at every step of every replica.
+//! The invariants of all Raft groups on all nodes, checked at every step of every replica.
 //!
-//! - **election safety**: no two replicas lead a group in one term, and who leads was voted for by a majority in it;
-//! - **log matching**: an entry of one index and term is the same everywhere, and follows the same entry; so logs that
-//!   agree at an entry agree before it, also those that replicas begin with;
-//! - **leader completeness**: who leads has every entry that was committed in an earlier term;
-//! - **state machine safety**: no two replicas know different entries as committed at an index;
-//! - **commit monotonic**: while a replica lives, its commit index never goes back;
-//! - **promises**: a replica gives one vote in a term, and knows of it when it begins again;
+//! - **election safety**: a group has at most one leader per term, elected by a majority in that
+//!   term;
+//! - **log matching**: an entry with a given index and term is identical everywhere and follows the
+//!   same entry, so logs that agree at an entry agree before it, including recovered logs;
+//! - **leader completeness**: a leader has every entry that was committed in an earlier term;
+//! - **state machine safety**: no two replicas commit different entries at one index;
+//! - **monotonic commit**: a replica's commit index never decreases while it runs;
+//! - **votes**: a replica casts one vote per term, and remembers it after a restart;
 //! - **durability**: a replica loses entries that it acknowledged only if its WAL was corrupted;
-//! - **manners**: no replica gets a message that no correct one sends.
+//! - **valid messages**: no replica receives a message that a correct replica would not send.
 
 use raft_group::observer::{Elected, Observer};
 use raft_group::{RaftGroupId, ReplicaId, Term};
@@ -18,22 +19,22 @@ use std::rc::Rc;
 
 type Place = (RaftGroupId, ReplicaId);
 
-/// Violations as they are found.
+/// The violations found so far.
 pub type Found = Rc<RefCell<Vec<String>>>;
 
 #[derive(Default)]
 struct GroupSeen {
     leaders: BTreeMap<Term, ReplicaId>,
-    /// Who voted for a candidate in a term.
+    /// The replicas that voted for a candidate in a term.
     voters: BTreeMap<(Term, ReplicaId), BTreeSet<ReplicaId>>,
-    /// What lies at an index in a term: its payload's hash and the term of the entry before it.
+    /// For each index and term: the hash of the payload and the term of the previous entry.
     entries: BTreeMap<(u64, Term), (u64, Option<Term>)>,
     committed: BTreeMap<u64, Term>,
     /// The highest index that was first known as committed in a term.
     reached: BTreeMap<Term, u64>,
 }
 
-/// See the module.
+/// A Raft observer that checks the invariants listed at the top of this file.
 pub struct Rules {
     groups: BTreeMap<RaftGroupId, GroupSeen>,
     /// The last vote of each replica.
@@ -45,11 +46,11 @@ pub struct Rules {
     told: Told,
 }
 
-/// Who else is told of what replicas do.
+/// Callbacks into the run, for injecting faults at specific Raft events.
 pub struct Told {
-    /// Every vote that leaves.
+    /// Called for every vote that is sent.
     pub vote: Box<dyn Fn(ReplicaId)>,
-    /// An entry took the place of another one.
+    /// Called when an entry overwrites another one.
     pub replaced: Box<dyn Fn(ReplicaId)>,
     /// Returns whether the run has corrupted the last write of this replica's WAL.
     pub may_lose_entries: Box<dyn Fn(ReplicaId) -> bool>,
@@ -62,7 +63,7 @@ impl Rules {
     }
 
     fn violated(&self, (group, replica): Place, what: &str) {
-        // One is enough to see what went wrong; the others follow from it.
+        // The first few show what went wrong; later ones follow from them.
         if self.found.borrow().len() < 5 {
             let text = format!("raft group {group}, replica {replica}: {what}");
             self.found.borrow_mut().push(text);
@@ -83,10 +84,10 @@ impl Observer for Rules {
             (self.told.replaced)(at.1);
         }
         if known.0 != hash {
-            self.violated(at, &format!("another entry {index} of term {term} than elsewhere"));
+            self.violated(at, &format!("entry {index} of term {term} differs between replicas"));
         }
         if previous.is_some() && known.1.is_some() && previous != known.1 {
-            let text = format!("entry {index} of term {term} follows another one than elsewhere");
+            let text = format!("entry {index} of term {term} has a different predecessor");
             self.violated(at, &text);
         }
     }
@@ -100,7 +101,7 @@ impl Observer for Rules {
                 *reached = index.max(*reached);
             }
             Some(known) if *known != term => {
-                let text = format!("entry {index} committed of term {term}, elsewhere of {known}");
+                let text = format!("entry {index} committed with term {term}, elsewhere {known}");
                 self.violated(at, &text);
             }
             Some(_) => {}
@@ -128,7 +129,7 @@ impl Observer for Rules {
             let text = format!("leads in term {term} up to {last}, but {before} was committed");
             self.violated(at, &text);
         } else if before > start && (with.term_at)(before) != wanted {
-            let text = format!("leads in term {term} with another entry {before} than committed");
+            let text = format!("leads in term {term} without the committed entry {before}");
             self.violated(at, &text);
         }
     }
@@ -156,7 +157,7 @@ impl Observer for Rules {
         let Some(&(before, candidate)) = self.votes.get(&at) else { return };
         if term < before || (term == before && vote != Some(candidate)) {
             let text = format!(
-                "begins in term {term} with vote {vote:?}, but voted for {candidate} in {before}"
+                "starts in term {term} with vote {vote:?}, but voted for {candidate} in {before}"
             );
             self.violated(at, &text);
         }
@@ -169,7 +170,7 @@ impl Observer for Rules {
     }
 
     fn refused(&mut self, at: Place, reason: &'static str) {
-        self.violated(at, &format!("a message was refused: {reason}"));
+        self.violated(at, &format!("a message was rejected: {reason}"));
     }
 }
 
@@ -198,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_for_whom_no_majority_voted_in_its_term_is_found() {
+    fn a_leader_without_a_majority_in_its_term_is_detected() {
         let found = Found::default();
         let mut rules = Rules::new(found.clone(), Rc::default(), nobody());
         let membership = Membership::of_voters([2, 3, 4].map(ReplicaId));
@@ -213,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn entries_that_do_not_follow_each_other_elsewhere_are_found() {
+    fn an_entry_with_a_different_predecessor_is_detected() {
         let found = Found::default();
         let mut rules = Rules::new(found.clone(), Rc::default(), nobody());
         let at = |replica| (RaftGroupId(1), ReplicaId(replica));
@@ -226,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn a_vote_that_was_forgotten_or_given_twice_is_found() {
+    fn a_vote_that_was_forgotten_or_cast_twice_is_detected() {
         let found = Found::default();
         let mut rules = Rules::new(found.clone(), Rc::default(), nobody());
         let (at, candidate) = ((RaftGroupId(1), ReplicaId(2)), ReplicaId(4));

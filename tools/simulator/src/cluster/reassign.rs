@@ -1,7 +1,8 @@
-//! A client that has partitions change their replicas while others write to them, and takes some of it back.
+//! A client that reassigns partitions while others write to them, and cancels some reassignments.
 //!
-//! A move may be held up by a node that is away, and cancelled by one that comes back with another number of shards: what
-//! is asked for need not come to be. No record may be lost on the way, and after healing every move must come to an end.
+//! An offline node may delay a reassignment, and one that restarts with a different shard count may
+//! cancel it, so the target need not be reached. No record may be lost, and every reassignment must
+//! end after healing.
 
 use super::client::Client;
 use super::{At, Cluster};
@@ -17,7 +18,7 @@ use runtime::time::sleep;
 use std::rc::Rc;
 use std::time::Duration;
 
-/// Asks for other replicas of any partition, also of topics that come and go.
+/// Reassigns random partitions, including those of topics that are being created and deleted.
 pub async fn reassign(cluster: Rc<Cluster>) {
     let mut client = Client::new(&cluster);
     while !cluster.quiet.get() {
@@ -29,16 +30,16 @@ pub async fn reassign(cluster: Rc<Cluster>) {
         let list = (cluster.below(5) > 0).then(|| draw(&cluster));
         let takes_back = list.is_none();
         match ask(&mut client, &at, list).await {
-            Some(ErrorCode::None) if takes_back => cluster.mark("a reassignment was taken back"),
+            Some(ErrorCode::None) if takes_back => cluster.mark("a reassignment was cancelled"),
             Some(ErrorCode::None) => cluster.mark("a reassignment began"),
             Some(ErrorCode::NoReassignmentInProgress) if takes_back => {}
-            // The topic is gone, or not all nodes are there yet; or so says a controller that does not know yet that
-            // another one leads.
+            // The topic is deleted, not all nodes are registered yet, or the response came from a
+            // deposed controller.
             Some(ErrorCode::UnknownTopicOrPartition | ErrorCode::InvalidReplicaAssignment) => {
-                cluster.mark("a reassignment was refused");
+                cluster.mark("a reassignment was rejected");
             }
             Some(error) if error.is_retriable() => {}
-            error => return cluster.violation(format!("moving {at:?} was answered {error:?}")),
+            error => return cluster.violation(format!("reassigning {at:?} failed with {error:?}")),
         }
     }
 }
@@ -52,7 +53,7 @@ fn draw(cluster: &Cluster) -> Vec<BrokerId> {
     drawn.collect()
 }
 
-/// Asks for other replicas of a partition, or to leave it where it was.
+/// Reassigns a partition, or cancels its reassignment if `list` is `None`.
 pub async fn ask(client: &mut Client, at: &At, list: Option<Vec<BrokerId>>) -> Option<ErrorCode> {
     let part = ReassignablePartition::default().with_partition_index(at.1).with_replicas(list);
     let topic =
@@ -77,7 +78,7 @@ pub async fn is_in_progress(client: &mut Client, node: usize, at: &At) -> bool {
     topics.flat_map(|topic| &topic.partitions).any(|partition| partition.partition_index == at.1)
 }
 
-/// A partition that is still on its way, as a node sees it; nothing too if the node does not answer.
+/// Describes an ongoing reassignment that the node lists; `None` also if it does not respond.
 pub async fn on_its_way(client: &mut Client, node: usize) -> Option<String> {
     let request = ListPartitionReassignmentsRequest::default().with_topics(None);
     let answer = client.ask(node, &request).await.ok()?;
@@ -85,5 +86,5 @@ pub async fn on_its_way(client: &mut Client, node: usize) -> Option<String> {
     let at = topic.partitions.first()?;
     let (name, index) = (&topic.name, at.partition_index);
     let (adding, removing) = (&at.adding_replicas, &at.removing_replicas);
-    Some(format!("{name:?}-{index} goes to {adding:?} from {removing:?}"))
+    Some(format!("{name:?}-{index} is adding {adding:?} and removing {removing:?}"))
 }

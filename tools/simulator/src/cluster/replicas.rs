@@ -1,4 +1,4 @@
-//! After healing: replicas have the same in their segments, byte for byte, wherever their files begin and end.
+//! Check after healing: replicas store identical batches, regardless of segment boundaries.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -9,8 +9,9 @@ use super::judge::partition_of;
 use super::topic_kind::TopicKind;
 use super::{At, Cluster};
 
-/// Compares the batches that stand in segments of all nodes, by partition and first offset. A file counts up to where a
-/// crash or a fault has cut or changed it. Compacted topics are left out: each node compacts for itself.
+/// Compares the batches in the segments of all nodes, by partition and base offset. A file counts
+/// up to the point where a crash or fault truncated or corrupted it. Compacted topics are skipped,
+/// because each node compacts independently.
 pub fn are_the_same(cluster: &Rc<Cluster>) {
     let mut seen: BTreeMap<(At, i64), (usize, Vec<u8>)> = BTreeMap::new();
     let mut compared = 0;

@@ -1,7 +1,7 @@
-//! After healing, in some seeds: bits flip in the segments of a partition's preferred leader, or segments vanish, and nobody
-//! sets that right.
+//! Scenario after healing, in some seeds: bits flip in the segments of a partition's preferred
+//! leader, or segments vanish, and the simulator does not undo it.
 //!
-//! Consumers must notice nothing, and the node must repair its files, also if it falls while it does.
+//! Consumers must notice nothing, and the node must repair its files, even if it crashes meanwhile.
 
 use super::client::Client;
 use super::consume::Reader;
@@ -13,7 +13,7 @@ use runtime::time::{sleep, timeout};
 use std::rc::Rc;
 use std::time::Duration;
 
-/// Segments that are read must be sound again in so much time.
+/// Segments that are read must be repaired within this time.
 const REPAIRED: Duration = Duration::from_secs(30);
 const LOOK_AGAIN: Duration = Duration::from_millis(500);
 
@@ -24,7 +24,7 @@ pub async fn one_replica_rots(cluster: &Rc<Cluster>) -> Result<(), String> {
     let at = cluster.any_partition();
     let Some(index) = first_of_several(cluster, &at).await else { return Ok(()) };
     let (node, below) = (&cluster.nodes[index], |bound| cluster.below(bound));
-    // Then all that it has is in segments, and nothing in memory.
+    // A clean shutdown flushes all records to segments.
     faults::stop(cluster, node).await;
     let was_damaged = harm(cluster, node, &at);
     cluster.lasting.note_corrupt(&at, index);
@@ -34,16 +34,16 @@ pub async fn one_replica_rots(cluster: &Rc<Cluster>) -> Result<(), String> {
         node.crash_at_disk_operation(1 + below(120), faults::any_crash(cluster));
         Reader::new(cluster).read_replica(&at, index).await;
         if timeout(LOOK_AGAIN, node.ended()).await.is_ok() {
-            cluster.mark("a node fell while it was to repair a segment");
+            cluster.mark("a node crashed during a segment repair");
         }
         node.power_cut();
         faults::heal(cluster).await;
         judge::leaders_are_there(cluster).await?;
     }
-    // Time to lead again.
+    // Give the node time to regain leadership.
     sleep(Duration::from_millis(below(8_000))).await;
     judge::everything_is_read(cluster).await?;
-    // Nobody reads what lies before the log start, so nobody finds it damaged.
+    // Records before the log start offset are never read, so their corruption goes undetected.
     if !was_damaged || cluster.may_be_trimmed(&at) {
         return Ok(());
     }
@@ -58,12 +58,12 @@ pub async fn one_replica_rots(cluster: &Rc<Cluster>) -> Result<(), String> {
     };
     let stays = |_| format!("node {index} has not repaired {at:?} within {REPAIRED:?}");
     timeout(REPAIRED, repaired).await.map_err(stays)?;
-    cluster.mark("a damaged segment was repaired");
+    cluster.mark("a corrupt segment was repaired");
     Reader::new(cluster).read_replica(&at, index).await;
     Ok(())
 }
 
-/// Whether there was something to harm.
+/// Corrupts or deletes segments; returns whether the replica was affected.
 fn harm(cluster: &Cluster, node: &NodeHandle, at: &At) -> bool {
     let (files, below) = (segments(node, at), |bound| cluster.below(bound));
     let Some(dir) = files.first().and_then(|first| first.parent()) else { return false };
@@ -78,7 +78,7 @@ fn harm(cluster: &Cluster, node: &NodeHandle, at: &At) -> bool {
         }
     };
     for path in gone {
-        node.with_disk(|disk| disk.delete(&path)).expect("it is there");
+        node.with_disk(|disk| disk.delete(&path)).expect("the path was just listed");
     }
     cluster.mark("segments of a replica vanished");
     true

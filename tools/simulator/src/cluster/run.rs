@@ -1,4 +1,4 @@
-//! A run of one seed: its nodes, what its tasks share, and the verdict.
+//! The run of one seed: its nodes, the state that its tasks share, and its result.
 
 use super::features::{Feature, Features};
 use super::lasting::Lasting;
@@ -27,16 +27,16 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Shards of a node, at most.
+/// The maximum number of shards of a node.
 pub(super) const SHARDS_MAX: u64 = 3;
 /// Later violations of a run usually follow from the first ones.
 const VIOLATIONS_MAX: usize = 10;
-/// After healing, clients must have come to an end in so much virtual time.
+/// After healing, clients must finish within this much virtual time.
 const HEALED: Duration = Duration::from_secs(120);
 /// A power cut may take records of `memory` topics only if they are younger than this.
 const MEMORY_SYNCED: Duration = Duration::from_millis(200);
 
-/// How far DeleteRecords was asked to go in a partition, and how far it is known to have gone.
+/// The highest offset requested by DeleteRecords in a partition, and the highest one confirmed.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Deletion {
     pub asked: i64,
@@ -49,11 +49,11 @@ pub enum VoterDoom {
     #[default]
     None,
     Next,
-    /// One has.
+    /// A voter has crashed.
     Fell,
 }
 
-/// What the tasks of one run share.
+/// The state that the tasks of one run share.
 pub struct Cluster {
     pub world: World,
     pub plan: Plan,
@@ -61,9 +61,9 @@ pub struct Cluster {
     pub(super) lives: RefCell<Vec<Option<Arc<NodeContext>>>>,
     /// How often each node was started.
     pub(super) starts: RefCell<Vec<usize>>,
-    /// What producers write to and consumers read.
+    /// The partitions that producers write to and consumers read.
     pub partitions: RefCell<Vec<At>>,
-    /// The last batches of producers that have come to their end.
+    /// The last batches of producers that have finished.
     pub last_batches: RefCell<Vec<produce::LastBatches>>,
     pub history: RefCell<HistoryBuilder>,
     pub(super) ledger: RefCell<Ledger>,
@@ -74,21 +74,21 @@ pub struct Cluster {
     pub(super) violations: raft_rules::Found,
     pub(super) marks: RefCell<BTreeMap<&'static str, u64>>,
     pub(super) voter_doom: Rc<Cell<VoterDoom>>,
-    /// Whoever replaces a tail of its log falls soon afterwards.
+    /// Whether a node that replaces a log tail crashes soon afterwards.
     pub(super) tails_fall: Rc<Cell<bool>>,
     /// The node whose last WAL write was corrupted.
     pub(super) corrupt_wal_tail: Rc<Cell<Option<usize>>>,
-    /// Topics that must be there, or must not, at the end.
+    /// For each topic, whether it must exist at the end.
     pub expected: RefCell<BTreeMap<String, bool>>,
     pub deletions: RefCell<BTreeMap<At, Deletion>>,
-    /// High watermarks that somebody was told.
+    /// The high watermarks that consumers have seen.
     pub ends: RefCell<BTreeMap<At, i64>>,
-    /// Bits in segments are flipped right now; and when that last began or ended.
+    /// Whether bits in segments are currently flipped, and when that last changed.
     pub(super) damaged: Cell<bool>,
     pub(super) damage_changed: Cell<u64>,
-    /// What a look after healing missed last.
+    /// The condition that a check after healing last found unmet.
     pub(super) last_missing: RefCell<String>,
-    /// No new work is begun.
+    /// Once set, clients start no new work.
     pub quiet: Cell<bool>,
     pub(super) next_value: Cell<u64>,
     pub(super) next_process: Cell<u32>,
@@ -114,7 +114,8 @@ pub fn run_with(seed: u64, features: Features) -> Verdict {
     cluster.verdict(finished)
 }
 
-/// The cluster of a seed before anything happens, watched from now on; and how many replicas are elected.
+/// Builds a seed's cluster without starting it, and installs the Raft observer. Also returns the
+/// counter of elections.
 fn form(seed: u64, features: Features) -> (Rc<Cluster>, Rc<RefCell<u64>>) {
     let world = World::with_seed(seed);
     let plan = Plan::draw(&world, features);
@@ -185,7 +186,7 @@ fn form(seed: u64, features: Features) -> (Rc<Cluster>, Rc<RefCell<u64>>) {
     (cluster, elections)
 }
 
-/// Ids of nodes count from 1, those of replicas from 2.
+/// Node ids start at 1, replica ids at 2.
 fn index_of(replica: ReplicaId) -> usize {
     replica.0 as usize - 2
 }
@@ -222,7 +223,7 @@ async fn live(cluster: Rc<Cluster>) -> Result<(), String> {
             client.await;
         }
     };
-    let stuck = || format!("clients did not come to an end in {HEALED:?} after healing");
+    let stuck = || format!("clients did not finish in {HEALED:?} after healing");
     timeout(HEALED, ended).await.map_err(|_| stuck())?;
     if cluster.plan.ends_dark {
         if cluster.has(Feature::Memory) {
@@ -271,7 +272,7 @@ fn start_clients(cluster: &Rc<Cluster>) -> Vec<Task<()>> {
     for kind in &cluster.plan.clients {
         clients.push(match kind {
             Kind::Churn => spawn(Class::Latency, churn::churn(cluster.clone())),
-            Kind::Founder => spawn(Class::Latency, churn::found(cluster.clone())),
+            Kind::Founder => spawn(Class::Latency, churn::create_topics(cluster.clone())),
             Kind::Deleter => spawn(Class::Latency, churn::delete_records(cluster.clone())),
             Kind::Committer => spawn(Class::Latency, committer::commit(cluster.clone())),
             Kind::Members => spawn(Class::Latency, member::members(cluster.clone())),
@@ -351,20 +352,20 @@ impl Cluster {
         self.history.borrow_mut().complete(op, outcome, now);
     }
 
-    /// Bits in segments are flipped, or set right again.
-    pub(super) fn damage(&self, there: bool) {
+    /// Records that bits in segments were flipped or restored.
+    pub(super) fn set_corrupted(&self, there: bool) {
         self.damaged.set(there);
         self.damage_changed.set(self.now().max(1));
     }
 
-    /// Whether an answer that comes now may be about damaged records.
+    /// Whether a response that arrives now may concern corrupt records.
     pub fn may_be_damaged(&self) -> bool {
         const ANSWER: u64 = 60_000_000_000;
         let changed = self.damage_changed.get();
         self.damaged.get() || (changed > 0 && self.now() < changed + ANSWER)
     }
 
-    /// Starts a node with any number of shards.
+    /// Starts a node with a random number of shards.
     pub(super) fn start(&self, index: usize) {
         let shards = 1 + self.below(SHARDS_MAX) as usize;
         let ips: Vec<_> = self.nodes.iter().map(NodeHandle::ip).collect();
@@ -377,19 +378,19 @@ impl Cluster {
         self.nodes[index].start(shards, move |shard| shard_main(shard, context.clone()));
     }
 
-    /// A node that ended by itself says why; there is no reason here.
+    /// Reports a violation if the node's last incarnation exited with an error.
     pub(super) fn check_last_life(&self, index: usize) {
         if let Some(reason) = self.forget_life(index) {
-            self.violation(format!("node {index} ended by itself: {reason}"));
+            self.violation(format!("node {index} exited unexpectedly: {reason}"));
         }
     }
 
-    /// Which life of a node this is, or was last.
+    /// The number of the node's current or last incarnation.
     pub(super) fn life(&self, index: usize) -> usize {
         self.starts.borrow()[index]
     }
 
-    /// Why the last life ended by itself, if it did; nobody asks again.
+    /// Takes the error with which the node's last incarnation exited, if any.
     pub(super) fn forget_life(&self, index: usize) -> Option<String> {
         let life = self.lives.borrow_mut()[index].take();
         life.and_then(|life| life.failure.get().cloned())
@@ -402,7 +403,7 @@ impl Cluster {
     pub(super) fn verdict(&self, finished: Result<(), String>) -> Verdict {
         let history = self.history.take().finish();
         let mut report = checker::check(&history);
-        // A run is short; what was acknowledged at all says the sum of many seeds.
+        // A run is too short to require a success; the total over many seeds shows progress.
         report.anomalies.retain(|anomaly| anomaly.kind() != AnomalyKind::NeverOk);
         let mut failures = self.violations.take();
         failures.extend(finished.err());

@@ -7,7 +7,7 @@ use super::retention::Limit;
 /// Keys that are written again and again in the compacted topic.
 const HOT_KEYS: u64 = 7;
 
-/// What a topic is for; its name tells.
+/// The purpose of a topic, derived from its name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TopicKind {
     /// Keeps every record, with `disk` durability.

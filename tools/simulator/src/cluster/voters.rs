@@ -1,7 +1,7 @@
-//! A client that adds and removes voters of the metadata group, one at a time, whoever leads it.
+//! A client that adds and removes metadata voters, one at a time, across leader changes.
 //!
-//! A change that was not answered may still be carried out, much later; what must hold is what the rules of Raft say at
-//! every step, and that somebody leads after healing.
+//! A change without a response may still be executed much later. So the only checks are Raft's
+//! invariants at every step, and that the group has a leader after healing.
 
 use super::Cluster;
 use super::client::Client;
@@ -15,7 +15,7 @@ use runtime::time::sleep;
 use std::rc::Rc;
 use std::time::Duration;
 
-/// Adds a node that listens, or removes one that votes.
+/// Repeatedly promotes an observer or removes a voter.
 pub async fn change_voters(cluster: Rc<Cluster>) {
     let mut client = Client::new(&cluster);
     while !cluster.quiet.get() {
@@ -30,7 +30,7 @@ pub async fn change_voters(cluster: Rc<Cluster>) {
         let chosen = &those[cluster.below(those.len() as u64) as usize];
         let (id, directory) = (chosen.replica_id.0, chosen.replica_directory_id);
         if directory.is_nil() {
-            continue; // it joins and is not registered yet
+            continue; // the node is joining and not registered yet
         }
         let code = match adds {
             true => {
@@ -52,24 +52,24 @@ pub async fn change_voters(cluster: Rc<Cluster>) {
         match ErrorCode::from_code(code) {
             Some(ErrorCode::None) if adds => cluster.mark("a voter was added"),
             Some(ErrorCode::None) if id == quorum.leader_id.0 => {
-                cluster.mark("the leader of the voters was removed from them");
+                cluster.mark("the metadata leader was removed as a voter");
             }
             Some(ErrorCode::None) => cluster.mark("a voter was removed"),
             Some(ErrorCode::DuplicateVoter) if adds => {}
             Some(ErrorCode::VoterNotFound) if !adds => {}
             Some(ErrorCode::InvalidRequest) if !adds => {
-                cluster.mark("a voter without whom no majority answers was not removed");
+                cluster.mark("a voter needed for a live majority was not removed");
             }
             Some(error) if error.is_retriable() => {}
             error => {
                 let what = if adds { "added" } else { "removed" };
-                return cluster.violation(format!("voter {id} was to be {what}: {error:?}"));
+                return cluster.violation(format!("voter {id} could not be {what}: {error:?}"));
             }
         }
     }
 }
 
-/// Who votes, as any node hears it from their leader.
+/// The metadata quorum, which any node gets from the quorum's leader.
 pub async fn describe(client: &mut Client, node: usize) -> Result<PartitionData, Lost> {
     let topic = TopicData::default()
         .with_topic_name(topic_name("__cluster_metadata"))

@@ -1,6 +1,6 @@
-//! Who may depend on whom, from `cargo metadata`: the picture in ARCHITECTURE.md as a table.
+//! Checks `cargo metadata` against the allowed crate dependencies, as drawn in ARCHITECTURE.md.
 //!
-//! Normal dependencies only: a test may borrow from anywhere (dev-dependencies), a shipped crate may not.
+//! Only normal dependencies are restricted; tests may use any crate as a dev-dependency.
 
 use super::run::Findings;
 use super::tree::Tree;
@@ -9,8 +9,8 @@ use anyhow::{Context, Result};
 use cargo_metadata::{DependencyKind, Metadata, Package, PackageId};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Crate and those of our crates that it may use. What is absent here is not an accident: `server` does not know what
-/// a partition is, `storage` knows neither topics nor Raft, `raft_group` no sockets, `protocol` never sees one.
+/// Each crate and the workspace crates that it may use. Omissions are deliberate: `server` knows no
+/// partitions, `storage` neither topics nor Raft, and `raft_group` and `protocol` no sockets.
 const ARROWS: [(&str, &[&str]); 19] = [
     ("runtime", &[]),
     ("protocol", &[]),
@@ -28,7 +28,7 @@ const ARROWS: [(&str, &[&str]); 19] = [
     ("cli", &["client"]),
     ("compat", &["client"]),
     ("chaos", &["checker", "client", "compat"]),
-    // The binary carries the command-line client; the library does not call it.
+    // The binary includes the CLI; the library does not call it.
     (
         "broker",
         &[
@@ -69,7 +69,7 @@ const ARROWS: [(&str, &[&str]); 19] = [
 const RING: [&str; 2] = ["glommio", "io-uring"];
 const RING_OWNER: &str = "runtime";
 
-/// Crates of which some part runs on a shard.
+/// Crates with code that runs on a shard.
 const SHARD_CRATES: [&str; 10] = [
     "runtime",
     "protocol",
@@ -82,7 +82,8 @@ const SHARD_CRATES: [&str; 10] = [
     "coordinator",
     "broker",
 ];
-/// The one crate that may bring another executor: it runs on a side thread and depends on no shard crate.
+/// The one crate that may use another executor: it runs on a side thread and depends on no shard
+/// crate.
 const SIDE_THREAD: &str = "http_server";
 const OTHER_EXECUTORS: [&str; 3] = ["tokio", "async-std", "smol"];
 
@@ -110,7 +111,7 @@ pub fn crates_point_down(tree: &Tree) -> Result<Findings> {
             continue;
         };
         for used in normal(package).filter(|used| ours.contains(used) && !allowed.contains(used)) {
-            findings.push(format!("{name} -> {used} is not an arrow of the architecture"));
+            findings.push(format!("{name} -> {used} is not an allowed dependency"));
         }
     }
     Ok(findings)
@@ -129,7 +130,7 @@ pub fn only_runtime_names_the_ring(tree: &Tree) -> Result<Findings> {
     Ok(findings)
 }
 
-/// Not only by name: nothing that a shard crate pulls in may bring another executor.
+/// Also checks transitive dependencies: none may pull another executor into a shard crate.
 pub fn no_tokio_in_a_shard(tree: &Tree) -> Result<Findings> {
     let metadata = &tree.metadata;
     let mut findings = Findings::new();
@@ -146,7 +147,7 @@ pub fn no_tokio_in_a_shard(tree: &Tree) -> Result<Findings> {
     Ok(findings)
 }
 
-/// Everything that is linked when `from` is, apart from the side thread, in the features that the workspace resolves.
+/// All packages linked with `from` under the workspace's features, except the side thread's crate.
 fn reachable(metadata: &Metadata, from: &PackageId) -> Result<BTreeSet<PackageId>> {
     let nodes = &metadata.resolve.as_ref().context("cargo metadata without a resolution")?.nodes;
     let nodes: BTreeMap<&PackageId, _> = nodes.iter().map(|node| (&node.id, node)).collect();
@@ -166,7 +167,7 @@ fn reachable(metadata: &Metadata, from: &PackageId) -> Result<BTreeSet<PackageId
     Ok(seen)
 }
 
-/// Versions stand in the root manifest; a crate says only `x.workspace = true`.
+/// Versions belong in the root manifest; a crate only says `x.workspace = true`.
 pub fn dependencies_are_named_once(tree: &Tree) -> Result<Findings> {
     let mut findings = Findings::new();
     for package in members(&tree.metadata) {

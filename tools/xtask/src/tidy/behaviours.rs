@@ -1,5 +1,5 @@
-//! The table of behaviours in `net/BEHAVIOURS.md`: numbered without a gap, each with a state, and what is built with tests
-//! that exist. Whether a test proves what its line says is for people to judge.
+//! Checks the table in `net/BEHAVIOURS.md`: rows are numbered consecutively, each has a state, and
+//! implemented behaviours cite tests that exist. Whether a test proves its row is left to review.
 
 use super::run::Findings;
 use super::tree::Tree;
@@ -15,7 +15,7 @@ pub fn behaviours_are_tested(tree: &Tree) -> Result<Findings> {
     })
 }
 
-/// `source` gives the text of a file of the tree.
+/// `source` returns the text of a file in the repository.
 fn judge(document: &str, source: impl Fn(&str) -> Result<Option<String>>) -> Result<Findings> {
     let mut findings = Findings::new();
     let mut last = 0;
@@ -31,7 +31,7 @@ fn judge(document: &str, source: impl Fn(&str) -> Result<Option<String>>) -> Res
         last = number;
         let is_built = state.starts_with("as Kafka") || state.starts_with("differs: ");
         if !is_built && !state.starts_with(NOT_BUILT) {
-            find(format!("is in no state that is known: {state}"));
+            find(format!("has an unknown state: {state}"));
         }
         let named: Vec<&str> = tests.split('`').skip(1).step_by(2).collect();
         if is_built && named.is_empty() {
@@ -43,7 +43,7 @@ fn judge(document: &str, source: impl Fn(&str) -> Result<Option<String>>) -> Res
                 None => false,
             };
             if !found {
-                find(format!("names {test}, which is not there"));
+                find(format!("names {test}, which does not exist"));
             }
         }
     }
@@ -53,7 +53,7 @@ fn judge(document: &str, source: impl Fn(&str) -> Result<Option<String>>) -> Res
     Ok(findings)
 }
 
-/// A function, or a line of a macro that makes one of each name.
+/// A test is a function, or a name in a macro invocation that generates one function per name.
 fn has_test(source: &str, name: &str) -> bool {
     source.lines().map(str::trim).any(|line| {
         let function = line.strip_prefix("fn ").and_then(|rest| rest.strip_prefix(name));
@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_built_names_tests_that_are_there_and_no_number_is_left_out() {
+    fn implemented_behaviours_cite_existing_tests_and_are_numbered_consecutively() {
         let good = "| # | b | state | test |\n| 1 | x | as Kafka | `a.rs::good` |\n\
                     | 2 | y | not built: quotas |  |\n| 3 | z | differs: so | `a.rs::good` |\n";
         assert_eq!(found(good), Findings::new());
@@ -80,9 +80,9 @@ mod tests {
             ("", "has no behaviours"),
             ("| 2 | x | as Kafka | `a.rs::good` |", "does not follow 0"),
             ("| 1 | x | as Kafka |  |", "names no test"),
-            ("| 1 | x | fine | `a.rs::good` |", "in no state"),
-            ("| 1 | x | as Kafka | `a.rs::goo` |", "a.rs::goo, which is not there"),
-            ("| 1 | x | as Kafka | `b.rs::good` |", "b.rs::good, which is not there"),
+            ("| 1 | x | fine | `a.rs::good` |", "unknown state"),
+            ("| 1 | x | as Kafka | `a.rs::goo` |", "a.rs::goo, which does not exist"),
+            ("| 1 | x | as Kafka | `b.rs::good` |", "b.rs::good, which does not exist"),
         ] {
             let findings = found(bad);
             assert!(findings.len() == 1 && findings[0].contains(what), "{bad}: {findings:?}");

@@ -1,4 +1,5 @@
-//! Every Rust file of a workspace crate is compiled by some command, so that no test silently never runs.
+//! Checks that every Rust file of a workspace crate is compiled, so that no test is silently
+//! skipped.
 
 use super::run::Findings;
 use super::tree::Tree;

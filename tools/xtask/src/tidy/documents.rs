@@ -1,12 +1,12 @@
-//! Documents that name files, and documents that are generated.
+//! Checks file references in documents, and generated documents.
 
 use super::run::Findings;
 use super::tree::Tree;
 use crate::{proto_doc, step};
 use anyhow::Result;
 
-/// Paths in tables and in relative links have to exist. Words in backticks count in the README's tables only: there they
-/// are promises of where to look, elsewhere they may be anything.
+/// Relative links must point to existing files. Paths in backticks are checked only in tables under
+/// a "where to look" heading; elsewhere backticks may contain anything.
 pub fn paths_exist(tree: &Tree) -> Result<Findings> {
     let mut findings = Findings::new();
     for document in tree.files.iter().filter(|path| path.ends_with(".md")) {
@@ -25,7 +25,7 @@ pub fn paths_exist(tree: &Tree) -> Result<Findings> {
             for path in links(line).into_iter().filter(|path| !beside.join(path).exists()) {
                 findings.push(format!("{document}:{}: {path} does not exist", number + 1));
             }
-            // In a table a path may be from the root or from the document.
+            // A path in a table may be relative to the repository root or to the document.
             let named = named.into_iter().filter(|path| !beside.join(path).exists());
             for path in named.filter(|path| !step::root().join(path).exists()) {
                 findings.push(format!("{document}:{}: {path} does not exist", number + 1));
@@ -35,7 +35,8 @@ pub fn paths_exist(tree: &Tree) -> Result<Findings> {
     Ok(findings)
 }
 
-/// Words in backticks that look like a path: with a slash or a file's extension, without blanks and wildcards.
+/// Words in backticks that look like a path: with a slash or a file extension, and without spaces
+/// or wildcards.
 fn quoted_paths(line: &str) -> Vec<&str> {
     let quoted = line.split('`').skip(1).step_by(2);
     quoted

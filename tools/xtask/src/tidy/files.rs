@@ -1,4 +1,4 @@
-//! Where files are, what they are called and how they begin.
+//! Checks the location, name and opening comment of files.
 
 use super::run::Findings;
 use super::tree::Tree;
@@ -38,7 +38,7 @@ pub fn top_level_is_fixed(tree: &Tree) -> Result<Findings> {
         false => !FILES.contains(name),
     });
     Ok(strange
-        .map(|(name, _)| format!("{name} is new at the top; it belongs into one of the folders"))
+        .map(|(name, _)| format!("{name} is new at the top level; move it into a folder"))
         .collect())
 }
 
@@ -63,8 +63,8 @@ pub fn files_open_with_what_they_are(tree: &Tree) -> Result<Findings> {
     Ok(findings)
 }
 
-/// `lib.rs` and `mod.rs` are tables of contents: documentation, `mod`, `pub use`. Those that hold more stand in a list
-/// that only shrinks.
+/// `lib.rs` and `mod.rs` contain only documentation, `mod` and `pub use`. Exceptions are in a list
+/// that may only shrink.
 pub fn roots_only_list(tree: &Tree) -> Result<Findings> {
     const ITEMS: [&str; 7] = ["fn", "struct", "enum", "trait", "impl", "const", "type"];
     let list = tree.text(FULL_ROOTS)?;
@@ -86,11 +86,13 @@ pub fn roots_only_list(tree: &Tree) -> Result<Findings> {
         match (first, allowed.remove(source.path)) {
             (Some(line), false) => {
                 let place = format!("{}:{}", source.path, line + 1);
-                findings.push(format!("{place}: what is here belongs into a file of its own"));
+                findings.push(format!("{place}: move this item into a file of its own"));
             }
             (None, true) => {
-                findings
-                    .push(format!("{}: only lists now; take it out of {FULL_ROOTS}", source.path));
+                findings.push(format!(
+                    "{}: has no items now; remove it from {FULL_ROOTS}",
+                    source.path
+                ));
             }
             _ => {}
         }

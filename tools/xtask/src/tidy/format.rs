@@ -1,4 +1,4 @@
-//! Formatting, as rustfmt sees it.
+//! Checks formatting with rustfmt.
 
 use super::run::Findings;
 use super::tree::Tree;

@@ -1,7 +1,7 @@
-//! `cargo xtask tidy`: the rules of the house that a program can check.
+//! `cargo xtask tidy`: checks the repository conventions that can be checked automatically.
 //!
-//! Each check looks at one kind of thing and returns its findings as sentences with a place; no finding means it
-//! passed. A rule without a check is a wish, so new rules come here as code.
+//! Each check covers one rule and returns its findings as messages with a location; it passes if
+//! there are none. Unchecked rules erode, so new rules are added here as code.
 
 mod arrows;
 mod behaviours;

@@ -1,10 +1,10 @@
-//! Words that may not appear, and words that may appear in one place only.
+//! Checks for forbidden words, and for constructs that are allowed in one place only.
 
 use super::run::Findings;
 use super::tree::{Source, Tree};
 use anyhow::Result;
 
-/// Put together at compile time, so that this file does not find itself.
+/// Concatenated at compile time, so that this file does not match itself.
 const LATER: [&str; 5] = [
     concat!("TO", "DO"),
     concat!("FIX", "ME"),
@@ -13,7 +13,7 @@ const LATER: [&str; 5] = [
     concat!("#[", "ignore"),
 ];
 
-/// `runtime` talks to the kernel; `record` has one measured place.
+/// `runtime` calls the kernel; `record` has one use that measurements justify.
 const UNSAFE_HOMES: [&str; 2] = ["net/runtime/", "storage/record/"];
 
 const ERROR_MAP: &str = "broker/src/error_codes.rs";
@@ -34,11 +34,11 @@ pub fn unsafe_stays_in_its_place(tree: &Tree) -> Result<Findings> {
         let after = code.split("unsafe ").nth(1)?;
         let begins = ["{", "fn ", "impl ", "extern "];
         let begins = begins.iter().any(|begin| after.starts_with(begin));
-        begins.then(|| "only runtime and record speak to the machine themselves".to_owned())
+        begins.then(|| "only runtime and record may use `unsafe`".to_owned())
     })
 }
 
-/// A second place that turns our errors into Kafka's codes would disagree with the first one sooner or later.
+/// A second mapping from our errors to Kafka's error codes would eventually diverge from the first.
 pub fn one_map_to_kafka_codes(tree: &Tree) -> Result<Findings> {
     find(tree, |source, line| {
         if source.path == ERROR_MAP || !source.path.starts_with("broker/src/") {

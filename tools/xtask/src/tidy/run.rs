@@ -1,4 +1,4 @@
-//! The list of checks and how their findings are told.
+//! The list of checks, and the report of their findings.
 
 use super::tree::Tree;
 use super::{arrows, behaviours, built, documents, files, format, names, sizes};
@@ -10,12 +10,12 @@ pub struct Args {
     /// Only checks whose name contains this
     #[arg(long)]
     only: Option<String>,
-    /// Rewrite what is generated (the API matrix of net/PROTOCOL.md) instead of comparing it
+    /// Regenerate the API matrix of net/PROTOCOL.md instead of comparing it
     #[arg(long)]
     write: bool,
 }
 
-/// What a check found: one sentence per breach, empty if the rule holds.
+/// One message per violation; empty if the rule holds.
 pub type Findings = Vec<String>;
 
 type Check = (&'static str, fn(&Tree) -> Result<Findings>);

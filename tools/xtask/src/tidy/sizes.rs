@@ -1,5 +1,6 @@
-//! A file past 500 lines has a second noun in it. Those that are longer stand in `tools/xtask/long_files.txt` with
-//! their length; the list only shrinks: a listed file may not grow, and leaves the list when it is short.
+//! A file over 500 lines has more than one job. Exceptions are listed with their length in
+//! `tools/xtask/long_files.txt`. The list only shrinks: a listed file may not grow, and must be
+//! removed from the list once it is short enough.
 
 use super::run::Findings;
 use super::tree::Tree;
@@ -19,7 +20,7 @@ pub fn files_stay_short(tree: &Tree) -> Result<Findings> {
         match allowed.remove(source.path) {
             None if lines > LINES_MAX => {
                 findings.push(format!(
-                    "{}: {lines} lines; past {LINES_MAX} look for the second noun",
+                    "{}: {lines} lines; split files longer than {LINES_MAX}",
                     source.path
                 ));
             }
@@ -30,7 +31,7 @@ pub fn files_stay_short(tree: &Tree) -> Result<Findings> {
                 ));
             }
             Some(_) if lines <= LINES_MAX => {
-                findings.push(format!("{}: short again; take it out of {LIST}", source.path));
+                findings.push(format!("{}: within the limit; remove it from {LIST}", source.path));
             }
             _ => {}
         }

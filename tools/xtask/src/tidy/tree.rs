@@ -1,4 +1,4 @@
-//! What the checks look at: the files that git knows or would take, and cargo's view of the crates.
+//! The input of the checks: all files that git does not ignore, and cargo's crate metadata.
 
 use crate::step;
 use anyhow::{Context, Result};
@@ -32,7 +32,7 @@ impl Tree {
             .with_context(|| format!("cannot read {path}"))
     }
 
-    /// Every Rust file of the workspace, the programs of other makers' clients included.
+    /// Every Rust file of the repository, including test programs for third-party clients.
     pub fn sources(&self) -> impl Iterator<Item = Result<Source<'_>>> {
         let paths = self.files.iter().filter(|path| path.ends_with(".rs"));
         paths.map(|path| Ok(Source { path, text: self.text(path)? }))

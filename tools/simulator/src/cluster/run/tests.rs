@@ -12,7 +12,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 #[test]
-fn a_node_that_waits_for_a_majority_ends_when_it_is_asked_to() {
+fn a_node_that_waits_for_a_majority_stops_on_request() {
     for seed in 1..6 {
         let (cluster, _) = form(seed, Features::default());
         let alone = cluster.clone();
@@ -28,14 +28,14 @@ fn a_node_that_waits_for_a_majority_ends_when_it_is_asked_to() {
         raft_group::observer::observe(None);
     }
 }
-/// The nodes that lead partitions, as one of them says; nothing if one has no leader.
+/// The nodes that lead partitions, according to `node`; `None` if a partition has no leader.
 async fn leaders(client: &mut Client, node: usize) -> Option<BTreeSet<usize>> {
     let answer = client.ask(node, &MetadataRequest::default().with_topics(None)).await.ok()?;
     let partitions = answer.topics.into_iter().flat_map(|topic| topic.partitions);
     partitions.map(|at| usize::try_from(at.leader_id.0 - 1).ok()).collect()
 }
 
-/// Has a leader of partitions and the leader of the metadata not see each other; returns when others lead.
+/// Cuts the link between a partition leader and the metadata leader; returns once other nodes lead.
 async fn cut_off_a_leader(cluster: Rc<Cluster>) {
     (0..cluster.nodes.len()).for_each(|index| cluster.start(index));
     let mut client = Client::new(&cluster);
@@ -54,11 +54,11 @@ async fn cut_off_a_leader(cluster: Rc<Cluster>) {
     }
 }
 
-/// Has the disk of a leader take its time; returns when others lead, while somebody writes.
+/// Slows down a leader's disk and keeps writing; returns once other nodes lead.
 async fn slow_down_a_leader(cluster: Rc<Cluster>) {
     const PARTITIONS: i32 = 6;
     if cluster.plan.all_in_sync() {
-        return; // whoever leads, the slowest disk is waited for
+        return; // every leader would wait for the slowest disk
     }
     (0..cluster.nodes.len()).for_each(|index| cluster.start(index));
     let mut client = Client::new(&cluster);
@@ -82,7 +82,7 @@ async fn slow_down_a_leader(cluster: Rc<Cluster>) {
     }
 }
 
-/// Whether a story ends within a minute, in some worlds.
+/// Asserts that a scenario ends within a minute for several seeds.
 fn assert_ends<F: Future<Output = ()> + 'static>(story: fn(Rc<Cluster>) -> F) {
     for seed in 1..6 {
         let (cluster, _) = form(seed, Features::default());
@@ -96,11 +96,11 @@ fn assert_ends<F: Future<Output = ()> + 'static>(story: fn(Rc<Cluster>) -> F) {
 }
 
 #[test]
-fn a_leader_that_is_fenced_for_one_broken_connection_is_succeeded() {
+fn a_leader_that_is_fenced_for_one_broken_connection_is_replaced() {
     assert_ends(cut_off_a_leader);
 }
 
 #[test]
-fn a_leader_with_the_slowest_disk_is_succeeded() {
+fn a_leader_with_the_slowest_disk_is_replaced() {
     assert_ends(slow_down_a_leader);
 }
