@@ -8,7 +8,7 @@
 //! long-deleted records may survive here while their tombstones are gone elsewhere. Transferring
 //! leadership would only help while this node is not the preferred leader. If no replica has the
 //! records, the groups eventually continue without them, as the log does
-//! (`storage/log/src/log/damage.rs`).
+//! (`storage/log/src/log/corruption.rs`).
 
 use std::rc::Rc;
 use std::time::Duration;
