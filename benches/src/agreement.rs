@@ -12,8 +12,8 @@ use std::path::Path;
 use anyhow::{Context, Result, bail};
 
 use crate::load::{BatchTemplate, Engine, Payload, Recorder, Saturate, SaturatingProducer};
-use crate::rivals::{Cluster, Durability, Place, System, kafka_tool};
 use crate::scenarios::{Settings, Stage, warm_up};
+use crate::systems::{Cluster, Durability, Place, System, kafka_tool};
 use crate::wire::Connection;
 
 const PARTITIONS: i32 = 16;

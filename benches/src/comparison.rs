@@ -6,9 +6,9 @@ use serde::Serialize;
 
 use crate::interleave::Measured;
 use crate::metric::METRICS;
-use crate::rivals::{Durability, System};
 use crate::sample::{PointId, Sample};
 use crate::statistics::{bootstrap_interval, median};
+use crate::systems::{Durability, System};
 
 /// Which durability levels are compared with each other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]

@@ -101,7 +101,7 @@ fn resident_of(pid: u32) -> u64 {
 /// Waits up to `limit` for the device to go idle. I/O left over from builds, other systems and
 /// deleted directories (a file system issues discards for freed blocks much later) would slow the
 /// next node's first syncs.
-pub fn wait_for_calm(data: &Path, limit: std::time::Duration) {
+pub fn wait_for_idle_device(data: &Path, limit: std::time::Duration) {
     const CALM: std::time::Duration = std::time::Duration::from_millis(500);
     rustix::fs::sync();
     let (start, mut calm_since) = (std::time::Instant::now(), std::time::Instant::now());

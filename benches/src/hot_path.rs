@@ -16,8 +16,8 @@ use anyhow::{Context, Result, bail};
 use crate::load::{
     BatchTemplate, Engine, OpenLoop, Payload, Recorder, Saturate, SaturatingProducer,
 };
-use crate::rivals::{Cluster, Durability, Place, System};
 use crate::scenarios::{Settings, Stage, warm_up};
+use crate::systems::{Cluster, Durability, Place, System};
 use crate::wire::Connection;
 
 /// The cost of one workload shape, per acknowledged request.

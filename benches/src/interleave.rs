@@ -8,13 +8,13 @@ use anyhow::{Context, Result};
 use hdrhistogram::Histogram;
 
 use crate::device::{large_writes, synced_writes};
-use crate::host::wait_for_calm;
-use crate::rivals::{Cluster, Durability, Place, System};
+use crate::host::wait_for_idle_device;
 use crate::sample::Sample;
 use crate::scenarios::{OWN, SHARED, Settings, Stage, run_own, run_shared, warm_up};
+use crate::systems::{Cluster, Durability, Place, System};
 
 /// How long a block waits for earlier I/O on the device to finish.
-const CALM_LIMIT: Duration = Duration::from_secs(15);
+const IDLE_DEVICE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Number of synced writes that measure the device before a block.
 const DEVICE_WRITES: u32 = 2_000;
@@ -36,7 +36,7 @@ pub struct Measured {
 }
 
 /// The results of a run.
-pub struct Found {
+pub struct RunResults {
     pub measured: Vec<Measured>,
     /// Latencies of raw synced writes to the device before each block, in microseconds.
     pub device: Histogram<u64>,
@@ -44,7 +44,7 @@ pub struct Found {
     pub device_rates: Vec<f64>,
 }
 
-pub fn run(plan: &Plan) -> Result<Found> {
+pub fn run(plan: &Plan) -> Result<RunResults> {
     for side in &plan.sides {
         side.prepare()?;
     }
@@ -57,10 +57,10 @@ pub fn run(plan: &Plan) -> Result<Found> {
         }
         for side in order {
             let system = plan.sides[side];
-            wait_for_calm(&plan.place.dir, CALM_LIMIT);
+            wait_for_idle_device(&plan.place.dir, IDLE_DEVICE_TIMEOUT);
             device.add(synced_writes(&plan.place.dir, DEVICE_WRITES)?)?;
             device_rates.push(large_writes(&plan.place.dir)?);
-            wait_for_calm(&plan.place.dir, CALM_LIMIT);
+            wait_for_idle_device(&plan.place.dir, IDLE_DEVICE_TIMEOUT);
             eprintln!("pair {} of {}: {}", pair + 1, plan.pairs, system.name());
             let samples = run_block(plan, system).with_context(|| system.name().to_owned())?;
             all.extend(samples.into_iter().map(|mut sample| {
@@ -69,7 +69,7 @@ pub fn run(plan: &Plan) -> Result<Found> {
             }));
         }
     }
-    Ok(Found { measured: all, device, device_rates })
+    Ok(RunResults { measured: all, device, device_rates })
 }
 
 fn run_block(plan: &Plan, system: System) -> Result<Vec<Sample>> {
@@ -100,7 +100,7 @@ fn run_shared_block(
     let place = &plan.place;
     let dir = tempfile::Builder::new().prefix("block-").tempdir_in(&place.dir)?;
     let mut cluster = Cluster::format(system, dir.path(), place)?;
-    wait_for_calm(dir.path(), CALM_LIMIT);
+    wait_for_idle_device(dir.path(), IDLE_DEVICE_TIMEOUT);
     cluster.start()?;
     let done = run_on_nodes(plan, system, scenarios, &mut cluster, samples);
     done.with_context(|| cluster.log_tail())

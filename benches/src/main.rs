@@ -19,10 +19,10 @@ mod interleave;
 mod load;
 mod metric;
 mod report;
-mod rivals;
 mod sample;
 mod scenarios;
 mod statistics;
+mod systems;
 mod wire;
 
 use std::net::SocketAddr;
@@ -33,8 +33,8 @@ use anyhow::{Context, Result, bail};
 use clap::{Parser, ValueEnum};
 
 use interleave::Plan;
-use rivals::{Departure, Durability, Place, System};
 use scenarios::{OWN, SHARED, Settings};
+use systems::{Departure, Durability, Place, System};
 
 #[derive(Clone, Copy, ValueEnum)]
 enum Side {
@@ -203,7 +203,7 @@ fn compare_systems(args: &Args, place: Place, settings: Settings) -> Result<()> 
     };
     let durabilities = durabilities(args);
     let plan = Plan { pairs: conditions.pairs, sides, scenarios, durabilities, settings, place };
-    let interleave::Found { measured, device, device_rates } = interleave::run(&plan)?;
+    let interleave::RunResults { measured, device, device_rates } = interleave::run(&plan)?;
     conditions.facts.push(("device alone".to_owned(), device::describe(&device, &device_rates)));
     let rows = comparison::compare(&measured, &plan.sides);
     report::write(&args.out, &conditions, &rows, &measured)?;

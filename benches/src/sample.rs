@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::host::Usage;
 use crate::load::Recorder;
-use crate::rivals::{Durability, System};
+use crate::systems::{Durability, System};
 
 /// Identifies a point across blocks.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -70,7 +70,7 @@ impl Sample {
         let written = usage.broker_write_bytes as f64;
         self.set("device bytes per byte", written / recorder.acked_bytes as f64);
         self.set("resident", usage.rss_bytes as f64 / (1 << 20) as f64);
-        self.set("load turn, longest", recorder.longest_turn_ns as f64 / 1e6);
+        self.set("load turn, longest", recorder.longest_iteration_ns as f64 / 1e6);
         self.usage = usage;
         self.errors = recorder.errors.clone();
     }

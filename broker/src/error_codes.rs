@@ -4,9 +4,9 @@
 
 use coordinator::GroupError;
 use protocol::ErrorCode;
-use record::RefusalKind;
+use record::RejectionKind;
 
-use crate::cluster::{UnregisterRefusal, VoterRefusal};
+use crate::cluster::{UnregisterError, VoterChangeError};
 use crate::fetch::{ReadError, SessionError};
 use crate::partition::SequenceError;
 use crate::shard::{AppendError, ChangeError, LookupError};
@@ -30,7 +30,7 @@ impl KafkaCode for AppendError {
             // stored.
             AppendError::TooManyProducers => ErrorCode::NotEnoughReplicas,
             AppendError::DiskFull | AppendError::Offline => ErrorCode::KafkaStorageError,
-            AppendError::Batch(refusal) => refusal.kind().code(),
+            AppendError::Batch(rejection) => rejection.kind().code(),
             AppendError::Sequence(e) => e.code(),
             AppendError::TooLarge { .. } => ErrorCode::RecordListTooLarge,
             AppendError::TimedOut => ErrorCode::RequestTimedOut,
@@ -63,15 +63,15 @@ impl KafkaCode for GroupError {
     }
 }
 
-impl KafkaCode for RefusalKind {
+impl KafkaCode for RejectionKind {
     fn code(&self) -> ErrorCode {
         match self {
-            RefusalKind::CorruptMessage => ErrorCode::CorruptMessage,
-            RefusalKind::InvalidRecord => ErrorCode::InvalidRecord,
-            RefusalKind::InvalidTimestamp => ErrorCode::InvalidTimestamp,
-            RefusalKind::MessageTooLarge => ErrorCode::MessageTooLarge,
-            RefusalKind::UnsupportedCompressionType => ErrorCode::UnsupportedCompressionType,
-            RefusalKind::Unknown => ErrorCode::UnknownServerError,
+            RejectionKind::CorruptMessage => ErrorCode::CorruptMessage,
+            RejectionKind::InvalidRecord => ErrorCode::InvalidRecord,
+            RejectionKind::InvalidTimestamp => ErrorCode::InvalidTimestamp,
+            RejectionKind::MessageTooLarge => ErrorCode::MessageTooLarge,
+            RejectionKind::UnsupportedCompressionType => ErrorCode::UnsupportedCompressionType,
+            RejectionKind::Unknown => ErrorCode::UnknownServerError,
         }
     }
 }
@@ -119,26 +119,26 @@ impl KafkaCode for ChangeError {
     }
 }
 
-impl KafkaCode for VoterRefusal {
+impl KafkaCode for VoterChangeError {
     fn code(&self) -> ErrorCode {
         match self {
-            VoterRefusal::NotLeader => ErrorCode::NotController,
-            VoterRefusal::Alone => ErrorCode::UnsupportedVersion,
-            VoterRefusal::Duplicate { .. } => ErrorCode::DuplicateVoter,
-            VoterRefusal::NotFound { .. } => ErrorCode::VoterNotFound,
-            VoterRefusal::OtherDirectory { .. } | VoterRefusal::NoMajority { .. } => {
+            VoterChangeError::NotLeader => ErrorCode::NotController,
+            VoterChangeError::Alone => ErrorCode::UnsupportedVersion,
+            VoterChangeError::Duplicate { .. } => ErrorCode::DuplicateVoter,
+            VoterChangeError::NotFound { .. } => ErrorCode::VoterNotFound,
+            VoterChangeError::OtherDirectory { .. } | VoterChangeError::NoMajority { .. } => {
                 ErrorCode::InvalidRequest
             }
-            VoterRefusal::TimedOut(_) => ErrorCode::RequestTimedOut,
+            VoterChangeError::TimedOut(_) => ErrorCode::RequestTimedOut,
         }
     }
 }
 
-impl KafkaCode for UnregisterRefusal {
+impl KafkaCode for UnregisterError {
     fn code(&self) -> ErrorCode {
         match self {
-            UnregisterRefusal::Unknown { .. } => ErrorCode::BrokerIdNotRegistered,
-            UnregisterRefusal::Alive { .. } | UnregisterRefusal::Votes { .. } => {
+            UnregisterError::Unknown { .. } => ErrorCode::BrokerIdNotRegistered,
+            UnregisterError::Alive { .. } | UnregisterError::Votes { .. } => {
                 ErrorCode::InvalidRequest
             }
         }

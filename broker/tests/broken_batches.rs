@@ -83,10 +83,10 @@ fn a_batch_with_a_valid_checksum_and_wrong_fields_is_rejected_and_not_appended()
     ];
     for (lie, batch) in lies {
         let code = produced(&mut connection, &batch);
-        let refused = [ErrorCode::InvalidRecord, ErrorCode::CorruptMessage];
+        let rejected = [ErrorCode::InvalidRecord, ErrorCode::CorruptMessage];
         // Kafka has no better error code for an unknown codec or undecodable data.
-        let refused = refused.contains(&code) || code == ErrorCode::UnknownServerError;
-        assert!(refused, "{lie}: {code:?}");
+        let rejected = rejected.contains(&code) || code == ErrorCode::UnknownServerError;
+        assert!(rejected, "{lie}: {code:?}");
     }
     assert_eq!(end(&node), 3);
     assert_eq!(produced(&mut connection, &batch(100, None)), ErrorCode::None);
@@ -124,8 +124,8 @@ fn invalid_acks_are_reported_only_if_topic_and_batch_are_valid() {
             .with_name(TopicName(text(topic)))
             .with_partition_data(vec![data]);
         let request = ProduceRequest::default().with_acks(2).with_topic_data(vec![topic]);
-        let answer = node.connect().call_up_to(&request, BY_NAME_MAX).expect("a response");
-        assert_eq!(answer.responses[0].partition_responses[0].error_code, code.code());
+        let response = node.connect().call_up_to(&request, BY_NAME_MAX).expect("a response");
+        assert_eq!(response.responses[0].partition_responses[0].error_code, code.code());
     }
     assert_eq!(end(&node), 0);
 }
@@ -185,8 +185,8 @@ fn doubly_compressed_batches_and_false_declared_sizes_are_rejected() {
             .compress(codec, &zeros(10_000), &mut once)
             .expect("compression succeeds");
         let twice = produced(&mut connection, &packed(codec, &once));
-        let refused = [ErrorCode::InvalidRecord, ErrorCode::CorruptMessage];
-        assert!(refused.contains(&twice) || twice == ErrorCode::UnknownServerError, "{twice:?}");
+        let rejected = [ErrorCode::InvalidRecord, ErrorCode::CorruptMessage];
+        assert!(rejected.contains(&twice) || twice == ErrorCode::UnknownServerError, "{twice:?}");
     }
     // a snappy block of 1 GiB; a zstd frame whose content has 2^62 bytes
     let raw_snappy = [0x80, 0x80, 0x80, 0x80, 0x04, 0, 0];

@@ -60,8 +60,8 @@ fn a_restarted_node_never_reports_an_older_leader_epoch() {
     cluster.create("t", 4);
     let epochs = |cluster: &Cluster, node: usize| -> Vec<i32> {
         let request = MetadataRequest::default().with_topics(None);
-        let answer = cluster.connect(node).call(&request).expect("a response");
-        let topic = answer.topics.iter().find(|topic| topic.name == Some(name("t")));
+        let response = cluster.connect(node).call(&request).expect("a response");
+        let topic = response.topics.iter().find(|topic| topic.name == Some(name("t")));
         let mut partitions = topic.expect("the topic exists").partitions.clone();
         partitions.sort_by_key(|partition| partition.partition_index);
         partitions.iter().map(|partition| partition.leader_epoch).collect()
@@ -78,15 +78,15 @@ fn a_restarted_node_never_reports_an_older_leader_epoch() {
 }
 
 /// The latest offset of partition 0, as one node reports it.
-fn told_end(connection: &mut Connection, topic: &str) -> (ErrorCode, i64) {
+fn reported_end(connection: &mut Connection, topic: &str) -> (ErrorCode, i64) {
     let partition =
         ListOffsetsPartition::default().with_current_leader_epoch(-1).with_timestamp(-1);
     let topic = ListOffsetsTopic::default().with_name(name(topic)).with_partitions(vec![partition]);
     let request =
         ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(vec![topic]);
-    let answer = connection.call(&request).expect("a response");
-    let told = &answer.topics[0].partitions[0];
-    (known(told.error_code), told.offset)
+    let response = connection.call(&request).expect("a response");
+    let reported = &response.topics[0].partitions[0];
+    (known(reported.error_code), reported.offset)
 }
 
 #[test]
@@ -100,16 +100,16 @@ fn the_first_end_offset_from_a_new_leader_covers_all_acknowledged_records() {
         }
         written += 10;
         let leader = cluster.leader("t", 0);
-        let (code, acknowledged) = told_end(&mut cluster.connect(leader), "t");
+        let (code, acknowledged) = reported_end(&mut cluster.connect(leader), "t");
         assert!(code == ErrorCode::None && acknowledged >= i64::from(written));
         let others = (0..NODES).filter(|node| *node != leader);
         let mut others: Vec<Connection> = others.map(|node| cluster.connect(node)).collect();
         cluster.kill(leader);
         // Poll in a tight loop, so that the next leader is queried as soon as it is elected.
-        let told = eventually("a new leader responds", || {
+        let reported = eventually("a new leader responds", || {
             for _ in 0..100 {
                 for other in &mut others {
-                    match told_end(other, "t") {
+                    match reported_end(other, "t") {
                         (ErrorCode::None, end) => return Some(end),
                         (
                             ErrorCode::NotLeaderOrFollower
@@ -123,7 +123,7 @@ fn the_first_end_offset_from_a_new_leader_covers_all_acknowledged_records() {
             }
             None
         });
-        assert!(told >= acknowledged, "{told} of {acknowledged} acknowledged");
+        assert!(reported >= acknowledged, "{reported} of {acknowledged} acknowledged");
         cluster.restart(leader);
         cluster.wait_in_sync("t");
     }
@@ -163,10 +163,10 @@ fn no_shard_has_more_than_one_connection_to_a_node_whose_shards_host_the_same_gr
     for node in 0..NODES {
         eventually("the node knows all leaders and has only the connections Raft needs", || {
             let asked = MetadataRequest::default().with_topics(None);
-            let answer = cluster.connect(node).call(&asked).ok()?;
-            let mut partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
-            let is_told = partitions.all(|partition| partition.leader_id.0 > 0);
-            (is_told && accepted(&cluster, node) == SHARDS * (NODES - 1)).then_some(())
+            let response = cluster.connect(node).call(&asked).ok()?;
+            let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
+            let knows_leaders = partitions.all(|partition| partition.leader_id.0 > 0);
+            (knows_leaders && accepted(&cluster, node) == SHARDS * (NODES - 1)).then_some(())
         });
     }
 }
@@ -238,11 +238,11 @@ fn a_second_directory_with_a_used_node_id_is_rejected_in_one_sentence() {
     cluster.create("t", 1);
     cluster.kill(2);
     let other = cluster.dir.path().join("another");
-    let refused = cluster.spawn(2, &other).wait_with_output().expect("it exits");
-    assert!(!refused.status.success());
-    let said = String::from_utf8(refused.stderr).expect("text");
-    let sentence = said.lines().find(|line| line.starts_with("millrace: "));
-    let sentence = sentence.unwrap_or_else(|| panic!("no error message in {said:?}"));
+    let rejected = cluster.spawn(2, &other).wait_with_output().expect("it exits");
+    assert!(!rejected.status.success());
+    let stderr = String::from_utf8(rejected.stderr).expect("text");
+    let sentence = stderr.lines().find(|line| line.starts_with("millrace: "));
+    let sentence = sentence.unwrap_or_else(|| panic!("no error message in {stderr:?}"));
     assert!(sentence.contains("node.id=3"), "{sentence}");
     cluster.restart(2);
     cluster.wait_in_sync("t");

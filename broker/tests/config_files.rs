@@ -9,7 +9,7 @@ use protocol::ErrorCode;
 use crate::config_extremes::commit_offset;
 use crate::node::address::free_port;
 use crate::node::place::{self, connect, places, sentence, servers};
-use crate::node::process::refused;
+use crate::node::process::rejected;
 use crate::node::records::{create, read_all, write};
 use crate::node::requests::{BROKER, alter, alter_broker, alter_topic};
 use crate::node::{Node, eventually};
@@ -47,7 +47,7 @@ fn a_vendors_file_starts_with_warnings_unless_the_start_is_strict() {
     drop(node);
     let mut strict = start(dir.path(), lines);
     strict.arg("--strict");
-    assert!(sentence(refused(strict)).starts_with("2 lines are wrong"));
+    assert!(sentence(rejected(strict)).starts_with("2 lines are wrong"));
 }
 
 #[test]
@@ -68,7 +68,7 @@ fn providers_read_the_environment_and_files_and_keep_secrets_out_of_the_log() {
     assert!(node.stop().success());
     let literal = dir.path().join("${env:DATA}");
     std::fs::rename(dir.path().join("data"), &literal).unwrap();
-    assert!(sentence(refused(command())).contains("move it to resolved"));
+    assert!(sentence(rejected(command())).contains("move it to resolved"));
     std::fs::rename(literal, dir.path().join("resolved")).unwrap();
 
     let (node, log) = Node::run_listening(command());
@@ -127,7 +127,7 @@ fn the_offsets_topic_gets_its_replicas_when_enough_nodes_have_joined() {
 #[test]
 fn the_advice_of_the_command_line_leads_to_a_node_that_serves() {
     let dir = tempfile::tempdir().unwrap();
-    let advice = |arguments: &[&str]| sentence(refused(dev(dir.path(), arguments)));
+    let advice = |arguments: &[&str]| sentence(rejected(dev(dir.path(), arguments)));
     let starts =
         |arguments: &[&str]| assert!(Node::run(dev(dir.path(), arguments)).stop().success());
 
@@ -154,7 +154,7 @@ fn the_directory_of_a_development_cluster_names_the_option_that_resumes_it() {
     let dir = tempfile::tempdir().unwrap();
     let port = free_port().to_string();
     assert!(Node::run(dev(dir.path(), &["-n", "2", "--port", &port])).stop().success());
-    let message = sentence(refused(dev(dir.path(), &["--port", "0"])));
+    let message = sentence(rejected(dev(dir.path(), &["--port", "0"])));
     let (_, rest) = message.split_once("go on with ").expect(&message);
     let option = rest.split(',').next().expect("an option").split(' ');
     let arguments: Vec<&str> = option.chain(["--port", &port]).collect();

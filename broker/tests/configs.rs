@@ -28,8 +28,8 @@ fn last_batch(node: &Node) -> BatchHeader {
     let described = node.client().describe_topic("t").expect("the topic exists");
     let mut request = fetch("t", 0..1);
     request.topics[0].partitions[0].fetch_offset = described.partitions[0].end_offset - 1;
-    let answer = node.connect().call_up_to(&request, BY_NAME_MAX).expect("a response");
-    let records = answer.responses[0].partitions[0].records.as_ref().expect("a batch");
+    let response = node.connect().call_up_to(&request, BY_NAME_MAX).expect("a response");
+    let records = response.responses[0].partitions[0].records.as_ref().expect("a batch");
     BatchHeader::parse(records).expect("a valid header")
 }
 
@@ -56,13 +56,13 @@ fn batch_validation_follows_altered_topic_configs() {
     let data = tempfile::tempdir().unwrap();
     let node = Node::start(data.path(), 2, &[]);
     create(&node, "t", 1, &[]);
-    for (key, value, refusal) in [
+    for (key, value, expected_error) in [
         ("max.message.bytes", "1000", ErrorCode::MessageTooLarge),
         ("message.timestamp.before.max.ms", "1000", ErrorCode::InvalidTimestamp),
     ] {
         assert_eq!(produced(&node, 5_000), ErrorCode::None, "{key}");
         alter_topic(&node, "t", key, Some(value));
-        assert_eq!(produced(&node, 5_000), refusal, "{key}");
+        assert_eq!(produced(&node, 5_000), expected_error, "{key}");
         alter_topic(&node, "t", key, None);
         assert_eq!(produced(&node, 5_000), ErrorCode::None, "{key}");
     }

@@ -15,7 +15,7 @@ use protocol::messages::sync_group_request::SyncGroupRequestAssignment;
 use protocol::messages::*;
 use protocol::{ApiKey, ErrorCode, RequestHeader, StrBytes, encode_request};
 
-use crate::node::records::{damage_first_record, write};
+use crate::node::records::{corrupt_first_record, write};
 use crate::node::requests::text;
 use crate::node::{Node, eventually};
 
@@ -97,8 +97,8 @@ fn commit(connection: &mut Connection, group: &str, by: Option<&JoinGroupRespons
         .with_generation_id_or_member_epoch(by.map_or(-1, |joined| joined.generation_id))
         .with_member_id(by.map_or(StrBytes::default(), |joined| joined.member_id.clone()))
         .with_topics(vec![topic]);
-    let answer = connection.call_up_to(&request, 9).unwrap();
-    assert_eq!(answer.topics[0].partitions[0].error_code, ErrorCode::None.code());
+    let response = connection.call_up_to(&request, 9).unwrap();
+    assert_eq!(response.topics[0].partitions[0].error_code, ErrorCode::None.code());
 }
 
 /// All committed offsets of a group; `None` while its coordinator loads.
@@ -106,12 +106,12 @@ fn committed(connection: &mut Connection, group: &str) -> Option<Vec<(String, i6
     let wanted =
         OffsetFetchRequestGroup::default().with_group_id(group_id(group)).with_topics(None);
     let request = OffsetFetchRequest::default().with_groups(vec![wanted]);
-    let answer = connection.call_up_to(&request, 9).unwrap().groups.remove(0);
-    let offsets = answer.topics.iter().flat_map(|topic| {
+    let response = connection.call_up_to(&request, 9).unwrap().groups.remove(0);
+    let offsets = response.topics.iter().flat_map(|topic| {
         let name = topic.name.to_string();
         topic.partitions.iter().map(move |p| (name.clone(), p.committed_offset))
     });
-    (answer.error_code == ErrorCode::None.code()).then(|| offsets.collect())
+    (response.error_code == ErrorCode::None.code()).then(|| offsets.collect())
 }
 
 fn create_topic(node: &Node) {
@@ -166,8 +166,8 @@ fn a_waiting_member_gets_not_coordinator_when_the_node_stops() {
         (heartbeat(&mut connection, "g", &joined) == rebalancing).then_some(())
     });
     node.terminate();
-    let answer = parked.join().unwrap().expect("a response, not a broken connection");
-    assert_eq!(answer.error_code, ErrorCode::NotCoordinator.code());
+    let response = parked.join().unwrap().expect("a response, not a broken connection");
+    assert_eq!(response.error_code, ErrorCode::NotCoordinator.code());
     assert!(node.stop().success());
 }
 
@@ -263,8 +263,8 @@ fn commit_many(connection: &mut Connection, first: i64) {
         .with_group_id(group_id("g"))
         .with_generation_id_or_member_epoch(-1)
         .with_topics(vec![topic]);
-    let answer = connection.call_up_to(&request, 9).unwrap();
-    let codes = answer.topics[0].partitions.iter().map(|p| p.error_code);
+    let response = connection.call_up_to(&request, 9).unwrap();
+    let codes = response.topics[0].partitions.iter().map(|p| p.error_code);
     assert!(codes.eq(std::iter::repeat_n(0, OFFSETS_PER_COMMIT as usize)));
 }
 
@@ -294,8 +294,8 @@ fn offsets_of_an_empty_group_expire_and_the_group_is_deleted() {
         .with_generation_id_or_member_epoch(-1)
         .with_retention_time_ms(1)
         .with_topics(vec![topic]);
-    let answer = connection.call_up_to(&request, 4).unwrap();
-    assert_eq!(answer.topics[0].partitions[0].error_code, ErrorCode::None.code());
+    let response = connection.call_up_to(&request, 4).unwrap();
+    assert_eq!(response.topics[0].partitions[0].error_code, ErrorCode::None.code());
     let is_empty = |offsets: Vec<_>| offsets.is_empty().then_some(());
     eventually("the offset expires", || committed(&mut connection, "g").and_then(is_empty));
     eventually("the group is gone", || node.client().groups().unwrap().is_empty().then_some(()));
@@ -322,8 +322,8 @@ fn with_a_small_batch_limit_all_commits_succeed_and_an_oversized_record_fails_al
     for _ in 0..ROUNDS {
         let joined = connection.call(&join_request("large", &member_id)).unwrap();
         assert_eq!(joined.error_code, ErrorCode::None.code());
-        let refused = assign(&mut connection, "large", &joined, &[b'a'; 1_000]);
-        assert_eq!(refused.error_code, ErrorCode::UnknownServerError.code());
+        let rejected = assign(&mut connection, "large", &joined, &[b'a'; 1_000]);
+        assert_eq!(rejected.error_code, ErrorCode::UnknownServerError.code());
     }
     clients.into_iter().for_each(|client| client.join().expect("every commit succeeds"));
     let joined = connection.call(&join_request("large", &member_id)).unwrap();
@@ -343,13 +343,13 @@ fn a_corrupt_record_loses_one_offset_and_the_coordinator_still_loads() {
         commit(&mut connection, group, None, 7);
     }
     assert!(node.stop().success());
-    damage_first_record(&data.path().join("__consumer_offsets-0"));
+    corrupt_first_record(&data.path().join("__consumer_offsets-0"));
     let node = Node::start(data.path(), 1, settings);
     let mut connection = node.connect();
     let at = |offset| Some(vec![("t".to_owned(), offset)]);
     eventually("the others load", || committed(&mut connection, "second"));
-    let told = ["first", "second", "third"].map(|group| committed(&mut connection, group));
-    assert_eq!(told, [Some(Vec::new()), at(7), at(7)]);
+    let reported = ["first", "second", "third"].map(|group| committed(&mut connection, group));
+    assert_eq!(reported, [Some(Vec::new()), at(7), at(7)]);
     commit(&mut connection, "first", None, 8);
     assert_eq!(committed(&mut connection, "first"), at(8));
 }

@@ -10,7 +10,7 @@ use protocol::{ErrorCode, StrBytes};
 
 use crate::node::cluster::{Cluster, NODES};
 use crate::node::eventually;
-use crate::node::records::damage_first_record;
+use crate::node::records::corrupt_first_record;
 use crate::node::requests::{known, name, text};
 
 fn find_coordinator(
@@ -27,8 +27,8 @@ fn groups_wait_until_their_topic_can_have_all_its_replicas() {
     let mut cluster =
         Cluster::start_first(2, |_| "millrace.quorum.found.with.majority=true".to_owned());
     for node in [0, 1] {
-        let told = find_coordinator(&cluster, node, "g").expect("a response");
-        assert_eq!(known(told.error_code), ErrorCode::CoordinatorNotAvailable);
+        let reported = find_coordinator(&cluster, node, "g").expect("a response");
+        assert_eq!(known(reported.error_code), ErrorCode::CoordinatorNotAvailable);
     }
     cluster.restart(2);
     coordinator(&cluster, "g");
@@ -49,8 +49,9 @@ fn coordinator(cluster: &Cluster, group: &str) -> usize {
 fn committed(connection: &mut Connection, group: &str, topic: &str) -> Option<i64> {
     let request =
         OffsetFetchRequest::default().with_group_id(GroupId(text(group))).with_topics(None);
-    let answer = connection.call_up_to(&request, 5).ok().filter(|answer| answer.error_code == 0)?;
-    let topic = answer.topics.iter().find(|found| *found.name == name(topic))?;
+    let response =
+        connection.call_up_to(&request, 5).ok().filter(|response| response.error_code == 0)?;
+    let topic = response.topics.iter().find(|found| *found.name == name(topic))?;
     Some(topic.partitions[0].committed_offset)
 }
 
@@ -78,8 +79,8 @@ fn commit(cluster: &Cluster, at: usize, member: &StrBytes, generation: i32, offs
         .with_member_id(member.clone())
         .with_topics(vec![topic]);
     eventually("the offset is committed", || {
-        let answer = cluster.connect(at).call_up_to(&commit, 6).ok()?;
-        (answer.topics[0].partitions[0].error_code == 0).then_some(())
+        let response = cluster.connect(at).call_up_to(&commit, 6).ok()?;
+        (response.topics[0].partitions[0].error_code == 0).then_some(())
     });
 }
 
@@ -95,7 +96,7 @@ fn a_coordinator_with_a_corrupt_segment_loads_from_another_replica() {
     let preferred = described.partitions[partition as usize].replicas[0] as usize - 1;
     cluster.stop(preferred);
     let data = cluster.home(preferred).join("data");
-    damage_first_record(&data.join(format!("__consumer_offsets-{partition}")));
+    corrupt_first_record(&data.join(format!("__consumer_offsets-{partition}")));
     cluster.restart(preferred);
     let found = eventually("the node leads again and returns the offset", || {
         committed(&mut cluster.connect(preferred), "g", "t")
@@ -134,8 +135,8 @@ fn a_group_keeps_its_members_and_offsets_when_its_coordinator_dies() {
             .with_group_id(GroupId(text("g")))
             .with_generation_id(generation)
             .with_member_id(member.clone());
-        let said = cluster.connect(next).call_up_to(&beat, 3).expect("a response").error_code;
-        assert_eq!(known(said), ErrorCode::None, "it is still a member");
+        let outcome = cluster.connect(next).call_up_to(&beat, 3).expect("a response").error_code;
+        assert_eq!(known(outcome), ErrorCode::None, "it is still a member");
         cluster.restart(at);
         cluster.wait_in_sync("__consumer_offsets");
     }

@@ -109,7 +109,7 @@ fn replicas_that_are_corrupt_in_different_places_of_a_segment_repair_each_other(
     for (node, batch) in [(0, 2), (1, 6), (2, 6), (2, 2)] {
         flip_bit(&segment_files(&dir(&cluster, node))[0], batch);
     }
-    (0..NODES).for_each(|node| cluster.go_on(node));
+    (0..NODES).for_each(|node| cluster.resume(node));
     (0..NODES).for_each(|node| wait_repaired(&cluster, node, &valid));
 }
 

@@ -80,39 +80,39 @@ fn a_nearly_full_disk_rejects_produce_with_a_retriable_error_and_serves_reads() 
     write(&node, "full", 0, 10, 100);
     assert!(node.stop().success());
     let node = Node::start(data.path(), 1, &["millrace.disk.reserve.bytes=9000000000000000000"]);
-    let refused = node::eventually("produce is rejected", || {
+    let rejected = node::eventually("produce is rejected", || {
         let mut client = node.client();
         let mut writer = client.writer("full", None, Codec::None).expect("the topic exists");
         let record = NewRecord { value: Some(b"77".to_vec()), ..Default::default() };
         writer.write(&record).and_then(|()| writer.flush().map(drop)).err()
     });
-    let code = refused.code().expect("a broker error code");
+    let code = rejected.code().expect("a broker error code");
     assert_eq!(code.name(), "KAFKA_STORAGE_ERROR");
     assert!(code.is_retriable());
     assert!(read_all(&node, "full").len() >= 10);
 }
 
 /// Runs `millrace dev` with these settings, expects it to fail, and returns its standard error.
-fn refused(data: &Path, settings: &[&str]) -> String {
+fn rejected(data: &Path, settings: &[&str]) -> String {
     let mut command = Command::new(env!("CARGO_BIN_EXE_millrace"));
     command.args(["dev", "--port", "0", "--data"]).arg(data);
     for setting in settings {
         command.args(["--set", setting]);
     }
-    String::from_utf8_lossy(&node::process::refused(command).stderr).into_owned()
+    String::from_utf8_lossy(&node::process::rejected(command).stderr).into_owned()
 }
 
 #[test]
 fn a_node_that_cannot_start_says_why_in_one_sentence() {
     let data = tempfile::tempdir().unwrap();
-    let said = refused(data.path(), &["log.retention.hourz=3"]);
-    assert!(said.contains("log.retention.hours"), "{said}");
+    let stderr = rejected(data.path(), &["log.retention.hourz=3"]);
+    assert!(stderr.contains("log.retention.hours"), "{stderr}");
     let node = Node::start(data.path(), 1, &[]);
-    let said = refused(data.path(), &[]);
-    assert!(said.contains("in use by another process"), "{said}");
+    let stderr = rejected(data.path(), &[]);
+    assert!(stderr.contains("in use by another process"), "{stderr}");
     assert!(node.stop().success());
-    let said = refused(data.path(), &["node.id=7"]);
-    assert!(said.contains("belongs to node 1"), "{said}");
+    let stderr = rejected(data.path(), &["node.id=7"]);
+    assert!(stderr.contains("belongs to node 1"), "{stderr}");
 }
 
 #[test]
@@ -124,8 +124,8 @@ fn a_missing_wal_fails_startup_instead_of_being_recreated() {
         [(".millrace/wal-1", "wal-1 is missing"), (".millrace", "wal-0 is missing")]
     {
         std::fs::rename(data.join(gone), &away).unwrap();
-        let said = refused(&data, &[]);
-        assert!(said.contains(named) && said.contains("restore"), "{said}");
+        let stderr = rejected(&data, &[]);
+        assert!(stderr.contains(named) && stderr.contains("restore"), "{stderr}");
         std::fs::rename(&away, data.join(gone)).unwrap();
     }
     // A stream that the node removed itself is not reported as missing.
@@ -149,9 +149,12 @@ fn a_corrupt_wal_fails_startup_with_file_and_position() {
     let mut bytes = std::fs::read(&file).expect("the first WAL file");
     bytes[64 << 10] ^= 0x40;
     std::fs::write(&file, bytes).expect("it is writable");
-    let said = refused(data.path(), &["millrace.shards=1"]);
-    assert!(said.contains("00000000000000000001.wal") && said.contains("corrupt at"), "{said}");
-    assert!(said.contains("millrace cluster remove"), "{said}");
+    let stderr = rejected(data.path(), &["millrace.shards=1"]);
+    assert!(
+        stderr.contains("00000000000000000001.wal") && stderr.contains("corrupt at"),
+        "{stderr}"
+    );
+    assert!(stderr.contains("millrace cluster remove"), "{stderr}");
 }
 
 /// Reads the first partition from `offset` to its end, or to an error.
@@ -167,10 +170,10 @@ fn read_from(node: &Node, topic: &str, offset: i64) -> Result<Vec<i64>, ClientEr
 
 #[test]
 fn a_corrupt_segment_loses_only_its_own_records_even_when_the_shard_count_changes() {
-    const DAMAGED: [&str; 3] = ["flipped", "cut", "gone"];
+    const CORRUPT: [&str; 3] = ["flipped", "cut", "gone"];
     let data = tempfile::tempdir().unwrap();
     let node = Node::start(data.path(), 2, &BUSY);
-    for topic in DAMAGED.into_iter().chain(["whole"]) {
+    for topic in CORRUPT.into_iter().chain(["whole"]) {
         create(&node, topic, 1, &[]);
         write(&node, topic, 0, 700, 1_000);
     }
@@ -188,16 +191,16 @@ fn a_corrupt_segment_loses_only_its_own_records_even_when_the_shard_count_change
 
     for (shards, written) in [(3, 700), (1, 2_800), (1, 4_900)] {
         let node = Node::start(data.path(), shards, &BUSY);
-        for topic in DAMAGED.into_iter().chain(["whole"]) {
+        for topic in CORRUPT.into_iter().chain(["whole"]) {
             write(&node, topic, written, written + 2_100, 1_000);
         }
         assert_once_each(&read_all(&node, "whole"), written + 2_100);
-        for topic in DAMAGED {
-            let behind = read_from(&node, topic, 700).expect("later records are readable");
-            assert_eq!(behind, (700..i64::from(written) + 2_100).collect::<Vec<_>>(), "{topic}");
+        for topic in CORRUPT {
+            let later = read_from(&node, topic, 700).expect("later records are readable");
+            assert_eq!(later, (700..i64::from(written) + 2_100).collect::<Vec<_>>(), "{topic}");
             let lost = if topic == "cut" { 699 } else { 0 };
-            let refused = read_from(&node, topic, lost).expect_err("it is lost");
-            let code = refused.code().expect("a broker error code");
+            let rejected = read_from(&node, topic, lost).expect_err("it is lost");
+            let code = rejected.code().expect("a broker error code");
             assert_eq!(code, ErrorCode::CorruptMessage, "{topic}");
         }
         node.kill();

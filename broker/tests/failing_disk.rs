@@ -5,7 +5,7 @@
 use std::process::Command;
 
 use crate::node::load::Load;
-use crate::node::process::Said;
+use crate::node::process::CapturedLog;
 use crate::node::records::{assert_all_there, create};
 use crate::node::{Node, thin_disk};
 
@@ -27,16 +27,16 @@ fn settings(backend: &'static str) -> Vec<&'static str> {
     BUSY.into_iter().chain([backend]).collect()
 }
 
-fn with_topic(node: (Node, Said)) -> (Node, Said) {
+fn with_topic(node: (Node, CapturedLog)) -> (Node, CapturedLog) {
     create(&node.0, "t", 2, &[]);
     node
 }
 
 /// Checks that the node exits by itself and logs one of these messages.
-fn assert_fail_stop(node: Node, said: &Said, words: &[&str]) {
+fn assert_fail_stop(node: Node, log: &CapturedLog, words: &[&str]) {
     assert_eq!(node.wait().code(), Some(FAIL_STOP));
-    let said = said.so_far();
-    assert!(words.iter().any(|words| said.contains(words)), "{said}");
+    let log = log.so_far();
+    assert!(words.iter().any(|words| log.contains(words)), "{log}");
 }
 
 #[test]
@@ -46,13 +46,13 @@ fn a_failed_write_stops_the_node_and_nothing_after_it_is_acknowledged() {
     }
     for backend in BACKENDS {
         let data = tempfile::tempdir().unwrap();
-        let (node, said) = with_topic(Node::start_listening(data.path(), 2, &settings(backend)));
+        let (node, log) = with_topic(Node::start_listening(data.path(), 2, &settings(backend)));
         let load = Load::start(&node.address, 0);
         load.progress(500);
         let pid = node.id().to_string();
         let limited = Command::new("prlimit").args(["--pid", &pid, "--fsize=0"]).status();
         assert!(limited.expect("prlimit runs").success());
-        assert_fail_stop(node, &said, &[WAL_FAILED, SEGMENTS_FAILED]);
+        assert_fail_stop(node, &log, &[WAL_FAILED, SEGMENTS_FAILED]);
         let acknowledged = load.cut_off();
         assert_all_there(&Node::start(data.path(), 1, &BUSY), &acknowledged);
     }
@@ -63,11 +63,11 @@ fn a_failed_sync_stops_the_node_and_the_wal_has_all_acknowledged_records() {
     let name = "a_failed_sync_stops_the_node_and_the_wal_has_all_acknowledged_records";
     thin_disk::with(name, |disk| {
         let data = disk.path().join("data");
-        let (node, said) = with_topic(Node::start_listening(&data, 1, &BUSY));
+        let (node, log) = with_topic(Node::start_listening(&data, 1, &BUSY));
         let load = Load::start(&node.address, 0);
         load.progress(500);
         let foreign = disk.run_out();
-        assert_fail_stop(node, &said, &[WAL_FAILED, SEGMENTS_FAILED]);
+        assert_fail_stop(node, &log, &[WAL_FAILED, SEGMENTS_FAILED]);
         let acknowledged = load.cut_off();
         drop(foreign);
         disk.mount_again();
@@ -80,11 +80,11 @@ fn a_file_system_that_turns_read_only_stops_the_node() {
     let name = "a_file_system_that_turns_read_only_stops_the_node";
     thin_disk::with(name, |disk| {
         let data = disk.path().join("data");
-        let (node, said) = with_topic(Node::start_listening(&data, 1, &BUSY));
+        let (node, log) = with_topic(Node::start_listening(&data, 1, &BUSY));
         let load = Load::start(&node.address, 0);
         load.progress(500);
         disk.turn_read_only();
-        assert_fail_stop(node, &said, &[WAL_FAILED, SEGMENTS_FAILED]);
+        assert_fail_stop(node, &log, &[WAL_FAILED, SEGMENTS_FAILED]);
         let acknowledged = load.cut_off();
         disk.mount_again();
         assert_all_there(&Node::start(&data, 1, &BUSY), &acknowledged);

@@ -11,7 +11,7 @@ use crate::node::place::{
     Place, brokers, create, members, places, read, sentence, servers, start_all, voters,
     wait_in_sync, write,
 };
-use crate::node::process::refused;
+use crate::node::process::rejected;
 use crate::node::{Node, eventually};
 
 /// The node with one role and the listener that Kafka's files give that role.
@@ -114,7 +114,7 @@ fn a_node_with_replicas_cannot_become_a_dedicated_controller() {
     create(&all[0], "t", 1, 1);
     write(&all[0], "t", 0..3);
     assert!(node.stop().success());
-    let message = sentence(refused(in_role(&all[0], &quorum, "controller")));
+    let message = sentence(rejected(in_role(&all[0], &quorum, "controller")));
     assert!(message.contains("process.roles=broker,controller"), "{message}");
     let _node = all[0].start(&quorum);
     assert_eq!(read(&all[0], "t"), (0..3).collect());
@@ -190,7 +190,7 @@ fn the_data_is_found_whatever_the_order_of_log_dirs() {
     write(place, "t", 0..3);
     assert!(node.stop().success());
     for beside in [format!("{a}/data"), dir.path().join("disks").display().to_string()] {
-        let message = sentence(refused(with(&beside)));
+        let message = sentence(rejected(with(&beside)));
         assert!(message.contains(&format!("set log.dirs={a},")), "{message}");
     }
     for dirs in [format!("{b},{a}"), a.clone()] {

@@ -35,8 +35,8 @@ fn commit_offset(connection: &mut Connection, offset: i64) {
     let request = OffsetCommitRequest::default()
         .with_group_id(GroupId(StrBytes::from_static_str("g")))
         .with_topics(vec![topic]);
-    let answer = connection.call_up_to(&request, 9).expect("a response");
-    assert_eq!(answer.topics[0].partitions[0].error_code, ErrorCode::None.code());
+    let response = connection.call_up_to(&request, 9).expect("a response");
+    assert_eq!(response.topics[0].partitions[0].error_code, ErrorCode::None.code());
 }
 
 fn find_group(connection: &mut Connection) {
@@ -149,8 +149,8 @@ fn delete_records(connection: &mut Connection) {
         .with_name(TopicName(StrBytes::from_static_str("t")))
         .with_partitions([0, 1].map(all).to_vec());
     let request = DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(30_000);
-    let answer = connection.call(&request).expect("a response");
-    for partition in &answer.topics[0].partitions {
+    let response = connection.call(&request).expect("a response");
+    for partition in &response.topics[0].partitions {
         assert_eq!(partition.error_code, ErrorCode::None.code());
     }
 }
@@ -173,7 +173,7 @@ fn a_node_on_a_full_disk_stops_cleanly_and_starts_again() {
         // clean-shutdown marker.
         let _ = std::fs::remove_file(data.join(".kafka_cleanshutdown"));
         let rest = Foreign::fill(disk, "rest");
-        assert!(Node::refusal(&disk.join("new"), 1, &settings).contains("space"));
+        assert!(Node::startup_error(&disk.join("new"), 1, &settings).contains("space"));
         let node = Node::start(&data, 1, &settings);
         assert_all_there(&node, &acknowledged);
         drop((foreign, rest));

@@ -142,7 +142,7 @@ fn a_leader_never_runs_far_ahead_of_a_replica_in_its_isr_and_a_stalled_one_is_dr
         assert!(!is_in_isr(&cluster, leader, stalled));
         assert!(cluster.metric(leader, "isr_shrinks_total") > 0);
     }
-    cluster.go_on(stalled);
+    cluster.resume(stalled);
     cluster.wait_in_sync("t");
     wait_ready(&cluster, stalled);
 }

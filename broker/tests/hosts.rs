@@ -8,7 +8,7 @@ use rustix::process::{Pid, Resource, Rlimit, Signal, getrlimit, kill_process, pr
 use seccompiler::{BpfProgram, SeccompAction, SeccompFilter};
 
 use crate::node::address::free_port;
-use crate::node::process::refused;
+use crate::node::process::rejected;
 use crate::node::records::{assert_once_each, create, read_all, write};
 use crate::node::{Node, eventually};
 
@@ -115,7 +115,7 @@ fn an_explicit_backend_is_used_or_the_start_fails() {
     assert!(!uses_io_uring(&node) && !log.so_far().contains("using epoll"));
     node.kill();
     let required = dev(data.path(), &["millrace.io.backend=io_uring"]);
-    let error = String::from_utf8(denying(IO_URING, EPERM, || refused(required)).stderr).unwrap();
+    let error = String::from_utf8(denying(IO_URING, EPERM, || rejected(required)).stderr).unwrap();
     assert!(error.contains("security profile") && error.contains("backend=auto"), "{error}");
 }
 
@@ -123,9 +123,9 @@ fn an_explicit_backend_is_used_or_the_start_fails() {
 #[test]
 fn the_glommio_build_names_the_default_build_when_it_cannot_use_io_uring() {
     let data = tempfile::tempdir().unwrap();
-    let denied = denying(IO_URING, EPERM, || refused(dev(data.path(), &[])));
-    let epoll = refused(dev(data.path(), &["millrace.io.backend=epoll"]));
-    let memlock = refused(dev_after("ulimit -l 64", data.path(), &[]));
+    let denied = denying(IO_URING, EPERM, || rejected(dev(data.path(), &[])));
+    let epoll = rejected(dev(data.path(), &["millrace.io.backend=epoll"]));
+    let memlock = rejected(dev_after("ulimit -l 64", data.path(), &[]));
     for output in [denied, epoll, memlock] {
         let error = String::from_utf8(output.stderr).unwrap();
         assert!(error.contains("without `--features glommio`"), "{error}");

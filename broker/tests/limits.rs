@@ -16,11 +16,11 @@ use protocol::ErrorCode;
 use protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use protocol::messages::*;
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 fn raw(node: &Node) -> TcpStream {
     let stream = TcpStream::connect(&node.address).expect("the node accepts");
-    stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+    stream.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
     stream
 }
 
@@ -28,10 +28,10 @@ fn raw(node: &Node) -> TcpStream {
 fn sent_until_closed(node: &Node, bytes: &[u8]) -> Vec<u8> {
     let mut stream = raw(node);
     stream.write_all(bytes).expect("the node reads");
-    let mut answer = Vec::new();
-    match stream.read_to_end(&mut answer) {
-        Ok(_) => answer,
-        Err(e) if e.kind() == std::io::ErrorKind::ConnectionReset => answer,
+    let mut response = Vec::new();
+    match stream.read_to_end(&mut response) {
+        Ok(_) => response,
+        Err(e) if e.kind() == std::io::ErrorKind::ConnectionReset => response,
         Err(e) => panic!("the connection is not closed: {e}"),
     }
 }
@@ -54,8 +54,8 @@ fn unknown_apis_and_versions_close_the_connection_and_only_api_versions_responds
     let data = tempfile::tempdir().unwrap();
     let node = Node::start(data.path(), 1, &[]);
     for (api_key, version) in [(9_999, 0), (-1, 0), (3, 99), (0, -1)] {
-        let answer = sent_until_closed(&node, &frame(api_key, version, &[]));
-        assert!(answer.is_empty(), "{api_key} in version {version}: {answer:?}");
+        let response = sent_until_closed(&node, &frame(api_key, version, &[]));
+        assert!(response.is_empty(), "{api_key} in version {version}: {response:?}");
     }
     // Kafka's inter-node APIs: LeaderAndIsr, StopReplica, UpdateMetadata, ControlledShutdown,
     // WriteTxnMarkers, Vote, BeginQuorumEpoch, EndQuorumEpoch, AlterPartition, Envelope,
@@ -64,17 +64,17 @@ fn unknown_apis_and_versions_close_the_connection_and_only_api_versions_responds
     let between_nodes = [4, 5, 6, 7, 27, 52, 53, 54, 56, 58, 59, 62, 63, 67, 70, 73, 82];
     for api_key in between_nodes.into_iter().chain(83..=87) {
         for version in 0..3 {
-            let answer = sent_until_closed(&node, &frame(api_key, version, &[0; 64]));
-            assert!(answer.is_empty(), "{api_key} in version {version}: {answer:?}");
+            let response = sent_until_closed(&node, &frame(api_key, version, &[0; 64]));
+            assert!(response.is_empty(), "{api_key} in version {version}: {response:?}");
         }
     }
     let mut stream = raw(&node);
     // its header ends with an empty list of tags
     stream.write_all(&frame(18, 99, &[0])).expect("the node reads");
-    let mut answer = [0; 10];
-    stream.read_exact(&mut answer).expect("a response");
+    let mut response = [0; 10];
+    stream.read_exact(&mut response).expect("a response");
     let unsupported = ErrorCode::UnsupportedVersion.code().to_be_bytes();
-    assert_eq!((&answer[4..8], &answer[8..]), (&[0, 0, 0, 7][..], &unsupported[..]));
+    assert_eq!((&response[4..8], &response[8..]), (&[0, 0, 0, 7][..], &unsupported[..]));
 }
 
 /// A version 3 Produce request for partition 0 with acks=0.
@@ -101,12 +101,13 @@ fn a_produce_without_acks_gets_no_response_and_an_error_closes_the_connection() 
     let mut stream = raw(&node);
     stream.write_all(&produce_without_acks("t", &records)).expect("the node reads");
     stream.write_all(&frame(18, 99, &[0])).expect("the node reads");
-    let mut answer = [0; 10];
-    stream.read_exact(&mut answer).expect("a response to the next request");
-    assert_eq!(answer[8..], ErrorCode::UnsupportedVersion.code().to_be_bytes());
+    let mut response = [0; 10];
+    stream.read_exact(&mut response).expect("a response to the next request");
+    assert_eq!(response[8..], ErrorCode::UnsupportedVersion.code().to_be_bytes());
     let stored = || {
-        let answer = node.connect().call_up_to(&fetch("t", 0..1), BY_NAME_MAX).expect("a response");
-        answer.responses[0].partitions[0].high_watermark
+        let response =
+            node.connect().call_up_to(&fetch("t", 0..1), BY_NAME_MAX).expect("a response");
+        response.responses[0].partitions[0].high_watermark
     };
     eventually("the record is stored", || (stored() == 1).then_some(()));
     for wrong in [produce_without_acks("unknown", &records), produce_without_acks("t", &[1, 2, 3])]
@@ -119,7 +120,7 @@ fn a_produce_without_acks_gets_no_response_and_an_error_closes_the_connection() 
 #[test]
 fn a_client_of_another_protocol_is_named_in_the_log_and_closed() {
     let data = tempfile::tempdir().unwrap();
-    let (node, said) = Node::start_listening(data.path(), 1, &[]);
+    let (node, log) = Node::start_listening(data.path(), 1, &[]);
     let sent: [(&[u8], &str); 4] = [
         (b"GET / HTTP/1.1\r\n\r\n", "HTTP"),
         (&[0x16, 0x03, 0x01, 0x02, 0x00, 0x01], "TLS"),
@@ -128,7 +129,7 @@ fn a_client_of_another_protocol_is_named_in_the_log_and_closed() {
     ];
     for (bytes, word) in sent {
         assert!(sent_until_closed(&node, bytes).is_empty());
-        said.wait_for(word);
+        log.wait_for(word);
     }
 }
 
@@ -170,13 +171,13 @@ fn thousands_of_partitions_are_written_and_read_by_one_request_each() {
     let codes = produce(&mut connection, "t", 0..PARTITIONS, &batch(10, None));
     assert_eq!(codes, vec![ErrorCode::None.code(); PARTITIONS as usize]);
     let open = fetch("t", 0..PARTITIONS).with_session_epoch(0);
-    let answer = connection.call_up_to(&open, BY_NAME_MAX).expect("a response");
-    assert_eq!(answer.error_code, ErrorCode::None.code());
-    assert_ne!(answer.session_id, 0, "a session was created");
+    let response = connection.call_up_to(&open, BY_NAME_MAX).expect("a response");
+    assert_eq!(response.error_code, ErrorCode::None.code());
+    assert_ne!(response.session_id, 0, "a session was created");
     let has_records = |p: &fetch_response::PartitionData| {
         p.error_code == 0 && p.records.as_ref().is_some_and(|records| !records.is_empty())
     };
-    let read = answer.responses[0].partitions.iter().filter(|p| has_records(p)).count();
+    let read = response.responses[0].partitions.iter().filter(|p| has_records(p)).count();
     assert_eq!(read, PARTITIONS as usize);
     let too_many = NewTopic { name: "many".into(), partitions: Some(10_001), ..Default::default() };
     assert!(node.client().create_topic(&too_many).is_err());
@@ -201,8 +202,8 @@ fn a_request_of_millions_of_small_elements_takes_no_more_than_its_bytes() {
         (9, 1, [&[0, 1, b'g'][..], &topic].concat(), &[0; 4]),
     ] {
         let body = [head, thing.repeat(THINGS as usize)].concat();
-        let answer = sent_until_closed(&node, &frame(api_key, version, &body));
-        assert!(answer.is_empty(), "API {api_key}: {} bytes", answer.len());
+        let response = sent_until_closed(&node, &frame(api_key, version, &body));
+        assert!(response.is_empty(), "API {api_key}: {} bytes", response.len());
     }
     let grown = memory_peak_kib(&node).saturating_sub(before);
     // The largest request is 26 MiB, in a buffer that grows by doubling.
@@ -240,8 +241,8 @@ fn a_fetch_waits_no_longer_than_the_connection_idle_timeout() {
     let node = Node::start(data.path(), 1, &["connections.max.idle.ms=500"]);
     create(&node, "t", 1, &[]);
     let request = fetch("t", 0..1).with_max_wait_ms(i32::MAX).with_min_bytes(1);
-    let answer = node.connect().call_up_to(&request, BY_NAME_MAX).expect("a response");
-    assert_eq!(answer.responses[0].partitions[0].error_code, ErrorCode::None.code());
+    let response = node.connect().call_up_to(&request, BY_NAME_MAX).expect("a response");
+    assert_eq!(response.responses[0].partitions[0].error_code, ErrorCode::None.code());
 }
 
 #[test]
@@ -252,17 +253,17 @@ fn invalid_topic_names_are_rejected_in_every_request() {
     let longest = "x".repeat(32_000);
     for name in ["..", ".", "", "a\0b", "a/../b", &too_long, &longest] {
         let new = NewTopic { name: name.into(), partitions: Some(1), ..Default::default() };
-        let refused =
+        let rejected =
             node.client().create_topic(&new).expect_err("the name is rejected").to_string();
-        assert!(refused.contains("INVALID_TOPIC_EXCEPTION"), "{name:?}: {refused}");
+        assert!(rejected.contains("INVALID_TOPIC_EXCEPTION"), "{name:?}: {rejected}");
         let asked = metadata_request::MetadataRequestTopic::default()
             .with_name(Some(TopicName(text(name))));
         let request = MetadataRequest::default()
             .with_topics(Some(vec![asked]))
             .with_allow_auto_topic_creation(true);
-        let answer = node.connect().call(&request).expect("a response");
+        let response = node.connect().call(&request).expect("a response");
         let invalid = ErrorCode::InvalidTopicException.code();
-        assert_eq!(answer.topics[0].error_code, invalid, "{name:?}");
+        assert_eq!(response.topics[0].error_code, invalid, "{name:?}");
         let codes = produce(&mut node.connect(), name, [0], &batch(10, None));
         assert_ne!(codes, [ErrorCode::None.code()], "{name:?}");
     }
@@ -276,8 +277,8 @@ fn a_fetch_of_everything_gets_fetch_max_bytes() {
     create(&node, "t", 4, &[]);
     write(&node, "t", 0, 400, 10_000);
     let mut connection = node.connect();
-    let answer = connection.call_up_to(&fetch("t", 0..4), BY_NAME_MAX).expect("a response");
-    let partitions = answer.responses.iter().flat_map(|topic| &topic.partitions);
+    let response = connection.call_up_to(&fetch("t", 0..4), BY_NAME_MAX).expect("a response");
+    let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
     let bytes: usize = partitions.filter_map(|p| p.records.as_ref()).map(|r| r.len()).sum();
     // one batch is sent whole, whatever its size: the writer's are up to 512 KiB
     assert!((1..=(512 << 10) + 20_000).contains(&bytes), "{bytes}");
@@ -332,17 +333,17 @@ fn unread_responses_reduce_the_size_of_later_fetches() {
     for client in &mut clients {
         client.write_all(&fetch_of_everything(0, 0)).expect("the node reads");
     }
-    let answer_bytes = clients.iter_mut().map(|client| {
+    let response_bytes = clients.iter_mut().map(|client| {
         let mut length = [0; 4];
         client.read_exact(&mut length).expect("a response");
         u32::from_be_bytes(length) as usize
     });
-    let answer_bytes: Vec<_> = answer_bytes.collect();
-    assert!(answer_bytes.iter().all(|bytes| *bytes > MIB / 2), "{answer_bytes:?}");
+    let response_bytes: Vec<_> = response_bytes.collect();
+    assert!(response_bytes.iter().all(|bytes| *bytes > MIB / 2), "{response_bytes:?}");
     // The order in which clients are served is unspecified.
-    assert!(answer_bytes.iter().any(|bytes| *bytes > 50 * MIB), "{answer_bytes:?}");
+    assert!(response_bytes.iter().any(|bytes| *bytes > 50 * MIB), "{response_bytes:?}");
     // 256 MiB, plus for each client one batch and what the kernel buffers of its response.
-    assert!(answer_bytes.iter().sum::<usize>() < 340 * MIB, "{answer_bytes:?}");
+    assert!(response_bytes.iter().sum::<usize>() < 340 * MIB, "{response_bytes:?}");
 }
 
 #[test]
@@ -353,8 +354,8 @@ fn a_fetch_with_a_replica_id_is_rejected_and_gets_no_records() {
     write(&node, "t", 0, 10, 100);
     for replica in [0, 1, 7, i32::MAX] {
         let request = fetch("t", 0..1).with_replica_id(BrokerId(replica));
-        let answer = node.connect().call_up_to(&request, BY_NAME_MAX).expect("a response");
-        let partition = &answer.responses[0].partitions[0];
+        let response = node.connect().call_up_to(&request, BY_NAME_MAX).expect("a response");
+        let partition = &response.responses[0].partitions[0];
         assert_eq!(partition.error_code, ErrorCode::NotLeaderOrFollower.code(), "{replica}");
         assert!(partition.records.as_ref().is_none_or(|records| records.is_empty()));
     }
@@ -369,9 +370,9 @@ fn when_fetch_sessions_are_used_up_fetches_are_served_without_one() {
     let open = fetch("t", 0..1).with_session_epoch(0);
     let (mut first, mut second) = (node.connect(), node.connect());
     let session = |connection: &mut Connection| {
-        let answer = connection.call_up_to(&open, BY_NAME_MAX).expect("a response");
-        assert_eq!(answer.error_code, ErrorCode::None.code());
-        answer.session_id
+        let response = connection.call_up_to(&open, BY_NAME_MAX).expect("a response");
+        assert_eq!(response.error_code, ErrorCode::None.code());
+        response.session_id
     };
     assert_ne!(session(&mut first), 0);
     assert_eq!(session(&mut second), 0);
@@ -417,8 +418,8 @@ fn init_producer_id_with_a_transactional_id_is_rejected() {
         let request = InitProducerIdRequest::default()
             .with_transactional_id(Some(TransactionalId(text(&format!("tx-{id}")))))
             .with_transaction_timeout_ms(60_000);
-        let answer = connection.call(&request).expect("a response");
-        assert_ne!(answer.error_code, ErrorCode::None.code());
+        let response = connection.call(&request).expect("a response");
+        assert_ne!(response.error_code, ErrorCode::None.code());
     }
 }
 
@@ -430,16 +431,16 @@ fn connection_limits_change_while_the_node_runs() {
     let mut admin = node.connect();
     let mut set = |of, name, value| alter(&mut admin, BROKER, of, name, Some(value));
     let connect = |count| (0..count).map(|_| node.connect()).collect::<Vec<_>>();
-    let next_is_refused = || Connection::open(&node.address).is_err();
+    let next_is_rejected = || Connection::open(&node.address).is_err();
 
     assert_eq!(set("1", "max.connections.per.ip", "4"), ErrorCode::None);
     let few = connect(3);
-    assert!(next_is_refused(), "the fifth connection from one address");
+    assert!(next_is_rejected(), "the fifth connection from one address");
     assert_eq!(set("", "max.connections.per.ip.overrides", "127.0.0.1:20"), ErrorCode::None);
     let _more = connect(10);
     assert_eq!(set("1", "max.connections", "15"), ErrorCode::None);
     let _last = connect(1);
-    assert!(next_is_refused(), "the sixteenth connection to the node");
+    assert!(next_is_rejected(), "the sixteenth connection to the node");
     drop(few);
     eventually("connections are accepted again", || Connection::open(&node.address).ok());
 

@@ -87,7 +87,7 @@ fn an_empty_advertised_host_is_the_host_name_with_its_domain() {
 #[test]
 fn an_address_of_another_host_is_rejected_with_advice() {
     let data = tempfile::tempdir().unwrap();
-    let error = Node::refusal(data.path(), 1, &["listeners=PLAINTEXT://203.0.113.1:9092"]);
+    let error = Node::startup_error(data.path(), 1, &["listeners=PLAINTEXT://203.0.113.1:9092"]);
     assert!(
         error.contains("203.0.113.1:9092") && error.contains("advertised.listeners"),
         "{error}"

@@ -39,7 +39,7 @@ fn descriptors() -> usize {
 }
 
 /// Sends ApiVersions version 0 and returns whether a response arrives.
-fn is_answered(stream: &mut TcpStream) -> bool {
+fn responds(stream: &mut TcpStream) -> bool {
     let request = [0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 7, 0xff, 0xff];
     let mut head = [0; 10];
     stream.write_all(&request).is_ok() && stream.read_exact(&mut head).is_ok() && head[7] == 7
@@ -58,9 +58,7 @@ fn ten_thousand_idle_connections_take_little_memory_and_are_served() {
     let open = || TcpStream::connect(&node.address).expect("the node accepts");
     let mut idle: Vec<TcpStream> = (0..CONNECTIONS).map(|_| open()).collect();
     // the last one is served, so all are accepted
-    assert!(
-        idle.iter_mut().step_by(500).all(is_answered) && is_answered(&mut idle[CONNECTIONS - 1])
-    );
+    assert!(idle.iter_mut().step_by(500).all(responds) && responds(&mut idle[CONNECTIONS - 1]));
     let each = (status(&node, "VmRSS:").saturating_sub(before) << 10) / CONNECTIONS as u64;
     println!("{each} bytes of memory per idle connection");
     assert!(each < BYTES_EACH_MAX, "{each} bytes per connection");
@@ -75,18 +73,18 @@ fn a_low_open_file_limit_is_budgeted_and_logged() {
     let mut sh = Command::new("sh");
     sh.args(["-c", "ulimit -n 1024 && exec \"$@\"", "sh", env!("CARGO_BIN_EXE_millrace")]);
     sh.args(["dev", "--port", "0", "--shards", "1", "--data"]).arg(data.path());
-    let (node, said) = Node::run_listening(sh);
-    said.wait_for("leaves room for 448 of max.connections=10000 connections");
+    let (node, log) = Node::run_listening(sh);
+    log.wait_for("leaves room for 448 of max.connections=10000 connections");
     let mut held = Vec::new();
-    let refused = eventually("there is no room", || match Connection::open(&node.address) {
+    let rejected = eventually("there is no room", || match Connection::open(&node.address) {
         Ok(connection) => {
             held.push(connection);
             None
         }
         Err(_) => Some(held.len()),
     });
-    assert!((440..=448).contains(&refused), "{refused}");
-    said.wait_for("the limit of open files leaves room for 448 connections");
+    assert!((440..=448).contains(&rejected), "{rejected}");
+    log.wait_for("the limit of open files leaves room for 448 connections");
     held.truncate(400);
     eventually("there is room again", || Connection::open(&node.address).ok());
     // Files can be created and read while these connections are open.

@@ -20,7 +20,7 @@ use crate::node;
 use crate::node::cluster::Cluster;
 use crate::node::eventually;
 use crate::node::numbers::{read_numbers, write_number};
-use crate::node::records::damage_first_record;
+use crate::node::records::corrupt_first_record;
 use crate::node::requests::{BROKER, TOPIC, alter};
 
 /// The last version of OffsetCommit and OffsetFetch that names topics.
@@ -287,8 +287,8 @@ fn delete_before(cluster: &Cluster, topic: &str, offset: i64) {
     let request =
         DeleteRecordsRequest::default().with_timeout_ms(10_000).with_topics(vec![of_topic]);
     eventually("records are deleted", || {
-        let answer = cluster.connect(cluster.leader(topic, 0)).call(&request).ok()?;
-        (answer.topics[0].partitions[0].error_code == 0).then_some(())
+        let response = cluster.connect(cluster.leader(topic, 0)).call(&request).ok()?;
+        (response.topics[0].partitions[0].error_code == 0).then_some(())
     });
 }
 
@@ -416,7 +416,7 @@ fn records_that_are_corrupt_on_the_leader_are_copied_from_another_replica() {
     let mut written = Written::default();
     written.write(&cluster, "t", 0..10);
     cluster.stop(0);
-    damage_first_record(&cluster.home(0).join("data/t-0"));
+    corrupt_first_record(&cluster.home(0).join("data/t-0"));
     cluster.restart(0);
     eventually("node 1 leads again", || {
         let described = cluster.client().describe_topic("t").ok()?;
@@ -433,8 +433,8 @@ fn make_offsets_topic(cluster: &Cluster) {
         let request = FindCoordinatorRequest::default()
             .with_key_type(0)
             .with_coordinator_keys(vec![StrBytes::from_static_str("g0")]);
-        let answer = cluster.connect(0).call(&request).ok()?;
-        (answer.coordinators.first()?.error_code == 0).then_some(())
+        let response = cluster.connect(0).call(&request).ok()?;
+        (response.coordinators.first()?.error_code == 0).then_some(())
     });
 }
 
@@ -454,8 +454,8 @@ fn commit(cluster: &Cluster, group: &str, offset: i64) {
     eventually("the offset is committed", || {
         let to_all = (0..node::cluster::NODES).filter(|index| cluster.running[*index].is_some());
         to_all.into_iter().find_map(|index| {
-            let answer = cluster.connect(index).call_up_to(&request, BY_NAME_MAX).ok()?;
-            (answer.topics[0].partitions[0].error_code == 0).then_some(())
+            let response = cluster.connect(index).call_up_to(&request, BY_NAME_MAX).ok()?;
+            (response.topics[0].partitions[0].error_code == 0).then_some(())
         })
     });
 }
@@ -470,8 +470,8 @@ fn committed(cluster: &Cluster, group: &str) -> i64 {
     let request = OffsetFetchRequest::default().with_groups(vec![group]);
     eventually("the offset is returned", || {
         (0..node::cluster::NODES).find_map(|index| {
-            let answer = cluster.connect(index).call_up_to(&request, BY_NAME_MAX).ok()?;
-            let group = answer.groups.first().filter(|group| group.error_code == 0)?;
+            let response = cluster.connect(index).call_up_to(&request, BY_NAME_MAX).ok()?;
+            let group = response.groups.first().filter(|group| group.error_code == 0)?;
             Some(group.topics.first()?.partitions.first()?.committed_offset)
         })
     })

@@ -70,7 +70,7 @@ fn memory_durability_survives_a_kill_of_the_leader_while_followers_pause_in_turn
         eventually("the two restarted nodes have every acknowledged record", || {
             end_offset(cluster.connect(leader)).filter(|end| *end >= acknowledged)
         });
-        cluster.go_on(holder);
+        cluster.resume(holder);
     }
     assert!(acknowledged > 0);
 }

@@ -47,8 +47,8 @@ fn a_cluster_begins_with_one_node_and_others_join_it_vote_and_leave() {
         .with_voter_id(9)
         .with_voter_directory_id(unknown)
         .with_cluster_id(None);
-    let answer = connect(second).call(&stranger).expect("a response");
-    assert_eq!(answer.error_code, code(ErrorCode::RequestTimedOut));
+    let response = connect(second).call(&stranger).expect("a response");
+    assert_eq!(response.error_code, code(ErrorCode::RequestTimedOut));
     assert_eq!(add_voter(third, second), NONE);
     assert_eq!(add_voter(second, second), code(ErrorCode::DuplicateVoter));
     assert_eq!(add_voter(second, third), NONE);
@@ -78,8 +78,8 @@ fn a_standalone_node_needs_the_flag_only_once_and_others_auto_join_as_voters() {
     let one = Node::run(first.command("", &["--standalone"]));
     let joins = format!("{}\ncontroller.quorum.auto.join.enable=true", servers(&[first]));
     // with two voters the loss of either would stop the cluster
-    let (two, said) = Node::run_listening(second.command(&joins, &[]));
-    said.wait_for("becomes a metadata voter once there is a third node");
+    let (two, outcome) = Node::run_listening(second.command(&joins, &[]));
+    outcome.wait_for("becomes a metadata voter once there is a third node");
     assert_eq!(members(first), (BTreeSet::from([1]), BTreeSet::from([2])));
     two.kill();
     create(first, "alone", 1, 1);
@@ -133,24 +133,24 @@ impl rpc::Handler for Stranger {
 fn an_inconsistent_metadata_change_is_rejected_whoever_sends_it() {
     const BEGIN_CHANGE: u16 = 3;
     const COMMIT_CHANGE: u16 = 4;
-    const PATIENCE: Duration = Duration::from_secs(10);
+    const TIMEOUT: Duration = Duration::from_secs(10);
     let dir = TempDir::new().expect("a directory");
     let places = places(dir.path(), &[1, 2]);
     let [first, second] = &places[..] else { unreachable!() };
     let one = Node::run(first.command(&servers(&[first]), &["--standalone"]));
     let two = second.start(&servers(&[first]));
     let host = first.host.to_string();
-    let refused = runtime::block_on(async move {
+    let rejected = runtime::block_on(async move {
         let options = rpc::Options::new(9, [9; 16], ShardId(0), 1);
         let peers = Peers::new(options, Rc::new(Stranger));
-        let turn = peers.call_address(&host, 9093, BEGIN_CHANGE, Vec::new(), PATIENCE).await;
-        let (turn, _): (u64, u64) = postcard::from_bytes(&turn.expect("a lease").1).unwrap();
+        let lease = peers.call_address(&host, 9093, BEGIN_CHANGE, Vec::new(), TIMEOUT).await;
+        let (lease, _): (u64, u64) = postcard::from_bytes(&lease.expect("a lease").1).unwrap();
         // format 1, one record: a topic of this id is deleted
         let records = [&[1_u8, 1, 4][..], &[7; 16]].concat();
-        let change = postcard::to_allocvec(&(turn, records)).unwrap();
-        peers.call_address(&host, 9093, COMMIT_CHANGE, vec![change.into()], PATIENCE).await
+        let change = postcard::to_allocvec(&(lease, records)).unwrap();
+        peers.call_address(&host, 9093, COMMIT_CHANGE, vec![change.into()], TIMEOUT).await
     });
-    assert!(matches!(refused, Err(CallError::Failed(_))), "{refused:?}");
+    assert!(matches!(rejected, Err(CallError::Failed(_))), "{rejected:?}");
     create(second, "t", 2, 1);
     write(first, "t", 0..10);
     drop((one, two));
@@ -199,25 +199,25 @@ fn leadership_returns_to_preferred_replicas_on_request() {
             .with_election_type(kind)
             .with_topic_partitions(Some(vec![asked]))
             .with_timeout_ms(20_000);
-        let answer = connect(other).call(&request).expect("a response");
-        assert_eq!(answer.error_code, NONE);
-        answer.replica_election_results[0].partition_result[0].error_code
+        let response = connect(other).call(&request).expect("a response");
+        assert_eq!(response.error_code, NONE);
+        response.replica_election_results[0].partition_result[0].error_code
     };
     assert_eq!(elect(0, "nowhere"), code(ErrorCode::UnknownTopicOrPartition));
     // A node that gets no CPU for half a second starts an unrequested election, so retry.
-    let answers = |kind: i8, error: ErrorCode| {
+    let expect_error = |kind: i8, error: ErrorCode| {
         eventually("the expected error code", || (elect(kind, "t") == code(error)).then_some(()));
     };
     eventually("the preferred replica leads", || {
         (described(other)[0].leader == preferred).then_some(())
     });
-    answers(0, ErrorCode::ElectionNotNeeded);
+    expect_error(0, ErrorCode::ElectionNotNeeded);
     nodes.remove(at).kill();
     let led = || described(other)[0].leader;
     eventually("another replica leads", || (led() > 0 && led() != preferred).then_some(()));
     wait_fenced(other, preferred);
-    answers(0, ErrorCode::PreferredLeaderNotAvailable);
-    answers(1, ErrorCode::ElectionNotNeeded);
+    expect_error(0, ErrorCode::PreferredLeaderNotAvailable);
+    expect_error(1, ErrorCode::ElectionNotNeeded);
     let back = places[at].start(&quorum);
     wait_in_sync(other, "t", 3);
     // Automatic rebalancing is off. A follower may briefly drop out of sync and is not elected
@@ -229,8 +229,9 @@ fn leadership_returns_to_preferred_replicas_on_request() {
     eventually("all preferred replicas lead", || {
         let all =
             ElectLeadersRequest::default().with_topic_partitions(None).with_timeout_ms(20_000);
-        let answer = connect(other).call(&all).expect("a response");
-        let mut results = answer.replica_election_results.iter().flat_map(|t| &t.partition_result);
+        let response = connect(other).call(&all).expect("a response");
+        let mut results =
+            response.replica_election_results.iter().flat_map(|t| &t.partition_result);
         let all_given = results.all(|partition| partition.error_code == NONE);
         let partitions = described(other);
         let is_led = partitions.iter().all(|partition| partition.leader == partition.replicas[0]);
@@ -248,13 +249,13 @@ fn a_dead_node_can_be_unregistered_and_its_id_is_free_once_no_partition_uses_it(
     create(&all[0], "spread", 1, 3);
     write(&all[0], "spread", 0..10);
     assert_eq!(unregister(&all[0], 9).0, code(ErrorCode::BrokerIdNotRegistered));
-    let (refused, why) = unregister(&all[0], 3);
-    assert_eq!(refused, code(ErrorCode::InvalidRequest));
+    let (rejected, why) = unregister(&all[0], 3);
+    assert_eq!(rejected, code(ErrorCode::InvalidRequest));
     assert!(why.contains("alive"), "{why}");
     nodes.remove(2).kill();
     wait_fenced(&all[0], 3);
-    let (refused, why) = unregister(&all[0], 3);
-    assert_eq!(refused, code(ErrorCode::InvalidRequest));
+    let (rejected, why) = unregister(&all[0], 3);
+    assert_eq!(rejected, code(ErrorCode::InvalidRequest));
     assert!(why.contains("controllers"), "{why}");
     // Removing a dead voter does not need its consent.
     assert_eq!(remove_voter(&all[1], &all[2]), NONE);
@@ -264,7 +265,7 @@ fn a_dead_node_can_be_unregistered_and_its_id_is_free_once_no_partition_uses_it(
     eventually("node 3 is no longer an observer", || (members(&all[0]) == left).then_some(()));
     // A new directory must not take over an id whose replicas it does not have.
     let again = places(dir.path(), &[3]);
-    let sentence = again[0].refused(&quorum);
+    let sentence = again[0].rejected(&quorum);
     assert!(sentence.contains("node.id=3") && sentence.contains("1 partitions"), "{sentence}");
     let mut client = Client::connect(&all[0].address()).expect("the node accepts");
     client.delete_topic("spread").expect("the topic is deleted");
@@ -274,7 +275,7 @@ fn a_dead_node_can_be_unregistered_and_its_id_is_free_once_no_partition_uses_it(
     create(&all[1], "again", 2, 3);
     write(&all[1], "again", 0..10);
     // The id now belongs to the new directory, so the old one is rejected.
-    let sentence = all[2].refused(&quorum);
+    let sentence = all[2].rejected(&quorum);
     assert!(sentence.contains("node.id=3"), "{sentence}");
     drop((nodes, three));
 }
@@ -315,9 +316,9 @@ fn a_node_of_another_cluster_is_rejected_in_one_sentence_and_changes_nothing() {
     let foreign = there[0].start(&servers(&[&there[0]]));
     create(&there[0], "theirs", 1, 1);
     assert!(foreign.stop().success());
-    let sentence = there[0].refused(&voters(&here));
+    let sentence = there[0].rejected(&voters(&here));
     assert!(sentence.contains("another cluster"), "{sentence}");
-    let sentence = there[0].refused(&servers(&[&here[0], &here[1]]));
+    let sentence = there[0].rejected(&servers(&[&here[0], &here[1]]));
     assert!(sentence.contains("another cluster"), "{sentence}");
     assert_eq!(brokers(&here[0]).len(), 3);
     let foreign = there[0].start(&servers(&[&there[0]]));
@@ -347,9 +348,9 @@ fn one_of_three_nodes_recovers_after_the_others_are_permanently_lost() {
         "version: 0\ntopic_id: AAECAwQFBgcICQoLDA0ODw",
     )
     .expect("a file");
-    let said = left.recover(&quorum, &[]);
-    assert!(!said.status.success(), "without the flag nothing is done");
-    let text = String::from_utf8(said.stdout).expect("text");
+    let outcome = left.recover(&quorum, &[]);
+    assert!(!outcome.status.success(), "without the flag nothing is done");
+    let text = String::from_utf8(outcome.stdout).expect("text");
     assert!(text.contains("nodes 1, 2") && text.contains("--yes-lose-data"), "{text}");
     assert!(text.contains("no replica here: elsewhere-"), "{text}");
     assert!(left.recover(&quorum, &["--yes-lose-data"]).status.success());
@@ -367,7 +368,7 @@ fn one_of_three_nodes_recovers_after_the_others_are_permanently_lost() {
     // Other nodes can join without another restart.
     let survivor = left.start(&quorum);
     assert_eq!(read(left, "t"), (0..50).collect());
-    let sentence = old[0].refused(&servers(&[left]));
+    let sentence = old[0].rejected(&servers(&[left]));
     assert!(sentence.contains("given up"), "{sentence}");
     let mut client = Client::connect(&left.address()).expect("the node accepts");
     client.delete_topic("elsewhere").expect("the topic is deleted");
@@ -426,8 +427,8 @@ fn a_partition_that_was_being_reassigned_to_the_surviving_node_continues_there()
     eventually("node 2 has all records", || (end_of_segment(left, "t-0") == 20).then_some(()));
     assert!(nodes.remove(1).stop().success());
     nodes.remove(0).kill();
-    let said = left.recover(&quorum, &["--yes-lose-data"]);
-    let text = String::from_utf8(said.stdout).expect("text");
+    let outcome = left.recover(&quorum, &["--yes-lose-data"]);
+    let text = String::from_utf8(outcome.stdout).expect("text");
     assert!(text.contains("reassigned to this node: t-0 up to offset 20"), "{text}");
     assert!(!text.contains("no replica here"), "{text}");
     let survivor = left.start(&quorum);

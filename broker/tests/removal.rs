@@ -28,16 +28,16 @@ fn remove(asked: &Place, node: i32, more: &[&str]) -> Output {
 
 fn removed(asked: &Place, node: i32) {
     let output = remove(asked, node, &[]);
-    let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert!(output.status.success(), "{said}");
+    let message = String::from_utf8_lossy(&output.stderr).into_owned();
+    assert!(output.status.success(), "{message}");
 }
 
 /// Starts a removal and waits until it asks for the node to be stopped.
 fn begin_removal(asked: &Place, node: i32) -> Child {
     let mut command = remove_command(asked, node, &[]);
     let mut child = command.stderr(Stdio::piped()).spawn().expect("the binary runs");
-    let said = BufReader::new(child.stderr.take().expect("it is piped"));
-    let line = said.lines().map_while(Result::ok).find(|line| line.contains("stop it now"));
+    let message = BufReader::new(child.stderr.take().expect("it is piped"));
+    let line = message.lines().map_while(Result::ok).find(|line| line.contains("stop it now"));
     assert!(line.is_some(), "the command exited without asking for the stop");
     child
 }
@@ -67,8 +67,11 @@ fn a_live_node_is_drained_removed_as_voter_and_unregistered_when_it_stops() {
     assert!(shown.status.success() && !shown.stdout.is_empty());
     assert_eq!(ids(&all[0]), [1, 2, 3, 4]);
     // An attempt that times out, sent to the node being removed, leaves a consistent state.
-    let said = sentence(remove(&all[2], 3, &["--timeout", "0"]));
-    assert!(said.contains("drained and not a voter") && said.contains("stop it"), "{said}");
+    let message = sentence(remove(&all[2], 3, &["--timeout", "0"]));
+    assert!(
+        message.contains("drained and not a voter") && message.contains("stop it"),
+        "{message}"
+    );
     assert_eq!(members(&all[0]).0, BTreeSet::from([1, 2]));
     assert_eq!(holders(&all[0], "t"), BTreeSet::from([1, 2, 4]));
     write(&all[0], "t", 20..40);
@@ -80,8 +83,8 @@ fn a_live_node_is_drained_removed_as_voter_and_unregistered_when_it_stops() {
     assert_eq!(read(&all[3], "single"), (0..20).collect());
     let again = remove(&all[0], 3, &[]);
     assert!(again.status.success());
-    let said = String::from_utf8(again.stdout).expect("text");
-    assert!(said.contains("not part of the cluster") && said.contains("1,2,4"), "{said}");
+    let message = String::from_utf8(again.stdout).expect("text");
+    assert!(message.contains("not part of the cluster") && message.contains("1,2,4"), "{message}");
     drop(nodes);
 }
 
@@ -97,11 +100,14 @@ fn a_dead_node_is_replaced_by_one_with_another_id_and_then_by_one_with_its_own()
     nodes.remove(2).kill();
     write(&all[0], "t", 20..30);
     // Three replicas do not fit on two nodes, and an empty directory cannot take over the id.
-    let said = sentence(remove(&all[0], 3, &[]));
-    assert!(said.contains("3 replicas") && said.contains("add a node"), "{said}");
+    let message = sentence(remove(&all[0], 3, &[]));
+    assert!(message.contains("3 replicas") && message.contains("add a node"), "{message}");
     let empty = places(dir.path(), &[3]);
-    let said = empty[0].refused(&quorum);
-    assert!(said.contains("node.id=3") && said.contains("another data directory"), "{said}");
+    let message = empty[0].rejected(&quorum);
+    assert!(
+        message.contains("node.id=3") && message.contains("another data directory"),
+        "{message}"
+    );
     assert_eq!(members(&all[0]).0, BTreeSet::from([1, 2, 3]));
     let new = places(dir.path(), &[4]);
     let join = servers(&[&all[0], &all[1]]);
@@ -138,11 +144,14 @@ fn a_removal_that_would_lose_the_last_replica_or_the_majority_is_rejected() {
     let three = nodes.remove(2);
     three.kill();
     wait_fenced(&all[0], 3);
-    let said = sentence(remove(&all[0], 3, &[]));
-    assert!(said.contains("0 of its 1 replicas") && said.contains("start node 3"), "{said}");
+    let message = sentence(remove(&all[0], 3, &[]));
+    assert!(
+        message.contains("0 of its 1 replicas") && message.contains("start node 3"),
+        "{message}"
+    );
     // One of the two remaining voters would be dead.
-    let said = sentence(remove(&all[0], 2, &["--timeout", "0"]));
-    assert!(said.contains("nodes 1,3") && said.contains("majority"), "{said}");
+    let message = sentence(remove(&all[0], 2, &["--timeout", "0"]));
+    assert!(message.contains("nodes 1,3") && message.contains("majority"), "{message}");
     assert_eq!(members(&all[0]).0, BTreeSet::from([1, 2, 3]));
     assert_eq!(ids(&all[0]), [1, 2, 3]);
     nodes.push(all[2].start(&quorum));
@@ -150,8 +159,8 @@ fn a_removal_that_would_lose_the_last_replica_or_the_majority_is_rejected() {
     drop(nodes);
     let alone = places(dir.path(), &[9]);
     let one = alone[0].start("");
-    let said = sentence(remove(&alone[0], 9, &[]));
-    assert!(said.contains("no other node"), "{said}");
+    let message = sentence(remove(&alone[0], 9, &[]));
+    assert!(message.contains("no other node"), "{message}");
     drop(one);
 }
 
@@ -168,8 +177,11 @@ fn a_voter_that_lost_its_directory_does_not_make_a_majority_with_one_that_did_no
     std::fs::remove_dir_all(all[2].home.join("data")).expect("it was there");
     // Both start at the same time, while the third node is offline.
     let two = all[1].spawn(&quorum);
-    let said = all[2].refused(&quorum);
-    assert!(said.contains("node.id=3") && said.contains("another data directory"), "{said}");
+    let message = all[2].rejected(&quorum);
+    assert!(
+        message.contains("node.id=3") && message.contains("another data directory"),
+        "{message}"
+    );
     let one = all[0].start(&quorum);
     let two = two.ready();
     assert_eq!(read(&all[0], "t"), (0..20).collect());

@@ -17,7 +17,7 @@ use record::BatchBuilder;
 use crate::node::cluster::{Cluster, NODES};
 use crate::node::eventually;
 use crate::node::numbers::write_number;
-use crate::node::records::damage_first_record;
+use crate::node::records::corrupt_first_record;
 use crate::node::requests::{BY_NAME_MAX, batch, known, name, text};
 
 /// Produces one record to partition 0 with `acks=all`; returns the error code and the offset.
@@ -36,9 +36,9 @@ fn produce(
         .with_acks(-1)
         .with_timeout_ms(timeout_ms)
         .with_topic_data(vec![topic]);
-    let answer = connection.call_up_to(&request, BY_NAME_MAX).expect("a response");
-    let answer = &answer.responses[0].partition_responses[0];
-    (known(answer.error_code), answer.base_offset)
+    let response = connection.call_up_to(&request, BY_NAME_MAX).expect("a response");
+    let response = &response.responses[0].partition_responses[0];
+    (known(response.error_code), response.base_offset)
 }
 
 /// Fetches partition 0 from `offset`, waiting up to 500 ms.
@@ -65,8 +65,8 @@ fn fetch(
     if version >= 11 {
         request.rack_id = text(rack);
     }
-    let answer = connection.call_up_to(&request, version).expect("a response");
-    answer.responses.into_iter().next().expect("a topic").partitions.remove(0)
+    let response = connection.call_up_to(&request, version).expect("a response");
+    response.responses.into_iter().next().expect("a topic").partitions.remove(0)
 }
 
 fn code(data: &PartitionData) -> ErrorCode {
@@ -99,19 +99,19 @@ fn a_batch_that_all_replicas_must_have_is_not_acknowledged_by_a_majority() {
     let mut connection = cluster.connect(leader);
     assert_eq!(produce(&mut connection, "t", "all", 30_000), (ErrorCode::None, 0));
     cluster.pause(followers(leader)[0]);
-    let (refused, _) = produce(&mut connection, "t", "two", 300);
+    let (rejected, _) = produce(&mut connection, "t", "two", 300);
     // The error after an append depends on whether the batch was committed.
-    assert_eq!(refused, ErrorCode::NotEnoughReplicasAfterAppend);
+    assert_eq!(rejected, ErrorCode::NotEnoughReplicasAfterAppend);
     wait_readable(&cluster, &[leader], "t", 1);
     // Once the node is fenced, the leader rejects the batch before appending it.
     eventually("the leader knows that a replica is offline", || {
         (produce(&mut connection, "t", "none", 100).0 == ErrorCode::NotEnoughReplicas).then_some(())
     });
-    cluster.go_on(followers(leader)[0]);
+    cluster.resume(followers(leader)[0]);
     eventually("all replicas have a batch again", || {
         let leader = cluster.leader("t", 0);
-        let said = produce(&mut cluster.connect(leader), "t", "again", 5_000).0;
-        (said == ErrorCode::None).then_some(())
+        let outcome = produce(&mut cluster.connect(leader), "t", "again", 5_000).0;
+        (outcome == ErrorCode::None).then_some(())
     });
 }
 
@@ -124,15 +124,16 @@ fn records_in_the_memory_of_a_majority_survive_the_death_of_the_leader() {
         let leader = cluster.leader("t", 0);
         let mut connection = cluster.connect(leader);
         for number in 0..50 {
-            let (said, offset) = produce(&mut connection, "t", &format!("{round}/{number}"), 5_000);
-            assert_eq!(said, ErrorCode::None);
+            let (outcome, offset) =
+                produce(&mut connection, "t", &format!("{round}/{number}"), 5_000);
+            assert_eq!(outcome, ErrorCode::None);
             acknowledged.insert((offset, format!("{round}/{number}")));
         }
         cluster.kill(leader);
         let next = cluster.leader("t", 0);
         eventually("the new leader takes records", || {
-            let (said, _) = produce(&mut cluster.connect(next), "t", "after", 5_000);
-            (said == ErrorCode::None).then_some(())
+            let (outcome, _) = produce(&mut cluster.connect(next), "t", "after", 5_000);
+            (outcome == ErrorCode::None).then_some(())
         });
         for (offset, value) in &acknowledged {
             let data = fetch(&mut cluster.connect(next), "t", *offset, "", BY_NAME_MAX);
@@ -155,8 +156,8 @@ fn consumers_read_from_the_replica_in_their_rack() {
     });
     cluster.create("t", 1);
     let leader = cluster.leader("t", 0);
-    let (said, _) = produce(&mut cluster.connect(leader), "t", "first", 5_000);
-    assert_eq!(said, ErrorCode::None);
+    let (outcome, _) = produce(&mut cluster.connect(leader), "t", "first", 5_000);
+    assert_eq!(outcome, ErrorCode::None);
     let follower = followers(leader)[1];
     wait_readable(&cluster, &[follower], "t", 0);
     let rack = format!("rack-{follower}");
@@ -184,22 +185,22 @@ fn consumers_read_from_the_replica_in_their_rack() {
     assert_eq!((read.error_code, read.preferred_read_replica), (0, BrokerId(-1)));
     assert!(records(&read) > 0);
     // A consumer that waits at the log end gets new records.
-    let (said, offset) = produce(&mut cluster.connect(leader), "t", "second", 5_000);
-    assert_eq!((said, offset), (ErrorCode::None, 1));
+    let (outcome, offset) = produce(&mut cluster.connect(leader), "t", "second", 5_000);
+    assert_eq!((outcome, offset), (ErrorCode::None, 1));
     assert!(records(&fetch(&mut connection, "t", 1, &rack, BY_NAME_MAX)) > 0);
-    let said =
+    let outcome =
         |offset, version| code(&fetch(&mut cluster.connect(follower), "t", offset, "", version));
-    assert_eq!(said(99, BY_NAME_MAX), ErrorCode::OffsetNotAvailable);
-    assert_eq!(said(-5, BY_NAME_MAX), ErrorCode::OffsetOutOfRange);
-    assert_eq!(said(0, 10), ErrorCode::NotLeaderOrFollower, "before KIP-392");
+    assert_eq!(outcome(99, BY_NAME_MAX), ErrorCode::OffsetNotAvailable);
+    assert_eq!(outcome(-5, BY_NAME_MAX), ErrorCode::OffsetOutOfRange);
+    assert_eq!(outcome(0, 10), ErrorCode::NotLeaderOrFollower, "before KIP-392");
     let partition =
         ListOffsetsPartition::default().with_timestamp(-1).with_current_leader_epoch(-1);
     let topic = ListOffsetsTopic::default().with_name(name("t")).with_partitions(vec![partition]);
     let request =
         ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(vec![topic]);
     let ends = connection.call_up_to(&request, 7).expect("a response");
-    let said = ends.topics[0].partitions[0].error_code;
-    assert_eq!(known(said), ErrorCode::NotLeaderOrFollower);
+    let outcome = ends.topics[0].partitions[0].error_code;
+    assert_eq!(known(outcome), ErrorCode::NotLeaderOrFollower);
 }
 
 #[test]
@@ -213,13 +214,13 @@ fn a_batch_that_no_majority_gets_in_time_is_a_timeout() {
     eventually("a timeout", || {
         let leader = cluster.leader("t", 0);
         followers(leader).into_iter().for_each(|follower| cluster.pause(follower));
-        let (said, offset) = produce(&mut cluster.connect(leader), "t", "nobody", 100);
-        followers(leader).into_iter().for_each(|follower| cluster.go_on(follower));
+        let (outcome, offset) = produce(&mut cluster.connect(leader), "t", "nobody", 100);
+        followers(leader).into_iter().for_each(|follower| cluster.resume(follower));
         // On a slow machine the leader may have stepped down by then.
         let allowed = [ErrorCode::RequestTimedOut, ErrorCode::NotLeaderOrFollower];
-        assert!(allowed.contains(&said), "{said:?}");
+        assert!(allowed.contains(&outcome), "{outcome:?}");
         assert_eq!(offset, -1);
-        (said == ErrorCode::RequestTimedOut).then_some(())
+        (outcome == ErrorCode::RequestTimedOut).then_some(())
     });
     eventually("a majority takes records again", || {
         (write("again", 5_000).0 == ErrorCode::None).then_some(())
@@ -244,18 +245,21 @@ fn a_request_to_a_follower_returns_the_current_leader() {
             .with_topic_data(vec![topic]);
         connection.call_up_to(&request, version).expect("a response")
     };
-    let told = ask(&mut connection, BY_NAME_MAX);
-    let partition = &told.responses[0].partition_responses[0];
+    let reported = ask(&mut connection, BY_NAME_MAX);
+    let partition = &reported.responses[0].partition_responses[0];
     assert_eq!(known(partition.error_code), ErrorCode::NotLeaderOrFollower);
     assert_eq!(partition.current_leader.leader_id, id);
     assert!(partition.current_leader.leader_epoch >= 0);
     let endpoints: Vec<_> =
-        told.node_endpoints.iter().map(|e| (e.node_id, e.host.to_string())).collect();
+        reported.node_endpoints.iter().map(|e| (e.node_id, e.host.to_string())).collect();
     assert_eq!(endpoints, [(id, cluster.hosts[leader].to_string())]);
-    let told = ask(&mut connection, 9);
-    let partition = &told.responses[0].partition_responses[0];
+    let reported = ask(&mut connection, 9);
+    let partition = &reported.responses[0].partition_responses[0];
     assert_eq!(known(partition.error_code), ErrorCode::NotLeaderOrFollower);
-    assert_eq!((partition.current_leader.leader_id, told.node_endpoints.len()), (BrokerId(-1), 0));
+    assert_eq!(
+        (partition.current_leader.leader_id, reported.node_endpoints.len()),
+        (BrokerId(-1), 0)
+    );
     // Fetch returns the leader from version 16; a replica id makes the follower reject the request.
     let topic_id = {
         let asked = MetadataRequestTopic::default().with_name(Some(name("t")));
@@ -269,18 +273,18 @@ fn a_request_to_a_follower_returns_the_current_leader() {
         .with_session_epoch(-1)
         .with_replica_state(fetch_request::ReplicaState::default().with_replica_id(BrokerId(7)))
         .with_topics(vec![topic]);
-    let told = connection.call(&request).expect("a response");
-    let partition = &told.responses[0].partitions[0];
+    let reported = connection.call(&request).expect("a response");
+    let partition = &reported.responses[0].partitions[0];
     assert_eq!(known(partition.error_code), ErrorCode::NotLeaderOrFollower);
-    assert_eq!((partition.current_leader.leader_id, told.node_endpoints[0].node_id), (id, id));
+    assert_eq!((partition.current_leader.leader_id, reported.node_endpoints[0].node_id), (id, id));
 }
 
 /// Leader and replicas of the partitions of a topic, as one node reports them.
 fn described(connection: &mut Connection, topic: &str) -> Vec<(i32, Vec<i32>)> {
     let topic = MetadataRequestTopic::default().with_name(Some(name(topic)));
     let request = MetadataRequest::default().with_topics(Some(vec![topic]));
-    let answer = connection.call_up_to(&request, 9).expect("a response");
-    let mut partitions = answer.topics.into_iter().next().expect("the topic").partitions;
+    let response = connection.call_up_to(&request, 9).expect("a response");
+    let mut partitions = response.topics.into_iter().next().expect("the topic").partitions;
     partitions.sort_by_key(|partition| partition.partition_index);
     let ids = |ids: Vec<BrokerId>| ids.into_iter().map(|id| id.0).collect();
     partitions.into_iter().map(|p| (p.leader_id.0, ids(p.replica_nodes))).collect()
@@ -297,8 +301,8 @@ fn create_raw(
         .with_num_partitions(partitions)
         .with_replication_factor(replicas);
     let request = CreateTopicsRequest::default().with_timeout_ms(30_000).with_topics(vec![topic]);
-    let answer = connection.call(&request).expect("a response");
-    known(answer.topics[0].error_code)
+    let response = connection.call(&request).expect("a response");
+    known(response.topics[0].error_code)
 }
 
 #[test]
@@ -308,9 +312,9 @@ fn a_created_topic_has_leaders_on_the_connection_that_created_it() {
         let mut connection = cluster.connect(node);
         let topic = format!("t{replicas}");
         assert_eq!(create_raw(&mut connection, &topic, 6, replicas), ErrorCode::None);
-        let told = described(&mut connection, &topic);
-        assert!(told.iter().all(|(leader, _)| *leader > 0), "{told:?}");
-        assert!(told.iter().all(|(_, nodes)| nodes.len() == replicas as usize), "{told:?}");
+        let reported = described(&mut connection, &topic);
+        assert!(reported.iter().all(|(leader, _)| *leader > 0), "{reported:?}");
+        assert!(reported.iter().all(|(_, nodes)| nodes.len() == replicas as usize), "{reported:?}");
     }
 }
 
@@ -320,23 +324,23 @@ fn replicas_are_placed_on_an_offline_node_only_if_there_is_no_alternative() {
     cluster.kill(1);
     eventually("the node is fenced", || {
         let request = MetadataRequest::default().with_topics(Some(Vec::new()));
-        let answer = cluster.connect(0).call_up_to(&request, 9).expect("a response");
-        (answer.brokers.len() == NODES - 1).then_some(())
+        let response = cluster.connect(0).call_up_to(&request, 9).expect("a response");
+        (response.brokers.len() == NODES - 1).then_some(())
     });
     let mut connection = cluster.connect(0);
     let mut brokers = |fenced_too: bool| {
         let request = DescribeClusterRequest::default().with_include_fenced_brokers(fenced_too);
-        let answer = connection.call(&request).expect("a response");
-        answer.brokers.iter().map(|b| (b.broker_id.0, b.is_fenced)).collect::<Vec<_>>()
+        let response = connection.call(&request).expect("a response");
+        response.brokers.iter().map(|b| (b.broker_id.0, b.is_fenced)).collect::<Vec<_>>()
     };
     assert_eq!(brokers(false), [(1, false), (3, false)]);
     assert_eq!(brokers(true), [(1, false), (2, true), (3, false)]);
     assert_eq!(create_raw(&mut connection, "two", 4, 2), ErrorCode::None);
-    let told = described(&mut connection, "two");
-    assert!(told.iter().all(|(_, nodes)| !nodes.contains(&2)), "{told:?}");
+    let reported = described(&mut connection, "two");
+    assert!(reported.iter().all(|(_, nodes)| !nodes.contains(&2)), "{reported:?}");
     assert_eq!(create_raw(&mut connection, "three", 4, 3), ErrorCode::None);
-    let told = described(&mut connection, "three");
-    assert!(told.iter().all(|(leader, nodes)| nodes[2] == 2 && *leader > 0), "{told:?}");
+    let reported = described(&mut connection, "three");
+    assert!(reported.iter().all(|(leader, nodes)| nodes[2] == 2 && *leader > 0), "{reported:?}");
     assert_eq!(
         create_raw(&mut connection, "four", 1, 4),
         ErrorCode::InvalidReplicationFactor,
@@ -351,52 +355,52 @@ fn replicas_are_placed_on_an_offline_node_only_if_there_is_no_alternative() {
 
 /// Three nodes with a one-partition topic `t` whose first record is corrupt on `count` replicas,
 /// starting with the leader. Also returns that node's index and the valid segment content.
-fn with_damaged_replicas(count: usize) -> (Cluster, usize, Vec<u8>) {
+fn with_corrupt_replicas(count: usize) -> (Cluster, usize, Vec<u8>) {
     let mut cluster = Cluster::start();
     cluster.create("t", 1);
     for number in 0..5 {
         write_number(&cluster.bootstrap(), "t", number);
     }
     let leader = cluster.leader("t", 0);
-    let sound = fetch(&mut cluster.connect(leader), "t", 0, "", 12).records.expect("records");
+    let valid = fetch(&mut cluster.connect(leader), "t", 0, "", 12).records.expect("records");
     for node in (0..NODES).map(|nth| (leader + nth) % NODES) {
         eventually("the replica has all records", || {
             let has = fetch(&mut cluster.connect(node), "t", 0, "", 12).records?;
-            (has == sound).then_some(())
+            (has == valid).then_some(())
         });
     }
     for node in (0..count).map(|nth| (leader + nth) % NODES) {
         cluster.stop(node);
-        damage_first_record(&cluster.home(node).join("data/t-0"));
+        corrupt_first_record(&cluster.home(node).join("data/t-0"));
         cluster.restart(node);
         cluster.wait_in_sync("t");
     }
-    (cluster, leader, sound.to_vec())
+    (cluster, leader, valid.to_vec())
 }
 
 #[test]
 fn corruption_is_hidden_from_consumers_and_repaired_while_one_replica_is_valid() {
-    let (cluster, damaged, sound) = with_damaged_replicas(2);
+    let (cluster, corrupt, valid) = with_corrupt_replicas(2);
     let records = eventually("the node serves records", || {
-        let answer = fetch(&mut cluster.connect(damaged), "t", 0, "", 12);
-        assert_ne!(known(answer.error_code), ErrorCode::CorruptMessage);
-        answer.records.filter(|records| !records.is_empty())
+        let response = fetch(&mut cluster.connect(corrupt), "t", 0, "", 12);
+        assert_ne!(known(response.error_code), ErrorCode::CorruptMessage);
+        response.records.filter(|records| !records.is_empty())
     });
-    assert_eq!(records, sound);
-    let segment = cluster.home(damaged).join("data/t-0/00000000000000000000.log");
+    assert_eq!(records, valid);
+    let segment = cluster.home(corrupt).join("data/t-0/00000000000000000000.log");
     eventually("the segment is repaired", || {
-        (std::fs::read(&segment).ok()? == sound).then_some(())
+        (std::fs::read(&segment).ok()? == valid).then_some(())
     });
 }
 
 #[test]
 fn a_batch_that_is_corrupt_on_all_replicas_is_an_error_and_later_ones_are_readable() {
-    let (cluster, node, sound) = with_damaged_replicas(NODES);
+    let (cluster, node, valid) = with_corrupt_replicas(NODES);
     eventually("all replicas have been asked", || {
-        let answer = fetch(&mut cluster.connect(node), "t", 0, "", 12);
-        assert_eq!(answer.records.unwrap_or_default(), [][..]);
-        (known(answer.error_code) == ErrorCode::CorruptMessage).then_some(())
+        let response = fetch(&mut cluster.connect(node), "t", 0, "", 12);
+        assert_eq!(response.records.unwrap_or_default(), [][..]);
+        (known(response.error_code) == ErrorCode::CorruptMessage).then_some(())
     });
-    let behind = fetch(&mut cluster.connect(node), "t", 1, "", 12).records.expect("records");
-    assert!(!behind.is_empty() && sound.ends_with(&behind));
+    let later = fetch(&mut cluster.connect(node), "t", 1, "", 12).records.expect("records");
+    assert!(!later.is_empty() && valid.ends_with(&later));
 }

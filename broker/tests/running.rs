@@ -40,9 +40,9 @@ fn output(command: &mut Command) -> (bool, String) {
 fn http(address: &str, path: &str) -> Option<String> {
     let mut stream = TcpStream::connect(address).ok()?;
     write!(stream, "GET {path} HTTP/1.0\r\n\r\n").ok()?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).ok()?;
-    Some(answer)
+    let mut response = String::new();
+    stream.read_to_string(&mut response).ok()?;
+    Some(response)
 }
 
 fn names(dir: &Path) -> Vec<String> {
@@ -63,9 +63,9 @@ fn dev_names_its_temporary_directory_and_removes_it() {
     assert!(data.starts_with(home.path()) && data.is_dir());
     assert!(node.stop().success());
     assert!(!data.exists());
-    let mut refused = millrace();
-    refused.args(["dev", "--port", "0", "--set", "listeners=PLAINTEXT://no.such.host.invalid:1"]);
-    assert!(!output(refused.env("TMPDIR", home.path())).0);
+    let mut rejected = millrace();
+    rejected.args(["dev", "--port", "0", "--set", "listeners=PLAINTEXT://no.such.host.invalid:1"]);
+    assert!(!output(rejected.env("TMPDIR", home.path())).0);
     assert_eq!(names(home.path()), [""; 0]);
 }
 
@@ -98,9 +98,9 @@ fn a_server_properties_of_kafka_starts_a_node_unchanged() {
     std::fs::write(&file, stock(&data)).unwrap();
     let mut command = millrace();
     command.args(["start", "--config"]).arg(&file);
-    let (node, said) = Node::run_listening(command);
-    said.wait_for("num.network.threads, num.io.threads");
-    assert_eq!(said.so_far().matches("num.io.threads").count(), 1, "one warning per key");
+    let (node, log) = Node::run_listening(command);
+    log.wait_for("num.network.threads, num.io.threads");
+    assert_eq!(log.so_far().matches("num.io.threads").count(), 1, "one warning per key");
     write(&node, "made-on-demand", 0, 10, 100);
     assert_eq!(read_all(&node, "made-on-demand").len(), 10);
     assert!(node.stop().success());
@@ -112,8 +112,8 @@ fn a_directory_with_kafka_partitions_is_rejected_and_an_empty_one_is_accepted() 
     std::fs::create_dir(data.path().join("__cluster_metadata-0")).unwrap();
     std::fs::create_dir(data.path().join("orders-3")).unwrap();
     let mut dev = millrace();
-    let (ok, said) = output(dev.args(["dev", "--port", "0", "--data"]).arg(data.path()));
-    assert!(!ok && said.contains("orders-3") && said.contains("Apache Kafka"), "{said}");
+    let (ok, log) = output(dev.args(["dev", "--port", "0", "--data"]).arg(data.path()));
+    assert!(!ok && log.contains("orders-3") && log.contains("Apache Kafka"), "{log}");
     std::fs::remove_dir(data.path().join("orders-3")).unwrap();
     assert!(Node::start(data.path(), 1, &[]).stop().success());
 }
@@ -161,9 +161,9 @@ fn metrics_health_and_json_logs_are_where_they_were_asked_for() {
     let listen = format!("127.0.0.1:{}", free_port());
     let metrics = format!("millrace.metrics.listen={listen}");
     let settings = [&metrics, "millrace.log.format=json", "millrace.log.level=info"];
-    let (node, said) = Node::start_listening(data.path(), 2, &settings);
-    assert!(http(&listen, "/health").is_some_and(|answer| answer.contains("200 OK")));
-    assert!(http(&listen, "/ready").is_some_and(|answer| answer.contains("200 OK")));
+    let (node, log) = Node::start_listening(data.path(), 2, &settings);
+    assert!(http(&listen, "/health").is_some_and(|response| response.contains("200 OK")));
+    assert!(http(&listen, "/ready").is_some_and(|response| response.contains("200 OK")));
     write(&node, "t", 0, 100, 100);
     read_all(&node, "t");
     let all = http(&listen, "/metrics").expect("a response");
@@ -182,8 +182,8 @@ fn metrics_health_and_json_logs_are_where_they_were_asked_for() {
     assert_eq!(value("metadata_leader"), 1.0);
     assert_eq!(value("disk_full"), 0.0);
     node.terminate();
-    said.wait_for("stopping");
-    assert!(said.so_far().lines().all(|line| line.starts_with('{') && line.ends_with('}')));
+    log.wait_for("stopping");
+    assert!(log.so_far().lines().all(|line| line.starts_with('{') && line.ends_with('}')));
 }
 
 #[test]
@@ -191,8 +191,8 @@ fn a_too_low_open_file_limit_is_reported_in_one_sentence_with_the_remedy() {
     let data = tempfile::tempdir().unwrap();
     let mut sh = Command::new("sh");
     sh.args(["-c", "ulimit -n 64 && exec \"$@\"", "sh", env!("CARGO_BIN_EXE_millrace")]);
-    let (ok, said) = output(sh.args(["dev", "--port", "0", "--data"]).arg(data.path()));
-    assert!(!ok && said.contains("ulimit -n 1024") && said.trim().lines().count() == 1, "{said}");
+    let (ok, log) = output(sh.args(["dev", "--port", "0", "--data"]).arg(data.path()));
+    assert!(!ok && log.contains("ulimit -n 1024") && log.trim().lines().count() == 1, "{log}");
 }
 
 #[test]
@@ -201,8 +201,8 @@ fn a_busy_port_is_named() {
     let node = Node::start(data.path(), 1, &[]);
     let port = node.address.rsplit_once(':').expect("host:port").1;
     let mut second = millrace();
-    let (ok, said) = output(second.args(["dev", "--port", port, "--data"]).arg(home.path()));
-    assert!(!ok && said.contains(&node.address) && said.contains("in use"), "{said}");
+    let (ok, log) = output(second.args(["dev", "--port", port, "--data"]).arg(home.path()));
+    assert!(!ok && log.contains(&node.address) && log.contains("in use"), "{log}");
 }
 
 #[test]

@@ -46,13 +46,13 @@ impl BatchTemplate {
     }
 
     /// A copy with this sequence and, if given, `stamp` in the first record's value.
-    pub fn stamped(&self, who: ProducerIdentity, sequence: i32, stamp: Option<u64>) -> Bytes {
+    pub fn stamped(&self, producer: ProducerIdentity, sequence: i32, stamp: Option<u64>) -> Bytes {
         let mut batch = self.bytes.clone();
         let now = crate::clock::wall_ms();
         put(&mut batch, layout::BASE_TIMESTAMP, &now.to_be_bytes());
         put(&mut batch, layout::MAX_TIMESTAMP, &now.to_be_bytes());
-        put(&mut batch, layout::PRODUCER_ID, &who.id.to_be_bytes());
-        put(&mut batch, layout::PRODUCER_EPOCH, &who.epoch.to_be_bytes());
+        put(&mut batch, layout::PRODUCER_ID, &producer.id.to_be_bytes());
+        put(&mut batch, layout::PRODUCER_EPOCH, &producer.epoch.to_be_bytes());
         put(&mut batch, layout::BASE_SEQUENCE, &sequence.to_be_bytes());
         if let Some(stamp) = stamp {
             let at = first_value_at(&batch);
@@ -92,8 +92,8 @@ mod tests {
     fn a_stamped_batch_is_valid_and_carries_the_stamp_in_its_first_value() {
         let template = BatchTemplate::fill(&mut Payload::new(1), 300, 4096).unwrap();
         assert!(template.size() <= 4096 && template.records > 10);
-        let who = ProducerIdentity { id: 77, epoch: 3 };
-        let batch = template.stamped(who, 55, Some(0x0102_0304_0506_0708));
+        let producer = ProducerIdentity { id: 77, epoch: 3 };
+        let batch = template.stamped(producer, 55, Some(0x0102_0304_0506_0708));
         let header = record::validate(&batch).unwrap();
         assert_eq!((header.producer_id, header.producer_epoch), (77, 3));
         assert_eq!(header.base_sequence, 55);

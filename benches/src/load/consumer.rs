@@ -53,7 +53,7 @@ impl Agent for Consumer {
         self.connection.send(frame)
     }
 
-    fn answer(&mut self, now: u64, frame: &[u8], recorder: &mut Recorder) -> Result<()> {
+    fn on_response(&mut self, now: u64, frame: &[u8], recorder: &mut Recorder) -> Result<()> {
         self.waiting = false;
         let mut failed = Ok(());
         let positions = &mut self.positions;

@@ -15,7 +15,7 @@ pub trait Agent {
     /// Called in every loop iteration to send the requests that are due.
     fn tick(&mut self, now: u64, recorder: &mut Recorder) -> Result<()>;
     /// Handles a complete response frame.
-    fn answer(&mut self, now: u64, frame: &[u8], recorder: &mut Recorder) -> Result<()>;
+    fn on_response(&mut self, now: u64, frame: &[u8], recorder: &mut Recorder) -> Result<()>;
     /// Whether no more responses are expected.
     fn is_done(&self) -> bool;
 }
@@ -61,7 +61,7 @@ impl Engine {
         loop {
             let now = now_ns();
             if window.contains(now) {
-                recorder.longest_turn_ns = recorder.longest_turn_ns.max(now - last);
+                recorder.longest_iteration_ns = recorder.longest_iteration_ns.max(now - last);
             }
             last = now;
             if !opened && now >= window.start_ns {
@@ -103,12 +103,12 @@ fn receive(agent: &mut dyn Agent, recorder: &mut Recorder) -> Result<()> {
         let mut received = agent.connection().take_received();
         let mut outcome = Ok(());
         while let Some(frame) = received.next_frame() {
-            outcome = agent.answer(now, frame, recorder);
+            outcome = agent.on_response(now, frame, recorder);
             if outcome.is_err() {
                 break;
             }
         }
-        agent.connection().give_back(received);
+        agent.connection().restore_received(received);
         outcome?;
         if drained {
             return Ok(());

@@ -47,10 +47,10 @@ pub struct OpenLoopProducer {
 
 impl OpenLoopProducer {
     /// Without an identity the producer is not idempotent.
-    pub fn new(plan: OpenLoop, connection: Connection, who: Option<ProducerIdentity>) -> Self {
+    pub fn new(plan: OpenLoop, connection: Connection, producer: Option<ProducerIdentity>) -> Self {
         OpenLoopProducer {
             connection,
-            identity: who,
+            identity: producer,
             sequences: vec![0; plan.partitions.len()],
             due: VecDeque::new(),
             in_flight: VecDeque::new(),
@@ -109,10 +109,10 @@ impl OpenLoopProducer {
     fn build(&mut self, partition: usize, intended: &[u64]) -> Result<Bytes> {
         self.builder.clear();
         let sequence = &mut self.sequences[partition];
-        if let Some(who) = self.identity {
+        if let Some(producer) = self.identity {
             self.builder.set_producer(ProducerFields {
-                producer_id: who.id,
-                producer_epoch: who.epoch,
+                producer_id: producer.id,
+                producer_epoch: producer.epoch,
                 base_sequence: *sequence,
             });
         }
@@ -139,16 +139,16 @@ impl Agent for OpenLoopProducer {
         Ok(())
     }
 
-    fn answer(&mut self, now: u64, frame: &[u8], recorder: &mut Recorder) -> Result<()> {
-        let mut refused = false;
+    fn on_response(&mut self, now: u64, frame: &[u8], recorder: &mut Recorder) -> Result<()> {
+        let mut rejected = false;
         parse_produce(frame, |error| {
-            refused |= error != 0;
+            rejected |= error != 0;
             recorder.error(error);
         })?;
         let Some(sent) = self.in_flight.pop_front() else {
             anyhow::bail!("received a response with no request in flight");
         };
-        if refused {
+        if rejected {
             return Ok(());
         }
         for &intended in &sent {

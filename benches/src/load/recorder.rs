@@ -40,7 +40,7 @@ pub struct Recorder {
     pub errors: BTreeMap<i16, u64>,
     /// The generator's longest loop iteration. Latencies up to this value may be caused by the
     /// generator itself.
-    pub longest_turn_ns: u64,
+    pub longest_iteration_ns: u64,
     /// If set, collects the intended time and latency of every record in the window, for scenarios
     /// that only know afterwards which records to report.
     pub timeline: Option<Vec<(u64, u64)>>,
@@ -62,7 +62,7 @@ impl Recorder {
             consumed_records: 0,
             consumed_bytes: 0,
             errors: BTreeMap::new(),
-            longest_turn_ns: 0,
+            longest_iteration_ns: 0,
             timeline: None,
         }
     }

@@ -79,16 +79,16 @@ impl Agent for SaturatingProducer {
         Ok(())
     }
 
-    fn answer(&mut self, now: u64, frame: &[u8], recorder: &mut Recorder) -> Result<()> {
-        let mut refused = false;
+    fn on_response(&mut self, now: u64, frame: &[u8], recorder: &mut Recorder) -> Result<()> {
+        let mut rejected = false;
         parse_produce(frame, |error| {
-            refused |= error != 0;
+            rejected |= error != 0;
             recorder.error(error);
         })?;
         let Some(sent) = self.in_flight.pop_front() else {
             anyhow::bail!("received a response with no request in flight");
         };
-        if !refused {
+        if !rejected {
             recorder.acked(now, sent.at_ns, sent.records, sent.bytes);
         }
         Ok(())

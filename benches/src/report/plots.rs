@@ -7,8 +7,8 @@ use plotters::prelude::*;
 
 use crate::comparison::{Matching, Row};
 use crate::interleave::Measured;
-use crate::rivals::{Durability, System};
 use crate::sample::PointId;
+use crate::systems::{Durability, System};
 
 const SIZE: (u32, u32) = (760, 380);
 

@@ -8,8 +8,8 @@ use anyhow::Result;
 
 use super::Settings;
 use crate::host::resident_bytes;
-use crate::rivals::{Cluster, Durability, Place, System};
 use crate::sample::Sample;
+use crate::systems::{Cluster, Durability, Place, System};
 
 const COUNTS: [i32; 2] = [1, 1_000];
 const LIMIT: Duration = Duration::from_secs(180);

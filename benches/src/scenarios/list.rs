@@ -6,14 +6,14 @@ use super::{
     Settings, Stage, catch_up, cold_start, curve, failover, fan_out, ingest, many_partitions,
     many_producers, ping, rejoin, unbatched,
 };
-use crate::rivals::{Durability, Place, System};
 use crate::sample::Sample;
+use crate::systems::{Durability, Place, System};
 
 /// Scenarios that share the running nodes of a block.
 pub const SHARED: &[u8] = &[1, 2, 3, 4, 5, 6, 9, 12, 13];
 /// Scenarios that start their own nodes. Scenarios 14 and 20 need a cluster.
 pub const OWN: &[u8] = &[10, 14, 15, 20];
-const NODES_MIN_OF_SEVERAL: u16 = 3;
+const CLUSTER_NODES_MIN: u16 = 3;
 
 pub fn title(number: u8) -> &'static str {
     match number {
@@ -61,7 +61,7 @@ pub fn run_own(
     settings: &Settings,
 ) -> Result<Vec<Sample>> {
     match number {
-        14 | 20 if place.nodes < NODES_MIN_OF_SEVERAL => Ok(vec![]),
+        14 | 20 if place.nodes < CLUSTER_NODES_MIN => Ok(vec![]),
         10 => many_partitions::run(system, durabilities, place, settings),
         14 => failover::run(system, durabilities, place, settings),
         15 => cold_start::run(system, durabilities, place, settings),

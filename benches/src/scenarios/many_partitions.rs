@@ -8,8 +8,8 @@ use super::paced::steady;
 use super::{Settings, Stage, warm_up};
 use crate::host::resident_bytes;
 use crate::load::{Engine, Recorder};
-use crate::rivals::{Cluster, Durability, Place, System};
 use crate::sample::Sample;
+use crate::systems::{Cluster, Durability, Place, System};
 
 const COUNTS: [i32; 3] = [10, 1_000, 10_000];
 const COUNTS_QUICK: [i32; 2] = [10, 1_000];

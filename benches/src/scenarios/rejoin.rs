@@ -14,14 +14,14 @@ use super::paced::steady;
 use super::{Settings, Stage, ingest, warm_up};
 use crate::clock::now_ns;
 use crate::load::{Engine, Recorder};
-use crate::rivals::{Cluster, Departure, Durability, Place, System};
 use crate::sample::Sample;
+use crate::systems::{Cluster, Departure, Durability, Place, System};
 use crate::wire::Admin;
 
 /// How long the load runs after the node's start, even if catch-up finishes earlier.
 const WINDOW_SECONDS: f64 = 45.0;
 const IN_SYNC_LIMIT: Duration = Duration::from_secs(300);
-const TAKEN_OVER_LIMIT: Duration = Duration::from_secs(60);
+const FAILOVER_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(20);
 
 pub fn run(
@@ -71,7 +71,7 @@ impl Rejoin<'_> {
 
         // Kill the last node: the first one serves the load generator's admin requests.
         let victim = cluster.members().last().context("no nodes")?.clone();
-        cluster.take_away(victim.id, Departure::Kill)?;
+        cluster.take_down(victim.id, Departure::Kill)?;
         let victim_led = |stage: &mut Stage<'_>| {
             stage.leaders(&topic).map(|by_leader| by_leader.contains_key(&victim.address))
         };
@@ -79,7 +79,7 @@ impl Rejoin<'_> {
         // The lookup fails if a deregistered node is still listed as leader; keep waiting then,
         // too.
         while victim_led(&mut stage).unwrap_or(true) {
-            if gone.elapsed() > TAKEN_OVER_LIMIT {
+            if gone.elapsed() > FAILOVER_TIMEOUT {
                 bail!("the killed node's partitions have no new leader");
             }
             std::thread::sleep(POLL);

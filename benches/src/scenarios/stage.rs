@@ -11,8 +11,8 @@ use crate::host::{Snapshot, Usage, settle};
 use crate::load::{
     Consumer, Engine, OpenLoop, OpenLoopProducer, ProducerIdentity, Recorder, Window,
 };
-use crate::rivals::{Cluster, Departure, Durability, Place, System};
 use crate::sample::Sample;
+use crate::systems::{Cluster, Departure, Durability, Place, System};
 use crate::wire::{Admin, Connection};
 
 /// Durations, rates and sizes of the scenarios.

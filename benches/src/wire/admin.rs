@@ -39,7 +39,7 @@ pub struct Admin {
 
 /// A partition as described by its topic's metadata.
 #[derive(Clone, Debug)]
-pub struct Placed {
+pub struct PartitionState {
     pub partition: i32,
     pub leader: i32,
     /// The leader is the first replica.
@@ -61,7 +61,7 @@ impl Admin {
         let start = Instant::now();
         loop {
             let attempt = Admin::connect(address).and_then(|mut admin| {
-                admin.ask(0, &ApiVersionsRequest::default())?;
+                admin.call(0, &ApiVersionsRequest::default())?;
                 Ok(admin)
             });
             match attempt {
@@ -72,33 +72,33 @@ impl Admin {
         }
     }
 
-    fn ask<T: ApiRequest>(&mut self, version: i16, request: &T) -> Result<T::Response> {
+    fn call<T: ApiRequest>(&mut self, version: i16, request: &T) -> Result<T::Response> {
         let header = super::header::header(T::API, version, 1);
         self.stream.write_all(&protocol::encode_request(&header, request)?)?;
         let frame = read_frame(&mut self.stream)?;
-        let (_, answer) = protocol::decode_response::<T::Response>(frame, version)?;
-        Ok(answer)
+        let (_, response) = protocol::decode_response::<T::Response>(frame, version)?;
+        Ok(response)
     }
 
     /// Client addresses of the nodes by their ids.
     pub fn brokers(&mut self) -> Result<BTreeMap<i32, SocketAddr>> {
         let request = MetadataRequest::default().with_topics(Some(vec![]));
-        let answer = self.ask(4, &request)?;
+        let response = self.call(4, &request)?;
         let address = |host: &str, port: i32| format!("{host}:{port}").parse::<SocketAddr>();
-        let brokers = answer.brokers.iter();
+        let brokers = response.brokers.iter();
         brokers.map(|b| Ok((b.node_id.0, address(&b.host, b.port)?))).collect()
     }
 
     /// Every partition of the topic that has a leader.
-    pub fn placed(&mut self, topic: &str) -> Result<Vec<Placed>> {
+    pub fn placed(&mut self, topic: &str) -> Result<Vec<PartitionState>> {
         let asked = MetadataRequestTopic::default().with_name(Some(TopicName(text(topic))));
         let request = MetadataRequest::default()
             .with_topics(Some(vec![asked]))
             .with_allow_auto_topic_creation(false);
-        let answer = self.ask(4, &request)?;
-        let partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
+        let response = self.call(4, &request)?;
+        let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
         let led = partitions.filter(|p| p.error_code == 0 && p.leader_id.0 >= 0);
-        let placed = led.map(|p| Placed {
+        let placed = led.map(|p| PartitionState {
             partition: p.partition_index,
             leader: p.leader_id.0,
             is_preferred: p.replica_nodes.first() == Some(&p.leader_id),
@@ -140,7 +140,7 @@ impl Admin {
             CreateTopicsRequest::default().with_topics(vec![wanted]).with_timeout_ms(120_000);
         let start = Instant::now();
         loop {
-            let created = self.ask(4, &request)?.topics.pop().context("empty response")?;
+            let created = self.call(4, &request)?.topics.pop().context("empty response")?;
             match created.error_code {
                 0 | TOPIC_ALREADY_EXISTS => break,
                 INVALID_REPLICATION_FACTOR if start.elapsed() < Duration::from_secs(60) => {
@@ -160,7 +160,7 @@ impl Admin {
             let request = CreatePartitionsRequest::default()
                 .with_topics(vec![grown])
                 .with_timeout_ms(120_000);
-            let grown = self.ask(2, &request)?.results.pop().context("empty response")?;
+            let grown = self.call(2, &request)?.results.pop().context("empty response")?;
             if grown.error_code != 0 {
                 bail!("growing {topic}: error {} {:?}", grown.error_code, grown.error_message);
             }
@@ -198,12 +198,12 @@ impl Admin {
             let request = InitProducerIdRequest::default()
                 .with_transactional_id(None)
                 .with_transaction_timeout_ms(60_000);
-            let answer = self.ask(0, &request)?;
-            if answer.error_code == 0 {
-                return Ok((answer.producer_id.0, answer.producer_epoch));
+            let response = self.call(0, &request)?;
+            if response.error_code == 0 {
+                return Ok((response.producer_id.0, response.producer_epoch));
             }
             if start.elapsed() > Duration::from_secs(30) {
-                bail!("InitProducerId: error {}", answer.error_code);
+                bail!("InitProducerId: error {}", response.error_code);
             }
             std::thread::sleep(Duration::from_millis(10));
         }
@@ -264,8 +264,8 @@ fn produce_one(stream: &mut TcpStream, topic: &str, partition: i32) -> Result<i1
     let batch = Bytes::from(builder.finish()?.to_vec());
     let frame = encode_produce(5, topic, &[PartitionBatch { partition, batch }]);
     stream.write_all(&frame.concat())?;
-    let answer = read_frame(stream)?;
+    let response = read_frame(stream)?;
     let mut error = None;
-    parse_produce(&answer, |code| error = Some(code))?;
+    parse_produce(&response, |code| error = Some(code))?;
     error.context("the produce response has no partition")
 }

@@ -104,7 +104,7 @@ impl Connection {
     }
 
     /// Restores the receive buffer, without the frames that were consumed.
-    pub fn give_back(&mut self, mut received: Received) {
+    pub fn restore_received(&mut self, mut received: Received) {
         if received.at > 0 {
             received.bytes.copy_within(received.at..received.filled, 0);
         }

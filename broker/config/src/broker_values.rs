@@ -105,25 +105,25 @@ impl BrokerValues {
         cluster: &BTreeMap<String, String>,
         node: &BTreeMap<String, String>,
     ) -> Vec<String> {
-        let mut refused = Vec::new();
+        let mut rejected = Vec::new();
         let mut keep = |layer: &BTreeMap<String, String>| {
             let valid = |name: &str, text: &str| {
                 broker_key(name).is_none_or(|key| Value::parse(key, text).is_ok())
             };
             let (good, bad): (BTreeMap<_, _>, BTreeMap<_, _>) =
                 layer.clone().into_iter().partition(|(name, text)| valid(name, text));
-            refused.extend(bad.into_keys());
+            rejected.extend(bad.into_keys());
             good
         };
         self.dynamic_default = keep(cluster);
         self.dynamic_node = keep(node);
         self.pin_min_insync_replicas();
-        refused
+        rejected
     }
 }
 
 /// The key that a name sets: itself, or what follows `listener.name.<listener>.[<mechanism>.]`.
-pub(crate) fn key_behind_prefix(name: &str) -> Option<&'static Key> {
+pub(crate) fn key_without_prefix(name: &str) -> Option<&'static Key> {
     match name.strip_prefix("listener.name.").and_then(|rest| rest.split_once('.')) {
         Some((_, rest)) => broker_key(rest).or_else(|| broker_key(rest.split_once('.')?.1)),
         None => broker_key(name),

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use crate::alter::{AlterOp, Alteration, apply};
 use crate::broker_keys::{broker_key, reasons};
-use crate::broker_values::{BrokerValues, key_behind_prefix};
+use crate::broker_values::{BrokerValues, key_without_prefix};
 use crate::error::InvalidConfig;
 use crate::key::{Key, Meaning};
 use crate::value::Value;
@@ -31,10 +31,10 @@ impl BrokerValues {
         layer: &BTreeMap<String, String>,
         alterations: &[Alteration],
     ) -> Result<BTreeMap<String, String>, InvalidConfig> {
-        let altered = apply(layer, alterations, key_behind_prefix)?;
+        let altered = apply(layer, alterations, key_without_prefix)?;
         for Alteration { name, op, .. } in alterations {
             // Any other name belongs to a plug-in, as far as Kafka knows.
-            let Some(key) = key_behind_prefix(name) else { continue };
+            let Some(key) = key_without_prefix(name) else { continue };
             if name == key.name && !key.dynamic {
                 return Err(InvalidConfig::NotDynamic { name: name.clone() });
             }
@@ -71,9 +71,9 @@ impl BrokerValues {
 }
 
 fn warning(name: &str, text: &str) -> Option<Warning> {
-    let reason = match key_behind_prefix(name) {
+    let reason = match key_without_prefix(name) {
         None => reasons::UNKNOWN,
-        Some(Key { meaning: Meaning::NoEffect(reason) | Meaning::Refused(reason), .. }) => reason,
+        Some(Key { meaning: Meaning::NoEffect(reason) | Meaning::Rejected(reason), .. }) => reason,
         Some(_) if broker_key(name).is_none() => reasons::PER_LISTENER,
         Some(_) if name == "config.providers" => reasons::PROVIDERS_IN_FILE,
         Some(key) => return working_range::warning(name, &Value::parse(key, text).ok()?),

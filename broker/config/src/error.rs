@@ -68,7 +68,7 @@ pub enum ConfigError {
     #[error("{name} is required; for a single node set `{name}={example}`")]
     Missing { name: &'static str, example: &'static str },
     #[error("{name}={value}: {reason}")]
-    Refused { name: String, value: String, reason: String },
+    Rejected { name: String, value: String, reason: String },
     #[error("{name}={value}: {reason}")]
     BadListener { name: &'static str, value: String, reason: String },
     /// More than one line is wrong.

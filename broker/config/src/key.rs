@@ -54,7 +54,7 @@ pub enum Meaning {
     NoEffect(&'static str),
     /// Any value other than the default stops startup, because ignoring it would weaken a
     /// protection that the operator configured (an authorizer, for example).
-    Refused(&'static str),
+    Rejected(&'static str),
 }
 
 /// One key: Kafka's definition and its meaning in Millrace.
@@ -148,8 +148,8 @@ impl Key {
         self
     }
 
-    pub const fn refused(mut self, reason: &'static str) -> Key {
-        self.meaning = Meaning::Refused(reason);
+    pub const fn rejected(mut self, reason: &'static str) -> Key {
+        self.meaning = Meaning::Rejected(reason);
         self.doc = reason;
         self
     }

@@ -35,7 +35,7 @@ impl Endpoint {
     }
 
     /// Whether this is a wildcard address, which remote clients cannot connect to.
-    pub fn is_everywhere(&self) -> bool {
+    pub fn is_wildcard(&self) -> bool {
         let is_wildcard = |ip: IpAddr| ip.to_canonical().is_unspecified();
         self.host.is_empty() || self.host.parse().is_ok_and(is_wildcard)
     }
@@ -62,7 +62,7 @@ pub(crate) fn resolve(values: &BrokerValues) -> Result<Vec<Listener>, ConfigErro
         if controllers.contains(&name) {
             continue;
         }
-        if endpoint.is_everywhere() && !endpoint.host.is_empty() {
+        if endpoint.is_wildcard() && !endpoint.host.is_empty() {
             let reason = "clients cannot connect to a wildcard address; name a host, or leave it \
                           empty to use this machine's host name"
                 .to_owned();
@@ -142,8 +142,8 @@ pub(crate) fn advertised_controller(
     values: &BrokerValues,
 ) -> Result<Option<Endpoint>, ConfigError> {
     let controllers = upper(values.list("controller.listener.names"));
-    let told = parse_list(values, ADVERTISED)?.into_iter();
-    let of_controller = told.filter(|(name, ..)| controllers.contains(name));
+    let configured = parse_list(values, ADVERTISED)?.into_iter();
+    let of_controller = configured.filter(|(name, ..)| controllers.contains(name));
     let mut endpoints = of_controller.map(|(_, endpoint, _)| endpoint);
     Ok(endpoints.find(|endpoint| endpoint.port != 0))
 }

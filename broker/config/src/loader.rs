@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use crate::broker_keys::{broker_key, reasons};
-use crate::broker_values::{BrokerValues, key_behind_prefix};
+use crate::broker_values::{BrokerValues, key_without_prefix};
 use crate::error::{ConfigError, InvalidConfig};
 use crate::key::{Key, Meaning};
 use crate::node_config::NodeConfig;
@@ -133,7 +133,7 @@ impl Loader<'_> {
         name: String,
         written: String,
     ) -> Result<(), ConfigError> {
-        let Some(key) = key_behind_prefix(&name) else {
+        let Some(key) = key_without_prefix(&name) else {
             if PLUGIN_PREFIXES.iter().any(|prefix| name.starts_with(prefix)) {
                 if !providers.uses_key(&name) {
                     findings.ignore(&name, reasons::PLUGIN);
@@ -151,7 +151,7 @@ impl Loader<'_> {
         let ignored = match key.meaning {
             Meaning::NoEffect(reason) => Some(reason),
             Meaning::Applied if broker_key(&name).is_none() => Some(reasons::PER_LISTENER),
-            Meaning::Applied | Meaning::Refused(_) => None,
+            Meaning::Applied | Meaning::Rejected(_) => None,
         };
         if let Some(reason) = ignored {
             findings.ignore(&name, reason);
@@ -185,13 +185,13 @@ impl Findings {
                 return typo.cloned().map_or(error, ConfigError::UnknownKey);
             }
             ConfigError::Invalid(InvalidConfig::Value { name, reason, .. })
-            | ConfigError::Refused { name, reason, .. } => (name.as_str(), reason),
+            | ConfigError::Rejected { name, reason, .. } => (name.as_str(), reason),
             ConfigError::BadListener { name, reason, .. } => (*name, reason),
             _ => return error,
         };
         let Some(placeholder) = self.values.placeholder(name) else { return error };
         let (name, value) = (name.to_owned(), placeholder.to_owned());
-        ConfigError::Refused { name, value, reason: reason.clone() }
+        ConfigError::Rejected { name, value, reason: reason.clone() }
     }
 
     fn into_warnings(self) -> Vec<Warning> {
@@ -223,9 +223,9 @@ fn parse(key: &Key, name: &str, text: &str) -> Result<Value, ConfigError> {
         other => other,
     })?;
     match key.meaning {
-        Meaning::Refused(reason) if text != key.default.unwrap_or_default() => {
+        Meaning::Rejected(reason) if text != key.default.unwrap_or_default() => {
             let reason = format!("{reason}; to run without it, remove `{name}`");
-            Err(ConfigError::Refused { name: name.to_owned(), value: text.to_owned(), reason })
+            Err(ConfigError::Rejected { name: name.to_owned(), value: text.to_owned(), reason })
         }
         _ => Ok(value),
     }

@@ -128,7 +128,7 @@ pub struct NodeConfig {
     pub tail_cache_bytes: usize,
     pub checkpoint_interval: Duration,
     /// The number of changed logs at which a checkpoint syncs the whole file system.
-    pub checkpoint_together_from: usize,
+    pub checkpoint_syncfs_partitions_min: usize,
     /// `None` derives the reserve from the volume size and the number of shards.
     pub disk_reserve_bytes: Option<u64>,
     pub retention_check_interval: Duration,
@@ -221,7 +221,7 @@ impl NodeConfig {
             wal_file_bytes: v.number("millrace.wal.file.bytes"),
             tail_cache_bytes: v.size("millrace.tail.cache.bytes"),
             checkpoint_interval: v.millis("millrace.checkpoint.interval.ms"),
-            checkpoint_together_from: v.size("millrace.checkpoint.syncfs.partitions"),
+            checkpoint_syncfs_partitions_min: v.size("millrace.checkpoint.syncfs.partitions"),
             disk_reserve_bytes: u64::try_from(v.integer("millrace.disk.reserve.bytes")).ok(),
             retention_check_interval: v.millis("log.retention.check.interval.ms"),
             scrub_bytes_per_second: v.number("millrace.scrub.bytes.per.second"),
@@ -293,14 +293,14 @@ fn node_id(values: &mut BrokerValues) -> Result<i32, ConfigError> {
         values.set_value(name).and_then(|_| values.integer(name)).map(|id| id as i32)
     };
     let (node, broker) = (set(values, "node.id"), set(values, "broker.id"));
-    let refused = |name: &str, value: i32, reason: String| {
-        Err(ConfigError::Refused { name: name.to_owned(), value: value.to_string(), reason })
+    let rejected = |name: &str, value: i32, reason: String| {
+        Err(ConfigError::Rejected { name: name.to_owned(), value: value.to_string(), reason })
     };
     let id = match (node, broker) {
         (Some(id), None) => id,
         (None, Some(id)) if id >= 0 => id,
         (None, Some(id)) => {
-            return refused(
+            return rejected(
                 "broker.id",
                 id,
                 "ids are not generated; for a single node set `broker.id=1`".to_owned(),
@@ -308,7 +308,7 @@ fn node_id(values: &mut BrokerValues) -> Result<i32, ConfigError> {
         }
         (Some(id), Some(other)) if id == other => id,
         (Some(id), Some(other)) => {
-            return refused(
+            return rejected(
                 "broker.id",
                 other,
                 format!("conflicts with node.id={id}; remove `broker.id`"),
@@ -333,7 +333,7 @@ fn selects_by_rack(values: &BrokerValues) -> Result<bool, ConfigError> {
         Some("RackAwareReplicaSelector") => Ok(true),
         Some("LeaderSelector") => Ok(false),
         None if class.is_empty() => Ok(false),
-        _ => Err(ConfigError::Refused {
+        _ => Err(ConfigError::Rejected {
             name: "replica.selector.class".to_owned(),
             value: class,
             reason: format!(

@@ -187,14 +187,14 @@ impl Provider {
         let Some(value) = file.get(&name).filter(|value| !value.is_empty()) else {
             return Ok(provider);
         };
-        let refused = |reason: &str| ConfigError::Refused {
+        let rejected = |reason: &str| ConfigError::Rejected {
             name: name.clone(),
             value: value.clone(),
             reason: reason.to_owned(),
         };
         if kind == Kind::Env {
             let pattern = Regex::new(&format!("^(?:{value})$"));
-            let unsupported = |_| refused("this is not a supported regular expression");
+            let unsupported = |_| rejected("this is not a supported regular expression");
             provider.allowed_names = Some(pattern.map_err(unsupported)?);
             return Ok(provider);
         }
@@ -202,7 +202,7 @@ impl Provider {
         provider.allowed_paths = paths.collect();
         match provider.allowed_paths.iter().all(|path| path.is_absolute()) {
             true => Ok(provider),
-            false => Err(refused("every path must be absolute")),
+            false => Err(rejected("every path must be absolute")),
         }
     }
 
@@ -225,7 +225,7 @@ fn kind_of(file: &BTreeMap<String, String>, alias: &str) -> Result<Option<Kind>,
         None => format!("remove `{name}` and pass its values through one of those"),
     };
     let reason = format!("only Kafka's env, file and directory providers are supported; {advice}");
-    Err(ConfigError::Refused { name, value: class.clone(), reason })
+    Err(ConfigError::Rejected { name, value: class.clone(), reason })
 }
 
 fn class_key(alias: &str) -> String {

@@ -30,7 +30,7 @@ pub struct Quorum {
     /// With an empty data directory this node bootstraps a cluster as its only voter.
     pub standalone: bool,
     /// A voter with an empty data directory bootstraps the cluster without waiting for all voters.
-    pub founds_with_majority: bool,
+    pub bootstraps_with_majority: bool,
     /// A node that is not a metadata voter adds itself to the voters (KIP-853).
     pub auto_join: bool,
     /// The bind address for other nodes; `None` in a single-node cluster.
@@ -46,7 +46,7 @@ const AUTO_JOIN: &str = "controller.quorum.auto.join.enable";
 const ROLES: &str = "process.roles";
 const PEER_LISTENER: &str = "millrace.peer.listener";
 /// The offset of a broker-only node's peer port from the port of its first listener.
-const PEER_PORT_DISTANCE: u16 = 1000;
+const PEER_PORT_OFFSET: u16 = 1000;
 
 impl Quorum {
     /// Whether this node communicates with other nodes.
@@ -64,9 +64,9 @@ pub(crate) fn resolve(
     let mut bootstrap = bootstrap_servers(values)?;
     let me = voters.iter().find(|voter| voter.node_id == node_id);
     let advertised = me.map(|voter| voter.address.clone());
-    let begins = values.boolean(STANDALONE);
+    let is_standalone = values.boolean(STANDALONE);
     if bootstrap.is_empty() && voters.iter().all(|voter| voter.node_id == node_id) {
-        if begins {
+        if is_standalone {
             voters.clear();
         } else if !accepts_brokers(values, advertised.as_ref(), listeners) {
             return Ok(Quorum::default());
@@ -77,7 +77,7 @@ pub(crate) fn resolve(
         known => known,
     };
     let listener = match values.text(PEER_LISTENER).filter(|text| !text.is_empty()) {
-        Some(text) => parse_address(&text).ok_or_else(|| ConfigError::Refused {
+        Some(text) => parse_address(&text).ok_or_else(|| ConfigError::Rejected {
             name: PEER_LISTENER.to_owned(),
             value: text,
             reason: "write host:port, as in 10.0.0.7:9093".to_owned(),
@@ -85,7 +85,7 @@ pub(crate) fn resolve(
         None => match listeners::controller(values)? {
             Some(endpoint) => endpoint,
             None => match listeners.first() {
-                Some(first) => beside(&first.bind, advertised.as_ref()),
+                Some(first) => derived_peer_address(&first.bind, advertised.as_ref()),
                 None => {
                     return Err(ConfigError::Missing {
                         name: "listeners",
@@ -102,7 +102,7 @@ pub(crate) fn resolve(
     }
     let advertised = advertised.unwrap_or_else(|| Endpoint {
         host: match listeners.first().and_then(|first| first.advertised.as_ref()) {
-            Some(advertised) if listener.is_everywhere() => advertised.host.clone(),
+            Some(advertised) if listener.is_wildcard() => advertised.host.clone(),
             _ => listener.host.clone(),
         },
         port: listener.port,
@@ -111,17 +111,17 @@ pub(crate) fn resolve(
         bootstrap.push(advertised.clone());
     }
     let names_itself = bootstrap.iter().all(|server| is_same(server, &advertised, &listener));
-    let standalone = voters.is_empty() && (names_itself || begins);
+    let standalone = voters.is_empty() && (names_itself || is_standalone);
     let (peer_listener, peer_advertised) = (Some(listener), Some(advertised));
     let roles = values.list(ROLES);
     let is_controller = roles.is_empty() || roles.iter().any(|role| role == "controller");
     let auto_join = values.boolean(AUTO_JOIN) && is_controller;
-    let founds_with_majority = values.boolean("millrace.quorum.found.with.majority");
+    let bootstraps_with_majority = values.boolean("millrace.quorum.found.with.majority");
     Ok(Quorum {
         voters,
         bootstrap,
         standalone,
-        founds_with_majority,
+        bootstraps_with_majority,
         auto_join,
         peer_listener,
         peer_advertised,
@@ -148,7 +148,7 @@ fn is_same(server: &Endpoint, advertised: &Endpoint, listener: &Endpoint) -> boo
     const LOCAL: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
     let has = |names: &[&str], host: &str| names.contains(&host);
     let is_local =
-        has(&LOCAL, &server.host) && (listener.is_everywhere() || has(&LOCAL, &listener.host));
+        has(&LOCAL, &server.host) && (listener.is_wildcard() || has(&LOCAL, &listener.host));
     let by_listener = server.port == listener.port && (is_local || server.host == listener.host);
     server == advertised || by_listener
 }
@@ -158,7 +158,7 @@ fn bootstrap_servers(values: &BrokerValues) -> Result<Vec<Endpoint>, ConfigError
     let parse = |text: String| {
         parse_address(&text).filter(|address| !address.host.is_empty()).ok_or_else(|| {
             let reason = "write host:port, as in 10.0.0.7:9093".to_owned();
-            ConfigError::Refused { name: BOOTSTRAP.to_owned(), value: text, reason }
+            ConfigError::Rejected { name: BOOTSTRAP.to_owned(), value: text, reason }
         })
     };
     servers.map(parse).collect()
@@ -166,8 +166,8 @@ fn bootstrap_servers(values: &BrokerValues) -> Result<Vec<Endpoint>, ConfigError
 
 /// The peer address of a node without a controller listener: its voter port if it is a voter, else
 /// a fixed offset from the client port.
-fn beside(bind: &Endpoint, voter: Option<&Endpoint>) -> Endpoint {
-    let port = voter.map_or(bind.port.wrapping_add(PEER_PORT_DISTANCE), |voter| voter.port);
+fn derived_peer_address(bind: &Endpoint, voter: Option<&Endpoint>) -> Endpoint {
+    let port = voter.map_or(bind.port.wrapping_add(PEER_PORT_OFFSET), |voter| voter.port);
     Endpoint { host: bind.host.clone(), port }
 }
 
@@ -175,16 +175,16 @@ fn beside(bind: &Endpoint, voter: Option<&Endpoint>) -> Endpoint {
 fn voters(values: &BrokerValues) -> Result<Vec<Voter>, ConfigError> {
     let mut voters: Vec<Voter> = Vec::new();
     for text in values.list(VOTERS).into_iter().filter(|text| !text.is_empty()) {
-        let refused = |reason: &str| ConfigError::Refused {
+        let rejected = |reason: &str| ConfigError::Rejected {
             name: VOTERS.to_owned(),
             value: text.clone(),
             reason: reason.to_owned(),
         };
         let voter = parse_voter(&text).ok_or_else(|| {
-            refused("write id@host:port pairs, as in 1@host-a:9093,2@host-b:9093,3@host-c:9093")
+            rejected("write id@host:port pairs, as in 1@host-a:9093,2@host-b:9093,3@host-c:9093")
         })?;
         if voters.iter().any(|known| known.node_id == voter.node_id) {
-            return Err(refused("each voter must have a different id"));
+            return Err(rejected("each voter must have a different id"));
         }
         voters.push(voter);
     }
@@ -259,9 +259,9 @@ mod tests {
     #[test]
     fn without_a_controller_listener_the_peer_port_is_derived_from_the_client_port() {
         let text = "listeners=PLAINTEXT://10.0.0.7:9092\ncontroller.quorum.voters=1@a:1\n";
-        let beside = quorum(text).unwrap();
-        assert_eq!(beside.peer_listener.unwrap().to_string(), "10.0.0.7:10092");
-        assert_eq!(beside.peer_advertised.unwrap().to_string(), "10.0.0.7:10092");
+        let derived_peer_address = quorum(text).unwrap();
+        assert_eq!(derived_peer_address.peer_listener.unwrap().to_string(), "10.0.0.7:10092");
+        assert_eq!(derived_peer_address.peer_advertised.unwrap().to_string(), "10.0.0.7:10092");
         let chosen = quorum(&format!("{text}millrace.peer.listener=[::1]:7\n")).unwrap();
         assert_eq!(chosen.peer_listener.unwrap().to_string(), "[::1]:7");
     }
@@ -286,8 +286,8 @@ mod tests {
         let joins = quorum(&servers("localhost:19092,b:19092")).unwrap();
         assert!(joins.is_clustered() && !joins.standalone);
         assert_eq!(joins.bootstrap.len(), 2);
-        let told = servers("localhost:19092,b:19092") + "millrace.quorum.standalone=true\n";
-        assert!(quorum(&told).unwrap().standalone);
+        let configured = servers("localhost:19092,b:19092") + "millrace.quorum.standalone=true\n";
+        assert!(quorum(&configured).unwrap().standalone);
         let voters = servers("b:19092") + "controller.quorum.voters=1@b:19092,2@c:1\n";
         assert!(!quorum(&voters).unwrap().standalone, "the file lists the voters");
         assert!(quorum(&servers("b")).unwrap_err().to_string().contains("bootstrap.servers"));
@@ -296,8 +296,8 @@ mod tests {
     #[test]
     fn a_standalone_node_accepts_peers_regardless_of_its_other_settings() {
         for more in ["", "controller.quorum.voters=2@127.0.0.1:19092\n"] {
-            let told = format!("{LISTENERS}{more}millrace.quorum.standalone=true\n");
-            let quorum = quorum(&told).unwrap();
+            let configured = format!("{LISTENERS}{more}millrace.quorum.standalone=true\n");
+            let quorum = quorum(&configured).unwrap();
             assert!(quorum.is_clustered() && quorum.standalone && quorum.voters.is_empty());
             assert_eq!(quorum.peer_listener.unwrap().to_string(), "127.0.0.1:19092");
         }

@@ -31,21 +31,21 @@ impl Validator {
     /// Checks a parsed value. A value of a type that the validator does not expect passes; the
     /// table tests show that no key has such a mismatch.
     pub(crate) fn check(&self, name: &str, value: &Value) -> Result<(), InvalidConfig> {
-        match self.complaint(name, value) {
+        match self.failure(name, value) {
             None => Ok(()),
-            Some(Complaint::Value(reason)) => Err(InvalidConfig::Value {
+            Some(Failure::Value(reason)) => Err(InvalidConfig::Value {
                 name: name.to_owned(),
                 value: value.to_message(),
                 reason,
             }),
-            Some(Complaint::Part(part, reason)) => {
+            Some(Failure::Part(part, reason)) => {
                 Err(InvalidConfig::Value { name: name.to_owned(), value: part, reason })
             }
-            Some(Complaint::Whole(message)) => Err(InvalidConfig::Rule(message)),
+            Some(Failure::Whole(message)) => Err(InvalidConfig::Rule(message)),
         }
     }
 
-    fn complaint(&self, name: &str, value: &Value) -> Option<Complaint> {
+    fn failure(&self, name: &str, value: &Value) -> Option<Failure> {
         match (self, value) {
             (Self::AtLeast(min), Value::Integer(v)) => at_least(v < min, min),
             (Self::Between(min, max), Value::Integer(v)) => {
@@ -54,23 +54,22 @@ impl Validator {
             (Self::BetweenDouble(min, max), Value::Double(v)) => {
                 at_least(v < min, min).or_else(|| at_most(v > max, max))
             }
-            (Self::GzipLevel, Value::Integer(v)) => (*v != -1 && !(1..=9).contains(v)).then(|| {
-                Complaint::Value("Value must be between 1 and 9 or equal to -1".to_owned())
-            }),
+            (Self::GzipLevel, Value::Integer(v)) => (*v != -1 && !(1..=9).contains(v))
+                .then(|| Failure::Value("Value must be between 1 and 9 or equal to -1".to_owned())),
             (Self::OneOf(names), Value::Text(v)) => (!names.contains(&v.as_str()))
-                .then(|| Complaint::Value(format!("String must be one of: {}", names.join(", ")))),
+                .then(|| Failure::Value(format!("String must be one of: {}", names.join(", ")))),
             (Self::OneOfIgnoringCase(names), Value::Text(v)) => {
                 (!names.iter().any(|n| n.eq_ignore_ascii_case(v))).then(|| {
                     let names = names.join(", ");
-                    Complaint::Value(format!("String must be one of (case insensitive): {names}"))
+                    Failure::Value(format!("String must be one of (case insensitive): {names}"))
                 })
             }
             (Self::EachOneOf(names), Value::List(parts)) => each_one_of(name, names, parts),
             (Self::NonEmpty, Value::Text(v)) if v.is_empty() => {
-                Some(Complaint::Value("String must be non-empty".to_owned()))
+                Some(Failure::Value("String must be non-empty".to_owned()))
             }
             (Self::NonEmpty, Value::List(parts)) if parts.is_empty() => {
-                Some(Complaint::Whole(format!(
+                Some(Failure::Whole(format!(
                     "Configuration '{name}' must not be empty. Valid values include: any non-empty value"
                 )))
             }
@@ -78,14 +77,14 @@ impl Validator {
             (Self::ShareOffsetReset, Value::Text(v)) => share_offset_reset(v),
             (Self::HostCounts, Value::Text(v)) if ConnectionOverrides::parse(v).is_none() => {
                 let form = "Entries must be address:count or host:count, as in 10.0.0.7:2000";
-                Some(Complaint::Value(form.to_owned()))
+                Some(Failure::Value(form.to_owned()))
             }
             _ => None,
         }
     }
 }
 
-enum Complaint {
+enum Failure {
     /// "Invalid value <value> for configuration <name>: <reason>"
     Value(String),
     /// The same, but about one part of a list.
@@ -94,25 +93,25 @@ enum Complaint {
     Whole(String),
 }
 
-fn at_least(broken: bool, min: impl std::fmt::Display) -> Option<Complaint> {
-    broken.then(|| Complaint::Value(format!("Value must be at least {min}")))
+fn at_least(broken: bool, min: impl std::fmt::Display) -> Option<Failure> {
+    broken.then(|| Failure::Value(format!("Value must be at least {min}")))
 }
 
-fn at_most(broken: bool, max: impl std::fmt::Display) -> Option<Complaint> {
-    broken.then(|| Complaint::Value(format!("Value must be no more than {max}")))
+fn at_most(broken: bool, max: impl std::fmt::Display) -> Option<Failure> {
+    broken.then(|| Failure::Value(format!("Value must be no more than {max}")))
 }
 
-fn each_one_of(name: &str, names: &[&str], parts: &[String]) -> Option<Complaint> {
+fn each_one_of(name: &str, names: &[&str], parts: &[String]) -> Option<Failure> {
     if parts.iter().any(String::is_empty) {
         let message = format!("Configuration '{name}' values must not be empty.");
-        return Some(Complaint::Whole(message));
+        return Some(Failure::Whole(message));
     }
     let unknown = parts.iter().find(|part| !names.contains(&part.as_str()))?;
     let reason = format!("String must be one of: {}", names.join(", "));
-    Some(Complaint::Part(unknown.clone(), reason))
+    Some(Failure::Part(unknown.clone(), reason))
 }
 
-fn throttled_replicas(name: &str, parts: &[String]) -> Option<Complaint> {
+fn throttled_replicas(name: &str, parts: &[String]) -> Option<Failure> {
     let is_pair = |part: &String| {
         part.split_once(':').is_some_and(|(partition, broker)| {
             [partition, broker]
@@ -122,18 +121,17 @@ fn throttled_replicas(name: &str, parts: &[String]) -> Option<Complaint> {
     };
     let everything = matches!(parts, [only] if only == "*");
     (!everything && !parts.iter().filter(|part| !part.is_empty()).all(is_pair)).then(|| {
-        Complaint::Value(format!(
+        Failure::Value(format!(
             "{name} must be the literal '*' or a list of replicas in the following format: \
              [partitionId]:[brokerId],[partitionId]:[brokerId],..."
         ))
     })
 }
 
-fn share_offset_reset(value: &str) -> Option<Complaint> {
+fn share_offset_reset(value: &str) -> Option<Failure> {
     let duration = value.strip_prefix("by_duration:");
     let known = matches!(value, "latest" | "earliest")
         || duration.is_some_and(|d| d.starts_with('P') && d.len() > 2);
-    (!known).then(|| {
-        Complaint::Value("must be latest, earliest or by_duration:PnDTnHnMn.nS".to_owned())
-    })
+    (!known)
+        .then(|| Failure::Value("must be latest, earliest or by_duration:PnDTnHnMn.nS".to_owned()))
 }

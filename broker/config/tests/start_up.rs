@@ -121,14 +121,14 @@ fn one_warning_is_given_per_reason() {
 
 #[test]
 fn a_setting_without_effect_produces_a_warning() {
-    let said = |line: &str| {
+    let warnings_for = |line: &str| {
         let (_, warnings) = NodeConfig::from_properties(&format!("node.id=1\n{line}")).unwrap();
         warnings.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n")
     };
     // A supported setting under an unsupported listener prefix.
-    let one_listener = said("listener.name.plaintext.max.connections=5");
+    let one_listener = warnings_for("listener.name.plaintext.max.connections=5");
     assert!(one_listener.starts_with("listener.name.plaintext.max.connections has no effect"));
-    let directories = said("log.dirs=/a,/b");
+    let directories = warnings_for("log.dirs=/a,/b");
     assert!(directories.starts_with("log.dirs beyond its first directory has no effect"));
     for (line, warning) in [
         ("log.cleaner.backoff.ms=0", "is below the smallest supported value; using 10"),
@@ -138,9 +138,9 @@ fn a_setting_without_effect_produces_a_warning() {
         ("num.partitions=x\nnum.partitions=3", "on line 2 has no effect: line 3 overrides it"),
         ("max.decompressed.message.bytes=5", "has no effect"),
     ] {
-        assert!(said(line).contains(warning), "{line}: {}", said(line));
+        assert!(warnings_for(line).contains(warning), "{line}: {}", warnings_for(line));
     }
-    assert_eq!(said("max.connections=5\nlog.dirs=/a"), "");
+    assert_eq!(warnings_for("max.connections=5\nlog.dirs=/a"), "");
 }
 
 #[test]
@@ -242,9 +242,9 @@ fn a_dynamic_broker_value_reaches_topics_and_is_shown_with_its_source() {
     let entry = entries.iter().find(|e| e.name == "max.message.bytes").unwrap();
     assert_eq!(entry.source, ConfigSource::DynamicBroker);
     assert_eq!(entry.synonyms.len(), 3);
-    let refused = alter("process.roles", "broker");
+    let rejected = alter("process.roles", "broker");
     let message = "Cannot update these configs dynamically: [process.roles]";
-    assert_eq!(refused.unwrap_err().to_string(), message);
+    assert_eq!(rejected.unwrap_err().to_string(), message);
     let once = alter("listeners", "PLAINTEXT://:9");
     assert!(matches!(once, Err(InvalidConfig::NotDynamic { .. })), "read at the start only");
     let invalid = [("message.max.bytes".to_owned(), "many".to_owned())].into();

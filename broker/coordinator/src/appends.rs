@@ -95,7 +95,7 @@ impl Appends {
         }
     }
 
-    pub(crate) fn keep_answers(&mut self, is_waited_for: impl Fn(RequestToken) -> bool) {
+    pub(crate) fn retain_responses(&mut self, is_waited_for: impl Fn(RequestToken) -> bool) {
         for append in &mut self.pending {
             append.deferred.retain(|(token, _)| is_waited_for(*token));
         }

@@ -84,7 +84,7 @@ impl GroupCoordinator {
             _ if is_too_long(&request.group_id) => Err(GroupError::InvalidGroupId),
             Some(group) => group.validate_commit(request),
             None if request.generation < 0 => Ok(()),
-            None if request.names_missing_group => Err(GroupError::GroupIdNotFound),
+            None if request.supports_group_id_not_found => Err(GroupError::GroupIdNotFound),
             None => Err(GroupError::IllegalGeneration),
         }
     }

@@ -121,8 +121,8 @@ impl GroupCoordinator {
     }
 
     /// Drops the deferred responses whose requests are no longer awaited.
-    pub fn keep_answers(&mut self, is_waited_for: impl Fn(RequestToken) -> bool) {
-        self.appends.keep_answers(is_waited_for);
+    pub fn retain_responses(&mut self, is_waited_for: impl Fn(RequestToken) -> bool) {
+        self.appends.retain_responses(is_waited_for);
     }
 
     /// The number of groups, in any state.

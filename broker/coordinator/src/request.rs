@@ -110,7 +110,7 @@ pub struct OffsetCommitRequest {
     /// Versions 2 to 4 may carry a retention time; `None` means the broker's default.
     pub retention_time_ms: Option<i64>,
     /// From version 9, an unknown group yields `GroupIdNotFound` instead of `IllegalGeneration`.
-    pub names_missing_group: bool,
+    pub supports_group_id_not_found: bool,
     pub topics: Vec<OffsetCommitTopic>,
 }
 

@@ -38,12 +38,12 @@ use runtime::time::{Instant, sleep, timeout};
 use serde::{Deserialize, Serialize};
 use storage::log::BATCH_OFFSETS_MAX;
 
-use super::copy_buffer::Copied;
+use super::copy_buffer::CopyBuffer;
 use super::messages::{
-    DAMAGED, DESCRIBE_GROUP, METADATA_SNAPSHOT, NOT_HERE, READ_BATCHES, decode_call, encode,
+    CORRUPT, DESCRIBE_GROUP, METADATA_SNAPSHOT, READ_BATCHES, UNAVAILABLE, decode_call, encode,
 };
-use super::reassignment::Side;
 use super::offline_peers::skip_unavailable;
+use super::reassignment::Side;
 use super::replica_reads::{CHUNK_BYTES, ReadBatches};
 use crate::ids::{METADATA_GROUP, NodeId, PartitionId, RaftGroupId, TopicId};
 use crate::metadata::encode_records;
@@ -53,9 +53,9 @@ use crate::shard::{CheckpointFailure, Partition, Shard, node_of};
 /// unpaced.
 const PAUSES: [u32; 3] = [3, 1, 1];
 /// Timeout of one call to a peer.
-const CALL_MAX: Duration = Duration::from_secs(10);
+const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// Longest wait for the metadata that a copy needs.
-const METADATA_MAX: Duration = Duration::from_secs(5);
+const METADATA_TIMEOUT: Duration = Duration::from_secs(5);
 /// The delay between attempts, and their number before the leader has to offer a snapshot again.
 const RETRY_AFTER: Duration = Duration::from_millis(300);
 const ATTEMPTS: usize = 10;
@@ -116,7 +116,7 @@ pub(crate) enum CopyError {
     #[error("the copy is throttled")]
     Throttled,
     #[error("catch-up of an out-of-sync replica has priority")]
-    Overtaken,
+    Preempted,
     #[error("the copy is paused")]
     Paused,
     #[error("the replica caught up from log entries")]
@@ -126,11 +126,11 @@ pub(crate) enum CopyError {
     #[error("this node's disk is full")]
     NoSpace,
     #[error("failed to decode the response: {0}")]
-    Answer(#[from] CallFailure),
+    InvalidResponse(#[from] CallFailure),
     #[error("timed out waiting for metadata index {0}")]
     Metadata(u64),
     #[error("{0}")]
-    Damaged(String),
+    Invalid(String),
     /// `is_confirmed`: every live replica has reported corruption.
     #[error("no available replica has a valid batch at offset {offset}")]
     Corrupt { offset: i64, is_confirmed: bool },
@@ -145,7 +145,7 @@ pub(crate) enum CopyError {
 /// The snapshot offer that a copy up to `copied` satisfies. In a group that accepts writes the
 /// newest offer is usually beyond that index. The result is then the offer that started the copy,
 /// and the rest arrives as entries or needs only a short copy.
-fn newest_met(
+fn newest_satisfied(
     newest: Option<SnapshotOffer>,
     begun: SnapshotOffer,
     copied: RaftIndex,
@@ -168,7 +168,7 @@ impl Shard {
     async fn catch_up(self: Rc<Self>, group: RaftGroupId) {
         let Some(cluster) = self.cluster().cloned() else { return };
         let newest = || cluster.offers.borrow().get(&group).cloned();
-        let _turn = match group {
+        let _permit = match group {
             // The holder of the permit may be waiting for the metadata.
             METADATA_GROUP => None,
             _ => Some(cluster.copying.acquire(1).await),
@@ -187,7 +187,7 @@ impl Shard {
             };
             let newest = newest();
             let is_newest = newest.as_ref().is_none_or(|newest| newest.start.index <= copied);
-            let met = newest_met(newest, offer, copied);
+            let met = newest_satisfied(newest, offer, copied);
             if let Err(error) = self.raft.install_snapshot(group, met.start) {
                 tracing::info!(%group, %error, "snapshot not installed; catch-up is no longer needed");
                 break;
@@ -220,7 +220,9 @@ impl Shard {
     pub(super) fn describe_group(&self, body: &Bytes) -> Result<Vec<Bytes>, CallFailure> {
         let group = RaftGroupId(decode_call(body)?);
         let image = self.image();
-        let here = || CallFailure::new(NOT_HERE, format!("group {group} is not available on this shard"));
+        let here = || {
+            CallFailure::new(UNAVAILABLE, format!("group {group} is not available on this shard"))
+        };
         let status = self.raft.status(group).filter(|_| !self.is_held(group)).ok_or_else(here)?;
         let applied = self.applied(group).unwrap_or_default().max(status.log_start);
         let copy = |partition: Rc<Partition>| {
@@ -253,14 +255,17 @@ impl Shard {
         let state = self.call_peer(peer, DESCRIBE_GROUP, encode(&group.0)).await?;
         let state: GroupState = decode_call(&state)?;
         if state.applied < index.0 {
-            return Err(CopyError::Damaged(format!("the source has only applied entries up to {}", state.applied)));
+            return Err(CopyError::Invalid(format!(
+                "the source has only applied entries up to {}",
+                state.applied
+            )));
         }
         let known = async {
             while self.image().index < state.metadata {
                 sleep(Duration::from_millis(20)).await;
             }
         };
-        let known = timeout(METADATA_MAX, known).await;
+        let known = timeout(METADATA_TIMEOUT, known).await;
         known.map_err(|_| CopyError::Metadata(state.metadata))?;
         let pause = PAUSES.get(attempt).copied().unwrap_or_default();
         for copy in &state.partitions {
@@ -280,7 +285,7 @@ impl Shard {
             copied.map_err(|error| self.name_partition(copy, error))?;
         }
         if !self.is_catch_up_urgent() {
-            self.destage_calmly().await?;
+            self.flush_throttled().await?;
         }
         self.clone().checkpoint_now().await?;
         Ok(RaftIndex(state.applied))
@@ -305,7 +310,7 @@ impl Shard {
             return Err(CopyError::Metadata(offered.0));
         }
         let writer = self.metadata_writer();
-        writer.replace(&snapshot.records, snapshot.index).map_err(CopyError::Damaged)?;
+        writer.replace(&snapshot.records, snapshot.index).map_err(CopyError::Invalid)?;
         self.publish_soon();
         self.checkpoint_metadata().await?;
         Ok(RaftIndex(snapshot.index))
@@ -328,10 +333,10 @@ impl Shard {
         if partition.state.borrow().high_watermark() < copy.log_start {
             let begin = self.begin_of_copy(peer, copy).await?;
             if partition.state.borrow().high_watermark() < begin {
-                partition = self.begin_anew(&partition, begin).await?;
+                partition = self.reset_partition(&partition, begin).await?;
             }
         }
-        let mut copied = Copied::behind(&partition.state.borrow());
+        let mut copied = CopyBuffer::after(&partition.state.borrow());
         let fetched = self.fetch_copy(peer, &partition, copy, &mut copied, can_wait, pause).await;
         // Store the batches after an error too, so that the next attempt resumes after them.
         self.store_copied(&partition, copied.drain()).await?;
@@ -340,7 +345,7 @@ impl Shard {
         let mut state = partition.state.borrow_mut();
         if !runtime::mutant::is("copy-forgets-producers") {
             let producers = crate::partition::ProducerStates::restore(&copy.producers, now_ms);
-            state.adopt_producers(copy.end, producers.map_err(CopyError::Damaged)?);
+            state.adopt_producers(copy.end, producers.map_err(CopyError::Invalid)?);
         }
         if copy.log_start > state.log_start_offset() {
             state.advance_log_start(copy.log_start);
@@ -357,7 +362,7 @@ impl Shard {
         peer: PeerId,
         partition: &Rc<Partition>,
         copy: &PartitionCopy,
-        copied: &mut Copied,
+        copied: &mut CopyBuffer,
         can_wait: bool,
         pause: u32,
     ) -> Result<(), CopyError> {
@@ -376,16 +381,17 @@ impl Shard {
             if self.disk_scarce.get() {
                 return Err(CopyError::NoSpace);
             }
-            if can_wait && self.cluster().is_some_and(|cluster| cluster.is_behind()) {
-                return Err(CopyError::Overtaken);
+            if can_wait && self.cluster().is_some_and(|cluster| cluster.needs_catch_up()) {
+                return Err(CopyError::Preempted);
             }
             let began = Instant::now();
-            let piece = if can_wait { self.piece_max(id, Side::Follower) } else { usize::MAX };
-            let bytes_max = CHUNK_BYTES.min(piece);
+            let chunk =
+                if can_wait { self.chunk_bytes_max(id, Side::Follower) } else { usize::MAX };
+            let bytes_max = CHUNK_BYTES.min(chunk);
             // The first batch may begin below the log start offset, where reads are rejected.
             let offset = copied.end.max(copy.log_start);
             let ask = ReadBatches { topic, index, offset, bytes_max, can_wait, end: copy.end };
-            let bytes = match self.take_piece(peer, &ask, copied).await {
+            let bytes = match self.fetch_chunk(peer, &ask, copied).await {
                 Err(CopyError::Corrupt { is_confirmed, .. })
                     if self.may_skip_corruption(partition, is_confirmed) =>
                 {
@@ -393,7 +399,7 @@ impl Shard {
                 }
                 bytes => bytes?,
             };
-            self.has_copied(id, Side::Follower, bytes);
+            self.charge_throttle(id, Side::Follower, bytes);
             if copied.is_enough() {
                 self.store_copied(partition, copied.drain()).await?;
             }
@@ -417,7 +423,7 @@ impl Shard {
         let PartitionCopy { topic, index, log_start: offset, end, .. } = *copy;
         let ask = ReadBatches { topic, index, offset, bytes_max: 1, can_wait: false, end };
         let bytes = match self.call_peer(peer, READ_BATCHES, encode(&ask)).await {
-            Err(CallError::Failed(failure)) if failure.code == DAMAGED => {
+            Err(CallError::Failed(failure)) if failure.code == CORRUPT => {
                 // Another replica may supply that batch, now or later, and it must fit then.
                 return Ok((offset - BATCH_OFFSETS_MAX).max(0));
             }
@@ -426,7 +432,7 @@ impl Shard {
         match BatchHeader::parse(&bytes) {
             Ok(first) => Ok(first.base_offset.min(offset)),
             Err(_) if bytes.is_empty() => Ok(offset),
-            Err(error) => Err(CopyError::Damaged(format!("invalid copied batch: {error}"))),
+            Err(error) => Err(CopyError::Invalid(format!("invalid copied batch: {error}"))),
         }
     }
 
@@ -437,7 +443,7 @@ impl Shard {
         body: Bytes,
     ) -> Result<Bytes, CallError> {
         let cluster = self.cluster().expect("only nodes of a cluster copy groups");
-        cluster.peers.call(peer, method, vec![body], CALL_MAX).await
+        cluster.peers.call(peer, method, vec![body], CALL_TIMEOUT).await
     }
 }
 

@@ -17,24 +17,24 @@ use runtime::sync::oneshot;
 use runtime::task::{self, Class};
 use runtime::time::{Instant, sleep, timeout};
 
-use super::LentTurn;
+use super::LeaseSender;
 use super::messages::{
-    BEGIN_CHANGE, COMMIT_CHANGE, Commit, NOT_CONTROLLER, TURN_IS_OVER, Turn, decode_call, encode,
+    BEGIN_CHANGE, COMMIT_CHANGE, Commit, LEASE_EXPIRED, Lease, NOT_CONTROLLER, decode_call, encode,
 };
 use crate::ids::{METADATA_GROUP, NodeId};
 use crate::metadata::{Image, decode_records, encode_records};
 use crate::shard::{Change, ChangeError, METADATA_SHARD, Shard, node_of};
 
 /// How long the leader waits for the records of a lease.
-const TURN_MAX: Duration = Duration::from_secs(2);
+const LEASE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Timeout of a call of this protocol; a lease request may queue for the write lock.
-const CALL_MAX: Duration = Duration::from_secs(5);
+const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a change waits for a leader.
-const PATIENCE: Duration = Duration::from_secs(15);
+const TIMEOUT: Duration = Duration::from_secs(15);
 /// Delay between two attempts.
 const RETRY_AFTER: Duration = Duration::from_millis(50);
 /// Maximum number of concurrent leases, most of which are waiting for the write lock.
-const LENT_MAX: usize = 256;
+const LEASES_MAX: usize = 256;
 
 impl Shard {
     /// The leader of the metadata group, according to this node's replica.
@@ -49,30 +49,30 @@ impl Shard {
     }
 
     /// Performs a change under a lease from the leader; on the metadata shard.
-    pub(crate) async fn change_by_leader<T: 'static>(
+    pub(crate) async fn change_under_lease<T: 'static>(
         self: &Rc<Self>,
         validate: impl FnOnce(&Image) -> Change<T> + 'static,
     ) -> Result<T, ChangeError> {
         let writer = self.metadata_writer();
-        let _turn = writer.turn().await;
-        let give_up = Instant::now() + PATIENCE;
+        let _lock = writer.lock().await;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             if self.changes_metadata() {
-                return self.change_in_turn(validate).await;
+                return self.change_with_lock(validate).await;
             }
-            if let Some((leader, lease)) = self.borrow_turn().await {
+            if let Some((leader, lease)) = self.acquire_lease().await {
                 let change = validate(&writer.latest());
                 let is_change = !change.records.is_empty();
                 let records = if is_change { encode_records(&change.records) } else { Vec::new() };
-                let index = self.use_turn(leader, lease, records).await;
+                let index = self.commit_under_lease(leader, lease, records).await;
                 if is_change {
                     let applied = writer.wait_applied(index?);
-                    timeout(CALL_MAX, applied).await.map_err(|_| ChangeError::NotController)?;
+                    timeout(CALL_TIMEOUT, applied).await.map_err(|_| ChangeError::NotController)?;
                     self.publish_metadata().await;
                 }
-                return Ok(change.answer);
+                return Ok(change.response);
             }
-            if Instant::now() >= give_up {
+            if Instant::now() >= deadline {
                 return Err(ChangeError::NotController);
             }
             sleep(RETRY_AFTER).await;
@@ -80,15 +80,15 @@ impl Shard {
     }
 
     /// Acquires a lease from the leader and waits until the lease's metadata index is applied here.
-    async fn borrow_turn(self: &Rc<Self>) -> Option<(NodeId, u64)> {
+    async fn acquire_lease(self: &Rc<Self>) -> Option<(NodeId, u64)> {
         let leader = self.metadata_leader().filter(|leader| *leader != self.node.node_id())?;
         let lease = self.call_leader(leader, BEGIN_CHANGE, Bytes::new()).await.ok()?;
-        let lease: Turn = decode_call(&lease).ok()?;
-        timeout(TURN_MAX, self.metadata_writer().wait_applied(lease.index)).await.ok()?;
+        let lease: Lease = decode_call(&lease).ok()?;
+        timeout(LEASE_TIMEOUT, self.metadata_writer().wait_applied(lease.index)).await.ok()?;
         Some((leader, lease.number))
     }
 
-    async fn use_turn(
+    async fn commit_under_lease(
         self: &Rc<Self>,
         leader: NodeId,
         lease: u64,
@@ -108,27 +108,27 @@ impl Shard {
     ) -> Result<Bytes, CallError> {
         let cluster = self.cluster().expect("only nodes of a cluster call others");
         let peer = PeerId { node: leader.0, shard: METADATA_SHARD };
-        cluster.peers.call(peer, method, vec![body], CALL_MAX).await
+        cluster.peers.call(peer, method, vec![body], CALL_TIMEOUT).await
     }
 
     /// Handles [`BEGIN_CHANGE`].
-    pub(super) async fn lend_turn(self: Rc<Self>) -> Result<Vec<Bytes>, CallFailure> {
-        let refused = || CallFailure::new(NOT_CONTROLLER, "this node is not the metadata leader");
-        let cluster = self.cluster().ok_or_else(refused)?.clone();
-        if !self.changes_metadata() || cluster.lent.borrow().len() >= LENT_MAX {
-            return Err(refused());
+    pub(super) async fn grant_lease(self: Rc<Self>) -> Result<Vec<Bytes>, CallFailure> {
+        let rejected = || CallFailure::new(NOT_CONTROLLER, "this node is not the metadata leader");
+        let cluster = self.cluster().ok_or_else(rejected)?.clone();
+        if !self.changes_metadata() || cluster.leases.borrow().len() >= LEASES_MAX {
+            return Err(rejected());
         }
-        let number = cluster.next_turn.replace(cluster.next_turn.get() + 1);
-        let (lend, records): (LentTurn, _) = oneshot::channel();
-        cluster.lent.borrow_mut().insert(number, lend);
+        let number = cluster.next_lease.replace(cluster.next_lease.get() + 1);
+        let (lend, records): (LeaseSender, _) = oneshot::channel();
+        cluster.leases.borrow_mut().insert(number, lend);
         let (begun, begins) = oneshot::channel();
         let shard = self.clone();
         let serve = async move {
-            let _turn = shard.metadata_writer().turn().await;
+            let _lock = shard.metadata_writer().lock().await;
             // The other node must also know the group's current membership.
-            let seen = shard.see_all_metadata().await;
+            let seen = shard.wait_metadata_applied().await;
             if begun.send(seen).is_ok()
-                && let Ok(Ok((records, reply))) = timeout(TURN_MAX, records).await
+                && let Ok(Ok((records, reply))) = timeout(LEASE_TIMEOUT, records).await
             {
                 let outcome = match records.is_empty() {
                     true => Ok(0),
@@ -137,31 +137,31 @@ impl Shard {
                 let _ = reply.send(outcome);
                 shard.publish_soon();
             }
-            cluster.lent.borrow_mut().remove(&number);
+            cluster.leases.borrow_mut().remove(&number);
         };
         task::spawn(Class::Latency, serve).detach();
-        match timeout(CALL_MAX, begins).await {
-            Ok(Ok(index)) if self.changes_metadata() => Ok(vec![encode(&Turn { number, index })]),
-            _ => Err(refused()),
+        match timeout(CALL_TIMEOUT, begins).await {
+            Ok(Ok(index)) if self.changes_metadata() => Ok(vec![encode(&Lease { number, index })]),
+            _ => Err(rejected()),
         }
     }
 
     /// Handles [`COMMIT_CHANGE`].
-    pub(super) async fn take_change(
+    pub(super) async fn handle_commit_change(
         self: Rc<Self>,
         body: Bytes,
     ) -> Result<Vec<Bytes>, CallFailure> {
-        let over = || CallFailure::new(TURN_IS_OVER, "the metadata lease has expired");
+        let over = || CallFailure::new(LEASE_EXPIRED, "the metadata lease has expired");
         let commit: Commit = decode_call(&body)?;
-        let lent = self.cluster().and_then(|c| c.lent.borrow_mut().remove(&commit.lease));
+        let leases = self.cluster().and_then(|c| c.leases.borrow_mut().remove(&commit.lease));
         let records = match commit.records.is_empty() {
             true => Vec::new(),
             false => {
-                decode_records(&commit.records).map_err(|e| CallFailure::new(TURN_IS_OVER, e))?
+                decode_records(&commit.records).map_err(|e| CallFailure::new(LEASE_EXPIRED, e))?
             }
         };
         let (tx, rx) = oneshot::channel();
-        lent.ok_or_else(over)?.send((records, tx)).map_err(|_| over())?;
+        leases.ok_or_else(over)?.send((records, tx)).map_err(|_| over())?;
         match rx.await {
             Ok(Ok(index)) => Ok(vec![encode(&index)]),
             Ok(Err(_)) | Err(_) => Err(over()),

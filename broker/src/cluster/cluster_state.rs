@@ -12,18 +12,18 @@ use runtime::time::Instant;
 use super::corrupt_source::SkipDelay;
 use super::isr_monitor::IsrMonitor;
 use super::leader_silence::LeaderSilence;
-use super::reassignment::{Arrival, Debt, Side};
-use super::quorum::Heard;
+use super::quorum::LastResponse;
+use super::reassignment::{CopyProgress, Side, TokenBucket};
 use crate::ids::{METADATA_GROUP, NodeId, PartitionId, RaftGroupId, TopicId};
-use crate::metadata::{LedGroup, MetadataRecord};
+use crate::metadata::{LeaderAnnouncement, MetadataRecord};
 use crate::shard::ChangeError;
 
 /// Completes a leased change: carries its records and the channel for the outcome.
-pub(super) type LentTurn =
+pub(super) type LeaseSender =
     oneshot::Sender<(Vec<MetadataRecord>, oneshot::Sender<Result<u64, ChangeError>>)>;
 
 /// How well the replicas of a group keep up with its commits; used to choose a leader.
-pub(super) struct CaughtUp {
+pub(super) struct GroupPace {
     pub(super) term: u64,
     /// The commit index at the last check.
     pub(super) committed: u64,
@@ -34,7 +34,7 @@ pub(super) struct CaughtUp {
 #[derive(Default)]
 pub(super) struct Pace {
     /// Consecutive checks at which the replica had not reached the previous check's commit index.
-    pub(super) rounds_behind: u32,
+    pub(super) rounds_lagging: u32,
 }
 
 /// A shard's cluster state.
@@ -46,28 +46,28 @@ pub struct Cluster {
     /// Notified when there is an image that not every shard has.
     pub(super) unpublished: Notify,
     /// Leases granted to other nodes, by number; on the metadata shard.
-    pub(super) lent: RefCell<BTreeMap<u64, LentTurn>>,
-    pub(super) next_turn: Cell<u64>,
+    pub(super) leases: RefCell<BTreeMap<u64, LeaseSender>>,
+    pub(super) next_lease: Cell<u64>,
     /// The newest snapshot offer of each group that cannot catch up from its leader's log.
     pub(super) offers: RefCell<BTreeMap<RaftGroupId, SnapshotOffer>>,
     /// One group is copied at a time.
     pub(super) copying: Semaphore,
     /// Segments awaiting repair, by base offset. A repair task runs while the set is not empty.
-    pub(super) damaged: RefCell<BTreeSet<(PartitionId, i64)>>,
+    pub(super) corrupt: RefCell<BTreeSet<(PartitionId, i64)>>,
     /// Notified when another corrupt segment is found.
-    pub(super) damage_found: Notify,
+    pub(super) corruption_found: Notify,
     /// Incoming partitions whose reassignment has run into corruption.
     pub(super) skip_delays: RefCell<BTreeMap<PartitionId, SkipDelay>>,
     /// Recent reports on the disks of other nodes.
     pub(super) peer_disks: RefCell<super::peer_disks::PeerDisks>,
     /// Follower progress of each group that this shard leads.
-    pub(super) caught_up: RefCell<BTreeMap<RaftGroupId, CaughtUp>>,
+    pub(super) caught_up: RefCell<BTreeMap<RaftGroupId, GroupPace>>,
     /// The ISRs of the groups that this shard leads.
     pub(super) isr: RefCell<IsrMonitor>,
     /// How long ago other nodes announced their groups; on the metadata shard.
     pub(super) leader_silence: RefCell<LeaderSilence>,
     /// The groups that this node's shards lead, until the next announcement; on the metadata shard.
-    pub(super) led_here: RefCell<BTreeMap<RaftGroupId, LedGroup>>,
+    pub(super) led_here: RefCell<BTreeMap<RaftGroupId, LeaderAnnouncement>>,
     /// For how many rounds the preferred leader of a group that this shard leads has been in sync.
     pub(super) rounds_in_sync: RefCell<BTreeMap<RaftGroupId, u32>>,
     /// For how many rounds the leader of a group that this shard follows has been fenced.
@@ -75,15 +75,15 @@ pub struct Cluster {
     /// This node is registered and has applied all earlier metadata.
     registered: Cell<bool>,
     /// Copy progress of the replicas that reassignments are adding to this shard.
-    pub(super) arrivals: RefCell<BTreeMap<PartitionId, Arrival>>,
+    pub(super) copy_progress: RefCell<BTreeMap<PartitionId, CopyProgress>>,
     /// The replication throttles of the leader side and the follower side.
-    debts: [Debt; 2],
+    buckets: [TokenBucket; 2],
     /// Partitions that were removed from this shard and whose files have not been cleared yet.
-    pub(crate) leaving: RefCell<BTreeSet<PartitionId>>,
+    pub(crate) removing: RefCell<BTreeSet<PartitionId>>,
     /// The last heartbeat of each node; used while this node leads the metadata group.
     pub(super) heard: RefCell<BTreeMap<NodeId, Instant>>,
     /// The last response of each replica of the metadata group; used while this node leads it.
-    pub(super) quorum_heard: RefCell<BTreeMap<ReplicaId, Heard>>,
+    pub(super) quorum_responses: RefCell<BTreeMap<ReplicaId, LastResponse>>,
     /// One change of voters at a time.
     pub(super) changing_voters: Semaphore,
     /// Nodes that have joined and may not be registered yet, with join time and directory id.
@@ -96,14 +96,14 @@ impl Cluster {
             peers,
             bound_metadata: RefCell::default(),
             unpublished: Notify::new(),
-            lent: RefCell::default(),
+            leases: RefCell::default(),
             // Random, because a message meant for an earlier run of this node may still arrive.
-            next_turn: Cell::new(runtime::random::u64() >> 1),
+            next_lease: Cell::new(runtime::random::u64() >> 1),
             offers: RefCell::default(),
             copying: Semaphore::new(1),
-            damaged: RefCell::default(),
+            corrupt: RefCell::default(),
             peer_disks: RefCell::default(),
-            damage_found: Notify::new(),
+            corruption_found: Notify::new(),
             skip_delays: RefCell::default(),
             caught_up: RefCell::default(),
             isr: RefCell::default(),
@@ -112,18 +112,18 @@ impl Cluster {
             rounds_in_sync: RefCell::default(),
             rounds_fenced: RefCell::default(),
             registered: Cell::new(false),
-            arrivals: RefCell::default(),
-            debts: Default::default(),
-            leaving: RefCell::default(),
+            copy_progress: RefCell::default(),
+            buckets: Default::default(),
+            removing: RefCell::default(),
             heard: RefCell::default(),
-            quorum_heard: RefCell::default(),
+            quorum_responses: RefCell::default(),
             changing_voters: Semaphore::new(1),
             joining: RefCell::default(),
         })
     }
 
-    pub(super) fn debt(&self, side: Side) -> &Debt {
-        &self.debts[side as usize]
+    pub(super) fn bucket(&self, side: Side) -> &TokenBucket {
+        &self.buckets[side as usize]
     }
 
     /// Whether data groups may be hosted.
@@ -136,12 +136,12 @@ impl Cluster {
     }
 
     /// Whether a group is catching up from a snapshot.
-    pub(super) fn lacks(&self, group: RaftGroupId) -> bool {
+    pub(super) fn is_catching_up(&self, group: RaftGroupId) -> bool {
         self.offers.borrow().contains_key(&group)
     }
 
     /// Whether any data group on this shard needs catch-up.
-    pub(super) fn is_behind(&self) -> bool {
+    pub(super) fn needs_catch_up(&self) -> bool {
         self.offers.borrow().keys().any(|group| *group != METADATA_GROUP)
     }
 

@@ -16,8 +16,8 @@ use rpc::{CallFailure, PeerId};
 use runtime::time::Instant;
 
 use super::catch_up::CopyError;
-use super::copy_buffer::{Copied, GAP_MAX, without_records};
-use super::messages::{NOT_HERE, RESUME_POINT, decode_call, encode};
+use super::copy_buffer::{CopyBuffer, GAP_MAX, without_records};
+use super::messages::{RESUME_POINT, UNAVAILABLE, decode_call, encode};
 use super::replica_reads::ReadBatches;
 use crate::ids::PartitionId;
 use crate::shard::{Partition, Shard};
@@ -48,16 +48,18 @@ impl Shard {
     /// Handles [`RESUME_POINT`].
     pub(super) async fn find_resume_point(&self, body: Bytes) -> Result<Vec<Bytes>, CallFailure> {
         let (topic, index, offset) = decode_call(&body)?;
-        let partition = self.partition(PartitionId { topic, index }).filter(|it| !it.begins.get());
-        let partition = partition.ok_or_else(|| CallFailure::new(NOT_HERE, "no such partition"))?;
+        let partition =
+            self.partition(PartitionId { topic, index }).filter(|it| !it.resetting.get());
+        let partition =
+            partition.ok_or_else(|| CallFailure::new(UNAVAILABLE, "no such partition"))?;
         let point = partition.log.resume_point(offset).await;
-        let point = point.map_err(|error| CallFailure::new(NOT_HERE, error.to_string()))?;
+        let point = point.map_err(|error| CallFailure::new(UNAVAILABLE, error.to_string()))?;
         Ok(vec![encode(&(point.offset, point.read_offset))])
     }
 
     /// Whether the copy of `partition` may skip a corrupt range now.
     pub(super) fn may_skip_corruption(&self, partition: &Partition, is_confirmed: bool) -> bool {
-        let Some(cluster) = self.cluster().filter(|_| partition.state.borrow().coming) else {
+        let Some(cluster) = self.cluster().filter(|_| partition.state.borrow().is_adding) else {
             return true;
         };
         let now = Instant::now();
@@ -78,7 +80,7 @@ impl Shard {
         peer: PeerId,
         partition: &Rc<Partition>,
         ask: ReadBatches,
-        copied: &mut Copied,
+        copied: &mut CopyBuffer,
     ) -> Result<usize, CopyError> {
         let body = encode(&(ask.topic, ask.index, ask.offset));
         let (resume, read_offset): (i64, i64) =
@@ -86,7 +88,7 @@ impl Shard {
         if resume <= ask.offset {
             // Nothing is lost here: the batch is valid, and the index leads to it by `read_offset`.
             return self
-                .take_piece(peer, &ReadBatches { offset: read_offset, ..ask }, copied)
+                .fetch_chunk(peer, &ReadBatches { offset: read_offset, ..ask }, copied)
                 .await;
         }
         self.store_copied(partition, copied.drain()).await?;
@@ -96,7 +98,7 @@ impl Shard {
         if !self.store_missing(partition, &gap).await? {
             return Err(CopyError::NotNeeded);
         }
-        *copied = Copied::at(gap.next_offset(), copied.epoch());
+        *copied = CopyBuffer::at(gap.next_offset(), copied.epoch());
         self.metrics.copy_skipped_offsets.add(count as u64);
         tracing::error!(
             partition = partition.name(),
@@ -107,7 +109,7 @@ impl Shard {
              replica; consumers get an error for them until a valid replica returns or they are \
              deleted"
         );
-        self.repair_soon(partition.id, start);
+        self.schedule_repair(partition.id, start);
         Ok(0)
     }
 }

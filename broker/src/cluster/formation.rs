@@ -22,14 +22,14 @@ use runtime::time::{Instant, sleep};
 
 use super::Cluster;
 use super::founding::{self, Beginning};
-use super::messages::{Join, Known, NOT_CONTROLLER, TURNED_AWAY, decode_extended};
+use super::messages::{ClusterView, JOIN_REJECTED, Join, NOT_CONTROLLER, decode_extended};
 use crate::ids::{METADATA_GROUP, NodeId};
 use crate::metadata::{FormatVersion, Image, MetadataRecord};
 use crate::node::{BootError, set_cluster_id};
 use crate::shard::{Change, METADATA_SHARD, Shard, node_of, replica_of};
 
 /// Delay before cluster formation is retried because another entry was appended first.
-const BEGIN_AGAIN: Duration = Duration::from_millis(100);
+const FORM_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 impl Shard {
     /// The initial members of the metadata group: the configured voters, this node alone, or the
@@ -65,10 +65,10 @@ impl Shard {
         Ok(of(formed))
     }
 
-    /// Handles [`WHO_LEADS`].
+    /// Handles [`FIND_LEADER`].
     ///
-    /// [`WHO_LEADS`]: super::messages::WHO_LEADS
-    pub(super) fn who_leads(&self) -> Known {
+    /// [`FIND_LEADER`]: super::messages::WHO_LEADS
+    pub(super) fn cluster_view(&self) -> ClusterView {
         let image = self.metadata_writer().latest();
         let first = image.groups.get(&METADATA_GROUP).filter(|_| !image.cluster_id.is_empty());
         let mut nodes: BTreeMap<NodeId, (String, u16)> = BTreeMap::new();
@@ -88,7 +88,7 @@ impl Shard {
                 (*host, *port) = (at, on);
             }
         }
-        Known {
+        ClusterView {
             leader: self.metadata_leader(),
             first_voters: first.map(|group| group.voters.to_vec()).unwrap_or_default(),
             nodes: nodes.into_iter().map(|(id, (host, port))| (id, host, port)).collect(),
@@ -104,7 +104,7 @@ impl Shard {
     }
 
     /// Publishes images as entries of the metadata log arrive; runs as long as the metadata shard.
-    pub(super) async fn publish_for_ever(self: Rc<Self>) {
+    pub(super) async fn run_publish_loop(self: Rc<Self>) {
         let Some(cluster) = self.cluster().cloned() else { return };
         loop {
             cluster.unpublished.notified().await;
@@ -145,7 +145,7 @@ impl Shard {
     fn use_cluster_id(self: &Rc<Self>, image: &Image) {
         let Some(id) = cluster_bytes(&image.cluster_id) else { return };
         for to in self.shards() {
-            self.tell(to, move |there| {
+            self.send_to(to, move |there| {
                 if let Some(cluster) = there.cluster() {
                     cluster.peers.set_cluster_id(id);
                 }
@@ -173,21 +173,21 @@ impl Shard {
                 records.push(MetadataRecord::ClusterId { id });
                 records.push(MetadataRecord::CreateRaftGroup { group: METADATA_GROUP, voters });
             }
-            Change { records, answer: () }
+            Change { records, response: () }
         };
         while let Err(error) = self.change_metadata(begin.clone()).await {
             if !self.leads_metadata() {
                 tracing::info!(%error, "another leader will form the cluster");
                 return;
             }
-            sleep(BEGIN_AGAIN).await;
+            sleep(FORM_RETRY_DELAY).await;
         }
     }
 
     /// Handles a join request: adds the node to the metadata group as a learner unless it is a
     /// member.
-    pub(super) fn take_in(self: &Rc<Self>, body: &Bytes) -> Result<Vec<Bytes>, CallFailure> {
-        let refused = |reason: String| CallFailure::new(NOT_CONTROLLER, reason);
+    pub(super) fn handle_join(self: &Rc<Self>, body: &Bytes) -> Result<Vec<Bytes>, CallFailure> {
+        let rejected = |reason: String| CallFailure::new(NOT_CONTROLLER, reason);
         let (join, supported): (Join, _) = decode_extended(body)?;
         let image = self.metadata_writer().latest();
         let (supported, finalized) =
@@ -198,10 +198,10 @@ impl Shard {
                  {supported}; upgrade it",
                 join.node.0
             );
-            return Err(CallFailure::new(TURNED_AWAY, reason));
+            return Err(CallFailure::new(JOIN_REJECTED, reason));
         }
         if let Err(reason) = image.check_directory(join.node, join.directory) {
-            return Err(CallFailure::new(TURNED_AWAY, reason));
+            return Err(CallFailure::new(JOIN_REJECTED, reason));
         }
         let replica = replica_of(join.node);
         let address = NodeAddress {
@@ -216,12 +216,12 @@ impl Shard {
         let status = self.raft.status(METADATA_GROUP);
         let status = status.filter(|_| self.leads_metadata());
         let status =
-            status.ok_or_else(|| refused("this node is not the metadata leader".into()))?;
+            status.ok_or_else(|| rejected("this node is not the metadata leader".into()))?;
         if status.membership.learners.contains(&replica) && !self.has_joined(&join, &image) {
             // The leader would apply the old replica's progress to the new, empty one.
             let change = ConfChange { changes: vec![MemberChange::Remove(replica)] };
             let _ = self.raft.propose_conf_change(METADATA_GROUP, &change);
-            return Err(refused("removing the learner of this node's previous directory".into()));
+            return Err(rejected("removing the learner of this node's previous directory".into()));
         }
         if let Some(cluster) = self.cluster() {
             cluster.joining.borrow_mut().insert(join.node, (Instant::now(), join.directory));
@@ -238,9 +238,9 @@ impl Shard {
                     "the cluster has {count} nodes, which is the maximum; remove one with \
                      `millrace cluster remove`, then start this one again"
                 );
-                Err(CallFailure::new(TURNED_AWAY, reason))
+                Err(CallFailure::new(JOIN_REJECTED, reason))
             }
-            Err(error) => Err(refused(error.to_string())),
+            Err(error) => Err(rejected(error.to_string())),
         }
     }
 
@@ -255,10 +255,10 @@ impl Shard {
 
 impl Cluster {
     /// Called on the metadata shard when this node becomes the leader of the metadata group.
-    pub(crate) fn begin_to_lead(self: &Rc<Self>, shard: &Rc<Shard>) {
+    pub(crate) fn on_metadata_leadership(self: &Rc<Self>, shard: &Rc<Shard>) {
         debug_assert_eq!(shard.id, METADATA_SHARD);
         self.heard.borrow_mut().clear();
-        self.quorum_heard.borrow_mut().clear();
+        self.quorum_responses.borrow_mut().clear();
         task::spawn(Class::Latency, shard.clone().begin_cluster()).detach();
     }
 }
@@ -285,7 +285,7 @@ pub(super) fn cluster_bytes(id: &str) -> Option<[u8; 16]> {
 mod tests {
     use raft_group::{MEMBERS_MAX, Membership};
 
-    use crate::cluster::messages::{Join, TURNED_AWAY, encode};
+    use crate::cluster::messages::{JOIN_REJECTED, Join, encode};
     use crate::ids::{METADATA_GROUP, NodeId, TopicId};
     use crate::metadata::{FormatVersion, MetadataRecord};
     use crate::shard::bench::on_a_shard;
@@ -298,11 +298,11 @@ mod tests {
             bench.shard.metadata_writer().annotate(|image| image.apply(&finalize).is_ok());
             let (node, directory) = (NodeId(2), TopicId([9; 16]));
             let join = Join { node, directory, peer: ("h".to_owned(), 1), shards: 1 };
-            let rejected = bench.shard.take_in(&encode(&join)).unwrap_err();
-            assert_eq!(rejected.code, TURNED_AWAY);
+            let rejected = bench.shard.handle_join(&encode(&join)).unwrap_err();
+            assert_eq!(rejected.code, JOIN_REJECTED);
             assert!(rejected.reason.ends_with("only supports version 1; upgrade it"));
-            let current = bench.shard.take_in(&encode(&(join, FormatVersion::V2)));
-            assert_ne!(current.unwrap_err().code, TURNED_AWAY);
+            let current = bench.shard.handle_join(&encode(&(join, FormatVersion::V2)));
+            assert_ne!(current.unwrap_err().code, JOIN_REJECTED);
         });
     }
 
@@ -318,10 +318,13 @@ mod tests {
             bench.run_until(|| shard.leads_metadata()).await;
             let (node, directory) = (NodeId(nodes + 1), TopicId([9; 16]));
             let join = Join { node, directory, peer: ("h".to_owned(), 1), shards: 1 };
-            let refused = shard.take_in(&encode(&join)).unwrap_err();
-            assert_eq!(refused.code, TURNED_AWAY);
-            let said = refused.reason;
-            assert!(said.contains("has 500 nodes") && said.contains("cluster remove"), "{said}");
+            let rejected = shard.handle_join(&encode(&join)).unwrap_err();
+            assert_eq!(rejected.code, JOIN_REJECTED);
+            let reason = rejected.reason;
+            assert!(
+                reason.contains("has 500 nodes") && reason.contains("cluster remove"),
+                "{reason}"
+            );
         });
     }
 }

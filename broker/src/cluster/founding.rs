@@ -10,11 +10,11 @@ use std::time::Duration;
 
 use config::Voter;
 use futures_util::future::join_all;
-use rpc::{CallError, Refusal};
+use rpc::{CallError, Rejection};
 use runtime::time::{Instant, sleep};
 use serde::{Deserialize, Serialize};
 
-use super::messages::{Known, WHO_LEADS, decode_extended};
+use super::messages::{ClusterView, FIND_LEADER, decode_extended};
 use crate::ids::{METADATA_GROUP, NodeId};
 use crate::node::BootError;
 use crate::shard::{Shard, node_of};
@@ -24,7 +24,7 @@ const POLL_TIMEOUT: Duration = Duration::from_secs(2);
 const FIRST_WARNING_AFTER: Duration = Duration::from_secs(3);
 const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The state of a node's metadata log; extends the response to [`WHO_LEADS`].
+/// The state of a node's metadata log; extends the response to [`FIND_LEADER`].
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum MetadataLog {
     Absent,
@@ -94,7 +94,8 @@ pub(super) async fn find_or_found(shard: &Rc<Shard>) -> Result<Beginning, BootEr
         }
         // A node that is not a voter begins nothing, so it needs no confirmation.
         let is_voter = others.len() < voters.len();
-        if !is_voter || config.quorum.founds_with_majority || pending.len() + foreign.len() == 0 {
+        if !is_voter || config.quorum.bootstraps_with_majority || pending.len() + foreign.len() == 0
+        {
             return Ok(Beginning::Found(voters));
         }
         if Instant::now() >= warn_at {
@@ -113,19 +114,19 @@ pub(super) async fn find_or_found(shard: &Rc<Shard>) -> Result<Beginning, BootEr
 async fn poll(shard: &Shard, voter: &Voter, voters: &[NodeId]) -> Poll {
     let Some(cluster) = shard.cluster() else { return Poll::Pending };
     let (host, port) = (voter.address.host.as_str(), voter.address.port);
-    match cluster.peers.call_address(host, port, WHO_LEADS, Vec::new(), POLL_TIMEOUT).await {
+    match cluster.peers.call_address(host, port, FIND_LEADER, Vec::new(), POLL_TIMEOUT).await {
         Ok((peer, response)) if peer.node == voter.node_id => match decode_extended(&response) {
             Ok((known, log)) if agrees(&known, log.as_ref(), voters) => Poll::Agrees,
             _ => Poll::Pending,
         },
-        Err(CallError::Refused(Refusal::ForeignCluster)) => Poll::OtherCluster,
+        Err(CallError::Rejected(Rejection::ForeignCluster)) => Poll::OtherCluster,
         _ => Poll::Pending,
     }
 }
 
 /// Whether a voter that responds so may found a cluster of `voters`. Nodes of format version 1 do
 /// not report their log.
-fn agrees(known: &Known, log: Option<&MetadataLog>, voters: &[NodeId]) -> bool {
+fn agrees(known: &ClusterView, log: Option<&MetadataLog>, voters: &[NodeId]) -> bool {
     known.first_voters.is_empty()
         && match log {
             None | Some(MetadataLog::Absent) => true,
@@ -141,7 +142,7 @@ mod tests {
     #[test]
     fn a_voter_with_a_log_of_its_own_prevents_a_new_cluster_even_before_it_has_applied_the_log() {
         let voters = [1, 2, 3].map(NodeId);
-        let mut known = Known { leader: None, first_voters: Vec::new(), nodes: Vec::new() };
+        let mut known = ClusterView { leader: None, first_voters: Vec::new(), nodes: Vec::new() };
         for (log, expected) in [
             (MetadataLog::Absent, true),
             (MetadataLog::Voters(voters.to_vec()), true),

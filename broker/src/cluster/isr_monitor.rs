@@ -15,7 +15,7 @@ use runtime::time::sleep;
 use super::Cluster;
 use super::isr::{CHECK_INTERVAL, Departure, Isr, IsrChange, LagBounds};
 use crate::ids::{METADATA_GROUP, NodeId, RaftGroupId};
-use crate::metadata::{FormatVersion, Image, LedGroup, RaftGroupView};
+use crate::metadata::{FormatVersion, Image, LeaderAnnouncement, RaftGroupView};
 use crate::metrics::ShardMetrics;
 use crate::shard::{METADATA_SHARD, Shard, node_of, replica_of};
 
@@ -48,8 +48,14 @@ impl IsrMonitor {
 
 impl Shard {
     /// The announcement that this node leads `group` in `term`, with its current ISR.
-    pub(crate) fn led_group(&self, image: &Image, group: RaftGroupId, term: u64) -> LedGroup {
-        let mut led = LedGroup { group: group.0, leader: Some(image.node), term, isr: None };
+    pub(crate) fn leader_announcement(
+        &self,
+        image: &Image,
+        group: RaftGroupId,
+        term: u64,
+    ) -> LeaderAnnouncement {
+        let mut led =
+            LeaderAnnouncement { group: group.0, leader: Some(image.node), term, isr: None };
         let (Some(cluster), Some(view)) = (self.cluster(), image.groups.get(&group)) else {
             return led;
         };
@@ -94,7 +100,8 @@ impl Shard {
             }
             let image = self.image();
             let led = changed.iter().filter(|(group, term)| self.leads_in(*group, *term));
-            let led = led.map(|(group, term)| self.led_group(&image, *group, *term)).collect();
+            let led =
+                led.map(|(group, term)| self.leader_announcement(&image, *group, *term)).collect();
             self.on(METADATA_SHARD, move |there| there.announce_isr_changes(led)).await;
             let monitor = cluster.isr.borrow();
             for (group, _) in changed {
@@ -139,7 +146,7 @@ impl Shard {
             let is_replica = view.voters.len() > 1 && view.voters.contains(&image.node);
             **group != METADATA_GROUP && view.shard == self.id && is_replica
         });
-        hosted.filter(|(group, _)| awaits_offers || cluster.lacks(**group)).count() as u64
+        hosted.filter(|(group, _)| awaits_offers || cluster.is_catching_up(**group)).count() as u64
     }
 
     fn reaches(&self, disconnected: &BTreeSet<PeerId>, group: RaftGroupId, to: ReplicaId) -> bool {

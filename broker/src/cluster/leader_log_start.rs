@@ -46,7 +46,7 @@ impl Shard {
         match cluster.peers.call(leader, LOG_START, request, CALL_TIMEOUT).await {
             Ok(response) => {
                 if let Ok(start) = decode_call(&response) {
-                    partition.log.want_start(start);
+                    partition.log.request_log_start(start);
                 }
                 true
             }

@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::ids::{METADATA_GROUP, RaftGroupId};
-use crate::metadata::{Image, LedGroup};
+use crate::metadata::{Image, LeaderAnnouncement};
 
 /// Announcement rounds, of half a second each, after which a leader counts as silent.
 const SILENT_ROUNDS: u32 = 6;
@@ -19,7 +19,7 @@ pub(super) struct LeaderSilence(BTreeMap<RaftGroupId, u32>);
 
 impl LeaderSilence {
     /// Notes announcements from another node.
-    pub fn note_announced(&mut self, announced: &[LedGroup]) {
+    pub fn note_announced(&mut self, announced: &[LeaderAnnouncement]) {
         for led in announced {
             self.0.remove(&RaftGroupId(led.group));
         }
@@ -49,7 +49,12 @@ mod tests {
     fn only_a_remote_leader_that_stops_announcing_is_silent() {
         let (config, _) = config::NodeConfig::from_properties("node.id=1\nlog.dirs=/x").unwrap();
         let mut image = Image::empty("c", NodeId(1), 1, Arc::new(config.values));
-        let led = |id| LedGroup { group: id as u64, leader: Some(NodeId(id)), term: 2, isr: None };
+        let led = |id| LeaderAnnouncement {
+            group: id as u64,
+            leader: Some(NodeId(id)),
+            term: 2,
+            isr: None,
+        };
         for id in 1..=3 {
             let (group, voters) = (RaftGroupId(id as u64), vec![NodeId(id)]);
             image.apply(&MetadataRecord::CreateRaftGroup { group, voters }).unwrap();

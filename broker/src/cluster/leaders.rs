@@ -22,14 +22,14 @@ use rpc::{CallFailure, PeerId};
 use runtime::task::{self, Class};
 use runtime::time::{Instant, sleep};
 
-use super::messages::{HAND_OVER, HandOver, LEADERS, decode_call, encode};
-use super::{CaughtUp, Cluster};
+use super::messages::{LEADERS, TRANSFER_LEADERSHIP, TransferLeadership, decode_call, encode};
+use super::{Cluster, GroupPace};
 use crate::ids::{METADATA_GROUP, NodeId, RaftGroupId};
-use crate::metadata::{Image, LedGroup};
+use crate::metadata::{Image, LeaderAnnouncement};
 use crate::shard::{METADATA_SHARD, Shard, node_of, replica_of};
 
 /// The time between two rounds.
-const AGAIN: Duration = Duration::from_millis(500);
+const ROUND_INTERVAL: Duration = Duration::from_millis(500);
 /// Rounds for which a preferred leader must have been in sync before it gets its group back.
 const ROUNDS_IN_SYNC: u32 = 20;
 /// Rounds between the attempts of a node with a full disk to transfer leadership to one that has
@@ -41,74 +41,80 @@ const ROUNDS_OUTRUN: u32 = 4;
 /// Rounds for which a leader must be fenced before its followers request a leadership transfer.
 const ROUNDS_FENCED: u32 = 4;
 /// How long a stopping node waits for its leadership transfers, and how often it polls.
-const HAND_OVER_MAX: Duration = Duration::from_secs(2);
-const LOOK_AGAIN: Duration = Duration::from_millis(10);
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// Timeout of a leadership transfer request to another node.
-const ASK_MAX: Duration = Duration::from_secs(1);
+const TRANSFER_CALL_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Shard {
     /// Announces to all other nodes, asynchronously, that this node leads a group.
-    pub(crate) fn spread_leader(self: &Rc<Self>, led: LedGroup) {
+    pub(crate) fn broadcast_leader(self: &Rc<Self>, led: LeaderAnnouncement) {
         if self.cluster().is_some() {
-            self.tell(METADATA_SHARD, move |there| there.spread_leaders(&[led]));
+            self.send_to(METADATA_SHARD, move |there| there.announce_leaders(&[led]));
         }
     }
 
     /// Sends leadership announcements to all other nodes; on the metadata shard.
-    fn spread_leaders(&self, led: &[LedGroup]) {
+    fn announce_leaders(&self, led: &[LeaderAnnouncement]) {
         debug_assert_eq!(self.id, METADATA_SHARD);
         let Some(cluster) = self.cluster().filter(|_| !led.is_empty()) else {
             return;
         };
         let image = self.image();
-        let told = encode(&led);
+        let announced = encode(&led);
         for node in image.nodes.keys().filter(|node| **node != image.node) {
             let peer = PeerId { node: node.0, shard: METADATA_SHARD };
-            let _ = cluster.peers.send(peer, LEADERS, vec![told.clone()]);
+            let _ = cluster.peers.send(peer, LEADERS, vec![announced.clone()]);
         }
     }
 
     /// Periodically announces the groups that this shard leads, and transfers leadership where
     /// necessary; runs as long as the shard.
-    pub(super) async fn tell_leaders_for_ever(self: Rc<Self>) {
+    pub(super) async fn run_leader_announcement_loop(self: Rc<Self>) {
         let (mut rounds_full, mut rounds_outrun) = (0, 0);
         loop {
-            sleep(AGAIN).await;
+            sleep(ROUND_INTERVAL).await;
             let (image, statuses) = (self.image(), self.raft.statuses());
             let has_data = |status: &GroupStatus| status.raft_group != METADATA_GROUP;
-            let has_space = |heir| node_of(heir).is_some_and(|node| self.has_space_to_lead(node));
+            let has_space =
+                |transferee| node_of(transferee).is_some_and(|node| self.has_space_to_lead(node));
             if !self.disk_full.get() {
                 rounds_full = 0;
             } else if rounds_full % ROUNDS_FULL != 0
-                || self.give_away(&image, &statuses, |it, heir| has_data(it) && has_space(heir)) > 0
+                || self.transfer_led_groups(&image, &statuses, |it, transferee| {
+                    has_data(it) && has_space(transferee)
+                }) > 0
             {
                 rounds_full += 1;
             }
-            self.succeed_fenced(&image, &statuses);
+            self.replace_fenced_leaders(&image, &statuses);
             // A group that waits for metadata here serves no clients, even if Raft is healthy.
-            self.give_away(&image, &statuses, |status, _| self.is_held(status.raft_group));
+            self.transfer_led_groups(&image, &statuses, |status, _| {
+                self.is_held(status.raft_group)
+            });
             let mut led = Vec::new();
             for status in statuses.iter().filter(|status| is_led(status)) {
                 let group = status.raft_group;
-                let is_told =
-                    self.leads_as_told(&image, group) && self.leads_in(group, status.term.0);
-                if group == METADATA_GROUP || !is_told {
+                let is_announced =
+                    self.leads_in_image(&image, group) && self.leads_in(group, status.term.0);
+                if group == METADATA_GROUP || !is_announced {
                     continue;
                 }
                 if let Some(cluster) = self.cluster() {
                     cluster.note_pace(status);
                 }
-                led.push(self.led_group(&image, group, status.term.0));
+                led.push(self.leader_announcement(&image, group, status.term.0));
             }
             rounds_outrun = if self.is_outrun(&image, &statuses) { rounds_outrun + 1 } else { 0 };
             if rounds_outrun == ROUNDS_OUTRUN {
                 // Restart the count: a group accepts no writes during a leadership transfer.
                 rounds_outrun = 0;
-                let keeps_up = |status: &GroupStatus, heir| self.rounds_behind(status, heir) == 0;
-                let may = |status: &GroupStatus, heir| {
-                    has_data(status) && keeps_up(status, heir) && has_space(heir)
+                let keeps_up =
+                    |status: &GroupStatus, transferee| self.rounds_lagging(status, transferee) == 0;
+                let may = |status: &GroupStatus, transferee| {
+                    has_data(status) && keeps_up(status, transferee) && has_space(transferee)
                 };
-                let groups = self.give_away(&image, &statuses, may);
+                let groups = self.transfer_led_groups(&image, &statuses, may);
                 tracing::info!(
                     groups,
                     "this disk is slower than those of other replicas; transferring leadership"
@@ -120,9 +126,9 @@ impl Shard {
             }
             if self.id == METADATA_SHARD {
                 let gathered = self.cluster().map(|cluster| cluster.led_here.take());
-                let gathered: Vec<LedGroup> =
+                let gathered: Vec<LeaderAnnouncement> =
                     gathered.into_iter().flatten().map(|it| it.1).collect();
-                self.spread_leaders(&gathered);
+                self.announce_leaders(&gathered);
                 self.note_silent_leaders();
             }
         }
@@ -130,7 +136,7 @@ impl Shard {
 
     /// Records the groups that a local shard leads and keeps them for the next round, which sends
     /// one message per node.
-    async fn gather_leaders(self: Rc<Self>, led: Vec<LedGroup>) {
+    async fn gather_leaders(self: Rc<Self>, led: Vec<LeaderAnnouncement>) {
         if let Some(cluster) = self.cluster() {
             let by_group = led.iter().map(|led| (RaftGroupId(led.group), led.clone()));
             cluster.led_here.borrow_mut().extend(by_group);
@@ -139,8 +145,8 @@ impl Shard {
     }
 
     /// Announces changed ISRs at once, to all nodes; on the metadata shard.
-    pub(super) async fn announce_isr_changes(self: Rc<Self>, led: Vec<LedGroup>) {
-        self.spread_leaders(&led);
+    pub(super) async fn announce_isr_changes(self: Rc<Self>, led: Vec<LeaderAnnouncement>) {
+        self.announce_leaders(&led);
         self.gather_leaders(led).await;
     }
 
@@ -160,39 +166,39 @@ impl Shard {
 
     /// The leaders of this shard's groups whose Raft term is newer than the image's. Until a leader
     /// announces its ISR, only the leader is known to be in it.
-    pub(crate) fn leaders_in_logs(&self) -> Vec<LedGroup> {
+    pub(crate) fn leaders_in_logs(&self) -> Vec<LeaderAnnouncement> {
         let known = |status: GroupStatus| {
             let leader = match status.leadership.leadership {
                 Leadership::Following(leader) => leader.and_then(node_of),
                 _ => None,
             };
             let isr = (status.membership.voters.len() > 1).then(|| leader.into_iter().collect());
-            LedGroup { group: status.raft_group.0, leader, term: status.term.0, isr }
+            LeaderAnnouncement { group: status.raft_group.0, leader, term: status.term.0, isr }
         };
         let image = self.image();
-        let is_news = |status: &GroupStatus| {
-            let told = image.groups.get(&status.raft_group);
+        let is_newer = |status: &GroupStatus| {
+            let announced = image.groups.get(&status.raft_group);
             status.raft_group != METADATA_GROUP
-                && told.is_some_and(|told| told.term < status.term.0)
+                && announced.is_some_and(|announced| announced.term < status.term.0)
         };
-        self.raft.statuses().into_iter().filter(is_news).map(known).collect()
+        self.raft.statuses().into_iter().filter(is_newer).map(known).collect()
     }
 
     /// Gives groups back to their preferred leaders, once those have been in sync for a while.
-    fn prefer(&self, image: &Image, led: &[LedGroup]) {
+    fn prefer(&self, image: &Image, led: &[LeaderAnnouncement]) {
         let Some(cluster) = self.cluster() else { return };
         if !self.node.config.prefer_leaders {
             return;
         }
         let mut rounds = cluster.rounds_in_sync.borrow_mut();
-        for told in led {
-            let group = RaftGroupId(told.group);
+        for announced in led {
+            let group = RaftGroupId(announced.group);
             let Some(view) = image.groups.get(&group) else { continue };
             let preferred = view.voters[0];
-            let in_sync = told.isr.as_ref().is_none_or(|isr| isr.contains(&preferred));
+            let in_sync = announced.isr.as_ref().is_none_or(|isr| isr.contains(&preferred));
             let replica = replica_of(preferred);
-            let keeps_up =
-                in_sync && cluster.rounds_behind(group, told.term, replica) < ROUNDS_OUTRUN / 2;
+            let keeps_up = in_sync
+                && cluster.rounds_lagging(group, announced.term, replica) < ROUNDS_OUTRUN / 2;
             let offline = |node| image.offline.count(group, node);
             let is_worse = offline(preferred) > offline(image.node);
             if preferred == image.node
@@ -219,7 +225,7 @@ impl Shard {
     ///
     /// Followers request the transfer in rotation, so there is one transferee at a time. A follower
     /// that is itself cut off from the metadata leader makes no request.
-    fn succeed_fenced(self: &Rc<Self>, image: &Image, statuses: &[GroupStatus]) {
+    fn replace_fenced_leaders(self: &Rc<Self>, image: &Image, statuses: &[GroupStatus]) {
         let Some(cluster) = self.cluster() else { return };
         let me = image.node;
         let mut rounds = BTreeMap::new();
@@ -239,7 +245,7 @@ impl Shard {
             let turn = view.voters[seen as usize % view.voters.len()];
             if seen > ROUNDS_FENCED && turn == me {
                 let shard = self.clone();
-                let ask = async move { shard.ask_to_hand_over(leader, group, me).await };
+                let ask = async move { shard.request_leadership_transfer(leader, group, me).await };
                 task::spawn(Class::Latency, ask).detach();
             }
         }
@@ -250,32 +256,32 @@ impl Shard {
     /// a round ago.
     fn is_outrun(&self, image: &Image, statuses: &[GroupStatus]) -> bool {
         let me = replica_of(image.node);
-        statuses.iter().any(|status| is_led(status) && self.rounds_behind(status, me) > 0)
+        statuses.iter().any(|status| is_led(status) && self.rounds_lagging(status, me) > 0)
     }
 
-    /// See [`Cluster::rounds_behind`].
-    fn rounds_behind(&self, status: &GroupStatus, replica: ReplicaId) -> u32 {
+    /// See [`Cluster::rounds_lagging`].
+    fn rounds_lagging(&self, status: &GroupStatus, replica: ReplicaId) -> u32 {
         let (group, term) = (status.raft_group, status.term.0);
-        self.cluster().map_or(0, |cluster| cluster.rounds_behind(group, term, replica))
+        self.cluster().map_or(0, |cluster| cluster.rounds_lagging(group, term, replica))
     }
 
     /// Transfers leadership of every group that another node can lead; called at shutdown.
-    pub(crate) async fn hand_over(self: Rc<Self>) {
+    pub(crate) async fn transfer_all_leadership(self: Rc<Self>) {
         if self.cluster().is_none() {
             return;
         }
         let began = Instant::now();
-        while began.elapsed() < HAND_OVER_MAX {
-            if self.give_away(&self.image(), &self.raft.statuses(), |_, _| true) == 0 {
+        while began.elapsed() < TRANSFER_TIMEOUT {
+            if self.transfer_led_groups(&self.image(), &self.raft.statuses(), |_, _| true) == 0 {
                 return;
             }
-            sleep(LOOK_AGAIN).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
     /// Starts leadership transfers for the groups that this shard leads, to transferees that `may`
     /// allows. Returns the number of transfers requested.
-    fn give_away(
+    fn transfer_led_groups(
         &self,
         image: &Image,
         statuses: &[GroupStatus],
@@ -283,9 +289,11 @@ impl Shard {
     ) -> usize {
         let mut asked = 0;
         for status in statuses.iter().filter(|status| is_led(status)) {
-            if let Some(heir) = heir(status, image, |heir| may(status, heir)) {
+            if let Some(transferee) =
+                transferee(status, image, |transferee| may(status, transferee))
+            {
                 asked += 1;
-                self.transfer(status.raft_group, heir);
+                self.transfer(status.raft_group, transferee);
             }
         }
         asked
@@ -293,7 +301,7 @@ impl Shard {
 
     /// Asks the leader of a data group to transfer leadership to another voter. Does not wait for
     /// the transfer.
-    pub(crate) async fn ask_to_hand_over(
+    pub(crate) async fn request_leadership_transfer(
         self: &Rc<Self>,
         leader: NodeId,
         group: RaftGroupId,
@@ -308,16 +316,21 @@ impl Shard {
         let (Some(cluster), Some(shard)) = (self.cluster(), self.host_on(leader, group)) else {
             return;
         };
-        let body = vec![encode(&HandOver { group: group.0, to })];
+        let body = vec![encode(&TransferLeadership { group: group.0, to })];
         let peer = PeerId { node: leader.0, shard };
-        if let Err(error) = cluster.peers.call(peer, HAND_OVER, body, ASK_MAX).await {
+        if let Err(error) =
+            cluster.peers.call(peer, TRANSFER_LEADERSHIP, body, TRANSFER_CALL_TIMEOUT).await
+        {
             tracing::debug!(%group, leader = leader.0, %error, "leadership transfer failed");
         }
     }
 
-    /// Handles [`HAND_OVER`].
-    pub(super) fn take_hand_over(&self, body: &Bytes) -> Result<Vec<Bytes>, CallFailure> {
-        let HandOver { group, to } = decode_call(body)?;
+    /// Handles [`TRANSFER_LEADERSHIP`].
+    pub(super) fn handle_transfer_leadership(
+        &self,
+        body: &Bytes,
+    ) -> Result<Vec<Bytes>, CallFailure> {
+        let TransferLeadership { group, to } = decode_call(body)?;
         let group = RaftGroupId(group);
         let is_voter = self.image().groups.get(&group).is_some_and(|it| it.voters.contains(&to));
         if group != METADATA_GROUP && is_voter {
@@ -338,7 +351,7 @@ impl Cluster {
     fn note_pace(&self, status: &GroupStatus) {
         let mut seen = self.caught_up.borrow_mut();
         let (term, committed) = (status.term.0, status.committed.0);
-        let new = || CaughtUp { term, committed, replicas: BTreeMap::new() };
+        let new = || GroupPace { term, committed, replicas: BTreeMap::new() };
         let of_group = seen.entry(status.raft_group).or_insert_with(new);
         if of_group.term != term {
             *of_group = new();
@@ -346,16 +359,16 @@ impl Cluster {
         let before = std::mem::replace(&mut of_group.committed, committed);
         for (replica, matched) in &status.matched {
             let pace = of_group.replicas.entry(*replica).or_default();
-            pace.rounds_behind = if matched.0 >= before { 0 } else { pace.rounds_behind + 1 };
+            pace.rounds_lagging = if matched.0 >= before { 0 } else { pace.rounds_lagging + 1 };
         }
     }
 
     /// For how many rounds a replica has lacked the previous round's committed entries, in a group
     /// that this shard leads.
-    fn rounds_behind(&self, group: RaftGroupId, term: u64, replica: ReplicaId) -> u32 {
+    fn rounds_lagging(&self, group: RaftGroupId, term: u64, replica: ReplicaId) -> u32 {
         let seen = self.caught_up.borrow();
         let seen = seen.get(&group).filter(|seen| seen.term == term);
-        seen.and_then(|seen| seen.replicas.get(&replica)).map_or(0, |pace| pace.rounds_behind)
+        seen.and_then(|seen| seen.replicas.get(&replica)).map_or(0, |pace| pace.rounds_lagging)
     }
 }
 
@@ -365,7 +378,7 @@ fn is_led(status: &GroupStatus) -> bool {
 
 /// Of the eligible voters with the fewest offline replicas in the group, the one with the longest
 /// log.
-fn heir(
+fn transferee(
     status: &GroupStatus,
     image: &Image,
     is_eligible: impl Fn(ReplicaId) -> bool,

@@ -18,14 +18,14 @@ use crate::metadata::{Image, MetadataRecord, left_over_groups};
 use crate::shard::{Change, Shard};
 
 /// The time between two checks.
-const AGAIN: Duration = Duration::from_secs(5 * 60);
+const ROUND_INTERVAL: Duration = Duration::from_secs(5 * 60);
 
 impl Shard {
     /// Retires unused groups; runs as long as the metadata shard.
-    pub(super) async fn end_groups_for_ever(self: Rc<Self>) {
+    pub(super) async fn run_group_retirement_loop(self: Rc<Self>) {
         let mut before = BTreeSet::new();
         loop {
-            sleep(AGAIN).await;
+            sleep(ROUND_INTERVAL).await;
             if !self.leads_metadata() {
                 before.clear();
                 continue;
@@ -40,7 +40,7 @@ impl Shard {
             let end = move |image: &Image| {
                 let due = left_over_groups(image).into_iter().filter(|group| due.contains(group));
                 let end = |group| MetadataRecord::ChangeRaftGroup { group, voters: Vec::new() };
-                Change { records: due.map(end).collect(), answer: () }
+                Change { records: due.map(end).collect(), response: () }
             };
             if let Err(error) = self.change_metadata(end).await {
                 tracing::debug!(%error, "failed to retire unused raft groups");

@@ -22,14 +22,14 @@ use super::formation::cluster_bytes;
 use super::founding::MetadataLog;
 use super::messages::{
     BEGIN_CHANGE, CHANGE_VOTERS, CHECKPOINTED_ENDS, COMMIT_CHANGE, COMPLETE_COPIES, DESCRIBE_GROUP,
-    DESCRIBE_PARTITION, DISK_REPORT, FORMAT_SUPPORT, HAND_OVER, HEARTBEAT, Heartbeat, JOIN,
-    LEADERS, LOG_START, METADATA_SNAPSHOT, MOVE_PROGRESS, OFFLINE_REPLICAS, QUORUM, RAFT,
-    READ_BATCHES, RESUME_POINT, SEAL_PARTITIONS, WHO_LEADS, decode, encode,
+    DESCRIBE_PARTITION, DISK_REPORT, FIND_LEADER, FORMAT_SUPPORT, HEARTBEAT, Heartbeat, JOIN,
+    LEADERS, LOG_START, METADATA_SNAPSHOT, OFFLINE_REPLICAS, QUORUM, RAFT, READ_BATCHES,
+    REASSIGNMENT_PROGRESS, RESUME_POINT, SEAL_PARTITIONS, TRANSFER_LEADERSHIP, decode, encode,
 };
 use super::upgrade::FormatSupport;
 use super::{Cluster, offline_announcer, offline_peers};
 use crate::ids::{METADATA_GROUP, NodeId, RaftGroupId};
-use crate::metadata::{Image, LedGroup, MetadataRecord, NodeLink, hosting_shard};
+use crate::metadata::{Image, LeaderAnnouncement, MetadataRecord, NodeLink, hosting_shard};
 use crate::shard::{METADATA_SHARD, Shard, node_of, replica_of};
 
 /// One tick of Raft's clock; an election begins after 10 to 20 without a leader.
@@ -91,23 +91,23 @@ impl Handler for Receiver {
     fn message(&self, from: PeerId, kind: u16, body: Bytes, sum: u32) -> Result<(), BadMessage> {
         let Some(shard) = self.shard.upgrade() else { return Ok(()) };
         match kind {
-            RAFT => shard.take_raft_messages(from, body, sum),
+            RAFT => shard.handle_raft_messages(from, body, sum),
             HEARTBEAT if shard.id == METADATA_SHARD => {
                 let beat: Heartbeat = decode(&body)?;
                 if beat.node.0 == from.node
                     && let Some(cluster) = shard.cluster()
                 {
-                    cluster.hear(beat.node);
+                    cluster.record_heartbeat(beat.node);
                 }
                 Ok(())
             }
             LEADERS if shard.id == METADATA_SHARD => {
-                let mut told: Vec<LedGroup> = decode(&body)?;
-                told.retain(|led| led.leader == Some(NodeId(from.node)));
+                let mut announced: Vec<LeaderAnnouncement> = decode(&body)?;
+                announced.retain(|led| led.leader == Some(NodeId(from.node)));
                 if let Some(cluster) = shard.cluster() {
-                    cluster.leader_silence.borrow_mut().note_announced(&told);
+                    cluster.leader_silence.borrow_mut().note_announced(&announced);
                 }
-                task::spawn(Class::Latency, shard.note_leaders(told)).detach();
+                task::spawn(Class::Latency, shard.note_leaders(announced)).detach();
                 Ok(())
             }
             other => Err(BadMessage(format!("unexpected message kind {other}"))),
@@ -126,25 +126,25 @@ impl Handler for Receiver {
         Box::pin(async move {
             match method {
                 DESCRIBE_GROUP => shard.describe_group(&body),
-                LOG_START => shard.tell_log_start(&body),
+                LOG_START => shard.handle_log_start(&body),
                 READ_BATCHES => shard.read_for_copy(body).await,
                 RESUME_POINT => shard.find_resume_point(body).await,
-                MOVE_PROGRESS | SEAL_PARTITIONS | COMPLETE_COPIES | DESCRIBE_PARTITION => {
-                    shard.answer_move(method, body).await
+                REASSIGNMENT_PROGRESS | SEAL_PARTITIONS | COMPLETE_COPIES | DESCRIBE_PARTITION => {
+                    shard.handle_reassignment_call(method, body).await
                 }
                 CHECKPOINTED_ENDS => offline_peers::checkpointed_ends(&shard, &body),
-                HAND_OVER => shard.take_hand_over(&body),
+                TRANSFER_LEADERSHIP => shard.handle_transfer_leadership(&body),
                 other if shard.id != METADATA_SHARD => Err(CallFailure::unknown_method(other)),
                 METADATA_SNAPSHOT => Ok(shard.snapshot_metadata()),
                 OFFLINE_REPLICAS => offline_announcer::receive(&shard, from, &body),
-                WHO_LEADS => Ok(vec![encode(&(shard.who_leads(), MetadataLog::of(&shard)))]),
+                FIND_LEADER => Ok(vec![encode(&(shard.cluster_view(), MetadataLog::of(&shard)))]),
                 FORMAT_SUPPORT => Ok(vec![encode(&FormatSupport::of(&shard))]),
                 QUORUM => Ok(vec![encode(&shard.confirmed_quorum().await)]),
-                CHANGE_VOTERS => shard.take_voter_change(body).await,
-                DISK_REPORT => shard.take_disk_report(NodeId(from.node), body).await,
-                JOIN => shard.take_in(&body),
-                BEGIN_CHANGE => shard.lend_turn().await,
-                COMMIT_CHANGE => shard.take_change(body).await,
+                CHANGE_VOTERS => shard.handle_voter_change(body).await,
+                DISK_REPORT => shard.handle_disk_report(NodeId(from.node), body).await,
+                JOIN => shard.handle_join(&body),
+                BEGIN_CHANGE => shard.grant_lease().await,
+                COMMIT_CHANGE => shard.handle_commit_change(body).await,
                 other => Err(CallFailure::unknown_method(other)),
             }
         })
@@ -175,9 +175,10 @@ impl Shard {
     /// The connection to a peer shard broke: the groups that it leads may need a new leader.
     fn suspect(self: &Rc<Self>, peer: PeerId) {
         let node = NodeId(peer.node);
-        self.tell(METADATA_SHARD, move |there| {
-            let doubt = |image: &mut Image| image.doubt(node, peer.shard, Instant::now());
-            if there.metadata_writer().annotate(doubt) {
+        self.send_to(METADATA_SHARD, move |there| {
+            let suspect_leaders =
+                |image: &mut Image| image.suspect_leaders(node, peer.shard, Instant::now());
+            if there.metadata_writer().annotate(suspect_leaders) {
                 there.publish_soon();
             }
         });
@@ -189,7 +190,7 @@ impl Shard {
         }
     }
 
-    fn take_raft_messages(&self, from: PeerId, body: Bytes, sum: u32) -> Result<(), BadMessage> {
+    fn handle_raft_messages(&self, from: PeerId, body: Bytes, sum: u32) -> Result<(), BadMessage> {
         let messages = decode_messages(body, sum).map_err(|e| BadMessage(e.to_string()))?;
         let is_removed = self.image().removed.contains_key(&NodeId(from.node));
         for (group, mut message) in messages {
@@ -201,7 +202,7 @@ impl Shard {
             if is_removed && (group != METADATA_GROUP || !is_progress(&message)) {
                 continue;
             }
-            if !message.entries.is_empty() && self.holds_enough(group) {
+            if !message.entries.is_empty() && self.is_hold_limit_reached(group) {
                 continue;
             }
             self.admit_entries(group, &mut message);
@@ -253,9 +254,9 @@ impl Shard {
         let listener = self.peer_listener()?;
         self.set_cluster(Cluster::new(peers.clone()));
         let weak = Rc::downgrade(&self);
-        let hand_over = move |to: ShardId, handed: rpc::HandedOver| {
+        let hand_over = move |to: ShardId, handed: rpc::TransferredConnection| {
             if let Some(shard) = weak.upgrade() {
-                shard.tell(to, move |there| {
+                shard.send_to(to, move |there| {
                     if let Some(cluster) = there.cluster() {
                         cluster.peers.adopt(handed);
                     }
@@ -264,17 +265,17 @@ impl Shard {
         };
         let accept = async move { peers.accept(listener, hand_over).await };
         task::spawn(Class::Latency, accept).detach();
-        task::spawn(Class::Latency, self.clone().tick_for_ever()).detach();
-        task::spawn(Class::Latency, self.clone().tell_leaders_for_ever()).detach();
+        task::spawn(Class::Latency, self.clone().run_tick_loop()).detach();
+        task::spawn(Class::Latency, self.clone().run_leader_announcement_loop()).detach();
         task::spawn(Class::Latency, self.clone().run_isr_loop()).detach();
-        task::spawn(Class::Background, self.clone().copy_arrivals_for_ever()).detach();
+        task::spawn(Class::Background, self.clone().run_reassignment_copy_loop()).detach();
         if self.id == METADATA_SHARD {
-            task::spawn(Class::Latency, self.clone().publish_for_ever()).detach();
-            task::spawn(Class::Latency, self.clone().beat_for_ever()).detach();
+            task::spawn(Class::Latency, self.clone().run_publish_loop()).detach();
+            task::spawn(Class::Latency, self.clone().run_heartbeat_loop()).detach();
             let announce = offline_announcer::run_announcer_loop(self.clone());
             task::spawn(Class::Latency, announce).detach();
-            task::spawn(Class::Latency, self.clone().drive_moves_for_ever()).detach();
-            task::spawn(Class::Background, self.clone().end_groups_for_ever()).detach();
+            task::spawn(Class::Latency, self.clone().run_reassignment_driver_loop()).detach();
+            task::spawn(Class::Background, self.clone().run_group_retirement_loop()).detach();
             let raise = crate::groups::run_offsets_replication_loop(self.clone());
             task::spawn(Class::Background, raise).detach();
         }
@@ -318,7 +319,7 @@ impl Shard {
             .map_err(|error| format!("cannot listen on {address} for other nodes: {error}"))
     }
 
-    async fn tick_for_ever(self: Rc<Self>) {
+    async fn run_tick_loop(self: Rc<Self>) {
         loop {
             sleep(TICK).await;
             self.raft.tick();
@@ -328,7 +329,7 @@ impl Shard {
 
 impl Cluster {
     /// Updates the peer addresses from a newer image.
-    pub(crate) fn follow_nodes(&self, before: &Image, image: &Image) {
+    pub(crate) fn update_peer_addresses(&self, before: &Image, image: &Image) {
         for (id, node) in image.nodes.iter().filter(|(id, _)| **id != image.node) {
             let Some(link) = &node.link else { continue };
             let known = before.nodes.get(id).and_then(|node| node.link.as_ref());

@@ -21,18 +21,19 @@ use crate::metadata::{Image, MetadataRecord};
 use crate::shard::{Change, METADATA_SHARD, Shard};
 
 /// The heartbeat interval, unless the config sets a shorter one.
-const BEAT: Duration = Duration::from_millis(500);
+const HEARTBEAT_INTERVAL_MAX: Duration = Duration::from_millis(500);
 
 impl Shard {
     /// Sends heartbeats or, on the metadata leader, checks them; runs as long as the metadata
     /// shard.
-    pub(super) async fn beat_for_ever(self: Rc<Self>) {
+    pub(super) async fn run_heartbeat_loop(self: Rc<Self>) {
         let Some(cluster) = self.cluster().cloned() else { return };
         let config = &self.node.config;
-        let every = config.heartbeat_interval.clamp(Duration::from_millis(50), BEAT);
+        let every =
+            config.heartbeat_interval.clamp(Duration::from_millis(50), HEARTBEAT_INTERVAL_MAX);
         loop {
             if self.leads_metadata() {
-                self.judge(&cluster).await;
+                self.check_sessions(&cluster).await;
             } else {
                 let beat = encode(&Heartbeat { node: self.node.node_id() });
                 // A lost heartbeat is not retried; the next one replaces it.
@@ -58,12 +59,12 @@ impl Shard {
         }
     }
 
-    async fn judge(self: &Rc<Self>, cluster: &Rc<Cluster>) {
-        cluster.hear(self.node.node_id());
-        let patience = self.node.config.session_timeout;
+    async fn check_sessions(self: &Rc<Self>, cluster: &Rc<Cluster>) {
+        cluster.record_heartbeat(self.node.node_id());
+        let time_limit = self.node.config.session_timeout;
         let image = self.metadata_writer().latest();
-        self.drop_left_learners(&image);
-        let (fence, unfence) = cluster.verdicts(&image, patience);
+        self.remove_obsolete_learners(&image);
+        let (fence, unfence) = cluster.fencing_changes(&image, time_limit);
         if fence.is_empty() && unfence.is_empty() {
             return;
         }
@@ -72,7 +73,7 @@ impl Shard {
             let unfence = unfence.into_iter().filter(|node| image.is_fenced(*node));
             let fence = fence.map(|node| MetadataRecord::Fence { node });
             let unfence = unfence.map(|node| MetadataRecord::Unfence { node });
-            Change { records: fence.chain(unfence).collect(), answer: () }
+            Change { records: fence.chain(unfence).collect(), response: () }
         };
         if let Err(error) = self.change_metadata(change).await {
             tracing::debug!(%error, "failed to commit fencing changes");
@@ -82,25 +83,27 @@ impl Shard {
 
 impl Cluster {
     /// Records a heartbeat from `node`.
-    pub(super) fn hear(&self, node: NodeId) {
+    pub(super) fn record_heartbeat(&self, node: NodeId) {
         self.heard.borrow_mut().insert(node, Instant::now());
     }
 
     /// The nodes to fence and the nodes to unfence.
-    fn verdicts(&self, image: &Image, patience: Duration) -> (Vec<NodeId>, Vec<NodeId>) {
-        judge_all(&mut self.heard.borrow_mut(), image, patience, Instant::now())
+    fn fencing_changes(&self, image: &Image, time_limit: Duration) -> (Vec<NodeId>, Vec<NodeId>) {
+        fencing_changes_at(&mut self.heard.borrow_mut(), image, time_limit, Instant::now())
     }
 }
 
 /// The nodes to fence and to unfence, by their last heartbeats. A fenced node stays in `heard` only
 /// while it sends heartbeats.
-fn judge_all(
+fn fencing_changes_at(
     heard: &mut BTreeMap<NodeId, Instant>,
     image: &Image,
-    patience: Duration,
+    time_limit: Duration,
     now: Instant,
 ) -> (Vec<NodeId>, Vec<NodeId>) {
-    let is_back = |at: &Instant| now.saturating_duration_since(*at) < patience.min(3 * BEAT);
+    let is_back = |at: &Instant| {
+        now.saturating_duration_since(*at) < time_limit.min(3 * HEARTBEAT_INTERVAL_MAX)
+    };
     heard.retain(|id, at| image.nodes.get(id).is_some_and(|node| !node.fenced || is_back(at)));
     let (mut fence, mut unfence) = (Vec::new(), Vec::new());
     for (id, node) in &image.nodes {
@@ -109,7 +112,7 @@ fn judge_all(
             continue;
         }
         let silent = now.saturating_duration_since(*heard.entry(*id).or_insert(now));
-        if silent > patience {
+        if silent > time_limit {
             tracing::warn!(node = id.0, ?silent, "node session timed out; fencing it");
             fence.push(*id);
         }
@@ -123,7 +126,7 @@ mod tests {
 
     use super::*;
 
-    const PATIENCE: Duration = Duration::from_secs(9);
+    const TIMEOUT: Duration = Duration::from_secs(9);
     const TWO: NodeId = NodeId(2);
 
     fn image(fenced: bool) -> Image {
@@ -140,19 +143,22 @@ mod tests {
     #[test]
     fn a_new_leader_unfences_only_nodes_that_send_heartbeats() {
         let (mut heard, now) = (BTreeMap::new(), Instant::now());
-        assert_eq!(judge_all(&mut heard, &image(true), PATIENCE, now), (vec![], vec![]));
+        assert_eq!(fencing_changes_at(&mut heard, &image(true), TIMEOUT, now), (vec![], vec![]));
         heard.insert(TWO, now);
-        assert_eq!(judge_all(&mut heard, &image(true), PATIENCE, now), (vec![], vec![TWO]));
+        assert_eq!(fencing_changes_at(&mut heard, &image(true), TIMEOUT, now), (vec![], vec![TWO]));
     }
 
     #[test]
     fn a_silent_node_is_fenced_and_gets_a_full_session_when_it_registers_again() {
         let (mut heard, start) = (BTreeMap::new(), Instant::now());
-        assert_eq!(judge_all(&mut heard, &image(false), PATIENCE, start), (vec![], vec![]));
-        let late = start + PATIENCE + BEAT;
-        assert_eq!(judge_all(&mut heard, &image(false), PATIENCE, late), (vec![TWO], vec![]));
-        assert_eq!(judge_all(&mut heard, &image(true), PATIENCE, late), (vec![], vec![]));
-        let later = late + PATIENCE;
-        assert_eq!(judge_all(&mut heard, &image(false), PATIENCE, later), (vec![], vec![]));
+        assert_eq!(fencing_changes_at(&mut heard, &image(false), TIMEOUT, start), (vec![], vec![]));
+        let late = start + TIMEOUT + HEARTBEAT_INTERVAL_MAX;
+        assert_eq!(
+            fencing_changes_at(&mut heard, &image(false), TIMEOUT, late),
+            (vec![TWO], vec![])
+        );
+        assert_eq!(fencing_changes_at(&mut heard, &image(true), TIMEOUT, late), (vec![], vec![]));
+        let later = late + TIMEOUT;
+        assert_eq!(fencing_changes_at(&mut heard, &image(false), TIMEOUT, later), (vec![], vec![]));
     }
 }

@@ -14,15 +14,15 @@ use crate::ids::{NodeId, TopicId};
 pub const RAFT: u16 = 1;
 /// [`Heartbeat`], to the leader of the metadata group.
 pub const HEARTBEAT: u16 = 2;
-/// A list of [`crate::metadata::LedGroup`], to all nodes.
+/// A list of [`crate::metadata::LeaderAnnouncement`], to all nodes.
 pub const LEADERS: u16 = 3;
 
-/// Asks for the metadata leader. Responds with [`Known`], extended by `founding::MetadataLog`.
-pub const WHO_LEADS: u16 = 1;
+/// Asks for the metadata leader. Responds with [`ClusterView`], extended by `founding::MetadataLog`.
+pub const FIND_LEADER: u16 = 1;
 /// A node that is not a voter asks the leader to replicate the metadata to it: [`Join`], extended
 /// by the latest format version that it supports. The response is empty.
 pub const JOIN: u16 = 2;
-/// Requests a lease to change metadata. The request is empty; responds with [`Turn`].
+/// Requests a lease to change metadata. The request is empty; responds with [`Lease`].
 pub const BEGIN_CHANGE: u16 = 3;
 /// The change itself: [`Commit`]; responds with the index (u64) of its entry.
 pub const COMMIT_CHANGE: u16 = 4;
@@ -39,8 +39,8 @@ pub const LOG_START: u16 = 8;
 pub const RESUME_POINT: u16 = 9;
 /// A node whose disk is full, or no longer is, sends its `DiskReport` and gets the receiver's.
 pub const DISK_REPORT: u16 = 45;
-/// Asks the leader of a data group to transfer leadership: [`HandOver`]. The response is empty.
-pub const HAND_OVER: u16 = 30;
+/// Asks the leader of a data group to transfer leadership: [`TransferLeadership`]. The response is empty.
+pub const TRANSFER_LEADERSHIP: u16 = 30;
 /// The metadata group as its leader sees it; `quorum.rs` has the type of the response.
 pub const QUORUM: u16 = 31;
 /// Adds or removes a voter of the metadata group; `voters.rs` has the types.
@@ -50,7 +50,7 @@ pub const FORMAT_SUPPORT: u16 = 90;
 
 /// Asks which of the given reassignments have nearly caught up. `reassignment/calls.rs` has the
 /// types of this call and the next three.
-pub const MOVE_PROGRESS: u16 = 20;
+pub const REASSIGNMENT_PROGRESS: u16 = 20;
 /// Asks for the end offsets of sealed partitions.
 pub const SEAL_PARTITIONS: u16 = 21;
 /// Completes the copies of sealed partitions, and responds which are durable up to their ends.
@@ -66,15 +66,15 @@ pub const CHECKPOINTED_ENDS: u16 = 51;
 /// This node does not lead the metadata group, or cannot handle the call now.
 pub const NOT_CONTROLLER: u16 = 1;
 /// The node cannot be part of this cluster; the reason is a message for the operator.
-pub const TURNED_AWAY: u16 = 20;
+pub const JOIN_REJECTED: u16 = 20;
 /// The lease has expired.
-pub const TURN_IS_OVER: u16 = 2;
+pub const LEASE_EXPIRED: u16 = 2;
 /// The shard does not have the requested group, partition or data, or not yet.
-pub const NOT_HERE: u16 = 3;
+pub const UNAVAILABLE: u16 = 3;
 /// A replication throttle delays the copy.
 pub const THROTTLED: u16 = 7;
 /// The requested batches are corrupt on that replica.
-pub const DAMAGED: u16 = 8;
+pub const CORRUPT: u16 = 8;
 
 /// Shows that a node is alive.
 #[derive(Debug, Serialize, Deserialize)]
@@ -85,7 +85,7 @@ pub struct Heartbeat {
 
 /// A node's view of the metadata group.
 #[derive(Debug, Serialize, Deserialize)]
-pub struct Known {
+pub struct ClusterView {
     /// The group's leader, if known.
     pub leader: Option<NodeId>,
     /// The voters with which the group's log begins; empty until the cluster has formed.
@@ -96,7 +96,7 @@ pub struct Known {
 
 /// A request to transfer leadership of a group.
 #[derive(Debug, Serialize, Deserialize)]
-pub struct HandOver {
+pub struct TransferLeadership {
     /// Number of the group.
     pub group: u64,
     /// The transferee, a voter of the group.
@@ -118,7 +118,7 @@ pub struct Join {
 
 /// A lease to change metadata.
 #[derive(Debug, Serialize, Deserialize)]
-pub struct Turn {
+pub struct Lease {
     /// Identifies the lease.
     pub number: u64,
     /// The change must be validated against metadata of this index.

@@ -14,8 +14,8 @@ use rpc::{CallError, CallFailure, PeerId};
 use storage::log::BATCH_OFFSETS_MAX;
 
 use super::catch_up::CopyError;
-use super::copy_buffer::{Copied, GAP_MAX};
-use super::messages::{CHECKPOINTED_ENDS, DAMAGED, NOT_HERE, RESUME_POINT, decode_call, encode};
+use super::copy_buffer::{CopyBuffer, GAP_MAX};
+use super::messages::{CHECKPOINTED_ENDS, CORRUPT, RESUME_POINT, UNAVAILABLE, decode_call, encode};
 use super::replica_reads::ReadBatches;
 use crate::ids::{NodeId, PartitionId};
 use crate::shard::Shard;
@@ -34,7 +34,7 @@ pub(super) fn checkpointed_ends(shard: &Shard, body: &Bytes) -> Result<Vec<Bytes
 
 /// For each partition, the offset below which every responding in-sync replica has checkpointed
 /// its segments. Partitions without such a replica are left out.
-pub(crate) async fn stored_elsewhere(
+pub(crate) async fn checkpointed_by_peers(
     shard: &Shard,
     partitions: &[PartitionId],
 ) -> BTreeMap<PartitionId, i64> {
@@ -69,7 +69,7 @@ pub(crate) async fn stored_elsewhere(
 pub(crate) async fn fetch_from_peers(
     shard: &Shard,
     id: PartitionId,
-    copied: &mut Copied,
+    copied: &mut CopyBuffer,
     limit: i64,
 ) -> Result<Option<i64>, CopyError> {
     // The first batch may begin below the log start offset, where nothing can be requested.
@@ -77,7 +77,7 @@ pub(crate) async fn fetch_from_peers(
     let request = ReadBatches::at_once(id, copied.end.max(log_start), limit);
     let mut failure = CopyError::UnknownNode;
     for peer in shard.other_replicas(id) {
-        match shard.take_piece(peer, &request, copied).await {
+        match shard.fetch_chunk(peer, &request, copied).await {
             Ok(_) => return Ok(None),
             Err(CopyError::Corrupt { offset, is_confirmed: true }) => {
                 let body = encode(&(id.topic, id.index, offset));
@@ -88,7 +88,7 @@ pub(crate) async fn fetch_from_peers(
                 }
                 // The batch is valid, and a read from another offset reaches it.
                 let request = ReadBatches { offset: read_offset, ..request };
-                return shard.take_piece(peer, &request, copied).await.map(|_| None);
+                return shard.fetch_chunk(peer, &request, copied).await.map(|_| None);
             }
             Err(error) => failure = error,
         }
@@ -104,13 +104,13 @@ pub(crate) async fn batch_start(
 ) -> Result<i64, CopyError> {
     let mut failure = CopyError::UnknownNode;
     for peer in shard.other_replicas(id) {
-        match shard.read_elsewhere(peer, id, offset).await {
+        match shard.read_from_replica(peer, id, offset).await {
             Ok(bytes) => match BatchHeader::parse(&bytes) {
                 Ok(first) => return Ok(first.base_offset.min(offset)),
-                Err(error) => failure = CopyError::Damaged(error.to_string()),
+                Err(error) => failure = CopyError::Invalid(error.to_string()),
             },
             // Low enough for the batch, should a repair supply it later.
-            Err(CallError::Failed(failure)) if failure.code == DAMAGED => {
+            Err(CallError::Failed(failure)) if failure.code == CORRUPT => {
                 return Ok((offset - BATCH_OFFSETS_MAX).max(0));
             }
             Err(error) => failure = error.into(),
@@ -130,7 +130,7 @@ pub(super) async fn skip_unavailable(
     error: &CopyError,
 ) -> Result<bool, CopyError> {
     let unavailable =
-        matches!(error, CopyError::Call(CallError::Failed(failure)) if failure.code == NOT_HERE);
+        matches!(error, CopyError::Call(CallError::Failed(failure)) if failure.code == UNAVAILABLE);
     match shard.partition(id) {
         Some(partition) if unavailable && shard.image().offline.contains(leader, id) => {
             shard.skip_offline(&partition, end).await?;

@@ -103,7 +103,7 @@ impl Shard {
     }
 
     /// Handles [`DISK_REPORT`].
-    pub(super) async fn take_disk_report(
+    pub(super) async fn handle_disk_report(
         self: Rc<Self>,
         from: NodeId,
         body: Bytes,
@@ -114,7 +114,7 @@ impl Shard {
 
     fn record_disk_report(self: &Rc<Self>, node: NodeId, report: DiskReport) {
         for to in self.shards() {
-            self.tell(to, move |there| {
+            self.send_to(to, move |there| {
                 if let Some(cluster) = there.cluster() {
                     cluster.peer_disks.borrow_mut().record(node, report, Instant::now());
                 }

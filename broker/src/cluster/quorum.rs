@@ -19,13 +19,13 @@ use crate::ids::{METADATA_GROUP, NodeId, TopicId};
 use crate::shard::{Shard, node_of, replica_of};
 
 /// How long to wait for a leader that can respond.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 /// Delay between two attempts.
 const RETRY_AFTER: Duration = Duration::from_millis(50);
 
 /// The leader's record of the last response from a replica of the metadata group.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Heard {
+pub(super) struct LastResponse {
     /// Wall clock time of the last response, in ms.
     at: i64,
     /// The end of the leader's log at that time.
@@ -62,19 +62,19 @@ pub(crate) struct ReplicaReport {
 impl Shard {
     /// The metadata group as its leader sees it; `None` if no leader responds in time.
     pub(crate) async fn describe_quorum(self: Rc<Self>) -> Option<QuorumReport> {
-        let give_up = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             if let Some(report) = self.confirmed_quorum().await {
                 return Some(report);
             }
             if let Some(leader) = self.metadata_leader()
                 && leader != self.node.node_id()
-                && let Ok(answer) = self.call_leader(leader, QUORUM, Bytes::new()).await
-                && let Ok(Some(report)) = decode_call::<Option<QuorumReport>>(&answer)
+                && let Ok(response) = self.call_leader(leader, QUORUM, Bytes::new()).await
+                && let Ok(Some(report)) = decode_call::<Option<QuorumReport>>(&response)
             {
                 return Some(report);
             }
-            if Instant::now() >= give_up {
+            if Instant::now() >= deadline {
                 return None;
             }
             sleep(RETRY_AFTER).await;
@@ -84,7 +84,7 @@ impl Shard {
     /// The local report, if a majority confirms that this node leads: a leader that has lost its
     /// majority takes up to a second to step down.
     pub(super) async fn confirmed_quorum(&self) -> Option<QuorumReport> {
-        self.raft.leads_now(METADATA_GROUP).await.then(|| self.report_quorum()).flatten()
+        self.raft.confirm_leadership(METADATA_GROUP).await.then(|| self.report_quorum()).flatten()
     }
 
     fn report_quorum(&self) -> Option<QuorumReport> {
@@ -116,9 +116,9 @@ impl Shard {
         let heard = match is_leader {
             true => {
                 let now = self.clock_ms();
-                Heard { at: now, end: progress.last_index.0, caught_up: now }
+                LastResponse { at: now, end: progress.last_index.0, caught_up: now }
             }
-            false => self.cluster().map(|c| c.heard_of(member.replica)).unwrap_or_default(),
+            false => self.cluster().map(|c| c.last_response(member.replica)).unwrap_or_default(),
         };
         let quorum = &self.node.config.quorum;
         let named = quorum.voters.iter().find(|voter| voter.node_id == node.0);
@@ -131,14 +131,14 @@ impl Shard {
             None => named.map(|address| (address.host.clone(), address.port)),
         };
         let matched = if is_leader { progress.last_index } else { member.matched };
-        let told = |ms: i64| if ms == 0 { -1 } else { ms };
+        let to_kafka_ms = |ms: i64| if ms == 0 { -1 } else { ms };
         Some(ReplicaReport {
             node,
             directory: link.map_or(TopicId::ZERO, |link| link.directory),
             peer,
             log_end: offset(matched.0),
-            heard: told(heard.at),
-            caught_up: told(heard.caught_up),
+            heard: to_kafka_ms(heard.at),
+            caught_up: to_kafka_ms(heard.caught_up),
         })
     }
 
@@ -148,18 +148,23 @@ impl Shard {
         let Some(progress) = self.raft.progress(METADATA_GROUP) else { return };
         let replica = replica_of(from);
         if let Some(member) = progress.members.iter().find(|member| member.replica == replica) {
-            cluster.hear_replica(replica, member.matched.0, progress.last_index.0, self.clock_ms());
+            cluster.record_response(
+                replica,
+                member.matched.0,
+                progress.last_index.0,
+                self.clock_ms(),
+            );
         }
     }
 }
 
 impl Cluster {
-    fn heard_of(&self, replica: ReplicaId) -> Heard {
-        self.quorum_heard.borrow().get(&replica).copied().unwrap_or_default()
+    fn last_response(&self, replica: ReplicaId) -> LastResponse {
+        self.quorum_responses.borrow().get(&replica).copied().unwrap_or_default()
     }
 
-    fn hear_replica(&self, replica: ReplicaId, matched: u64, end: u64, now: i64) {
-        let mut heard = self.quorum_heard.borrow_mut();
+    fn record_response(&self, replica: ReplicaId, matched: u64, end: u64, now: i64) {
+        let mut heard = self.quorum_responses.borrow_mut();
         let heard = heard.entry(replica).or_default();
         if matched >= end {
             heard.caught_up = now;

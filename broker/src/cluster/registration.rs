@@ -12,11 +12,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
-use rpc::{CallError, CallFailure, NodeAddress, PeerId, Refusal};
+use rpc::{CallError, CallFailure, NodeAddress, PeerId, Rejection};
 use runtime::task::{self, Class};
 use runtime::time::{Instant, sleep};
 
-use super::messages::{JOIN, Join, Known, TURNED_AWAY, WHO_LEADS, decode_call, encode};
+use super::messages::{ClusterView, FIND_LEADER, JOIN, JOIN_REJECTED, Join, decode_call, encode};
 use super::upgrade::{self, Trigger};
 use crate::ids::{METADATA_GROUP, NodeId};
 use crate::metadata::{BrokerRecord, FormatVersion, Image, MetadataRecord};
@@ -27,22 +27,22 @@ use crate::shard::{Change, METADATA_SHARD, Shard, node_of};
 /// Delay between attempts to find the cluster.
 const RETRY_AFTER: Duration = Duration::from_millis(100);
 /// Interval between the warnings that the node is still waiting.
-const SAY_AGAIN: Duration = Duration::from_secs(10);
+const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 /// Timeout of a call to another node.
-const QUESTION_MAX: Duration = Duration::from_secs(2);
+const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Why another node rejects this one, with a message for the operator.
-enum Turned {
+enum JoinRejection {
     /// The two nodes belong to different clusters.
     Foreign(String),
     /// This node cannot be part of the cluster.
-    Away(String),
+    Permanent(String),
 }
 
-impl Turned {
-    fn into_sentence(self) -> String {
+impl JoinRejection {
+    fn into_message(self) -> String {
         match self {
-            Turned::Foreign(sentence) | Turned::Away(sentence) => sentence,
+            JoinRejection::Foreign(message) | JoinRejection::Permanent(message) => message,
         }
     }
 }
@@ -54,13 +54,13 @@ impl Shard {
         endpoints: Vec<(String, String, String, u16)>,
     ) -> Result<(), BootError> {
         let record = self.broker_record(endpoints).await;
-        self.refuse_foreign_servers().await?;
-        task::spawn(Class::Latency, self.clone().tell_where_it_is()).detach();
+        self.check_for_foreign_servers().await?;
+        task::spawn(Class::Latency, self.clone().announce_address()).detach();
         let is_broker = self.node.config.is_broker;
-        let (mut said, mut blocked_by) = (Instant::now(), None);
+        let (mut warned_at, mut blocked_by) = (Instant::now(), None);
         loop {
             if self.metadata_leader().is_none() {
-                self.look_for_leader().await?;
+                self.discover_leader().await?;
             } else if !is_broker
                 && let Err(error) =
                     upgrade::finalize(self.clone(), FormatVersion::V2, Trigger::Registration).await
@@ -68,23 +68,23 @@ impl Shard {
                 if blocked_by.replace(error.clone()).as_ref() != Some(&error) {
                     tracing::warn!(%error, "process.roles=controller needs format version 2; waiting");
                 }
-                self.look_for_leader().await?;
+                self.discover_leader().await?;
             } else {
                 let record = record.clone();
                 let register = move |image: &Image| decide(image, record, is_broker);
                 match self.change_metadata(register).await {
                     Ok(Ok(())) => return Ok(()),
-                    Ok(Err(refused)) => return Err(BootError::Metadata(refused)),
+                    Ok(Err(rejected)) => return Err(BootError::Metadata(rejected)),
                     Err(error) => {
                         tracing::debug!(%error, "not registered yet");
                         // The leader may have removed this node's learner because it was not
                         // registered.
-                        self.look_for_leader().await?;
+                        self.discover_leader().await?;
                     }
                 }
             }
-            if said.elapsed() >= SAY_AGAIN {
-                said = Instant::now();
+            if warned_at.elapsed() >= WARNING_INTERVAL {
+                warned_at = Instant::now();
                 let voters = self.node.config.quorum.voters.iter();
                 let mut voters: Vec<String> =
                     voters.map(|voter| format!("{}@{}", voter.node_id, voter.address)).collect();
@@ -121,7 +121,7 @@ impl Shard {
     /// The advertised peer address; for a wildcard address, the host name, as for clients.
     async fn peer_address(&self) -> (String, u16) {
         match &self.node.config.quorum.peer_advertised {
-            Some(address) if address.is_everywhere() => (host_name().await, address.port),
+            Some(address) if address.is_wildcard() => (host_name().await, address.port),
             Some(address) => (address.host.clone(), address.port),
             None => Default::default(),
         }
@@ -129,10 +129,10 @@ impl Shard {
 
     /// Sends this node's address to the others: it may have changed, and a node that becomes leader
     /// at once sends no other join request.
-    async fn tell_where_it_is(self: Rc<Self>) {
+    async fn announce_address(self: Rc<Self>) {
         let join = self.join_request().await;
-        let told = self.contacts().into_iter().map(|contact| self.ask(contact, JOIN, join.clone()));
-        join_all(told).await;
+        let sent = self.contacts().into_iter().map(|contact| self.ask(contact, JOIN, join.clone()));
+        join_all(sent).await;
     }
 
     async fn join_request(&self) -> Bytes {
@@ -146,13 +146,13 @@ impl Shard {
 
     /// Asks the other nodes for the leader, and asks the leader to replicate the metadata here.
     /// Fails if the others belong to another cluster or know this node id with another directory.
-    async fn look_for_leader(self: &Rc<Self>) -> Result<(), BootError> {
+    async fn discover_leader(self: &Rc<Self>) -> Result<(), BootError> {
         let contacts = self.contacts();
-        let (mut answered, mut foreign, mut away, mut last) = (0, 0, 0, None);
+        let (mut responded, mut foreign, mut permanent, mut last) = (0, 0, 0, None);
         for contact in &contacts {
-            match self.ask(*contact, WHO_LEADS, Bytes::new()).await {
+            match self.ask(*contact, FIND_LEADER, Bytes::new()).await {
                 Ok(Some(response)) => {
-                    answered += 1;
+                    responded += 1;
                     if self.follow_hint(&response).await? {
                         return Ok(());
                     }
@@ -160,24 +160,24 @@ impl Shard {
                     let _ = self.ask(*contact, JOIN, self.join_request().await).await;
                 }
                 Ok(None) => {}
-                Err(turned) => {
-                    match &turned {
-                        Turned::Foreign(_) => foreign += 1,
-                        Turned::Away(_) => away += 1,
+                Err(rejection) => {
+                    match &rejection {
+                        JoinRejection::Foreign(_) => foreign += 1,
+                        JoinRejection::Permanent(_) => permanent += 1,
                     }
-                    last = Some(turned);
+                    last = Some(rejection);
                 }
             }
         }
         // A single rejection is not conclusive: that peer may be misconfigured, or may have been
         // offline when this node was replaced.
-        let is_away = match self.knows_its_directory() {
-            true => 2 * away > contacts.len(),
-            false => away > answered,
+        let is_permanent = match self.knows_its_directory() {
+            true => 2 * permanent > contacts.len(),
+            false => permanent > responded,
         };
-        let is_sure = 2 * foreign > contacts.len() || is_away;
-        if let Some(turned) = last.filter(|_| is_sure) {
-            return Err(BootError::Metadata(turned.into_sentence()));
+        let is_sure = 2 * foreign > contacts.len() || is_permanent;
+        if let Some(rejection) = last.filter(|_| is_sure) {
+            return Err(BootError::Metadata(rejection.into_message()));
         }
         if let Some(known) = self.ask_bootstrap_servers().await? {
             self.join_leader(&known).await?;
@@ -194,25 +194,25 @@ impl Shard {
     }
 
     async fn follow_hint(self: &Rc<Self>, response: &Bytes) -> Result<bool, BootError> {
-        match decode_call::<Known>(response) {
+        match decode_call::<ClusterView>(response) {
             Ok(known) => self.join_leader(&known).await,
             Err(_) => Ok(false),
         }
     }
 
     /// Asks the leader, if known, to replicate the metadata here. Voters receive it in any case.
-    async fn join_leader(self: &Rc<Self>, known: &Known) -> Result<bool, BootError> {
-        self.meet(known);
+    async fn join_leader(self: &Rc<Self>, known: &ClusterView) -> Result<bool, BootError> {
+        self.record_addresses(known);
         let me = self.node.node_id();
         let Some(leader) = known.leader.filter(|leader| *leader != me) else { return Ok(false) };
         match self.ask(leader, JOIN, self.join_request().await).await {
             Ok(joined) => Ok(joined.is_some()),
-            Err(turned) => Err(BootError::Metadata(turned.into_sentence())),
+            Err(rejection) => Err(BootError::Metadata(rejection.into_message())),
         }
     }
 
     /// Asks every configured voter and bootstrap server for its view of the metadata group.
-    async fn ask_all_servers(self: &Rc<Self>) -> Vec<Result<Option<Known>, Turned>> {
+    async fn ask_all_servers(self: &Rc<Self>) -> Vec<Result<Option<ClusterView>, JoinRejection>> {
         let Some(cluster) = self.cluster() else { return Vec::new() };
         let quorum = &self.node.config.quorum;
         let voters = quorum.voters.iter().map(|voter| &voter.address);
@@ -220,17 +220,18 @@ impl Shard {
         let servers = voters.chain(&quorum.bootstrap).filter(|server| Some(*server) != own);
         let asked = servers.map(|server| async move {
             let (host, port) = (server.host.as_str(), server.port);
-            let asked = cluster.peers.call_address(host, port, WHO_LEADS, Vec::new(), QUESTION_MAX);
+            let asked =
+                cluster.peers.call_address(host, port, FIND_LEADER, Vec::new(), CALL_TIMEOUT);
             let response = asked.await.map(|(_, response)| response);
-            let response = self.judge_answer(&format!("the node at {server}"), response)?;
-            Ok(response.and_then(|response| decode_call::<Known>(&response).ok()))
+            let response = self.check_response(&format!("the node at {server}"), response)?;
+            Ok(response.and_then(|response| decode_call::<ClusterView>(&response).ok()))
         });
         join_all(asked).await
     }
 
     /// Fails if the configured servers belong to another cluster. A node that leads the metadata
     /// group on its own would otherwise never contact them.
-    async fn refuse_foreign_servers(self: &Rc<Self>) -> Result<(), BootError> {
+    async fn check_for_foreign_servers(self: &Rc<Self>) -> Result<(), BootError> {
         if self.cluster().is_none() || !self.leads_metadata() {
             return Ok(()); // Any other node contacts them while it looks for the leader.
         }
@@ -238,29 +239,29 @@ impl Shard {
         for response in self.ask_all_servers().await {
             match response {
                 Ok(Some(_)) => return Ok(()),
-                Err(Turned::Foreign(sentence)) => foreign = Some(sentence),
-                Ok(None) | Err(Turned::Away(_)) => {}
+                Err(JoinRejection::Foreign(message)) => foreign = Some(message),
+                Ok(None) | Err(JoinRejection::Permanent(_)) => {}
             }
         }
-        foreign.map_or(Ok(()), |sentence| Err(BootError::Metadata(sentence)))
+        foreign.map_or(Ok(()), |message| Err(BootError::Metadata(message)))
     }
 
     /// The initial voters of an existing cluster, for a voter with an empty directory.
     pub(super) async fn find_formed_cluster(
         self: &Rc<Self>,
     ) -> Result<Option<Vec<NodeId>>, BootError> {
-        let mut away = None;
+        let mut permanent = None;
         for response in self.ask_all_servers().await {
             match response {
                 Ok(Some(known)) if !known.first_voters.is_empty() => {
-                    self.meet(&known);
+                    self.record_addresses(&known);
                     return Ok(Some(known.first_voters));
                 }
-                Err(Turned::Away(sentence)) => away = Some(sentence),
-                Ok(_) | Err(Turned::Foreign(_)) => {}
+                Err(JoinRejection::Permanent(message)) => permanent = Some(message),
+                Ok(_) | Err(JoinRejection::Foreign(_)) => {}
             }
         }
-        away.map_or(Ok(None), |sentence| Err(BootError::Metadata(sentence)))
+        permanent.map_or(Ok(None), |message| Err(BootError::Metadata(message)))
     }
 
     /// The other nodes that this node knows. Also sets their peer addresses where missing.
@@ -281,7 +282,7 @@ impl Shard {
     }
 
     /// Records the node addresses that a peer reported.
-    fn meet(&self, known: &Known) {
+    fn record_addresses(&self, known: &ClusterView) {
         let Some(cluster) = self.cluster() else { return };
         let voters = &self.node.config.quorum.voters;
         for (id, host, port) in &known.nodes {
@@ -301,52 +302,53 @@ impl Shard {
     /// The view of the first of `controller.quorum.bootstrap.servers` that responds. A server that
     /// rejects this node may itself be wrong, so a rejection counts only if no server responds and
     /// the local metadata does not confirm this node's directory.
-    async fn ask_bootstrap_servers(self: &Rc<Self>) -> Result<Option<Known>, BootError> {
+    async fn ask_bootstrap_servers(self: &Rc<Self>) -> Result<Option<ClusterView>, BootError> {
         let Some(cluster) = self.cluster() else { return Ok(None) };
-        let mut turned_away = None;
+        let mut rejection = None;
         for server in &self.node.config.quorum.bootstrap {
             let (host, port) = (server.host.as_str(), server.port);
-            let asked = cluster.peers.call_address(host, port, WHO_LEADS, Vec::new(), QUESTION_MAX);
+            let asked =
+                cluster.peers.call_address(host, port, FIND_LEADER, Vec::new(), CALL_TIMEOUT);
             let response = asked.await.map(|(peer, response)| {
                 cluster.peers.prefer_address(peer.node, host, port);
                 response
             });
-            match self.judge_answer(&server.to_string(), response) {
+            match self.check_response(&server.to_string(), response) {
                 Ok(Some(response)) => {
-                    if let Ok(known) = decode_call::<Known>(&response) {
-                        self.meet(&known);
+                    if let Ok(known) = decode_call::<ClusterView>(&response) {
+                        self.record_addresses(&known);
                         if known.leader.is_none() {
                             // Both addresses may have changed: the peer needs this node's to send
                             // its votes.
                             let join = vec![self.join_request().await];
-                            let told =
-                                cluster.peers.call_address(host, port, JOIN, join, QUESTION_MAX);
-                            let _ = told.await;
+                            let sent =
+                                cluster.peers.call_address(host, port, JOIN, join, CALL_TIMEOUT);
+                            let _ = sent.await;
                         }
                         return Ok(Some(known));
                     }
                 }
                 Ok(None) => {}
-                Err(turned) => turned_away = Some(turned),
+                Err(reason) => rejection = Some(reason),
             }
         }
-        match turned_away.filter(|_| !self.knows_its_directory()) {
-            Some(turned) => Err(BootError::Metadata(turned.into_sentence())),
+        match rejection.filter(|_| !self.knows_its_directory()) {
+            Some(rejection) => Err(BootError::Metadata(rejection.into_message())),
             None => Ok(None),
         }
     }
 
     /// Finds the cluster by its bootstrap servers; returns the voters with which its log begins.
     pub(crate) async fn find_first_voters(self: &Rc<Self>) -> Result<Vec<NodeId>, BootError> {
-        let mut said = Instant::now();
+        let mut warned_at = Instant::now();
         loop {
             if let Some(known) = self.ask_bootstrap_servers().await?
                 && !known.first_voters.is_empty()
             {
                 return Ok(known.first_voters);
             }
-            if said.elapsed() >= SAY_AGAIN {
-                said = Instant::now();
+            if warned_at.elapsed() >= WARNING_INTERVAL {
+                warned_at = Instant::now();
                 let servers = self.node.config.quorum.bootstrap.iter();
                 let servers: Vec<String> = servers.map(ToString::to_string).collect();
                 tracing::warn!(
@@ -366,23 +368,23 @@ impl Shard {
         node: NodeId,
         method: u16,
         body: Bytes,
-    ) -> Result<Option<Bytes>, Turned> {
+    ) -> Result<Option<Bytes>, JoinRejection> {
         let Some(cluster) = self.cluster() else { return Ok(None) };
         let peer = PeerId { node: node.0, shard: METADATA_SHARD };
-        let response = cluster.peers.call(peer, method, vec![body], QUESTION_MAX).await;
-        self.judge_answer(&format!("node {}", node.0), response)
+        let response = cluster.peers.call(peer, method, vec![body], CALL_TIMEOUT).await;
+        self.check_response(&format!("node {}", node.0), response)
     }
 
-    fn judge_answer(
+    fn check_response(
         &self,
         who: &str,
         response: Result<Bytes, CallError>,
-    ) -> Result<Option<Bytes>, Turned> {
-        let refused = match response {
+    ) -> Result<Option<Bytes>, JoinRejection> {
+        let rejected = match response {
             Ok(response) => return Ok(Some(response)),
-            Err(CallError::Refused(refused)) => refused,
-            Err(CallError::Failed(CallFailure { code: TURNED_AWAY, reason })) => {
-                return Err(Turned::Away(reason));
+            Err(CallError::Rejected(rejected)) => rejected,
+            Err(CallError::Failed(CallFailure { code: JOIN_REJECTED, reason })) => {
+                return Err(JoinRejection::Permanent(reason));
             }
             Err(error) => {
                 tracing::debug!(peer = who, %error, "no response from peer");
@@ -390,17 +392,17 @@ impl Shard {
             }
         };
         let (dir, me) = (self.node.config.data_dir.display(), self.node.node_id().0);
-        match refused {
-            Refusal::ForeignCluster => Err(Turned::Foreign(format!(
+        match rejected {
+            Rejection::ForeignCluster => Err(JoinRejection::Foreign(format!(
                 "{dir} belongs to another cluster than {who}; name the voters of its own cluster \
                  or use an empty directory"
             ))),
-            Refusal::UsedNodeId => Err(Turned::Away(format!(
+            Rejection::UsedNodeId => Err(JoinRejection::Permanent(format!(
                 "node.id={me} is used by a node with another data directory than {dir}; choose \
                  another id, or remove that node first"
             ))),
             // The server list includes this node.
-            Refusal::OwnNodeId => Ok(None),
+            Rejection::OwnNodeId => Ok(None),
             other => {
                 tracing::warn!(peer = who, "peer rejected the connection: {other}");
                 Ok(None)
@@ -411,7 +413,7 @@ impl Shard {
 
 /// Validates a registration and returns its records.
 fn decide(image: &Image, record: BrokerRecord, is_broker: bool) -> Change<Result<(), String>> {
-    let reject = |reason| Change { records: Vec::new(), answer: Err(reason) };
+    let reject = |reason| Change { records: Vec::new(), response: Err(reason) };
     if let Err(reason) = image.check_directory(record.node, record.directory) {
         return reject(reason);
     }
@@ -439,5 +441,5 @@ fn decide(image: &Image, record: BrokerRecord, is_broker: bool) -> Change<Result
         true => MetadataRecord::RegisterBroker(record),
         false => MetadataRecord::RegisterController(record),
     });
-    Change { records, answer: Ok(()) }
+    Change { records, response: Ok(()) }
 }

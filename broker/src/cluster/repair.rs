@@ -19,13 +19,13 @@ use storage::log::ReadRequest;
 
 use super::Cluster;
 use super::catch_up::CopyError;
-use super::copy_buffer::Copied;
+use super::copy_buffer::CopyBuffer;
 use super::replica_reads::{CHUNK_BYTES, ReadBatches};
 use crate::ids::PartitionId;
 use crate::shard::{Partition, Shard};
 
 /// Maximum number of segments awaiting repair on a shard; others are found again later.
-const DAMAGED_MAX: usize = 1024;
+const REPAIRS_MAX: usize = 1024;
 /// The backoff after a round with a failure doubles within this range. Newly found corruption ends
 /// the wait.
 const RETRY_AFTER: Range<Duration> = Duration::from_secs(1)..Duration::from_secs(30);
@@ -44,30 +44,30 @@ struct Attempts {
 
 impl Shard {
     /// Schedules the repair of a segment that the log already knows to be corrupt, if any.
-    pub(crate) fn repair_if_damaged(self: &Rc<Self>, partition: &Partition) {
-        if let Some(base_offset) = partition.log.damaged_segment() {
-            self.repair_soon(partition.id, base_offset);
+    pub(crate) fn repair_if_corrupt(self: &Rc<Self>, partition: &Partition) {
+        if let Some(base_offset) = partition.log.corrupt_segment() {
+            self.schedule_repair(partition.id, base_offset);
         }
     }
 
     /// Schedules the repair of the segment with this base offset, if the partition has other
     /// replicas.
-    pub(crate) fn repair_soon(self: &Rc<Self>, id: PartitionId, base_offset: i64) {
+    pub(crate) fn schedule_repair(self: &Rc<Self>, id: PartitionId, base_offset: i64) {
         let Some(cluster) = self.cluster() else { return };
-        let mut damaged = cluster.damaged.borrow_mut();
-        if damaged.len() >= DAMAGED_MAX
+        let mut corrupt = cluster.corrupt.borrow_mut();
+        if corrupt.len() >= REPAIRS_MAX
             || self.other_replicas(id).is_empty()
             || runtime::mutant::is("damage-stays")
         {
             return;
         }
-        if damaged.is_empty() {
+        if corrupt.is_empty() {
             task::spawn(Class::Background, self.clone().repair_all(cluster.clone())).detach();
         }
-        if damaged.insert((id, base_offset)) {
-            cluster.damage_found.notify_one();
+        if corrupt.insert((id, base_offset)) {
+            cluster.corruption_found.notify_one();
         }
-        self.metrics.segments_to_repair.set(damaged.len() as u64);
+        self.metrics.segments_to_repair.set(corrupt.len() as u64);
     }
 
     /// Repairs segments until the queue is empty. There is no await between removing the last one
@@ -76,23 +76,23 @@ impl Shard {
         let mut pause = RETRY_AFTER.start;
         let mut failed: BTreeMap<(PartitionId, i64), Attempts> = BTreeMap::new();
         for round in 0.. {
-            let damaged = cluster.damaged.borrow().clone();
-            failed.retain(|segment, _| damaged.contains(segment));
-            if damaged.is_empty() {
+            let corrupt = cluster.corrupt.borrow().clone();
+            failed.retain(|segment, _| corrupt.contains(segment));
+            if corrupt.is_empty() {
                 return;
             }
             let mut has_failed = false;
-            for (partition, base_offset) in damaged {
-                if !cluster.damaged.borrow().contains(&(partition, base_offset)) {
+            for (partition, base_offset) in corrupt {
+                if !cluster.corrupt.borrow().contains(&(partition, base_offset)) {
                     continue;
                 }
                 let attempts = failed.entry((partition, base_offset)).or_default();
                 match self.repair(partition, base_offset, round, attempts).await {
                     Ok(done) => {
                         *attempts = Attempts::default();
-                        let mut damaged = cluster.damaged.borrow_mut();
-                        damaged.retain(|(id, base)| *id != partition || !done.contains(base));
-                        self.metrics.segments_to_repair.set(damaged.len() as u64);
+                        let mut corrupt = cluster.corrupt.borrow_mut();
+                        corrupt.retain(|(id, base)| *id != partition || !done.contains(base));
+                        self.metrics.segments_to_repair.set(corrupt.len() as u64);
                     }
                     Err(error) => {
                         let partition = self.partition(partition).map(|it| it.name());
@@ -109,8 +109,8 @@ impl Shard {
                     }
                 }
             }
-            if has_failed && !cluster.damaged.borrow().is_empty() {
-                let _ = timeout(pause, cluster.damage_found.notified()).await;
+            if has_failed && !cluster.corrupt.borrow().is_empty() {
+                let _ = timeout(pause, cluster.corruption_found.notified()).await;
                 pause = RETRY_AFTER.end.min(pause * 2);
             }
         }
@@ -131,7 +131,7 @@ impl Shard {
         let (Some(partition), Some(source)) = (self.partition(id), source) else {
             return nothing_to_do;
         };
-        if partition.begins.get() || partition.is_offline() {
+        if partition.resetting.get() || partition.is_offline() {
             return nothing_to_do;
         }
         if !self.is_settled() {
@@ -139,13 +139,13 @@ impl Shard {
         }
         let began = Instant::now();
         // Records that all other replicas have deleted cannot be repaired.
-        let start_elsewhere = self.log_start_elsewhere(id).await;
+        let start_elsewhere = self.log_start_of_peers(id).await;
         if let Some(start) = start_elsewhere {
-            partition.log.want_start(start);
+            partition.log.request_log_start(start);
         }
         let start = partition.log.log_start_offset().max(start_elsewhere.unwrap_or(0));
         if let Some(offsets) = attempts.unavailable.clone().filter(|it| it.start >= start) {
-            self.piece_of(&partition, offsets, source).await?;
+            self.fetch_repair_chunk(&partition, offsets, source).await?;
         }
         let Some(repair) = partition.log.begin_repair(base_offset).await? else {
             return nothing_to_do;
@@ -156,9 +156,9 @@ impl Shard {
         }
         let done = repair.offsets();
         let fetch = async |offsets: Range<i64>| {
-            let piece = self.piece_of(&partition, offsets.clone(), source).await;
-            attempts.unavailable = piece.is_err().then_some(offsets);
-            piece
+            let chunk = self.fetch_repair_chunk(&partition, offsets.clone(), source).await;
+            attempts.unavailable = chunk.is_err().then_some(offsets);
+            chunk
         };
         let bytes = repair.run(fetch).await?;
         self.metrics.segments_repaired.add(1);
@@ -166,12 +166,12 @@ impl Shard {
             dir = %partition.log.dir().display(), base_offset, bytes, took = ?began.elapsed(),
             "a corrupt segment was repaired from another replica; check this node's disk"
         );
-        self.repair_if_damaged(&partition);
+        self.repair_if_corrupt(&partition);
         Ok(done)
     }
 
     /// Fetches the first chunk of batches in `offsets`.
-    async fn piece_of(
+    async fn fetch_repair_chunk(
         &self,
         partition: &Partition,
         offsets: Range<i64>,
@@ -182,17 +182,17 @@ impl Shard {
         }
         let began = Instant::now();
         let epoch = partition.state.borrow().epochs.epoch_of(offsets.start).unwrap_or(0);
-        let mut copied = Copied::at(offsets.start, epoch);
+        let mut copied = CopyBuffer::at(offsets.start, epoch);
         let ask = ReadBatches::at_once(partition.id, offsets.start, offsets.end);
-        let bytes = match self.take_piece(source, &ask, &mut copied).await {
+        let bytes = match self.fetch_chunk(source, &ask, &mut copied).await {
             Err(error @ CopyError::Corrupt { .. }) => {
-                take_local_piece(partition, &offsets, &mut copied).await.ok_or(error)?
+                read_local_chunk(partition, &offsets, &mut copied).await.ok_or(error)?
             }
             bytes => bytes?,
         };
         if bytes == 0 {
             // Never replace valid local batches with an empty response.
-            return Err(CopyError::Damaged(format!("received no batch for offsets {offsets:?}")));
+            return Err(CopyError::Invalid(format!("received no batch for offsets {offsets:?}")));
         }
         sleep(began.elapsed() * PAUSE).await;
         Ok(copied.drain().into_iter().map(|(_, batch)| batch).collect())
@@ -201,10 +201,10 @@ impl Shard {
 
 /// Takes from this replica what is corrupt on the others: they may be corrupt in different places.
 /// Not for a compacted log, where a local record could outlive a tombstone that they have dropped.
-async fn take_local_piece(
+async fn read_local_chunk(
     partition: &Partition,
     offsets: &Range<i64>,
-    copied: &mut Copied,
+    copied: &mut CopyBuffer,
 ) -> Option<usize> {
     if partition.log.config().compact {
         return None;

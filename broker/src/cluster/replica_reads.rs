@@ -14,8 +14,10 @@ use serde::{Deserialize, Serialize};
 use storage::log::{self, ReadRequest};
 
 use super::catch_up::CopyError;
-use super::copy_buffer::Copied;
-use super::messages::{DAMAGED, LOG_START, NOT_HERE, READ_BATCHES, THROTTLED, decode_call, encode};
+use super::copy_buffer::CopyBuffer;
+use super::messages::{
+    CORRUPT, LOG_START, READ_BATCHES, THROTTLED, UNAVAILABLE, decode_call, encode,
+};
 use super::reassignment::Side;
 use crate::fetch::ReadError;
 use crate::ids::{NodeId, PartitionId, TopicId};
@@ -61,46 +63,46 @@ impl Shard {
             // After a restart a replica relearns its high watermark. A response would wrongly imply
             // that no batches follow it.
             let reason = format!("high watermark {known} is below the requested end {end}");
-            return Err(CallFailure::new(NOT_HERE, reason));
+            return Err(CallFailure::new(UNAVAILABLE, reason));
         }
         if can_wait && !self.may_copy(id, Side::Leader) {
             return Err(CallFailure::new(THROTTLED, CopyError::Throttled.to_string()));
         }
-        let piece = if can_wait { self.piece_max(id, Side::Leader) } else { usize::MAX };
-        let bytes_max = bytes_max.min(CHUNK_BYTES).min(piece);
+        let chunk = if can_wait { self.chunk_bytes_max(id, Side::Leader) } else { usize::MAX };
+        let bytes_max = bytes_max.min(CHUNK_BYTES).min(chunk);
         let read = self.read_committed_batches(id, offset, bytes_max).await;
         let read = read.map_err(|error| {
-            let code = if error == ReadError::Corrupt { DAMAGED } else { NOT_HERE };
+            let code = if error == ReadError::Corrupt { CORRUPT } else { UNAVAILABLE };
             CallFailure::new(code, error.to_string())
         })?;
         if can_wait {
-            self.has_copied(id, Side::Leader, read.iter().map(Bytes::len).sum());
+            self.charge_throttle(id, Side::Leader, read.iter().map(Bytes::len).sum());
         }
         Ok(read)
     }
 
     /// Handles [`LOG_START`].
-    pub(super) fn tell_log_start(&self, body: &Bytes) -> Result<Vec<Bytes>, CallFailure> {
+    pub(super) fn handle_log_start(&self, body: &Bytes) -> Result<Vec<Bytes>, CallFailure> {
         let (topic, index) = decode_call(body)?;
         let partition = self.partition(PartitionId { topic, index });
         let start = partition.map(|partition| partition.state.borrow().log_start_offset());
-        Ok(vec![encode(&start.ok_or_else(|| CallFailure::new(NOT_HERE, "no such partition"))?)])
+        Ok(vec![encode(&start.ok_or_else(|| CallFailure::new(UNAVAILABLE, "no such partition"))?)])
     }
 
     /// The lowest log start offset among the other replicas that respond.
-    pub(crate) async fn log_start_elsewhere(&self, id: PartitionId) -> Option<i64> {
+    pub(crate) async fn log_start_of_peers(&self, id: PartitionId) -> Option<i64> {
         let mut starts: Vec<i64> = Vec::new();
         for replica in self.other_replicas(id) {
             let ask = self.call_peer(replica, LOG_START, encode(&(id.topic, id.index)));
-            if let Ok(Ok(answer)) = timeout(REPLICA_WAIT_MAX, ask).await {
-                starts.extend(decode_call::<i64>(&answer));
+            if let Ok(Ok(response)) = timeout(REPLICA_WAIT_MAX, ask).await {
+                starts.extend(decode_call::<i64>(&response));
             }
         }
         starts.into_iter().min()
     }
 
     /// Reads another replica's batches up to its high watermark; empty at the end of its log.
-    pub(crate) async fn read_elsewhere(
+    pub(crate) async fn read_from_replica(
         &self,
         from: PeerId,
         id: PartitionId,
@@ -114,20 +116,20 @@ impl Shard {
     /// # Errors
     /// `failed` if there is no other replica or all are corrupt at that offset.
     /// [`ReadError::Storage`], which clients retry, while a replica might still have the batches.
-    pub(crate) async fn read_around(
+    pub(crate) async fn read_from_other_replicas(
         &self,
         id: PartitionId,
         request: ReadRequest,
         mut failed: ReadError,
     ) -> Result<log::ReadBatches, ReadError> {
         for replica in self.other_replicas(id) {
-            let read = self.read_elsewhere(replica, id, request.offset);
+            let read = self.read_from_replica(replica, id, request.offset);
             match timeout(REPLICA_WAIT_MAX, read).await {
                 Ok(Ok(bytes)) => match within(&bytes, request) {
                     Some(read) => return Ok(read),
                     None => failed = ReadError::Storage,
                 },
-                Ok(Err(CallError::Failed(failure))) if failure.code == DAMAGED => {}
+                Ok(Err(CallError::Failed(failure))) if failure.code == CORRUPT => {}
                 Ok(Err(_)) | Err(_) => failed = ReadError::Storage,
             }
         }
@@ -141,11 +143,11 @@ impl Shard {
     /// # Errors
     /// [`CopyError::Corrupt`] if `peer` reports corruption and no other replica supplies the
     /// batches.
-    pub(super) async fn take_piece(
+    pub(super) async fn fetch_chunk(
         &self,
         peer: PeerId,
         ask: &ReadBatches,
-        copied: &mut Copied,
+        copied: &mut CopyBuffer,
     ) -> Result<usize, CopyError> {
         let before = copied.end;
         let mut failed: Option<CopyError> = None;
@@ -161,13 +163,13 @@ impl Shard {
                         copied.fill_gap(ask.end);
                         return Ok(bytes.len());
                     }
-                    Err(error) => CopyError::Damaged(format!("invalid copied batch: {error}")),
+                    Err(error) => CopyError::Invalid(format!("invalid copied batch: {error}")),
                 },
-                Err(CallError::Failed(failure)) if failure.code == DAMAGED => {
+                Err(CallError::Failed(failure)) if failure.code == CORRUPT => {
                     failed.get_or_insert(CopyError::Corrupt { offset: ask.offset, is_confirmed });
                     continue;
                 }
-                Err(CallError::Failed(failure)) if failure.code == NOT_HERE => {
+                Err(CallError::Failed(failure)) if failure.code == UNAVAILABLE => {
                     CallError::Failed(failure).into()
                 }
                 // The caller retries this peer later.

@@ -14,7 +14,7 @@ use crate::shard::{Change, ChangeError, Shard};
 
 /// Why a node cannot be unregistered.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum UnregisterRefusal {
+pub(crate) enum UnregisterError {
     #[error("Broker ID {node} is not currently registered")]
     Unknown { node: i32 },
     #[error("Broker ID {node} is alive; stop it before it is unregistered")]
@@ -28,26 +28,30 @@ impl Shard {
     pub(crate) async fn unregister(
         self: Rc<Self>,
         node: NodeId,
-    ) -> Result<Result<(), UnregisterRefusal>, ChangeError> {
+    ) -> Result<Result<(), UnregisterError>, ChangeError> {
         let shard = self.clone();
         self.change_here(move |image: &Image| decide(image, node, shard.is_metadata_voter(node)))
             .await
     }
 }
 
-fn decide(image: &Image, id: NodeId, votes: bool) -> Change<Result<(), UnregisterRefusal>> {
+fn decide(image: &Image, id: NodeId, votes: bool) -> Change<Result<(), UnregisterError>> {
     let node = id.0;
-    let refused = match image.nodes.get(&id) {
-        None => Some(UnregisterRefusal::Unknown { node }),
-        Some(known) if !known.fenced => Some(UnregisterRefusal::Alive { node }),
-        Some(_) if votes => Some(UnregisterRefusal::Votes { node }),
+    let rejected = match image.nodes.get(&id) {
+        None => Some(UnregisterError::Unknown { node }),
+        Some(known) if !known.fenced => Some(UnregisterError::Alive { node }),
+        Some(_) if votes => Some(UnregisterError::Votes { node }),
         Some(_) => None,
     };
-    if let Some(refused) = refused {
-        return Change { records: Vec::new(), answer: Err(refused) };
+    if let Some(rejected) = rejected {
+        return Change { records: Vec::new(), response: Err(rejected) };
     }
-    let to_it = image.moves.iter().filter(|(_, moving)| image.voters(moving.to).contains(&id));
-    let stay = |at: &PartitionId| MetadataRecord::CancelMove { topic: at.topic, index: at.index };
+    let to_it = image
+        .reassignments
+        .iter()
+        .filter(|(_, reassignment)| image.voters(reassignment.to).contains(&id));
+    let stay =
+        |at: &PartitionId| MetadataRecord::CancelReassignment { topic: at.topic, index: at.index };
     let mut records: Vec<MetadataRecord> = to_it.map(|(at, _)| stay(at)).collect();
     records.push(MetadataRecord::RemoveNode { node: id });
     let mut left = image.clone();
@@ -55,7 +59,7 @@ fn decide(image: &Image, id: NodeId, votes: bool) -> Change<Result<(), Unregiste
     let unused = left.unused_groups_of(id).into_iter();
     records
         .extend(unused.map(|group| MetadataRecord::ChangeRaftGroup { group, voters: Vec::new() }));
-    Change { records, answer: Ok(()) }
+    Change { records, response: Ok(()) }
 }
 
 #[cfg(test)]
@@ -98,7 +102,7 @@ mod tests {
             configs: Vec::new(),
         });
         for (index, to) in (0..).zip([2, 3, 4].map(RaftGroupId)) {
-            records.push(MetadataRecord::BeginMove { topic: TOPIC, index, to, id: 0 });
+            records.push(MetadataRecord::BeginReassignment { topic: TOPIC, index, to, id: 0 });
         }
         records.iter().for_each(|record| image.apply(record).unwrap());
         image
@@ -108,10 +112,10 @@ mod tests {
     fn unregistering_a_node_cancels_the_reassignments_to_it() {
         let mut image = image();
         let change = decide(&image, NodeId(3), false);
-        assert_eq!(change.answer, Ok(()));
+        assert_eq!(change.response, Ok(()));
         change.records.iter().for_each(|record| image.apply(record).unwrap());
-        let moving: Vec<i32> = image.moves.keys().map(|id| id.index).collect();
-        assert_eq!(moving, [2], "the reassignment to node 2 continues");
+        let reassignment: Vec<i32> = image.reassignments.keys().map(|id| id.index).collect();
+        assert_eq!(reassignment, [2], "the reassignment to node 2 continues");
         assert_eq!(image.voters(RaftGroupId(2)), [], "the unused group is retired");
         assert_eq!(image.voters(RaftGroupId(3)), []);
     }

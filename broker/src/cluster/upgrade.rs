@@ -103,14 +103,14 @@ pub(crate) async fn finalize(
         return Ok(());
     }
     let commit = move |image: &Image| {
-        let (records, answer) = if image.format_version() >= version {
+        let (records, response) = if image.format_version() >= version {
             (Vec::new(), Ok(false))
         } else if registrations(image) == polled {
             (vec![MetadataRecord::FinalizeFormat { version }], Ok(true))
         } else {
             (Vec::new(), Err(UpgradeError::NodesChanged))
         };
-        Change { records, answer }
+        Change { records, response }
     };
     if shard.change_here(commit).await?? {
         tracing::info!(%version, "finalized the format version; older builds cannot run this cluster");

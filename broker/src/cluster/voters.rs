@@ -28,13 +28,13 @@ use crate::shard::{METADATA_SHARD, Shard, node_of, replica_of};
 /// Upper limit for the timeout of a voter change.
 pub(crate) const CHANGE_MAX: Duration = Duration::from_secs(60);
 /// Interval for polling the progress of a change.
-const LOOK_AGAIN: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// How long a leader waits for its leadership transfer.
-const HAND_OVER_MAX: Duration = Duration::from_secs(2);
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Delay between a node's attempts to become a voter.
-const JOIN_AGAIN: Duration = Duration::from_secs(5);
+const JOIN_RETRY_DELAY: Duration = Duration::from_secs(5);
 /// Interval at which a node checks whether it should become a voter.
-const LOOK_FOR_VOTE: Duration = Duration::from_millis(500);
+const VOTER_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// More voters slow down every change and add no useful fault tolerance.
 const VOTERS_MAX: usize = 5;
 /// How long a node that has joined may take to register before its learner is removed.
@@ -51,12 +51,10 @@ pub(crate) struct VoterChange {
 
 /// Why a voter change failed.
 #[derive(Clone, Debug, thiserror::Error, Serialize, Deserialize)]
-pub(crate) enum VoterRefusal {
+pub(crate) enum VoterChangeError {
     #[error("this node is not the metadata leader")]
     NotLeader,
-    #[error(
-        "this node is standalone and has no peers; see controller.quorum.bootstrap.servers"
-    )]
+    #[error("this node is standalone and has no peers; see controller.quorum.bootstrap.servers")]
     Alone,
     #[error("The voter id for {voter} is already part of the set of voters {voters}.")]
     Duplicate { voter: String, voters: String },
@@ -75,10 +73,10 @@ impl Shard {
     pub(crate) async fn change_voters(
         self: Rc<Self>,
         change: VoterChange,
-    ) -> Result<(), VoterRefusal> {
-        let Some(cluster) = self.cluster().cloned() else { return Err(VoterRefusal::Alone) };
+    ) -> Result<(), VoterChangeError> {
+        let Some(cluster) = self.cluster().cloned() else { return Err(VoterChangeError::Alone) };
         let limit = Duration::from_millis(change.timeout_ms).min(CHANGE_MAX);
-        let give_up = Instant::now() + limit;
+        let deadline = Instant::now() + limit;
         loop {
             let leader = self.metadata_leader();
             let outcome = match leader {
@@ -88,17 +86,19 @@ impl Shard {
                 Some(leader) => {
                     let peer = PeerId { node: leader.0, shard: METADATA_SHARD };
                     let body = vec![encode(&change)];
-                    let answer = cluster.peers.call(peer, CHANGE_VOTERS, body, limit).await;
-                    let decode = |answer: Bytes| decode_call(&answer).ok();
-                    answer.ok().and_then(decode).unwrap_or(Err(VoterRefusal::NotLeader))
+                    let response = cluster.peers.call(peer, CHANGE_VOTERS, body, limit).await;
+                    let decode = |response: Bytes| decode_call(&response).ok();
+                    response.ok().and_then(decode).unwrap_or(Err(VoterChangeError::NotLeader))
                 }
-                None => Err(VoterRefusal::NotLeader),
+                None => Err(VoterChangeError::NotLeader),
             };
             match outcome {
-                Err(VoterRefusal::NotLeader) if Instant::now() < give_up => sleep(LOOK_AGAIN).await,
-                Err(VoterRefusal::NotLeader) => {
+                Err(VoterChangeError::NotLeader) if Instant::now() < deadline => {
+                    sleep(POLL_INTERVAL).await
+                }
+                Err(VoterChangeError::NotLeader) => {
                     let text = "timed out waiting for the metadata leader".to_owned();
-                    return Err(VoterRefusal::TimedOut(text));
+                    return Err(VoterChangeError::TimedOut(text));
                 }
                 outcome => return outcome,
             }
@@ -114,13 +114,13 @@ impl Shard {
             let status = self.raft.status(METADATA_GROUP);
             status.is_some_and(|status| status.membership.has_voter(replica_of(me)))
         };
-        let mut said = "";
+        let mut logged = "";
         while !votes() {
-            if let Some(reason) = self.is_better_without_vote() {
-                if mem::replace(&mut said, reason) != reason {
+            if let Some(reason) = self.reason_to_stay_learner() {
+                if mem::replace(&mut logged, reason) != reason {
                     tracing::warn!("{reason}");
                 }
-                sleep(LOOK_FOR_VOTE).await;
+                sleep(VOTER_CHECK_INTERVAL).await;
                 continue;
             }
             let timeout_ms = u64::try_from(CHANGE_MAX.as_millis()).unwrap_or(u64::MAX);
@@ -128,27 +128,31 @@ impl Shard {
             let change = VoterChange { add: true, node, directory, timeout_ms };
             match self.clone().change_voters(change).await {
                 Ok(()) => return tracing::info!("this node is now a metadata voter"),
-                Err(VoterRefusal::Duplicate { .. }) => return,
-                Err(error) => tracing::warn!(%error, "failed to become a metadata voter; will retry"),
+                Err(VoterChangeError::Duplicate { .. }) => return,
+                Err(error) => {
+                    tracing::warn!(%error, "failed to become a metadata voter; will retry")
+                }
             }
-            sleep(JOIN_AGAIN).await;
+            sleep(JOIN_RETRY_DELAY).await;
         }
     }
 
     /// The reason why this node should not become a voter yet, if any.
-    fn is_better_without_vote(&self) -> Option<&'static str> {
+    fn reason_to_stay_learner(&self) -> Option<&'static str> {
         let voters = self.raft.status(METADATA_GROUP)?.membership.voters.len();
         match voters {
             1 if self.image().nodes.values().filter(|node| !node.fenced).count() < 3 => {
                 Some("this node becomes a metadata voter once there is a third node")
             }
-            VOTERS_MAX.. => Some("this node becomes a metadata voter once there are fewer than five"),
+            VOTERS_MAX.. => {
+                Some("this node becomes a metadata voter once there are fewer than five")
+            }
             _ => None,
         }
     }
 
     /// Handles [`CHANGE_VOTERS`].
-    pub(super) async fn take_voter_change(
+    pub(super) async fn handle_voter_change(
         self: Rc<Self>,
         body: Bytes,
     ) -> Result<Vec<Bytes>, CallFailure> {
@@ -157,12 +161,15 @@ impl Shard {
         Ok(vec![encode(&outcome)])
     }
 
-    async fn change_voters_here(self: Rc<Self>, change: VoterChange) -> Result<(), VoterRefusal> {
-        let Some(cluster) = self.cluster().cloned() else { return Err(VoterRefusal::Alone) };
+    async fn change_voters_here(
+        self: Rc<Self>,
+        change: VoterChange,
+    ) -> Result<(), VoterChangeError> {
+        let Some(cluster) = self.cluster().cloned() else { return Err(VoterChangeError::Alone) };
         let limit = Duration::from_millis(change.timeout_ms).min(CHANGE_MAX);
-        let late = || VoterRefusal::TimedOut("another voter change is in progress".to_owned());
+        let late = || VoterChangeError::TimedOut("another voter change is in progress".to_owned());
         let changed = async {
-            let _turn = cluster.changing_voters.acquire(1).await;
+            let _permit = cluster.changing_voters.acquire(1).await;
             match change.add {
                 true => self.add_voter(&change).await,
                 false => self.remove_voter(&change).await,
@@ -171,54 +178,54 @@ impl Shard {
         timeout(limit, changed).await.unwrap_or_else(|_| Err(late()))
     }
 
-    async fn add_voter(self: &Rc<Self>, change: &VoterChange) -> Result<(), VoterRefusal> {
+    async fn add_voter(self: &Rc<Self>, change: &VoterChange) -> Result<(), VoterChangeError> {
         let replica = replica_of(change.node);
         let status = self.led_metadata()?;
         if status.membership.has_voter(replica) {
             let image = self.metadata_writer().latest();
             let voter = key(change.node, change.directory);
-            return Err(VoterRefusal::Duplicate {
+            return Err(VoterChangeError::Duplicate {
                 voter,
                 voters: keys(&image, &status.membership),
             });
         }
         let limit = Duration::from_millis(change.timeout_ms).min(CHANGE_MAX);
-        let give_up = Instant::now() + limit.mul_f32(0.8);
+        let deadline = Instant::now() + limit.mul_f32(0.8);
         while !self.is_caught_up(change)? {
-            if Instant::now() >= give_up {
-                return Err(VoterRefusal::TimedOut(format!(
+            if Instant::now() >= deadline {
+                return Err(VoterChangeError::TimedOut(format!(
                     "node {} is not registered, or has not caught up on metadata yet; start it, \
                      and try again",
                     change.node.0
                 )));
             }
-            sleep(LOOK_AGAIN).await;
+            sleep(POLL_INTERVAL).await;
         }
         let has_come = |members: &Membership| members.voters.contains(&replica);
         self.change_members(MemberChange::AddVoter(replica), has_come).await
     }
 
     /// Whether a node has all committed entries.
-    fn is_caught_up(&self, change: &VoterChange) -> Result<bool, VoterRefusal> {
+    fn is_caught_up(&self, change: &VoterChange) -> Result<bool, VoterChangeError> {
         self.led_metadata()?;
         let image = self.metadata_writer().latest();
         let Some(link) = image.nodes.get(&change.node).and_then(|node| node.link.as_ref()) else {
             return Ok(false);
         };
         if link.directory != change.directory {
-            return Err(VoterRefusal::OtherDirectory {
+            return Err(VoterChangeError::OtherDirectory {
                 node: change.node.0,
                 registered: link.directory.to_string(),
                 asked: change.directory.to_string(),
             });
         }
-        let progress = self.raft.progress(METADATA_GROUP).ok_or(VoterRefusal::NotLeader)?;
+        let progress = self.raft.progress(METADATA_GROUP).ok_or(VoterChangeError::NotLeader)?;
         let replica = replica_of(change.node);
         let member = progress.members.iter().find(|member| member.replica == replica);
         Ok(member.is_some_and(|it| it.recent_active && it.matched >= progress.committed))
     }
 
-    async fn remove_voter(self: &Rc<Self>, change: &VoterChange) -> Result<(), VoterRefusal> {
+    async fn remove_voter(self: &Rc<Self>, change: &VoterChange) -> Result<(), VoterChangeError> {
         let replica = replica_of(change.node);
         let members = self.led_metadata()?.membership;
         let image = self.metadata_writer().latest();
@@ -226,12 +233,12 @@ impl Shard {
         let is_meant = link.is_none_or(|link| link.directory == change.directory);
         if !members.voters.contains(&replica) || !is_meant || members.voters.len() == 1 {
             let voter = key(change.node, change.directory);
-            return Err(VoterRefusal::NotFound { voter, voters: keys(&image, &members) });
+            return Err(VoterChangeError::NotFound { voter, voters: keys(&image, &members) });
         }
         self.check_majority_without(replica)?;
         if change.node == self.node.node_id() {
-            self.leave_lead(&members).await;
-            return Err(VoterRefusal::NotLeader);
+            self.transfer_metadata_leadership(&members).await;
+            return Err(VoterChangeError::NotLeader);
         }
         let step = match link {
             Some(_) => MemberChange::AddLearner(replica),
@@ -241,32 +248,32 @@ impl Shard {
     }
 
     /// Rejects a removal that would leave the metadata group without a responding majority.
-    fn check_majority_without(&self, replica: ReplicaId) -> Result<(), VoterRefusal> {
-        let progress = self.raft.progress(METADATA_GROUP).ok_or(VoterRefusal::NotLeader)?;
+    fn check_majority_without(&self, replica: ReplicaId) -> Result<(), VoterChangeError> {
+        let progress = self.raft.progress(METADATA_GROUP).ok_or(VoterChangeError::NotLeader)?;
         let others = progress.members.iter().filter(|m| m.voter && m.replica != replica);
-        let answers: Vec<(ReplicaId, bool)> =
+        let responses: Vec<(ReplicaId, bool)> =
             others.map(|member| (member.replica, member.recent_active)).collect();
-        let active = answers.iter().filter(|(_, active)| *active).count();
-        if 2 * active > answers.len() {
+        let active = responses.iter().filter(|(_, active)| *active).count();
+        if 2 * active > responses.len() {
             return Ok(());
         }
-        let nodes = answers.iter().filter_map(|(replica, _)| node_of(*replica));
+        let nodes = responses.iter().filter_map(|(replica, _)| node_of(*replica));
         let remaining: Vec<String> = nodes.map(|node| node.0.to_string()).collect();
-        Err(VoterRefusal::NoMajority { remaining: remaining.join(", ") })
+        Err(VoterChangeError::NoMajority { remaining: remaining.join(", ") })
     }
 
     /// Transfers leadership of the metadata group to the most up-to-date voter.
-    async fn leave_lead(self: &Rc<Self>, members: &Membership) {
+    async fn transfer_metadata_leadership(self: &Rc<Self>, members: &Membership) {
         let Some(progress) = self.raft.progress(METADATA_GROUP) else { return };
         let me = replica_of(self.node.node_id());
         let able = progress.members.iter().filter(|member| {
             member.replica != me && member.recent_active && members.voters.contains(&member.replica)
         });
-        let Some(heir) = able.max_by_key(|member| member.matched) else { return };
-        let _ = self.raft.transfer_leadership(METADATA_GROUP, heir.replica);
-        let give_up = Instant::now() + HAND_OVER_MAX;
-        while self.leads_metadata() && Instant::now() < give_up {
-            sleep(LOOK_AGAIN).await;
+        let Some(transferee) = able.max_by_key(|member| member.matched) else { return };
+        let _ = self.raft.transfer_leadership(METADATA_GROUP, transferee.replica);
+        let deadline = Instant::now() + TRANSFER_TIMEOUT;
+        while self.leads_metadata() && Instant::now() < deadline {
+            sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -275,7 +282,7 @@ impl Shard {
         self: &Rc<Self>,
         change: MemberChange,
         is_done: impl Fn(&Membership) -> bool,
-    ) -> Result<(), VoterRefusal> {
+    ) -> Result<(), VoterChangeError> {
         loop {
             let status = self.led_metadata()?;
             if is_done(&status.membership) {
@@ -285,22 +292,22 @@ impl Shard {
             match self.raft.propose_conf_change(METADATA_GROUP, &change) {
                 Ok(_) | Err(ProposeError::ChangePending(_) | ProposeError::Transferring(_)) => {}
                 Err(ProposeError::NotLeader { .. } | ProposeError::NotReady(_)) => {
-                    return Err(VoterRefusal::NotLeader);
+                    return Err(VoterChangeError::NotLeader);
                 }
-                Err(error) => return Err(VoterRefusal::TimedOut(error.to_string())),
+                Err(error) => return Err(VoterChangeError::TimedOut(error.to_string())),
             }
-            sleep(LOOK_AGAIN).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
-    fn led_metadata(&self) -> Result<GroupStatus, VoterRefusal> {
+    fn led_metadata(&self) -> Result<GroupStatus, VoterChangeError> {
         let status = self.raft.status(METADATA_GROUP).filter(|_| self.leads_metadata());
-        status.ok_or(VoterRefusal::NotLeader)
+        status.ok_or(VoterChangeError::NotLeader)
     }
 
     /// Removes a learner whose node is no longer in the cluster; the leader calls this
     /// periodically.
-    pub(super) fn drop_left_learners(&self, image: &Image) {
+    pub(super) fn remove_obsolete_learners(&self, image: &Image) {
         let Some(cluster) = self.cluster() else { return };
         let Ok(status) = self.led_metadata() else { return };
         if status.last_index.0 != self.metadata_writer().applied_index() {

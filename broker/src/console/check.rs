@@ -69,7 +69,7 @@ pub(super) fn version() -> &'static str {
 /// Checks the host for a broker that keeps its data in `data`.
 pub fn inspect(data: &Path) -> Vec<Finding> {
     let trial = Trial::run(data);
-    let no_io_uring = refused(Options { io_backend: IoBackend::IoUring, ..Options::default() });
+    let no_io_uring = start_error(Options { io_backend: IoBackend::IoUring, ..Options::default() });
     let mut findings = vec![kernel(), executor(&trial), io_uring(no_io_uring.as_ref())];
     findings.extend([open_files(&trial), locked_memory()]);
     findings.extend([cpus(), directory(data), free_space(&trial)]);
@@ -80,7 +80,7 @@ pub fn inspect(data: &Path) -> Vec<Finding> {
 
 /// The result of starting one shard.
 struct Trial {
-    refused: Option<StartError>,
+    start_error: Option<StartError>,
     /// Bytes free for the data directory.
     available: Option<u64>,
 }
@@ -88,27 +88,27 @@ struct Trial {
 impl Trial {
     fn run(data: &Path) -> Trial {
         let seen = Arc::<OnceLock<u64>>::default();
-        let (told, at) = (seen.clone(), existing_parent(data));
-        let look = move |_: runtime::shards::Context<()>| {
-            let (told, at) = (told.clone(), at.clone());
+        let (available, at) = (seen.clone(), existing_parent(data));
+        let probe = move |_: runtime::shards::Context<()>| {
+            let (available, at) = (available.clone(), at.clone());
             async move {
                 if let Ok(space) = runtime::fs::disk_space(&at).await {
-                    let _ = told.set(space.available);
+                    let _ = available.set(space.available);
                 }
             }
         };
-        let refused = runtime::shards::run(Default::default(), look).err();
-        Trial { refused, available: seen.get().copied() }
+        let start_error = runtime::shards::run(Default::default(), probe).err();
+        Trial { start_error, available: seen.get().copied() }
     }
 }
 
 /// Starts a shard with these options. Returns the error if that fails.
-fn refused(options: Options) -> Option<StartError> {
+fn start_error(options: Options) -> Option<StartError> {
     runtime::shards::run(options, |_: runtime::shards::Context<()>| async {}).err()
 }
 
 fn realtime() -> Finding {
-    match refused(Options { realtime: Realtime::Priority(1), ..Options::default() }) {
+    match start_error(Options { realtime: Realtime::Priority(1), ..Options::default() }) {
         Some(StartError::Realtime { source, .. }) => advice(
             "scheduling",
             format!(
@@ -126,7 +126,7 @@ fn realtime() -> Finding {
 
 fn cpu_latency() -> Finding {
     let wanted = CpuLatency::AtMost(Duration::ZERO);
-    match refused(Options { cpu_latency: wanted, ..Options::default() }) {
+    match start_error(Options { cpu_latency: wanted, ..Options::default() }) {
         Some(StartError::CpuLatency { source }) => advice(
             "wake-up",
             format!(
@@ -146,10 +146,10 @@ pub fn report(findings: &[Finding], as_json: bool) -> i32 {
             .iter()
             .map(|f| json!({"subject": f.subject, "level": f.level.name(), "text": f.text}))
             .collect();
-        cli::say(serde_json::Value::from(rows));
+        cli::print_line(serde_json::Value::from(rows));
     } else {
         for f in findings {
-            cli::say(format_args!("{:7} {:14} {}", f.level.name(), f.subject, f.text));
+            cli::print_line(format_args!("{:7} {:14} {}", f.level.name(), f.subject, f.text));
         }
     }
     i32::from(findings.iter().any(|f| f.level == Level::Fatal))
@@ -174,7 +174,7 @@ fn kernel() -> Finding {
 }
 
 fn executor(trial: &Trial) -> Finding {
-    match &trial.refused {
+    match &trial.start_error {
         None => good("executor", format!("{EXECUTOR}: a shard starts and stops")),
         // These have findings of their own.
         Some(StartError::NofileTooLow { .. } | StartError::GlommioNeedsIoUring(_)) => {
@@ -184,9 +184,9 @@ fn executor(trial: &Trial) -> Finding {
     }
 }
 
-/// `refusal` is why a shard that requires io_uring did not start.
-fn io_uring(refusal: Option<&StartError>) -> Finding {
-    match refusal {
+/// `failure` is why a shard that requires io_uring did not start.
+fn io_uring(failure: Option<&StartError>) -> Finding {
+    match failure {
         None => good("io_uring", "available"),
         Some(StartError::IoUring(reason)) => {
             advice("io_uring", format!("the broker falls back to epoll, because {reason}"))
@@ -208,7 +208,7 @@ pub(super) fn limit(name: &str) -> Option<(u64, u64)> {
 }
 
 fn open_files(trial: &Trial) -> Finding {
-    if let Some(error @ StartError::NofileTooLow { .. }) = &trial.refused {
+    if let Some(error @ StartError::NofileTooLow { .. }) = &trial.start_error {
         return fatal("open files", error.to_string());
     }
     match limit("Max open files") {

@@ -20,13 +20,13 @@ static QUEUE: OnceLock<Arc<LogQueue>> = OnceLock::new();
 /// One sentence if the filter does not parse.
 pub fn install(format: LogFormat, level: &str) -> Result<(), String> {
     let text = std::env::var("MILLRACE_LOG").unwrap_or_else(|_| level.to_owned());
-    let refused =
+    let invalid =
         |why: String| format!("`{text}` is not a log level or filter ({why}); try `info`");
     // `EnvFilter` would treat any other word as a module name and silence all other modules.
     if !text.contains('=') && !text.split(',').any(|part| part.parse::<LevelFilter>().is_ok()) {
-        return Err(refused("it contains no level".to_owned()));
+        return Err(invalid("it contains no level".to_owned()));
     }
-    let filter = EnvFilter::try_new(&text).map_err(|e| refused(e.to_string()))?;
+    let filter = EnvFilter::try_new(&text).map_err(|e| invalid(e.to_string()))?;
     let notice = if format == LogFormat::Json { dropped_as_json } else { dropped_as_text };
     let queue = LogQueue::start(io::stderr(), notice);
     let _ = QUEUE.set(queue.map_err(|e| format!("cannot start the log thread: {e}"))?);

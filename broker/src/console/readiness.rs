@@ -108,12 +108,12 @@ mod tests {
     use super::super::replica_health::tests::image;
     use super::*;
     use crate::ids::NodeId;
-    use crate::metadata::{LedGroup, MetadataRecord};
+    use crate::metadata::{LeaderAnnouncement, MetadataRecord};
 
     /// Node 2 announces the ISR of partition 1.
     fn announce(image: &mut Image, isr: &[i32]) {
         let isr = Some(isr.iter().copied().map(NodeId).collect());
-        image.note_leader(LedGroup { group: 2, leader: Some(NodeId(2)), term: 1, isr });
+        image.note_leader(LeaderAnnouncement { group: 2, leader: Some(NodeId(2)), term: 1, isr });
     }
 
     fn partition_1_lags() -> [NotReady; 1] {

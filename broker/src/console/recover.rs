@@ -13,15 +13,15 @@ use std::sync::{Arc, Mutex};
 use config::NodeConfig;
 
 use super::args::RecoverArgs;
-use super::run_node::{lock, read_config, refuse};
-use crate::node::{Survey, give_up_others, survey};
+use super::run_node::{lock, read_config, report_failure};
+use crate::node::{RecoveryReport, abandon_other_nodes, survey};
 
 /// Runs the command; returns the exit code.
 pub fn run(args: RecoverArgs) -> i32 {
     match recover(&args) {
         Ok(true) => 0,
         Ok(false) => 1,
-        Err(sentence) => refuse(&sentence),
+        Err(message) => report_failure(&message),
     }
 }
 
@@ -31,22 +31,24 @@ fn recover(args: &RecoverArgs) -> Result<bool, String> {
         return Err(format!("{} is not the data directory of a node", config.data_dir.display()));
     }
     let _lock = lock(&config.data_dir)?;
-    let survey = look(&config, args.yes_lose_data)?;
-    cli::say(&survey);
+    let survey = inspect(&config, args.yes_lose_data)?;
+    cli::print_line(&survey);
     if survey.is_alone() {
         return Err("the cluster has no other nodes to abandon; nothing was changed".to_owned());
     }
     if !args.yes_lose_data {
-        cli::say("nothing was changed; to continue without those nodes, add --yes-lose-data");
+        cli::print_line(
+            "nothing was changed; to continue without those nodes, add --yes-lose-data",
+        );
         return Ok(false);
     }
-    cli::say("done: at its next start, this node continues without those nodes");
+    cli::print_line("done: at its next start, this node continues without those nodes");
     Ok(true)
 }
 
-/// Reads the directory. Writes the marker if `give_up` is set and there are other nodes.
-fn look(config: &NodeConfig, give_up: bool) -> Result<Survey, String> {
-    let found: Arc<Mutex<Option<Result<Survey, String>>>> = Arc::default();
+/// Reads the directory. Writes the marker if `abandon` is set and there are other nodes.
+fn inspect(config: &NodeConfig, abandon: bool) -> Result<RecoveryReport, String> {
+    let found: Arc<Mutex<Option<Result<RecoveryReport, String>>>> = Arc::default();
     let io_backend = super::run_node::io_backend(config);
     let options = runtime::shards::Options {
         io_backend,
@@ -58,18 +60,18 @@ fn look(config: &NodeConfig, give_up: bool) -> Result<Survey, String> {
     let main = move |_: runtime::shards::Context<()>| {
         let (config, put) = (config.clone(), put.clone());
         async move {
-            let looked = async {
+            let outcome = async {
                 let survey = survey(&config).await?;
-                if give_up && !survey.is_alone() {
-                    give_up_others(&config).await?;
+                if abandon && !survey.is_alone() {
+                    abandon_other_nodes(&config).await?;
                 }
                 Ok(survey)
             };
-            let looked = looked.await.map_err(|e: crate::node::BootError| e.to_string());
-            *put.lock().expect("the lock is never poisoned") = Some(looked);
+            let outcome = outcome.await.map_err(|e: crate::node::BootError| e.to_string());
+            *put.lock().expect("the lock is never poisoned") = Some(outcome);
         }
     };
     runtime::shards::run(options, main).map_err(|e| e.to_string())?;
-    let looked = found.lock().expect("the lock is never poisoned").take();
-    looked.unwrap_or_else(|| Err("the directory could not be read".to_owned()))
+    let outcome = found.lock().expect("the lock is never poisoned").take();
+    outcome.unwrap_or_else(|| Err("the directory could not be read".to_owned()))
 }

@@ -49,7 +49,7 @@ impl ReplicaHealth {
                 let id = placement.group;
                 // Without a metadata majority, a dead leader is never fenced.
                 let is_lost = image.silent_leaders.contains(&id)
-                    || health.metadata_unreachable > 0 && image.doubted.contains_key(&id);
+                    || health.metadata_unreachable > 0 && image.suspected_leaders.contains_key(&id);
                 let works = |node: &_| *node == image.node || !is_lost;
                 let Some(leader) = image.serving_leader(&placement).filter(works) else {
                     health.without_leader += 1;
@@ -110,7 +110,7 @@ pub(super) mod tests {
 
     use super::*;
     use crate::ids::{NodeId, RaftGroupId, TopicId};
-    use crate::metadata::{BrokerRecord, LedGroup, MetadataRecord, PartitionRecord};
+    use crate::metadata::{BrokerRecord, LeaderAnnouncement, MetadataRecord, PartitionRecord};
 
     fn broker(id: i32) -> MetadataRecord {
         MetadataRecord::RegisterBroker(BrokerRecord {
@@ -145,7 +145,7 @@ pub(super) mod tests {
         records.iter().for_each(|record| image.apply(record).unwrap());
         for (group, leader) in [(1, 1), (2, 2)] {
             let leader = Some(NodeId(leader));
-            image.note_leader(LedGroup { group, leader, term: 1, isr: None });
+            image.note_leader(LeaderAnnouncement { group, leader, term: 1, isr: None });
         }
         image.controller = Some(NodeId(3));
         image
@@ -154,10 +154,10 @@ pub(super) mod tests {
     #[test]
     fn a_fenced_node_makes_partitions_under_replicated_or_leaderless() {
         let mut image = image();
-        let well = ReplicaHealth::of(&image);
-        assert_eq!(well, ReplicaHealth { led: 1, without_leader: 1, ..Default::default() });
+        let healthy = ReplicaHealth::of(&image);
+        assert_eq!(healthy, ReplicaHealth { led: 1, without_leader: 1, ..Default::default() });
         image.apply(&MetadataRecord::Fence { node: NodeId(2) }).unwrap();
-        let ill = ReplicaHealth {
+        let degraded = ReplicaHealth {
             led: 1,
             under_replicated: 1,
             under_min_in_sync: 1,
@@ -165,7 +165,7 @@ pub(super) mod tests {
             nodes_fenced: 1,
             ..Default::default()
         };
-        assert_eq!(ReplicaHealth::of(&image), ill);
+        assert_eq!(ReplicaHealth::of(&image), degraded);
     }
 
     #[test]

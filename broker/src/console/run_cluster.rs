@@ -19,7 +19,7 @@ use signal_hook::consts::{SIGCHLD, SIGHUP, SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
 
 use super::args::DevArgs;
-use super::run_node::{ORDINARY, escape, holds_one_node, refuse, refuse_foreign};
+use super::run_node::{ORDINARY, escape, holds_one_node, reject_unrelated_files, report_failure};
 
 /// Offset of a node's peer port from its client port. With the usual client ports, the result stays
 /// below the ephemeral port range.
@@ -35,7 +35,7 @@ struct Running {
 pub fn dev(args: DevArgs) -> i32 {
     match run(args) {
         Ok(code) => code,
-        Err(sentence) => refuse(&sentence),
+        Err(message) => report_failure(&message),
     }
 }
 
@@ -52,7 +52,7 @@ fn run(args: DevArgs) -> Result<i32, String> {
                     dir.display()
                 ));
             }
-            refuse_foreign(&dir)?;
+            reject_unrelated_files(&dir)?;
             (dir, false)
         }
         None => (std::env::temp_dir().join(format!("millrace-dev-{}", std::process::id())), true),
@@ -64,16 +64,16 @@ fn run(args: DevArgs) -> Result<i32, String> {
     for node in 1..=args.nodes {
         match start(&args, &dir, node, &ports) {
             Ok(started) => running.push(started),
-            Err(sentence) => {
+            Err(message) => {
                 stop(&running);
-                return Err(sentence);
+                return Err(message);
             }
         }
     }
     for Running { node, file, process } in &running {
         let port = ports[usize::from(*node) - 1];
         let (pid, file) = (process.id(), file.display());
-        cli::say(format_args!(
+        cli::print_line(format_args!(
             "node {node}: process {pid}, clients 127.0.0.1:{port}, millrace start -c {file}"
         ));
     }
@@ -90,7 +90,7 @@ fn run(args: DevArgs) -> Result<i32, String> {
         running.retain_mut(|one| match one.process.try_wait() {
             Ok(None) => true,
             Ok(Some(status)) => {
-                cli::say(format_args!("node {} has exited: {status}", one.node));
+                cli::print_line(format_args!("node {} has exited: {status}", one.node));
                 code = code.max(exit_code(status));
                 false
             }
@@ -114,7 +114,7 @@ fn run(args: DevArgs) -> Result<i32, String> {
 /// that, while this one watches the processes. The returned flag is set when the line is printed.
 fn announce(addresses: Vec<String>, dir: &Path) -> Arc<AtomicBool> {
     let ready = Arc::new(AtomicBool::new(false));
-    let is_so = ready.clone();
+    let ready_flag = ready.clone();
     let line = format!(
         "millrace is ready: bootstrap.servers={} data={} nodes={}",
         addresses.join(","),
@@ -123,8 +123,8 @@ fn announce(addresses: Vec<String>, dir: &Path) -> Arc<AtomicBool> {
     );
     std::thread::spawn(move || {
         if cli::wait_for_nodes(&addresses, addresses.len(), None).is_ok() {
-            is_so.store(true, Ordering::Relaxed);
-            cli::say(line);
+            ready_flag.store(true, Ordering::Relaxed);
+            cli::print_line(line);
         }
     });
     ready
@@ -219,8 +219,8 @@ mod tests {
     fn every_node_has_a_port_for_clients_and_one_for_its_peers() {
         assert_eq!(ports(9092, 3).unwrap(), [9092, 9093, 9094]);
         assert!(ports(0, 3).is_err());
-        let refused = ports(64_535, 3).unwrap_err();
-        assert!(refused.contains("below 64532"), "{refused}");
+        let error = ports(64_535, 3).unwrap_err();
+        assert!(error.contains("below 64532"), "{error}");
         assert!(ports(64_531, 3).is_ok());
     }
 

@@ -29,7 +29,7 @@ pub(super) fn holds_one_node(dir: &Path) -> bool {
 
 /// Rejects a development data directory that holds unrelated files. Subdirectories are checked
 /// later, by the node.
-pub(super) fn refuse_foreign(dir: &Path) -> Result<(), String> {
+pub(super) fn reject_unrelated_files(dir: &Path) -> Result<(), String> {
     let entries = fs::read_dir(dir).into_iter().flatten().flatten();
     let is_visible = |entry: &fs::DirEntry| !entry.file_name().to_string_lossy().starts_with('.');
     let is_file = |entry: &fs::DirEntry| entry.file_type().is_ok_and(|kind| kind.is_file());
@@ -45,9 +45,9 @@ pub(super) fn refuse_foreign(dir: &Path) -> Result<(), String> {
 /// Runs a development broker until it is stopped; returns the exit code.
 pub fn dev(args: DevArgs) -> i32 {
     let (dir, temporary) = match args.data {
-        Some(dir) => match refuse_foreign(&dir) {
+        Some(dir) => match reject_unrelated_files(&dir) {
             Ok(()) => (dir, false),
-            Err(sentence) => return refuse(&sentence),
+            Err(message) => return report_failure(&message),
         },
         None => (std::env::temp_dir().join(format!("millrace-dev-{}", std::process::id())), true),
     };
@@ -85,7 +85,7 @@ pub fn start(mut args: StartArgs) -> i32 {
     if args.with_parent
         && let Err(e) = set_parent_process_death_signal(Some(Signal::TERM))
     {
-        return refuse(&format!("failed to set the parent death signal: {e}"));
+        return report_failure(&format!("failed to set the parent death signal: {e}"));
     }
     if args.standalone {
         args.set.push(STANDALONE.to_owned());
@@ -104,12 +104,12 @@ pub fn start(mut args: StartArgs) -> i32 {
     };
     match config_file::read(&args.config) {
         Ok(text) => run_text(&text, &args.set, args.strict, warn),
-        Err(sentence) => refuse(&sentence),
+        Err(message) => report_failure(&message),
     }
 }
 
-pub(super) fn refuse(sentence: &str) -> i32 {
-    logs::print_message(sentence);
+pub(super) fn report_failure(message: &str) -> i32 {
+    logs::print_message(message);
     1
 }
 
@@ -141,15 +141,15 @@ fn run_text(
     };
     let (config, warnings) = match parsed {
         Ok(parsed) => parsed,
-        Err(sentence) => return refuse(&sentence),
+        Err(message) => return report_failure(&message),
     };
     if let Err(e) = logs::install(config.log_format, &config.log_level) {
-        return refuse(&e);
+        return report_failure(&e);
     }
     warn(&config, warnings);
     match run(config) {
         Ok(()) => 0,
-        Err(sentence) => refuse(&sentence),
+        Err(message) => report_failure(&message),
     }
 }
 
@@ -267,12 +267,12 @@ mod tests {
     #[test]
     fn a_development_broker_rejects_a_directory_with_unrelated_files() {
         let dir = tempfile::tempdir().unwrap();
-        assert!(refuse_foreign(&dir.path().join("new")).is_ok(), "it will be created");
+        assert!(reject_unrelated_files(&dir.path().join("new")).is_ok(), "it will be created");
         fs::create_dir(dir.path().join("lost+found")).unwrap();
-        assert!(refuse_foreign(dir.path()).is_ok());
+        assert!(reject_unrelated_files(dir.path()).is_ok());
         fs::write(dir.path().join("letter.txt"), "").unwrap();
-        assert!(refuse_foreign(dir.path()).is_err());
+        assert!(reject_unrelated_files(dir.path()).is_err());
         fs::write(dir.path().join("meta.properties"), "").unwrap();
-        assert!(refuse_foreign(dir.path()).is_ok(), "it is a node's directory");
+        assert!(reject_unrelated_files(dir.path()).is_ok(), "it is a node's directory");
     }
 }

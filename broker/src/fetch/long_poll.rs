@@ -14,7 +14,7 @@ use futures_util::future::{Either, join_all, select, select_all};
 use runtime::shards::ShardId;
 use runtime::time::Instant;
 
-use super::read::{ReadAnswer, ReadError, ReadLimits, ReadPart};
+use super::read::{ReadError, ReadLimits, ReadPart, ReadResult};
 use super::watch::WatchId;
 use crate::ids::PartitionId;
 use crate::shard::Shard;
@@ -25,7 +25,7 @@ pub type Plan = BTreeMap<ShardId, Rc<[ReadPart]>>;
 /// The result of a fetch.
 pub struct Fetched {
     /// In no particular order; each result carries its slot.
-    pub answers: Vec<ReadAnswer>,
+    pub results: Vec<ReadResult>,
     /// Maximum record bytes in the response: the requested limit, or less if the shard's budget is
     /// short.
     pub bytes_max: usize,
@@ -42,49 +42,49 @@ pub async fn fetch(
 ) -> Fetched {
     let mut gone = std::pin::pin!(gone);
     let parts = plan.values().flat_map(|parts| parts.iter());
-    let of_partitions = parts.map(|part| part.bytes_max.unwrap_or(0)).sum();
+    let partition_limits_sum = parts.map(|part| part.bytes_max.unwrap_or(0)).sum();
     loop {
-        let room = shard.answer_room(limits.bytes_max, of_partitions, plan.len());
-        let (bytes_max, of_each_shard) = (room.bytes_max(), room.of_each_shard());
-        let mut answers =
-            read_all(shard, plan, ReadLimits { bytes_max: of_each_shard, ..limits }).await;
-        drop(room);
+        let budget = shard.response_budget(limits.bytes_max, partition_limits_sum, plan.len());
+        let (bytes_max, shard_bytes_max) = (budget.bytes_max(), budget.shard_bytes_max());
+        let mut results =
+            read_all(shard, plan, ReadLimits { bytes_max: shard_bytes_max, ..limits }).await;
+        drop(budget);
         let wait = limits.deadline.saturating_duration_since(Instant::now());
-        if wait.is_zero() || is_due(&answers, limits.bytes_min) {
-            let answers = answers.into_iter().map(without_those_ahead).collect();
-            return Fetched { answers, bytes_max };
+        if wait.is_zero() || is_due(&results, limits.bytes_min) {
+            let results = results.into_iter().map(reject_if_ahead).collect();
+            return Fetched { results, bytes_max };
         }
-        answers.iter_mut().for_each(drop_records);
+        results.iter_mut().for_each(drop_records);
         let client_is_gone = {
-            let news = std::pin::pin!(wait_for_news(shard, plan, &answers, wait));
-            matches!(select(news, gone.as_mut()).await, Either::Right(_))
+            let changed = std::pin::pin!(wait_for_update(shard, plan, &results, wait));
+            matches!(select(changed, gone.as_mut()).await, Either::Right(_))
         };
         if client_is_gone {
-            return Fetched { answers, bytes_max };
+            return Fetched { results, bytes_max };
         }
     }
 }
 
 /// A waiting fetch holds no records; it reads everything again when it wakes up.
-fn drop_records((_, answer): &mut ReadAnswer) {
-    if let Ok(read) = answer {
+fn drop_records((_, result): &mut ReadResult) {
+    if let Ok(read) = result {
         read.records = Vec::new();
         read.bytes = 0;
     }
 }
 
 /// If a follower has not reached the fetch offset in time, redirects the consumer to the leader.
-fn without_those_ahead((slot, answer): ReadAnswer) -> ReadAnswer {
-    match answer {
+fn reject_if_ahead((slot, result): ReadResult) -> ReadResult {
+    match result {
         Ok(read) if read.is_ahead => (slot, Err(ReadError::NotAvailable)),
-        answer => (slot, answer),
+        result => (slot, result),
     }
 }
 
-fn is_due(answers: &[ReadAnswer], bytes_min: usize) -> bool {
+fn is_due(results: &[ReadResult], bytes_min: usize) -> bool {
     let (mut bytes, mut has_more) = (0, false);
-    for (_, answer) in answers {
-        match answer {
+    for (_, result) in results {
+        match result {
             Ok(read) if read.diverging.is_none() && read.preferred.is_none() => {
                 bytes += read.bytes;
                 has_more |= read.has_more;
@@ -92,10 +92,10 @@ fn is_due(answers: &[ReadAnswer], bytes_min: usize) -> bool {
             _ => return true,
         }
     }
-    answers.is_empty() || bytes >= bytes_min || (has_more && bytes > 0)
+    results.is_empty() || bytes >= bytes_min || (has_more && bytes > 0)
 }
 
-async fn read_all(shard: &Rc<Shard>, plan: &Plan, limits: ReadLimits) -> Vec<ReadAnswer> {
+async fn read_all(shard: &Rc<Shard>, plan: &Plan, limits: ReadLimits) -> Vec<ReadResult> {
     let mut only = plan.iter();
     if let (Some((to, parts)), None) = (only.next(), only.next()) {
         return read_on(shard, *to, parts, limits).await;
@@ -109,7 +109,7 @@ async fn read_on(
     to: ShardId,
     parts: &Rc<[ReadPart]>,
     limits: ReadLimits,
-) -> Vec<ReadAnswer> {
+) -> Vec<ReadResult> {
     if to == shard.id {
         return shard.read_parts(parts, &limits).await;
     }
@@ -119,21 +119,21 @@ async fn read_on(
 }
 
 /// Resolves at the first update from any shard of the plan, or after `wait`. Safe to cancel.
-async fn wait_for_news(shard: &Rc<Shard>, plan: &Plan, answers: &[ReadAnswer], wait: Duration) {
-    let slots = answers.iter().map(|(slot, _)| *slot as usize + 1).max().unwrap_or(0);
+async fn wait_for_update(shard: &Rc<Shard>, plan: &Plan, results: &[ReadResult], wait: Duration) {
+    let slots = results.iter().map(|(slot, _)| *slot as usize + 1).max().unwrap_or(0);
     let mut high_watermarks = vec![-1; slots];
-    for (slot, answer) in answers {
-        high_watermarks[*slot as usize] = answer.as_ref().map_or(-1, |read| read.high_watermark);
+    for (slot, result) in results {
+        high_watermarks[*slot as usize] = result.as_ref().map_or(-1, |read| read.high_watermark);
     }
     let seen = |parts: &[ReadPart]| -> Vec<(PartitionId, i64)> {
         parts.iter().map(|p| (p.partition, high_watermarks[p.slot as usize])).collect()
     };
     let watches = Watches { shard, plan, id: (shard.id, shard.next_watch()) };
-    let news = plan.iter().map(|(to, parts)| {
+    let changed = plan.iter().map(|(to, parts)| {
         let (id, parts) = (watches.id, seen(parts));
         Box::pin(shard.on(*to, move |there| there.watch(id, parts)))
     });
-    let _ = runtime::time::timeout(wait, select_all(news)).await;
+    let _ = runtime::time::timeout(wait, select_all(changed)).await;
 }
 
 /// Guard that ends the watches of one wait, however the wait ends.
@@ -147,7 +147,7 @@ impl Drop for Watches<'_> {
     fn drop(&mut self) {
         let id = self.id;
         for to in self.plan.keys() {
-            self.shard.tell(*to, move |there| there.end_watch(id));
+            self.shard.send_to(*to, move |there| there.end_watch(id));
         }
     }
 }

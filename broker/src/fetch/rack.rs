@@ -28,16 +28,16 @@ pub fn preferred_replica(
     if reader.rack.is_empty() || placement.leader != Some(image.node) {
         return None;
     }
-    let is_there = |node: &NodeId| {
+    let is_in_rack = |node: &NodeId| {
         let node = image.nodes.get(node).filter(|node| !node.fenced);
         node.is_some_and(|node| {
             node.rack.as_deref() == Some(reader.rack) && node.endpoint(reader.listener).is_some()
         })
     };
-    if is_there(&image.node) {
+    if is_in_rack(&image.node) {
         return None;
     }
-    placement.in_sync.iter().copied().filter(is_there).max()
+    placement.in_sync.iter().copied().filter(is_in_rack).max()
 }
 
 #[cfg(test)]
@@ -48,7 +48,7 @@ mod tests {
 
     use super::*;
     use crate::ids::{RaftGroupId, TopicId};
-    use crate::metadata::{BrokerRecord, LedGroup, MetadataRecord, PartitionRecord};
+    use crate::metadata::{BrokerRecord, LeaderAnnouncement, MetadataRecord, PartitionRecord};
 
     /// Nodes 1, 2, ... in these racks, and one topic on all of them. The local node, 1, leads.
     fn image(racks: &[&str]) -> Image {
@@ -85,7 +85,7 @@ mod tests {
 
     fn lead(image: &mut Image, node: i32, term: u64, isr: Option<&[i32]>) {
         let isr = isr.map(|ids| ids.iter().copied().map(NodeId).collect());
-        image.note_leader(LedGroup { group: 1, leader: Some(NodeId(node)), term, isr });
+        image.note_leader(LeaderAnnouncement { group: 1, leader: Some(NodeId(node)), term, isr });
     }
 
     fn prefers(image: &Image, rack: &str) -> Option<i32> {

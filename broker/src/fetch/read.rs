@@ -27,7 +27,7 @@ use crate::partition::{PartitionState, ReadStart};
 use crate::shard::{Partition, Shard};
 
 /// Minimum interval between log messages about unreadable segments.
-const BETWEEN_UNREADABLE: Duration = Duration::from_secs(1);
+const UNREADABLE_LOG_INTERVAL: Duration = Duration::from_secs(1);
 
 /// One partition of a fetch.
 #[derive(Clone, Copy, Debug)]
@@ -121,7 +121,7 @@ pub enum ReadError {
 }
 
 /// The slot of one [`ReadPart`] and its result.
-pub type ReadAnswer = (u32, Result<Read, ReadError>);
+pub type ReadResult = (u32, Result<Read, ReadError>);
 
 impl Shard {
     /// Reads `parts` in order within the limits. Awaits only where segments are read.
@@ -129,19 +129,19 @@ impl Shard {
         self: &Rc<Self>,
         parts: &[ReadPart],
         limits: &ReadLimits,
-    ) -> Vec<ReadAnswer> {
+    ) -> Vec<ReadResult> {
         let mut left = limits.bytes_max;
         let mut first = true;
-        let mut answers = Vec::with_capacity(parts.len());
+        let mut results = Vec::with_capacity(parts.len());
         for part in parts {
-            let answer = self.read_part(part, left, first, limits).await;
-            if let Ok(read) = &answer {
+            let result = self.read_part(part, left, first, limits).await;
+            if let Ok(read) = &result {
                 left = left.saturating_sub(read.bytes);
                 first &= read.bytes == 0;
             }
-            answers.push((part.slot, answer));
+            results.push((part.slot, result));
         }
-        answers
+        results
     }
 
     async fn read_part(
@@ -163,11 +163,11 @@ impl Shard {
         let bytes_max = part.bytes_max.unwrap_or(0).min(left);
         let (mut read, limit) = {
             let state = partition.state.borrow();
-            if !state.leads && (state.coming || !limits.from_any_replica) {
+            if !state.leads && (state.is_adding || !limits.from_any_replica) {
                 return Err(ReadError::NotLeader);
             }
             check_epochs(&state, part)?;
-            let mut read = facts(&state);
+            let mut read = empty_read(&state);
             read.diverging = diverging(&state, part)?;
             if read.diverging.is_some() {
                 return Ok(read);
@@ -236,7 +236,7 @@ impl Shard {
                     if !mutant::is("other-replicas-not-read") =>
                 {
                     // Boxed to keep the future of every fetch small.
-                    Box::pin(self.read_around(partition.id, next, failed)).await?
+                    Box::pin(self.read_from_other_replicas(partition.id, next, failed)).await?
                 }
                 read => read?,
             });
@@ -289,8 +289,8 @@ impl Shard {
                 Err(ReadError::OutOfRange)
             }
             Err(error) => {
-                self.found_unreadable(partition, &error);
-                let corrupt = error.damaged_segment().is_some();
+                self.handle_read_error(partition, &error);
+                let corrupt = error.corrupt_segment().is_some();
                 Err(if corrupt { ReadError::Corrupt } else { ReadError::Storage })
             }
         }
@@ -298,13 +298,13 @@ impl Shard {
 
     /// Handles a failed segment read and schedules the repair of any corruption. Logs at most once
     /// per second and shard, because a consumer may retry the same offset indefinitely.
-    pub(crate) fn found_unreadable(self: &Rc<Self>, partition: &Partition, error: &LogError) {
+    pub(crate) fn handle_read_error(self: &Rc<Self>, partition: &Partition, error: &LogError) {
         self.metrics.segment_read_errors.add(1);
         self.suspect_files(partition, error);
-        if let Some(base_offset) = error.damaged_segment() {
-            self.repair_soon(partition.id, base_offset);
+        if let Some(base_offset) = error.corrupt_segment() {
+            self.schedule_repair(partition.id, base_offset);
         }
-        if self.unreadable_said.is_due(BETWEEN_UNREADABLE) {
+        if self.unreadable_segment_log.is_due(UNREADABLE_LOG_INTERVAL) {
             tracing::error!(partition = partition.name(), %error, "failed to read segment");
         }
     }
@@ -326,7 +326,7 @@ fn end_offset(batches: &[Bytes]) -> Option<i64> {
     Some(last.next_offset())
 }
 
-fn facts(state: &PartitionState) -> Read {
+fn empty_read(state: &PartitionState) -> Read {
     let off = i64::from(mutant::is("high-watermark-too-high"))
         - i64::from(mutant::is("high-watermark-too-low"));
     Read {
@@ -343,7 +343,7 @@ fn facts(state: &PartitionState) -> Read {
 }
 
 fn check_epochs(state: &PartitionState, part: &ReadPart) -> Result<(), ReadError> {
-    let epoch = if state.leads { state.leader_epoch } else { state.told_epoch() };
+    let epoch = if state.leads { state.leader_epoch } else { state.known_epoch() };
     match part.current_leader_epoch {
         // Unlike its offset lookups, Kafka's fetch treats any negative epoch as unset.
         e if e < 0 => Ok(()),

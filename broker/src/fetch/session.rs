@@ -14,7 +14,9 @@
 
 use runtime::collections::HashMap;
 
-use super::session_partitions::{CachedPartition, PartitionKey, Partitions, Told, tell, update};
+use super::session_partitions::{
+    CachedPartition, PartitionKey, Partitions, SentState, record_sent, update,
+};
 use crate::ids::TopicId;
 
 /// `min.incremental.fetch.session.eviction.ms`.
@@ -173,19 +175,19 @@ impl FetchSessions {
 
     /// Records an incremental response in the session and returns the partitions to it. The result
     /// says, for each partition, whether the response must include it.
-    pub fn tell<'a>(
+    pub fn record_sent<'a>(
         &mut self,
         id: i32,
         mut partitions: Partitions,
-        answer: impl IntoIterator<Item = (&'a PartitionKey, Told)>,
+        response: impl IntoIterator<Item = (&'a PartitionKey, SentState)>,
     ) -> Vec<bool> {
         match self.by_id.get_mut(&id).filter(|session| session.lent > 0) {
             Some(session) => {
-                let news = tell(&mut partitions, answer);
+                let changed = record_sent(&mut partitions, response);
                 (session.partitions, session.lent) = (partitions, 0);
-                news
+                changed
             }
-            None => answer.into_iter().map(|_| true).collect(),
+            None => response.into_iter().map(|_| true).collect(),
         }
     }
 
@@ -194,7 +196,7 @@ impl FetchSessions {
     pub fn create(
         &mut self,
         mut partitions: Partitions,
-        told: &[Told],
+        sent: &[SentState],
         uses_topic_ids: bool,
         now_ms: u64,
         mut random: impl FnMut() -> u64,
@@ -203,8 +205,8 @@ impl FetchSessions {
         if !is_kept || !self.make_room(partitions.len(), now_ms) {
             return 0;
         }
-        for (cached, told) in partitions.values_mut().zip(told) {
-            cached.remember(told);
+        for (cached, sent) in partitions.values_mut().zip(sent) {
+            cached.remember(sent);
         }
         let id = loop {
             let id = (random() & 0x7fff_ffff) as i32;
@@ -302,15 +304,15 @@ mod tests {
     }
 
     fn named(indexes: &[i32]) -> Partitions {
-        indexes.iter().map(|i| (key(*i), CachedPartition::asked(0, 1024, -1, -1))).collect()
+        indexes.iter().map(|i| (key(*i), CachedPartition::requested(0, 1024, -1, -1))).collect()
     }
 
-    fn told(high_watermark: i64, bytes: usize) -> Told {
-        Told { high_watermark, log_start_offset: 0, bytes, notable: false, failed: false }
+    fn sent(high_watermark: i64, bytes: usize) -> SentState {
+        SentState { high_watermark, log_start_offset: 0, bytes, notable: false, failed: false }
     }
 
     /// Sends the client's next incremental request.
-    fn ask(sessions: &mut FetchSessions, id: i32) -> Partitions {
+    fn next_request(sessions: &mut FetchSessions, id: i32) -> Partitions {
         let epoch = sessions.by_id[&id].epoch;
         let context = sessions.open(id, epoch, false, Partitions::default(), &[], 0).unwrap();
         let FetchContext::Incremental { partitions, .. } = context else { panic!("{context:?}") };
@@ -318,9 +320,9 @@ mod tests {
     }
 
     /// Responds to the next request with this state of one partition.
-    fn tell_one(sessions: &mut FetchSessions, id: i32, index: i32, told: Told) -> bool {
-        let partitions = ask(sessions, id);
-        sessions.tell(id, partitions, [(&key(index), told)]) == [true]
+    fn send_one(sessions: &mut FetchSessions, id: i32, index: i32, sent: SentState) -> bool {
+        let partitions = next_request(sessions, id);
+        sessions.record_sent(id, partitions, [(&key(index), sent)]) == [true]
     }
 
     fn order(context: &FetchContext) -> Vec<i32> {
@@ -329,8 +331,8 @@ mod tests {
 
     fn opened(sessions: &mut FetchSessions, indexes: &[i32]) -> i32 {
         let all = named(indexes);
-        let answers = vec![told(5, 0); all.len()];
-        sessions.create(all, &answers, false, 0, || 77)
+        let results = vec![sent(5, 0); all.len()];
+        sessions.create(all, &results, false, 0, || 77)
     }
 
     #[test]
@@ -350,26 +352,26 @@ mod tests {
     fn a_session_serves_one_request_at_a_time_and_cannot_migrate_meanwhile() {
         let mut s = FetchSessions::new(2);
         let id = opened(&mut s, &[0, 1]);
-        let partitions = ask(&mut s, id);
+        let partitions = next_request(&mut s, id);
         let second = s.open(id, 2, false, Partitions::default(), &[], 0);
         assert_eq!(second.unwrap_err(), SessionError::InvalidEpoch);
         assert!(s.take(id).is_none());
         assert_eq!(s.partitions(), 2);
-        s.tell(id, partitions, [(&key(0), told(6, 0))]);
-        assert_eq!(ask(&mut s, id).len(), 2);
+        s.record_sent(id, partitions, [(&key(0), sent(6, 0))]);
+        assert_eq!(next_request(&mut s, id).len(), 2);
     }
 
     #[test]
     fn an_incremental_response_includes_only_changed_partitions() {
         let mut s = FetchSessions::new(2);
         let id = opened(&mut s, &[0, 1]);
-        assert!(!tell_one(&mut s, id, 0, told(5, 0)));
-        assert!(tell_one(&mut s, id, 0, told(6, 0)), "the watermark moved");
-        assert!(tell_one(&mut s, id, 0, told(6, 10)), "records count as a change");
-        let error = Told { notable: true, failed: true, ..told(6, 0) };
-        assert!(tell_one(&mut s, id, 0, error));
+        assert!(!send_one(&mut s, id, 0, sent(5, 0)));
+        assert!(send_one(&mut s, id, 0, sent(6, 0)), "the watermark moved");
+        assert!(send_one(&mut s, id, 0, sent(6, 10)), "records count as a change");
+        let error = SentState { notable: true, failed: true, ..sent(6, 0) };
+        assert!(send_one(&mut s, id, 0, error));
         assert!(
-            tell_one(&mut s, id, 0, told(6, 0)),
+            send_one(&mut s, id, 0, sent(6, 0)),
             "after an error the partition is mentioned again"
         );
     }
@@ -379,9 +381,9 @@ mod tests {
         let mut s = FetchSessions::new(2);
         let id = opened(&mut s, &[0, 1, 2, 3]);
         let mut after = |bytes: [usize; 4]| {
-            let partitions = ask(&mut s, id);
+            let partitions = next_request(&mut s, id);
             let keys: Vec<PartitionKey> = partitions.keys().cloned().collect();
-            s.tell(id, partitions, keys.iter().zip(bytes.map(|bytes| told(6, bytes))));
+            s.record_sent(id, partitions, keys.iter().zip(bytes.map(|bytes| sent(6, bytes))));
             keys.iter().map(|key| key.index).collect::<Vec<i32>>()
         };
         assert_eq!(after([10, 0, 10, 0]), [0, 1, 2, 3]);
@@ -406,9 +408,9 @@ mod tests {
         let mut s = FetchSessions::new(1);
         let id = opened(&mut s, &all);
         let keys: Vec<_> = all.iter().map(|index| key(*index)).collect();
-        let partitions = ask(&mut s, id);
-        let mentioned = s.tell(id, partitions, keys.iter().map(|key| (key, told(6, 10))));
-        assert!(mentioned.iter().all(|mentioned| *mentioned));
+        let partitions = next_request(&mut s, id);
+        let included = s.record_sent(id, partitions, keys.iter().map(|key| (key, sent(6, 10))));
+        assert!(included.iter().all(|included| *included));
         let context = s.open(id, 2, false, Partitions::default(), &keys[1..], 0).unwrap();
         assert_eq!(order(&context), [0]);
     }
@@ -425,20 +427,20 @@ mod tests {
     fn a_migrated_session_keeps_its_epoch_order_and_sent_offsets() {
         let (mut here, mut there) = (FetchSessions::new(1), FetchSessions::new(1));
         let id = opened(&mut there, &[0, 1]);
-        tell_one(&mut there, id, 0, told(6, 10));
+        send_one(&mut there, id, 0, sent(6, 10));
         let parts = there.take(id).unwrap().into_parts();
         assert!(there.is_empty());
         here.put(id, Session::from_parts(parts), 0);
-        let partitions = ask(&mut here, id);
+        let partitions = next_request(&mut here, id);
         assert_eq!(partitions.keys().map(|key| key.index).collect::<Vec<_>>(), [1, 0]);
-        let mentioned = here.tell(id, partitions, [(&key(0), told(6, 0))]);
-        assert_eq!(mentioned, [false], "the offsets were already sent");
+        let included = here.record_sent(id, partitions, [(&key(0), sent(6, 0))]);
+        assert_eq!(included, [false], "the offsets were already sent");
     }
 
     #[test]
     fn a_session_that_migrates_to_a_full_cache_is_dropped() {
         let (mut here, mut there) = (FetchSessions::new(1), FetchSessions::new(1));
-        here.create(named(&[0]), &[told(0, 0)], false, 0, || 5);
+        here.create(named(&[0]), &[sent(0, 0)], false, 0, || 5);
         let id = opened(&mut there, &[0]);
         here.put(id, there.take(id).unwrap(), 0);
         assert!(!here.contains(id) && here.contains(5));
@@ -448,15 +450,15 @@ mod tests {
     fn the_total_number_of_cached_partitions_is_bounded() {
         let mut s = FetchSessions { partitions_max: 4, ..FetchSessions::new(9) };
         let id = opened(&mut s, &[0, 1, 2]);
-        let answers = [told(0, 0); 2];
-        assert_eq!(s.create(named(&[0, 1]), &answers, false, 1, || 9), 0, "served without one");
+        let results = [sent(0, 0); 2];
+        assert_eq!(s.create(named(&[0, 1]), &results, false, 1, || 9), 0, "served without one");
         let context = s.open(id, 1, false, named(&[2, 3]), &[], 1).expect("one partition is new");
-        s.tell(id, context.partitions().clone(), []);
+        s.record_sent(id, context.partitions().clone(), []);
         let grown = s.open(id, 2, false, named(&[4]), &[], 1);
         assert_eq!(grown.unwrap_err(), SessionError::NotFound);
         assert!(s.is_empty(), "its client opens another one");
         opened(&mut s, &[0, 1, 2]);
-        assert_eq!(s.create(named(&[0, 1]), &answers, false, EVICTION_MS, || 9), 9);
+        assert_eq!(s.create(named(&[0, 1]), &results, false, EVICTION_MS, || 9), 9);
         assert_eq!(s.len(), 1);
     }
 
@@ -465,10 +467,10 @@ mod tests {
         let long = || {
             let name = "n".repeat(NAME_BYTES_MAX + 1);
             let key = PartitionKey { topic_name: name.into(), ..key(0) };
-            Partitions::from_iter([(key, CachedPartition::asked(0, 1024, -1, -1))])
+            Partitions::from_iter([(key, CachedPartition::requested(0, 1024, -1, -1))])
         };
         let mut s = FetchSessions::new(9);
-        assert_eq!(s.create(long(), &[told(0, 0)], false, 0, || 9), 0, "served without one");
+        assert_eq!(s.create(long(), &[sent(0, 0)], false, 0, || 9), 0, "served without one");
         let id = opened(&mut s, &[0]);
         assert_eq!(s.open(id, 1, false, long(), &[], 0).unwrap_err(), SessionError::NotFound);
         assert!(s.is_empty());
@@ -478,8 +480,8 @@ mod tests {
     fn a_full_cache_opens_no_session_until_one_can_be_evicted() {
         let mut s = FetchSessions::new(1);
         opened(&mut s, &[0]);
-        assert_eq!(s.create(named(&[1]), &[told(0, 0)], false, 1, || 9), 0);
-        assert_eq!(s.create(named(&[1]), &[told(0, 0)], false, EVICTION_MS, || 9), 9);
+        assert_eq!(s.create(named(&[1]), &[sent(0, 0)], false, 1, || 9), 0);
+        assert_eq!(s.create(named(&[1]), &[sent(0, 0)], false, EVICTION_MS, || 9), 9);
         assert_eq!(s.len(), 1);
     }
 }

@@ -32,16 +32,16 @@ pub struct CachedPartition {
     /// Epoch of the last fetched record, -1 if none.
     pub last_fetched_epoch: i32,
     /// High watermark in the last response; -1 forces the partition into the next response.
-    pub told_high_watermark: i64,
+    pub sent_high_watermark: i64,
     /// Log start offset in the last response.
-    pub told_log_start_offset: i64,
+    pub sent_log_start_offset: i64,
     /// Whether the last response had records of this partition.
     returned_records: bool,
 }
 
 impl CachedPartition {
     /// A newly requested partition, for which nothing has been sent yet.
-    pub fn asked(
+    pub fn requested(
         fetch_offset: i64,
         bytes_max: i32,
         current_leader_epoch: i32,
@@ -52,26 +52,26 @@ impl CachedPartition {
             bytes_max,
             current_leader_epoch,
             last_fetched_epoch,
-            told_high_watermark: -1,
-            told_log_start_offset: -1,
+            sent_high_watermark: -1,
+            sent_log_start_offset: -1,
             returned_records: false,
         }
     }
 
     /// Records the state being sent and returns whether the response must include the partition.
-    fn tell(&mut self, told: &Told) -> bool {
-        let news = told.bytes > 0
-            || told.notable
-            || self.told_high_watermark != told.high_watermark
-            || self.told_log_start_offset != told.log_start_offset;
-        self.remember(told);
-        news
+    fn record_sent(&mut self, sent: &SentState) -> bool {
+        let changed = sent.bytes > 0
+            || sent.notable
+            || self.sent_high_watermark != sent.high_watermark
+            || self.sent_log_start_offset != sent.log_start_offset;
+        self.remember(sent);
+        changed
     }
 
-    pub(super) fn remember(&mut self, told: &Told) {
-        self.returned_records = told.bytes > 0;
-        self.told_high_watermark = if told.failed { -1 } else { told.high_watermark };
-        self.told_log_start_offset = told.log_start_offset;
+    pub(super) fn remember(&mut self, sent: &SentState) {
+        self.returned_records = sent.bytes > 0;
+        self.sent_high_watermark = if sent.failed { -1 } else { sent.high_watermark };
+        self.sent_log_start_offset = sent.log_start_offset;
     }
 }
 
@@ -86,7 +86,7 @@ pub mod hash {
 
 /// The part of a partition's response that the session tracks.
 #[derive(Clone, Copy, Debug)]
-pub struct Told {
+pub struct SentState {
     /// High watermark in the response.
     pub high_watermark: i64,
     /// Log start offset in the response.
@@ -102,15 +102,15 @@ pub struct Told {
 
 /// Adds or updates the partitions listed in an incremental request and removes the forgotten ones.
 pub(super) fn update(partitions: &mut Partitions, named: Partitions, forgotten: &[PartitionKey]) {
-    for (key, asked) in named {
+    for (key, requested) in named {
         match partitions.get_mut(&key) {
             Some(cached) => {
-                let told = (cached.told_high_watermark, cached.told_log_start_offset);
-                *cached = asked;
-                (cached.told_high_watermark, cached.told_log_start_offset) = told;
+                let sent = (cached.sent_high_watermark, cached.sent_log_start_offset);
+                *cached = requested;
+                (cached.sent_high_watermark, cached.sent_log_start_offset) = sent;
             }
             None => {
-                partitions.insert(key, asked);
+                partitions.insert(key, requested);
             }
         }
     }
@@ -127,18 +127,18 @@ pub(super) fn update(partitions: &mut Partitions, named: Partitions, forgotten: 
 
 /// Records a response and moves the partitions that returned records to the end of the order.
 /// Returns, for each partition, whether the response must include it.
-pub(super) fn tell<'a>(
+pub(super) fn record_sent<'a>(
     partitions: &mut Partitions,
-    answer: impl IntoIterator<Item = (&'a PartitionKey, Told)>,
+    response: impl IntoIterator<Item = (&'a PartitionKey, SentState)>,
 ) -> Vec<bool> {
     let mut any_returned_records = false;
-    let mut tell = |(key, told): (&PartitionKey, Told)| {
-        any_returned_records |= told.bytes > 0;
-        partitions.get_mut(key).is_none_or(|cached| cached.tell(&told))
+    let mut record_sent = |(key, sent): (&PartitionKey, SentState)| {
+        any_returned_records |= sent.bytes > 0;
+        partitions.get_mut(key).is_none_or(|cached| cached.record_sent(&sent))
     };
-    let news = answer.into_iter().map(&mut tell).collect();
+    let changed = response.into_iter().map(&mut record_sent).collect();
     if any_returned_records {
         partitions.sort_by(|_, a, _, b| a.returned_records.cmp(&b.returned_records));
     }
-    news
+    changed
 }

@@ -47,7 +47,7 @@ impl Shard {
                 signal.fire();
                 break;
             }
-            state.waiters.wait_news(&signal);
+            state.waiters.wait_for_change(&signal);
         }
         self.watches.borrow_mut().insert(id, Watch { signal: signal.clone(), parts });
         async move {

@@ -19,9 +19,9 @@ use record::BatchError;
 use rpc::{CallError, PeerId};
 use runtime::time::Instant;
 
+use super::coordinator_shard::CoordinatorShard;
 use super::registry::settings;
 use super::replay::Replay;
-use super::seat::Seat;
 use crate::fetch::ReadError;
 use crate::ids::{NodeId, PartitionId};
 use crate::shard::Shard;
@@ -31,7 +31,7 @@ const READ_BYTES: usize = 1 << 20;
 /// Interval between attempts while segments cannot be read.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 /// Attempts before corrupt records are skipped. Meanwhile a disk may recover or a replica return.
-const ATTEMPTS_OVER_DAMAGE: u32 = 10;
+const ATTEMPTS_BEFORE_SKIPPING: u32 = 10;
 
 /// Why loading a partition failed.
 #[derive(Debug, thiserror::Error)]
@@ -46,31 +46,31 @@ enum LoadError {
 
 impl LoadError {
     /// Whether the stored data is corrupt.
-    fn is_damage(&self) -> bool {
+    fn is_corruption(&self) -> bool {
         matches!(self, LoadError::Read(ReadError::Corrupt) | LoadError::Batch(_))
     }
 
     /// Whether the error comes from this node's files, so that another replica may succeed.
-    fn is_of_files(&self) -> bool {
-        self.is_damage() || matches!(self, LoadError::Read(ReadError::Storage))
+    fn is_local_storage_error(&self) -> bool {
+        self.is_corruption() || matches!(self, LoadError::Read(ReadError::Storage))
     }
 }
 
 /// The replica that a partition is read from.
 #[derive(Clone, Copy, Debug)]
 enum Source {
-    Here,
+    Local,
     Replica(PeerId),
     /// The local replica, skipping corrupt ranges.
-    WhatIsLeft,
+    LocalSkippingCorrupt,
 }
 
-impl Seat {
+impl CoordinatorShard {
     /// Loads and opens the coordinator. Retries while the partition cannot be read.
     pub(super) async fn load(self: Rc<Self>, shard: Rc<Shard>) {
         let began = Instant::now();
         for attempt in 1.. {
-            match self.read(&shard, attempt >= ATTEMPTS_OVER_DAMAGE).await {
+            match self.read(&shard, attempt >= ATTEMPTS_BEFORE_SKIPPING).await {
                 Ok(coordinator) => {
                     tracing::debug!(
                         partition = ?self.partition,
@@ -99,8 +99,8 @@ impl Seat {
         shard: &Rc<Shard>,
         is_last_resort: bool,
     ) -> Result<GroupCoordinator, LoadError> {
-        let unreadable = match self.read_from(shard, Source::Here).await {
-            Err(error) if error.is_of_files() => error,
+        let unreadable = match self.read_from(shard, Source::Local).await {
+            Err(error) if error.is_local_storage_error() => error,
             read => return read,
         };
         let is_live = |replica: &PeerId| shard.image().is_live(NodeId(replica.node));
@@ -115,8 +115,8 @@ impl Seat {
                 return read;
             }
         }
-        match is_last_resort && unreadable.is_damage() {
-            true => self.read_from(shard, Source::WhatIsLeft).await,
+        match is_last_resort && unreadable.is_corruption() {
+            true => self.read_from(shard, Source::LocalSkippingCorrupt).await,
             false => Err(unreadable),
         }
     }
@@ -139,14 +139,14 @@ impl Seat {
         let mut replay = Replay { coordinator, log_start_offset: start, offset: start };
         while replay.offset < end {
             let before = replay.offset;
-            match (self.read_on(shard, source, &mut replay).await, source) {
+            match (self.replay_next(shard, source, &mut replay).await, source) {
                 (Ok(()), _) if replay.offset > before => {}
                 // The other replica may not have the newest records yet.
-                (Ok(()), Source::Replica(_)) => source = Source::Here,
+                (Ok(()), Source::Replica(_)) => source = Source::Local,
                 // Compaction has removed the rest.
                 (Ok(()), _) => break,
-                (Err(error), Source::WhatIsLeft) if error.is_damage() => {
-                    replay.offset = self.behind_damage(shard, replay.offset, end).await;
+                (Err(error), Source::LocalSkippingCorrupt) if error.is_corruption() => {
+                    replay.offset = self.skip_corruption(shard, replay.offset, end).await;
                 }
                 (Err(error), _) => return Err(error),
             }
@@ -156,7 +156,7 @@ impl Seat {
     }
 
     /// Reads and replays the next batches.
-    async fn read_on(
+    async fn replay_next(
         &self,
         shard: &Rc<Shard>,
         source: Source,
@@ -165,47 +165,47 @@ impl Seat {
         let (partition, offset) = (self.partition, replay.offset);
         let chunks = match source {
             Source::Replica(from) => {
-                vec![shard.read_elsewhere(from, partition, offset).await?]
+                vec![shard.read_from_replica(from, partition, offset).await?]
             }
-            Source::Here | Source::WhatIsLeft => {
-                read_here(shard, partition, offset, READ_BYTES).await?
+            Source::Local | Source::LocalSkippingCorrupt => {
+                read_local(shard, partition, offset, READ_BYTES).await?
             }
         };
         chunks.iter().try_for_each(|chunk| replay.batches(shard, chunk))?;
         Ok(())
     }
 
-    /// The first offset after `damaged` at which a valid batch can be read, or `end`.
+    /// The first offset after `corrupt` at which a valid batch can be read, or `end`.
     ///
     /// The extent of the corruption is not recorded, so this uses an exponential search followed by
     /// a binary search.
-    async fn behind_damage(&self, shard: &Rc<Shard>, damaged: i64, end: i64) -> i64 {
-        let (mut lost, mut sound) = (damaged, damaged + 1);
-        while sound < end && !self.is_sound(shard, sound).await {
-            lost = sound;
-            sound = end.min(sound + (sound - damaged));
+    async fn skip_corruption(&self, shard: &Rc<Shard>, corrupt: i64, end: i64) -> i64 {
+        let (mut lost, mut valid) = (corrupt, corrupt + 1);
+        while valid < end && !self.is_readable(shard, valid).await {
+            lost = valid;
+            valid = end.min(valid + (valid - corrupt));
         }
-        while sound - lost > 1 {
-            let middle = lost + (sound - lost) / 2;
-            match self.is_sound(shard, middle).await {
-                true => sound = middle,
+        while valid - lost > 1 {
+            let middle = lost + (valid - lost) / 2;
+            match self.is_readable(shard, middle).await {
+                true => valid = middle,
                 false => lost = middle,
             }
         }
         tracing::error!(
-            partition = ?self.partition, from = damaged, to = sound,
+            partition = ?self.partition, from = corrupt, to = valid,
             "no replica can read these offsets; the group records stored there are lost"
         );
-        sound
+        valid
     }
 
-    async fn is_sound(&self, shard: &Rc<Shard>, offset: i64) -> bool {
-        read_here(shard, self.partition, offset, 1).await.is_ok()
+    async fn is_readable(&self, shard: &Rc<Shard>, offset: i64) -> bool {
+        read_local(shard, self.partition, offset, 1).await.is_ok()
     }
 }
 
 /// Reads local batches from `offset`. Returns at least one, if any exists.
-async fn read_here(
+async fn read_local(
     shard: &Rc<Shard>,
     partition: PartitionId,
     offset: i64,

@@ -7,14 +7,14 @@
 //!
 //! Source: Kafka's `GroupCoordinatorService` and `CoordinatorRuntime`.
 
-mod commit_patience;
+mod commit_deadlines;
+mod coordinator_shard;
 mod load;
 mod offsets_replication;
 mod offsets_topic;
 mod outbox;
 mod registry;
 mod replay;
-mod seat;
 
 pub(crate) use offsets_replication::run_offsets_replication_loop;
 pub use offsets_topic::OFFSETS_TOPIC;

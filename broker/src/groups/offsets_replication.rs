@@ -11,8 +11,8 @@ use runtime::time::sleep;
 
 use super::OFFSETS_TOPIC;
 use crate::ids::PartitionId;
+use crate::log_rate_limiter::LogRateLimiter;
 use crate::metadata::{Image, MetadataRecord, Placer, place_partitions};
-use crate::seldom::Seldom;
 use crate::shard::{Change, Shard};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -50,7 +50,7 @@ impl Watch {
 /// Runs as long as the metadata shard.
 pub(crate) async fn run_offsets_replication_loop(shard: Rc<Shard>) {
     let wanted = usize::try_from(shard.node.config.offsets_topic_replication_factor).unwrap_or(1);
-    let (mut watch, warned) = (Watch::default(), Seldom::default());
+    let (mut watch, warned) = (Watch::default(), LogRateLimiter::default());
     loop {
         // The topic is seen as it is created, before an operator can have lowered its factor.
         match shard.image().topic(OFFSETS_TOPIC).is_some() {
@@ -84,7 +84,7 @@ pub(crate) async fn run_offsets_replication_loop(shard: Rc<Shard>) {
 async fn raise(shard: &Rc<Shard>, wanted: usize) {
     let change = move |image: &Image| {
         let records = reassignments(image, wanted).unwrap_or_default();
-        Change { answer: !records.is_empty(), records }
+        Change { response: !records.is_empty(), records }
     };
     match shard.change_metadata(change).await {
         Ok(true) => tracing::info!("raising the replication factor of {OFFSETS_TOPIC} to {wanted}"),
@@ -98,7 +98,7 @@ fn short_partitions(image: &Image, wanted: usize) -> Vec<PartitionId> {
     let Some(topic) = image.topic(OFFSETS_TOPIC) else { return Vec::new() };
     let short = (0..).zip(topic.partitions.iter()).filter_map(|(index, partition)| {
         let id = PartitionId { topic: topic.id, index };
-        let group = image.move_of(id).map_or(partition.group, |moving| moving.to);
+        let group = image.reassignment_of(id).map_or(partition.group, |moving| moving.to);
         (image.voters(group).len() < wanted).then_some(id)
     });
     short.collect()
@@ -113,7 +113,7 @@ fn can_place(image: &Image, wanted: usize) -> bool {
 /// the balance of leaders into account. A reassignment in progress is left alone.
 fn reassignments(image: &Image, wanted: usize) -> Option<Vec<MetadataRecord>> {
     let mut short = short_partitions(image, wanted);
-    short.retain(|id| image.move_of(*id).is_none());
+    short.retain(|id| image.reassignment_of(*id).is_none());
     if short.is_empty() {
         return None;
     }
@@ -127,8 +127,13 @@ fn reassignments(image: &Image, wanted: usize) -> Option<Vec<MetadataRecord>> {
         if !replicas.iter().all(|node| image.is_live(*node)) {
             return None;
         }
-        let to = placer.place_move(image.group_of(id)?, replicas)?;
-        moves.push(MetadataRecord::BeginMove { topic: id.topic, index: id.index, to, id: 0 });
+        let to = placer.place_reassignment(image.group_of(id)?, replicas)?;
+        moves.push(MetadataRecord::BeginReassignment {
+            topic: id.topic,
+            index: id.index,
+            to,
+            id: 0,
+        });
     }
     records.extend(placer.take_created());
     records.extend(moves);

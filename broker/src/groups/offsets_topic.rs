@@ -12,10 +12,10 @@ use crate::shard::{Change, ChangeError, Shard};
 pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
 
 /// Minimum interval between warnings about missing nodes, which every client retry would repeat.
-const BETWEEN_MISSING: Duration = Duration::from_secs(60);
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Longest that the request which creates the topic waits for its leaders to be elected.
-const LEADERS_MAX: Duration = Duration::from_secs(1);
+const LEADER_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// The placement of a group's coordinator, or `None` while the topic does not exist.
 pub(super) fn coordinator_of(image: &Image, group_id: &str) -> Option<PartitionPlacement> {
@@ -52,22 +52,22 @@ impl Shard {
         let missing = self
             .change_metadata(move |image| {
                 if image.topic(OFFSETS_TOPIC).is_some() {
-                    return Change { records: Vec::new(), answer: None };
+                    return Change { records: Vec::new(), response: None };
                 }
                 // A voter that has not registered yet may turn out to be a broker.
                 let expected = voters.iter().filter(|id| !image.nodes.contains_key(id)).count();
                 let replicas = wanted.clamp(1, (image.brokers().count() + expected).max(1));
                 let placed = place_partitions(image, partitions as usize, replicas);
                 let Some((mut records, partitions)) = placed else {
-                    return Change { records: Vec::new(), answer: Some(replicas) };
+                    return Change { records: Vec::new(), response: Some(replicas) };
                 };
                 let name = OFFSETS_TOPIC.to_owned();
                 records.push(MetadataRecord::CreateTopic { topic, name, partitions, configs });
-                Change { records, answer: None }
+                Change { records, response: None }
             })
             .await?;
         if let Some(replicas) = missing
-            && self.groups.nodes_missing_said.is_due(BETWEEN_MISSING)
+            && self.groups.missing_nodes_warning.is_due(WARNING_INTERVAL)
         {
             tracing::warn!(
                 "consumer groups are unavailable until {replicas} nodes can host replicas of \
@@ -75,7 +75,7 @@ impl Shard {
             );
         }
         let created = self.image().topic(OFFSETS_TOPIC).map(|topic| topic.id);
-        self.leaders_known(created.as_slice(), LEADERS_MAX).await;
+        self.leaders_known(created.as_slice(), LEADER_WAIT_MAX).await;
         Ok(())
     }
 }

@@ -4,7 +4,7 @@ use protocol::ErrorCode;
 use protocol::api_versions::{Feature, is_software_name, response};
 use protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 
-use super::Call;
+use super::RequestContext;
 use crate::metadata::FormatVersion;
 
 /// First version in which a client sends its software name and version.
@@ -25,12 +25,12 @@ pub(super) fn features(format: FormatVersion) -> [Feature; 2] {
 }
 
 /// Handles an ApiVersions request of a supported version.
-pub async fn handle(call: Call, request: ApiVersionsRequest) -> ApiVersionsResponse {
+pub async fn handle(ctx: RequestContext, request: ApiVersionsRequest) -> ApiVersionsResponse {
     let names = [&request.client_software_name, &request.client_software_version];
-    if call.version() >= SOFTWARE_NAME_FROM && !names.iter().all(|name| is_software_name(name)) {
+    if ctx.version() >= SOFTWARE_NAME_FROM && !names.iter().all(|name| is_software_name(name)) {
         return ApiVersionsResponse::default().with_error_code(ErrorCode::InvalidRequest.code());
     }
     // The format version is the only level that changes, and it only grows: it serves as the epoch.
-    let format = call.shard.image().format_version();
-    response(call.version(), &features(format), i64::from(format.0) - 1)
+    let format = ctx.shard.image().format_version();
+    response(ctx.version(), &features(format), i64::from(format.0) - 1)
 }

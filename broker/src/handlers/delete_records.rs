@@ -14,17 +14,18 @@ use protocol::messages::delete_records_response::{
 };
 use protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse, TopicName};
 
-use super::Call;
+use super::RequestContext;
 use super::scatter::scatter;
 use crate::error_codes::KafkaCode;
 
 /// Handles a DeleteRecords request.
-pub async fn handle(call: Call, request: DeleteRecordsRequest) -> DeleteRecordsResponse {
-    let image = call.shard.image();
+pub async fn handle(ctx: RequestContext, request: DeleteRecordsRequest) -> DeleteRecordsResponse {
+    let image = ctx.shard.image();
     let timeout = Duration::from_millis(request.timeout_ms.max(0) as u64);
     let mut wanted: BTreeMap<&TopicName, BTreeMap<i32, i64>> = BTreeMap::new();
     for topic in request.topics.iter().filter(|topic| !topic.partitions.is_empty()) {
-        let offsets = topic.partitions.iter().map(|asked| (asked.partition_index, asked.offset));
+        let offsets =
+            topic.partitions.iter().map(|requested| (requested.partition_index, requested.offset));
         wanted.entry(&topic.name).or_default().extend(offsets);
     }
     let mut orders = Vec::new();
@@ -42,12 +43,12 @@ pub async fn handle(call: Call, request: DeleteRecordsRequest) -> DeleteRecordsR
                 }
                 (None, _) => ErrorCode::UnknownTopicOrPartition,
             };
-            partitions.push(answer(index, error, -1));
+            partitions.push(partition_result(index, error, -1));
         }
         let result = DeleteRecordsTopicResult::default().with_name(name.clone());
         topics.push(result.with_partitions(partitions));
     }
-    let done = scatter(&call.shard, orders, move |shard, parts| async move {
+    let done = scatter(&ctx.shard, orders, move |shard, parts| async move {
         // Run concurrently, so that they share commits.
         let moves = parts.into_iter().map(|(place, (id, before))| {
             let moved = shard.delete_records(id, before, timeout);
@@ -58,14 +59,20 @@ pub async fn handle(call: Call, request: DeleteRecordsRequest) -> DeleteRecordsR
     for ((t, p), moved) in done.await {
         let slot = &mut topics[t].partitions[p];
         *slot = match moved {
-            Ok(low_watermark) => answer(slot.partition_index, ErrorCode::None, low_watermark),
-            Err(e) => answer(slot.partition_index, e.cause.code(), e.low_watermark),
+            Ok(low_watermark) => {
+                partition_result(slot.partition_index, ErrorCode::None, low_watermark)
+            }
+            Err(e) => partition_result(slot.partition_index, e.cause.code(), e.low_watermark),
         };
     }
     DeleteRecordsResponse::default().with_topics(topics)
 }
 
-fn answer(index: i32, error: ErrorCode, low_watermark: i64) -> DeleteRecordsPartitionResult {
+fn partition_result(
+    index: i32,
+    error: ErrorCode,
+    low_watermark: i64,
+) -> DeleteRecordsPartitionResult {
     DeleteRecordsPartitionResult::default()
         .with_partition_index(index)
         .with_error_code(error.code())

@@ -5,31 +5,34 @@ use protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use protocol::messages::{BrokerId, DescribeClusterRequest, DescribeClusterResponse};
 use protocol::{ErrorCode, StrBytes};
 
-use super::{Call, authorized_operations};
+use super::{RequestContext, authorized_operations};
 
 const BROKERS: i8 = 1;
 const CONTROLLERS: i8 = 2;
 
 /// Handles a DescribeCluster request. Client listeners are always broker endpoints, never
 /// controller endpoints.
-pub async fn handle(call: Call, request: DescribeClusterRequest) -> DescribeClusterResponse {
+pub async fn handle(
+    ctx: RequestContext,
+    request: DescribeClusterRequest,
+) -> DescribeClusterResponse {
     match request.endpoint_type {
         BROKERS => {}
         CONTROLLERS => {
             let message = "The request was sent to an endpoint of type BROKER, but we wanted an \
                            endpoint of type CONTROLLER";
-            return refuse(ErrorCode::MismatchedEndpointType, message.into());
+            return reject(ErrorCode::MismatchedEndpointType, message.into());
         }
         other => {
             let message = format!("Unsupported endpoint type {other}");
-            return refuse(ErrorCode::UnsupportedEndpointType, message);
+            return reject(ErrorCode::UnsupportedEndpointType, message);
         }
     }
-    let image = call.shard.image();
+    let image = ctx.shard.image();
     let brokers =
         image.nodes.iter().filter(|(_, node)| !node.fenced || request.include_fenced_brokers);
     let brokers = brokers.filter_map(|(id, node)| {
-        let (host, port) = node.endpoint(&call.connection.listener)?;
+        let (host, port) = node.endpoint(&ctx.connection.listener)?;
         let rack = node.rack.as_deref();
         let broker = DescribeClusterBroker::default()
             .with_broker_id(BrokerId(id.0))
@@ -41,7 +44,7 @@ pub async fn handle(call: Call, request: DescribeClusterRequest) -> DescribeClus
     });
     let mut response = DescribeClusterResponse::default()
         .with_cluster_id(StrBytes::from_string(image.cluster_id.to_string()))
-        .with_controller_id(BrokerId(image.controller_node(&call.connection.listener).0))
+        .with_controller_id(BrokerId(image.controller_node(&ctx.connection.listener).0))
         .with_brokers(brokers.collect());
     if request.include_cluster_authorized_operations {
         response.cluster_authorized_operations = authorized_operations::CLUSTER;
@@ -49,7 +52,7 @@ pub async fn handle(call: Call, request: DescribeClusterRequest) -> DescribeClus
     response
 }
 
-fn refuse(error: ErrorCode, message: String) -> DescribeClusterResponse {
+fn reject(error: ErrorCode, message: String) -> DescribeClusterResponse {
     DescribeClusterResponse::default()
         .with_error_code(error.code())
         .with_error_message(Some(StrBytes::from_string(message)))

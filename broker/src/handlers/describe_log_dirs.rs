@@ -14,15 +14,18 @@ use protocol::messages::describe_log_dirs_response::{
 use protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse, TopicName};
 use protocol::{ErrorCode, StrBytes};
 
-use super::Call;
+use super::RequestContext;
 use crate::ids::PartitionId;
 use crate::shard::Shard;
 
 /// Handles a DescribeLogDirs request.
-pub async fn handle(call: Call, request: DescribeLogDirsRequest) -> DescribeLogDirsResponse {
-    let shard = &call.shard;
+pub async fn handle(
+    ctx: RequestContext,
+    request: DescribeLogDirsRequest,
+) -> DescribeLogDirsResponse {
+    let shard = &ctx.shard;
     let dir = &shard.node.config.data_dir;
-    let asked: Option<BTreeSet<(&str, i32)>> = request.topics.as_ref().map(|topics| {
+    let requested: Option<BTreeSet<(&str, i32)>> = request.topics.as_ref().map(|topics| {
         let pairs = topics
             .iter()
             .flat_map(|topic| topic.partitions.iter().map(|index| (&**topic.topic, *index)));
@@ -35,7 +38,7 @@ pub async fn handle(call: Call, request: DescribeLogDirsRequest) -> DescribeLogD
     let result = DescribeLogDirsResult::default()
         .with_error_code(ErrorCode::None.code())
         .with_log_dir(StrBytes::from_string(dir.display().to_string()))
-        .with_topics(topics(shard, asked).await)
+        .with_topics(topics(shard, requested).await)
         .with_total_bytes(total)
         .with_usable_bytes(usable);
     DescribeLogDirsResponse::default().with_results(vec![result])
@@ -43,14 +46,15 @@ pub async fn handle(call: Call, request: DescribeLogDirsRequest) -> DescribeLogD
 
 async fn topics(
     shard: &Rc<Shard>,
-    asked: Option<BTreeSet<(&str, i32)>>,
+    requested: Option<BTreeSet<(&str, i32)>>,
 ) -> Vec<DescribeLogDirsTopic> {
     let image = shard.image();
     let sizes = shard.shards().map(|to| shard.on(to, |there| async move { sizes(&there) }));
     let mut by_topic: BTreeMap<&str, Vec<DescribeLogDirsPartition>> = BTreeMap::new();
     for (id, bytes) in join_all(sizes).await.into_iter().flatten() {
         let Some(topic) = image.topic_by_id(id.topic) else { continue };
-        if asked.as_ref().is_none_or(|asked| asked.contains(&(&*topic.name, id.index))) {
+        if requested.as_ref().is_none_or(|requested| requested.contains(&(&*topic.name, id.index)))
+        {
             let partition = DescribeLogDirsPartition::default()
                 .with_partition_index(id.index)
                 .with_partition_size(saturated(bytes));

@@ -15,16 +15,19 @@ use protocol::messages::describe_producers_response::{
 use protocol::messages::{DescribeProducersRequest, DescribeProducersResponse, ProducerId};
 use protocol::{ErrorCode, StrBytes};
 
-use super::Call;
+use super::RequestContext;
 use super::scatter::scatter;
 use super::topics::is_valid_name;
 use crate::error_codes::KafkaCode;
 use crate::partition::ActiveProducer;
 
 /// Handles a DescribeProducers request.
-pub async fn handle(call: Call, request: DescribeProducersRequest) -> DescribeProducersResponse {
-    let image = call.shard.image();
-    let (mut questions, mut seen) = (Vec::new(), BTreeSet::new());
+pub async fn handle(
+    ctx: RequestContext,
+    request: DescribeProducersRequest,
+) -> DescribeProducersResponse {
+    let image = ctx.shard.image();
+    let (mut queries, mut seen) = (Vec::new(), BTreeSet::new());
     let mut topics = Vec::with_capacity(request.topics.len());
     for (t, topic) in request.topics.iter().enumerate() {
         let known = image.topic(&topic.name);
@@ -34,20 +37,21 @@ pub async fn handle(call: Call, request: DescribeProducersRequest) -> DescribePr
             let error = match located {
                 Some((id, _)) if !seen.insert(id) => continue,
                 Some((id, shard)) => {
-                    questions.push((shard, ((t, partitions.len()), id)));
+                    queries.push((shard, ((t, partitions.len()), id)));
                     ErrorCode::None
                 }
                 None if !is_valid_name(&topic.name) => ErrorCode::InvalidTopicException,
                 None => ErrorCode::UnknownTopicOrPartition,
             };
             // Kafka sends a message with a topic error, but not with a partition error.
-            let words = known.is_none().then(|| StrBytes::from_string(error.name().to_owned()));
-            partitions.push(partition(*index, error).with_error_message(words));
+            let error_message =
+                known.is_none().then(|| StrBytes::from_string(error.name().to_owned()));
+            partitions.push(partition(*index, error).with_error_message(error_message));
         }
-        let answer = TopicResponse::default().with_name(topic.name.clone());
-        topics.push(answer.with_partitions(partitions));
+        let entry = TopicResponse::default().with_name(topic.name.clone());
+        topics.push(entry.with_partitions(partitions));
     }
-    let found = scatter(&call.shard, questions, |shard, parts| async move {
+    let found = scatter(&ctx.shard, queries, |shard, parts| async move {
         parts.into_iter().map(|(place, id)| (place, shard.active_producers(id))).collect()
     });
     for ((t, p), found) in found.await {

@@ -4,14 +4,14 @@
 //! Any node handles the request, just as any Kafka broker forwards it to the leader. The request
 //! must name exactly `__cluster_metadata-0`, as in `KafkaRaftClient.handleDescribeQuorumRequest`.
 
-use protocol::messages::describe_quorum_request::TopicData as AskedTopic;
+use protocol::messages::describe_quorum_request::TopicData as RequestedTopic;
 use protocol::messages::describe_quorum_response::{
     Listener, Node, PartitionData, ReplicaState, TopicData,
 };
 use protocol::messages::{BrokerId, DescribeQuorumRequest, DescribeQuorumResponse, TopicName};
 use protocol::{ErrorCode, StrBytes, Uuid};
 
-use super::Call;
+use super::RequestContext;
 use crate::cluster::{QuorumReport, ReplicaReport};
 use crate::shard::METADATA_SHARD;
 
@@ -22,18 +22,18 @@ const CONTROLLER: &str = "CONTROLLER";
 const NODES_FROM: i16 = 2;
 
 /// Handles a DescribeQuorum request.
-pub async fn handle(call: Call, request: DescribeQuorumRequest) -> DescribeQuorumResponse {
-    let version = call.version();
+pub async fn handle(ctx: RequestContext, request: DescribeQuorumRequest) -> DescribeQuorumResponse {
+    let version = ctx.version();
     if !asks_for_metadata(&request.topics) {
-        return refuse(&request.topics, ErrorCode::UnknownTopicOrPartition, version);
+        return reject(&request.topics, ErrorCode::UnknownTopicOrPartition, version);
     }
-    match call.shard.on(METADATA_SHARD, |there| there.describe_quorum()).await {
+    match ctx.shard.on(METADATA_SHARD, |there| there.describe_quorum()).await {
         Some(report) => describe(&report, version),
-        None => refuse(&request.topics, ErrorCode::NotLeaderOrFollower, version),
+        None => reject(&request.topics, ErrorCode::NotLeaderOrFollower, version),
     }
 }
 
-fn asks_for_metadata(topics: &[AskedTopic]) -> bool {
+fn asks_for_metadata(topics: &[RequestedTopic]) -> bool {
     let [topic] = topics else { return false };
     matches!(&topic.partitions[..], [one] if one.partition_index == 0)
         && **topic.topic_name == *TOPIC
@@ -81,14 +81,15 @@ fn node(replica: &ReplicaReport) -> Node {
         .with_listeners(replica.peer.iter().map(listener).collect())
 }
 
-fn refuse(topics: &[AskedTopic], error: ErrorCode, version: i16) -> DescribeQuorumResponse {
-    let topic = |topic: &AskedTopic| {
+fn reject(topics: &[RequestedTopic], error: ErrorCode, version: i16) -> DescribeQuorumResponse {
+    let topic = |topic: &RequestedTopic| {
         let partition = |index| {
-            let refused =
+            let rejected =
                 PartitionData::default().with_partition_index(index).with_error_code(error.code());
             match version >= NODES_FROM {
-                true => refused.with_error_message(Some(StrBytes::from_static_str(words(error)))),
-                false => refused,
+                true => rejected
+                    .with_error_message(Some(StrBytes::from_static_str(error_message(error)))),
+                false => rejected,
             }
         };
         let partitions = topic.partitions.iter().map(|one| partition(one.partition_index));
@@ -100,7 +101,7 @@ fn refuse(topics: &[AskedTopic], error: ErrorCode, version: i16) -> DescribeQuor
 }
 
 /// The error message sent with `error`.
-fn words(error: ErrorCode) -> &'static str {
+fn error_message(error: ErrorCode) -> &'static str {
     match error {
         ErrorCode::UnknownTopicOrPartition => {
             "Only partition 0 of __cluster_metadata has a quorum to describe."

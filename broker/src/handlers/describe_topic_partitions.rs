@@ -16,26 +16,26 @@ use protocol::messages::{
 use protocol::{ErrorCode, StrBytes, Uuid};
 
 use super::topics::is_valid_name;
-use super::{Call, authorized_operations};
+use super::{RequestContext, authorized_operations};
 use crate::ids::NodeId;
 use crate::metadata::{INTERNAL_TOPICS, Image, Topic};
 
 /// Handles a DescribeTopicPartitions request.
 pub async fn handle(
-    call: Call,
+    ctx: RequestContext,
     request: DescribeTopicPartitionsRequest,
 ) -> DescribeTopicPartitionsResponse {
-    let image = call.shard.image();
+    let image = ctx.shard.image();
     let Some(names) = names(&image, &request) else {
-        return refuse(&request, ErrorCode::InvalidRequest);
+        return reject(&request, ErrorCode::InvalidRequest);
     };
     if request.cursor.is_none() && names.contains("") {
         // Kafka treats an empty name as the cursor's topic, and fails as there is no cursor.
-        return refuse(&request, ErrorCode::UnknownServerError);
+        return reject(&request, ErrorCode::UnknownServerError);
     }
-    let limit_max = call.shard.node.config.limits.topic_partitions_page_max;
-    let asked = usize::try_from(request.response_partition_limit).unwrap_or(0);
-    let limit = asked.min(limit_max).max(1);
+    let limit_max = ctx.shard.node.config.limits.topic_partitions_page_max;
+    let requested = usize::try_from(request.response_partition_limit).unwrap_or(0);
+    let limit = requested.min(limit_max).max(1);
     page(&image, names, request.cursor.as_ref(), limit, request.topics.is_empty())
 }
 
@@ -105,7 +105,7 @@ fn describe(
         let placement = image.placement(topic, index as i32)?;
         let ids =
             |nodes: &[NodeId]| -> Vec<BrokerId> { nodes.iter().map(|n| BrokerId(n.0)).collect() };
-        let replicas = image.shown_replicas(placement.id, &placement.replicas);
+        let replicas = image.reported_replicas(placement.id, &placement.replicas);
         let offline = image.offline_replicas(&placement);
         let leader = image.serving_leader(&placement);
         let error = match leader {
@@ -144,14 +144,14 @@ fn unknown(name: &str) -> DescribeTopicPartitionsResponseTopic {
         .with_topic_authorized_operations(authorized_operations::TOPIC)
 }
 
-fn refuse(
+fn reject(
     request: &DescribeTopicPartitionsRequest,
     error: ErrorCode,
 ) -> DescribeTopicPartitionsResponse {
-    let topics = request.topics.iter().map(|asked| {
+    let topics = request.topics.iter().map(|requested| {
         DescribeTopicPartitionsResponseTopic::default()
             .with_error_code(error.code())
-            .with_name(Some(asked.name.clone()))
+            .with_name(Some(requested.name.clone()))
     });
     DescribeTopicPartitionsResponse::default().with_topics(topics.collect())
 }

@@ -18,8 +18,8 @@ use protocol::messages::{ElectLeadersRequest, ElectLeadersResponse, TopicName};
 use protocol::{ErrorCode, StrBytes};
 use runtime::time::{Instant, sleep};
 
-use super::Call;
-use super::topics::as_said_back;
+use super::RequestContext;
+use super::topics::echoed_name;
 use crate::ids::{NodeId, RaftGroupId};
 use crate::metadata::{Image, PartitionRecord, RaftGroupView, Topic};
 
@@ -33,70 +33,74 @@ const WAIT_MIN: Duration = Duration::from_secs(2);
 /// Maximum wait for elections.
 const WAIT_MAX: Duration = Duration::from_secs(30);
 /// Interval between checks of the current leaders.
-const LOOK_AGAIN: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// Interval between retries of a leadership transfer; Raft aborts one after an election timeout.
-const ASK_AGAIN: Duration = Duration::from_millis(1500);
+const TRANSFER_RETRY_INTERVAL: Duration = Duration::from_millis(1500);
 
 /// The action to take for a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Verdict {
+enum Action {
     /// No action; respond with this code.
     Done(ErrorCode),
     /// Transfer the group's leadership to the preferred replica.
-    HandOver(RaftGroupId),
+    Transfer(RaftGroupId),
     /// Wait for the group's ongoing election.
     Await(RaftGroupId),
 }
 
 /// A requested topic, possibly without partitions.
-struct AskedTopic {
+struct RequestedTopic {
     name: TopicName,
-    partitions: Vec<Asked>,
+    partitions: Vec<RequestedPartition>,
 }
 
 /// A requested partition.
-struct Asked {
+struct RequestedPartition {
     index: i32,
-    verdict: Verdict,
+    action: Action,
     /// Replaces the error's default message.
     message: Option<String>,
 }
 
 /// Handles an ElectLeaders request.
-pub async fn handle(call: Call, request: ElectLeadersRequest) -> ElectLeadersResponse {
+pub async fn handle(ctx: RequestContext, request: ElectLeadersRequest) -> ElectLeadersResponse {
     let kind = request.election_type;
     if kind != PREFERRED && kind != UNCLEAN {
-        return refuse(&request, call.version());
+        return reject(&request, ctx.version());
     }
-    let image = call.shard.image();
-    let asked: Vec<AskedTopic> = match &request.topic_partitions {
+    let image = ctx.shard.image();
+    let requested: Vec<RequestedTopic> = match &request.topic_partitions {
         Some(topics) => topics.iter().map(|topic| named(&image, topic, kind)).collect(),
         None => image.topics().map(|topic| whole(&image, topic, kind)).collect(),
     };
     let limit = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
-    elect(&call, &asked, limit.clamp(WAIT_MIN, WAIT_MAX)).await;
-    answer(&call.shard.image(), asked, request.topic_partitions.is_none())
+    elect(&ctx, &requested, limit.clamp(WAIT_MIN, WAIT_MAX)).await;
+    build_response(&ctx.shard.image(), requested, request.topic_partitions.is_none())
 }
 
-fn named(image: &Image, topic: &TopicPartitions, kind: i8) -> AskedTopic {
-    let judged = |index: &i32| {
-        let (verdict, message) = match group_of(image, &topic.topic, *index) {
-            Ok((id, group)) => (judge(image, id, group, kind), None),
-            Err(message) => (Verdict::Done(ErrorCode::UnknownTopicOrPartition), Some(message)),
+fn named(image: &Image, topic: &TopicPartitions, kind: i8) -> RequestedTopic {
+    let action_for = |index: &i32| {
+        let (action, message) = match group_of(image, &topic.topic, *index) {
+            Ok((id, group)) => (choose_action(image, id, group, kind), None),
+            Err(message) => (Action::Done(ErrorCode::UnknownTopicOrPartition), Some(message)),
         };
-        Asked { index: *index, verdict, message }
+        RequestedPartition { index: *index, action, message }
     };
-    let partitions = topic.partitions.iter().map(judged).collect();
-    AskedTopic { name: topic.topic.clone(), partitions }
+    let partitions = topic.partitions.iter().map(action_for).collect();
+    RequestedTopic { name: topic.topic.clone(), partitions }
 }
 
-fn whole(image: &Image, topic: &Topic, kind: i8) -> AskedTopic {
-    let judged = |(index, partition): (i32, &PartitionRecord)| {
+fn whole(image: &Image, topic: &Topic, kind: i8) -> RequestedTopic {
+    let action_for = |(index, partition): (i32, &PartitionRecord)| {
         let group = image.groups.get(&partition.group)?;
-        Some(Asked { index, verdict: judge(image, partition.group, group, kind), message: None })
+        Some(RequestedPartition {
+            index,
+            action: choose_action(image, partition.group, group, kind),
+            message: None,
+        })
     };
-    let partitions = (0..).zip(topic.partitions.iter()).filter_map(judged).collect();
-    AskedTopic { name: TopicName(StrBytes::from_string(topic.name.to_string())), partitions }
+    let partitions = (0..).zip(topic.partitions.iter()).filter_map(action_for).collect();
+    RequestedTopic { name: TopicName(StrBytes::from_string(topic.name.to_string())), partitions }
 }
 
 fn group_of<'a>(
@@ -106,67 +110,71 @@ fn group_of<'a>(
 ) -> Result<(RaftGroupId, &'a RaftGroupView), String> {
     let name: &str = topic;
     let known = image.topic(name);
-    let known = known.ok_or_else(|| format!("No such topic as {}", as_said_back(name)))?;
+    let known = known.ok_or_else(|| format!("No such topic as {}", echoed_name(name)))?;
     let partition = usize::try_from(index).ok().and_then(|i| known.partitions.get(i));
     let group = partition.map(|partition| partition.group);
     let view = group.and_then(|id| Some((id, image.groups.get(&id)?)));
     view.ok_or_else(|| format!("No such partition as {name}-{index}"))
 }
 
-fn judge(image: &Image, id: RaftGroupId, group: &RaftGroupView, kind: i8) -> Verdict {
+fn choose_action(image: &Image, id: RaftGroupId, group: &RaftGroupView, kind: i8) -> Action {
     let leader = group.leader.filter(|leader| image.is_live(*leader));
     let preferred = group.voters[0];
     let live = group.voters.iter().filter(|voter| image.is_live(**voter)).count();
     let can_elect = 2 * live > group.voters.len();
     match (kind, leader) {
-        (UNCLEAN, Some(_)) => Verdict::Done(ErrorCode::ElectionNotNeeded),
-        (UNCLEAN, None) if can_elect => Verdict::Await(id),
-        (UNCLEAN, None) => Verdict::Done(ErrorCode::EligibleLeadersNotAvailable),
-        (_, Some(leader)) if leader == preferred => Verdict::Done(ErrorCode::ElectionNotNeeded),
+        (UNCLEAN, Some(_)) => Action::Done(ErrorCode::ElectionNotNeeded),
+        (UNCLEAN, None) if can_elect => Action::Await(id),
+        (UNCLEAN, None) => Action::Done(ErrorCode::EligibleLeadersNotAvailable),
+        (_, Some(leader)) if leader == preferred => Action::Done(ErrorCode::ElectionNotNeeded),
         (_, Some(leader))
             if image.offline.count(id, preferred) > image.offline.count(id, leader) =>
         {
-            Verdict::Done(ErrorCode::PreferredLeaderNotAvailable)
+            Action::Done(ErrorCode::PreferredLeaderNotAvailable)
         }
         (_, Some(_)) if image.is_live(preferred) && group.in_sync().contains(&preferred) => {
-            Verdict::HandOver(id)
+            Action::Transfer(id)
         }
-        _ => Verdict::Done(ErrorCode::PreferredLeaderNotAvailable),
+        _ => Action::Done(ErrorCode::PreferredLeaderNotAvailable),
     }
 }
 
 /// Starts the leadership transfers and waits for them and for ongoing elections.
-async fn elect(call: &Call, asked: &[AskedTopic], limit: Duration) {
+async fn elect(ctx: &RequestContext, requested: &[RequestedTopic], limit: Duration) {
     // Per group, the earliest time for the next transfer request; `None` to only wait.
     let mut waiting: BTreeMap<RaftGroupId, Option<Instant>> = BTreeMap::new();
-    for one in asked.iter().flat_map(|topic| &topic.partitions) {
-        match one.verdict {
-            Verdict::HandOver(group) => waiting.insert(group, Some(Instant::now())),
-            Verdict::Await(group) => waiting.insert(group, None),
-            Verdict::Done(_) => None,
+    for one in requested.iter().flat_map(|topic| &topic.partitions) {
+        match one.action {
+            Action::Transfer(group) => waiting.insert(group, Some(Instant::now())),
+            Action::Await(group) => waiting.insert(group, None),
+            Action::Done(_) => None,
         };
     }
-    let give_up = Instant::now() + limit;
+    let deadline = Instant::now() + limit;
     loop {
-        let image = call.shard.image();
-        waiting.retain(|group, ask| {
-            image.groups.get(group).is_some_and(|view| !is_elected(&image, view, ask.is_some()))
+        let image = ctx.shard.image();
+        waiting.retain(|group, transfer_at| {
+            image
+                .groups
+                .get(group)
+                .is_some_and(|view| !is_elected(&image, view, transfer_at.is_some()))
         });
-        for (group, ask) in &mut waiting {
+        for (group, transfer_at) in &mut waiting {
             let now = Instant::now();
-            let Some(view) = image.groups.get(group).filter(|_| ask.is_some_and(|at| at <= now))
+            let Some(view) =
+                image.groups.get(group).filter(|_| transfer_at.is_some_and(|at| at <= now))
             else {
                 continue;
             };
             if let Some(leader) = view.leader {
-                call.shard.ask_to_hand_over(leader, *group, view.voters[0]).await;
+                ctx.shard.request_leadership_transfer(leader, *group, view.voters[0]).await;
             }
-            *ask = Some(now + ASK_AGAIN);
+            *transfer_at = Some(now + TRANSFER_RETRY_INTERVAL);
         }
-        if waiting.is_empty() || Instant::now() >= give_up {
+        if waiting.is_empty() || Instant::now() >= deadline {
             return;
         }
-        sleep(LOOK_AGAIN).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -178,19 +186,23 @@ fn is_elected(image: &Image, group: &RaftGroupView, by_preference: bool) -> bool
 }
 
 /// As in Kafka, a request for all partitions omits those that already have the desired leader.
-fn answer(image: &Image, asked: Vec<AskedTopic>, asks_all: bool) -> ElectLeadersResponse {
-    let result = |one: Asked| {
-        let error = outcome(image, one.verdict);
+fn build_response(
+    image: &Image,
+    requested: Vec<RequestedTopic>,
+    asks_all: bool,
+) -> ElectLeadersResponse {
+    let result = |one: RequestedPartition| {
+        let error = outcome(image, one.action);
         let message = one.message.or_else(|| text_of(error).map(str::to_owned));
-        let told = !asks_all || error != ErrorCode::ElectionNotNeeded;
-        told.then(|| {
+        let is_included = !asks_all || error != ErrorCode::ElectionNotNeeded;
+        is_included.then(|| {
             PartitionResult::default()
                 .with_partition_id(one.index)
                 .with_error_code(error.code())
                 .with_error_message(message.map(StrBytes::from_string))
         })
     };
-    let topics = asked.into_iter().map(|topic| {
+    let topics = requested.into_iter().map(|topic| {
         ReplicaElectionResult::default()
             .with_topic(topic.name)
             .with_partition_result(topic.partitions.into_iter().filter_map(result).collect())
@@ -198,16 +210,16 @@ fn answer(image: &Image, asked: Vec<AskedTopic>, asks_all: bool) -> ElectLeaders
     ElectLeadersResponse::default().with_replica_election_results(topics.collect())
 }
 
-fn outcome(image: &Image, verdict: Verdict) -> ErrorCode {
+fn outcome(image: &Image, action: Action) -> ErrorCode {
     let elected = |group, by_preference| {
         image.groups.get(&group).is_some_and(|view| is_elected(image, view, by_preference))
     };
-    match verdict {
-        Verdict::Done(error) => error,
-        Verdict::HandOver(group) if elected(group, true) => ErrorCode::None,
-        Verdict::HandOver(_) => ErrorCode::PreferredLeaderNotAvailable,
-        Verdict::Await(group) if elected(group, false) => ErrorCode::None,
-        Verdict::Await(_) => ErrorCode::EligibleLeadersNotAvailable,
+    match action {
+        Action::Done(error) => error,
+        Action::Transfer(group) if elected(group, true) => ErrorCode::None,
+        Action::Transfer(_) => ErrorCode::PreferredLeaderNotAvailable,
+        Action::Await(group) if elected(group, false) => ErrorCode::None,
+        Action::Await(_) => ErrorCode::EligibleLeadersNotAvailable,
     }
 }
 
@@ -223,7 +235,7 @@ fn text_of(error: ErrorCode) -> Option<&'static str> {
     }
 }
 
-fn refuse(request: &ElectLeadersRequest, version: i16) -> ElectLeadersResponse {
+fn reject(request: &ElectLeadersRequest, version: i16) -> ElectLeadersResponse {
     let message = format!("Unknown election type {}", request.election_type);
     let error = ErrorCode::InvalidRequest.code();
     let partition = |index: &i32| {
@@ -250,7 +262,7 @@ mod tests {
 
     use super::*;
     use crate::ids::TopicId;
-    use crate::metadata::{BrokerRecord, LedGroup, MetadataRecord};
+    use crate::metadata::{BrokerRecord, LeaderAnnouncement, MetadataRecord};
     use config::NodeConfig;
 
     const GROUP: RaftGroupId = RaftGroupId(4);
@@ -276,31 +288,31 @@ mod tests {
         let isr = voters.iter().copied().filter(|node| image.is_live(*node)).collect();
         image.apply(&MetadataRecord::CreateRaftGroup { group: GROUP, voters }).unwrap();
         let leader = leader.map(NodeId);
-        image.note_leader(LedGroup { group: GROUP.0, leader, term: 5, isr: Some(isr) });
+        image.note_leader(LeaderAnnouncement { group: GROUP.0, leader, term: 5, isr: Some(isr) });
         image
     }
 
-    fn judged(leader: Option<i32>, fenced: &[i32], kind: i8) -> Verdict {
+    fn action_for(leader: Option<i32>, fenced: &[i32], kind: i8) -> Action {
         let image = image(leader, fenced);
-        judge(&image, GROUP, &image.groups[&GROUP], kind)
+        choose_action(&image, GROUP, &image.groups[&GROUP], kind)
     }
 
     #[test]
     fn leadership_is_transferred_to_a_live_in_sync_preferred_replica() {
-        let not_there = Verdict::Done(ErrorCode::PreferredLeaderNotAvailable);
-        assert_eq!(judged(Some(1), &[], PREFERRED), Verdict::HandOver(GROUP));
-        assert_eq!(judged(Some(1), &[2], PREFERRED), not_there);
-        assert_eq!(judged(None, &[], PREFERRED), not_there);
-        let needless = Verdict::Done(ErrorCode::ElectionNotNeeded);
-        assert_eq!(judged(Some(2), &[], PREFERRED), needless);
+        let not_there = Action::Done(ErrorCode::PreferredLeaderNotAvailable);
+        assert_eq!(action_for(Some(1), &[], PREFERRED), Action::Transfer(GROUP));
+        assert_eq!(action_for(Some(1), &[2], PREFERRED), not_there);
+        assert_eq!(action_for(None, &[], PREFERRED), not_there);
+        let needless = Action::Done(ErrorCode::ElectionNotNeeded);
+        assert_eq!(action_for(Some(2), &[], PREFERRED), needless);
     }
 
     #[test]
     fn an_unclean_election_requires_a_majority() {
-        let needless = Verdict::Done(ErrorCode::ElectionNotNeeded);
-        assert_eq!(judged(Some(1), &[2], UNCLEAN), needless);
-        assert_eq!(judged(Some(2), &[2], UNCLEAN), Verdict::Await(GROUP));
-        let none = Verdict::Done(ErrorCode::EligibleLeadersNotAvailable);
-        assert_eq!(judged(Some(2), &[2, 3], UNCLEAN), none);
+        let needless = Action::Done(ErrorCode::ElectionNotNeeded);
+        assert_eq!(action_for(Some(1), &[2], UNCLEAN), needless);
+        assert_eq!(action_for(Some(2), &[2], UNCLEAN), Action::Await(GROUP));
+        let none = Action::Done(ErrorCode::EligibleLeadersNotAvailable);
+        assert_eq!(action_for(Some(2), &[2, 3], UNCLEAN), none);
     }
 }

@@ -11,14 +11,14 @@ use bytes::Bytes;
 use protocol::fetch::{DivergingEpoch, FetchRequestView, FetchResponseWriter, PartitionData};
 use protocol::produce::CurrentLeader;
 use protocol::{ErrorCode, Uuid};
-use server::{Charge, Reply};
+use server::{MemoryPermit, Reply};
 
-use super::Call;
+use super::RequestContext;
 use super::leader_hints::LeaderHints;
 use crate::error_codes::KafkaCode;
 use crate::fetch::{
     self, CachedPartition, FetchContext, Fetched, PartitionKey, Partitions, Plan, Read, ReadLimits,
-    ReadPart, Reader, Told, preferred_replica,
+    ReadPart, Reader, SentState, preferred_replica,
 };
 use crate::ids::TopicId;
 use crate::metadata::Image;
@@ -26,43 +26,47 @@ use crate::metadata::Image;
 /// Consumers may read from followers from this version on.
 const ANY_REPLICA_FROM: i16 = 11;
 /// Approximate memory that a waiting fetch holds per partition.
-const PARTITION_BYTES: usize =
-    size_of::<(PartitionKey, CachedPartition)>() + size_of::<Answer>() + size_of::<ReadPart>();
+const PARTITION_BYTES: usize = size_of::<(PartitionKey, CachedPartition)>()
+    + size_of::<PartitionResponse>()
+    + size_of::<ReadPart>();
 
 /// One partition of the response.
-struct Answer {
+struct PartitionResponse {
     key: PartitionKey,
     result: Result<Read, ErrorCode>,
 }
 
 /// Handles a Fetch request. While waiting for records it holds only the parsed partitions, not the
 /// request frame, which may carry another 100 MiB of ignored bytes.
-pub async fn handle(mut call: Call, body: Bytes, mut charge: Charge) -> Reply {
-    let partitions_max = call.shard.node.config.limits.request_partitions_max;
-    let request = match FetchRequestView::parse(body, call.version(), partitions_max) {
+pub async fn handle(mut ctx: RequestContext, body: Bytes, mut permit: MemoryPermit) -> Reply {
+    let partitions_max = ctx.shard.node.config.limits.request_partitions_max;
+    let request = match FetchRequestView::parse(body, ctx.version(), partitions_max) {
         Ok(request) => request,
         Err(e) => return Reply::close(e.to_string()),
     };
     if !(0..=1).contains(&request.isolation_level) {
-        return refuse_whole(&call, &request, ErrorCode::UnknownServerError);
+        return reject_request(&ctx, &request, ErrorCode::UnknownServerError);
     }
-    call.shard.bring_session(request.session_id).await;
-    let context = match open_session(&call, &request) {
+    ctx.shard.migrate_session(request.session_id).await;
+    let context = match open_session(&ctx, &request) {
         Ok(context) => context,
-        Err(code) => return session_error(&call, code),
+        Err(code) => return session_error(&ctx, code),
     };
-    let (mut answers, plan, limits) = prepare(&call, &request, context.partitions());
+    let (mut results, plan, limits) = prepare(&ctx, &request, context.partitions());
     drop(request);
-    call.header.detach();
-    charge.shrink(context.partitions().len() * PARTITION_BYTES);
-    read(&call, &plan, limits, context.partitions(), &mut answers).await;
-    let frame = write_answer(&call, limits.read_committed, context, answers);
-    call.shard.metrics.fetch_requests.add(1);
-    call.shard.metrics.fetch_latency.record(call.received.elapsed());
+    ctx.header.detach();
+    permit.shrink(context.partitions().len() * PARTITION_BYTES);
+    read(&ctx, &plan, limits, context.partitions(), &mut results).await;
+    let frame = write_response(&ctx, limits.read_committed, context, results);
+    ctx.shard.metrics.fetch_requests.add(1);
+    ctx.shard.metrics.fetch_latency.record(ctx.received.elapsed());
     Reply::segments(frame)
 }
 
-fn open_session(call: &Call, request: &FetchRequestView) -> Result<FetchContext, ErrorCode> {
+fn open_session(
+    ctx: &RequestContext,
+    request: &FetchRequestView,
+) -> Result<FetchContext, ErrorCode> {
     let by_id = request.names_topics_by_id();
     let key = |name: &Rc<str>, id: Uuid, index| PartitionKey {
         topic_id: TopicId(*id.as_bytes()),
@@ -73,13 +77,13 @@ fn open_session(call: &Call, request: &FetchRequestView) -> Result<FetchContext,
     for topic in request.topics() {
         let name: Rc<str> = topic.name.into();
         for p in topic.partitions() {
-            let asked = CachedPartition::asked(
+            let requested = CachedPartition::requested(
                 p.fetch_offset,
                 p.partition_max_bytes,
                 p.current_leader_epoch,
                 p.last_fetched_epoch,
             );
-            named.insert(key(&name, topic.topic_id, p.partition), asked);
+            named.insert(key(&name, topic.topic_id, p.partition), requested);
         }
     }
     let mut forgotten = Vec::new();
@@ -87,8 +91,8 @@ fn open_session(call: &Call, request: &FetchRequestView) -> Result<FetchContext,
         let name: Rc<str> = topic.name.into();
         forgotten.extend(topic.partitions().map(|index| key(&name, topic.topic_id, index)));
     }
-    let now_ms = call.shard.clock_ms().max(0) as u64;
-    let mut sessions = call.shard.sessions.borrow_mut();
+    let now_ms = ctx.shard.clock_ms().max(0) as u64;
+    let mut sessions = ctx.shard.sessions.borrow_mut();
     let (id, epoch) = (request.session_id, request.session_epoch);
     let opened = sessions.open(id, epoch, by_id, named, &forgotten, now_ms);
     opened.map_err(|e| e.code())
@@ -100,16 +104,16 @@ fn open_session(call: &Call, request: &FetchRequestView) -> Result<FetchContext,
 /// As in Kafka, an unknown partition does not end the wait for the others; otherwise a consumer
 /// assigned a deleted partition would poll in a busy loop.
 fn prepare(
-    call: &Call,
+    ctx: &RequestContext,
     request: &FetchRequestView,
     partitions: &Partitions,
-) -> (Vec<Answer>, Plan, ReadLimits) {
-    let image = call.shard.image();
+) -> (Vec<PartitionResponse>, Plan, ReadLimits) {
+    let image = ctx.shard.image();
     let mut plan: std::collections::BTreeMap<_, Vec<ReadPart>> = Default::default();
-    let mut answers = Vec::with_capacity(partitions.len());
-    let reader = Reader { rack: request.rack_id(), listener: &call.connection.listener };
-    let selects = call.shard.node.config.rack_aware_reads && !reader.rack.is_empty();
-    for (slot, (key, asked)) in partitions.iter().enumerate() {
+    let mut results = Vec::with_capacity(partitions.len());
+    let reader = Reader { rack: request.rack_id(), listener: &ctx.connection.listener };
+    let selects = ctx.shard.node.config.rack_aware_reads && !reader.rack.is_empty();
+    for (slot, (key, requested)) in partitions.iter().enumerate() {
         let located = match locate(&image, request, key) {
             // Replicas replicate through Raft, so a follower fetch never comes from a replica.
             Ok(_) if request.replica_id >= 0 => Err(ErrorCode::NotLeaderOrFollower),
@@ -124,31 +128,32 @@ fn prepare(
                     preferred,
                     slot: slot as u32,
                     partition: id,
-                    offset: asked.fetch_offset,
-                    bytes_max: usize::try_from(asked.bytes_max).ok(),
-                    current_leader_epoch: asked.current_leader_epoch,
-                    last_fetched_epoch: asked.last_fetched_epoch,
+                    offset: requested.fetch_offset,
+                    bytes_max: usize::try_from(requested.bytes_max).ok(),
+                    current_leader_epoch: requested.current_leader_epoch,
+                    last_fetched_epoch: requested.last_fetched_epoch,
                 });
                 Err(ErrorCode::UnknownServerError)
             }
             Err(code) => Err(code),
         };
-        answers.push(Answer { key: key.clone(), result });
+        results.push(PartitionResponse { key: key.clone(), result });
     }
     let plan: Plan = plan.into_iter().map(|(to, parts)| (to, parts.into())).collect();
     let bytes_max = request.max_bytes.clamp(0, i32::MAX) as usize;
-    let of_node = &call.shard.node.config.limits;
-    let bytes_max = bytes_max.min(of_node.fetch_bytes_max);
+    let node_limits = &ctx.shard.node.config.limits;
+    let bytes_max = bytes_max.min(node_limits.fetch_bytes_max);
     // Capped because a disconnect goes unnoticed if the client has pipelined another request.
-    let wait = Duration::from_millis(request.max_wait_ms.max(0) as u64).min(of_node.idle_timeout);
+    let wait =
+        Duration::from_millis(request.max_wait_ms.max(0) as u64).min(node_limits.idle_timeout);
     let limits = ReadLimits {
         bytes_max,
         bytes_min: (request.min_bytes.max(0) as usize).min(bytes_max),
         read_committed: request.isolation_level == 1,
         from_any_replica: request.version() >= ANY_REPLICA_FROM,
-        deadline: call.received + wait,
+        deadline: ctx.received + wait,
     };
-    (answers, plan, limits)
+    (results, plan, limits)
 }
 
 /// From this version on clients know KAFKA_STORAGE_ERROR.
@@ -156,37 +161,37 @@ const STORAGE_ERROR_FROM: i16 = 6;
 
 /// Executes the plan, waiting as the request specifies.
 async fn read(
-    call: &Call,
+    ctx: &RequestContext,
     plan: &Plan,
     limits: ReadLimits,
     partitions: &Partitions,
-    answers: &mut [Answer],
+    results: &mut [PartitionResponse],
 ) {
-    let Fetched { answers: read, bytes_max } =
-        fetch::fetch(&call.shard, plan, limits, call.connection.gone()).await;
+    let Fetched { results: read, bytes_max } =
+        fetch::fetch(&ctx.shard, plan, limits, ctx.connection.gone()).await;
     for (slot, result) in read {
-        answers[slot as usize].result = result.map_err(|error| match error.code() {
+        results[slot as usize].result = result.map_err(|error| match error.code() {
             // Older clients do not know this error and would treat it as fatal.
-            ErrorCode::KafkaStorageError if call.version() < STORAGE_ERROR_FROM => {
+            ErrorCode::KafkaStorageError if ctx.version() < STORAGE_ERROR_FROM => {
                 ErrorCode::NotLeaderOrFollower
             }
             code => code,
         });
     }
     if plan.len() > 1 {
-        trim(answers, partitions, bytes_max);
+        trim(results, partitions, bytes_max);
     }
 }
 
 /// Enforces the limits across shards. Shards read concurrently, each up to the whole limit and each
 /// with one batch that may exceed it (KIP-74). Records beyond the total limit, or beyond a later
-/// partition's limit, are left for the next fetch. `answers` is in the order of `partitions`.
-fn trim(answers: &mut [Answer], partitions: &Partitions, bytes_max: usize) {
+/// partition's limit, are left for the next fetch. `results` is in the order of `partitions`.
+fn trim(results: &mut [PartitionResponse], partitions: &Partitions, bytes_max: usize) {
     let mut total = 0;
-    for (answer, asked) in answers.iter_mut().zip(partitions.values()) {
-        let Ok(read) = &mut answer.result else { continue };
-        let of_partition = usize::try_from(asked.bytes_max).unwrap_or(0);
-        if total > 0 && (total + read.bytes > bytes_max || read.bytes > of_partition) {
+    for (response, requested) in results.iter_mut().zip(partitions.values()) {
+        let Ok(read) = &mut response.result else { continue };
+        let partition_limit = usize::try_from(requested.bytes_max).unwrap_or(0);
+        if total > 0 && (total + read.bytes > bytes_max || read.bytes > partition_limit) {
             read.records.clear();
             read.bytes = 0;
         }
@@ -206,78 +211,82 @@ fn locate(
     image.locate(topic, key.index).ok_or(ErrorCode::UnknownTopicOrPartition)
 }
 
-fn told(answer: &Answer) -> Told {
-    match &answer.result {
-        Ok(read) => Told {
+fn sent(response: &PartitionResponse) -> SentState {
+    match &response.result {
+        Ok(read) => SentState {
             high_watermark: read.high_watermark,
             log_start_offset: read.log_start_offset,
             bytes: read.bytes,
             notable: read.diverging.is_some() || read.preferred.is_some(),
             failed: false,
         },
-        Err(_) => {
-            Told { high_watermark: -1, log_start_offset: -1, bytes: 0, notable: true, failed: true }
-        }
+        Err(_) => SentState {
+            high_watermark: -1,
+            log_start_offset: -1,
+            bytes: 0,
+            notable: true,
+            failed: true,
+        },
     }
 }
 
-fn write_answer(
-    call: &Call,
+fn write_response(
+    ctx: &RequestContext,
     read_committed: bool,
     context: FetchContext,
-    mut answers: Vec<Answer>,
+    mut results: Vec<PartitionResponse>,
 ) -> Vec<Bytes> {
-    let mut sessions = call.shard.sessions.borrow_mut();
+    let mut sessions = ctx.shard.sessions.borrow_mut();
     let session_id = match context {
         FetchContext::Sessionless(_) => 0,
         FetchContext::Incremental { id, partitions } => {
-            let answer = answers.iter().map(|answer| (&answer.key, told(answer)));
-            let mut mentioned = sessions.tell(id, partitions, answer).into_iter();
-            answers.retain(|_| mentioned.next().unwrap_or(true));
+            let response = results.iter().map(|response| (&response.key, sent(response)));
+            let mut included = sessions.record_sent(id, partitions, response).into_iter();
+            results.retain(|_| included.next().unwrap_or(true));
             id
         }
         FetchContext::Full { partitions, uses_topic_ids } => {
-            let all: Vec<Told> = answers.iter().map(told).collect();
-            let now_ms = call.shard.clock_ms().max(0) as u64;
+            let all: Vec<SentState> = results.iter().map(sent).collect();
+            let now_ms = ctx.shard.clock_ms().max(0) as u64;
             sessions.create(partitions, &all, uses_topic_ids, now_ms, runtime::random::u64)
         }
     };
-    call.shard.metrics.fetch_sessions.set(sessions.len() as u64);
+    ctx.shard.metrics.fetch_sessions.set(sessions.len() as u64);
     drop(sessions);
-    let same_topic = |a: &Answer, b: &Answer| {
+    let same_topic = |a: &PartitionResponse, b: &PartitionResponse| {
         a.key.topic_id == b.key.topic_id && a.key.topic_name == b.key.topic_name
     };
-    let topics = answers.chunk_by(same_topic).count();
-    let (version, correlation_id) = (call.version(), call.header.correlation_id);
+    let topics = results.chunk_by(same_topic).count();
+    let (version, correlation_id) = (ctx.version(), ctx.header.correlation_id);
     let mut writer =
         FetchResponseWriter::new(version, correlation_id, 0, ErrorCode::None, session_id, topics);
     let mut bytes = 0;
-    let image = call.shard.image();
-    let mut hints = LeaderHints::new(&image, &call.connection.listener);
-    for topic in answers.chunk_by(same_topic) {
+    let image = ctx.shard.image();
+    let mut hints = LeaderHints::new(&image, &ctx.connection.listener);
+    for topic in results.chunk_by(same_topic) {
         let key = &topic[0].key;
         writer.topic(&key.topic_name, Uuid::from_bytes(key.topic_id.0), topic.len());
-        for answer in topic {
-            let leader = answer.result.as_ref().err().and_then(|code| {
+        for response in topic {
+            let leader = response.result.as_ref().err().and_then(|code| {
                 let known =
                     image.topic_by_id(key.topic_id).or_else(|| image.topic(&key.topic_name));
-                hints.hint(known.map(|topic| &**topic), answer.key.index, *code)
+                hints.hint(known.map(|topic| &**topic), response.key.index, *code)
             });
-            bytes += write_partition(&mut writer, answer, read_committed, leader);
+            bytes += write_partition(&mut writer, response, read_committed, leader);
         }
     }
-    call.shard.metrics.fetch_bytes.add(bytes as u64);
+    ctx.shard.metrics.fetch_bytes.add(bytes as u64);
     writer.finish(&hints.endpoints())
 }
 
 fn write_partition(
     writer: &mut FetchResponseWriter,
-    answer: &Answer,
+    response: &PartitionResponse,
     committed: bool,
     current_leader: Option<CurrentLeader>,
 ) -> usize {
-    let index = answer.key.index;
-    let read = match &answer.result {
+    let index = response.key.index;
+    let read = match &response.result {
         Ok(read) => read,
         Err(code) => {
             let failure = PartitionData::failure(index, *code);
@@ -303,16 +312,16 @@ fn write_partition(
 }
 
 /// The response for a fetch session error.
-fn session_error(call: &Call, code: ErrorCode) -> Reply {
-    let (version, correlation_id) = (call.version(), call.header.correlation_id);
+fn session_error(ctx: &RequestContext, code: ErrorCode) -> Reply {
+    let (version, correlation_id) = (ctx.version(), ctx.header.correlation_id);
     let writer = FetchResponseWriter::new(version, correlation_id, 0, code, 0, 0);
     Reply::segments(writer.finish(&[]))
 }
 
 /// The response to a wholly invalid request. Before version 13 each partition carries the error
 /// too.
-fn refuse_whole(call: &Call, request: &FetchRequestView, code: ErrorCode) -> Reply {
-    let (version, correlation_id) = (call.version(), call.header.correlation_id);
+fn reject_request(ctx: &RequestContext, request: &FetchRequestView, code: ErrorCode) -> Reply {
+    let (version, correlation_id) = (ctx.version(), ctx.header.correlation_id);
     let topics = if version < 13 { request.topic_count() } else { 0 };
     let session = request.session_id;
     let mut writer = FetchResponseWriter::new(version, correlation_id, 0, code, session, topics);

@@ -7,27 +7,27 @@
 use protocol::ErrorCode;
 use protocol::messages::{InitProducerIdRequest, InitProducerIdResponse, ProducerId};
 
-use super::Call;
+use super::RequestContext;
 
 /// Handles an InitProducerId request.
-pub async fn handle(call: Call, request: InitProducerIdRequest) -> InitProducerIdResponse {
+pub async fn handle(ctx: RequestContext, request: InitProducerIdRequest) -> InitProducerIdResponse {
     match request.transactional_id.as_deref().map(|id| &**id) {
         _ if (request.producer_id.0 == -1) != (request.producer_epoch == -1) => {
-            refuse(ErrorCode::InvalidRequest)
+            reject(ErrorCode::InvalidRequest)
         }
-        Some("") => refuse(ErrorCode::InvalidRequest),
-        Some(_) => refuse(ErrorCode::UnsupportedVersion),
-        None => match call.shard.next_producer_id().await {
+        Some("") => reject(ErrorCode::InvalidRequest),
+        Some(_) => reject(ErrorCode::UnsupportedVersion),
+        None => match ctx.shard.next_producer_id().await {
             Ok(id) => InitProducerIdResponse::default()
                 .with_producer_id(ProducerId(id))
                 .with_producer_epoch(0),
             // Older Java clients treat any other error as fatal (KAFKA-14417).
-            Err(_) => refuse(ErrorCode::CoordinatorLoadInProgress),
+            Err(_) => reject(ErrorCode::CoordinatorLoadInProgress),
         },
     }
 }
 
-fn refuse(error: ErrorCode) -> InitProducerIdResponse {
+fn reject(error: ErrorCode) -> InitProducerIdResponse {
     InitProducerIdResponse::default()
         .with_error_code(error.code())
         .with_producer_id(ProducerId(-1))

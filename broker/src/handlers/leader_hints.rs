@@ -33,7 +33,7 @@ impl<'a> LeaderHints<'a> {
             return None;
         }
         let placement = self.image.placement(topic?, index)?;
-        if self.image.doubted.contains_key(&placement.group) {
+        if self.image.suspected_leaders.contains_key(&placement.group) {
             return None;
         }
         let leads_again = code == ErrorCode::FencedLeaderEpoch;

@@ -14,7 +14,7 @@ use protocol::messages::list_offsets_response::{
 };
 use protocol::messages::{ListOffsetsRequest, ListOffsetsResponse, TopicName};
 
-use super::Call;
+use super::RequestContext;
 use super::scatter::scatter;
 use crate::error_codes::KafkaCode;
 use crate::shard::{FoundOffset, timestamp};
@@ -23,19 +23,19 @@ use crate::shard::{FoundOffset, timestamp};
 const LEADER_EPOCH_FROM: i16 = 4;
 
 /// Handles a ListOffsets request.
-pub async fn handle(call: Call, request: ListOffsetsRequest) -> ListOffsetsResponse {
-    let (version, isolation) = (call.version(), request.isolation_level);
-    let image = call.shard.image();
-    let asked_topics = by_name(&request);
-    let mut questions = Vec::new();
-    let mut topics = Vec::with_capacity(asked_topics.len());
-    for (t, (name, asked_partitions)) in asked_topics.into_iter().enumerate() {
+pub async fn handle(ctx: RequestContext, request: ListOffsetsRequest) -> ListOffsetsResponse {
+    let (version, isolation) = (ctx.version(), request.isolation_level);
+    let image = ctx.shard.image();
+    let requested_topics = by_name(&request);
+    let mut queries = Vec::new();
+    let mut topics = Vec::with_capacity(requested_topics.len());
+    for (t, (name, requested_partitions)) in requested_topics.into_iter().enumerate() {
         let known = image.topic(name);
-        let mut partitions = Vec::with_capacity(asked_partitions.len());
-        for (p, (index, (asked, times))) in asked_partitions.into_iter().enumerate() {
-            let refused = if times > 1 {
+        let mut partitions = Vec::with_capacity(requested_partitions.len());
+        for (p, (index, (requested, times))) in requested_partitions.into_iter().enumerate() {
+            let rejected = if times > 1 {
                 Some(ErrorCode::InvalidRequest)
-            } else if !is_served_timestamp(asked.timestamp, version) {
+            } else if !is_served_timestamp(requested.timestamp, version) {
                 Some(ErrorCode::UnsupportedVersion)
             } else if !(0..=1).contains(&isolation) {
                 Some(ErrorCode::UnknownServerError)
@@ -43,22 +43,22 @@ pub async fn handle(call: Call, request: ListOffsetsRequest) -> ListOffsetsRespo
                 None
             };
             let placement = known.and_then(|topic| image.placement(topic, index));
-            let error = match (refused, placement) {
+            let error = match (rejected, placement) {
                 (Some(code), _) => code,
                 (None, None) => ErrorCode::UnknownTopicOrPartition,
                 (None, Some(placement)) => {
-                    let question = (placement.id, asked.timestamp, asked.current_leader_epoch);
-                    questions.push((placement.shard, ((t, p), question)));
+                    let query = (placement.id, requested.timestamp, requested.current_leader_epoch);
+                    queries.push((placement.shard, ((t, p), query)));
                     ErrorCode::None
                 }
             };
-            partitions.push(answer(index, error, FoundOffset::NONE));
+            partitions.push(partition_result(index, error, FoundOffset::NONE));
         }
         let topic = ListOffsetsTopicResponse::default().with_name(name.clone());
         topics.push(topic.with_partitions(partitions));
     }
     let read_committed = isolation == 1;
-    let found = scatter(&call.shard, questions, move |shard, parts| async move {
+    let found = scatter(&ctx.shard, queries, move |shard, parts| async move {
         let mut found = Vec::with_capacity(parts.len());
         for (place, (id, timestamp, epoch)) in parts {
             found.push((place, shard.list_offset(id, timestamp, epoch, read_committed).await));
@@ -72,29 +72,33 @@ pub async fn handle(call: Call, request: ListOffsetsRequest) -> ListOffsetsRespo
                 let has_epoch = version >= LEADER_EPOCH_FROM;
                 let leader_epoch = if has_epoch { found.leader_epoch } else { -1 };
                 let found = FoundOffset { leader_epoch, ..found };
-                answer(slot.partition_index, ErrorCode::None, found)
+                partition_result(slot.partition_index, ErrorCode::None, found)
             }
-            Err(e) => answer(slot.partition_index, e.code(), FoundOffset::NONE),
+            Err(e) => partition_result(slot.partition_index, e.code(), FoundOffset::NONE),
         };
     }
     ListOffsetsResponse::default().with_topics(topics)
 }
 
 /// Each partition's first entry in the request, and its number of entries.
-type AskedPartitions<'a> = BTreeMap<i32, (&'a ListOffsetsPartition, u32)>;
+type RequestedPartitions<'a> = BTreeMap<i32, (&'a ListOffsetsPartition, u32)>;
 
-fn by_name(request: &ListOffsetsRequest) -> BTreeMap<&TopicName, AskedPartitions<'_>> {
-    let mut topics: BTreeMap<&TopicName, AskedPartitions<'_>> = BTreeMap::new();
+fn by_name(request: &ListOffsetsRequest) -> BTreeMap<&TopicName, RequestedPartitions<'_>> {
+    let mut topics: BTreeMap<&TopicName, RequestedPartitions<'_>> = BTreeMap::new();
     for topic in request.topics.iter().filter(|topic| !topic.partitions.is_empty()) {
         let partitions = topics.entry(&topic.name).or_default();
-        for asked in &topic.partitions {
-            partitions.entry(asked.partition_index).or_insert((asked, 0)).1 += 1;
+        for requested in &topic.partitions {
+            partitions.entry(requested.partition_index).or_insert((requested, 0)).1 += 1;
         }
     }
     topics
 }
 
-fn answer(index: i32, error: ErrorCode, found: FoundOffset) -> ListOffsetsPartitionResponse {
+fn partition_result(
+    index: i32,
+    error: ErrorCode,
+    found: FoundOffset,
+) -> ListOffsetsPartitionResponse {
     ListOffsetsPartitionResponse::default()
         .with_partition_index(index)
         .with_error_code(error.code())
@@ -103,8 +107,8 @@ fn answer(index: i32, error: ErrorCode, found: FoundOffset) -> ListOffsetsPartit
         .with_leader_epoch(found.leader_epoch)
 }
 
-fn is_served_timestamp(asked: i64, version: i16) -> bool {
-    match asked {
+fn is_served_timestamp(requested: i64, version: i16) -> bool {
+    match requested {
         0.. | timestamp::LATEST | timestamp::EARLIEST => true,
         timestamp::MAX => version >= 7,
         timestamp::EARLIEST_LOCAL => version >= 8,
@@ -120,9 +124,13 @@ mod tests {
 
     #[test]
     fn each_special_timestamp_is_served_from_its_version_on() {
-        for (asked, first) in [(0, 1), (-1, 1), (-2, 1), (-3, 7), (-4, 8), (-5, 9), (-6, 11)] {
+        for (requested, first) in [(0, 1), (-1, 1), (-2, 1), (-3, 7), (-4, 8), (-5, 9), (-6, 11)] {
             for version in 1..=11 {
-                assert_eq!(is_served_timestamp(asked, version), version >= first, "{asked}");
+                assert_eq!(
+                    is_served_timestamp(requested, version),
+                    version >= first,
+                    "{requested}"
+                );
             }
         }
         assert!(!is_served_timestamp(-7, 11));

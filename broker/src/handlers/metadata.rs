@@ -17,7 +17,7 @@ use protocol::{ErrorCode, StrBytes, Uuid};
 use runtime::task::{self, Class};
 
 use super::topics::{auto_create, is_valid_name};
-use super::{Call, authorized_operations};
+use super::{RequestContext, authorized_operations};
 use crate::ids::{NodeId, TopicId};
 use crate::metadata::{INTERNAL_TOPICS, Image, PartitionPlacement, Topic};
 use crate::shard::Shard;
@@ -30,39 +30,39 @@ const LISTENER_NOT_FOUND_FROM: i16 = 6;
 const CLUSTER_OPERATIONS: std::ops::RangeInclusive<i16> = 8..=10;
 
 /// Handles a Metadata request.
-pub async fn handle(call: Call, request: MetadataRequest) -> MetadataResponse {
-    if let Err(error) = check(&request, call.version()) {
-        return refuse(&request, error);
+pub async fn handle(ctx: RequestContext, request: MetadataRequest) -> MetadataResponse {
+    if let Err(error) = check(&request, ctx.version()) {
+        return reject(&request, error);
     }
-    call.shard.leaders_beyond_doubt().await;
-    let image = call.shard.image();
+    ctx.shard.wait_leaders_confirmed().await;
+    let image = ctx.shard.image();
     let view = View {
         image: &image,
-        listener: &call.connection.listener,
-        version: call.version(),
+        listener: &ctx.connection.listener,
+        version: ctx.version(),
         topic_operations: request
             .include_topic_authorized_operations
             .then_some(authorized_operations::TOPIC),
     };
-    let topics = match wanted(&request, call.version()) {
+    let topics = match wanted(&request, ctx.version()) {
         Wanted::All => image.topics().map(|topic| view.topic(topic)).collect(),
         Wanted::Ids(ids) => ids.into_iter().map(|id| view.topic_by_id(id)).collect(),
         Wanted::Names(names) => {
             let topics = names.iter().map(|name| view.topic_by_name(name)).collect();
-            if request.allow_auto_topic_creation && call.shard.node.config.auto_create_topics {
-                create_missing(&call.shard, &image, names);
+            if request.allow_auto_topic_creation && ctx.shard.node.config.auto_create_topics {
+                create_missing(&ctx.shard, &image, names);
             }
             topics
         }
     };
-    let asked = request.include_cluster_authorized_operations
-        && CLUSTER_OPERATIONS.contains(&call.version());
+    let requested = request.include_cluster_authorized_operations
+        && CLUSTER_OPERATIONS.contains(&ctx.version());
     let mut response = MetadataResponse::default()
         .with_brokers(view.brokers())
         .with_cluster_id(Some(StrBytes::from_string(image.cluster_id.to_string())))
-        .with_controller_id(BrokerId(image.controller_node(&call.connection.listener).0))
+        .with_controller_id(BrokerId(image.controller_node(&ctx.connection.listener).0))
         .with_topics(topics);
-    if asked {
+    if requested {
         response.cluster_authorized_operations = authorized_operations::CLUSTER;
     }
     response
@@ -110,12 +110,12 @@ fn check(request: &MetadataRequest, version: i16) -> Result<(), ErrorCode> {
     }
 }
 
-fn refuse(request: &MetadataRequest, error: ErrorCode) -> MetadataResponse {
-    let topic = |asked: &MetadataRequestTopic| {
+fn reject(request: &MetadataRequest, error: ErrorCode) -> MetadataResponse {
+    let topic = |requested: &MetadataRequestTopic| {
         MetadataResponseTopic::default()
             .with_error_code(error.code())
-            .with_name(Some(asked.name.clone().unwrap_or_default()))
-            .with_topic_id(asked.topic_id)
+            .with_name(Some(requested.name.clone().unwrap_or_default()))
+            .with_topic_id(requested.topic_id)
     };
     let topics = request.topics.as_deref().unwrap_or_default();
     MetadataResponse::default()
@@ -183,19 +183,19 @@ impl View<'_> {
             true => ErrorCode::UnknownTopicOrPartition,
             false => ErrorCode::InvalidTopicException,
         };
-        let answer = MetadataResponseTopic::default()
+        let entry = MetadataResponseTopic::default()
             .with_error_code(error.code())
             .with_name(Some(TopicName(StrBytes::from_string(name.to_owned()))))
             .with_is_internal(INTERNAL_TOPICS.contains(&name));
-        self.with_operations(answer)
+        self.with_operations(entry)
     }
 
     /// Adds the authorized operations, which are also reported for a nonexistent topic.
-    fn with_operations(&self, mut answer: MetadataResponseTopic) -> MetadataResponseTopic {
+    fn with_operations(&self, mut entry: MetadataResponseTopic) -> MetadataResponseTopic {
         if let Some(operations) = self.topic_operations {
-            answer.topic_authorized_operations = operations;
+            entry.topic_authorized_operations = operations;
         }
-        answer
+        entry
     }
 
     fn topic(&self, topic: &Topic) -> MetadataResponseTopic {
@@ -204,18 +204,18 @@ impl View<'_> {
             .filter_map(|index| Some(self.partition(self.image.placement(topic, index)?)))
             .collect();
         let name = TopicName(StrBytes::from_string(topic.name.to_string()));
-        let answer = MetadataResponseTopic::default()
+        let entry = MetadataResponseTopic::default()
             .with_name(Some(name))
             .with_topic_id(Uuid::from_bytes(topic.id.0))
             .with_is_internal(topic.internal)
             .with_partitions(partitions);
-        self.with_operations(answer)
+        self.with_operations(entry)
     }
 
     fn partition(&self, placement: PartitionPlacement) -> MetadataResponsePartition {
         let ids =
             |nodes: &[NodeId]| -> Vec<BrokerId> { nodes.iter().map(|n| BrokerId(n.0)).collect() };
-        let replicas = self.image.shown_replicas(placement.id, &placement.replicas);
+        let replicas = self.image.reported_replicas(placement.id, &placement.replicas);
         let offline = self.image.offline_replicas(&placement);
         let (error, leader) = match self.image.serving_leader(&placement) {
             Some(leader) if self.is_reachable(leader) => (ErrorCode::None, leader.0),
@@ -246,7 +246,7 @@ mod tests {
 
     use super::*;
     use crate::ids::RaftGroupId;
-    use crate::metadata::{LedGroup, MetadataRecord, PartitionRecord};
+    use crate::metadata::{LeaderAnnouncement, MetadataRecord, PartitionRecord};
 
     /// Nodes 1 and 2. Node 2 is the leader and has only the INSIDE listener.
     fn image() -> Image {
@@ -275,23 +275,28 @@ mod tests {
         for record in &records {
             image.apply(record).expect("a valid record");
         }
-        image.note_leader(LedGroup { group: 1, leader: Some(NodeId(2)), term: 1, isr: None });
+        image.note_leader(LeaderAnnouncement {
+            group: 1,
+            leader: Some(NodeId(2)),
+            term: 1,
+            isr: None,
+        });
         image
     }
 
     #[test]
     fn a_client_gets_its_listeners_endpoints_and_a_leader_without_one_is_an_error() {
         let image = image();
-        let told = |listener, version| {
+        let reported = |listener, version| {
             let view = View { image: &image, listener, version, topic_operations: None };
             let brokers = view.brokers().into_iter().map(|b| format!("{}:{}", b.host, b.port));
             let partition = view.topic_by_name("t").partitions.remove(0);
             let code = ErrorCode::from_code(partition.error_code).expect("a code of Kafka");
             (brokers.collect::<Vec<_>>().join(" "), code, partition.leader_id.0)
         };
-        assert_eq!(told("INSIDE", 13), ("in-1:1 in-2:3".to_owned(), ErrorCode::None, 2));
+        assert_eq!(reported("INSIDE", 13), ("in-1:1 in-2:3".to_owned(), ErrorCode::None, 2));
         let outside = "out-1:2".to_owned();
-        assert_eq!(told("OUTSIDE", 6), (outside.clone(), ErrorCode::ListenerNotFound, -1));
-        assert_eq!(told("OUTSIDE", 5), (outside, ErrorCode::LeaderNotAvailable, -1));
+        assert_eq!(reported("OUTSIDE", 6), (outside.clone(), ErrorCode::ListenerNotFound, -1));
+        assert_eq!(reported("OUTSIDE", 5), (outside, ErrorCode::LeaderNotAvailable, -1));
     }
 }

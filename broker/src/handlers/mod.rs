@@ -30,5 +30,5 @@ mod unregister_broker;
 mod unsupported;
 mod update_features;
 
-pub use service::{Call, KafkaService};
+pub use service::{KafkaService, RequestContext};
 pub(crate) use unsupported::UnsupportedLog;

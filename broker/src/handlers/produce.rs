@@ -22,12 +22,12 @@ use record::BatchHeader;
 use runtime::shards::ShardId;
 use server::Reply;
 
-use super::Call;
+use super::RequestContext;
 use super::leader_hints::LeaderHints;
 use crate::error_codes::KafkaCode;
 use crate::ids::{PartitionId, TopicId};
 use crate::metadata::{Image, Topic};
-use crate::shard::{AppendAnswer, AppendError, AppendPart, Appended, Origin, Refused};
+use crate::shard::{AppendError, AppendPart, AppendResponse, Appended, Origin, Rejected};
 
 /// From this version on topics are named by their ids.
 const IDS_FROM: i16 = 13;
@@ -41,29 +41,29 @@ enum Outcome {
     /// Sent to its shard; the result is pending.
     Sent,
     /// The shard's result.
-    Done(Result<Appended, Refused>),
+    Done(Result<Appended, Rejected>),
 }
 
 /// Handles a Produce request.
-pub async fn handle(call: Call, body: Bytes) -> Reply {
-    let partitions_max = call.shard.node.config.limits.request_partitions_max;
-    let request = match ProduceRequestView::parse(body, call.version(), partitions_max) {
+pub async fn handle(ctx: RequestContext, body: Bytes) -> Reply {
+    let partitions_max = ctx.shard.node.config.limits.request_partitions_max;
+    let request = match ProduceRequestView::parse(body, ctx.version(), partitions_max) {
         Ok(request) => request,
         Err(e) => return Reply::close(e.to_string()),
     };
-    let (mut outcomes, parts) = plan(&call, &request);
+    let (mut outcomes, parts) = plan(&ctx, &request);
     let wait = request.acks != 0;
-    let patience = wait.then(|| Duration::from_millis(request.timeout_ms.max(0) as u64));
-    let origin = Origin::Client { api_version: call.version(), all: request.acks == -1 };
-    for (slot, result) in append(&call, parts, origin, patience).await {
+    let timeout = wait.then(|| Duration::from_millis(request.timeout_ms.max(0) as u64));
+    let origin = Origin::Client { api_version: ctx.version(), all: request.acks == -1 };
+    for (slot, result) in append(&ctx, parts, origin, timeout).await {
         outcomes[slot as usize] = Outcome::Done(result);
     }
-    let metrics = &call.shard.metrics;
+    let metrics = &ctx.shard.metrics;
     metrics.produce_requests.add(1);
     metrics.produce_refused.add(outcomes.iter().filter_map(failure).count() as u64);
-    metrics.produce_latency.record(call.received.elapsed());
+    metrics.produce_latency.record(ctx.received.elapsed());
     if wait {
-        return Reply::frame(write_answer(&call, &request, &outcomes));
+        return Reply::frame(write_response(&ctx, &request, &outcomes));
     }
     match outcomes.iter().find_map(failure) {
         Some(code) => Reply::close(format!("a produce without acknowledgement failed: {code}")),
@@ -80,54 +80,54 @@ fn failure(outcome: &Outcome) -> Option<ErrorCode> {
 }
 
 /// The error for an invalid `acks` value. Kafka checks the topic and the batch format first.
-fn of_form(records: &[u8], api_version: i16) -> ErrorCode {
+fn invalid_acks_error(records: &[u8], api_version: i16) -> ErrorCode {
     match record::validate_form(records, api_version) {
         Ok(_) => ErrorCode::InvalidRequiredAcks,
-        Err(refusal) => AppendError::from(refusal).code(),
+        Err(rejection) => AppendError::from(rejection).code(),
     }
 }
 
 /// Whether a batch belongs to a transaction.
-fn begins_one(batch: &[u8]) -> bool {
+fn is_transactional_batch(batch: &[u8]) -> bool {
     BatchHeader::parse_prefix(batch).is_ok_and(|header| header.is_transactional())
 }
 
 /// Parts by owning shard; almost always one shard, so a list instead of a map.
 type PartsByShard = Vec<(ShardId, Vec<AppendPart>)>;
 
-fn plan(call: &Call, request: &ProduceRequestView) -> (Vec<Outcome>, PartsByShard) {
-    let image = call.shard.image();
+fn plan(ctx: &RequestContext, request: &ProduceRequestView) -> (Vec<Outcome>, PartsByShard) {
+    let image = ctx.shard.image();
     let mut outcomes = Vec::with_capacity(request.partition_count());
     let mut parts: PartsByShard = Vec::new();
-    let refused = refuse_whole(request);
+    let rejected = reject_request(request);
     let mut named = Named::default();
     for topic in request.topics() {
-        let found = find_topic(&image, call, request, topic.name, topic.topic_id);
+        let found = find_topic(&image, ctx, request, topic.name, topic.topic_id);
         for partition in topic.partitions() {
             let slot = outcomes.len() as u32;
-            let located = match (&refused, &found) {
+            let located = match (&rejected, &found) {
                 (Some(code), _) => Err(*code),
                 (None, Err(code)) => Err(*code),
                 (None, Ok(topic)) => locate(&image, topic, partition.index),
             };
             let records = partition.records.unwrap_or_default();
             let at = || match request.version() >= IDS_FROM {
-                true => call.shard.unplaced(topic.topic_id.as_bytes(), partition.index),
-                false => call.shard.unplaced(topic.name, partition.index),
+                true => ctx.shard.unplaced(topic.topic_id.as_bytes(), partition.index),
+                false => ctx.shard.unplaced(topic.name, partition.index),
             };
             let outcome = match located {
                 Err(code) => {
                     if code.is_retriable() {
-                        call.shard.note_unplaced(at(), &records);
+                        ctx.shard.record_unplaced(at(), &records);
                     }
                     Outcome::Rejected(code)
                 }
                 Ok(_) if !(-1..=1).contains(&request.acks) => {
-                    Outcome::Rejected(of_form(&records, call.version()))
+                    Outcome::Rejected(invalid_acks_error(&records, ctx.version()))
                 }
                 Ok((id, _)) if named.again(id) => Outcome::Rejected(ErrorCode::InvalidRequest),
                 Ok((id, shard)) => {
-                    let missing = call.shard.take_unplaced(at, &records);
+                    let missing = ctx.shard.take_unplaced(at, &records);
                     let part = AppendPart { slot, partition: id, records, missing };
                     match parts.iter_mut().find(|(to, _)| *to == shard) {
                         Some((_, of_shard)) => of_shard.push(part),
@@ -163,19 +163,20 @@ impl Named {
 }
 
 /// Errors that apply to every partition of the request.
-fn refuse_whole(request: &ProduceRequestView) -> Option<ErrorCode> {
+fn reject_request(request: &ProduceRequestView) -> Option<ErrorCode> {
     if request.transactional_id().is_some() {
         return Some(ErrorCode::InvalidTxnState);
     }
     // As in `KafkaApis.handleProduceRequest`: transactional records need a transactional id.
     let mut records = request.topics().flat_map(|topic| topic.partitions());
-    let is_transactional = records.any(|of| of.records.is_some_and(|records| begins_one(&records)));
+    let is_transactional =
+        records.any(|of| of.records.is_some_and(|records| is_transactional_batch(&records)));
     is_transactional.then_some(ErrorCode::TransactionalIdAuthorizationFailed)
 }
 
 fn find_topic<'a>(
     image: &'a Image,
-    call: &Call,
+    ctx: &RequestContext,
     request: &ProduceRequestView,
     name: &str,
     id: Uuid,
@@ -185,7 +186,7 @@ fn find_topic<'a>(
         true => image.topic_by_id(TopicId(*id.as_bytes())).ok_or(ErrorCode::UnknownTopicId)?,
         false => image.topic(name).ok_or(ErrorCode::UnknownTopicOrPartition)?,
     };
-    if topic.internal && call.header.client_id() != ADMIN_CLIENT_ID {
+    if topic.internal && ctx.header.client_id() != ADMIN_CLIENT_ID {
         return Err(ErrorCode::InvalidTopicException);
     }
     Ok(topic)
@@ -196,42 +197,46 @@ fn locate(image: &Image, topic: &Topic, index: i32) -> Result<(PartitionId, Shar
 }
 
 async fn append(
-    call: &Call,
+    ctx: &RequestContext,
     mut parts: PartsByShard,
     origin: Origin,
-    patience: Option<Duration>,
-) -> Vec<AppendAnswer> {
+    timeout: Option<Duration>,
+) -> Vec<AppendResponse> {
     if parts.len() <= 1 {
         return match parts.pop() {
-            Some((to, parts)) => append_on(call, to, parts, origin, patience).await,
+            Some((to, parts)) => append_on(ctx, to, parts, origin, timeout).await,
             None => Vec::new(),
         };
     }
-    let calls = parts.into_iter().map(|(to, parts)| append_on(call, to, parts, origin, patience));
+    let calls = parts.into_iter().map(|(to, parts)| append_on(ctx, to, parts, origin, timeout));
     join_all(calls).await.concat()
 }
 
 async fn append_on(
-    call: &Call,
+    ctx: &RequestContext,
     to: ShardId,
     parts: Vec<AppendPart>,
     origin: Origin,
-    patience: Option<Duration>,
-) -> Vec<AppendAnswer> {
-    let shard: &Rc<_> = &call.shard;
+    timeout: Option<Duration>,
+) -> Vec<AppendResponse> {
+    let shard: &Rc<_> = &ctx.shard;
     if to == shard.id {
-        return shard.append(parts, origin, patience).await;
+        return shard.append(parts, origin, timeout).await;
     }
-    shard.on(to, move |there| async move { there.append(parts, origin, patience).await }).await
+    shard.on(to, move |there| async move { there.append(parts, origin, timeout).await }).await
 }
 
-fn write_answer(call: &Call, request: &ProduceRequestView, outcomes: &[Outcome]) -> Bytes {
-    let correlation_id = call.header.correlation_id;
+fn write_response(
+    ctx: &RequestContext,
+    request: &ProduceRequestView,
+    outcomes: &[Outcome],
+) -> Bytes {
+    let correlation_id = ctx.header.correlation_id;
     let topics = request.topic_count();
-    let mut writer = ProduceResponseWriter::new(call.version(), correlation_id, topics);
+    let mut writer = ProduceResponseWriter::new(ctx.version(), correlation_id, topics);
     let mut outcomes = outcomes.iter();
-    let image = call.shard.image();
-    let mut hints = LeaderHints::new(&image, &call.connection.listener);
+    let image = ctx.shard.image();
+    let mut hints = LeaderHints::new(&image, &ctx.connection.listener);
     let mut record_errors_left = record::RECORD_ERRORS_MAX;
     for topic in request.topics() {
         writer.topic(topic.name, topic.topic_id, topic.partition_count());
@@ -255,13 +260,13 @@ fn write_partition(
     current_leader: Option<CurrentLeader>,
     record_errors_left: &mut usize,
 ) {
-    let Refused { error, log_start_offset } = match outcome {
+    let Rejected { error, log_start_offset } = match outcome {
         Outcome::Done(Ok(done)) => {
             let success = PartitionOutcome::success(index, done.base_offset, done.log_start_offset);
             let log_append_time_ms = done.log_append_time_ms;
             return writer.partition(&PartitionOutcome { log_append_time_ms, ..success });
         }
-        Outcome::Done(Err(refused)) => refused,
+        Outcome::Done(Err(rejected)) => rejected,
         Outcome::Rejected(code) => {
             return writer.partition(&PartitionOutcome::failure(index, *code));
         }
@@ -275,17 +280,17 @@ fn write_partition(
         let message = error.to_string();
         return writer.partition(&PartitionOutcome { error_message: Some(&message), ..failure });
     }
-    let AppendError::Batch(refusal) = error else {
+    let AppendError::Batch(rejection) = error else {
         return writer.partition(&failure);
     };
     let entry = |e: &record::RecordError| RecordErrorEntry {
         batch_index: e.batch_index,
         message: Some(e.to_string()),
     };
-    let told = refusal.record_errors().iter().take(*record_errors_left);
-    let record_errors: Vec<_> = told.map(entry).collect();
+    let reported = rejection.record_errors().iter().take(*record_errors_left);
+    let record_errors: Vec<_> = reported.map(entry).collect();
     *record_errors_left -= record_errors.len();
-    let message = refusal.error_message();
+    let message = rejection.error_message();
     writer.partition(&PartitionOutcome {
         record_errors: &record_errors,
         error_message: message.as_deref(),

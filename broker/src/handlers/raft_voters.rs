@@ -10,7 +10,7 @@ use protocol::messages::{
 };
 use protocol::{ErrorCode, StrBytes};
 
-use super::Call;
+use super::RequestContext;
 use crate::cluster::VoterChange;
 use crate::error_codes::KafkaCode;
 use crate::ids::{NodeId, TopicId};
@@ -23,7 +23,7 @@ const REMOVAL_MS: u64 = 30_000;
 type Outcome = Option<(ErrorCode, String)>;
 
 /// Handles an AddRaftVoter request.
-pub async fn add(call: Call, request: AddRaftVoterRequest) -> AddRaftVoterResponse {
+pub async fn add(ctx: RequestContext, request: AddRaftVoterRequest) -> AddRaftVoterResponse {
     let change = VoterChange {
         add: true,
         node: NodeId(request.voter_id),
@@ -31,7 +31,7 @@ pub async fn add(call: Call, request: AddRaftVoterRequest) -> AddRaftVoterRespon
         timeout_ms: u64::try_from(request.timeout_ms).unwrap_or(0),
     };
     let response = AddRaftVoterResponse::default();
-    match carry_out(&call, request.cluster_id.as_deref(), change).await {
+    match execute(&ctx, request.cluster_id.as_deref(), change).await {
         None => response.with_error_message(None),
         Some((error, message)) => response
             .with_error_code(error.code())
@@ -40,7 +40,10 @@ pub async fn add(call: Call, request: AddRaftVoterRequest) -> AddRaftVoterRespon
 }
 
 /// Handles a RemoveRaftVoter request.
-pub async fn remove(call: Call, request: RemoveRaftVoterRequest) -> RemoveRaftVoterResponse {
+pub async fn remove(
+    ctx: RequestContext,
+    request: RemoveRaftVoterRequest,
+) -> RemoveRaftVoterResponse {
     let change = VoterChange {
         add: false,
         node: NodeId(request.voter_id),
@@ -48,7 +51,7 @@ pub async fn remove(call: Call, request: RemoveRaftVoterRequest) -> RemoveRaftVo
         timeout_ms: REMOVAL_MS,
     };
     let response = RemoveRaftVoterResponse::default();
-    match carry_out(&call, request.cluster_id.as_deref(), change).await {
+    match execute(&ctx, request.cluster_id.as_deref(), change).await {
         None => response.with_error_message(None),
         Some((error, message)) => response
             .with_error_code(error.code())
@@ -56,8 +59,8 @@ pub async fn remove(call: Call, request: RemoveRaftVoterRequest) -> RemoveRaftVo
     }
 }
 
-async fn carry_out(call: &Call, cluster_id: Option<&str>, change: VoterChange) -> Outcome {
-    let image = call.shard.image();
+async fn execute(ctx: &RequestContext, cluster_id: Option<&str>, change: VoterChange) -> Outcome {
+    let image = ctx.shard.image();
     if cluster_id.is_some_and(|id| *id != *image.cluster_id) {
         let message = "The clusterId in the request does not match that found on the server";
         return Some((ErrorCode::InconsistentClusterId, message.to_owned()));
@@ -67,6 +70,6 @@ async fn carry_out(call: &Call, cluster_id: Option<&str>, change: VoterChange) -
         let message = format!("{which} voter request didn't include a valid voter");
         return Some((ErrorCode::InvalidRequest, message));
     }
-    let changed = call.shard.on(METADATA_SHARD, |there| there.change_voters(change)).await;
-    changed.err().map(|refusal| (refusal.code(), refusal.to_string()))
+    let changed = ctx.shard.on(METADATA_SHARD, |there| there.change_voters(change)).await;
+    changed.err().map(|rejection| (rejection.code(), rejection.to_string()))
 }

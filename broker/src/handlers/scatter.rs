@@ -28,12 +28,12 @@ where
         let f = f.clone();
         async move { (places, shard.on(to, move |there| f(there, parts)).await) }
     });
-    let mut answers: Vec<Option<A>> = (0..count).map(|_| None).collect();
+    let mut results: Vec<Option<A>> = (0..count).map(|_| None).collect();
     for (places, got) in join_all(calls).await {
         assert_eq!(places.len(), got.len(), "a shard returns a result for every part");
-        for (place, answer) in places.into_iter().zip(got) {
-            answers[place] = Some(answer);
+        for (place, result) in places.into_iter().zip(got) {
+            results[place] = Some(result);
         }
     }
-    answers.into_iter().map(|a| a.expect("every part has a result")).collect()
+    results.into_iter().map(|a| a.expect("every part has a result")).collect()
 }

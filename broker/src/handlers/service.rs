@@ -5,7 +5,7 @@ use std::rc::Rc;
 use bytes::Bytes;
 use protocol::{ApiKey, ApiRequest, RequestHeader, encode_response, guard};
 use runtime::time::Instant;
-use server::{Charge, ConnectionInfo, Pipelining, Reply, Request, Service};
+use server::{ConnectionInfo, MemoryPermit, Pipelining, Reply, Request, Service};
 
 use super::{
     api_versions, configs, delete_records, describe_cluster, describe_log_dirs, describe_producers,
@@ -17,7 +17,7 @@ use crate::shard::Shard;
 
 /// The context of one request: everything that a handler needs besides the request body.
 #[derive(Clone)]
-pub struct Call {
+pub struct RequestContext {
     /// The shard that accepted the connection.
     pub shard: Rc<Shard>,
     /// The connection that the request arrived on.
@@ -28,7 +28,7 @@ pub struct Call {
     pub received: Instant,
 }
 
-impl Call {
+impl RequestContext {
     /// Version of the request.
     pub fn version(&self) -> i16 {
         self.header.api_version
@@ -56,72 +56,70 @@ impl Service for KafkaService {
     }
 
     async fn call(self: Rc<Self>, connection: Rc<ConnectionInfo>, request: Request) -> Reply {
-        let Request { header, body, received, charge } = request;
+        let Request { header, body, received, permit } = request;
         self.shard.metrics.requests.add(1);
         if !protocol::is_served(header.api_key, header.api_version) {
-            return refuse(&self.shard, &connection, &header);
+            return reject(&self.shard, &connection, &header);
         }
         let Ok(api) = ApiKey::try_from(header.api_key) else {
-            return refuse(&self.shard, &connection, &header);
+            return reject(&self.shard, &connection, &header);
         };
-        let ctx = Call { shard: self.shard.clone(), connection, header, received };
-        let body = (body, charge);
+        let ctx = RequestContext { shard: self.shard.clone(), connection, header, received };
+        let body = (body, permit);
         match api {
             ApiKey::Produce => produce::handle(ctx, body.0).await,
             ApiKey::Fetch => Box::pin(fetch::handle(ctx, body.0, body.1)).await,
-            ApiKey::ListOffsets => answer(ctx, body, list_offsets::handle).await,
-            ApiKey::OffsetForLeaderEpoch => {
-                answer(ctx, body, offset_for_leader_epoch::handle).await
-            }
-            ApiKey::FindCoordinator => answer(ctx, body, groups::find_coordinator::handle).await,
-            ApiKey::JoinGroup => answer_late(ctx, body, groups::join_group::handle).await,
-            ApiKey::SyncGroup => answer_late(ctx, body, groups::sync_group::handle).await,
-            ApiKey::Heartbeat => answer(ctx, body, groups::heartbeat::handle).await,
-            ApiKey::LeaveGroup => answer(ctx, body, groups::leave_group::handle).await,
-            ApiKey::OffsetCommit => answer(ctx, body, groups::offset_commit::handle).await,
-            ApiKey::OffsetFetch => answer(ctx, body, groups::offset_fetch::handle).await,
-            ApiKey::OffsetDelete => answer(ctx, body, groups::offset_delete::handle).await,
-            ApiKey::ListGroups => answer(ctx, body, groups::list_groups::handle).await,
-            ApiKey::DescribeGroups => answer(ctx, body, groups::describe_groups::handle).await,
-            ApiKey::DeleteGroups => answer(ctx, body, groups::delete_groups::handle).await,
-            ApiKey::DeleteRecords => answer(ctx, body, delete_records::handle).await,
-            ApiKey::ApiVersions => answer(ctx, body, api_versions::handle).await,
-            ApiKey::Metadata => answer(ctx, body, metadata::handle).await,
-            ApiKey::DescribeCluster => answer(ctx, body, describe_cluster::handle).await,
-            ApiKey::DescribeQuorum => answer(ctx, body, describe_quorum::handle).await,
-            ApiKey::ElectLeaders => answer(ctx, body, elect_leaders::handle).await,
-            ApiKey::UnregisterBroker => answer(ctx, body, unregister_broker::handle).await,
-            ApiKey::UpdateFeatures => answer(ctx, body, update_features::handle).await,
-            ApiKey::AddRaftVoter => answer(ctx, body, raft_voters::add).await,
-            ApiKey::RemoveRaftVoter => answer(ctx, body, raft_voters::remove).await,
-            ApiKey::DescribeProducers => answer(ctx, body, describe_producers::handle).await,
+            ApiKey::ListOffsets => serve(ctx, body, list_offsets::handle).await,
+            ApiKey::OffsetForLeaderEpoch => serve(ctx, body, offset_for_leader_epoch::handle).await,
+            ApiKey::FindCoordinator => serve(ctx, body, groups::find_coordinator::handle).await,
+            ApiKey::JoinGroup => serve_deferred(ctx, body, groups::join_group::handle).await,
+            ApiKey::SyncGroup => serve_deferred(ctx, body, groups::sync_group::handle).await,
+            ApiKey::Heartbeat => serve(ctx, body, groups::heartbeat::handle).await,
+            ApiKey::LeaveGroup => serve(ctx, body, groups::leave_group::handle).await,
+            ApiKey::OffsetCommit => serve(ctx, body, groups::offset_commit::handle).await,
+            ApiKey::OffsetFetch => serve(ctx, body, groups::offset_fetch::handle).await,
+            ApiKey::OffsetDelete => serve(ctx, body, groups::offset_delete::handle).await,
+            ApiKey::ListGroups => serve(ctx, body, groups::list_groups::handle).await,
+            ApiKey::DescribeGroups => serve(ctx, body, groups::describe_groups::handle).await,
+            ApiKey::DeleteGroups => serve(ctx, body, groups::delete_groups::handle).await,
+            ApiKey::DeleteRecords => serve(ctx, body, delete_records::handle).await,
+            ApiKey::ApiVersions => serve(ctx, body, api_versions::handle).await,
+            ApiKey::Metadata => serve(ctx, body, metadata::handle).await,
+            ApiKey::DescribeCluster => serve(ctx, body, describe_cluster::handle).await,
+            ApiKey::DescribeQuorum => serve(ctx, body, describe_quorum::handle).await,
+            ApiKey::ElectLeaders => serve(ctx, body, elect_leaders::handle).await,
+            ApiKey::UnregisterBroker => serve(ctx, body, unregister_broker::handle).await,
+            ApiKey::UpdateFeatures => serve(ctx, body, update_features::handle).await,
+            ApiKey::AddRaftVoter => serve(ctx, body, raft_voters::add).await,
+            ApiKey::RemoveRaftVoter => serve(ctx, body, raft_voters::remove).await,
+            ApiKey::DescribeProducers => serve(ctx, body, describe_producers::handle).await,
             ApiKey::DescribeTopicPartitions => {
-                answer(ctx, body, describe_topic_partitions::handle).await
+                serve(ctx, body, describe_topic_partitions::handle).await
             }
-            ApiKey::CreateTopics => answer(ctx, body, topics::create_topics::handle).await,
-            ApiKey::DeleteTopics => answer(ctx, body, topics::delete_topics::handle).await,
-            ApiKey::CreatePartitions => answer(ctx, body, topics::create_partitions::handle).await,
-            ApiKey::DescribeLogDirs => answer(ctx, body, describe_log_dirs::handle).await,
+            ApiKey::CreateTopics => serve(ctx, body, topics::create_topics::handle).await,
+            ApiKey::DeleteTopics => serve(ctx, body, topics::delete_topics::handle).await,
+            ApiKey::CreatePartitions => serve(ctx, body, topics::create_partitions::handle).await,
+            ApiKey::DescribeLogDirs => serve(ctx, body, describe_log_dirs::handle).await,
             ApiKey::AlterPartitionReassignments => {
-                answer(ctx, body, topics::alter_reassignments::handle).await
+                serve(ctx, body, topics::alter_reassignments::handle).await
             }
             ApiKey::ListPartitionReassignments => {
-                answer(ctx, body, topics::list_reassignments::handle).await
+                serve(ctx, body, topics::list_reassignments::handle).await
             }
-            ApiKey::DescribeConfigs => answer(ctx, body, configs::describe_configs::handle).await,
+            ApiKey::DescribeConfigs => serve(ctx, body, configs::describe_configs::handle).await,
             ApiKey::IncrementalAlterConfigs => {
-                answer(ctx, body, configs::alter_configs::change).await
+                serve(ctx, body, configs::alter_configs::change).await
             }
-            ApiKey::AlterConfigs => answer(ctx, body, configs::alter_configs::replace).await,
-            ApiKey::InitProducerId => answer(ctx, body, init_producer_id::handle).await,
-            _ => refuse(&ctx.shard, &ctx.connection, &ctx.header),
+            ApiKey::AlterConfigs => serve(ctx, body, configs::alter_configs::replace).await,
+            ApiKey::InitProducerId => serve(ctx, body, init_producer_id::handle).await,
+            _ => reject(&ctx.shard, &ctx.connection, &ctx.header),
         }
     }
 }
 
 /// Rejects an unsupported API or version. Like Kafka, closes the connection, except for
 /// ApiVersions.
-fn refuse(shard: &Rc<Shard>, connection: &ConnectionInfo, header: &RequestHeader) -> Reply {
+fn reject(shard: &Rc<Shard>, connection: &ConnectionInfo, header: &RequestHeader) -> Reply {
     if header.api_key == ApiKey::ApiVersions as i16
         && let Ok(frame) = protocol::api_versions::unsupported_version(header)
     {
@@ -136,46 +134,54 @@ fn refuse(shard: &Rc<Shard>, connection: &ConnectionInfo, header: &RequestHeader
 ///
 /// Request bytes that the decoder ignores are freed immediately instead of being held until the
 /// response.
-async fn answer<R, F, Fut>(mut ctx: Call, (body, mut charge): (Bytes, Charge), handle: F) -> Reply
+async fn serve<R, F, Fut>(
+    mut ctx: RequestContext,
+    (body, mut permit): (Bytes, MemoryPermit),
+    handle: F,
+) -> Reply
 where
     R: ApiRequest,
-    F: FnOnce(Call, R) -> Fut,
+    F: FnOnce(RequestContext, R) -> Fut,
     Fut: Future<Output = R::Response>,
 {
-    match decode(&mut ctx, body, &mut charge) {
+    match decode(&mut ctx, body, &mut permit) {
         Ok(request) => encode::<R>(ctx.header.clone(), Box::pin(handle(ctx, request))).await,
         Err(reply) => reply,
     }
 }
 
-/// Like [`answer`], for requests that may wait as long as a rebalance. The handler also gets the
+/// Like [`serve`], for requests that may wait as long as a rebalance. The handler also gets the
 /// request's memory permit, and releases it once it has dropped the request.
-async fn answer_late<R, F, Fut>(
-    mut ctx: Call,
-    (body, mut charge): (Bytes, Charge),
+async fn serve_deferred<R, F, Fut>(
+    mut ctx: RequestContext,
+    (body, mut permit): (Bytes, MemoryPermit),
     handle: F,
 ) -> Reply
 where
     R: ApiRequest,
-    F: FnOnce(Call, R, Charge) -> Fut,
+    F: FnOnce(RequestContext, R, MemoryPermit) -> Fut,
     Fut: Future<Output = R::Response>,
 {
     ctx.header.detach();
-    match decode(&mut ctx, body, &mut charge) {
+    match decode(&mut ctx, body, &mut permit) {
         Ok(request) => {
-            encode::<R>(ctx.header.clone(), Box::pin(handle(ctx, request, charge))).await
+            encode::<R>(ctx.header.clone(), Box::pin(handle(ctx, request, permit))).await
         }
         Err(reply) => reply,
     }
 }
 
-fn decode<R: ApiRequest>(ctx: &mut Call, body: Bytes, charge: &mut Charge) -> Result<R, Reply> {
+fn decode<R: ApiRequest>(
+    ctx: &mut RequestContext,
+    body: Bytes,
+    permit: &mut MemoryPermit,
+) -> Result<R, Reply> {
     let received = body.len();
     let body = guard::check(R::API as i16, ctx.version(), body);
     let body = body.map_err(|e| Reply::close(e.to_string()))?;
     if body.len() < received {
         ctx.header.detach();
-        charge.shrink(body.len());
+        permit.shrink(body.len());
     }
     R::decode_body(body, ctx.version()).map_err(|e| Reply::close(e.to_string()))
 }

@@ -7,22 +7,25 @@
 use protocol::messages::{UnregisterBrokerRequest, UnregisterBrokerResponse};
 use protocol::{ErrorCode, StrBytes};
 
-use super::Call;
+use super::RequestContext;
 use crate::error_codes::KafkaCode;
 use crate::ids::NodeId;
 use crate::shard::METADATA_SHARD;
 
 /// Handles an UnregisterBroker request.
-pub async fn handle(call: Call, request: UnregisterBrokerRequest) -> UnregisterBrokerResponse {
+pub async fn handle(
+    ctx: RequestContext,
+    request: UnregisterBrokerRequest,
+) -> UnregisterBrokerResponse {
     let node = NodeId(request.broker_id.0);
-    let outcome = call.shard.on(METADATA_SHARD, move |there| there.unregister(node)).await;
-    let refused = match outcome {
+    let outcome = ctx.shard.on(METADATA_SHARD, move |there| there.unregister(node)).await;
+    let rejected = match outcome {
         Ok(Ok(())) => None,
-        Ok(Err(refusal)) => Some((refusal.code(), refusal.to_string())),
+        Ok(Err(rejection)) => Some((rejection.code(), rejection.to_string())),
         Err(error) => Some((error.code(), error.to_string())),
     };
     let response = UnregisterBrokerResponse::default();
-    match refused {
+    match rejected {
         None => response.with_error_code(ErrorCode::None.code()).with_error_message(None),
         Some((code, message)) => response
             .with_error_code(code.code())

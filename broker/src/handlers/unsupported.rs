@@ -48,7 +48,7 @@ impl UnsupportedLog {
 pub(super) fn report(shard: &Rc<Shard>, peer: SocketAddr, header: &RequestHeader) {
     let client_id = header.client_id().chars().take(CLIENT_ID_CHARS_MAX).collect();
     let request = Unsupported { client_id, api_key: header.api_key, version: header.api_version };
-    shard.tell(METADATA_SHARD, move |there| {
+    shard.send_to(METADATA_SHARD, move |there| {
         if there.unsupported.borrow_mut().admit(&request, Instant::now()) {
             let Unsupported { client_id, api_key, version } = request;
             // As a string field the client id is quoted and escaped, so it cannot forge a line.

@@ -9,7 +9,7 @@ use protocol::messages::update_features_response::UpdatableFeatureResult;
 use protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 use protocol::{ErrorCode, StrBytes};
 
-use super::Call;
+use super::RequestContext;
 use super::api_versions::features;
 use crate::cluster::upgrade::{self, Trigger, UpgradeError};
 use crate::metadata::FormatVersion;
@@ -22,15 +22,15 @@ const UNSAFE_DOWNGRADE: i8 = 3;
 const RESULTS_TO: i16 = 1;
 
 /// Handles an UpdateFeatures request.
-pub async fn handle(call: Call, request: UpdateFeaturesRequest) -> UpdateFeaturesResponse {
-    let response = answer(&request, call.version(), call.shard.image().format_version());
+pub async fn handle(ctx: RequestContext, request: UpdateFeaturesRequest) -> UpdateFeaturesResponse {
+    let response = build_response(&request, ctx.version(), ctx.shard.image().format_version());
     let updates = request.feature_updates.iter();
     let formats = updates.filter(|update| &*update.feature == FormatVersion::FEATURE);
     let level = formats.filter_map(|update| u8::try_from(update.max_version_level).ok()).max();
     let Some(level) = level.filter(|_| response.error_code == 0) else { return response };
     let trigger = Trigger::Request { validate_only: request.validate_only };
     let finalize = move |shard| upgrade::finalize(shard, FormatVersion(level), trigger);
-    match call.shard.on(METADATA_SHARD, finalize).await {
+    match ctx.shard.on(METADATA_SHARD, finalize).await {
         Ok(()) => response,
         Err(UpgradeError::Commit(error)) => failure(ErrorCode::NotController, &error.to_string()),
         Err(error) => {
@@ -51,13 +51,15 @@ fn failure(code: ErrorCode, reason: &str) -> UpdateFeaturesResponse {
 }
 
 /// The response if the upgrades that the request asks for succeed.
-fn answer(
+fn build_response(
     request: &UpdateFeaturesRequest,
     version: i16,
     format: FormatVersion,
 ) -> UpdateFeaturesResponse {
     let updates = &request.feature_updates;
-    if let Some(reason) = updates.iter().find_map(|update| refusal(update, version, format)) {
+    if let Some(reason) =
+        updates.iter().find_map(|update| rejection_reason(update, version, format))
+    {
         return failure(ErrorCode::InvalidUpdateVersion, &reason);
     }
     let result = |update: &FeatureUpdateKey| {
@@ -73,7 +75,11 @@ fn answer(
 }
 
 /// Why an update is rejected; `None` for the current level or a valid upgrade.
-fn refusal(update: &FeatureUpdateKey, version: i16, format: FormatVersion) -> Option<String> {
+fn rejection_reason(
+    update: &FeatureUpdateKey,
+    version: i16,
+    format: FormatVersion,
+) -> Option<String> {
     let (name, level) = (&*update.feature, update.max_version_level);
     // Before version 1 a request only says whether it may be a downgrade.
     let is_known_kind = version == 0 || (UPGRADE..=UNSAFE_DOWNGRADE).contains(&update.upgrade_type);
@@ -99,21 +105,26 @@ fn refusal(update: &FeatureUpdateKey, version: i16, format: FormatVersion) -> Op
 mod tests {
     use super::*;
 
-    fn asked(feature: &'static str, level: i16, kind: i8, version: i16) -> UpdateFeaturesResponse {
+    fn respond_to(
+        feature: &'static str,
+        level: i16,
+        kind: i8,
+        version: i16,
+    ) -> UpdateFeaturesResponse {
         let update = FeatureUpdateKey::default()
             .with_feature(StrBytes::from_static_str(feature))
             .with_max_version_level(level)
             .with_upgrade_type(kind);
         let request = UpdateFeaturesRequest::default().with_feature_updates(vec![update]);
-        answer(&request, version, FormatVersion::V1)
+        build_response(&request, version, FormatVersion::V1)
     }
 
     #[test]
     fn only_the_finalized_level_is_accepted() {
         let level = features(FormatVersion::V1)[0].finalized_level;
-        let taken = asked("metadata.version", level, UPGRADE, 1);
+        let taken = respond_to("metadata.version", level, UPGRADE, 1);
         assert_eq!((taken.error_code, taken.error_message, taken.results.len()), (0, None, 1));
-        assert!(asked("metadata.version", level, UPGRADE, 2).results.is_empty());
+        assert!(respond_to("metadata.version", level, UPGRADE, 2).results.is_empty());
         for (feature, level, kind) in [
             ("metadata.version", level - 1, UNSAFE_DOWNGRADE),
             ("metadata.version", level + 1, UPGRADE),
@@ -121,9 +132,9 @@ mod tests {
             ("transaction.version", 0, UPGRADE),
             ("transaction.version", -1, UPGRADE),
         ] {
-            let refused = asked(feature, level, kind, 2);
-            assert_eq!(refused.error_code, ErrorCode::InvalidUpdateVersion.code(), "{feature}");
-            let message = refused.error_message.expect("the reason");
+            let rejected = respond_to(feature, level, kind, 2);
+            assert_eq!(rejected.error_code, ErrorCode::InvalidUpdateVersion.code(), "{feature}");
+            let message = rejected.error_message.expect("the reason");
             assert!(message.contains(&format!("version {level} for feature {feature}")));
         }
     }

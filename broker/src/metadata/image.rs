@@ -17,9 +17,9 @@ use runtime::shards::ShardId;
 use runtime::time::Instant;
 
 use super::FormatVersion;
-use super::led_groups::RaftGroupView;
-use super::reassignment::Moves;
+use super::group_leaders::RaftGroupView;
 use super::nodes::{RegisteredNode, RemovedNode};
+use super::reassignment::Reassignments;
 use super::record::{ConfigResource, MetadataRecord, PartitionRecord};
 use crate::ids::{METADATA_GROUP, NodeId, PartitionId, RaftGroupId, TopicId};
 
@@ -45,7 +45,7 @@ pub struct Image {
     /// Raft groups and their leaders.
     pub groups: BTreeMap<RaftGroupId, RaftGroupView>,
     /// Groups whose leader is suspected to be down, and since when; see `group_leaders.rs`.
-    pub doubted: BTreeMap<RaftGroupId, Instant>,
+    pub suspected_leaders: BTreeMap<RaftGroupId, Instant>,
     /// Groups for which no leader has announced itself lately; see `cluster/leader_silence.rs`.
     pub silent_leaders: BTreeSet<RaftGroupId>,
     /// Replicas whose files have failed, as their nodes announce them.
@@ -55,7 +55,7 @@ pub struct Image {
     /// First producer id not yet handed to a node.
     pub next_producer_id: i64,
     /// Partition reassignments in progress.
-    pub moves: Arc<Moves>,
+    pub reassignments: Arc<Reassignments>,
     format_version: FormatVersion,
     by_name: BTreeMap<Arc<str>, Arc<Topic>>,
     by_id: BTreeMap<TopicId, Arc<Topic>>,
@@ -132,12 +132,12 @@ impl Image {
             removed: BTreeMap::new(),
             controller: None,
             groups: BTreeMap::new(),
-            doubted: BTreeMap::new(),
+            suspected_leaders: BTreeMap::new(),
             silent_leaders: BTreeSet::new(),
             offline: Default::default(),
             configs: Arc::default(),
             next_producer_id: 0,
-            moves: Arc::default(),
+            reassignments: Arc::default(),
             format_version: FormatVersion::V1,
             by_name: BTreeMap::new(),
             by_id: BTreeMap::new(),
@@ -226,7 +226,7 @@ impl Image {
 
     /// Whether a group has partitions.
     fn is_used(&self, group: RaftGroupId) -> bool {
-        self.moves.values().any(|moving| moving.to == group)
+        self.reassignments.values().any(|reassignment| reassignment.to == group)
             || self.topics().any(|topic| topic.partitions.iter().any(|at| at.group == group))
     }
 
@@ -277,13 +277,16 @@ impl Image {
     /// [`ImageError`] if it contradicts the image; the image is then unchanged.
     pub fn apply(&mut self, record: &MetadataRecord) -> Result<(), ImageError> {
         let version = self.version;
-        let misfit = |problem: String| ImageError { version, problem };
+        let contradiction = |problem: String| ImageError { version, problem };
         match record {
             MetadataRecord::FinalizeFormat { version } => {
                 self.format_version = self.format_version.max(*version);
             }
             _ if record.format_version() > self.format_version => {
-                return Err(misfit(format!("format {} is not finalized", record.format_version())));
+                return Err(contradiction(format!(
+                    "format {} is not finalized",
+                    record.format_version()
+                )));
             }
             MetadataRecord::RegisterNode { node, rack, endpoints } => {
                 let registered = RegisteredNode {
@@ -303,7 +306,10 @@ impl Image {
             MetadataRecord::ExpelNode { node } => self.remove_node(*node, true),
             MetadataRecord::ClusterId { id } => {
                 if !self.cluster_id.is_empty() && *self.cluster_id != **id {
-                    return Err(misfit(format!("the cluster is {}, not {id}", self.cluster_id)));
+                    return Err(contradiction(format!(
+                        "the cluster is {}, not {id}",
+                        self.cluster_id
+                    )));
                 }
                 self.cluster_id = id.as_str().into();
             }
@@ -319,19 +325,19 @@ impl Image {
             }
             MetadataRecord::ChangeRaftGroup { group, voters } => {
                 if voters.is_empty() && self.is_used(*group) {
-                    return Err(misfit(format!("raft group {group} has partitions")));
+                    return Err(contradiction(format!("raft group {group} has partitions")));
                 }
                 let known = self.groups.get_mut(group);
-                let view =
-                    known.ok_or_else(|| misfit(format!("raft group {group} does not exist")))?;
+                let view = known
+                    .ok_or_else(|| contradiction(format!("raft group {group} does not exist")))?;
                 view.voters = voters.clone().into();
                 view.isr = None;
             }
             MetadataRecord::CreateTopic { topic, name, partitions, configs } => {
                 if self.by_name.contains_key(name.as_str()) {
-                    return Err(misfit(format!("topic {name} already exists")));
+                    return Err(contradiction(format!("topic {name} already exists")));
                 }
-                self.check_groups(partitions).map_err(misfit)?;
+                self.check_groups(partitions).map_err(contradiction)?;
                 let overrides = configs.iter().cloned().collect();
                 let overrides = TopicOverrides::from_stored(overrides);
                 self.insert(Topic {
@@ -344,7 +350,7 @@ impl Image {
                 });
             }
             MetadataRecord::AddPartitions { topic, partitions } => {
-                self.check_groups(partitions).map_err(misfit)?;
+                self.check_groups(partitions).map_err(contradiction)?;
                 let old = self.known(*topic)?.clone();
                 let all = old.partitions.iter().chain(partitions).copied().collect();
                 self.insert(Topic { partitions: all, ..(*old).clone() });
@@ -353,7 +359,7 @@ impl Image {
                 let old = self.known(*topic)?.clone();
                 self.by_id.remove(topic);
                 self.by_name.remove(&old.name);
-                self.forget_moves(*topic);
+                self.forget_reassignments(*topic);
             }
             MetadataRecord::AlterConfig { resource, changes } => {
                 self.alter_config(resource, changes)?;
@@ -361,31 +367,32 @@ impl Image {
             MetadataRecord::ProducerIds { next } => {
                 self.next_producer_id = self.next_producer_id.max(*next);
             }
-            MetadataRecord::BeginMove { topic, index, to, id } => {
+            MetadataRecord::BeginReassignment { topic, index, to, id } => {
                 let id = if *id == 0 { self.index } else { *id };
-                self.begin_move(PartitionId { topic: *topic, index: *index }, *to, id)
-                    .map_err(misfit)?;
+                self.begin_reassignment(PartitionId { topic: *topic, index: *index }, *to, id)
+                    .map_err(contradiction)?;
             }
-            MetadataRecord::SealMove { topic, index, at } => {
+            MetadataRecord::SealReassignment { topic, index, at } => {
                 let at = if *at == 0 { self.index } else { *at };
-                self.seal_move(PartitionId { topic: *topic, index: *index }, Some(at))
-                    .map_err(misfit)?;
+                self.seal_reassignment(PartitionId { topic: *topic, index: *index }, Some(at))
+                    .map_err(contradiction)?;
             }
-            MetadataRecord::UnsealMove { topic, index } => {
-                self.seal_move(PartitionId { topic: *topic, index: *index }, None)
-                    .map_err(misfit)?;
+            MetadataRecord::UnsealReassignment { topic, index } => {
+                self.seal_reassignment(PartitionId { topic: *topic, index: *index }, None)
+                    .map_err(contradiction)?;
             }
-            MetadataRecord::FinishMove { topic, index, partition } => {
+            MetadataRecord::FinishReassignment { topic, index, partition } => {
                 let id = PartitionId { topic: *topic, index: *index };
-                self.end_move(id).map_err(misfit)?;
-                self.check_groups(&[*partition]).map_err(misfit)?;
+                self.end_reassignment(id).map_err(contradiction)?;
+                self.check_groups(&[*partition]).map_err(contradiction)?;
                 let old = self.known(*topic)?.clone();
                 let mut partitions = old.partitions.to_vec();
                 partitions[*index as usize] = *partition;
                 self.insert(Topic { partitions: partitions.into(), ..(*old).clone() });
             }
-            MetadataRecord::CancelMove { topic, index } => {
-                self.end_move(PartitionId { topic: *topic, index: *index }).map_err(misfit)?;
+            MetadataRecord::CancelReassignment { topic, index } => {
+                self.end_reassignment(PartitionId { topic: *topic, index: *index })
+                    .map_err(contradiction)?;
             }
         }
         Ok(())
@@ -422,9 +429,9 @@ impl Image {
         let none = BTreeMap::new();
         let layer = |node| self.configs.get(&ConfigResource::Broker(node)).unwrap_or(&none);
         let mut defaults = (*self.defaults).clone();
-        let refused = defaults.set_dynamic(layer(None), layer(Some(self.node)));
-        if !refused.is_empty() {
-            tracing::warn!("ignoring stored broker configs with invalid values: {refused:?}");
+        let rejected = defaults.set_dynamic(layer(None), layer(Some(self.node)));
+        if !rejected.is_empty() {
+            tracing::warn!("ignoring stored broker configs with invalid values: {rejected:?}");
         }
         // Skip changes to other nodes' configs: there are many, and this resolves every topic
         // again.

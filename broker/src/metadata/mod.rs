@@ -5,22 +5,22 @@
 //! a time.
 
 mod format_version;
+mod group_leaders;
 mod image;
-mod led_groups;
-mod reassignment;
 mod nodes;
 mod offline_replicas;
 mod placement;
+mod reassignment;
 mod record;
 mod snapshot;
 
 pub use format_version::FormatVersion;
+pub use group_leaders::{LeaderAnnouncement, RaftGroupView};
 pub use image::{INTERNAL_TOPICS, Image, ImageError, PartitionPlacement, Topic, hosting_shard};
-pub use led_groups::{LedGroup, RaftGroupView};
-pub use reassignment::{Move, Moves, Reassignment};
 pub use nodes::{NodeLink, RegisteredNode, RemovedNode};
 pub use offline_replicas::{OfflineReplicas, OfflineSet};
 pub use placement::{Placer, left_over_groups, place_partitions};
+pub use reassignment::{Reassignment, ReassignmentState, Reassignments};
 pub use record::{
     BrokerRecord, ConfigChange, ConfigResource, MetadataRecord, PartitionRecord, decode_records,
     encode_records,

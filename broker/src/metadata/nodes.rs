@@ -110,7 +110,7 @@ impl Image {
 
     /// Whether the cluster was recovered without a majority, so that the metadata may lack topics
     /// that were never deleted.
-    pub fn may_have_forgotten(&self) -> bool {
+    pub fn may_have_lost_topics(&self) -> bool {
         self.removed.values().any(|removed| removed.expelled)
     }
 
@@ -244,10 +244,11 @@ mod tests {
     #[test]
     fn a_fenced_node_is_not_in_the_reported_isr_unless_all_are_fenced() {
         let mut image = with_a_topic(MetadataRecord::Fence { node: THREE });
-        let told = |image: &Image| image.placement(image.topic("t").unwrap(), 0).unwrap().in_sync;
-        assert_eq!(*told(&image), [NodeId(1)]);
+        let reported =
+            |image: &Image| image.placement(image.topic("t").unwrap(), 0).unwrap().in_sync;
+        assert_eq!(*reported(&image), [NodeId(1)]);
         image.apply(&MetadataRecord::Fence { node: NodeId(1) }).unwrap();
-        assert_eq!(*told(&image), [NodeId(1), THREE]);
+        assert_eq!(*reported(&image), [NodeId(1), THREE]);
     }
 
     #[test]
@@ -255,8 +256,8 @@ mod tests {
         let mut image = with_a_topic(MetadataRecord::RemoveNode { node: THREE });
         let (old, new) = (TopicId([3; 16]), TopicId([4; 16]));
         assert_eq!(image.check_directory(THREE, old), Ok(()));
-        let refused = image.check_directory(THREE, new).unwrap_err();
-        assert!(refused.contains("1 partitions"), "{refused}");
+        let rejected = image.check_directory(THREE, new).unwrap_err();
+        assert!(rejected.contains("1 partitions"), "{rejected}");
         assert!(image.unused_groups_of(THREE).is_empty());
         let end = MetadataRecord::ChangeRaftGroup { group: RaftGroupId(1), voters: Vec::new() };
         assert!(image.apply(&end).is_err(), "it has a partition");
@@ -275,9 +276,9 @@ mod tests {
         let again = self::image(&image.to_records());
         for image in [image, again] {
             assert!(image.is_fenced(THREE) && !image.nodes.contains_key(&THREE));
-            assert!(image.may_have_forgotten());
-            let refused = image.check_directory(THREE, TopicId([3; 16])).unwrap_err();
-            assert!(refused.contains("empty directory"), "{refused}");
+            assert!(image.may_have_lost_topics());
+            let rejected = image.check_directory(THREE, TopicId([3; 16])).unwrap_err();
+            assert!(rejected.contains("empty directory"), "{rejected}");
         }
     }
 }

@@ -79,7 +79,7 @@ impl OfflineReplicas {
 impl Image {
     /// The replicas to report as offline: those of fenced nodes, and those whose files failed.
     pub fn offline_replicas(&self, placement: &PartitionPlacement) -> Vec<NodeId> {
-        let replicas = self.shown_replicas(placement.id, &placement.replicas);
+        let replicas = self.reported_replicas(placement.id, &placement.replicas);
         let is_offline =
             |node: &NodeId| self.is_fenced(*node) || self.offline.contains(*node, placement.id);
         replicas.iter().copied().filter(is_offline).collect()
@@ -124,7 +124,7 @@ mod tests {
 
     use super::*;
     use crate::ids::TopicId;
-    use crate::metadata::{LedGroup, MetadataRecord, PartitionRecord};
+    use crate::metadata::{LeaderAnnouncement, MetadataRecord, PartitionRecord};
 
     const GROUP: RaftGroupId = RaftGroupId(1);
     const TOPIC: TopicId = TopicId([7; 16]);
@@ -146,7 +146,12 @@ mod tests {
         let (topic, name) = (TOPIC, "t".to_owned());
         let create = MetadataRecord::CreateTopic { topic, name, partitions, configs: vec![] };
         image.apply(&create).unwrap();
-        image.note_leader(LedGroup { group: 1, leader: Some(NodeId(1)), term: 1, isr: None });
+        image.note_leader(LeaderAnnouncement {
+            group: 1,
+            leader: Some(NodeId(1)),
+            term: 1,
+            isr: None,
+        });
         image
     }
 

@@ -31,7 +31,7 @@ pub struct Placer<'a> {
     /// The groups of each list of voters with the number of their partitions, the fewest first.
     groups: BTreeMap<Arc<[NodeId]>, BTreeSet<(usize, RaftGroupId)>>,
     newest: RaftGroupId,
-    led: BTreeMap<NodeId, Led>,
+    led: BTreeMap<NodeId, LeaderLoad>,
     created: Vec<MetadataRecord>,
     /// The replica lists for each replication factor whose groups have been created.
     prepared: BTreeMap<usize, Arc<[Arc<[NodeId]>]>>,
@@ -39,7 +39,7 @@ pub struct Placer<'a> {
 
 /// How many partitions have a node as their preferred leader.
 #[derive(Clone, Copy, Default)]
-struct Led {
+struct LeaderLoad {
     of_topic: usize,
     in_all: usize,
 }
@@ -50,7 +50,7 @@ impl<'a> Placer<'a> {
     pub fn new(image: &'a Image) -> Placer<'a> {
         let mut load: BTreeMap<RaftGroupId, usize> = BTreeMap::new();
         let partitions = image.topics().flat_map(|topic| topic.partitions.iter());
-        let coming = image.moves.values().map(|moving| moving.to);
+        let coming = image.reassignments.values().map(|reassignment| reassignment.to);
         for group in partitions.map(|partition| partition.group).chain(coming) {
             *load.entry(group).or_default() += 1;
         }
@@ -103,7 +103,11 @@ impl<'a> Placer<'a> {
 
     /// A group with exactly these voters to which a partition of group `from` can be reassigned: on
     /// every node that is in both, one shard hosts both. `None` if that is impossible.
-    pub fn place_move(&mut self, from: RaftGroupId, nodes: &[NodeId]) -> Option<RaftGroupId> {
+    pub fn place_reassignment(
+        &mut self,
+        from: RaftGroupId,
+        nodes: &[NodeId],
+    ) -> Option<RaftGroupId> {
         let image = self.image;
         let both = nodes.iter().filter(|node| image.voters(from).contains(node));
         // Groups whose numbers differ by a multiple of all these nodes' shard counts share their
@@ -364,8 +368,8 @@ mod tests {
     #[test]
     fn groups_outside_automatic_placement_get_no_partitions_and_are_left_over() {
         let mut image = cluster(&["a", "b", "c", "a"].map(Some), 1);
-        let dictated = [ids(&[1, 4, 2]), ids(&[1, 2, 9])];
-        for (group, voters) in (1..).map(RaftGroupId).zip(dictated) {
+        let manual = [ids(&[1, 4, 2]), ids(&[1, 2, 9])];
+        for (group, voters) in (1..).map(RaftGroupId).zip(manual) {
             image.apply(&MetadataRecord::CreateRaftGroup { group, voters }).unwrap();
         }
         let mut placer = Placer::new(&image);
@@ -430,7 +434,11 @@ mod tests {
         image.apply(&MetadataRecord::Unfence { node: NodeId(2) }).unwrap();
         let mut placer = Placer::new(&image);
         placer.place(3).unwrap();
-        assert_eq!(created(&mut placer), [[1, 2, 3], [2, 3, 1]], "the third list already has its group");
+        assert_eq!(
+            created(&mut placer),
+            [[1, 2, 3], [2, 3, 1]],
+            "the third list already has its group"
+        );
     }
 
     #[test]
@@ -440,8 +448,8 @@ mod tests {
         let voters = ids(&[1, 2]);
         image.apply(&MetadataRecord::CreateRaftGroup { group: from, voters }).unwrap();
         let mut placer = Placer::new(&image);
-        let to = placer.place_move(from, &ids(&[2, 3])).unwrap();
-        let again = placer.place_move(from, &ids(&[2, 3])).unwrap();
+        let to = placer.place_reassignment(from, &ids(&[2, 3])).unwrap();
+        let again = placer.place_reassignment(from, &ids(&[2, 3])).unwrap();
         assert_eq!(to, again);
         let created = placer.take_created();
         assert_eq!(created.len(), 1);
@@ -449,8 +457,8 @@ mod tests {
         assert!(image.fits(from, to));
         assert_ne!(from, to);
         let mut placer = Placer::new(&image);
-        assert!(placer.place_move(from, &ids(&[2, 9])).is_none());
-        let elsewhere = placer.place_move(from, &ids(&[3, 4])).unwrap();
+        assert!(placer.place_reassignment(from, &ids(&[2, 9])).is_none());
+        let elsewhere = placer.place_reassignment(from, &ids(&[3, 4])).unwrap();
         assert!(image.fits(from, elsewhere), "no node is in both");
     }
 

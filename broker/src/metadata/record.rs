@@ -91,7 +91,7 @@ pub enum MetadataRecord {
         node: NodeId,
     },
     /// Starts the reassignment of a partition to another group; see `metadata/reassignment.rs`.
-    BeginMove {
+    BeginReassignment {
         /// Its topic.
         topic: TopicId,
         /// Its index.
@@ -103,7 +103,7 @@ pub enum MetadataRecord {
         id: u64,
     },
     /// The partition rejects batches until its reassignment ends or it is unsealed.
-    SealMove {
+    SealReassignment {
         /// Its topic.
         topic: TopicId,
         /// Its index.
@@ -112,14 +112,14 @@ pub enum MetadataRecord {
         at: u64,
     },
     /// The reassignment returns to copying, and the partition accepts batches again.
-    UnsealMove {
+    UnsealReassignment {
         /// Its topic.
         topic: TopicId,
         /// Its index.
         index: i32,
     },
     /// Completes a reassignment: the partition belongs to its new group.
-    FinishMove {
+    FinishReassignment {
         /// Its topic.
         topic: TopicId,
         /// Its index.
@@ -128,7 +128,7 @@ pub enum MetadataRecord {
         partition: PartitionRecord,
     },
     /// Cancels a reassignment: the partition stays in its old group.
-    CancelMove {
+    CancelReassignment {
         /// Its topic.
         topic: TopicId,
         /// Its index.

@@ -26,7 +26,7 @@ impl Image {
                 configs: t.overrides.iter().map(|(k, v)| (k.into(), v.into())).collect(),
             });
         }
-        out.extend(self.moves_to_records());
+        out.extend(self.reassignments_to_records());
         for (resource, values) in self.configs.iter() {
             let changes = values
                 .iter()

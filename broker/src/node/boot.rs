@@ -37,7 +37,7 @@ use crate::cluster::{configured_voters, predecessor, upgrade};
 use crate::ids::{PartitionId, RaftGroupId};
 use crate::metadata::hosting_shard;
 use crate::shard::{
-    CheckpointFailure, METADATA_SHARD, Message, MovedAway, RecoveredLog, Shard, keep_newer,
+    CheckpointFailure, METADATA_SHARD, Message, ReassignedDirs, RecoveredLog, Shard, keep_newer,
     newest_logs,
 };
 
@@ -71,7 +71,7 @@ struct Start {
 struct Hosted {
     groups: Vec<RecoveredGroup>,
     logs: Arc<BTreeMap<PartitionId, RecoveredLog>>,
-    left_over: Vec<(u16, RaftGroupId)>,
+    stale_copies: Vec<(u16, RaftGroupId)>,
 }
 
 /// Why a node failed to start. Each message is one sentence.
@@ -112,7 +112,7 @@ pub enum BootError {
 /// Runs one shard from startup to shutdown.
 pub async fn shard_main(context: Context<Message>, node: Arc<NodeContext>) {
     let (id, count, mailbox) = (context.id, context.count, context.mailbox);
-    let result = live(id, count, mailbox.clone(), node.clone()).await;
+    let result = run_shard(id, count, mailbox.clone(), node.clone()).await;
     if let Err(error) = result {
         if !matches!(error, BootError::Aborted | BootError::Stopped) {
             node.fail(error.to_string());
@@ -123,7 +123,7 @@ pub async fn shard_main(context: Context<Message>, node: Arc<NodeContext>) {
     }
 }
 
-async fn live(
+async fn run_shard(
     id: ShardId,
     count: usize,
     mailbox: Mailbox<Message>,
@@ -147,7 +147,7 @@ async fn live(
     shard.run_background();
     if id == METADATA_SHARD {
         let mut stop = Box::pin(serving::stop_requested());
-        let boot = pin!(lead_boot(&shard, &streams, hosted.left_over));
+        let boot = pin!(coordinate_boot(&shard, &streams, hosted.stale_copies));
         // A shard that failed to start responds to no call, and a majority may never form, so
         // startup must be interruptible.
         match select(boot, select(pin!(shard.finished()), stop.as_mut())).await {
@@ -156,7 +156,7 @@ async fn live(
             Either::Right((Either::Right(_), _)) => return Err(BootError::Stopped),
         }
         // Install the stop handler first: a supervisor may stop the node as soon as it is ready.
-        serving::stop_in_order(&shard, stop);
+        serving::shut_down_gracefully(&shard, stop);
         shard.node.set_ready(true);
         (shard.node.on_ready)(&shard.node);
     }
@@ -201,22 +201,22 @@ impl Boot {
         }
         let config = &self.node.config;
         stream_count::check(&config.data_dir).await?;
-        foreign_data::refuse(&config.data_dir, data_dir::PRIVATE).await?;
+        foreign_data::check(&config.data_dir, data_dir::PRIVATE).await?;
         let formation = match config.quorum.is_clustered() {
             true => Formation::Agreed,
             false => Formation::Alone,
         };
         let is_clustered = formation == Formation::Agreed;
         if is_clustered && !data_dir::is_used(&config.data_dir).await? {
-            data_dir::note_clustered(&config.data_dir).await?;
+            data_dir::mark_clustered(&config.data_dir).await?;
         }
         let identity = data_dir::open(&config.data_dir, config.node_id, formation).await?;
         if is_clustered {
-            data_dir::note_clustered(&config.data_dir).await?;
+            data_dir::mark_clustered(&config.data_dir).await?;
         }
         let _ = self.node.identity.set(identity);
-        let alone = lost_majority::is_asked_for(&config.data_dir).await?;
-        self.node.goes_on_alone.store(alone, Ordering::Relaxed);
+        let alone = lost_majority::is_requested(&config.data_dir).await?;
+        self.node.is_recovering_alone.store(alone, Ordering::Relaxed);
         let volume = runtime::fs::disk_space(&config.data_dir).await;
         self.node.plan_space(volume.map_or(0, |volume| volume.total));
         takeover::begin(&config.data_dir).await.map_err(StreamError::from)?;
@@ -259,7 +259,7 @@ impl Boot {
             self.send(METADATA_SHARD, BootMessage::Recovered(found));
             return match self.receive().await? {
                 (_, BootMessage::Hosted(groups, logs)) => {
-                    Ok(Hosted { groups, logs, left_over: Vec::new() })
+                    Ok(Hosted { groups, logs, stale_copies: Vec::new() })
                 }
                 _ => Err(BootError::Aborted),
             };
@@ -278,11 +278,11 @@ impl Boot {
         let newest = newest_of(groups);
         let logs = Arc::new(newest_logs(logs));
         let mut by_shard: BTreeMap<ShardId, Vec<RecoveredGroup>> = BTreeMap::new();
-        let mut left_over = newest.left_over;
+        let mut stale_copies = newest.stale_copies;
         for group in newest.groups {
             let host = hosting_shard(group.raft_group, self.count);
             if group.stream != host.0 {
-                left_over.push((group.stream, group.raft_group));
+                stale_copies.push((group.stream, group.raft_group));
             }
             by_shard.entry(host).or_default().push(group);
         }
@@ -291,7 +291,7 @@ impl Boot {
             self.send(to, BootMessage::Hosted(groups, logs.clone()));
         }
         let groups = by_shard.remove(&self.id).unwrap_or_default();
-        Ok(Hosted { groups, logs, left_over })
+        Ok(Hosted { groups, logs, stale_copies })
     }
 }
 
@@ -301,10 +301,10 @@ fn left_over_streams(streams: &[u16], count: usize) -> impl Iterator<Item = u16>
 }
 
 /// Runs steps 3 to 5 on the metadata shard.
-async fn lead_boot(
+async fn coordinate_boot(
     shard: &Rc<Shard>,
     streams: &[u16],
-    left_over: Vec<(u16, RaftGroupId)>,
+    stale_copies: Vec<(u16, RaftGroupId)>,
 ) -> Result<(), BootError> {
     if shard.node.config.quorum.is_clustered() {
         let _claim = serving::claim_peer_port(&shard.node).await.map_err(BootError::Listen)?;
@@ -323,17 +323,17 @@ async fn lead_boot(
     // The image is current: a registered node has applied everything before its registration.
     let image = shard.metadata_writer().latest();
     let mut moved_away = match is_new || runtime::mutant::is("strays-stay") {
-        true => MovedAway::default(),
+        true => ReassignedDirs::default(),
         false => shard.rename_strays(&image).await,
     };
     shard.publish_metadata().await;
     let host = shard.shards().map(|to| {
         let image = image.clone();
-        shard.on(to, move |there| there.begin_to_host(image))
+        shard.on(to, move |there| there.start_hosting(image))
     });
     join_all(host).await;
-    join_all(shard.shards().map(|to| shard.on(to, Shard::open_recovered_arrivals))).await;
-    shard.add_lost_arrivals(&mut moved_away).await;
+    join_all(shard.shards().map(|to| shard.on(to, Shard::open_recovered_adding_replicas))).await;
+    shard.collect_abandoned_replicas(&mut moved_away).await;
     let ready = shard.shards().map(|to| shard.on(to, |there| there.groups_ready()));
     for result in join_all(ready).await {
         result?;
@@ -344,8 +344,8 @@ async fn lead_boot(
     shard.clone().note_leaders(join_all(known).await.concat()).await;
     // Deletions come first, because the next step may need the disk space.
     shard.clone().resume_deletions().await;
-    settle(shard, streams, left_over).await?;
-    if shard.node.goes_on_alone.load(Ordering::Relaxed) {
+    finish_resharding(shard, streams, stale_copies).await?;
+    if shard.node.is_recovering_alone.load(Ordering::Relaxed) {
         lost_majority::complete(shard).await?;
     }
     let opened = shard.shards().map(|to| {
@@ -355,7 +355,7 @@ async fn lead_boot(
     for result in join_all(opened).await {
         result.map_err(BootError::Listen)?;
     }
-    shard.delete_moved_away(moved_away);
+    shard.delete_reassigned_dirs(moved_away);
     if shard.cluster().is_some() {
         task::spawn(Class::Background, upgrade::run_auto_finalize_loop(shard.clone())).detach();
         task::spawn(Class::Background, configured_voters::reconcile(shard.clone())).detach();
@@ -367,36 +367,36 @@ async fn lead_boot(
 
 /// After a change of the shard count, makes relocated groups durable on their new shards and
 /// removes the old copies. Otherwise only drops the state that recovery kept.
-async fn settle(
+async fn finish_resharding(
     shard: &Rc<Shard>,
     streams: &[u16],
-    left_over: Vec<(u16, RaftGroupId)>,
+    stale_copies: Vec<(u16, RaftGroupId)>,
 ) -> Result<(), BootError> {
     let gone: Vec<u16> = left_over_streams(streams, shard.count).collect();
     // An interrupted start may have relocated the groups but not yet their logs.
     let carries = |there: Rc<Shard>| async move { there.carries_for_others() };
     let carried = join_all(shard.shards().map(|to| shard.on(to, carries))).await;
-    if !gone.is_empty() || !left_over.is_empty() || carried.contains(&true) {
+    if !gone.is_empty() || !stale_copies.is_empty() || carried.contains(&true) {
         // A group becomes durable in its new stream, is then marked as removed in the old one, and
         // only then may the old stream's checkpoint omit it. So every crash point leaves one
         // complete copy, and no frame whose predecessors are missing.
-        settled_everywhere(shard).await?;
+        wait_all_shards_durable(shard).await?;
         // On the hosting shard, a group's new frames supersede an old copy in the same stream.
         let elsewhere = |(stream, group): &(u16, RaftGroupId)| {
             !gone.contains(stream) && hosting_shard(*group, shard.count).0 != *stream
         };
-        for (stream, group) in left_over.into_iter().filter(elsewhere) {
+        for (stream, group) in stale_copies.into_iter().filter(elsewhere) {
             let forget = move |there: Rc<Shard>| async move { there.raft.forget_copy(group) };
             shard.on(ShardId(stream), forget).await?;
         }
-        settled_everywhere(shard).await?;
-        store_everywhere(shard).await?;
+        wait_all_shards_durable(shard).await?;
+        checkpoint_all_shards(shard).await?;
         stream_count::forget(&shard.node.config.data_dir).await?;
         for stream in gone {
             data_dir::remove_stream(&shard.node.config.data_dir, stream).await?;
         }
     }
-    stream_count::note(&shard.node.config.data_dir, shard.count).await?;
+    stream_count::store(&shard.node.config.data_dir, shard.count).await?;
     let dropped =
         shard.shards().map(|to| shard.on(to, |there| async move { there.drop_carried() }));
     join_all(dropped).await;
@@ -404,17 +404,17 @@ async fn settle(
 }
 
 /// Interval between checkpoint attempts on a full disk.
-const SPACE_AGAIN: Duration = Duration::from_secs(1);
+const DISK_FULL_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Writes a checkpoint on every shard. On a full disk, retries until there is space.
-async fn store_everywhere(shard: &Rc<Shard>) -> Result<(), BootError> {
+async fn checkpoint_all_shards(shard: &Rc<Shard>) -> Result<(), BootError> {
     loop {
         let stored = shard.shards().map(|to| shard.on(to, Shard::checkpoint_now));
         match join_all(stored).await.into_iter().find_map(Result::err) {
             None => return Ok(()),
             Some(error) if error.is_disk_full() => {
                 tracing::warn!(%error, "startup is blocked by a full disk; free some space");
-                runtime::time::sleep(SPACE_AGAIN).await;
+                runtime::time::sleep(DISK_FULL_RETRY_INTERVAL).await;
             }
             Some(error) => return Err(error.into()),
         }
@@ -422,9 +422,9 @@ async fn store_everywhere(shard: &Rc<Shard>) -> Result<(), BootError> {
 }
 
 /// Waits until every shard's writes so far are durable.
-async fn settled_everywhere(shard: &Rc<Shard>) -> Result<(), BootError> {
-    let settled = |there: Rc<Shard>| async move { there.raft.settled().await };
-    for result in join_all(shard.shards().map(|to| shard.on(to, settled))).await {
+async fn wait_all_shards_durable(shard: &Rc<Shard>) -> Result<(), BootError> {
+    let all_durable = |there: Rc<Shard>| async move { there.raft.all_durable().await };
+    for result in join_all(shard.shards().map(|to| shard.on(to, all_durable))).await {
         result?;
     }
     Ok(())

@@ -29,7 +29,7 @@ pub struct NodeContext {
     pub bound: OnceLock<Vec<(String, std::net::SocketAddr)>>,
     /// The node is recovering from a lost majority (`node/lost_majority.rs`). Valid once shard 0
     /// has opened the data directory.
-    pub goes_on_alone: AtomicBool,
+    pub is_recovering_alone: AtomicBool,
     /// The error that terminated the node.
     pub failure: OnceLock<String>,
     /// Connection limits, counted over all shards.
@@ -60,7 +60,7 @@ impl NodeContext {
             cluster_id: OnceLock::new(),
             addresses: OnceLock::new(),
             bound: OnceLock::new(),
-            goes_on_alone: AtomicBool::new(false),
+            is_recovering_alone: AtomicBool::new(false),
             failure: OnceLock::new(),
             descriptors: OnceLock::new(),
             space: OnceLock::new(),
@@ -70,7 +70,7 @@ impl NodeContext {
 
     /// Applies the file descriptor budget.
     pub fn limit_descriptors(&self, descriptors: Descriptors) {
-        self.connections.leave_room(descriptors.connections);
+        self.connections.set_descriptor_capacity(descriptors.connections);
         let _ = self.descriptors.set(descriptors);
     }
 

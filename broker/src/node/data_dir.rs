@@ -29,7 +29,7 @@ const CLUSTERED: &str = "clustered";
 /// Name prefix of streams that are being removed.
 const REMOVED: &str = "removed-";
 /// The remedy for an unreadable WAL, appended to the error message.
-pub(super) const WITHOUT_WAL: &str = "; if other nodes have its partitions, start an empty node \
+pub(super) const LOST_WAL_REMEDY: &str = "; if other nodes have its partitions, start an empty node \
     under another node.id and run `millrace cluster remove` for this one, else restore its data \
     directory";
 
@@ -60,14 +60,14 @@ pub enum DataDirError {
         expected: i32,
     },
     /// A WAL stream that existed at an earlier start is missing.
-    #[error("the WAL in {path} is missing{WITHOUT_WAL}")]
-    StreamGone {
+    #[error("the WAL in {path} is missing{LOST_WAL_REMEDY}")]
+    StreamMissing {
         /// The stream's directory.
         path: PathBuf,
     },
     /// An identity file that does not parse.
     #[error("{path} is corrupt ({reason}); restore it from a backup or use an empty directory")]
-    Damaged {
+    Corrupt {
         /// The identity file.
         path: PathBuf,
         /// Why parsing failed.
@@ -167,14 +167,14 @@ async fn make_ready(dir: &Path) -> std::io::Result<()> {
 /// [`DataDirError::Io`].
 pub async fn remove_stream(dir: &Path, stream: u16) -> Result<(), DataDirError> {
     let path = stream_dir(dir, stream);
-    let doomed = dir.join(PRIVATE).join(format!("{REMOVED}{stream}"));
+    let renamed = dir.join(PRIVATE).join(format!("{REMOVED}{stream}"));
     let removed = async {
-        if fs::exists(&doomed).await? {
-            fs::remove_dir_all(&doomed).await?;
+        if fs::exists(&renamed).await? {
+            fs::remove_dir_all(&renamed).await?;
         }
-        fs::rename(&path, &doomed).await?;
+        fs::rename(&path, &renamed).await?;
         fs::sync_dir(&dir.join(PRIVATE)).await?;
-        fs::remove_dir_all(&doomed).await
+        fs::remove_dir_all(&renamed).await
     };
     removed.await.map_err(|source| DataDirError::Io {
         action: "remove",
@@ -232,7 +232,7 @@ pub async fn open(
 ///
 /// # Errors
 /// [`DataDirError::Io`].
-pub async fn note_clustered(dir: &Path) -> Result<(), DataDirError> {
+pub async fn mark_clustered(dir: &Path) -> Result<(), DataDirError> {
     let path = dir.join(PRIVATE).join(CLUSTERED);
     let noted = async {
         fs::create_dir_all(&dir.join(PRIVATE)).await?;
@@ -280,14 +280,14 @@ fn parse_identity(
     expected: i32,
     formation: Formation,
 ) -> Result<(Identity, bool), DataDirError> {
-    let damaged = |reason: &str| DataDirError::Damaged { path: path.into(), reason: reason.into() };
-    let text = std::str::from_utf8(bytes).map_err(|_| damaged("not text"))?;
+    let corrupt = |reason: &str| DataDirError::Corrupt { path: path.into(), reason: reason.into() };
+    let text = std::str::from_utf8(bytes).map_err(|_| corrupt("not text"))?;
     let value = |key: &str| text.lines().find_map(|l| l.strip_prefix(key)?.strip_prefix('='));
     let found = value("node.id").and_then(|v| v.trim().parse().ok());
-    let found: i32 = found.ok_or_else(|| damaged("no node.id"))?;
+    let found: i32 = found.ok_or_else(|| corrupt("no node.id"))?;
     let cluster_id = value("cluster.id").map(|v| v.trim().to_owned());
     let cluster_id = match formation {
-        Formation::Alone => cluster_id.ok_or_else(|| damaged("no cluster.id"))?,
+        Formation::Alone => cluster_id.ok_or_else(|| corrupt("no cluster.id"))?,
         Formation::Agreed => cluster_id.unwrap_or_default(),
     };
     if found != expected {
@@ -316,15 +316,15 @@ mod tests {
         let identity = Identity { cluster_id: "abc".into(), node_id: 3, directory };
         assert_eq!(parse(&text, Formation::Alone).unwrap(), (identity, false));
         let other = text.replace("node.id=3", "node.id=1");
-        let refused = parse(&other, Formation::Alone).unwrap_err().to_string();
-        assert!(refused.contains("node.id=1"), "{refused}");
-        assert!(matches!(parse("x=1", Formation::Alone), Err(DataDirError::Damaged { .. })));
+        let error = parse(&other, Formation::Alone).unwrap_err().to_string();
+        assert!(error.contains("node.id=1"), "{error}");
+        assert!(matches!(parse("x=1", Formation::Alone), Err(DataDirError::Corrupt { .. })));
     }
 
     #[test]
     fn only_a_member_of_a_multi_node_cluster_may_lack_a_cluster_id() {
         let text = "node.id=3\n";
-        assert!(matches!(parse(text, Formation::Alone), Err(DataDirError::Damaged { .. })));
+        assert!(matches!(parse(text, Formation::Alone), Err(DataDirError::Corrupt { .. })));
         let (identity, must_write) = parse(text, Formation::Agreed).unwrap();
         assert_eq!(identity.cluster_id, "");
         assert!(must_write, "a newly assigned directory id must be stored");

@@ -72,9 +72,9 @@ mod tests {
                 let files = 2 * shared.segment_files_per_shard;
                 assert_eq!(shards * (files + OTHERS_PER_SHARD) + shared.connections, limit);
                 assert!(shared.connections >= 128, "{limit} {shards}");
-                let said =
+                let warning =
                     Descriptors::shortage(limit, shards, 10_000).expect("too few for the default");
-                let remedy = said.split_once("LimitNOFILE=").expect("a remedy").1;
+                let remedy = warning.split_once("LimitNOFILE=").expect("a remedy").1;
                 let remedy: usize = remedy.split('`').next().unwrap().parse().unwrap();
                 assert_eq!(Descriptors::shortage(remedy, shards, 10_000), None);
             }

@@ -51,7 +51,7 @@ const NODE_FILE: &str = "server.properties";
 
 /// Rejects `dir` if it holds partitions and Millrace has never used it. `ours` names an entry that
 /// every Millrace data directory has.
-pub async fn refuse(dir: &Path, ours: &str) -> Result<(), ForeignData> {
+pub async fn check(dir: &Path, ours: &str) -> Result<(), ForeignData> {
     let failed = |source| ForeignData::Io { path: dir.to_owned(), source };
     if !fs::exists(dir).await.map_err(failed)?
         || fs::exists(&dir.join(ours)).await.map_err(failed)?

@@ -31,22 +31,22 @@ use super::data_dir::{self, Formation};
 use super::recovery;
 use super::{BootError, DataDirError};
 use crate::ids::{METADATA_GROUP, NodeId, PartitionId, RaftGroupId};
-use crate::metadata::{Image, MetadataRecord, Move, PartitionRecord};
+use crate::metadata::{Image, MetadataRecord, PartitionRecord, ReassignmentState};
 use crate::shard::{Change, MetadataWriter, RecoveredLog, Shard, newest_logs, node_of};
 
 /// The marker file, next to the WAL streams.
-const NOTE: &str = "goes-on-alone";
+const MARKER: &str = "goes-on-alone";
 /// Most partitions that the report lists by name.
 const NAMED_MAX: usize = 20;
 /// Producer ids to skip, because the lost nodes may have allocated them.
-const PRODUCER_IDS_UNHEARD: i64 = 1 << 32;
+const PRODUCER_IDS_SKIPPED: i64 = 1 << 32;
 /// Leader epochs to skip for a partition whose source group this node does not know, because that
 /// group's leaders may have used them.
-const EPOCHS_UNHEARD: i32 = 1000;
+const EPOCHS_SKIPPED: i32 = 1000;
 
 /// A summary of the node's data, from which an operator decides whether to recover.
 #[derive(Debug)]
-pub struct Survey {
+pub struct RecoveryReport {
     cluster_id: String,
     node: NodeId,
     others: Vec<NodeId>,
@@ -58,7 +58,7 @@ pub struct Survey {
     lost: Vec<String>,
 }
 
-impl Survey {
+impl RecoveryReport {
     /// True if there are no other nodes to abandon.
     pub fn is_alone(&self) -> bool {
         self.others.is_empty() && self.groups.iter().all(|(_, voters, ..)| *voters == [self.node])
@@ -77,7 +77,7 @@ fn count_and_names(partitions: &[String]) -> (usize, String) {
     (partitions.len(), named.join(", ") + more)
 }
 
-impl fmt::Display for Survey {
+impl fmt::Display for RecoveryReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "cluster {}, node {}", self.cluster_id, self.node.0)?;
         writeln!(f, "to be abandoned permanently: nodes {}", numbers(&self.others))?;
@@ -115,15 +115,15 @@ impl fmt::Display for Survey {
     }
 }
 
-fn note(dir: &Path) -> PathBuf {
-    dir.join(data_dir::PRIVATE).join(NOTE)
+fn marker_path(dir: &Path) -> PathBuf {
+    dir.join(data_dir::PRIVATE).join(MARKER)
 }
 
 /// Inspects the data directory of a stopped node.
 ///
 /// # Errors
 /// [`BootError`].
-pub async fn survey(config: &NodeConfig) -> Result<Survey, BootError> {
+pub async fn survey(config: &NodeConfig) -> Result<RecoveryReport, BootError> {
     let (dir, node) = (&config.data_dir, NodeId(config.node_id));
     if !data_dir::is_used(dir).await? {
         let text = format!("{} is not the data directory of a node", dir.display());
@@ -152,15 +152,15 @@ pub async fn survey(config: &NodeConfig) -> Result<Survey, BootError> {
             }
         }
     }
-    Ok(judge(&writer.latest(), &groups, &newest_logs(logs), identity.cluster_id))
+    Ok(build_report(&writer.latest(), &groups, &newest_logs(logs), identity.cluster_id))
 }
 
-fn judge(
+fn build_report(
     image: &Image,
     found: &[RecoveredGroup],
     logs: &BTreeMap<PartitionId, RecoveredLog>,
     cluster_id: String,
-) -> Survey {
+) -> RecoveryReport {
     let partitions = |group: RaftGroupId| {
         let all = image.topics().flat_map(|topic| topic.partitions.iter());
         all.filter(|partition| partition.group == group).count()
@@ -176,15 +176,15 @@ fn judge(
         for (index, partition) in (0..).zip(topic.partitions.iter()) {
             let id = PartitionId { topic: topic.id, index };
             let name = format!("{}-{index}", topic.name);
-            let came = logs.get(&id).filter(|_| image.is_coming(id, image.node));
-            if let Some(log) = came {
+            let copied = logs.get(&id).filter(|_| image.is_adding_replica(id, image.node));
+            if let Some(log) = copied {
                 arriving.push(format!("{name} up to offset {}", log.state.end_offset));
             } else if !image.voters(partition.group).contains(&image.node) {
                 lost.push(name);
             }
         }
     }
-    Survey {
+    RecoveryReport {
         cluster_id,
         node: image.node,
         others: image.nodes.keys().copied().filter(|node| *node != image.node).collect(),
@@ -198,24 +198,25 @@ fn judge(
 ///
 /// # Errors
 /// [`BootError::DataDir`].
-pub async fn give_up_others(config: &NodeConfig) -> Result<(), BootError> {
-    let path = note(&config.data_dir);
+pub async fn abandon_other_nodes(config: &NodeConfig) -> Result<(), BootError> {
+    let path = marker_path(&config.data_dir);
     let written = fs::write_atomic(&path, b"all other nodes are given up\n").await;
     written.map_err(|source| DataDirError::Io { action: "write", path, source }.into())
 }
 
 /// Whether the marker exists.
-pub(super) async fn is_asked_for(dir: &Path) -> Result<bool, DataDirError> {
-    let path = note(dir);
+pub(super) async fn is_requested(dir: &Path) -> Result<bool, DataDirError> {
+    let path = marker_path(dir);
     fs::exists(&path).await.map_err(|source| DataDirError::Io { action: "look for", path, source })
 }
 
 /// Records in the metadata that this node is the only voter of its groups, checkpoints every shard
 /// and removes the marker. Afterwards the node is ordinary: new groups may have other members.
 pub(super) async fn complete(shard: &Rc<Shard>) -> Result<(), BootError> {
-    let came = join_all(shard.shards().map(|to| shard.on(to, Shard::copies_that_came))).await;
-    let came: BTreeMap<PartitionId, i32> = came.into_iter().flatten().collect();
-    let change = move |image: &Image| Change { records: records(image, &came), answer: () };
+    let copied =
+        join_all(shard.shards().map(|to| shard.on(to, Shard::started_adding_replicas))).await;
+    let copied: BTreeMap<PartitionId, i32> = copied.into_iter().flatten().collect();
+    let change = move |image: &Image| Change { records: records(image, &copied), response: () };
     let changed = shard.change_metadata(change);
     changed.await.map_err(|e| BootError::Metadata(e.to_string()))?;
     // Groups must apply all their entries first, or they would wait for lost metadata.
@@ -227,33 +228,33 @@ pub(super) async fn complete(shard: &Rc<Shard>) -> Result<(), BootError> {
     for result in join_all(stored).await {
         result?;
     }
-    let path = note(&shard.node.config.data_dir);
+    let path = marker_path(&shard.node.config.data_dir);
     let removed = async {
         fs::remove_file(&path).await?;
         fs::sync_dir(&shard.node.config.data_dir.join(data_dir::PRIVATE)).await
     };
     let io = |source| DataDirError::Io { action: "remove", path: path.clone(), source };
     removed.await.map_err(io)?;
-    shard.node.goes_on_alone.store(false, Ordering::Relaxed);
+    shard.node.is_recovering_alone.store(false, Ordering::Relaxed);
     tracing::warn!("abandoned all other nodes; this node continues from its local data");
     Ok(())
 }
 
-/// The records that make this node the whole cluster. `came` holds the partitions that were being
+/// The records that make this node the whole cluster. `copied` holds the partitions that were being
 /// reassigned here and have local data, each with its newest known leader epoch.
-fn records(image: &Image, came: &BTreeMap<PartitionId, i32>) -> Vec<MetadataRecord> {
+fn records(image: &Image, copied: &BTreeMap<PartitionId, i32>) -> Vec<MetadataRecord> {
     let me = image.node;
-    let end_move = |(id, moving): (&PartitionId, &Move)| {
+    let end_move = |(id, moving): (&PartitionId, &ReassignmentState)| {
         let PartitionId { topic, index } = *id;
-        match came.get(id).filter(|_| image.is_coming(*id, me)) {
+        match copied.get(id).filter(|_| image.is_adding_replica(*id, me)) {
             Some(epoch) => {
                 let partition = taken_over(image, moving, *epoch);
-                MetadataRecord::FinishMove { topic, index, partition }
+                MetadataRecord::FinishReassignment { topic, index, partition }
             }
-            None => MetadataRecord::CancelMove { topic, index },
+            None => MetadataRecord::CancelReassignment { topic, index },
         }
     };
-    let mut records: Vec<MetadataRecord> = image.moves.iter().map(end_move).collect();
+    let mut records: Vec<MetadataRecord> = image.reassignments.iter().map(end_move).collect();
     let mut image = image.clone();
     records.iter().for_each(|record| image.apply(record).expect("it was made for this image"));
     for (group, view) in &image.groups {
@@ -275,15 +276,15 @@ fn records(image: &Image, came: &BTreeMap<PartitionId, i32>) -> Vec<MetadataReco
     records.extend(gone.map(end));
     records.extend(others.into_iter().map(|node| MetadataRecord::ExpelNode { node }));
     // The lost nodes may have allocated producer ids that this node does not know about.
-    let next = image.next_producer_id.saturating_add(PRODUCER_IDS_UNHEARD);
+    let next = image.next_producer_id.saturating_add(PRODUCER_IDS_SKIPPED);
     records.push(MetadataRecord::ProducerIds { next });
     records
 }
 
 /// The partition's record in the target group of its reassignment.
-fn taken_over(image: &Image, moving: &Move, epoch: i32) -> PartitionRecord {
+fn taken_over(image: &Image, moving: &ReassignmentState, epoch: i32) -> PartitionRecord {
     let term = Term(image.groups.get(&moving.to).map_or(0, |to| to.term));
-    let epoch_base = EpochBase::adopt(epoch.saturating_add(EPOCHS_UNHEARD), term).0;
+    let epoch_base = EpochBase::adopt(epoch.saturating_add(EPOCHS_SKIPPED), term).0;
     PartitionRecord { group: moving.to, epoch_base }
 }
 
@@ -316,7 +317,7 @@ mod tests {
             configs: Vec::new(),
         });
         for (index, to) in (0..).zip([2, 2, 2, 1].map(RaftGroupId)) {
-            records.push(MetadataRecord::BeginMove { topic: TOPIC, index, to, id: 0 });
+            records.push(MetadataRecord::BeginReassignment { topic: TOPIC, index, to, id: 0 });
         }
         records.iter().for_each(|record| image.apply(record).unwrap());
         image
@@ -326,13 +327,13 @@ mod tests {
     fn a_reassignment_to_this_node_completes_if_any_data_was_copied() {
         let mut image = image();
         let id = |index| PartitionId { topic: TOPIC, index };
-        let came = BTreeMap::from([(id(0), 4), (id(1), 90)]);
-        for record in records(&image, &came) {
+        let copied = BTreeMap::from([(id(0), 4), (id(1), 90)]);
+        for record in records(&image, &copied) {
             image.apply(&record).unwrap();
         }
         let group = |index| image.group_of(id(index)).unwrap().0;
         assert_eq!([0, 1, 2, 3].map(group), [2, 2, 1, 3]);
-        assert!(image.moves.is_empty());
+        assert!(image.reassignments.is_empty());
         assert_eq!(image.voters(RaftGroupId(2)), [NodeId(1)], "node 1 is the only voter");
         let epoch = image.placement_by_id(id(1)).unwrap().leader_epoch;
         assert!(epoch > 90, "clients have seen epoch 90, but the new epoch is {epoch}");

@@ -24,6 +24,6 @@ pub use data_dir::{
 };
 pub(crate) use data_dir::{private_dir, stream_dir};
 pub use descriptors::Descriptors;
-pub use lost_majority::{Survey, give_up_others, survey};
+pub use lost_majority::{RecoveryReport, abandon_other_nodes, survey};
 pub(crate) use serving::host_name;
 pub use space_plan::SpacePlan;

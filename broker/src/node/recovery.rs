@@ -51,7 +51,7 @@ pub enum StreamError {
 
 fn remedy(error: &WalError) -> &'static str {
     match error {
-        WalError::Corrupt { .. } | WalError::MissingFile { .. } => super::data_dir::WITHOUT_WAL,
+        WalError::Corrupt { .. } | WalError::MissingFile { .. } => super::data_dir::LOST_WAL_REMEDY,
         _ => "",
     }
 }

@@ -50,7 +50,7 @@ fn options(config: &NodeConfig) -> Options {
     Options {
         frame_bytes_max: limits.frame_bytes_max,
         request_bytes_max: limits.request_memory_bytes,
-        calls_max: limits.connection_requests_max,
+        in_flight_max: limits.connection_requests_max,
         unsent_bytes_max: limits.connection_unsent_bytes_max,
         partial_frame_timeout: limits.frame_timeout,
         idle_timeout: limits.idle_timeout,
@@ -99,17 +99,17 @@ impl Shard {
     async fn stop_serving(self: Rc<Self>) {
         let running = self.running_server.take();
         if let Some(running) = running {
-            let patience = self.node.config.stop_timeout;
+            let timeout = self.node.config.stop_timeout;
             // The coordinators' pending appends may be blocked by a full disk.
-            let groups = runtime::time::timeout(patience, self.clone().close_groups());
-            let _ = futures_util::future::join(running.stop(patience), groups).await;
+            let groups = runtime::time::timeout(timeout, self.clone().close_groups());
+            let _ = futures_util::future::join(running.stop(timeout), groups).await;
         }
     }
 }
 
 /// Writes the files that Kafka writes at a clean shutdown.
-async fn leave(shard: &Rc<Shard>) {
-    let left = join_all(shard.shards().map(|to| shard.on(to, Shard::left_behind))).await;
+async fn write_shutdown_files(shard: &Rc<Shard>) {
+    let left = join_all(shard.shards().map(|to| shard.on(to, Shard::final_offsets))).await;
     if let Err(error) = takeover::write(&shard.node.config.data_dir, left.concat()).await {
         tracing::warn!(%error, "failed to write Kafka's clean shutdown files");
     }
@@ -131,19 +131,19 @@ pub fn stop_requested() -> impl Future<Output = ()> {
 
 /// Shuts the node down gracefully once `requested` resolves: transfers leadership, stops accepting
 /// requests, responds to the accepted ones, flushes everything to segments and ends the shards.
-pub fn stop_in_order(shard: &Rc<Shard>, requested: impl Future<Output = ()> + 'static) {
+pub fn shut_down_gracefully(shard: &Rc<Shard>, requested: impl Future<Output = ()> + 'static) {
     let shard = shard.clone();
     let stop = async move {
         requested.await;
         shard.node.set_ready(false);
-        join_all(shard.shards().map(|to| shard.on(to, Shard::hand_over))).await;
+        join_all(shard.shards().map(|to| shard.on(to, Shard::transfer_all_leadership))).await;
         join_all(shard.shards().map(|to| shard.on(to, Shard::stop_serving))).await;
         let flushed = join_all(shard.shards().map(|to| shard.on(to, Shard::flush))).await;
         if flushed.iter().all(|durable| *durable) {
-            leave(&shard).await;
+            write_shutdown_files(&shard).await;
         }
         for to in shard.shards().filter(|to| *to != shard.id) {
-            shard.tell(to, |there| there.finish());
+            shard.send_to(to, |there| there.finish());
         }
         shard.finish();
     };

@@ -13,28 +13,28 @@ use runtime::fs;
 
 use super::data_dir::{DataDirError, stream_dir};
 
-const NOTE: &str = "millrace-wal-streams";
+const COUNT_FILE: &str = "millrace-wal-streams";
 
-/// Fails with [`DataDirError::StreamGone`] if a recorded stream is absent or empty.
+/// Fails with [`DataDirError::StreamMissing`] if a recorded stream is absent or empty.
 pub async fn check(dir: &Path) -> Result<(), DataDirError> {
-    for path in (0..noted(dir).await?).map(|stream| stream_dir(dir, stream)) {
+    for path in (0..stored_count(dir).await?).map(|stream| stream_dir(dir, stream)) {
         match fs::read_dir(&path).await {
             Ok(files) if !files.is_empty() => {}
             Err(source) if source.kind() != ErrorKind::NotFound => {
                 return Err(DataDirError::Io { action: "list", path, source });
             }
-            _ => return Err(DataDirError::StreamGone { path }),
+            _ => return Err(DataDirError::StreamMissing { path }),
         }
     }
     Ok(())
 }
 
 /// Records that the first `count` streams are durable. A full disk defers this to the next start.
-pub async fn note(dir: &Path, count: usize) -> Result<(), DataDirError> {
-    if usize::from(noted(dir).await?) == count {
+pub async fn store(dir: &Path, count: usize) -> Result<(), DataDirError> {
+    if usize::from(stored_count(dir).await?) == count {
         return Ok(());
     }
-    let path = dir.join(NOTE);
+    let path = dir.join(COUNT_FILE);
     match fs::write_atomic(&path, format!("{count}\n").as_bytes()).await {
         Err(error) if matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded) => {
             Ok(())
@@ -45,7 +45,7 @@ pub async fn note(dir: &Path, count: usize) -> Result<(), DataDirError> {
 
 /// Durably removes the count file. Call this before removing streams.
 pub async fn forget(dir: &Path) -> Result<(), DataDirError> {
-    let path = dir.join(NOTE);
+    let path = dir.join(COUNT_FILE);
     let removed = match fs::remove_file(&path).await {
         Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
         _ => fs::sync_dir(dir).await,
@@ -53,8 +53,8 @@ pub async fn forget(dir: &Path) -> Result<(), DataDirError> {
     removed.map_err(|source| DataDirError::Io { action: "remove", path, source })
 }
 
-async fn noted(dir: &Path) -> Result<u16, DataDirError> {
-    let path = dir.join(NOTE);
+async fn stored_count(dir: &Path) -> Result<u16, DataDirError> {
+    let path = dir.join(COUNT_FILE);
     match fs::read(&path).await {
         Ok(text) => Ok(String::from_utf8_lossy(&text).trim().parse().unwrap_or(0)),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(0),

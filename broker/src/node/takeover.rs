@@ -12,11 +12,11 @@ use storage::checkpoint::kafka_files::{self, PartitionOffset};
 use crate::shard::Shard;
 
 /// A partition at shutdown: topic, index, log start offset and end offset.
-pub type Left = (String, i32, i64, i64);
+pub type FinalOffsets = (String, i32, i64, i64);
 
 impl Shard {
     /// The offsets of this shard's partitions that have ever held records.
-    pub(super) async fn left_behind(self: Rc<Self>) -> Vec<Left> {
+    pub(super) async fn final_offsets(self: Rc<Self>) -> Vec<FinalOffsets> {
         let image = self.image();
         let left = |partition: Rc<crate::shard::Partition>| {
             let state = partition.state.borrow();
@@ -33,11 +33,14 @@ impl Shard {
 ///
 /// # Errors
 /// [`CheckpointError`]. Kafka would then have to recover the segments; Millrace is unaffected.
-pub async fn write(dir: &Path, mut left: Vec<Left>) -> Result<(), CheckpointError> {
+pub async fn write(dir: &Path, mut left: Vec<FinalOffsets>) -> Result<(), CheckpointError> {
     left.sort();
-    let offsets = |pick: fn(&Left) -> i64| -> Vec<PartitionOffset> {
-        let one =
-            |l: &Left| PartitionOffset { topic: l.0.clone(), partition: l.1, offset: pick(l) };
+    let offsets = |pick: fn(&FinalOffsets) -> i64| -> Vec<PartitionOffset> {
+        let one = |l: &FinalOffsets| PartitionOffset {
+            topic: l.0.clone(),
+            partition: l.1,
+            offset: pick(l),
+        };
         left.iter().map(one).collect()
     };
     let ends = offsets(|l| l.3);

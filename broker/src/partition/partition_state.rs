@@ -90,9 +90,9 @@ pub struct PartitionState {
     /// The partition is about to change its Raft group and accepts no batches.
     pub sealed: bool,
     /// A reassignment is copying the partition to this node, which is not yet a replica.
-    pub coming: bool,
+    pub is_adding: bool,
     /// The leader epoch in the metadata image, even if another node leads.
-    told_epoch: i32,
+    known_epoch: i32,
     /// How often leadership was lost, and the high watermark at the last loss.
     lost: (u64, i64),
     log_start_offset: i64,
@@ -100,7 +100,7 @@ pub struct PartitionState {
     replicated_log_start: i64,
     high_watermark: i64,
     log_end_offset: i64,
-    destaged_end: i64,
+    flushed_end: i64,
 }
 
 impl PartitionState {
@@ -127,14 +127,14 @@ impl PartitionState {
             waiters: Waiters::default(),
             leads: false,
             sealed: false,
-            coming: false,
-            told_epoch: 0,
+            is_adding: false,
+            known_epoch: 0,
             lost: (0, 0),
             log_start_offset,
             replicated_log_start: 0,
             high_watermark: end,
             log_end_offset: end,
-            destaged_end: end,
+            flushed_end: end,
         }
     }
 
@@ -169,16 +169,16 @@ impl PartitionState {
     }
 
     /// First offset that has not been flushed to a segment.
-    pub fn destaged_end(&self) -> i64 {
-        self.destaged_end
+    pub fn flushed_end(&self) -> i64 {
+        self.flushed_end
     }
 
     /// Whether the batch's outcome is independent of earlier rejected batches: it is the next batch
     /// of a known producer, a duplicate, or from a fenced epoch.
     pub fn continues(&self, batch: &BatchHeader) -> bool {
         let (first, last) = (batch.base_sequence, batch.last_sequence());
-        let judged = self.producers.check(batch.producer_id, batch.producer_epoch, first, last);
-        match judged {
+        let checked = self.producers.check(batch.producer_id, batch.producer_epoch, first, last);
+        match checked {
             Ok(SequenceCheck::Append) => self.producers.knows(batch.producer_id),
             Ok(SequenceCheck::Duplicate(_)) | Err(SequenceError::StaleEpoch { .. }) => true,
             Err(SequenceError::OutOfOrder { .. }) => false,
@@ -232,7 +232,7 @@ impl PartitionState {
         for batch in batches {
             self.advance(batch, now_ms);
         }
-        self.mark_destaged(end);
+        self.mark_flushed(end);
         match self.tail.is_dirty() {
             true => 0,
             false => self.tail.clear(),
@@ -291,7 +291,7 @@ impl PartitionState {
     /// Gives up leadership. Uncommitted batches may be replaced, so they are forgotten; any that
     /// survive arrive through [`PartitionState::commit`], as on any follower. Returns each
     /// producer's first uncommitted batch.
-    pub fn retreat(&mut self) -> Vec<MissingBatch> {
+    pub fn become_follower(&mut self) -> Vec<MissingBatch> {
         self.leads = false;
         self.lost = (self.lost.0 + 1, self.high_watermark);
         if !runtime::mutant::is("lost-lead-keeps-its-tail") {
@@ -316,7 +316,7 @@ impl PartitionState {
         if self.leads || self.log_end_offset >= end {
             return None;
         }
-        (self.high_watermark, self.log_end_offset, self.destaged_end) = (end, end, end);
+        (self.high_watermark, self.log_end_offset, self.flushed_end) = (end, end, end);
         Some(self.tail.clear())
     }
 
@@ -332,31 +332,31 @@ impl PartitionState {
     }
 
     /// Whether this replica currently accepts batches.
-    pub fn takes_batches(&self) -> bool {
+    pub fn accepts_batches(&self) -> bool {
         self.leads && (!self.sealed || runtime::mutant::is("sealed-takes-batches"))
     }
 
     /// Switches to another Raft group at the log end offset. No batch may be uncommitted.
     pub fn change_group(&mut self, group: RaftGroupId) {
         if self.leads {
-            let _ = self.retreat();
+            let _ = self.become_follower();
         }
         self.group = group;
         self.sealed = false;
-        self.coming = false;
+        self.is_adding = false;
     }
 
     /// The leadership generation, which grows with each loss of leadership. A batch belongs to the
     /// generation in which it was proposed.
-    pub fn tenure(&self) -> u64 {
+    pub fn leadership_generation(&self) -> u64 {
         self.lost.0
     }
 
     /// Whether a batch proposed in this generation and ending at `last_offset` is known to be
     /// committed.
-    pub fn has_committed(&self, tenure: u64, last_offset: i64) -> bool {
-        let (tenures, lost_at) = self.lost;
-        match tenures - tenure {
+    pub fn has_committed(&self, leadership_generation: u64, last_offset: i64) -> bool {
+        let (current_generation, lost_at) = self.lost;
+        match current_generation - leadership_generation {
             0 => last_offset < self.high_watermark,
             1 => last_offset < lost_at || runtime::mutant::is("lost-lead-acknowledges"),
             _ => false,
@@ -365,16 +365,16 @@ impl PartitionState {
 
     /// Records the leader epoch from the metadata image, whichever node leads. Wakes waiting
     /// fetches, which may have to go to another node.
-    pub fn hear_epoch(&mut self, leader_epoch: i32) {
-        if leader_epoch > self.told_epoch {
-            self.told_epoch = leader_epoch;
-            self.waiters.news();
+    pub fn observe_epoch(&mut self, leader_epoch: i32) {
+        if leader_epoch > self.known_epoch {
+            self.known_epoch = leader_epoch;
+            self.waiters.wake_fetches();
         }
     }
 
     /// The newest epoch that this shard knows of.
-    pub fn told_epoch(&self) -> i32 {
-        self.told_epoch.max(self.leader_epoch)
+    pub fn known_epoch(&self) -> i32 {
+        self.known_epoch.max(self.leader_epoch)
     }
 
     /// Starts leading in `leader_epoch`, which begins at the log end offset.
@@ -390,10 +390,10 @@ impl PartitionState {
 
     /// Records that the segments hold everything below `end`. After an interrupted catch-up, `end`
     /// may exceed the high watermark.
-    pub fn mark_destaged(&mut self, end: i64) {
+    pub fn mark_flushed(&mut self, end: i64) {
         let end = end.min(self.high_watermark);
-        self.destaged_end = self.destaged_end.max(end);
-        self.tail.mark_destaged(end);
+        self.flushed_end = self.flushed_end.max(end);
+        self.tail.mark_flushed(end);
     }
 
     /// Finds where `offset` is read from; cache hits are pushed to `out`. `limit` is exclusive.

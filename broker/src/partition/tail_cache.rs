@@ -28,9 +28,9 @@ pub struct TailBatch {
 pub struct TailCache {
     batches: VecDeque<TailBatch>,
     /// The number of batches at the front that are also in segments.
-    destaged: usize,
+    flushed: usize,
     bytes: usize,
-    destaged_bytes: usize,
+    flushed_bytes: usize,
 }
 
 impl TailCache {
@@ -61,12 +61,12 @@ impl TailCache {
 
     /// Bytes that have not been flushed to segments.
     pub fn unflushed_bytes(&self) -> usize {
-        self.bytes - self.destaged_bytes
+        self.bytes - self.flushed_bytes
     }
 
     /// True if any batch has not been flushed.
     pub fn is_dirty(&self) -> bool {
-        self.destaged < self.batches.len()
+        self.flushed < self.batches.len()
     }
 
     /// Pushes whole batches to `out`, starting with the one that holds `offset`, up to `bytes_max`
@@ -97,15 +97,15 @@ impl TailCache {
     }
 
     /// The batches that have not been flushed to segments, oldest first.
-    pub fn in_no_segment(&self) -> impl Iterator<Item = &TailBatch> {
-        self.batches.range(self.destaged..)
+    pub fn iter_unflushed(&self) -> impl Iterator<Item = &TailBatch> {
+        self.batches.range(self.flushed..)
     }
 
     /// The oldest unflushed batches, up to `bytes_max` but at least one.
-    pub fn undestaged(&self, bytes_max: usize) -> Vec<TailBatch> {
+    pub fn unflushed(&self, bytes_max: usize) -> Vec<TailBatch> {
         let mut total = 0;
         let mut out = Vec::new();
-        for b in self.in_no_segment() {
+        for b in self.iter_unflushed() {
             if !out.is_empty() && total + b.bytes.len() > bytes_max {
                 break;
             }
@@ -116,20 +116,20 @@ impl TailCache {
     }
 
     /// Records that everything below `end` is in segments.
-    pub fn mark_destaged(&mut self, end: i64) {
-        while let Some(b) = self.batches.get(self.destaged) {
+    pub fn mark_flushed(&mut self, end: i64) {
+        while let Some(b) = self.batches.get(self.flushed) {
             if b.last_offset >= end {
                 break;
             }
-            self.destaged_bytes += b.bytes.len();
-            self.destaged += 1;
+            self.flushed_bytes += b.bytes.len();
+            self.flushed += 1;
         }
     }
 
     /// Drops flushed batches from the front until `bytes` are freed. Returns the bytes freed.
     pub fn evict(&mut self, bytes: usize) -> usize {
         let mut freed = 0;
-        while freed < bytes && self.destaged > 0 {
+        while freed < bytes && self.flushed > 0 {
             freed += self.pop_front();
         }
         freed
@@ -154,9 +154,9 @@ impl TailCache {
             return 0;
         };
         self.bytes -= b.bytes.len();
-        if self.destaged > 0 {
-            self.destaged -= 1;
-            self.destaged_bytes -= b.bytes.len();
+        if self.flushed > 0 {
+            self.flushed -= 1;
+            self.flushed_bytes -= b.bytes.len();
         }
         b.bytes.len()
     }
@@ -178,9 +178,9 @@ mod tests {
     #[test]
     fn clearing_frees_the_cached_bytes_once() {
         let mut c = cache(3);
-        c.mark_destaged(2);
+        c.mark_flushed(2);
         assert_eq!((c.clear(), c.clear()), (30, 0));
-        c.mark_destaged(6);
+        c.mark_flushed(6);
         assert_eq!((c.evict(30), c.bytes(), c.unflushed_bytes()), (0, 0, 0));
     }
 
@@ -201,8 +201,8 @@ mod tests {
     fn only_flushed_batches_are_evicted_and_byte_counts_stay_correct() {
         let mut c = cache(4);
         assert_eq!(c.evict(1000), 0);
-        c.mark_destaged(4);
-        assert_eq!(c.undestaged(1000).len(), 2);
+        c.mark_flushed(4);
+        assert_eq!(c.unflushed(1000).len(), 2);
         assert_eq!(c.unflushed_bytes(), 20);
         assert_eq!(c.evict(15), 20);
         assert_eq!((c.bytes(), c.start()), (20, Some(4)));

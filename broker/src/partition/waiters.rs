@@ -150,12 +150,12 @@ impl Waiters {
     /// Completes the tickets that wait for a log start offset up to `offset`, and wakes fetches.
     pub fn log_start_moved(&mut self, offset: i64) {
         self.log_start.retain(|(to, _)| *to > offset);
-        self.news();
+        self.wake_fetches();
     }
 
     /// Fires `signal` at the next change, unless [`Waiters::forget`] is called first. Signals are
     /// registered as soon as they are created, so each new one has the largest number.
-    pub fn wait_news(&mut self, signal: &Rc<FetchSignal>) {
+    pub fn wait_for_change(&mut self, signal: &Rc<FetchSignal>) {
         if self.fetch.back().is_some_and(|last| last.number >= signal.number) {
             return;
         }
@@ -172,7 +172,7 @@ impl Waiters {
         if let Ok(at) = self.fetch.binary_search_by_key(&signal.number, |other| other.number) {
             self.fetch.remove(at);
         }
-        self.give_back_room();
+        self.shrink_if_empty();
     }
 
     /// The number of waiting long polls.
@@ -180,7 +180,7 @@ impl Waiters {
         self.fetch.len()
     }
 
-    fn give_back_room(&mut self) {
+    fn shrink_if_empty(&mut self) {
         if self.fetch.is_empty() {
             self.fetch.shrink_to(FETCH_SIGNALS_KEPT);
         }
@@ -191,20 +191,20 @@ impl Waiters {
         while self.produce.front().is_some_and(|(last, _)| *last < high_watermark) {
             self.produce.pop_front();
         }
-        self.news();
+        self.wake_fetches();
     }
 
     /// Wakes all waiting fetches, because state that they report has changed.
-    pub fn news(&mut self) {
+    pub fn wake_fetches(&mut self) {
         self.fetch.drain(..).for_each(|signal| signal.fire());
-        self.give_back_room();
+        self.shrink_if_empty();
     }
 
     /// Wakes all waiters, which then find that the partition or its leadership is gone.
     pub fn close(&mut self) {
         self.produce.clear();
         self.log_start.clear();
-        self.news();
+        self.wake_fetches();
     }
 }
 
@@ -246,10 +246,10 @@ mod tests {
     fn a_signal_registered_twice_is_remembered_once_and_until_it_fires() {
         let mut w = Waiters::default();
         let s = FetchSignal::new(0);
-        w.wait_news(&s);
-        w.wait_news(&s);
+        w.wait_for_change(&s);
+        w.wait_for_change(&s);
         assert_eq!(w.polls(), 1);
-        w.news();
+        w.wake_fetches();
         assert!(s.fired.get());
         assert_eq!(w.polls(), 0);
     }
@@ -258,7 +258,7 @@ mod tests {
     fn a_forgotten_signal_is_removed_without_firing_and_its_memory_is_released() {
         let mut w = Waiters::default();
         let signals: Vec<_> = (0..1_000).map(FetchSignal::new).collect();
-        signals.iter().for_each(|s| w.wait_news(s));
+        signals.iter().for_each(|s| w.wait_for_change(s));
         w.forget(&signals[500]);
         w.forget(&signals[500]);
         assert_eq!(w.polls(), 999);

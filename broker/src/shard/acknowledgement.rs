@@ -11,8 +11,8 @@ use config::{Durability, TopicConfig};
 use raft_group::RaftIndex;
 use runtime::mutant;
 
-use super::copies::Copies;
-use super::{AppendAnswer, AppendError, AppendPart, Appended, Partition, Shard};
+use super::replica_acks::ReplicaAcks;
+use super::{AppendError, AppendPart, AppendResponse, Appended, Partition, Shard};
 use crate::ids::RaftGroupId;
 use crate::partition::{ProduceJoin, ProduceTicket};
 
@@ -22,22 +22,22 @@ pub(super) struct Proposal {
     /// The incarnation of the partition on this shard.
     pub incarnation: u64,
     /// The leadership generation: how often that incarnation had lost leadership.
-    pub tenure: u64,
+    pub leadership_generation: u64,
     /// Group, required replica acknowledgements and entry index; `None` to wait for the commit
     /// only.
-    pub copies: Option<(RaftGroupId, Copies, u64)>,
+    pub replica_acks: Option<(RaftGroupId, ReplicaAcks, u64)>,
 }
 
 impl Shard {
     /// The replica acknowledgements that a batch needs, or `None` if it just waits for the commit.
     /// Fails if fewer than `min.insync.replicas` replicas are in sync. A group of one replica is
     /// always in sync and needs no check.
-    pub(super) fn copies_wanted(
+    pub(super) fn required_replica_acks(
         &self,
         group: RaftGroupId,
         config: &TopicConfig,
         all: bool,
-    ) -> Result<Option<Copies>, AppendError> {
+    ) -> Result<Option<ReplicaAcks>, AppendError> {
         let memory = config.durability == Durability::Memory;
         let least = if all { usize::try_from(config.min_insync_replicas).unwrap_or(1) } else { 1 };
         if self.cluster().is_none() || (least <= 1 && !memory) {
@@ -53,54 +53,60 @@ impl Shard {
         let majority = view.voters.len() / 2 + 1;
         Ok(match memory {
             _ if least > majority && !mutant::is("min-in-sync-not-waited-for") => {
-                Some(Copies::Durable(least))
+                Some(ReplicaAcks::Durable(least))
             }
-            true if view.voters.len() > 1 => Some(Copies::Held),
+            true if view.voters.len() > 1 => Some(ReplicaAcks::Held),
             _ => None,
         })
     }
 
-    pub(super) fn wait_copies(
+    pub(super) fn wait_replica_acks(
         &self,
         group: RaftGroupId,
-        copies: Copies,
+        replica_acks: ReplicaAcks,
         index: u64,
         join: &Rc<ProduceJoin>,
     ) {
         let ticket = || ProduceTicket::take(join);
-        let waits = self.copies.borrow_mut().wait(group, copies, index, ticket);
-        if let (true, Copies::Durable(voters)) = (waits, copies) {
-            self.raft.want_copies(group, RaftIndex(index), voters);
+        let waits = self.replica_acks.borrow_mut().wait(group, replica_acks, index, ticket);
+        if let (true, ReplicaAcks::Durable(voters)) = (waits, replica_acks) {
+            self.raft.request_replica_acks(group, RaftIndex(index), voters);
         }
     }
 
     /// Turns each result that cannot be acknowledged into an error. The wait may have been cut
     /// short by the request's timeout, the removal of the partition or the loss of leadership.
-    pub(super) fn check_acknowledged(&self, parts: &[AppendPart], answers: &mut [AppendAnswer]) {
-        for (part, (_, answer)) in parts.iter().zip(answers) {
-            let Ok(appended) = answer else { continue };
+    pub(super) fn check_acknowledged(
+        &self,
+        parts: &[AppendPart],
+        responses: &mut [AppendResponse],
+    ) {
+        for (part, (_, response)) in parts.iter().zip(responses) {
+            let Ok(appended) = response else { continue };
             let error = match self.partition(part.partition) {
-                None => Some(self.not_here(part.partition)),
+                None => Some(self.absent_partition_error(part.partition)),
                 Some(partition) => self.missing(&partition, appended),
             };
             if let Some(error) = error {
-                *answer = Err(error.into());
+                *response = Err(error.into());
             }
         }
     }
 
     /// The reason why a batch cannot be acknowledged, if any.
     fn missing(&self, partition: &Partition, appended: &Appended) -> Option<AppendError> {
-        let Proposal { incarnation, tenure, copies } = appended.proposal;
+        let Proposal { incarnation, leadership_generation, replica_acks } = appended.proposal;
         if partition.incarnation != incarnation {
             return Some(AppendError::NotLeader);
         }
         let state = partition.state.borrow();
-        let committed = state.has_committed(tenure, appended.last_offset);
-        let leads = state.tenure() == tenure;
-        let has = |(group, copies, index)| leads && self.copies.borrow().has(group, copies, index);
-        let asks_for_more = matches!(copies, Some((_, Copies::Durable(_), _)));
-        match copies.is_some_and(has) {
+        let committed = state.has_committed(leadership_generation, appended.last_offset);
+        let leads = state.leadership_generation() == leadership_generation;
+        let has = |(group, replica_acks, index)| {
+            leads && self.replica_acks.borrow().has(group, replica_acks, index)
+        };
+        let asks_for_more = matches!(replica_acks, Some((_, ReplicaAcks::Durable(_), _)));
+        match replica_acks.is_some_and(has) {
             true if committed || !asks_for_more => None,
             false if committed && !asks_for_more => None,
             _ if !leads => Some(AppendError::NotLeader),

@@ -86,7 +86,7 @@ impl Shard {
             if let Some(id) = self.admin.take_producer_id() {
                 return Ok(id);
             }
-            let _turn = self.admin.refill.acquire(1).await;
+            let _lock = self.admin.refill.acquire(1).await;
             if let Some(id) = self.admin.take_producer_id() {
                 return Ok(id);
             }
@@ -94,7 +94,7 @@ impl Shard {
                 let begin = image.next_producer_id;
                 let next = begin + PRODUCER_ID_BLOCK;
                 let records = vec![MetadataRecord::ProducerIds { next }];
-                Change { records, answer: begin..next }
+                Change { records, response: begin..next }
             });
             let block = block.await?;
             self.admin.set_producer_ids(block);

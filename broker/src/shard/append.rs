@@ -21,23 +21,23 @@ use bytes::Bytes;
 use config::{Durability, TopicConfig};
 use futures_util::future::join_all;
 use raft_group::{ProposeError, WindowFull};
-use record::{BatchRefusal, Validated};
+use record::{BatchRejection, Validated};
 use runtime::mutant;
 use runtime::sync::Semaphore;
 use runtime::task::yield_if_needed;
 use runtime::time::{Instant, timeout};
 
 use super::acknowledgement::Proposal;
-use super::append_rules::is_judged_by_the_log;
-use super::copies::Copies;
+use super::append_rules::is_rejected_by_the_log;
 use super::partitions::raft_durability;
+use super::replica_acks::ReplicaAcks;
 use super::{Partition, Shard};
 use crate::entry::{self, ItemKind};
 use crate::ids::PartitionId;
 use crate::partition::{AppendOutcome, MissingBatch, ProduceJoin, ProduceTicket, SequenceError};
 
 /// A request whose many large batches take longer than this to validate yields to other tasks.
-const TURN_MAX: Duration = Duration::from_millis(2);
+const TIME_SLICE_MAX: Duration = Duration::from_millis(2);
 
 /// How long a batch waits for room if its request has no timeout (`acks=0`), and the minimum wait.
 const ROOM_WAIT_DEFAULT: Duration = Duration::from_secs(30);
@@ -107,7 +107,7 @@ pub enum AppendError {
     Offline,
     /// The batch failed validation.
     #[error(transparent)]
-    Batch(#[from] BatchRefusal),
+    Batch(#[from] BatchRejection),
     /// The batch failed the idempotent producer's sequence or epoch check.
     #[error(transparent)]
     Sequence(#[from] SequenceError),
@@ -133,21 +133,21 @@ pub enum AppendError {
 
 /// A failed append, with the log start offset for the response.
 #[derive(Clone, Debug)]
-pub struct Refused {
+pub struct Rejected {
     /// The reason.
     pub error: AppendError,
     /// The log start offset if Kafka's log layer would have rejected the batch, otherwise -1.
     pub log_start_offset: i64,
 }
 
-impl From<AppendError> for Refused {
-    fn from(error: AppendError) -> Refused {
-        Refused { error, log_start_offset: -1 }
+impl From<AppendError> for Rejected {
+    fn from(error: AppendError) -> Rejected {
+        Rejected { error, log_start_offset: -1 }
     }
 }
 
 /// The result for one part, with its slot.
-pub type AppendAnswer = (u32, Result<Appended, Refused>);
+pub type AppendResponse = (u32, Result<Appended, Rejected>);
 
 enum Attempt {
     Done(Appended),
@@ -169,55 +169,55 @@ impl Shard {
         self: &Rc<Self>,
         parts: Vec<AppendPart>,
         origin: Origin,
-        mut patience: Option<Duration>,
-    ) -> Vec<AppendAnswer> {
+        mut time_limit: Option<Duration>,
+    ) -> Vec<AppendResponse> {
         let join = ProduceJoin::new();
         let (now_ms, producer_clock_ms) = (self.clock_ms(), self.producer_bound.clock_ms());
         let request = Request { origin, now_ms, producer_clock_ms, join: &join };
-        let mut answers = Vec::with_capacity(parts.len());
+        let mut responses = Vec::with_capacity(parts.len());
         let mut waiting = Vec::new();
         let (began, mut is_late) = ((parts.len() > 1).then(Instant::now), false);
         for part in &parts {
-            is_late |= began.is_some_and(|began| began.elapsed() > TURN_MAX);
-            let answer = if is_late { None } else { self.append_now(part, &request) };
-            let answer = answer.unwrap_or_else(|| {
-                waiting.push(answers.len());
+            is_late |= began.is_some_and(|began| began.elapsed() > TIME_SLICE_MAX);
+            let response = if is_late { None } else { self.append_now(part, &request) };
+            let response = response.unwrap_or_else(|| {
+                waiting.push(responses.len());
                 Err(AppendError::TimedOut.into()) // replaced below
             });
-            answers.push((part.slot, answer));
+            responses.push((part.slot, response));
         }
         if !waiting.is_empty() {
             // Polled in order, so each part joins its partition's queue before any other task runs.
             let one_at_a_time = is_late.then(|| Semaphore::new(1));
             let pace = one_at_a_time.as_ref();
-            let (queued, limit) = (Instant::now(), patience.unwrap_or(ROOM_WAIT_DEFAULT));
+            let (queued, limit) = (Instant::now(), time_limit.unwrap_or(ROOM_WAIT_DEFAULT));
             let late = waiting.iter().map(|at| async {
                 let part = &parts[*at];
-                let append = self.append_in_turn(part, &request, pace);
+                let append = self.append_with_lock(part, &request, pace);
                 timeout(limit.max(ROOM_WAIT_MIN), append).await.unwrap_or_else(|_| {
                     // It is not in the log, so later batches of its producer must not overtake it.
-                    self.note_refused(part);
+                    self.record_rejected(part);
                     Err(AppendError::TimedOut.into())
                 })
             });
-            for (at, answer) in waiting.iter().zip(join_all(late).await) {
-                answers[*at].1 = answer;
+            for (at, response) in waiting.iter().zip(join_all(late).await) {
+                responses[*at].1 = response;
             }
-            patience = patience.map(|patience| patience.saturating_sub(queued.elapsed()));
+            time_limit = time_limit.map(|time_limit| time_limit.saturating_sub(queued.elapsed()));
         }
         self.bound_producers();
         // While one part waited for room, earlier parts may have been lost with the leadership. The
         // join is then complete, but the results must still be checked.
-        if let Some(patience) = patience.filter(|_| !answers_early(origin))
+        if let Some(time_limit) = time_limit.filter(|_| !responds_early(origin))
             && (!waiting.is_empty() || join.is_open())
         {
-            self.produce_timeouts.watch(&join, patience);
+            self.produce_timeouts.watch(&join, time_limit);
             if !join.done().await {
-                self.copies.borrow_mut().forget_expired();
+                self.replica_acks.borrow_mut().forget_expired();
             }
-            self.check_acknowledged(&parts, &mut answers);
+            self.check_acknowledged(&parts, &mut responses);
         }
-        answers
+        responses
     }
 
     /// Appends a part if there is room and no earlier batch is waiting on its partition.
@@ -225,35 +225,35 @@ impl Shard {
         self: &Rc<Self>,
         part: &AppendPart,
         request: &Request<'_>,
-    ) -> Option<Result<Appended, Refused>> {
-        self.tell_if_wal_is_full();
+    ) -> Option<Result<Appended, Rejected>> {
+        self.report_if_wal_is_full();
         let partition = self.partition(part.partition);
         if let Some(partition) = &partition
-            && (self.waits_for_destage() || partition.append_turn.try_acquire(1).is_none())
+            && (self.waits_for_flush() || partition.append_lock.try_acquire(1).is_none())
         {
             return None;
         }
         match self.try_append(partition, part, request) {
             Ok(Attempt::Done(appended)) => Some(Ok(appended)),
             Ok(Attempt::NoRoom) => None,
-            Err(e) => Some(Err(self.refused(part, e))),
+            Err(e) => Some(Err(self.rejected(part, e))),
         }
     }
 
     /// Appends a part once it holds the partition's append lock and there is room.
-    async fn append_in_turn(
+    async fn append_with_lock(
         self: &Rc<Self>,
         part: &AppendPart,
         request: &Request<'_>,
         one_at_a_time: Option<&Semaphore>,
-    ) -> Result<Appended, Refused> {
-        let turn = self.partition(part.partition).map(|partition| partition.append_turn.clone());
-        let _turn = match &turn {
-            Some(turn) => Some(turn.acquire(1).await),
+    ) -> Result<Appended, Rejected> {
+        let lock = self.partition(part.partition).map(|partition| partition.append_lock.clone());
+        let _lock = match &lock {
+            Some(lock) => Some(lock.acquire(1).await),
             None => None,
         };
         loop {
-            while self.waits_for_destage() {
+            while self.waits_for_flush() {
                 self.room().await;
             }
             let partition = self.partition(part.partition);
@@ -274,12 +274,12 @@ impl Shard {
             match attempt {
                 Ok(Attempt::Done(appended)) => return Ok(appended),
                 Ok(Attempt::NoRoom) => self.raft.window_closed().await,
-                Err(e) => return Err(self.refused(part, e)),
+                Err(e) => return Err(self.rejected(part, e)),
             }
         }
     }
 
-    fn waits_for_destage(&self) -> bool {
+    fn waits_for_flush(&self) -> bool {
         self.is_backlogged() && !self.disk_full.get()
     }
 
@@ -299,25 +299,25 @@ impl Shard {
     }
 
     /// The error for a partition that this shard does not have.
-    pub(super) fn not_here(&self, id: PartitionId) -> AppendError {
+    pub(super) fn absent_partition_error(&self, id: PartitionId) -> AppendError {
         match self.is_elsewhere(id) {
             true => AppendError::NotLeader,
             false => AppendError::UnknownPartition,
         }
     }
 
-    fn refused(self: &Rc<Self>, part: &AppendPart, error: AppendError) -> Refused {
-        if will_come_again(&error) {
-            self.note_refused(part);
+    fn rejected(self: &Rc<Self>, part: &AppendPart, error: AppendError) -> Rejected {
+        if will_be_retried(&error) {
+            self.record_rejected(part);
         }
         let by_the_log = match &error {
             AppendError::Sequence(_) => true,
-            AppendError::Batch(refusal) => is_judged_by_the_log(refusal),
+            AppendError::Batch(rejection) => is_rejected_by_the_log(rejection),
             _ => false,
         };
         let partition = self.partition(part.partition).filter(|_| by_the_log);
         let log_start_offset = partition.map_or(-1, |p| p.state.borrow().log_start_offset());
-        Refused { error, log_start_offset }
+        Rejected { error, log_start_offset }
     }
 
     fn try_append(
@@ -328,13 +328,13 @@ impl Shard {
     ) -> Result<Attempt, AppendError> {
         let origin = request.origin;
         if let Some(missing) = part.missing {
-            self.refused.borrow_mut().note(part.partition, missing, Instant::now());
+            self.rejected.borrow_mut().note(part.partition, missing, Instant::now());
         }
-        let partition = partition.ok_or_else(|| self.not_here(part.partition))?;
+        let partition = partition.ok_or_else(|| self.absent_partition_error(part.partition))?;
         if self.rejects_as_offline(&partition) {
             return Err(AppendError::Offline);
         }
-        if !partition.state.borrow().takes_batches() {
+        if !partition.state.borrow().accepts_batches() {
             return Err(AppendError::NotLeader);
         }
         self.check_online_replicas(&partition, origin)?;
@@ -343,14 +343,15 @@ impl Shard {
         }
         let config = partition.state.borrow().config.clone();
         let all = matches!(origin, Origin::Client { all: true, .. });
-        let copies = self.copies_wanted(partition.state.borrow().group, &config, all)?;
+        let replica_acks =
+            self.required_replica_acks(partition.state.borrow().group, &config, all)?;
         let validated = self.validate(&part.records, &config, origin, request.now_ms)?;
         let bytes = validated.bytes(&part.records).len();
         if bytes as u64 > config.segment_bytes {
             return Err(AppendError::TooLarge { bytes });
         }
         self.admit_producer(&partition, &validated.header)?;
-        self.place(&partition, &config, &part.records, &validated, copies, request)
+        self.place(&partition, &config, &part.records, &validated, replica_acks, request)
     }
 
     fn place(
@@ -359,7 +360,7 @@ impl Shard {
         config: &TopicConfig,
         sent: &Bytes,
         validated: &Validated,
-        copies: Option<Copies>,
+        replica_acks: Option<ReplicaAcks>,
         request: &Request<'_>,
     ) -> Result<Attempt, AppendError> {
         let memory = config.durability == Durability::Memory;
@@ -379,16 +380,16 @@ impl Shard {
             Err(WindowFull::Later { .. }) => return Ok(Attempt::NoRoom),
             // No topic config allows more. A client that gets MESSAGE_TOO_LARGE splits the batch.
             Err(WindowFull::Never { bytes, bytes_max }) => {
-                return Err(BatchRefusal::TooLarge { size: bytes, max: bytes_max }.into());
+                return Err(BatchRejection::TooLarge { size: bytes, max: bytes_max }.into());
             }
         }
         let batch = &validated.header;
-        if self.refused.borrow_mut().hold_back(partition.id, batch) && !state.continues(batch) {
+        if self.rejected.borrow_mut().hold_back(partition.id, batch) && !state.continues(batch) {
             return Err(AppendError::TooEarly);
         }
         let known = state.producers.len();
         let outcome = state.propose(batch, request.producer_clock_ms)?;
-        self.refused.borrow_mut().took(partition.id, batch);
+        self.rejected.borrow_mut().record_appended(partition.id, batch);
         if state.producers.len() > known {
             self.producer_added();
         }
@@ -405,7 +406,7 @@ impl Shard {
             false => window.ticket().index.0,
         };
         drop(window);
-        let copies = copies.map(|copies| (state.group, copies, index));
+        let replica_acks = replica_acks.map(|replica_acks| (state.group, replica_acks, index));
         let log_start_offset = state.log_start_offset();
         let (base_offset, last_offset, log_append_time_ms) = match outcome {
             AppendOutcome::Appended { base_offset, last_offset } => {
@@ -419,16 +420,19 @@ impl Shard {
             }
         };
         let committed = last_offset < state.high_watermark();
-        if !committed && !matches!(copies, Some((_, Copies::Held, _))) {
+        if !committed && !matches!(replica_acks, Some((_, ReplicaAcks::Held, _))) {
             state.waiters.wait_commit(last_offset, ProduceTicket::take(request.join));
         }
-        if let Some((group, copies, index)) = copies
-            && !(committed && copies == Copies::Held)
+        if let Some((group, replica_acks, index)) = replica_acks
+            && !(committed && replica_acks == ReplicaAcks::Held)
         {
-            self.wait_copies(group, copies, index, request.join);
+            self.wait_replica_acks(group, replica_acks, index, request.join);
         }
-        let proposal =
-            Proposal { incarnation: partition.incarnation, tenure: state.tenure(), copies };
+        let proposal = Proposal {
+            incarnation: partition.incarnation,
+            leadership_generation: state.leadership_generation(),
+            replica_acks,
+        };
         Ok(Attempt::Done(Appended {
             base_offset,
             last_offset,
@@ -440,7 +444,7 @@ impl Shard {
 }
 
 /// Whether the batch is not in the log and the client will retry it.
-fn will_come_again(error: &AppendError) -> bool {
+fn will_be_retried(error: &AppendError) -> bool {
     match error {
         AppendError::UnknownPartition
         | AppendError::NotLeader
@@ -460,6 +464,6 @@ fn will_come_again(error: &AppendError) -> bool {
 }
 
 /// A mutant that acknowledges clients' batches before they are durable; see [`mutant`].
-fn answers_early(origin: Origin) -> bool {
+fn responds_early(origin: Origin) -> bool {
     origin != Origin::Coordinator && mutant::is("acknowledged-before-durable")
 }

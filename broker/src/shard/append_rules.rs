@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 use config::{CompressionType, TimestampType, TopicConfig};
-use record::{AppendRules, BatchRefusal, Codec, Levels, Validated, validate_for_append};
+use record::{AppendRules, BatchRejection, Codec, Levels, Validated, validate_for_append};
 
 use super::{Origin, Shard};
 
@@ -16,7 +16,7 @@ impl Shard {
         config: &TopicConfig,
         origin: Origin,
         now_ms: i64,
-    ) -> Result<Validated, BatchRefusal> {
+    ) -> Result<Validated, BatchRejection> {
         let rules = rules(config, origin, now_ms);
         let mut scratch = self.scratch.borrow_mut();
         if rules.compression.is_some() {
@@ -27,15 +27,15 @@ impl Shard {
 }
 
 /// Kafka rejects some batches before they reach the log, and then reports no log start offset.
-pub(super) fn is_judged_by_the_log(refusal: &BatchRefusal) -> bool {
+pub(super) fn is_rejected_by_the_log(rejection: &BatchRejection) -> bool {
     !matches!(
-        refusal,
-        BatchRefusal::NoBatch
-            | BatchRefusal::SeveralBatches
-            | BatchRefusal::OldMagic { .. }
-            | BatchRefusal::ZstdTooEarly
-            | BatchRefusal::Corrupt(_)
-            | BatchRefusal::TooLarge { .. }
+        rejection,
+        BatchRejection::NoBatch
+            | BatchRejection::SeveralBatches
+            | BatchRejection::OldMagic { .. }
+            | BatchRejection::ZstdTooEarly
+            | BatchRejection::Corrupt(_)
+            | BatchRejection::TooLarge { .. }
     )
 }
 

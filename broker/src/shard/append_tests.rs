@@ -11,12 +11,12 @@ use protocol::ErrorCode;
 use raft_group::{Leadership, LeadershipChange, Term};
 use record::{BatchBuilder, ProducerFields};
 
-use super::append::{AppendAnswer, AppendPart, Origin};
-use super::bench::{Bench, MIB, TOPIC, moved_away, on_a_shard};
+use super::append::{AppendPart, AppendResponse, Origin};
+use super::bench::{Bench, MIB, TOPIC, on_a_shard, reassigned_away};
 use crate::error_codes::KafkaCode;
 use crate::ids::{PartitionId, RaftGroupId};
 
-type Answers = Pin<Box<dyn Future<Output = Vec<AppendAnswer>>>>;
+type Responses = Pin<Box<dyn Future<Output = Vec<AppendResponse>>>>;
 
 /// One record of this size for a partition.
 fn part(slot: u32, index: i32, bytes: usize) -> AppendPart {
@@ -28,28 +28,29 @@ fn part(slot: u32, index: i32, bytes: usize) -> AppendPart {
 
 impl Bench {
     /// Starts a request that waits for its commit.
-    async fn produce(&self, parts: Vec<AppendPart>) -> Answers {
+    async fn produce(&self, parts: Vec<AppendPart>) -> Responses {
         let (shard, origin) = (self.shard.clone(), Origin::Client { api_version: 9, all: true });
-        let patience = Some(Duration::from_secs(60));
-        let mut answers: Answers =
-            Box::pin(async move { shard.append(parts, origin, patience).await });
-        assert_eq!(offsets_now(&mut answers).await, None);
-        answers
+        let time_limit = Some(Duration::from_secs(60));
+        let mut responses: Responses =
+            Box::pin(async move { shard.append(parts, origin, time_limit).await });
+        assert_eq!(offsets_now(&mut responses).await, None);
+        responses
     }
 
-    fn lose_the_lead(&self) {
+    fn lose_leadership(&self) {
         let leadership = Leadership::Following(None);
         let change = LeadershipChange { raft_group: RaftGroupId(1), leadership, term: Term(1) };
         self.shard.leadership_changed(change);
     }
 
     /// Starts appending a batch of this size to each of these partitions.
-    async fn append(&self, indexes: &[i32], bytes: usize) -> (Answers, Option<Vec<i64>>) {
+    async fn append(&self, indexes: &[i32], bytes: usize) -> (Responses, Option<Vec<i64>>) {
         let parts = (0..).zip(indexes).map(|(slot, index)| part(slot, *index, bytes)).collect();
         let (shard, origin) = (self.shard.clone(), Origin::Client { api_version: 9, all: true });
-        let mut answers: Answers = Box::pin(async move { shard.append(parts, origin, None).await });
-        let done = offsets_now(&mut answers).await;
-        (answers, done)
+        let mut responses: Responses =
+            Box::pin(async move { shard.append(parts, origin, None).await });
+        let done = offsets_now(&mut responses).await;
+        (responses, done)
     }
 
     /// Appends one record of producer 7 to partition 0; returns its offset or the error code.
@@ -61,8 +62,8 @@ impl Bench {
         let partition = PartitionId { topic: TOPIC, index: 0 };
         let part = AppendPart { slot: 0, partition, records, missing: None };
         let origin = Origin::Client { api_version: 9, all: true };
-        let (_, answer) = self.shard.append(vec![part], origin, None).await.remove(0);
-        answer.map(|appended| appended.base_offset).map_err(|refused| refused.error.code())
+        let (_, response) = self.shard.append(vec![part], origin, None).await.remove(0);
+        response.map(|appended| appended.base_offset).map_err(|rejected| rejected.error.code())
     }
 
     fn log_end(&self, index: i32) -> i64 {
@@ -71,9 +72,9 @@ impl Bench {
     }
 
     /// Runs the commit loop until the request completes; returns its base offsets.
-    async fn offsets(&self, answers: &mut Answers) -> Vec<i64> {
+    async fn offsets(&self, responses: &mut Responses) -> Vec<i64> {
         loop {
-            if let Some(done) = offsets_now(answers).await {
+            if let Some(done) = offsets_now(responses).await {
                 return done;
             }
             let once = std::cell::Cell::new(false);
@@ -83,13 +84,13 @@ impl Bench {
 }
 
 /// The base offsets, if every part has been appended.
-async fn offsets_now(answers: &mut Answers) -> Option<Vec<i64>> {
-    let done = poll_fn(|cx| match answers.as_mut().poll(cx) {
+async fn offsets_now(responses: &mut Responses) -> Option<Vec<i64>> {
+    let done = poll_fn(|cx| match responses.as_mut().poll(cx) {
         Poll::Ready(done) => Poll::Ready(Some(done)),
         Poll::Pending => Poll::Ready(None),
     });
     let done = done.await?;
-    Some(done.into_iter().map(|(_, answer)| answer.unwrap().base_offset).collect())
+    Some(done.into_iter().map(|(_, response)| response.unwrap().base_offset).collect())
 }
 
 #[test]
@@ -99,12 +100,12 @@ fn a_batch_that_waits_for_room_holds_back_its_own_partition_and_no_other() {
         assert_eq!(first, Some(vec![0]));
         let (mut large, now) = bench.append(&[0], 2 * MIB).await;
         assert_eq!(now, None, "the window has no room for it");
-        let (mut behind, now) = bench.append(&[0], 10).await;
+        let (mut after, now) = bench.append(&[0], 10).await;
         assert_eq!(now, None, "it would fit, but it came later");
         let (_, other) = bench.append(&[1], 10).await;
         assert_eq!(other, Some(vec![0]), "no batch waits on this partition");
         assert_eq!(bench.offsets(&mut large).await, [1]);
-        assert_eq!(bench.offsets(&mut behind).await, [2]);
+        assert_eq!(bench.offsets(&mut after).await, [2]);
     });
 }
 
@@ -127,9 +128,9 @@ fn a_part_lost_with_leadership_while_another_waited_for_room_is_not_acknowledged
         let _large = bench.append(&[0], 7 * MIB).await;
         let both = bench.produce(vec![part(0, 1, 10), part(1, 0, 2 * MIB)]).await;
         assert_eq!(bench.log_end(1), 1, "the first part is appended");
-        bench.lose_the_lead();
-        let answers = bench.run_with(both).await;
-        assert!(answers.iter().all(|(_, answer)| answer.is_err()), "{answers:?}");
+        bench.lose_leadership();
+        let responses = bench.run_with(both).await;
+        assert!(responses.iter().all(|(_, response)| response.is_err()), "{responses:?}");
     });
 }
 
@@ -137,13 +138,13 @@ fn a_part_lost_with_leadership_while_another_waited_for_room_is_not_acknowledged
 fn a_batch_lost_with_leadership_is_not_acknowledged_by_a_new_replica_of_its_partition() {
     on_a_shard(|bench| async move {
         bench.join_a_cluster();
-        let answers = bench.produce(vec![part(0, 0, 10)]).await;
-        bench.lose_the_lead();
+        let responses = bench.produce(vec![part(0, 0, 10)]).await;
+        bench.lose_leadership();
         // The next leader has written other records at that offset, and deleted them.
         let partition = bench.shard.partition(PartitionId { topic: TOPIC, index: 0 }).unwrap();
-        bench.run_with(bench.shard.begin_anew(&partition, 5)).await.unwrap();
-        let answer = answers.await.remove(0).1.map_err(|refused| refused.error.code());
-        assert_eq!(answer, Err(ErrorCode::NotLeaderOrFollower));
+        bench.run_with(bench.shard.reset_partition(&partition, 5)).await.unwrap();
+        let response = responses.await.remove(0).1.map_err(|rejected| rejected.error.code());
+        assert_eq!(response, Err(ErrorCode::NotLeaderOrFollower));
     });
 }
 
@@ -151,10 +152,10 @@ fn a_batch_lost_with_leadership_is_not_acknowledged_by_a_new_replica_of_its_part
 fn a_pending_produce_gets_not_leader_when_its_partition_is_reassigned() {
     on_a_shard(|bench| async move {
         bench.join_a_cluster();
-        let answers = bench.produce(vec![part(0, 0, 10)]).await;
-        bench.change(&moved_away()).await;
-        let answer = answers.await.remove(0).1.map_err(|refused| refused.error.code());
-        assert_eq!(answer, Err(ErrorCode::NotLeaderOrFollower));
+        let responses = bench.produce(vec![part(0, 0, 10)]).await;
+        bench.change(&reassigned_away()).await;
+        let response = responses.await.remove(0).1.map_err(|rejected| rejected.error.code());
+        assert_eq!(response, Err(ErrorCode::NotLeaderOrFollower));
     });
 }
 
@@ -167,7 +168,7 @@ fn a_pending_delete_records_is_not_acknowledged_when_its_partition_is_reassigned
         let mut deletion =
             Box::pin(bench.shard.delete_records(id, 1, std::time::Duration::from_secs(60)));
         assert!(poll_fn(|cx| Poll::Ready(deletion.as_mut().poll(cx).is_pending())).await);
-        bench.change(&moved_away()).await;
+        bench.change(&reassigned_away()).await;
         assert_eq!(deletion.await.map_err(|e| e.cause.code()), Err(ErrorCode::NotLeaderOrFollower));
     });
 }
@@ -178,10 +179,10 @@ fn a_cancelled_request_unblocks_the_next_one() {
         let _large = bench.append(&[0], 7 * MIB).await;
         let (given_up, now) = bench.append(&[0], 2 * MIB).await;
         assert_eq!(now, None);
-        let (mut behind, now) = bench.append(&[0], 10).await;
+        let (mut after, now) = bench.append(&[0], 10).await;
         assert_eq!(now, None);
         drop(given_up);
-        assert_eq!(offsets_now(&mut behind).await, Some(vec![1]));
+        assert_eq!(offsets_now(&mut after).await, Some(vec![1]));
     });
 }
 
@@ -211,7 +212,7 @@ fn a_batch_after_a_rejected_one_is_rejected_until_that_one_is_retried() {
 fn a_batch_after_one_lost_with_leadership_waits_for_it() {
     on_a_shard(|bench| async move {
         assert_eq!(bench.append_sequence(0).await, Ok(0));
-        bench.lose_the_lead();
+        bench.lose_leadership();
         let partition = bench.shard.partition(PartitionId { topic: TOPIC, index: 0 }).unwrap();
         assert!(!partition.state.borrow().leads);
         partition.state.borrow_mut().leads = true;

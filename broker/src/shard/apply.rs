@@ -7,12 +7,13 @@ use std::rc::{Rc, Weak};
 
 use bytes::Bytes;
 use raft_group::{
-    Accepted, Apply, Committed, Copied, EntryKind, LeadershipChange, SnapshotOffer, WindowTicket,
+    Accepted, Apply, Committed, EntryKind, LeadershipChange, Replicated, SnapshotOffer,
+    WindowTicket,
 };
 use record::BatchHeader;
 
-use super::copies::Copies;
 use super::leadership::Held;
+use super::replica_acks::ReplicaAcks;
 use super::{Partition, Shard};
 use crate::entry::{self, Item, ItemKind};
 use crate::ids::{METADATA_GROUP, RaftGroupId};
@@ -85,7 +86,7 @@ fn apply_item(shard: &Rc<Shard>, partition: &Rc<Partition>, item: Item, early: b
             }
             if news {
                 shard.tail_grew(bytes);
-                shard.destage.mark_dirty(partition);
+                shard.segment_flush.mark_dirty(partition);
             }
             news
         }
@@ -119,9 +120,9 @@ pub(super) fn apply_entry(shard: &Rc<Shard>, committed: &Committed) {
         EntryKind::Control | EntryKind::Empty | EntryKind::ConfChange => {}
         EntryKind::ExtentRef => panic!("ExtentRef entries are not written by this version"),
     }
-    shard.copies.borrow_mut().reached(group, Copies::Held, index.0);
-    shard.destage.entry_applied(group, index, bytes);
-    shard.destage_if_due();
+    shard.replica_acks.borrow_mut().reached(group, ReplicaAcks::Held, index.0);
+    shard.segment_flush.entry_applied(group, index, bytes);
+    shard.flush_if_due();
     shard.count_written(bytes);
     shard.bound_producers();
 }
@@ -144,21 +145,29 @@ impl Apply for Applier {
         };
         let WindowTicket { raft_group, index, .. } = accepted.ticket;
         apply_items(&shard, raft_group, &accepted.payload, true);
-        shard.copies.borrow_mut().reached(raft_group, Copies::Held, index.0);
+        shard.replica_acks.borrow_mut().reached(raft_group, ReplicaAcks::Held, index.0);
     }
 
-    fn held(&mut self, ticket: WindowTicket) {
+    fn majority_staged(&mut self, ticket: WindowTicket) {
         if let Some(shard) = self.shard.upgrade() {
-            shard.copies.borrow_mut().reached(ticket.raft_group, Copies::Held, ticket.index.0);
+            shard.replica_acks.borrow_mut().reached(
+                ticket.raft_group,
+                ReplicaAcks::Held,
+                ticket.index.0,
+            );
         }
     }
 
-    fn copied(&mut self, copied: Copied) {
+    fn replicated(&mut self, replicated: Replicated) {
         let Some(shard) = self.shard.upgrade() else {
             return;
         };
-        let copies = Copies::Durable(copied.voters);
-        shard.copies.borrow_mut().reached(copied.raft_group, copies, copied.index.0);
+        let replica_acks = ReplicaAcks::Durable(replicated.voters);
+        shard.replica_acks.borrow_mut().reached(
+            replicated.raft_group,
+            replica_acks,
+            replicated.index.0,
+        );
     }
 
     fn leadership_changed(&mut self, change: LeadershipChange) {

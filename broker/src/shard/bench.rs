@@ -31,9 +31,9 @@ pub(crate) const TOPIC: TopicId = TopicId([7; 16]);
 pub(crate) const MIB: usize = 1 << 20;
 
 /// An RPC handler that ignores messages and rejects calls.
-struct Nobody;
+struct NoHandler;
 
-impl Handler for Nobody {
+impl Handler for NoHandler {
     fn message(&self, _: PeerId, _: u16, _: Bytes, _: u32) -> Result<(), BadMessage> {
         Ok(())
     }
@@ -80,8 +80,8 @@ impl Bench {
         let id = PartitionId { topic: TOPIC, index };
         let part = AppendPart { slot: 0, partition: id, records, missing: None };
         let origin = Origin::Client { api_version: 9, all: true };
-        let (_, answer) = self.shard.append(vec![part], origin, None).await.remove(0);
-        let offset = answer.unwrap().base_offset;
+        let (_, response) = self.shard.append(vec![part], origin, None).await.remove(0);
+        let offset = response.unwrap().base_offset;
         let partition = self.shard.partition(id).unwrap();
         self.run_until(|| partition.state.borrow().high_watermark() > offset).await;
     }
@@ -94,7 +94,7 @@ impl Bench {
     /// Makes the node part of a cluster whose other nodes are offline, and completes its startup.
     pub(crate) fn join_a_cluster(&self) -> Rc<Cluster> {
         let options = rpc::Options::new(1, [1; 16], self.shard.id, 1);
-        let cluster = Cluster::new(Rc::new(rpc::Peers::new(options, Rc::new(Nobody))));
+        let cluster = Cluster::new(Rc::new(rpc::Peers::new(options, Rc::new(NoHandler))));
         self.shard.set_cluster(cluster.clone());
         cluster.set_registered();
         self.shard.drop_carried();
@@ -125,13 +125,13 @@ impl Bench {
 }
 
 /// The records that reassign partition 0 to another node.
-pub(crate) fn moved_away() -> Vec<MetadataRecord> {
+pub(crate) fn reassigned_away() -> Vec<MetadataRecord> {
     let (topic, index, to) = (TOPIC, 0, RaftGroupId(2));
     let partition = PartitionRecord { group: to, epoch_base: 0 };
     vec![
         MetadataRecord::CreateRaftGroup { group: to, voters: vec![NodeId(2)] },
-        MetadataRecord::BeginMove { topic, index, to, id: 0 },
-        MetadataRecord::FinishMove { topic, index, partition },
+        MetadataRecord::BeginReassignment { topic, index, to, id: 0 },
+        MetadataRecord::FinishReassignment { topic, index, partition },
     ]
 }
 
@@ -221,7 +221,7 @@ where
             create_topic(&shard).await;
             test(shard.clone()).await;
             finished.store(true, Ordering::Release);
-            shard.shards().for_each(|to| shard.tell(to, |there| there.finish()));
+            shard.shards().for_each(|to| shard.send_to(to, |there| there.finish()));
         }
     };
     runtime::shards::run(runtime::shards::Options { count: 2, ..Default::default() }, main)

@@ -117,14 +117,14 @@ impl Shard {
 
     /// Takes the maintenance lock and writes a checkpoint.
     pub(crate) async fn checkpoint_now(self: Rc<Self>) -> Result<(), CheckpointFailure> {
-        let _turn = self.maintenance.acquire(1).await;
-        self.checkpoint(Pace::Hurried).await
+        let _lock = self.maintenance.acquire(1).await;
+        self.checkpoint(Pace::Urgent).await
     }
 
     /// The last checkpoint, at a clean shutdown: segments are closed as Kafka closes them.
     pub(crate) async fn final_checkpoint(self: &Rc<Self>) -> Result<(), CheckpointFailure> {
-        let _turn = self.maintenance.acquire(1).await;
-        self.checkpoint_and(Leave::Closed, Pace::Hurried).await
+        let _lock = self.maintenance.acquire(1).await;
+        self.checkpoint_and(Leave::Closed, Pace::Urgent).await
     }
 
     /// Makes a metadata image durable that was installed from a snapshot. During startup, groups in
@@ -134,7 +134,7 @@ impl Shard {
         if self.settled.get() {
             return self.clone().checkpoint_now().await;
         }
-        let _turn = self.maintenance.acquire(1).await;
+        let _lock = self.maintenance.acquire(1).await;
         let path = checkpoint_path(&self.node.config.data_dir, self.id.0);
         let mut checkpoint = Checkpoint::load(&path).await?.unwrap_or_default();
         let snapshot = self.metadata_snapshot();
@@ -163,7 +163,7 @@ impl Shard {
         let (snapshot, retired) = (self.metadata_snapshot(), self.offline.retired_count());
         // The unsynced batches of a replica that goes offline here must reach its spill log first.
         let (mut applied, logs) = loop {
-            let applied = self.destage_all(pace).await?;
+            let applied = self.flush_to_segments(pace).await?;
             let failures = self.offline.failures();
             self.sync_one_by_one(pace).await?;
             let logs = self.sync_logs(leave).await?;
@@ -177,7 +177,7 @@ impl Shard {
             applied.insert(METADATA_GROUP, RaftIndex((*index).min(delivered)));
         }
         if mutant::is("checkpoint-claims-too-much") {
-            applied.extend(self.destage.applied());
+            applied.extend(self.segment_flush.applied());
         }
         applied.retain(|group, index| {
             self.raft.status(*group).is_some_and(|status| status.log_start < *index)
@@ -195,8 +195,8 @@ impl Shard {
         }
         self.raft.checkpointed(&raft);
         self.wal.release_before(raft.release_before);
-        self.destage.checkpointed();
-        self.forgot.set(settled);
+        self.segment_flush.checkpointed();
+        self.checkpoint_pruned.set(settled);
         self.metrics.checkpoints.add(1);
         self.delete_retired_spills(retired).await;
         Ok(())
@@ -206,11 +206,11 @@ impl Shard {
     /// deleted. Needs no free space: on a full disk nothing can be flushed to segments, which a new
     /// checkpoint would require.
     pub(super) async fn amend_checkpoint(self: &Rc<Self>) -> Result<(), CheckpointFailure> {
-        let _turn = self.maintenance.acquire(1).await;
+        let _lock = self.maintenance.acquire(1).await;
         let path = checkpoint_path(&self.node.config.data_dir, self.id.0);
         let Some(mut checkpoint) = Checkpoint::load(&path).await? else { return Ok(()) };
         let mut amended = Vec::new();
-        for partition in self.owned().into_iter().filter(|partition| !partition.begins.get()) {
+        for partition in self.owned().into_iter().filter(|partition| !partition.resetting.get()) {
             if let Some(log) = checkpoint.logs.get_mut(&log_name(partition.id))
                 && !OfflineCheckpoint::matches(&log.blob)
             {
@@ -237,13 +237,13 @@ impl Shard {
     async fn sync_one_by_one(&self, pace: Pace) -> Result<(), LogError> {
         let mut dirty = self.owned();
         dirty.retain(|partition| !partition.is_offline() && partition.log.is_dirty());
-        if dirty.len() >= self.node.config.checkpoint_together_from {
+        if dirty.len() >= self.node.config.checkpoint_syncfs_partitions_min {
             return Ok(());
         }
         let until = Instant::now() + self.node.config.checkpoint_interval / ONE_BY_ONE_SHARE;
         for partition in dirty {
             let began = Instant::now();
-            if began >= until || !self.has_leisure(pace) {
+            if began >= until || !self.has_spare_time(pace) {
                 break;
             }
             let synced =
@@ -251,7 +251,7 @@ impl Shard {
             if let Some(Err(error)) = synced.await?.pop() {
                 self.contain_failure(&partition, error)?;
             }
-            self.pause_behind(began.elapsed(), pace).await;
+            self.pause_after_write(began.elapsed(), pace).await;
         }
         Ok(())
     }
@@ -299,11 +299,11 @@ impl Shard {
     }
 
     /// Whether this shard's checkpoint lists only partitions that it owns; writes one if necessary.
-    pub(super) async fn has_forgotten(self: &Rc<Self>) -> bool {
+    pub(super) async fn ensure_checkpoint_pruned(self: &Rc<Self>) -> bool {
         if !self.settled.get() {
             return false;
         }
-        if !self.forgot.get()
+        if !self.checkpoint_pruned.get()
             && let Err(error) = self.clone().checkpoint_now().await
         {
             tracing::warn!(%error, "checkpoint failed; reassignments to this node wait for one");

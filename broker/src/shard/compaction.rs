@@ -46,7 +46,7 @@ impl Shard {
                         tracing::warn!(partition = ?partition.id, %error, "compaction failed; will retry");
                         shard.suspect_files(&partition, &error);
                     }
-                    shard.repair_if_damaged(&partition);
+                    shard.repair_if_corrupt(&partition);
                     task::yield_if_needed().await;
                 }
             }
@@ -76,7 +76,7 @@ impl Shard {
             .iter()
             .any(|it| is_overdue(it, unflushed_since_ms(it)) || is_active_overdue(it))
         {
-            self.destage_calmly().await?;
+            self.flush_throttled().await?;
         }
         let mut needs_checkpoint = false;
         for partition in partitions.iter().filter(|it| self.still_has(it)) {
@@ -100,7 +100,7 @@ impl Shard {
         }
         if needs_checkpoint {
             // Also has the flush task retry if this one fails.
-            self.destage.owe_checkpoint();
+            self.segment_flush.schedule_checkpoint();
             self.clone().checkpoint_now().await?;
         }
         Ok(())
@@ -111,7 +111,7 @@ impl Shard {
             let state = partition.state.borrow();
             if !state.config.cleanup_policy.compact
                 || state.is_untouched()
-                || partition.begins.get()
+                || partition.resetting.get()
                 || partition.is_offline()
             {
                 return Ok(());
@@ -148,14 +148,15 @@ fn pause(settings: &NodeConfig, image: &Image) -> Duration {
 /// `max.compaction.lag.ms`, if the partition is compacted and has such a limit.
 fn lag_ms_max(partition: &Partition) -> Option<i64> {
     let state = partition.state.borrow();
-    let applies =
-        state.config.cleanup_policy.compact && !partition.begins.get() && !partition.is_offline();
+    let applies = state.config.cleanup_policy.compact
+        && !partition.resetting.get()
+        && !partition.is_offline();
     Some(state.config.max_compaction_lag_ms).filter(|lag_ms| applies && *lag_ms < i64::MAX)
 }
 
 /// The timestamp of the oldest batch that is not in a segment yet.
 fn unflushed_since_ms(partition: &Partition) -> Option<i64> {
     let state = partition.state.borrow();
-    let oldest = state.tail.in_no_segment().next()?;
+    let oldest = state.tail.iter_unflushed().next()?;
     BatchHeader::parse_prefix(&oldest.bytes).ok().map(|header| header.max_timestamp)
 }

@@ -25,7 +25,7 @@ use storage::wal::FRAME_ALIGNMENT;
 
 use super::{METADATA_SHARD, Partition, Shard};
 use crate::cluster::DiskReport;
-use crate::seldom::Seldom;
+use crate::log_rate_limiter::LogRateLimiter;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// All shards together write at most this fraction of the reserve between two checks.
@@ -44,7 +44,7 @@ pub(super) struct DiskMonitor {
     /// Bytes applied since this shard last requested a check.
     unchecked_bytes: Cell<u64>,
     /// Rate-limits the reports that this shard's WAL has no next file.
-    wal_full_reports: Seldom,
+    wal_full_reports: LogRateLimiter,
     /// On shard 0: a write has failed with ENOSPC since the last periodic check.
     write_failed: Cell<bool>,
     /// On shard 0.
@@ -151,14 +151,14 @@ fn set_state(shard: &Rc<Shard>, full: bool, scarce: bool) {
     }
     shard.metrics.disk_full.set(u64::from(full));
     for to in shard.shards() {
-        shard.tell(to, move |there| {
+        shard.send_to(to, move |there| {
             if there.id != METADATA_SHARD {
                 there.disk_full.set(full);
                 there.disk_scarce.set(scarce);
             }
             there.log_store.remove_files_at_once(full);
             if full {
-                there.destage_is_stuck();
+                there.wake_flush_waiters();
                 there.retention.check_now();
             }
         });
@@ -220,7 +220,7 @@ impl Shard {
         let all_shards = unchecked.get().saturating_mul(self.count as u64);
         if all_shards >= self.node.space().reserve_bytes / UNCHECKED_SHARE {
             unchecked.set(0);
-            self.tell(METADATA_SHARD, |there| there.disk_monitor.check_requested.notify_one());
+            self.send_to(METADATA_SHARD, |there| there.disk_monitor.check_requested.notify_one());
         }
     }
 
@@ -239,12 +239,12 @@ impl Shard {
         }
         let segment_bytes: u64 = self.owned().iter().map(|partition| partition.log.bytes()).sum();
         if self.wal.spare_bytes() > segment_bytes {
-            self.wal.give_back_spares();
+            self.wal.delete_spare_files();
         }
     }
 
     /// Keeps reporting a WAL that has no next file; otherwise the next check would end the state.
-    pub(super) fn tell_if_wal_is_full(self: &Rc<Self>) {
+    pub(super) fn report_if_wal_is_full(self: &Rc<Self>) {
         if self.wal.lacks_space() && self.disk_monitor.wal_full_reports.is_due(CHECK_INTERVAL / 2) {
             self.found_disk_full();
         }
@@ -252,7 +252,7 @@ impl Shard {
 
     /// Handles ENOSPC on a write: rejects produce until a check interval passes without another.
     pub(super) fn found_disk_full(self: &Rc<Self>) {
-        self.tell(METADATA_SHARD, |there| {
+        self.send_to(METADATA_SHARD, |there| {
             there.disk_monitor.write_failed.set(true);
             if !there.disk_full.get() {
                 tracing::error!(

@@ -16,14 +16,14 @@ use super::{Applier, Change, Router, Shard};
 use crate::cluster::PeerTransport;
 use crate::ids::{METADATA_GROUP, NodeId, RaftGroupId};
 use crate::metadata::{
-    FormatVersion, Image, LedGroup, MetadataRecord, RaftGroupView, decode_records,
+    FormatVersion, Image, LeaderAnnouncement, MetadataRecord, RaftGroupView, decode_records,
 };
 use crate::node::{BootError, host_name};
 
 /// How often, and at what interval, a new group's preferred leader campaigns before it falls back
 /// to the election timeout.
-const ATTEMPTS_TO_BEGIN: u32 = 20;
-const BETWEEN_ATTEMPTS: Duration = Duration::from_millis(25);
+const CAMPAIGN_ATTEMPTS_MAX: u32 = 20;
+const CAMPAIGN_INTERVAL: Duration = Duration::from_millis(25);
 
 /// The replica that a node holds in any group.
 pub(crate) fn replica_of(node: NodeId) -> ReplicaId {
@@ -58,11 +58,11 @@ impl Shard {
     }
 
     /// The records after an index in the metadata log recovered from the WAL, committed or not.
-    pub(crate) fn recovered_metadata(&self, behind: u64) -> Vec<MetadataRecord> {
+    pub(crate) fn recovered_metadata(&self, after: u64) -> Vec<MetadataRecord> {
         let recovered = self.recovered.borrow();
         let entries = recovered.get(&METADATA_GROUP).into_iter().flat_map(RecoveredGroup::entries);
         let payloads =
-            entries.filter(|(index, kind, _)| index.0 > behind && *kind == EntryKind::Control);
+            entries.filter(|(index, kind, _)| index.0 > after && *kind == EntryKind::Control);
         payloads.filter_map(|(.., payload)| decode_records(payload).ok()).flatten().collect()
     }
 
@@ -87,7 +87,7 @@ impl Shard {
     fn bring_up(&self, group: RaftGroupId, first: Membership) -> Result<bool, GroupError> {
         let recovered = self.recovered.borrow_mut().remove(&group);
         let me = replica_of(self.node.node_id());
-        let alone = self.node.goes_on_alone.load(Ordering::Relaxed);
+        let alone = self.node.is_recovering_alone.load(Ordering::Relaxed);
         let first = if alone { Membership::of_voters([me]) } else { first };
         match recovered {
             Some(mut recovered) if alone => {
@@ -95,7 +95,7 @@ impl Shard {
                     METADATA_GROUP => self.metadata_writer().applied_index(),
                     _ => 0,
                 };
-                recovered.continue_alone(me, RaftIndex(applied));
+                recovered.force_sole_voter(me, RaftIndex(applied));
                 self.raft.add_group(recovered).map(|()| false)
             }
             Some(recovered) => self.raft.add_group(recovered).map(|()| false),
@@ -133,7 +133,8 @@ impl Shard {
                 view.voters.iter().map(|node| replica_of(*node)).collect();
             match self.bring_up(*group, Membership::of_voters(members)) {
                 Ok(true) if view.voters.len() > 1 && view.voters[0] == image.node => {
-                    task::spawn(Class::Latency, self.clone().begin_group(*group)).detach();
+                    task::spawn(Class::Latency, self.clone().campaign_in_new_group(*group))
+                        .detach();
                 }
                 Ok(_) => {}
                 Err(error) => {
@@ -151,26 +152,26 @@ impl Shard {
     /// opens a partition that another has yet to release. Nothing is flushed to segments earlier:
     /// the scan for stray directories ([`Shard::rename_strays`]) runs until then, and would mistake
     /// a directory that is being created for a stray one.
-    pub(crate) async fn begin_to_host(self: Rc<Self>, image: Arc<Image>) {
+    pub(crate) async fn start_hosting(self: Rc<Self>, image: Arc<Image>) {
         if let Some(cluster) = self.cluster() {
             cluster.set_registered();
-            self.begin_to_own(&image);
+            self.open_owned_partitions(&image);
             let newest = self.image();
             let (left, gone) = self.follow_topics(&image, &newest);
             self.host_groups(&newest);
-            self.groups_follow(&image, &newest);
-            self.delete_left(left);
+            self.update_coordinators(&image, &newest);
+            self.delete_removed_replicas(left);
             self.delete_logs(&gone).await;
         }
-        self.forget_ended().await;
-        self.run_destage();
+        self.remove_deleted_groups().await;
+        self.spawn_flush_task();
         super::offline::start(&self);
     }
 
     /// Marks groups as removed that were deleted while this node was offline: they are in its WAL,
     /// but no shard hosts them. A checkpoint omits them, and the next start would find frames of an
     /// unknown group, so the marks are made durable before any checkpoint.
-    pub(super) async fn forget_ended(&self) {
+    pub(super) async fn remove_deleted_groups(&self) {
         let ended = self.recovered.take();
         for group in ended.keys() {
             if let Err(error) = self.raft.forget_copy(*group) {
@@ -179,20 +180,20 @@ impl Shard {
         }
         if !ended.is_empty() {
             // A WAL failure stops the node.
-            let _ = self.raft.settled().await;
+            let _ = self.raft.all_durable().await;
         }
     }
 
     /// Makes the preferred leader of a new group campaign until the other voters have created it
     /// too.
-    async fn begin_group(self: Rc<Self>, group: RaftGroupId) {
-        for _ in 0..ATTEMPTS_TO_BEGIN {
+    async fn campaign_in_new_group(self: Rc<Self>, group: RaftGroupId) {
+        for _ in 0..CAMPAIGN_ATTEMPTS_MAX {
             let leader = self.raft.status(group).map(|status| status.leadership.leadership);
             if leader != Some(Leadership::Following(None)) {
                 return;
             }
             let _ = self.raft.campaign(group);
-            runtime::time::sleep(BETWEEN_ATTEMPTS).await;
+            runtime::time::sleep(CAMPAIGN_INTERVAL).await;
         }
     }
 
@@ -209,7 +210,8 @@ impl Shard {
             self.raft.ready(*group).await?;
             let term = self.raft.status(*group).map_or(0, |s| s.term.0);
             let leader = Some(self.node.node_id());
-            self.announce_leader(LedGroup { group: group.0, leader, term, isr: None }).await;
+            self.announce_leader(LeaderAnnouncement { group: group.0, leader, term, isr: None })
+                .await;
         }
         Ok(())
     }
@@ -242,7 +244,7 @@ impl Shard {
                     records.push(MetadataRecord::CreateRaftGroup { group, voters: vec![node] });
                 }
             }
-            Change { records, answer: () }
+            Change { records, response: () }
         };
         let changed = self.change_metadata(register).await;
         changed.map_err(|e| BootError::Metadata(e.to_string()))
@@ -285,11 +287,11 @@ mod tests {
         on_a_shard_in(dir.path(), |bench| async move {
             let members = Membership::of_voters([1, 2].map(|node| replica_of(NodeId(node))));
             bench.shard.raft.create_group(GROUP, members).unwrap();
-            bench.run_with(bench.shard.raft.settled()).await.unwrap();
+            bench.run_with(bench.shard.raft.all_durable()).await.unwrap();
         });
         on_a_shard_in(dir.path(), |bench| async move {
             assert!(bench.shard.recovered.borrow().contains_key(&GROUP), "no image names it");
-            bench.run_with(bench.shard.forget_ended()).await;
+            bench.run_with(bench.shard.remove_deleted_groups()).await;
         });
         on_a_shard_in(dir.path(), |bench| async move {
             assert!(bench.shard.recovered.borrow().is_empty());

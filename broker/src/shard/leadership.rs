@@ -33,11 +33,11 @@ use storage::wal::FRAME_ALIGNMENT;
 use super::apply::apply_entry;
 use super::{AppendError, METADATA_SHARD, Partition, Shard};
 use crate::ids::{METADATA_GROUP, NodeId, PartitionId, RaftGroupId};
-use crate::metadata::{Image, LedGroup};
+use crate::metadata::{Image, LeaderAnnouncement};
 
 /// The timeout for a metadata barrier entry, and the interval for polling whether it is applied.
-const BAR_MAX: Duration = Duration::from_secs(3);
-const LOOK_AGAIN: Duration = Duration::from_millis(5);
+const BARRIER_TIMEOUT: Duration = Duration::from_secs(3);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The most deferred bytes on a shard. Beyond that, a waiting group accepts no more entries; they
 /// are resent or copied later.
@@ -82,9 +82,11 @@ fn required_metadata(committed: &Committed) -> Option<u64> {
 
 impl Shard {
     /// Whether `image` names this node as the leader of `group`, in the term that it leads in.
-    pub(crate) fn leads_as_told(&self, image: &Image, group: RaftGroupId) -> bool {
-        let told = image.groups.get(&group);
-        told.is_some_and(|told| told.leader == Some(image.node) && self.leads_in(group, told.term))
+    pub(crate) fn leads_in_image(&self, image: &Image, group: RaftGroupId) -> bool {
+        let announced = image.groups.get(&group);
+        announced.is_some_and(|announced| {
+            announced.leader == Some(image.node) && self.leads_in(group, announced.term)
+        })
     }
 
     /// Whether the last leadership change that this shard applied made it leader of `group` in
@@ -113,7 +115,7 @@ impl Shard {
 
     fn lacks(&self, committed: &Committed) -> Option<u64> {
         let required = required_metadata(committed).filter(|index| *index > self.image().index);
-        let never_comes = self.node.goes_on_alone.load(Ordering::Relaxed);
+        let never_comes = self.node.is_recovering_alone.load(Ordering::Relaxed);
         required.filter(|_| !never_comes && !runtime::mutant::is("metadata-not-waited-for"))
     }
 
@@ -134,7 +136,7 @@ impl Shard {
     }
 
     /// Whether a group waits for metadata and so much is deferred that it accepts no more entries.
-    pub(crate) fn holds_enough(&self, group: RaftGroupId) -> bool {
+    pub(crate) fn is_hold_limit_reached(&self, group: RaftGroupId) -> bool {
         let held = self.held.borrow();
         let bytes = || held.values().map(|of_group| of_group.bytes).sum::<usize>();
         held.contains_key(&group) && bytes() >= HELD_BYTES_MAX
@@ -195,7 +197,7 @@ impl Shard {
     /// Writes a barrier entry that blocks every later leader of the group until it has this shard's
     /// image, and waits until the entry is applied here. Returns its index, or `None` if this node
     /// is not the leader, loses leadership or times out.
-    pub(crate) async fn bar_older_images(&self, group: RaftGroupId) -> Option<RaftIndex> {
+    pub(crate) async fn write_metadata_barrier(&self, group: RaftGroupId) -> Option<RaftIndex> {
         let cluster = self.cluster()?;
         let index = self.image().index;
         let ticket = match self.raft.propose(group, EntryKind::Control, &index.to_le_bytes()) {
@@ -208,11 +210,11 @@ impl Shard {
         cluster.bind_metadata(group, index);
         let applied = async {
             while self.applied(group).is_none_or(|applied| applied < ticket.index) {
-                sleep(LOOK_AGAIN).await;
+                sleep(POLL_INTERVAL).await;
             }
         };
         let leads = || self.leads_in(group, ticket.term.0);
-        (timeout(BAR_MAX, applied).await.is_ok() && leads()).then_some(ticket.index)
+        (timeout(BARRIER_TIMEOUT, applied).await.is_ok() && leads()).then_some(ticket.index)
     }
 
     /// Applies a leadership change of a group, in order with its entries.
@@ -237,9 +239,9 @@ impl Shard {
         let shard = self.clone();
         let announce = async move {
             // Locally first: a client that learns of it from another node may connect at once.
-            shard.announce_leader(shard.led_group(&shard.image(), group, term)).await;
+            shard.announce_leader(shard.leader_announcement(&shard.image(), group, term)).await;
             if shard.leads_in(group, term) {
-                shard.spread_leader(shard.led_group(&shard.image(), group, term));
+                shard.broadcast_leader(shard.leader_announcement(&shard.image(), group, term));
             }
         };
         task::spawn(Class::Latency, announce).detach();
@@ -254,20 +256,20 @@ impl Shard {
         for partition in self.owned() {
             let mut state = partition.state.borrow_mut();
             if state.group == group {
-                for missing in state.retreat() {
-                    self.refused.borrow_mut().note(partition.id, missing, now);
+                for missing in state.become_follower() {
+                    self.rejected.borrow_mut().note(partition.id, missing, now);
                 }
             }
         }
-        self.copies.borrow_mut().forget(group);
-        let told = LedGroup { group: group.0, leader: None, term, isr: None };
+        self.replica_acks.borrow_mut().forget(group);
+        let announced = LeaderAnnouncement { group: group.0, leader: None, term, isr: None };
         let note = move |there: &Rc<Shard>| {
             if there.metadata_writer().annotate(|image| image.note_step_down(group, term)) {
                 there.publish_soon();
             }
-            task::spawn(Class::Latency, there.clone().note_leaders(vec![told])).detach();
+            task::spawn(Class::Latency, there.clone().note_leaders(vec![announced])).detach();
         };
-        self.tell(METADATA_SHARD, note);
+        self.send_to(METADATA_SHARD, note);
     }
 
     fn metadata_leadership_changed(self: &Rc<Self>, change: LeadershipChange) {
@@ -291,7 +293,7 @@ impl Shard {
             self.publish_soon();
         }
         if change.leadership == Leadership::Ready {
-            cluster.begin_to_lead(self);
+            cluster.on_metadata_leadership(self);
         }
     }
 }
@@ -330,13 +332,13 @@ mod tests {
         on_a_shard(|bench| async move {
             let (shard, mut applier) = (&bench.shard, Applier::new(&bench.shard));
             applier.apply(entry(GROUP, 2, &NEWER.to_le_bytes()));
-            assert!(shard.is_held(GROUP) && !shard.holds_enough(GROUP));
+            assert!(shard.is_held(GROUP) && !shard.is_hold_limit_reached(GROUP));
             applier.apply(entry(GROUP, 3, &vec![0; HELD_BYTES_MAX]));
-            assert!(shard.holds_enough(GROUP));
-            assert!(!shard.holds_enough(RaftGroupId(1)), "it waits for nothing");
+            assert!(shard.is_hold_limit_reached(GROUP));
+            assert!(!shard.is_hold_limit_reached(RaftGroupId(1)), "it waits for nothing");
             shard.metadata_writer().advance(NEWER, 1);
             shard.publish_metadata().await;
-            assert!(!shard.is_held(GROUP) && !shard.holds_enough(GROUP));
+            assert!(!shard.is_held(GROUP) && !shard.is_hold_limit_reached(GROUP));
         });
     }
 
@@ -345,7 +347,7 @@ mod tests {
         on_a_shard(|bench| async move {
             let needs = entry(GROUP, 2, &NEWER.to_le_bytes());
             assert!(bench.shard.must_hold(&needs));
-            bench.shard.node.goes_on_alone.store(true, Ordering::Relaxed);
+            bench.shard.node.is_recovering_alone.store(true, Ordering::Relaxed);
             assert!(!bench.shard.must_hold(&needs));
         });
     }

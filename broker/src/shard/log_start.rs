@@ -55,13 +55,13 @@ impl Shard {
         let join = ProduceJoin::new();
         let proposed = time::timeout(local_timeout, self.propose_deletion(id, before, &join)).await;
         let (partition, to) = proposed.unwrap_or(Err(LookupError::TimedOut))?;
-        let tenure = partition.state.borrow().tenure();
+        let leadership_generation = partition.state.borrow().leadership_generation();
         let timeout = if self.other_replicas(id).is_empty() { local_timeout } else { timeout };
         // The join also completes when leadership is lost or the partition is deleted.
         let _ = time::timeout(timeout.saturating_sub(began.elapsed()), join.done()).await;
         let is_the_same = Rc::ptr_eq(&self.known(id)?, &partition);
         let state = partition.state.borrow();
-        if !is_the_same || state.tenure() != tenure {
+        if !is_the_same || state.leadership_generation() != leadership_generation {
             return Err(LookupError::NotLeader.into());
         }
         match state.log_start_offset() {
@@ -123,7 +123,7 @@ impl Shard {
     /// Appends the new log start offset to the open window. Returns false if there is no room now.
     fn propose_log_start(&self, partition: &Partition, to: i64) -> Result<bool, LookupError> {
         let state = partition.state.borrow();
-        if !state.takes_batches() {
+        if !state.accepts_batches() {
             return Err(LookupError::NotLeader);
         }
         if !self.bind_metadata(partition, state.group).map_err(|_| LookupError::NotLeader)? {
@@ -142,7 +142,7 @@ impl Shard {
 /// The log start offset after a DeleteRecords up to `before`.
 fn deletion_target(partition: &Partition, before: i64) -> Result<i64, LookupError> {
     let state = partition.state.borrow();
-    if !state.takes_batches() {
+    if !state.accepts_batches() {
         return Err(LookupError::NotLeader);
     }
     if !may_delete(&state.config) {

@@ -104,7 +104,7 @@ impl Shard {
         // The search may have found batches that were committed while it ran.
         let limit = limit(&partition.state.borrow());
         let found = found.map_err(|error| {
-            self.found_unreadable(&partition, &error);
+            self.handle_read_error(&partition, &error);
             LookupError::Storage
         })?;
         Ok(found.filter(|f| f.offset < limit).unwrap_or(FoundOffset::NONE))
@@ -144,7 +144,7 @@ impl Shard {
         }
         let group = self.partition(id).map(|partition| partition.state.borrow().group);
         match group {
-            Some(group) => self.raft.leads_now(group).await,
+            Some(group) => self.raft.confirm_leadership(group).await,
             None => false,
         }
     }
@@ -199,12 +199,12 @@ mod tests {
         on_a_shard(|bench| async move {
             let newest = || bench.shard.list_offset(PARTITION, timestamp::MAX, -1, false);
             bench.write(0, 1_000).await;
-            bench.shard.destage_calmly().await.unwrap();
+            bench.shard.flush_throttled().await.unwrap();
             bench.write(0, 2_000).await;
             let mut search = Box::pin(newest());
             let first = poll_fn(|cx| Poll::Ready(search.as_mut().poll(cx))).await;
             assert_eq!(first, Poll::Pending, "it opens a file");
-            bench.shard.destage_calmly().await.unwrap();
+            bench.shard.flush_throttled().await.unwrap();
             assert_eq!(search.await.unwrap().offset, 1);
         });
     }
@@ -219,8 +219,8 @@ mod tests {
             let partition = PartitionRecord { group, epoch_base: 20 };
             let records = [
                 MetadataRecord::CreateRaftGroup { group, voters: vec![NodeId(1)] },
-                MetadataRecord::BeginMove { topic, index, to: group, id: 0 },
-                MetadataRecord::FinishMove { topic, index, partition },
+                MetadataRecord::BeginReassignment { topic, index, to: group, id: 0 },
+                MetadataRecord::FinishReassignment { topic, index, partition },
             ];
             bench.change(&records).await;
             let moved = shard.image().index;
@@ -238,8 +238,8 @@ mod tests {
             bench.shard.partitions.borrow_mut().clear();
             assert_eq!(bench.shard.active_producers(PARTITION), Err(LookupError::NotLeader));
             let unknown = PartitionId { topic: TOPIC, index: 2 };
-            let told = bench.shard.active_producers(unknown);
-            assert_eq!(told, Err(LookupError::UnknownPartition));
+            let result = bench.shard.active_producers(unknown);
+            assert_eq!(result, Err(LookupError::UnknownPartition));
         });
     }
 }

@@ -27,7 +27,7 @@ use runtime::time::timeout;
 
 use super::Shard;
 use crate::ids::{METADATA_GROUP, RaftGroupId};
-use crate::metadata::{Image, LedGroup, MetadataRecord, decode_records, encode_records};
+use crate::metadata::{Image, LeaderAnnouncement, MetadataRecord, decode_records, encode_records};
 
 /// The shard of every node that hosts raft group 0.
 pub const METADATA_SHARD: ShardId = ShardId(0);
@@ -37,7 +37,7 @@ pub struct Change<T> {
     /// Applied atomically.
     pub records: Vec<MetadataRecord>,
     /// Returned once every shard of this node has installed the records.
-    pub answer: T,
+    pub response: T,
 }
 
 /// The reason why a metadata change failed.
@@ -61,11 +61,11 @@ pub struct MetadataWriter {
     /// there.
     expected: RefCell<BTreeMap<u64, (u64, oneshot::Sender<bool>)>>,
     /// The last announced leader of each group that the image does not have yet.
-    early: RefCell<BTreeMap<u64, LedGroup>>,
+    early: RefCell<BTreeMap<u64, LeaderAnnouncement>>,
 }
 
 /// How long a change waits for earlier entries to be applied.
-const SEE_MAX: Duration = Duration::from_secs(2);
+const APPLY_WAIT_MAX: Duration = Duration::from_secs(2);
 /// The most unknown groups whose leader is remembered; leaders repeat their announcements.
 const EARLY_MAX: usize = 1024;
 
@@ -157,7 +157,7 @@ impl MetadataWriter {
 
     /// Remembers the leader of a group that this node does not know yet: a majority may elect one
     /// before all nodes have the metadata.
-    fn keep_early(&self, led: LedGroup) {
+    fn keep_early(&self, led: LeaderAnnouncement) {
         let mut early = self.early.borrow_mut();
         if early.len() < EARLY_MAX || early.contains_key(&led.group) {
             early.insert(led.group, led);
@@ -214,7 +214,7 @@ impl MetadataWriter {
     }
 
     /// Acquires the lock that serializes metadata changes.
-    pub async fn turn(&self) -> Permit {
+    pub async fn lock(&self) -> Permit {
         self.one_at_a_time.acquire(1).await
     }
 
@@ -263,26 +263,26 @@ impl Shard {
     ) -> Result<T, ChangeError> {
         if !self.changes_metadata() {
             return match self.cluster() {
-                Some(_) => self.change_by_leader(validate).await,
+                Some(_) => self.change_under_lease(validate).await,
                 None => Err(ChangeError::NotController),
             };
         }
-        let _turn = self.metadata_writer().turn().await;
-        self.change_in_turn(validate).await
+        let _lock = self.metadata_writer().lock().await;
+        self.change_with_lock(validate).await
     }
 
     /// [`Shard::change_metadata`] on the leader of the metadata group; the caller holds the lock.
-    pub(crate) async fn change_in_turn<T>(
+    pub(crate) async fn change_with_lock<T>(
         self: &Rc<Self>,
         validate: impl FnOnce(&Image) -> Change<T>,
     ) -> Result<T, ChangeError> {
-        let seen = self.see_all_metadata().await;
+        let seen = self.wait_metadata_applied().await;
         let change = validate(&self.metadata_writer().latest());
         if !change.records.is_empty() {
             self.commit_records(&change.records, seen).await?;
             self.publish_metadata().await;
         }
-        Ok(change.answer)
+        Ok(change.response)
     }
 
     fn last_metadata_index(&self) -> u64 {
@@ -291,9 +291,9 @@ impl Shard {
 
     /// Waits, with a timeout, until this node's whole metadata log is applied. Returns the applied
     /// index.
-    pub(crate) async fn see_all_metadata(&self) -> u64 {
+    pub(crate) async fn wait_metadata_applied(&self) -> u64 {
         let writer = self.metadata_writer();
-        let _ = timeout(SEE_MAX, writer.wait_applied(self.last_metadata_index())).await;
+        let _ = timeout(APPLY_WAIT_MAX, writer.wait_applied(self.last_metadata_index())).await;
         writer.applied_index()
     }
 
@@ -307,7 +307,8 @@ impl Shard {
     /// transfer.
     pub(crate) fn changes_metadata(&self) -> bool {
         let status = self.raft.status(METADATA_GROUP);
-        status.is_some_and(|it| it.leadership.leadership == Leadership::Ready && !it.hands_over)
+        status
+            .is_some_and(|it| it.leadership.leadership == Leadership::Ready && !it.is_transferring)
     }
 
     /// Commits records that were validated at the applied index `seen`, and returns their index.
@@ -348,24 +349,24 @@ impl Shard {
     }
 
     /// Records that this node leads a group, and publishes that to every shard.
-    pub async fn announce_leader(self: &Rc<Self>, told: LedGroup) {
+    pub async fn announce_leader(self: &Rc<Self>, announced: LeaderAnnouncement) {
         let note = move |shard: Rc<Shard>| async move {
-            shard.metadata_writer().annotate(|image| image.note_leader(told));
+            shard.metadata_writer().annotate(|image| image.note_leader(announced));
             shard.publish_metadata().await;
         };
         self.on(METADATA_SHARD, note).await;
     }
 
     /// Records the announcements of group leaders; on the metadata shard.
-    pub(crate) async fn note_leaders(self: Rc<Self>, told: Vec<LedGroup>) {
+    pub(crate) async fn note_leaders(self: Rc<Self>, announced: Vec<LeaderAnnouncement>) {
         let writer = self.metadata_writer();
         let latest = writer.latest();
-        if !told.iter().any(|led| latest.may_note(led)) {
+        if !announced.iter().any(|led| latest.may_change_leader(led)) {
             return; // avoids a needless copy of the image
         }
         let note = |image: &mut Image| {
             let mut changed = false;
-            for led in told {
+            for led in announced {
                 match image.groups.contains_key(&RaftGroupId(led.group)) {
                     true => changed |= image.note_leader(led),
                     false => writer.keep_early(led),

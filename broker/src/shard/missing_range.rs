@@ -20,9 +20,9 @@ impl Shard {
         partition: &Rc<Partition>,
         gap: &BatchHeader,
     ) -> Result<bool, LogError> {
-        let _turn = self.maintenance.acquire(1).await;
+        let _lock = self.maintenance.acquire(1).await;
         if partition.state.borrow().tail.is_dirty() {
-            self.destage_all(Pace::Calm).await?;
+            self.flush_to_segments(Pace::Throttled).await?;
         }
         if partition.state.borrow().high_watermark() != gap.base_offset {
             return Ok(false);
@@ -35,7 +35,7 @@ impl Shard {
         let now_ms = self.clock_ms();
         let freed = partition.state.borrow_mut().commit_stored([gap], gap.next_offset(), now_ms);
         self.tail_shrank(freed);
-        self.destage.owe_checkpoint();
+        self.segment_flush.schedule_checkpoint();
         Ok(true)
     }
 }

@@ -11,13 +11,10 @@ mod append_rules;
 #[cfg(test)]
 mod append_tests;
 mod apply;
-mod arrivals;
 #[cfg(test)]
 pub(crate) mod bench;
 mod checkpointing;
 mod compaction;
-mod copies;
-mod destage;
 mod disk_monitor;
 mod hosting;
 mod leadership;
@@ -28,15 +25,18 @@ mod missing_range;
 mod offline;
 mod pace;
 mod partitions;
-mod patience;
+mod produce_timeouts;
 mod producer_bound;
-mod refused;
+mod reassigned_replicas;
+mod rejected;
+mod replica_acks;
 mod retention;
 mod router;
 mod scrubber;
+mod segment_flush;
 mod segments;
 mod settings;
-mod strays;
+mod stray_dirs;
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;
@@ -58,7 +58,7 @@ use storage::log::{Log, LogStore};
 use storage::wal::Wal;
 
 pub use admin::Admin;
-pub use append::{AppendAnswer, AppendError, AppendPart, Appended, Origin, Refused};
+pub use append::{AppendError, AppendPart, AppendResponse, Appended, Origin, Rejected};
 pub use apply::Applier;
 pub(crate) use disk_monitor::start as watch_disk;
 pub(crate) use hosting::replica_of;
@@ -66,19 +66,19 @@ pub(crate) use leadership::node_of;
 pub use log_start::DeleteRecordsError;
 pub use lookups::{FoundOffset, LookupError, timestamp};
 pub use metadata_writer::{Change, ChangeError, METADATA_SHARD, MetadataWriter};
-pub(crate) use router::to_its_end;
+pub(crate) use router::run_to_completion;
 pub use router::{Message, Router};
-pub(crate) use strays::MovedAway;
+pub(crate) use stray_dirs::ReassignedDirs;
 
 pub use checkpointing::{CheckpointFailure, OwnerState, keep_newer, newest_logs};
-use copies::CopyWaiters;
-use destage::Destage;
 use disk_monitor::DiskMonitor;
-use patience::Patience;
+use produce_timeouts::ProduceTimeouts;
 use producer_bound::ProducerBound;
-use refused::RefusedBatches;
-pub(crate) use refused::Unplaced;
+use rejected::RejectedBatches;
+pub(crate) use rejected::Unplaced;
+use replica_acks::ReplicaAckWaiters;
 use retention::RetentionQueue;
+use segment_flush::SegmentFlush;
 pub(crate) use segments::RecoveredLog;
 
 use leadership::HeldGroup;
@@ -87,12 +87,12 @@ use crate::cluster::Cluster;
 use crate::fetch::{FetchSessions, Watch, WatchId};
 use crate::groups::Groups;
 use crate::ids::{PartitionId, RaftGroupId};
+use crate::log_rate_limiter::LogRateLimiter;
 use crate::metadata::Image;
 use crate::metrics::ShardMetrics;
 use crate::node::NodeContext;
 use crate::node::recovery::within_wal_files;
 use crate::partition::PartitionState;
-use crate::seldom::Seldom;
 
 /// The minimum time that a shutdown waits for accepted batches to become durable.
 const FLUSH_TIME_MIN: Duration = Duration::from_secs(5);
@@ -117,12 +117,12 @@ pub struct Partition {
     /// Set while the partition is queued for a flush to segments.
     queued: Cell<bool>,
     /// Set while the directory still has the files of the partition that this one replaces; they
-    /// must not be accessed ([`Shard::begin_anew`]).
-    pub(crate) begins: Cell<bool>,
+    /// must not be accessed ([`Shard::reset_partition`]).
+    pub(crate) resetting: Cell<bool>,
     /// The metadata index from which images contain this partition.
     created_at: Cell<u64>,
     /// Held by a request that waits for room, so that later batches cannot overtake it.
-    append_turn: Semaphore,
+    append_lock: Semaphore,
 }
 
 /// The state of one core: its partitions, Raft groups, WAL and connections.
@@ -151,16 +151,16 @@ pub struct Shard {
     /// Group coordinators of the partitions owned here.
     pub groups: Groups,
     pub(crate) router: Router,
-    patience: Patience,
+    produce_timeouts: ProduceTimeouts,
     /// Requests that wait for replica acknowledgements in the groups that this shard leads.
-    copies: RefCell<CopyWaiters>,
+    replica_acks: RefCell<ReplicaAckWaiters>,
     /// Rejected batches that clients will retry; later batches must wait for them.
-    refused: RefCell<RefusedBatches<PartitionId>>,
+    rejected: RefCell<RejectedBatches<PartitionId>>,
     /// The same, for partitions that this node did not know.
-    unplaced: RefCell<RefusedBatches<Unplaced>>,
+    unplaced: RefCell<RejectedBatches<Unplaced>>,
     pub(crate) scratch: RefCell<Scratch>,
     /// Bytes reserved for the responses that fetches are currently reading.
-    pub(crate) answers_read: Cell<usize>,
+    pub(crate) response_bytes_reserved: Cell<usize>,
     /// The watches of fetches that wait for data on this shard.
     pub(crate) watches: RefCell<HashMap<WatchId, Watch>>,
     /// On shard 0: rate-limits the log of unsupported requests.
@@ -192,12 +192,12 @@ pub struct Shard {
     metadata_writer: OnceCell<MetadataWriter>,
     watch_number: Cell<u64>,
     /// Rate-limits the log line about unreadable segments.
-    pub(crate) unreadable_said: Seldom,
+    pub(crate) unreadable_segment_log: LogRateLimiter,
     /// Rate-limits the log line about invalid Raft messages.
-    pub(crate) rejected_message_log: Seldom,
+    pub(crate) rejected_message_log: LogRateLimiter,
     producer_bound: ProducerBound,
     tail_bytes: Cell<usize>,
-    destage: Destage,
+    segment_flush: SegmentFlush,
     pub(crate) offline: offline::OfflineState,
     /// Serializes segment flushes, checkpoints and retention; a log guards its own compaction.
     maintenance: Semaphore,
@@ -209,7 +209,7 @@ pub struct Shard {
     /// Logs that changed shards at startup are durable on their new shards.
     settled: Cell<bool>,
     /// A checkpoint was written after settling, so it lists no recovered log that was not opened.
-    forgot: Cell<bool>,
+    checkpoint_pruned: Cell<bool>,
 }
 
 impl Shard {
@@ -250,12 +250,12 @@ impl Shard {
             disk_monitor: DiskMonitor::default(),
             groups: Groups::default(),
             router: Router::new(id, mailbox),
-            patience: Patience::default(),
-            copies: RefCell::default(),
-            refused: RefCell::default(),
+            produce_timeouts: ProduceTimeouts::default(),
+            replica_acks: RefCell::default(),
+            rejected: RefCell::default(),
             unplaced: RefCell::default(),
             scratch: RefCell::new(Scratch::new(DECOMPRESSED_BYTES_MAX)),
-            answers_read: Cell::new(0),
+            response_bytes_reserved: Cell::new(0),
             watches: RefCell::default(),
             unsupported: RefCell::default(),
             bound_server: RefCell::new(None),
@@ -275,11 +275,11 @@ impl Shard {
             settings: RefCell::new(Rc::new(node.config.clone())),
             metadata_writer,
             watch_number: Cell::new(0),
-            unreadable_said: Seldom::default(),
-            rejected_message_log: Seldom::default(),
+            unreadable_segment_log: LogRateLimiter::default(),
+            rejected_message_log: LogRateLimiter::default(),
             producer_bound: ProducerBound::new(&node.config.limits),
             tail_bytes: Cell::new(0),
-            destage: Destage::default(),
+            segment_flush: SegmentFlush::default(),
             offline: offline::OfflineState::default(),
             maintenance: Semaphore::new(1),
             log_store: segments::log_store(&node),
@@ -288,7 +288,7 @@ impl Shard {
             carried_logs: RefCell::default(),
             last_checkpoint: Cell::new(Instant::now()),
             settled: Cell::new(false),
-            forgot: Cell::new(false),
+            checkpoint_pruned: Cell::new(false),
             node,
         })
     }
@@ -304,9 +304,7 @@ impl Shard {
         self.raft.stop();
         let time_limit = self.node.config.stop_timeout.max(FLUSH_TIME_MIN);
         if timeout(time_limit, self.committed.notified()).await.is_err() {
-            tracing::warn!(
-                "WAL writes are stalled (disk full?): abandoning unacknowledged writes"
-            );
+            tracing::warn!("WAL writes are stalled (disk full?): abandoning unacknowledged writes");
             return false;
         }
         if !self.is_settled() {

@@ -4,7 +4,7 @@
 //! flush); deleting one closes its waiters at once and removes its files in the background.
 //!
 //! A cluster node owns no partition before it is registered: the metadata that it replays until
-//! then may be stale, or may change which shard owns a partition ([`Shard::begin_to_own`]).
+//! then may be stale, or may change which shard owns a partition ([`Shard::open_owned_partitions`]).
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -36,21 +36,21 @@ impl Shard {
             false => self.follow_topics(&before, &image),
         };
         if let Some(cluster) = self.cluster() {
-            cluster.follow_nodes(&before, &image);
+            cluster.update_peer_addresses(&before, &image);
         }
-        self.refused_follow(&image);
+        self.forward_rejected(&image);
         self.host_groups(&image);
-        self.groups_follow(&before, &image);
+        self.update_coordinators(&before, &image);
         self.apply_held();
         self.installed.notify_waiters();
-        self.delete_left(left);
+        self.delete_removed_replicas(left);
         if !runtime::mutant::is("deleted-topic-keeps-files") {
             self.delete_logs(&gone).await;
         }
     }
 
     /// Opens every partition that `image` assigns to this shard.
-    pub(super) fn begin_to_own(self: &Rc<Self>, image: &Image) {
+    pub(super) fn open_owned_partitions(self: &Rc<Self>, image: &Image) {
         for topic in image.topics() {
             let left = self.adopt_topic(image, topic);
             debug_assert!(left.is_empty(), "nothing was owned");
@@ -69,7 +69,8 @@ impl Shard {
         before: &Image,
         image: &Image,
     ) -> (Vec<Rc<Partition>>, Vec<Rc<Partition>>) {
-        let placed_alike = before.groups == image.groups && before.moves == image.moves;
+        let placed_alike =
+            before.groups == image.groups && before.reassignments == image.reassignments;
         let mut left = Vec::new();
         for topic in image.topics() {
             match before.topic_by_id(topic.id) {
@@ -96,12 +97,12 @@ impl Shard {
                 continue;
             };
             if placement.shard != self.id || !placement.replicas.contains(&image.node) {
-                if !self.stays_as_arrival(image, placement.id) {
+                if !self.stays_as_adding_replica(image, placement.id) {
                     left.extend(self.leave(placement.id));
                 }
                 continue;
             }
-            let leads = self.leads_as_told(image, placement.group);
+            let leads = self.leads_in_image(image, placement.group);
             match self.partition(placement.id) {
                 Some(partition) => {
                     let mut state = partition.state.borrow_mut();
@@ -117,7 +118,7 @@ impl Shard {
                         partition.log.set_config(self.log_config(&topic.config, has_replicas));
                         state.config = topic.config.clone();
                     }
-                    state.hear_epoch(placement.leader_epoch);
+                    state.observe_epoch(placement.leader_epoch);
                     if leads {
                         state.lead(placement.leader_epoch);
                         state.leads = true;
@@ -137,9 +138,9 @@ impl Shard {
     /// shard. A replica that was reassigned away and back is removed in between, even if one image
     /// covers both reassignments. It then behaves as on a node that saw each of them, and the copy
     /// starts empty.
-    fn stays_as_arrival(&self, image: &Image, id: PartitionId) -> bool {
-        let is_arrival = |partition: Rc<Partition>| partition.state.borrow().coming;
-        self.comes_here(image, id) && self.partition(id).is_none_or(is_arrival)
+    fn stays_as_adding_replica(&self, image: &Image, id: PartitionId) -> bool {
+        let is_adding = |partition: Rc<Partition>| partition.state.borrow().is_adding;
+        self.is_adding_here(image, id) && self.partition(id).is_none_or(is_adding)
     }
 
     fn drop_topic(&self, topic: &Topic) -> Vec<Rc<Partition>> {
@@ -160,7 +161,7 @@ impl Shard {
     }
 
     pub(super) fn forget(&self, partitions: &[Rc<Partition>]) {
-        self.destage.forget(partitions);
+        self.segment_flush.forget(partitions);
         for partition in partitions {
             self.detach_spill(partition);
             let held = {
@@ -182,10 +183,10 @@ impl Shard {
 
 impl Shard {
     /// Waits until no leader is in doubt, for a fraction of a second at most.
-    pub(crate) async fn leaders_beyond_doubt(&self) {
+    pub(crate) async fn wait_leaders_confirmed(&self) {
         loop {
             let changed = self.installed.notified();
-            let Some(left) = self.image().doubt_left(Instant::now()) else { return };
+            let Some(left) = self.image().suspicion_wait_left(Instant::now()) else { return };
             let _ = timeout(left, changed).await;
         }
     }
@@ -193,7 +194,7 @@ impl Shard {
     /// Waits, up to the timeout, until this shard knows the leader of every partition of these
     /// topics, so that a topic reported as created is usable. Groups created with the topic must
     /// hold an election first.
-    pub(crate) async fn leaders_known(&self, topics: &[TopicId], patience: Duration) {
+    pub(crate) async fn leaders_known(&self, topics: &[TopicId], time_limit: Duration) {
         let known = async {
             loop {
                 let changed = self.installed.notified();
@@ -203,7 +204,7 @@ impl Shard {
                 changed.await;
             }
         };
-        let _ = timeout(patience, known).await;
+        let _ = timeout(time_limit, known).await;
     }
 }
 
@@ -227,12 +228,12 @@ mod tests {
     const ELSEWHERE: RaftGroupId = RaftGroupId(5);
 
     fn begin(to: RaftGroupId) -> MetadataRecord {
-        MetadataRecord::BeginMove { topic: TOPIC, index: 0, to, id: 0 }
+        MetadataRecord::BeginReassignment { topic: TOPIC, index: 0, to, id: 0 }
     }
 
     fn finish(group: RaftGroupId) -> MetadataRecord {
         let partition = PartitionRecord { group, epoch_base: 20 };
-        MetadataRecord::FinishMove { topic: TOPIC, index: 0, partition }
+        MetadataRecord::FinishReassignment { topic: TOPIC, index: 0, partition }
     }
 
     #[test]
@@ -248,7 +249,7 @@ mod tests {
             assert!(!leads, "another node has it");
 
             // As happens once its files are gone.
-            shard.open_arrival(&shard.image(), ID);
+            shard.open_adding_replica(&shard.image(), ID);
             bench.change(&[finish(HERE)]).await;
             let moved = shard.image().index;
             bench.run_until(|| bench.leads(0)).await;

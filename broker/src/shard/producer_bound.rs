@@ -13,8 +13,8 @@ use record::BatchHeader;
 use runtime::time::{Instant, wall_clock_ms};
 
 use super::{AppendError, Partition, Shard};
+use crate::log_rate_limiter::LogRateLimiter;
 use crate::partition::ProducerBudget;
-use crate::seldom::Seldom;
 
 /// Shortest time between two log lines of one kind.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
@@ -27,8 +27,8 @@ pub(super) struct ProducerBound {
     budget: RefCell<ProducerBudget>,
     /// The wall clock at the start, and the monotonic clock at the same moment.
     started: (i64, Instant),
-    eviction_log: Seldom,
-    rejection_log: Seldom,
+    eviction_log: LogRateLimiter,
+    rejection_log: LogRateLimiter,
 }
 
 impl ProducerBound {
@@ -37,8 +37,8 @@ impl ProducerBound {
         ProducerBound {
             budget: RefCell::new(budget),
             started: (wall_clock_ms(), Instant::now()),
-            eviction_log: Seldom::default(),
-            rejection_log: Seldom::default(),
+            eviction_log: LogRateLimiter::default(),
+            rejection_log: LogRateLimiter::default(),
         }
     }
 
@@ -102,7 +102,7 @@ impl Shard {
         let producers = &mut partition.state.borrow_mut().producers;
         if producers.len() > keep + keep / 8 {
             self.metrics.producer_state_evictions.add(producers.keep_latest(keep) as u64);
-            partition.log.lose_producers(self.clock_ms());
+            partition.log.evict_all_producers(self.clock_ms());
         }
     }
 
@@ -148,7 +148,7 @@ impl Shard {
         let evicted = partition.state.borrow_mut().producers.expire(before_ms);
         if evicted > 0 {
             // The log's own table, for Kafka's snapshot files, ages by client timestamps.
-            partition.log.lose_producers(self.clock_ms());
+            partition.log.evict_all_producers(self.clock_ms());
         }
         evicted
     }

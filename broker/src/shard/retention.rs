@@ -85,7 +85,7 @@ impl Shard {
         for partition in self.owned() {
             let expired = self.retention_start(&partition).await;
             if self.is_sole_replica(partition.id) || runtime::mutant::is("retention-per-replica") {
-                expired.into_iter().for_each(|start| partition.log.want_start(start));
+                expired.into_iter().for_each(|start| partition.log.request_log_start(start));
             } else if partition.state.borrow().leads {
                 self.replicate_log_start(&partition, expired.unwrap_or(0)).await;
             } else if expired.is_some() || (self.disk_full.get() && partition.log.bytes() > 0) {
@@ -98,7 +98,7 @@ impl Shard {
 
     /// The log start offset that retention calls for, if a segment has expired.
     async fn retention_start(&self, partition: &Partition) -> Option<i64> {
-        if partition.begins.get() || partition.is_offline() {
+        if partition.resetting.get() || partition.is_offline() {
             return None;
         }
         let start = partition.log.retention_start(self.clock_ms()).await;
@@ -109,7 +109,7 @@ impl Shard {
     fn is_sole_replica(&self, id: PartitionId) -> bool {
         let image = self.image();
         let is_alone = |group| *image.voters(group) == [image.node];
-        image.move_of(id).is_none() && image.group_of(id).is_some_and(is_alone)
+        image.reassignment_of(id).is_none() && image.group_of(id).is_some_and(is_alone)
     }
 
     /// Deletes the segments before the log start offsets, waiting for a checkpoint where needed.
@@ -122,8 +122,8 @@ impl Shard {
         let is_urgent = self.disk_full.get() && self.is_settled();
         if !is_urgent || self.clone().checkpoint_now().await.is_err() {
             // A checkpoint that ended during the pass has cleared the request.
-            self.destage.owe_checkpoint();
-            self.destage.next_checkpoint().await;
+            self.segment_flush.schedule_checkpoint();
+            self.segment_flush.next_checkpoint().await;
         }
         self.retain_all(waiting).await;
     }
@@ -152,7 +152,7 @@ impl Shard {
             state.advance_log_start(start);
         }
         // Segments have no gaps: deleted batches that are not flushed yet must still be written.
-        let flushed = start.min(state.destaged_end());
+        let flushed = start.min(state.flushed_end());
         let freed = state.tail.trim(flushed);
         drop(state);
         self.tail_shrank(freed);
@@ -161,13 +161,13 @@ impl Shard {
     /// Deletes the segments before a partition's log start offset and expires its producers.
     /// Returns whether more segments can be deleted after the next checkpoint.
     pub(super) async fn retain(self: &Rc<Self>, partition: &Rc<Partition>) -> bool {
-        if partition.begins.get() || partition.is_offline() {
+        if partition.resetting.get() || partition.is_offline() {
             return false;
         }
         let now_ms = self.clock_ms();
         let retained = partition.log.delete_segments(now_ms).await;
-        self.repair_if_damaged(partition);
-        let _turn = self.maintenance.acquire(1).await;
+        self.repair_if_corrupt(partition);
+        let _lock = self.maintenance.acquire(1).await;
         let mut waits = false;
         match retained {
             Ok(retained) => {
@@ -182,7 +182,7 @@ impl Shard {
         }
         self.expire_producers(partition);
         if waits || partition.log.is_dirty() {
-            self.destage.owe_checkpoint();
+            self.segment_flush.schedule_checkpoint();
         } else if !partition.queued.get()
             && let Err(error) = partition.log.hibernate().await
         {
@@ -237,12 +237,12 @@ mod tests {
             fill(&partition.log).await;
             let mut compaction = Box::pin(partition.log.compact(0, i64::MAX, 1 << 20));
             assert!(waits(&mut compaction).await);
-            let patience = Duration::from_secs(60);
-            let checked = time::timeout(patience, shard.advance_log_starts()).await;
+            let time_limit = Duration::from_secs(60);
+            let checked = time::timeout(time_limit, shard.advance_log_starts()).await;
             checked.expect("it does not wait");
-            let retained = time::timeout(patience, shard.retain(partition)).await;
+            let retained = time::timeout(time_limit, shard.retain(partition)).await;
             assert!(!retained.expect("it does not wait"), "the log is trimmed later");
-            let checkpoint = time::timeout(patience, shard.clone().checkpoint_now());
+            let checkpoint = time::timeout(time_limit, shard.clone().checkpoint_now());
             checkpoint.await.expect("it is not blocked").expect("it is written");
             compaction.await.expect("compaction completes");
             shard.advance_log_starts().await;

@@ -84,7 +84,7 @@ impl Router {
 }
 
 /// Runs `work` to completion on this shard, even if the caller is cancelled.
-pub(crate) async fn to_its_end<T: 'static>(work: impl Future<Output = T> + 'static) -> T {
+pub(crate) async fn run_to_completion<T: 'static>(work: impl Future<Output = T> + 'static) -> T {
     let (tx, rx) = oneshot::channel();
     let run = async move {
         let _ = tx.send(work.await);
@@ -100,13 +100,13 @@ impl Shard {
         F: FnOnce(Rc<Shard>) -> Fut + Clone + Send + 'static,
         Fut: Future<Output = bool> + 'static,
     {
-        let asked = self.shards().map(|to| self.on(to, f.clone()));
-        join_all(asked).await.into_iter().all(|yes| yes)
+        let calls = self.shards().map(|to| self.on(to, f.clone()));
+        join_all(calls).await.into_iter().all(|yes| yes)
     }
 
     /// Runs `f` on shard `to` and returns its result; at once if that is this shard.
     ///
-    /// The synchronous part of `f` completes before a later [`Shard::tell`] runs on that shard. The
+    /// The synchronous part of `f` completes before a later [`Shard::send_to`] runs on that shard. The
     /// future may be dropped: the remote part still runs to completion, and its result is
     /// discarded.
     pub async fn on<T, F, Fut>(self: &Rc<Self>, to: ShardId, f: F) -> T
@@ -125,11 +125,11 @@ impl Shard {
         let from = router.id;
         let run = move |there: &Rc<Shard>| {
             let (there, work) = (there.clone(), f(there.clone()));
-            let answer = async move {
+            let response = async move {
                 let value = Box::new(work.await);
                 there.router.mailbox.send(from, Message::Reply { call, value });
             };
-            task::spawn(Class::Latency, answer).detach();
+            task::spawn(Class::Latency, response).detach();
         };
         router.mailbox.send(to, Message::Call(Box::new(run)));
         let value = rx.await.expect("a shard ends only with the process");
@@ -137,7 +137,7 @@ impl Shard {
     }
 
     /// Runs the synchronous `f` on shard `to` without waiting; at once if that is this shard.
-    pub fn tell(self: &Rc<Self>, to: ShardId, f: impl FnOnce(&Rc<Shard>) + Send + 'static) {
+    pub fn send_to(self: &Rc<Self>, to: ShardId, f: impl FnOnce(&Rc<Shard>) + Send + 'static) {
         if to == self.id {
             return f(self);
         }

@@ -132,7 +132,7 @@ impl Scrubber {
     }
 
     fn may_scrub(&self, partition: &Rc<Partition>) -> bool {
-        self.shard.still_has(partition) && !partition.begins.get() && !partition.is_offline()
+        self.shard.still_has(partition) && !partition.resetting.get() && !partition.is_offline()
     }
 
     fn report(&mut self, partition: &Rc<Partition>, error: &LogError) {
@@ -141,7 +141,7 @@ impl Scrubber {
         }
         let metrics = &self.shard.metrics;
         metrics.scrub_errors.add(1);
-        let Some(base_offset) = error.damaged_segment() else {
+        let Some(base_offset) = error.corrupt_segment() else {
             tracing::warn!(partition = partition.name(), %error, "failed to scrub a segment");
             self.shard.suspect_files(partition, error);
             return;
@@ -154,7 +154,7 @@ impl Scrubber {
             false => "it will be repaired from another replica; check this node's disk",
         };
         tracing::error!(partition = partition.name(), %error, "scrubber found a corrupt segment; {remedy}");
-        self.shard.repair_soon(partition.id, base_offset);
+        self.shard.schedule_repair(partition.id, base_offset);
     }
 }
 

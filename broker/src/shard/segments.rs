@@ -63,7 +63,7 @@ pub(super) fn log_store(node: &NodeContext) -> Rc<LogStore> {
     LogStore::new(LogStoreOptions {
         open_files_max: descriptors.segment_files_per_shard,
         close_idle_after: defaults.close_idle_after.max(2 * node.config.checkpoint_interval),
-        together_from: node.config.checkpoint_together_from,
+        syncfs_logs_min: node.config.checkpoint_syncfs_partitions_min,
     })
 }
 
@@ -109,7 +109,7 @@ impl Shard {
         };
         let mut state =
             PartitionState::new(placement.id, placement.group, topic.config.clone(), stored);
-        state.hear_epoch(placement.leader_epoch);
+        state.observe_epoch(placement.leader_epoch);
         if leads {
             state.lead(placement.leader_epoch);
             state.leads = true;
@@ -139,9 +139,9 @@ impl Shard {
             incarnation: self.incarnations.replace(self.incarnations.get() + 1),
             spill: RefCell::new(None),
             queued: Cell::new(false),
-            begins: Cell::new(false),
+            resetting: Cell::new(false),
             created_at: Cell::new(created_at),
-            append_turn: Semaphore::new(1),
+            append_lock: Semaphore::new(1),
         })
     }
 
@@ -206,7 +206,7 @@ impl Partition {
         let fits = |t: i64, offset: i64| t >= timestamp && offset >= start;
         let cached = {
             let state = self.state.borrow();
-            let mut batches = state.tail.in_no_segment();
+            let mut batches = state.tail.iter_unflushed();
             batches.find_map(|b| first_record(&b.bytes, timestamp, &fits))
         };
         let stored = self.log.offset_for_timestamp(timestamp).await?.map(found);
@@ -217,7 +217,7 @@ impl Partition {
     pub(super) async fn offset_of_max_timestamp(&self) -> Result<Option<FoundOffset>, LogError> {
         let newest = {
             let state = self.state.borrow();
-            first_of_largest_timestamp(state.tail.in_no_segment().map(|batch| &batch.bytes))
+            first_of_largest_timestamp(state.tail.iter_unflushed().map(|batch| &batch.bytes))
         };
         let cached = newest.and_then(|(largest, batch)| {
             first_record(&batch, largest, &|timestamp, _| timestamp == largest)

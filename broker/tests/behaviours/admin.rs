@@ -13,7 +13,7 @@ use protocol::messages::describe_configs_response::DescribeConfigsResult;
 use protocol::messages::*;
 
 use super::fresh;
-use super::questions::{metadata_of, name, offset_at};
+use super::partition_requests::{metadata_of, name, offset_at};
 use crate::node::Node;
 use crate::node::records::{create, write};
 use crate::node::requests::{BROKER, TOPIC, alter, text};
@@ -53,14 +53,14 @@ fn validate_only_returns_the_result_of_creating_a_topic_and_creates_nothing() {
         topic("bad", 1, Some(("retention.ms", "soon"))),
     ];
     for version in [4, 5, 7] {
-        let told = ask_to_create(&mut connection, asked.clone(), true, version);
+        let reported = ask_to_create(&mut connection, asked.clone(), true, version);
         let code = |topic: &str| {
-            told.iter().find(|t| *t.name == name(topic)).expect("a result").error_code
+            reported.iter().find(|t| *t.name == name(topic)).expect("a result").error_code
         };
         assert_eq!(code("new"), 0, "version {version}");
         assert_eq!(code("there"), ErrorCode::TopicAlreadyExists.code(), "version {version}");
         assert_eq!(code("bad"), ErrorCode::InvalidConfig.code(), "version {version}");
-        let new = told.iter().find(|t| *t.name == name("new")).expect("a result");
+        let new = reported.iter().find(|t| *t.name == name("new")).expect("a result");
         if version >= 5 {
             assert_eq!((new.num_partitions, new.replication_factor), (3, 1));
             let configs = new.configs.as_ref().expect("effective configs");
@@ -126,14 +126,14 @@ fn topic_configs_come_back_as_they_were_set_and_every_key_is_described_in_full()
     for (key, value) in [("min.cleanable.dirty.ratio", "0.25"), ("retention.ms", "-1")] {
         assert_eq!(alter(&mut connection, TOPIC, "t", key, Some(value)), ErrorCode::None);
     }
-    let told = described(&mut connection, TOPIC, "t");
-    assert_eq!(told.error_code, 0);
+    let reported = described(&mut connection, TOPIC, "t");
+    assert_eq!(reported.error_code, 0);
     let set = [
         ("cleanup.policy", "compact"),
         ("min.cleanable.dirty.ratio", "0.25"),
         ("retention.ms", "-1"),
     ];
-    for config in &told.configs {
+    for config in &reported.configs {
         let wanted = set.iter().find(|(key, _)| *config.name == **key);
         assert_eq!(
             config.config_source == DYNAMIC_TOPIC_CONFIG,
@@ -148,15 +148,15 @@ fn topic_configs_come_back_as_they_were_set_and_every_key_is_described_in_full()
         assert!(config.documentation.as_ref().is_some_and(|text| !text.is_empty()));
     }
     let policy =
-        told.configs.iter().find(|c| *c.name == *"cleanup.policy").expect("the key exists");
+        reported.configs.iter().find(|c| *c.name == *"cleanup.policy").expect("the key exists");
     let synonyms = policy.synonyms.iter().map(|s| (&*s.name, s.value.as_deref(), s.source));
     let synonyms: Vec<_> = synonyms.collect();
     let inherited = ("log.cleanup.policy", Some("delete"), DEFAULT_CONFIG);
     assert_eq!(synonyms, [("cleanup.policy", Some("compact"), DYNAMIC_TOPIC_CONFIG), inherited]);
     let cluster_wide = |connection: &mut Connection| {
-        let told = described(connection, BROKER, "");
-        let set = told.configs.iter().map(|c| c.name.to_string()).collect::<BTreeSet<_>>();
-        (told.error_code, set)
+        let reported = described(connection, BROKER, "");
+        let set = reported.configs.iter().map(|c| c.name.to_string()).collect::<BTreeSet<_>>();
+        (reported.error_code, set)
     };
     let (_, before) = cluster_wide(&mut connection);
     assert!(!before.contains("log.retention.ms"));
@@ -176,9 +176,9 @@ fn log_dir(node: &Node, asks_all: bool, version: i16) -> (Vec<(i32, i64)>, i64, 
     use describe_log_dirs_request::DescribableLogDirTopic;
     let one = DescribableLogDirTopic::default().with_topic(name("t")).with_partitions(vec![1]);
     let request = DescribeLogDirsRequest::default().with_topics((!asks_all).then(|| vec![one]));
-    let mut answer = node.connect().call_up_to(&request, version).expect("a response");
-    assert_eq!((answer.error_code, answer.results.len()), (0, 1));
-    let dir = answer.results.remove(0);
+    let mut response = node.connect().call_up_to(&request, version).expect("a response");
+    assert_eq!((response.error_code, response.results.len()), (0, 1));
+    let dir = response.results.remove(0);
     let partitions = dir.topics.iter().filter(|topic| *topic.name == name("t"));
     let sizes = partitions
         .flat_map(|topic| &topic.partitions)
@@ -220,8 +220,8 @@ fn records_are_deleted_up_to_an_offset_or_all_of_them_but_not_of_compacted_topic
             DeleteRecordsTopic::default().with_name(name(topic)).with_partitions(vec![partition]);
         let request =
             DeleteRecordsRequest::default().with_timeout_ms(30_000).with_topics(vec![topic]);
-        let answer = connection.call(&request).expect("a response");
-        let partition = &answer.topics[0].partitions[0];
+        let response = connection.call(&request).expect("a response");
+        let partition = &response.topics[0].partitions[0];
         (partition.error_code, partition.low_watermark)
     };
     assert_eq!(delete("t", 4), (0, 4));

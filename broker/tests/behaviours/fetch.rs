@@ -8,7 +8,7 @@ use protocol::messages::fetch_response::PartitionData;
 use record::BatchBuilder;
 
 use super::fresh;
-use super::questions::*;
+use super::partition_requests::*;
 use crate::node::records::create;
 use crate::node::requests::known;
 use crate::node::{Node, eventually};
@@ -40,9 +40,9 @@ fn a_fetch_waits_for_bytes_unless_it_has_an_error_or_nothing_to_wait_for() {
         fetched(&mut connection, &fetch_of("t", vec![from(0, 0), from(7, 0), from(1, 0)]))
     });
     assert_eq!(produce(&mut node.connect(), "t", &records(&[1], 10)).error_code, 0);
-    let answer = waiting.join().expect("a response");
-    assert!(bytes_of(&answer[0]) > 0);
-    assert_eq!(code(&answer[1]), unknown);
+    let response = waiting.join().expect("a response");
+    assert!(bytes_of(&response[0]) > 0);
+    assert_eq!(code(&response[1]), unknown);
 }
 
 #[test]
@@ -88,8 +88,8 @@ fn the_first_partition_with_data_gives_one_whole_batch_however_small_the_limits_
         for topic in &mut request.topics {
             topic.partitions[0].partition_max_bytes = partition_bytes;
         }
-        let answer = fetched(&mut connection, &request);
-        answer.iter().map(|data| bytes_of(data) / batch.len()).collect::<Vec<_>>()
+        let response = fetched(&mut connection, &request);
+        response.iter().map(|data| bytes_of(data) / batch.len()).collect::<Vec<_>>()
     };
     assert_eq!(sizes(1, 1), [0, 1, 0]);
     assert_eq!(sizes(i32::MAX, 1), [0, 1, 0], "later partitions keep to their limits");
@@ -169,10 +169,10 @@ fn the_end_of_a_compacted_log_is_reached_from_each_of_its_offsets() {
     for start in 0..BATCHES {
         let mut offset = start;
         while offset < BATCHES {
-            let answer = fetch_one(&mut connection, "t", from(0, offset));
-            assert_eq!((answer.error_code, answer.high_watermark), (0, BATCHES));
+            let response = fetch_one(&mut connection, "t", from(0, offset));
+            assert_eq!((response.error_code, response.high_watermark), (0, BATCHES));
             let records =
-                answer.records.expect("a consumer that gets no records would retry forever");
+                response.records.expect("a consumer that gets no records would retry forever");
             let batches =
                 record::batches(&records).map(|batch| batch.expect("a valid batch").header);
             let batches: Vec<_> = batches.collect();
@@ -209,18 +209,18 @@ fn leader_epochs_increase_agree_across_apis_and_fence_stale_fetches() {
             create(&node, "t", 1, &[]);
         }
         let mut connection = node.connect();
-        let told = metadata_of(&mut connection, "t").partitions[0].leader_epoch;
+        let reported = metadata_of(&mut connection, "t").partitions[0].leader_epoch;
         assert_eq!(produce(&mut connection, "t", &records(&[1, 2], 10)).error_code, 0);
         let batch = fetch_one(&mut connection, "t", from(0, 2 * start)).records.expect("records");
         let stamped = record::validate(&batch).expect("a valid batch").partition_leader_epoch;
         let listed = offset_at(&mut connection, "t", -1, 11).leader_epoch;
-        assert_eq!((stamped, listed), (told, told));
-        epochs.push(told);
+        assert_eq!((stamped, listed), (reported, reported));
+        epochs.push(reported);
         if start == 0 {
             node.kill();
             continue;
         }
-        let (old, new) = (epochs[0], told);
+        let (old, new) = (epochs[0], reported);
         assert!(new > old, "{epochs:?}");
         let mut ask = |current: i32, last_fetched: i32, offset: i64| {
             let asked = from(0, offset)
@@ -235,8 +235,8 @@ fn leader_epochs_increase_agree_across_apis_and_fence_stale_fetches() {
         // diverged.
         let diverging = ask(new, old, 3);
         assert_eq!(code(&diverging), ErrorCode::None);
-        let told = &diverging.diverging_epoch;
-        assert_eq!((told.epoch, told.end_offset, bytes_of(&diverging)), (old, 2, 0));
+        let reported = &diverging.diverging_epoch;
+        assert_eq!((reported.epoch, reported.end_offset, bytes_of(&diverging)), (old, 2, 0));
         assert_eq!(ask(new, old, 2).diverging_epoch.epoch, -1);
         assert_eq!(code(&ask(new, new + 5, 2)), ErrorCode::OffsetOutOfRange, "an unknown epoch");
         assert_eq!(
@@ -260,8 +260,8 @@ fn ends(connection: &mut client::Connection, epochs: &[i32]) -> Vec<(i32, i64)> 
         let request = OffsetForLeaderEpochRequest::default()
             .with_replica_id(BrokerId(-1))
             .with_topics(vec![topic]);
-        let answer = connection.call(&request).expect("a response");
-        let partition = &answer.topics[0].partitions[0];
+        let response = connection.call(&request).expect("a response");
+        let partition = &response.topics[0].partitions[0];
         assert_eq!(partition.error_code, 0);
         ends.push((partition.leader_epoch, partition.end_offset));
     }

@@ -8,7 +8,7 @@ use protocol::messages::fetch_request::ForgottenTopic;
 use protocol::messages::{FetchRequest, FetchResponse};
 
 use super::fresh;
-use super::questions::*;
+use super::partition_requests::*;
 use crate::node::records::create;
 use crate::node::requests::{BY_NAME_MAX, known};
 
@@ -19,9 +19,9 @@ fn ask(connection: &mut Connection, request: &FetchRequest) -> FetchResponse {
 /// Opens a session with partitions 0 and 1 of `t` and returns its id.
 fn open(connection: &mut Connection) -> i32 {
     let request = fetch_of("t", vec![from(0, 0), from(1, 0)]);
-    let answer = ask(connection, &request.with_session_epoch(0).with_max_wait_ms(0));
-    assert_eq!((answer.error_code, answer.responses[0].partitions.len()), (0, 2));
-    answer.session_id
+    let response = ask(connection, &request.with_session_epoch(0).with_max_wait_ms(0));
+    assert_eq!((response.error_code, response.responses[0].partitions.len()), (0, 2));
+    response.session_id
 }
 
 /// An incremental fetch that lists no partitions.
@@ -39,8 +39,8 @@ fn session_epochs_increase_and_a_wrong_epoch_or_unknown_session_is_rejected() {
     let id = open(&mut connection);
     assert_ne!(id, 0);
     let mut code = |request: FetchRequest| {
-        let answer = ask(&mut connection, &request.with_max_wait_ms(0));
-        (known(answer.error_code), answer.session_id)
+        let response = ask(&mut connection, &request.with_max_wait_ms(0));
+        (known(response.error_code), response.session_id)
     };
     assert_eq!(code(next(id, 1)), (ErrorCode::None, id));
     assert_eq!(code(next(id, 1)).0, ErrorCode::InvalidFetchSessionEpoch);
@@ -63,12 +63,12 @@ fn an_incremental_fetch_waits_for_the_sessions_partitions_and_returns_only_chang
     let mut connection = node.connect();
     let id = open(&mut connection);
     let waiting = thread::spawn(move || {
-        let answer = ask(&mut connection, &next(id, 1));
-        (connection, answer)
+        let response = ask(&mut connection, &next(id, 1));
+        (connection, response)
     });
     assert_eq!(produce(&mut node.connect(), "t", &records(&[1], 10)).error_code, 0);
-    let (mut connection, answer) = waiting.join().expect("a response");
-    let partitions = &answer.responses[0].partitions;
+    let (mut connection, response) = waiting.join().expect("a response");
+    let partitions = &response.responses[0].partitions;
     assert_eq!((partitions.len(), partitions[0].partition_index), (1, 0));
     assert!(bytes_of(&partitions[0]) > 0);
     // partition 0 is forgotten, although it has records; partition 1 has none
@@ -93,13 +93,13 @@ fn a_deleted_topic_fails_its_partitions_but_keeps_the_session() {
     request.topics[0].topic_id = metadata_of(&mut by_id, "t").topic_id;
     let session = by_id.call(&request).expect("a response").session_id;
     node.client().delete_topic("t").expect("the topic exists");
-    let answer = ask(&mut by_name, &next(id, 1));
-    let codes: Vec<i16> = answer.responses[0].partitions.iter().map(|p| p.error_code).collect();
+    let response = ask(&mut by_name, &next(id, 1));
+    let codes: Vec<i16> = response.responses[0].partitions.iter().map(|p| p.error_code).collect();
     assert_eq!(codes, [ErrorCode::UnknownTopicOrPartition.code(); 2]);
-    let answer = by_id.call(&next(session, 1)).expect("a response");
-    let code = answer.responses[0].partitions[0].error_code;
+    let response = by_id.call(&next(session, 1)).expect("a response");
+    let code = response.responses[0].partitions[0].error_code;
     assert_eq!(code, ErrorCode::UnknownTopicId.code());
     let request = fetch_of("other", vec![from(0, 0)]).with_session_id(id).with_session_epoch(2);
-    let answer = ask(&mut by_name, &request.with_max_wait_ms(0));
-    assert_eq!((answer.error_code, answer.session_id), (0, id));
+    let response = ask(&mut by_name, &request.with_max_wait_ms(0));
+    assert_eq!((response.error_code, response.session_id), (0, id));
 }

@@ -41,11 +41,11 @@ fn find_coordinator_returns_a_separate_result_for_each_key() {
     let keys = vec![text("a"), text("b"), text("a b")];
     let request = FindCoordinatorRequest::default().with_coordinator_keys(keys);
     for version in [4, 6] {
-        let answer = connection.call_up_to(&request, version).expect("a response");
-        assert_eq!((answer.error_code, answer.host.len(), answer.port), (0, 0, 0), "unused");
-        let told: Vec<&str> = answer.coordinators.iter().map(|found| &*found.key).collect();
-        assert_eq!(told, ["a", "b", "a b"]);
-        for found in &answer.coordinators {
+        let response = connection.call_up_to(&request, version).expect("a response");
+        assert_eq!((response.error_code, response.host.len(), response.port), (0, 0, 0), "unused");
+        let reported: Vec<&str> = response.coordinators.iter().map(|found| &*found.key).collect();
+        assert_eq!(reported, ["a", "b", "a b"]);
+        for found in &response.coordinators {
             // The first request creates the offsets topic and completes once it exists.
             assert_eq!(
                 (found.error_code, format!("{}:{}", found.host, found.port)),
@@ -54,10 +54,10 @@ fn find_coordinator_returns_a_separate_result_for_each_key() {
         }
     }
     let wrong = request.with_key_type(7);
-    let answer = connection.call(&wrong).expect("a response");
-    assert_eq!(answer.error_code, 0);
-    let refused = ErrorCode::InvalidRequest.code();
-    assert!(answer.coordinators.iter().all(|found| found.error_code == refused));
+    let response = connection.call(&wrong).expect("a response");
+    assert_eq!(response.error_code, 0);
+    let rejected = ErrorCode::InvalidRequest.code();
+    assert!(response.coordinators.iter().all(|found| found.error_code == rejected));
 }
 
 #[test]
@@ -66,8 +66,8 @@ fn an_unknown_group_is_dead_up_to_version_5_and_then_an_error() {
     let mut connection = node.connect();
     let request = DescribeGroupsRequest::default().with_groups(vec![GroupId(text("nobody"))]);
     let mut ask = |version: i16| {
-        let answer = connection.call_up_to(&request, version).expect("a response");
-        let group = answer.groups.into_iter().next().expect("one");
+        let response = connection.call_up_to(&request, version).expect("a response");
+        let group = response.groups.into_iter().next().expect("one");
         let message = group.error_message.map(|text| text.to_string());
         (group.error_code, group.group_state.to_string(), message)
     };
@@ -88,13 +88,13 @@ fn groups_are_listed_by_state_and_by_type() {
         let request = ListGroupsRequest::default()
             .with_states_filter(texts(states))
             .with_types_filter(texts(types));
-        let answer = connection.call(&request).expect("a response");
-        assert_eq!(answer.error_code, 0);
-        let told = answer
+        let response = connection.call(&request).expect("a response");
+        assert_eq!(response.error_code, 0);
+        let reported = response
             .groups
             .iter()
             .map(|g| format!("{} {} {}", *g.group_id, g.group_state, g.group_type));
-        told.collect::<Vec<_>>()
+        reported.collect::<Vec<_>>()
     };
     let it = ["g Empty classic"];
     for (states, types) in

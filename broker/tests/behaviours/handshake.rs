@@ -6,7 +6,7 @@ use std::net::TcpStream;
 use protocol::messages::*;
 use protocol::{ErrorCode, SUPPORTED};
 
-use super::{fresh, questions};
+use super::{fresh, partition_requests};
 use crate::node::Node;
 use crate::node::requests::text;
 
@@ -20,9 +20,9 @@ fn ask_versions(stream: &mut TcpStream, version: u8, rest: &[u8]) -> Vec<u8> {
         .expect("the write succeeds");
     let mut length = [0; 4];
     stream.read_exact(&mut length).expect("a response");
-    let mut answer = vec![0; u32::from_be_bytes(length) as usize];
-    stream.read_exact(&mut answer).expect("all of it");
-    answer
+    let mut response = vec![0; u32::from_be_bytes(length) as usize];
+    stream.read_exact(&mut response).expect("all of it");
+    response
 }
 
 fn stream_to(node: &Node) -> TcpStream {
@@ -35,11 +35,11 @@ fn stream_to(node: &Node) -> TcpStream {
 fn an_unknown_api_versions_version_gets_a_supported_one_to_retry_with() {
     let (_data, node) = fresh(&[]);
     let mut stream = stream_to(&node);
-    let refused = ask_versions(&mut stream, 9, &[0, 2, b'a', 2, b'1', 0]);
+    let rejected = ask_versions(&mut stream, 9, &[0, 2, b'a', 2, b'1', 0]);
     // correlation id, UNSUPPORTED_VERSION, one API: ApiVersions from 0 to 4, and nothing of later
     // versions
-    assert_eq!(refused, [0, 0, 0, 7, 0, 35, 0, 0, 0, 1, 0, 18, 0, 0, 0, 4]);
-    let highest = refused[15];
+    assert_eq!(rejected, [0, 0, 0, 7, 0, 35, 0, 0, 0, 1, 0, 18, 0, 0, 0, 4]);
+    let highest = rejected[15];
     // an empty list of tags of the header, two names, an empty list of tags
     let served = ask_versions(&mut stream, highest, &[0, 2, b'a', 2, b'1', 0]);
     // The version is flexible, but the header has no tagged fields: the error code follows the
@@ -57,9 +57,9 @@ fn an_invalid_client_software_name_is_rejected_and_the_connection_stays_open() {
             .with_client_software_version(text(version))
     };
     for (software, version) in [("", "1"), ("a", ""), ("a b", "1"), ("a", "1."), ("-a", "1")] {
-        let answer = connection.call(&named(software, version)).expect("a response");
-        assert_eq!(answer.error_code, ErrorCode::InvalidRequest.code(), "{software} {version}");
-        assert!(answer.api_keys.is_empty());
+        let response = connection.call(&named(software, version)).expect("a response");
+        assert_eq!(response.error_code, ErrorCode::InvalidRequest.code(), "{software} {version}");
+        assert!(response.api_keys.is_empty());
     }
     assert_eq!(connection.call(&named("a", "1.0-x")).expect("a response").error_code, 0);
     // Versions below 3 have no names to validate.
@@ -72,9 +72,9 @@ fn unstable_versions_and_telemetry_apis_are_not_advertised() {
     let asked = ApiVersionsRequest::default()
         .with_client_software_name(text("a"))
         .with_client_software_version(text("1"));
-    let answer = node.connect().call(&asked).expect("a response");
+    let response = node.connect().call(&asked).expect("a response");
     let range = |key: i16| {
-        let found = answer.api_keys.iter().find(|api| api.api_key == key)?;
+        let found = response.api_keys.iter().find(|api| api.api_key == key)?;
         Some((found.min_version, found.max_version))
     };
     assert_eq!(range(22), Some((0, 5)), "InitProducerId 6 is unstable in Kafka 4.3");
@@ -90,8 +90,8 @@ fn versions_mix_on_one_connection_and_unknown_tags_are_skipped() {
     let mut tagged = plain.clone();
     tagged.unknown_tagged_fields.insert(77, bytes::Bytes::from_static(b"from the future"));
     for (request, version) in [(&plain, 1), (&tagged, 12), (&plain, 8), (&tagged, 9)] {
-        let answer = connection.call_up_to(request, version).expect("a response");
-        assert_eq!(answer.brokers.len(), 1, "version {version}");
+        let response = connection.call_up_to(request, version).expect("a response");
+        assert_eq!(response.brokers.len(), 1, "version {version}");
     }
-    assert_eq!(questions::metadata_of(&mut connection, "t").error_code, 3);
+    assert_eq!(partition_requests::metadata_of(&mut connection, "t").error_code, 3);
 }

@@ -8,12 +8,12 @@ use protocol::messages::*;
 use protocol::{ErrorCode, Uuid};
 
 use super::fresh;
-use super::questions::{fetch_of, from, metadata_of, name};
+use super::partition_requests::{fetch_of, from, metadata_of, name};
 use crate::node::records::create;
 use crate::node::{Node, eventually};
 
 /// The value of authorized operations that were not requested.
-const NOT_TOLD: i32 = i32::MIN;
+const NOT_REQUESTED: i32 = i32::MIN;
 
 fn by_name(topic: &str) -> MetadataRequestTopic {
     MetadataRequestTopic::default().with_name(Some(name(topic)))
@@ -31,8 +31,8 @@ fn a_null_list_means_all_topics_and_an_empty_one_none_except_in_version_0() {
     let mut connection = node.connect();
     let mut names = |topics: Option<Vec<MetadataRequestTopic>>, version| {
         let request = MetadataRequest::default().with_topics(topics);
-        let answer = connection.call_up_to(&request, version).expect("a response");
-        let names = answer.topics.into_iter().filter_map(|topic| topic.name);
+        let response = connection.call_up_to(&request, version).expect("a response");
+        let names = response.topics.into_iter().filter_map(|topic| topic.name);
         names.map(|name| name.to_string()).collect::<BTreeSet<_>>()
     };
     let all = BTreeSet::from(["a".to_owned(), "b".to_owned()]);
@@ -102,17 +102,17 @@ fn authorized_operations_are_returned_only_when_requested() {
         let mut request = MetadataRequest::default().with_topics(Some(vec![by_name("t")]));
         request.include_topic_authorized_operations = operations;
         request.include_cluster_authorized_operations = operations && version <= 10;
-        let answer = connection.call_up_to(&request, version).expect("a response");
-        (answer.topics[0].topic_authorized_operations, answer.cluster_authorized_operations)
+        let response = connection.call_up_to(&request, version).expect("a response");
+        (response.topics[0].topic_authorized_operations, response.cluster_authorized_operations)
     };
     for version in [8, 10, 11, 13] {
-        assert_eq!(ask(false, version), (NOT_TOLD, NOT_TOLD), "version {version}");
+        assert_eq!(ask(false, version), (NOT_REQUESTED, NOT_REQUESTED), "version {version}");
         let (topic, cluster) = ask(true, version);
         assert!(topic > 0 && (version > 10 || cluster > 0), "version {version}");
     }
     let asked = DescribeClusterRequest::default();
-    let answer = connection.call(&asked).expect("a response");
-    assert_eq!(answer.cluster_authorized_operations, NOT_TOLD);
+    let response = connection.call(&asked).expect("a response");
+    assert_eq!(response.cluster_authorized_operations, NOT_REQUESTED);
     let asked = asked.with_include_cluster_authorized_operations(true);
     assert!(connection.call(&asked).expect("a response").cluster_authorized_operations > 0);
 }
@@ -124,12 +124,12 @@ fn the_ids_of_a_cluster_and_its_nodes_never_change() {
     for shards in [1, 2, 1] {
         let node = Node::start(data.path(), shards, &[]);
         let request = MetadataRequest::default().with_topics(Some(Vec::new()));
-        let answer = node.connect().call(&request).expect("a response");
-        let brokers: Vec<i32> = answer.brokers.iter().map(|broker| broker.node_id.0).collect();
-        assert!(brokers.contains(&answer.controller_id.0), "a broker that is alive");
+        let response = node.connect().call(&request).expect("a response");
+        let brokers: Vec<i32> = response.brokers.iter().map(|broker| broker.node_id.0).collect();
+        assert!(brokers.contains(&response.controller_id.0), "a broker that is alive");
         let described =
             node.connect().call(&DescribeClusterRequest::default()).expect("a response");
-        let id = answer.cluster_id.expect("never null");
+        let id = response.cluster_id.expect("never null");
         assert_eq!(described.cluster_id, id);
         seen.insert((id.to_string(), brokers));
         node.kill();
@@ -171,24 +171,26 @@ fn partitions_are_described_in_pages_that_begin_at_the_cursor() {
             .with_topics(topics.clone())
             .with_response_partition_limit(limit)
             .with_cursor(cursor);
-        let answer = connection.call(&request).expect("a response");
-        let mut told = Vec::new();
-        for topic in &answer.topics {
+        let response = connection.call(&request).expect("a response");
+        let mut reported = Vec::new();
+        for topic in &response.topics {
             let named = topic.name.as_ref().expect("a name").to_string();
             let code = topic.error_code;
-            told.extend(topic.partitions.iter().map(|p| format!("{named}{}", p.partition_index)));
-            told.extend((code != 0).then(|| format!("{named}: {code}")));
+            reported
+                .extend(topic.partitions.iter().map(|p| format!("{named}{}", p.partition_index)));
+            reported.extend((code != 0).then(|| format!("{named}: {code}")));
             assert!(topic.partitions.iter().all(|p| p.eligible_leader_replicas.is_some()));
         }
-        let next = answer.next_cursor.map(|at| format!("{}{}", *at.topic_name, at.partition_index));
-        (told.join(" "), next)
+        let next =
+            response.next_cursor.map(|at| format!("{}{}", *at.topic_name, at.partition_index));
+        (reported.join(" "), next)
     };
     assert_eq!(page(None, 3), ("a0 a1 b0".to_owned(), Some("b1".to_owned())));
     assert_eq!(page(Some(("b", 1)), 3), ("b1 b2".to_owned(), None));
     assert_eq!(page(None, 100), ("a0 a1 b0 b1".to_owned(), Some("b2".to_owned())), "node limit");
-    let (told, next) = page(Some(("aa", 0)), 3);
-    let refused = ErrorCode::InvalidRequest.code();
-    assert_eq!((told, next), (format!("b: {refused} a: {refused}"), None), "no such cursor");
+    let (reported, next) = page(Some(("aa", 0)), 3);
+    let rejected = ErrorCode::InvalidRequest.code();
+    assert_eq!((reported, next), (format!("b: {rejected} a: {rejected}"), None), "no such cursor");
 }
 
 #[test]
@@ -197,8 +199,8 @@ fn describe_cluster_serves_the_broker_endpoint_type_and_rejects_others() {
     let mut connection = node.connect();
     let mut ask = |kind: i8, version| {
         let request = DescribeClusterRequest::default().with_endpoint_type(kind);
-        let answer = connection.call_up_to(&request, version).expect("a response");
-        (answer.error_code, answer.brokers.len())
+        let response = connection.call_up_to(&request, version).expect("a response");
+        (response.error_code, response.brokers.len())
     };
     assert_eq!((ask(1, 0), ask(1, 1), ask(1, 2)), ((0, 1), (0, 1), (0, 1)));
     assert_eq!(ask(2, 2), (ErrorCode::MismatchedEndpointType.code(), 0));

@@ -9,8 +9,8 @@ mod groups;
 mod handshake;
 mod metadata;
 mod offsets;
+mod partition_requests;
 mod produce;
-mod questions;
 
 use tempfile::TempDir;
 

@@ -10,7 +10,7 @@ use protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFe
 use protocol::messages::*;
 
 use super::fresh;
-use super::questions::*;
+use super::partition_requests::*;
 use crate::node::eventually;
 use crate::node::records::create;
 use crate::node::requests::text;
@@ -24,9 +24,9 @@ fn special_timestamps_require_their_versions_and_the_whole_log_is_local() {
         assert_eq!(produce(&mut connection, "t", &batch).error_code, 0);
     }
     let mut found = |timestamp: i64, version: i16| {
-        let answer = offset_at(&mut connection, "t", timestamp, version);
-        match answer.error_code {
-            0 => Ok((answer.offset, answer.timestamp)),
+        let response = offset_at(&mut connection, "t", timestamp, version);
+        match response.error_code {
+            0 => Ok((response.offset, response.timestamp)),
             code => Err(code),
         }
     };
@@ -63,9 +63,9 @@ fn a_partition_that_is_listed_twice_is_rejected() {
         at(1, -1),
         at(0, -2),
     ]);
-    let answer = offsets(&mut node.connect(), vec![topic], 11);
+    let response = offsets(&mut node.connect(), vec![topic], 11);
     let code =
-        |index| answer.iter().find(|p| p.partition_index == index).expect("a result").error_code;
+        |index| response.iter().find(|p| p.partition_index == index).expect("a result").error_code;
     assert_eq!((code(0), code(1)), (ErrorCode::InvalidRequest.code(), 0));
 }
 
@@ -80,8 +80,8 @@ fn commit(connection: &mut Connection, group: &str, generation: i32, version: i1
         .with_group_id(GroupId(text(group)))
         .with_generation_id_or_member_epoch(generation)
         .with_topics(vec![topic]);
-    let answer = connection.call_up_to(&request, version).expect("a response");
-    answer.topics[0].partitions[0].error_code
+    let response = connection.call_up_to(&request, version).expect("a response");
+    response.topics[0].partitions[0].error_code
 }
 
 /// Offset, leader epoch, metadata and error of partitions 0 and 1, each joined into a text.
@@ -92,15 +92,15 @@ fn committed(connection: &mut Connection, group: &str, names_them: bool) -> Vec<
         .with_group_id(GroupId(text(group)))
         .with_topics(names_them.then(|| vec![topic]));
     let request = OffsetFetchRequest::default().with_groups(vec![group]).with_require_stable(true);
-    let answer = connection.call_up_to(&request, 9).expect("a response").groups.remove(0);
-    assert_eq!(answer.error_code, 0);
-    let partitions = answer.topics.into_iter().flat_map(|topic| topic.partitions);
-    let told = partitions.map(|p| {
+    let response = connection.call_up_to(&request, 9).expect("a response").groups.remove(0);
+    assert_eq!(response.error_code, 0);
+    let partitions = response.topics.into_iter().flat_map(|topic| topic.partitions);
+    let reported = partitions.map(|p| {
         let metadata = p.metadata.expect("never null");
         let (offset, epoch, code) = (p.committed_offset, p.committed_leader_epoch, p.error_code);
         format!("{} {offset} {epoch} '{metadata}' {code}", p.partition_index)
     });
-    told.collect()
+    reported.collect()
 }
 
 fn wait_for_coordinator(connection: &mut Connection) {

@@ -7,14 +7,14 @@ use protocol::messages::{DescribeProducersRequest, InitProducerIdRequest};
 use record::TimestampType;
 
 use super::fresh;
-use super::questions::{fetch_one, from, name, produce, records, sequenced};
+use super::partition_requests::{fetch_one, from, name, produce, records, sequenced};
 use crate::node::records::create;
 use crate::node::requests::known;
 use crate::node::{Node, eventually};
 
-fn said(connection: &mut Connection, batch: &[u8]) -> (ErrorCode, i64) {
-    let answer = produce(connection, "t", batch);
-    (known(answer.error_code), answer.base_offset)
+fn outcome(connection: &mut Connection, batch: &[u8]) -> (ErrorCode, i64) {
+    let response = produce(connection, "t", batch);
+    (known(response.error_code), response.base_offset)
 }
 
 #[test]
@@ -24,7 +24,7 @@ fn a_retried_batch_gets_its_original_offset_even_after_a_crash() {
     create(&node, "t", 1, &[]);
     let mut connection = node.connect();
     for sequence in 0..7 {
-        let first = said(&mut connection, &sequenced(9, 0, sequence));
+        let first = outcome(&mut connection, &sequenced(9, 0, sequence));
         assert_eq!(first, (ErrorCode::None, sequence.into()));
     }
     node.kill();
@@ -32,11 +32,11 @@ fn a_retried_batch_gets_its_original_offset_even_after_a_crash() {
         let node = Node::start(data.path(), shards, &[]);
         let mut connection = node.connect();
         for sequence in [6, 2, 4, 3, 5] {
-            let again = said(&mut connection, &sequenced(9, 0, sequence));
+            let again = outcome(&mut connection, &sequenced(9, 0, sequence));
             assert_eq!(again, (ErrorCode::None, sequence.into()), "one of the last five");
         }
-        let (refused, _) = said(&mut connection, &sequenced(9, 0, 8));
-        assert_eq!(refused, ErrorCode::OutOfOrderSequenceNumber);
+        let (rejected, _) = outcome(&mut connection, &sequenced(9, 0, 8));
+        assert_eq!(rejected, ErrorCode::OutOfOrderSequenceNumber);
         node.kill();
     }
 }
@@ -46,30 +46,30 @@ fn an_unknown_producer_may_start_at_any_sequence_and_a_new_epoch_starts_at_0() {
     let (_data, node) = fresh(&[]);
     create(&node, "t", 1, &[]);
     let mut connection = node.connect();
-    assert_eq!(said(&mut connection, &sequenced(5, 3, 1_234)), (ErrorCode::None, 0));
-    assert_eq!(said(&mut connection, &sequenced(5, 4, 0)), (ErrorCode::None, 1));
-    let (fenced, _) = said(&mut connection, &sequenced(5, 3, 1_235));
+    assert_eq!(outcome(&mut connection, &sequenced(5, 3, 1_234)), (ErrorCode::None, 0));
+    assert_eq!(outcome(&mut connection, &sequenced(5, 4, 0)), (ErrorCode::None, 1));
+    let (fenced, _) = outcome(&mut connection, &sequenced(5, 3, 1_235));
     assert_eq!(fenced, ErrorCode::InvalidProducerEpoch, "and not PRODUCER_FENCED");
-    let (refused, _) = said(&mut connection, &sequenced(5, 5, 7));
-    assert_eq!(refused, ErrorCode::OutOfOrderSequenceNumber);
+    let (rejected, _) = outcome(&mut connection, &sequenced(5, 5, 7));
+    assert_eq!(rejected, ErrorCode::OutOfOrderSequenceNumber);
 }
 
 #[test]
 fn later_batches_wait_for_the_retry_of_one_sent_before_the_topic_existed() {
     let (_data, node) = fresh(&[]);
     let mut connection = node.connect();
-    let (refused, _) = said(&mut connection, &sequenced(7, 0, 0));
-    assert_eq!(refused, ErrorCode::UnknownTopicOrPartition);
+    let (rejected, _) = outcome(&mut connection, &sequenced(7, 0, 0));
+    assert_eq!(rejected, ErrorCode::UnknownTopicOrPartition);
     create(&node, "t", 1, &[]);
     for sequence in [1, 2] {
-        let (early, _) = said(&mut connection, &sequenced(7, 0, sequence));
+        let (early, _) = outcome(&mut connection, &sequenced(7, 0, sequence));
         assert_eq!(early, ErrorCode::NotLeaderOrFollower, "its first batch has not been retried");
     }
     for sequence in 0..3 {
-        let taken = said(&mut connection, &sequenced(7, 0, sequence));
+        let taken = outcome(&mut connection, &sequenced(7, 0, sequence));
         assert_eq!(taken, (ErrorCode::None, sequence.into()));
     }
-    let (gap, _) = said(&mut connection, &sequenced(7, 0, 5));
+    let (gap, _) = outcome(&mut connection, &sequenced(7, 0, 5));
     assert_eq!(gap, ErrorCode::OutOfOrderSequenceNumber, "nothing was rejected before it");
 }
 
@@ -77,8 +77,8 @@ fn later_batches_wait_for_the_retry_of_one_sent_before_the_topic_existed() {
 fn remembered(connection: &mut Connection) -> usize {
     let topic = TopicRequest::default().with_name(name("t")).with_partition_indexes(vec![0]);
     let request = DescribeProducersRequest::default().with_topics(vec![topic]);
-    let answer = connection.call(&request).expect("a response");
-    answer.topics[0].partitions[0].active_producers.len()
+    let response = connection.call(&request).expect("a response");
+    response.topics[0].partitions[0].active_producers.len()
 }
 
 #[test]
@@ -88,12 +88,12 @@ fn producer_state_expires_after_the_configured_time() {
     let (_data, node) = fresh(&["producer.id.expiration.ms=1", check_often, keep]);
     create(&node, "t", 1, &[]);
     let mut connection = node.connect();
-    assert_eq!(said(&mut connection, &sequenced(9, 0, 0)).0, ErrorCode::None);
+    assert_eq!(outcome(&mut connection, &sequenced(9, 0, 0)).0, ErrorCode::None);
     eventually("the producer expires", || (remembered(&mut connection) == 0).then_some(()));
     let (_data, node) = fresh(&[check_often, keep]);
     create(&node, "t", 1, &[]);
     let mut connection = node.connect();
-    assert_eq!(said(&mut connection, &sequenced(9, 0, 0)).0, ErrorCode::None);
+    assert_eq!(outcome(&mut connection, &sequenced(9, 0, 0)).0, ErrorCode::None);
     for _ in 0..20 {
         assert_eq!(remembered(&mut connection), 1, "for a day");
     }
@@ -107,16 +107,20 @@ fn init_producer_id_always_returns_a_new_id_with_epoch_0() {
         let node = Node::start(data.path(), 2, &[]);
         let mut connection = node.connect();
         let asked = InitProducerIdRequest::default().with_transactional_id(None);
-        let mut told: Vec<_> = Vec::new();
+        let mut reported: Vec<_> = Vec::new();
         for version in [0, 2, 3, 5] {
-            told.push(connection.call_up_to(&asked, version).expect("a response"));
+            reported.push(connection.call_up_to(&asked, version).expect("a response"));
         }
         // A producer that sends its previous id still gets a new one.
-        let had = told[3].producer_id;
+        let had = reported[3].producer_id;
         let again = asked.with_producer_id(had).with_producer_epoch(0);
-        told.push(connection.call(&again).expect("a response"));
-        assert!(told.iter().all(|answer| (answer.error_code, answer.producer_epoch) == (0, 0)));
-        assert!(told.iter().all(|answer| seen.insert(answer.producer_id.0)), "{seen:?}");
+        reported.push(connection.call(&again).expect("a response"));
+        assert!(
+            reported
+                .iter()
+                .all(|response| (response.error_code, response.producer_epoch) == (0, 0))
+        );
+        assert!(reported.iter().all(|response| seen.insert(response.producer_id.0)), "{seen:?}");
         node.kill();
     }
 }

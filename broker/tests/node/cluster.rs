@@ -31,7 +31,7 @@ impl Cluster {
     /// Starts a cluster with extra config lines for each node, by index.
     pub fn start_with(settings: fn(usize) -> String) -> Cluster {
         let cluster = Cluster::start_first(NODES, settings);
-        cluster.wait_acquainted();
+        cluster.wait_all_registered();
         cluster
     }
 
@@ -48,7 +48,7 @@ impl Cluster {
 
     /// Waits until all nodes know each other. A node is ready once it is registered itself, but a
     /// topic with three replicas needs all registrations.
-    fn wait_acquainted(&self) {
+    fn wait_all_registered(&self) {
         let mut wait = Command::new(env!("CARGO_BIN_EXE_millrace"));
         let ended = wait.args(["cluster", "wait", "-b", &self.bootstrap()]).output();
         let ended = ended.expect("the binary runs");
@@ -93,7 +93,7 @@ impl Cluster {
         self.running[index] = Some(wait_ready(child));
     }
 
-    /// Suspends a node until [`Cluster::go_on`], and waits for all its threads to stop. They stop
+    /// Suspends a node until [`Cluster::resume`], and waits for all its threads to stop. They stop
     /// once one of them has received the signal, which may take a while on a busy machine.
     pub fn pause(&self, index: usize) {
         self.signal(index, "-STOP");
@@ -115,7 +115,7 @@ impl Cluster {
         });
     }
 
-    pub fn go_on(&self, index: usize) {
+    pub fn resume(&self, index: usize) {
         self.signal(index, "-CONT");
     }
 

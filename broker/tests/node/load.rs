@@ -20,19 +20,19 @@ const RECORDS_PER_REQUEST: u32 = 50;
 pub struct Load {
     stop: Arc<AtomicBool>,
     acknowledged: Arc<AtomicU32>,
-    refused: Arc<AtomicU32>,
+    rejected: Arc<AtomicU32>,
     thread: JoinHandle<(BTreeSet<u32>, Option<ClientError>)>,
 }
 
 impl Load {
     /// Begins with record `first`.
     pub fn start(address: &str, first: u32) -> Load {
-        let (stop, acknowledged, refused) = (
+        let (stop, acknowledged, rejected) = (
             Arc::<AtomicBool>::default(),
             Arc::<AtomicU32>::default(),
             Arc::<AtomicU32>::default(),
         );
-        let (stopped, good, bad) = (stop.clone(), acknowledged.clone(), refused.clone());
+        let (stopped, good, bad) = (stop.clone(), acknowledged.clone(), rejected.clone());
         let address = address.to_owned();
         let run = move || {
             let mut taken = BTreeSet::new();
@@ -54,7 +54,7 @@ impl Load {
             }
             (taken, None)
         };
-        Load { stop, acknowledged, refused, thread: std::thread::spawn(run) }
+        Load { stop, acknowledged, rejected, thread: std::thread::spawn(run) }
     }
 
     /// Waits until `more` further records are acknowledged.
@@ -67,9 +67,9 @@ impl Load {
 
     /// Waits until another produce request is rejected.
     pub fn wait_for_rejection(&self) {
-        let before = self.refused.load(Ordering::Relaxed);
+        let before = self.rejected.load(Ordering::Relaxed);
         eventually("produce is rejected", || {
-            (self.refused.load(Ordering::Relaxed) > before).then_some(())
+            (self.rejected.load(Ordering::Relaxed) > before).then_some(())
         });
     }
 

@@ -85,8 +85,8 @@ impl Place {
     }
 
     /// Starts the node, expects startup to fail, and returns the error message.
-    pub fn refused(&self, quorum: &str) -> String {
-        sentence(super::process::refused(self.command(quorum, &[])))
+    pub fn rejected(&self, quorum: &str) -> String {
+        sentence(super::process::rejected(self.command(quorum, &[])))
     }
 
     pub fn recover(&self, quorum: &str, more: &[&str]) -> Output {
@@ -109,9 +109,9 @@ impl Place {
 
 pub fn sentence(output: Output) -> String {
     assert!(!output.status.success(), "the command unexpectedly succeeded");
-    let said = String::from_utf8(output.stderr).expect("text");
-    let sentence = said.lines().find_map(|line| line.strip_prefix("millrace: "));
-    sentence.unwrap_or_else(|| panic!("no error message in {said:?}")).to_owned()
+    let stderr = String::from_utf8(output.stderr).expect("text");
+    let sentence = stderr.lines().find_map(|line| line.strip_prefix("millrace: "));
+    sentence.unwrap_or_else(|| panic!("no error message in {stderr:?}")).to_owned()
 }
 
 pub fn start_all(places: &[Place], quorum: &str) -> Vec<Node> {
@@ -139,8 +139,8 @@ pub fn quorum_of(place: &Place) -> DescribeQuorumResponse {
 
 /// Voters and observers, as one node reports them.
 pub fn members(place: &Place) -> (BTreeSet<i32>, BTreeSet<i32>) {
-    let told = quorum_of(place);
-    let partition = &told.topics[0].partitions[0];
+    let reported = quorum_of(place);
+    let partition = &reported.topics[0].partitions[0];
     let ids = |replicas: &[protocol::messages::describe_quorum_response::ReplicaState]| {
         replicas.iter().map(|replica| replica.replica_id.0).collect()
     };
@@ -166,16 +166,16 @@ pub fn remove_voter(asked: &Place, removed: &Place) -> i16 {
 
 pub fn unregister(asked: &Place, id: i32) -> (i16, String) {
     let request = UnregisterBrokerRequest::default().with_broker_id(BrokerId(id));
-    let answer = connect(asked).call(&request).expect("a response");
-    (answer.error_code, answer.error_message.map(|text| text.to_string()).unwrap_or_default())
+    let response = connect(asked).call(&request).expect("a response");
+    (response.error_code, response.error_message.map(|text| text.to_string()).unwrap_or_default())
 }
 
 /// The brokers that one node reports, and whether each is fenced.
 pub fn brokers(asked: &Place) -> Vec<(i32, bool)> {
     let request =
         DescribeClusterRequest::default().with_endpoint_type(1).with_include_fenced_brokers(true);
-    let answer = connect(asked).call(&request).expect("a response");
-    answer.brokers.iter().map(|broker| (broker.broker_id.0, broker.is_fenced)).collect()
+    let response = connect(asked).call(&request).expect("a response");
+    response.brokers.iter().map(|broker| (broker.broker_id.0, broker.is_fenced)).collect()
 }
 
 pub fn create(asked: &Place, topic: &str, partitions: i32, replicas: i16) {

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use client::{Client, Connection};
 
 /// The timeout of every wait.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 pub struct Node {
     child: Child,
@@ -29,7 +29,7 @@ fn dev(data: &Path, shards: usize, settings: &[&str]) -> Command {
 }
 
 /// Runs a start that must fail. If the node becomes ready, it is killed and the test fails.
-pub fn refused(mut command: Command) -> Output {
+pub fn rejected(mut command: Command) -> Output {
     let command = command.stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn().expect("the binary runs");
     let out = BufReader::new(child.stdout.take().expect("its output is piped"));
@@ -44,8 +44,8 @@ pub fn refused(mut command: Command) -> Output {
 
 impl Node {
     /// The standard error of a node that fails to start on `data`.
-    pub fn refusal(data: &Path, shards: usize, settings: &[&str]) -> String {
-        String::from_utf8_lossy(&refused(dev(data, shards, settings)).stderr).into_owned()
+    pub fn startup_error(data: &Path, shards: usize, settings: &[&str]) -> String {
+        String::from_utf8_lossy(&rejected(dev(data, shards, settings)).stderr).into_owned()
     }
 
     /// Starts a node on `data` and waits until it is ready. The system chooses the port.
@@ -54,7 +54,7 @@ impl Node {
     }
 
     /// Like [`Node::start`], but also captures standard error.
-    pub fn start_listening(data: &Path, shards: usize, settings: &[&str]) -> (Node, Said) {
+    pub fn start_listening(data: &Path, shards: usize, settings: &[&str]) -> (Node, CapturedLog) {
         Node::run_listening(dev(data, shards, settings))
     }
 
@@ -64,10 +64,10 @@ impl Node {
     }
 
     /// Like [`Node::run`], but also captures standard error.
-    pub fn run_listening(command: Command) -> (Node, Said) {
+    pub fn run_listening(command: Command) -> (Node, CapturedLog) {
         let mut node = Node::launch(command, Stdio::piped());
-        let said = Said::of(node.child.stderr.take().expect("it is piped"));
-        (node, said)
+        let log = CapturedLog::of(node.child.stderr.take().expect("it is piped"));
+        (node, log)
     }
 
     /// Runs this command without waiting for its ready line.
@@ -77,11 +77,11 @@ impl Node {
     }
 
     /// Like [`Node::spawn`], but also captures standard error.
-    pub fn spawn_listening(mut command: Command) -> (Starting, Said) {
+    pub fn spawn_listening(mut command: Command) -> (Starting, CapturedLog) {
         command.stderr(Stdio::piped());
         let mut starting = Node::spawn(command);
         let stderr = starting.0.as_mut().and_then(|child| child.stderr.take());
-        (starting, Said::of(stderr.expect("it is piped")))
+        (starting, CapturedLog::of(stderr.expect("it is piped")))
     }
 
     /// Runs this command with its own output settings; the node will listen on `address`.
@@ -174,18 +174,18 @@ impl Drop for Starting {
 }
 
 /// A node's standard error, captured as it is written.
-pub struct Said(Arc<Mutex<String>>);
+pub struct CapturedLog(Arc<Mutex<String>>);
 
-impl Said {
-    fn of(stderr: ChildStderr) -> Said {
-        let said = Arc::<Mutex<String>>::default();
-        let lines = said.clone();
+impl CapturedLog {
+    fn of(stderr: ChildStderr) -> CapturedLog {
+        let log = Arc::<Mutex<String>>::default();
+        let lines = log.clone();
         std::thread::spawn(move || {
             for line in BufReader::new(stderr).lines().map_while(Result::ok) {
                 lines.lock().expect("the lock is not poisoned").extend([line.as_str(), "\n"]);
             }
         });
-        Said(said)
+        CapturedLog(log)
     }
 
     /// Everything so far.
@@ -203,10 +203,10 @@ impl Said {
 pub fn eventually<T>(what: &str, mut ask: impl FnMut() -> Option<T>) -> T {
     let began = Instant::now();
     loop {
-        if let Some(answer) = ask() {
-            return answer;
+        if let Some(response) = ask() {
+            return response;
         }
-        assert!(began.elapsed() < PATIENCE, "{what}: timed out after {PATIENCE:?}");
+        assert!(began.elapsed() < TIMEOUT, "{what}: timed out after {TIMEOUT:?}");
         std::thread::sleep(Duration::from_millis(5));
     }
 }

@@ -60,7 +60,7 @@ pub fn assert_all_there(node: &Node, acknowledged: &BTreeSet<u32>) {
 }
 
 /// Changes a bit of the first record of a partition, in its first segment. The node must not run.
-pub fn damage_first_record(partition: &std::path::Path) {
+pub fn corrupt_first_record(partition: &std::path::Path) {
     // After the batch header, where only the checksum detects the change.
     const AT: usize = 64;
     let segment = partition.join("00000000000000000000.log");

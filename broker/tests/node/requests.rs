@@ -45,9 +45,9 @@ pub fn produce(
         .with_acks(-1)
         .with_timeout_ms(30_000)
         .with_topic_data(vec![topic]);
-    let answer = connection.call_up_to(&request, BY_NAME_MAX).expect("a response");
-    let answers = answer.responses.iter().flat_map(|topic| &topic.partition_responses);
-    answers.map(|answer| answer.error_code).collect()
+    let response = connection.call_up_to(&request, BY_NAME_MAX).expect("a response");
+    let responses = response.responses.iter().flat_map(|topic| &topic.partition_responses);
+    responses.map(|response| response.error_code).collect()
 }
 
 pub fn batch(value_bytes: usize, producer: Option<i64>) -> Vec<u8> {
@@ -125,6 +125,6 @@ pub fn alter(
         .with_resource_name(text(of))
         .with_configs(vec![config]);
     let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
-    let answer = connection.call(&request).expect("a response");
-    known(answer.responses[0].error_code)
+    let response = connection.call(&request).expect("a response");
+    known(response.responses[0].error_code)
 }

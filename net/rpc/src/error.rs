@@ -2,7 +2,7 @@
 
 use std::io;
 
-use crate::Refusal;
+use crate::Rejection;
 
 /// A message was not queued and is certainly lost. Queued messages may be lost too.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -29,7 +29,7 @@ pub enum CallError {
     Unreachable(String),
     /// The peer or this node rejected the connection.
     #[error("connection rejected: {0}")]
-    Refused(Refusal),
+    Rejected(Rejection),
     /// The connection ended before the response arrived. The call may or may not have executed.
     #[error("connection lost before the response arrived: {0}")]
     Lost(String),
@@ -73,9 +73,9 @@ impl CallFailure {
 
 /// Why a connection ended.
 #[derive(Debug, thiserror::Error)]
-pub enum Ended {
+pub enum CloseReason {
     #[error("{0}")]
-    Refused(Refusal),
+    Rejected(Rejection),
     #[error(transparent)]
     Io(#[from] io::Error),
     #[error("closed by the peer")]
@@ -98,13 +98,13 @@ pub enum Ended {
     Message(#[from] BadMessage),
 }
 
-impl Ended {
+impl CloseReason {
     /// Whether the peer did something that a correct peer never does. A truncated frame does not
     /// count, because a killed process can leave one.
     pub fn is_misbehaviour(&self) -> bool {
-        let cut = matches!(self, Ended::Frame(FrameError::Cut));
-        use Ended::{Frame, Message, Refused, Unread};
-        !cut && matches!(self, Refused(_) | Frame(_) | Message(_) | Unread)
+        let cut = matches!(self, CloseReason::Frame(FrameError::Cut));
+        use CloseReason::{Frame, Message, Rejected, Unread};
+        !cut && matches!(self, Rejected(_) | Frame(_) | Message(_) | Unread)
     }
 }
 

@@ -15,11 +15,11 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use runtime::fs::{AlignedBuf, SLAB_BYTES, SlabRests};
+use runtime::fs::{AlignedBuf, SLAB_BYTES, SlabRemainders};
 use runtime::net::TcpStream;
 use runtime::time::{Instant, timeout};
 
-use crate::{Ended, FrameError};
+use crate::{CloseReason, FrameError};
 
 pub(crate) const HEADER_BYTES: usize = 24;
 /// The minimum size by which the read buffer grows, so that one read fetches several small frames.
@@ -30,7 +30,7 @@ const SLAB_BODY_BYTES: RangeInclusive<usize> = 256 << 10..=SLAB_BYTES;
 thread_local! {
     /// Bodies stay in memory until they are in the local WAL. They arrive sequentially on a
     /// connection, so one partly used slab is enough.
-    static RESTS: RefCell<SlabRests> = const { RefCell::new(SlabRests::new(1)) };
+    static RESTS: RefCell<SlabRemainders> = const { RefCell::new(SlabRemainders::new(1)) };
 }
 
 /// The type of a frame.
@@ -235,18 +235,20 @@ impl FrameReader {
     pub async fn next(
         &mut self,
         stream: &TcpStream,
-        silence_max: Duration,
-        heard: &Cell<Option<Instant>>,
-    ) -> Result<Frame, Ended> {
+        read_timeout: Duration,
+        last_heard: &Cell<Option<Instant>>,
+    ) -> Result<Frame, CloseReason> {
         loop {
             if let Some(frame) = self.split()? {
                 return Ok(frame);
             }
-            let read = timeout(silence_max, self.read(stream)).await;
-            match read.map_err(|_| Ended::Silent)?? {
-                0 if self.buffer.is_empty() && self.header.is_none() => return Err(Ended::Closed),
+            let read = timeout(read_timeout, self.read(stream)).await;
+            match read.map_err(|_| CloseReason::Silent)?? {
+                0 if self.buffer.is_empty() && self.header.is_none() => {
+                    return Err(CloseReason::Closed);
+                }
                 0 => return Err(FrameError::Cut.into()),
-                _ => heard.set(Some(Instant::now())),
+                _ => last_heard.set(Some(Instant::now())),
             }
         }
     }

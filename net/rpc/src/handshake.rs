@@ -10,7 +10,7 @@ use runtime::time::timeout;
 
 use crate::hello::{GREETING_BYTES, Greeting, HELLO_BYTES, Hello, MAGIC, Reply, VERSIONS};
 use crate::shared::Shared;
-use crate::{Ended, Refusal};
+use crate::{CloseReason, Rejection};
 
 /// A connection whose peer has accepted the hello, with any bytes received after the reply.
 pub(crate) struct Connected {
@@ -23,17 +23,17 @@ pub(crate) struct Connected {
 const LOOKUP_MAX: Duration = Duration::from_secs(10);
 
 /// Connects to the first of a host's addresses that accepts within `limit`.
-pub(crate) async fn dial(host: &str, port: u16, limit: Duration) -> Result<TcpStream, Ended> {
+pub(crate) async fn dial(host: &str, port: u16, limit: Duration) -> Result<TcpStream, CloseReason> {
     let looked_up = timeout(LOOKUP_MAX, resolve(host, port)).await;
-    let mut last = Ended::from(io::Error::from(io::ErrorKind::NotFound));
-    for address in looked_up.map_err(|_| Ended::ConnectTimeout)?? {
+    let mut last = CloseReason::from(io::Error::from(io::ErrorKind::NotFound));
+    for address in looked_up.map_err(|_| CloseReason::ConnectTimeout)?? {
         match timeout(limit, TcpStream::connect(address)).await {
             Ok(Ok(stream)) => {
                 stream.set_nodelay(true)?;
                 return Ok(stream);
             }
             Ok(Err(error)) => last = error.into(),
-            Err(_) => last = Ended::ConnectTimeout,
+            Err(_) => last = CloseReason::ConnectTimeout,
         }
     }
     Err(last)
@@ -46,10 +46,10 @@ pub(crate) async fn initiate_handshake(
     wanted_node: i32,
     wanted_shard: ShardId,
     one_call: bool,
-) -> Result<Connected, Ended> {
+) -> Result<Connected, CloseReason> {
     let mut leftover = BytesMut::new();
     let greeting = read_block::<GREETING_BYTES>(&stream, &mut leftover).await?;
-    let greeting = Greeting::decode(&greeting).map_err(Ended::Refused)?;
+    let greeting = Greeting::decode(&greeting).map_err(CloseReason::Rejected)?;
     let hello = Hello {
         versions: VERSIONS,
         nonce: greeting.nonce,
@@ -60,8 +60,8 @@ pub(crate) async fn initiate_handshake(
     };
     stream.write_all(&mut vec![Bytes::copy_from_slice(&hello.encode())]).await?;
     let reply = read_block::<HELLO_BYTES>(&stream, &mut leftover).await?;
-    let reply = Reply::decode(&reply).map_err(Ended::Refused)?;
-    reply.validate(&hello, shared.directory(wanted_node)).map_err(Ended::Refused)?;
+    let reply = Reply::decode(&reply).map_err(CloseReason::Rejected)?;
+    reply.validate(&hello, shared.directory(wanted_node)).map_err(CloseReason::Rejected)?;
     Ok(Connected { stream, leftover, reply })
 }
 
@@ -71,27 +71,27 @@ pub(crate) async fn greet(
     shared: &Shared,
     stream: &TcpStream,
     leftover: &mut BytesMut,
-) -> Result<Hello, Ended> {
+) -> Result<Hello, CloseReason> {
     stream.set_nodelay(true)?;
     let greeting = Greeting { versions: VERSIONS, nonce: runtime::random::u64() };
     stream.write_all(&mut vec![Bytes::copy_from_slice(&greeting.encode())]).await?;
     let block = read_block::<HELLO_BYTES>(stream, leftover).await?;
     let validated = Hello::decode(&block).and_then(|hello| {
         if hello.nonce != greeting.nonce {
-            return Err(Refusal::Replayed);
+            return Err(Rejection::Replayed);
         }
         let ours = shared.identity();
         let verdict = hello.validate(&ours, shared.directory(hello.identity.peer.node));
-        if verdict == Err(Refusal::ForeignCluster) && hello.wanted_node == ours.peer.node {
+        if verdict == Err(Rejection::ForeignCluster) && hello.wanted_node == ours.peer.node {
             shared.foreign_links.set(shared.foreign_links.get() + 1);
         }
         verdict.map(|_| hello)
     });
     match validated {
         Ok(hello) => Ok(hello),
-        Err(refusal) => {
-            reply(shared, stream, Err(refusal)).await?;
-            Err(Ended::Refused(refusal))
+        Err(rejection) => {
+            reply(shared, stream, Err(rejection)).await?;
+            Err(CloseReason::Rejected(rejection))
         }
     }
 }
@@ -100,7 +100,7 @@ pub(crate) async fn greet(
 pub(crate) async fn reply(
     shared: &Shared,
     stream: &TcpStream,
-    result: Result<u16, Refusal>,
+    result: Result<u16, Rejection>,
 ) -> io::Result<()> {
     let reply = Reply { result, identity: shared.identity() };
     stream.write_all(&mut vec![Bytes::copy_from_slice(&reply.encode())]).await
@@ -111,11 +111,11 @@ pub(crate) async fn reply(
 async fn read_block<const N: usize>(
     stream: &TcpStream,
     buffer: &mut BytesMut,
-) -> Result<[u8; N], Ended> {
+) -> Result<[u8; N], CloseReason> {
     loop {
         let begun = buffer.len().min(MAGIC.len());
         if buffer[..begun] != MAGIC[..begun] {
-            return Err(Ended::Refused(Refusal::WrongMagic));
+            return Err(CloseReason::Rejected(Rejection::WrongMagic));
         }
         if buffer.len() >= N {
             let block = buffer.split_to(N);
@@ -123,7 +123,7 @@ async fn read_block<const N: usize>(
         }
         buffer.reserve(HELLO_BYTES);
         if stream.read(buffer).await? == 0 {
-            return Err(Ended::Closed);
+            return Err(CloseReason::Closed);
         }
     }
 }

@@ -16,7 +16,7 @@
 
 use runtime::shards::ShardId;
 
-use crate::{Options, PeerId, Refusal};
+use crate::{Options, PeerId, Rejection};
 
 /// The high bit is set so that a Kafka client that connects here reads a negative frame length and
 /// fails immediately.
@@ -63,7 +63,7 @@ pub(crate) struct Hello {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Reply {
-    pub result: Result<u16, Refusal>,
+    pub result: Result<u16, Rejection>,
     pub identity: Identity,
 }
 
@@ -121,9 +121,9 @@ impl Greeting {
         block
     }
 
-    pub fn decode(block: &[u8; GREETING_BYTES]) -> Result<Greeting, Refusal> {
+    pub fn decode(block: &[u8; GREETING_BYTES]) -> Result<Greeting, Rejection> {
         if block[..4] != MAGIC {
-            return Err(Refusal::WrongMagic);
+            return Err(Rejection::WrongMagic);
         }
         let versions = (u16_at(block, 4), u16_at(block, 6));
         Ok(Greeting { versions, nonce: u64::from_le_bytes(array(block, 8)) })
@@ -146,7 +146,7 @@ impl Hello {
         block
     }
 
-    pub fn decode(block: &[u8; HELLO_BYTES]) -> Result<Hello, Refusal> {
+    pub fn decode(block: &[u8; HELLO_BYTES]) -> Result<Hello, Rejection> {
         check(block)?;
         Ok(Hello {
             versions: (u16_at(block, 4), u16_at(block, 6)),
@@ -160,23 +160,23 @@ impl Hello {
 
     /// Validates the hello against the acceptor's identity `ours` and returns the negotiated
     /// version. `known` is the directory id on record for the initiator's node id.
-    pub fn validate(&self, ours: &Identity, known: Option<[u8; 16]>) -> Result<u16, Refusal> {
+    pub fn validate(&self, ours: &Identity, known: Option<[u8; 16]>) -> Result<u16, Rejection> {
         let (low, high) = (self.versions.0.max(VERSIONS.0), self.versions.1.min(VERSIONS.1));
         let theirs = &self.identity;
         if low > high {
-            Err(Refusal::NoCommonVersion)
+            Err(Rejection::NoCommonVersion)
         } else if !theirs.shares_cluster(ours) {
-            Err(Refusal::ForeignCluster)
+            Err(Rejection::ForeignCluster)
         } else if theirs.peer.node < 0 || theirs.peer.shard.0 >= theirs.shard_count {
-            Err(Refusal::BadHello)
+            Err(Rejection::BadHello)
         } else if theirs.peer.node == ours.peer.node {
-            Err(Refusal::OwnNodeId)
+            Err(Rejection::OwnNodeId)
         } else if self.wanted_node != ANY_NODE && self.wanted_node != ours.peer.node {
-            Err(Refusal::WrongNode)
+            Err(Rejection::WrongNode)
         } else if !theirs.has_directory(known) {
-            Err(Refusal::UsedNodeId)
+            Err(Rejection::UsedNodeId)
         } else if self.wanted_shard.0 >= ours.shard_count {
-            Err(Refusal::NoSuchShard)
+            Err(Rejection::NoSuchShard)
         } else {
             Ok(high)
         }
@@ -187,7 +187,7 @@ impl Reply {
     pub fn encode(&self) -> [u8; HELLO_BYTES] {
         let (code, version) = match self.result {
             Ok(version) => (0, version),
-            Err(refusal) => (refusal.to_code(), 0),
+            Err(rejection) => (rejection.to_code(), 0),
         };
         let mut block = [0; HELLO_BYTES];
         block[..4].copy_from_slice(&MAGIC);
@@ -198,27 +198,27 @@ impl Reply {
         block
     }
 
-    pub fn decode(block: &[u8; HELLO_BYTES]) -> Result<Reply, Refusal> {
+    pub fn decode(block: &[u8; HELLO_BYTES]) -> Result<Reply, Rejection> {
         check(block)?;
         let result = match u16_at(block, 4) {
             0 => Ok(u16_at(block, 6)),
-            code => Err(Refusal::from_code(code)),
+            code => Err(Rejection::from_code(code)),
         };
         Ok(Reply { result, identity: Identity::take(block) })
     }
 
     /// Validates the reply against the `hello` that was sent.
-    pub fn validate(&self, hello: &Hello, known: Option<[u8; 16]>) -> Result<(), Refusal> {
+    pub fn validate(&self, hello: &Hello, known: Option<[u8; 16]>) -> Result<(), Rejection> {
         let version = self.result?;
         let wanted = hello.wanted_node;
         if !(hello.versions.0..=hello.versions.1).contains(&version) {
-            Err(Refusal::NoCommonVersion)
+            Err(Rejection::NoCommonVersion)
         } else if !self.identity.shares_cluster(&hello.identity) {
-            Err(Refusal::ForeignCluster)
+            Err(Rejection::ForeignCluster)
         } else if wanted != ANY_NODE && self.identity.peer.node != wanted {
-            Err(Refusal::WrongNode)
+            Err(Rejection::WrongNode)
         } else if wanted != ANY_NODE && !self.identity.has_directory(known) {
-            Err(Refusal::OtherDirectory)
+            Err(Rejection::OtherDirectory)
         } else {
             Ok(())
         }
@@ -230,12 +230,12 @@ fn sign(block: &mut [u8; HELLO_BYTES]) {
     block[HELLO_BYTES - 4..].copy_from_slice(&sum.to_le_bytes());
 }
 
-fn check(block: &[u8; HELLO_BYTES]) -> Result<(), Refusal> {
+fn check(block: &[u8; HELLO_BYTES]) -> Result<(), Rejection> {
     if block[..4] != MAGIC {
-        return Err(Refusal::WrongMagic);
+        return Err(Rejection::WrongMagic);
     }
     let sum = u32::from_le_bytes(array(block, HELLO_BYTES - 4));
-    if sum == crc32c::crc32c(&block[..HELLO_BYTES - 4]) { Ok(()) } else { Err(Refusal::BadHello) }
+    if sum == crc32c::crc32c(&block[..HELLO_BYTES - 4]) { Ok(()) } else { Err(Rejection::BadHello) }
 }
 
 fn array<const N: usize>(block: &[u8], at: usize) -> [u8; N] {
@@ -270,7 +270,7 @@ mod tests {
         let greeting = Greeting { versions: (1, 7), nonce: u64::MAX - 3 };
         assert_eq!(Greeting::decode(&greeting.encode()), Ok(greeting));
         assert_eq!(Hello::decode(&hello().encode()), Ok(hello()));
-        for result in [Ok(1), Err(Refusal::ForeignCluster)] {
+        for result in [Ok(1), Err(Rejection::ForeignCluster)] {
             let reply = Reply { result, identity: identity(2) };
             assert_eq!(Reply::decode(&reply.encode()), Ok(reply));
         }
@@ -282,7 +282,7 @@ mod tests {
         for at in 0..HELLO_BYTES {
             let mut corrupt = block;
             corrupt[at] ^= 4;
-            let expected = if at < 4 { Refusal::WrongMagic } else { Refusal::BadHello };
+            let expected = if at < 4 { Rejection::WrongMagic } else { Rejection::BadHello };
             assert_eq!(Hello::decode(&corrupt), Err(expected), "byte {at}");
         }
     }
@@ -291,17 +291,17 @@ mod tests {
     fn each_invalid_hello_is_rejected_with_its_own_reason() {
         let ours = identity(2);
         type Change<'a> = &'a dyn Fn(&mut Hello);
-        let cases: [(Change<'_>, Result<u16, Refusal>); 10] = [
+        let cases: [(Change<'_>, Result<u16, Rejection>); 10] = [
             (&|_| {}, Ok(1)),
-            (&|h| h.versions = (2, 9), Err(Refusal::NoCommonVersion)),
-            (&|h| h.identity.cluster = [8; 16], Err(Refusal::ForeignCluster)),
+            (&|h| h.versions = (2, 9), Err(Rejection::NoCommonVersion)),
+            (&|h| h.identity.cluster = [8; 16], Err(Rejection::ForeignCluster)),
             (&|h| h.identity.cluster = NO_CLUSTER, Ok(1)),
-            (&|h| h.identity.peer.node = 2, Err(Refusal::OwnNodeId)),
-            (&|h| h.identity.peer.node = -1, Err(Refusal::BadHello)),
-            (&|h| h.identity.directory = [5; 16], Err(Refusal::UsedNodeId)),
-            (&|h| h.wanted_node = 7, Err(Refusal::WrongNode)),
+            (&|h| h.identity.peer.node = 2, Err(Rejection::OwnNodeId)),
+            (&|h| h.identity.peer.node = -1, Err(Rejection::BadHello)),
+            (&|h| h.identity.directory = [5; 16], Err(Rejection::UsedNodeId)),
+            (&|h| h.wanted_node = 7, Err(Rejection::WrongNode)),
             (&|h| h.wanted_node = ANY_NODE, Ok(1)),
-            (&|h| h.wanted_shard = ShardId(4), Err(Refusal::NoSuchShard)),
+            (&|h| h.wanted_shard = ShardId(4), Err(Rejection::NoSuchShard)),
         ];
         for (number, (change, expected)) in cases.into_iter().enumerate() {
             let mut hello = hello();
@@ -315,15 +315,15 @@ mod tests {
         let reply = Reply { result: Ok(1), identity: identity(2) };
         let known = Some([2; 16]);
         assert_eq!(reply.validate(&hello(), known), Ok(()));
-        assert_eq!(reply.validate(&hello(), Some([3; 16])), Err(Refusal::OtherDirectory));
+        assert_eq!(reply.validate(&hello(), Some([3; 16])), Err(Rejection::OtherDirectory));
         let other = Reply { identity: identity(3), ..reply };
-        assert_eq!(other.validate(&hello(), None), Err(Refusal::WrongNode));
+        assert_eq!(other.validate(&hello(), None), Err(Rejection::WrongNode));
         let newer = Reply { result: Ok(2), ..reply };
-        assert_eq!(newer.validate(&hello(), known), Err(Refusal::NoCommonVersion));
-        let refused = Reply { result: Err(Refusal::NoSuchShard), ..reply };
-        assert_eq!(refused.validate(&hello(), known), Err(Refusal::NoSuchShard));
+        assert_eq!(newer.validate(&hello(), known), Err(Rejection::NoCommonVersion));
+        let rejected = Reply { result: Err(Rejection::NoSuchShard), ..reply };
+        assert_eq!(rejected.validate(&hello(), known), Err(Rejection::NoSuchShard));
         let mut foreign = reply;
         foreign.identity.cluster = [1; 16];
-        assert_eq!(foreign.validate(&hello(), known), Err(Refusal::ForeignCluster));
+        assert_eq!(foreign.validate(&hello(), known), Err(Rejection::ForeignCluster));
     }
 }

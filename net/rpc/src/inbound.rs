@@ -19,11 +19,11 @@ use crate::link::write_frames;
 use crate::options::FAILURES_BYTES_MAX;
 use crate::outbox::Outbox;
 use crate::shared::{Inbound, Shared};
-use crate::{CallFailure, Ended, FrameError, PeerId, Refusal};
+use crate::{CallFailure, CloseReason, FrameError, PeerId, Rejection};
 
 /// A connection with a valid hello, in transit to the shard that it requested. Pass it to
 /// [`crate::Peers::adopt`] on that shard. Dropping it closes the connection.
-pub struct HandedOver {
+pub struct TransferredConnection {
     stream: DetachedStream,
     leftover: BytesMut,
     hello: Hello,
@@ -31,20 +31,20 @@ pub struct HandedOver {
 }
 
 /// Transfers a connection to another shard.
-pub(crate) type HandOver = Rc<dyn Fn(ShardId, HandedOver)>;
+pub(crate) type TransferFn = Rc<dyn Fn(ShardId, TransferredConnection)>;
 
 /// Runs the handshake in its own task. If too many handshakes are pending, closes the oldest.
 pub(crate) fn start_handshake(
     shared: &Rc<Shared>,
     stream: TcpStream,
     address: SocketAddr,
-    hand_over: HandOver,
+    transfer: TransferFn,
 ) {
     let number = shared.number();
     let task = {
         let shared = Rc::clone(shared);
         spawn(Class::Latency, async move {
-            greet_and_route(&shared, stream, address, hand_over).await;
+            greet_and_route(&shared, stream, address, transfer).await;
             let this = shared.greeting.borrow_mut().remove(&number);
             if let Some(this) = this {
                 this.detach();
@@ -54,7 +54,7 @@ pub(crate) fn start_handshake(
     let oldest = {
         let mut greeting = shared.greeting.borrow_mut();
         greeting.insert(number, task);
-        if greeting.len() > shared.options.greeting_max { greeting.pop_first() } else { None }
+        if greeting.len() > shared.options.handshakes_max { greeting.pop_first() } else { None }
     };
     drop(oldest);
 }
@@ -63,21 +63,24 @@ async fn greet_and_route(
     shared: &Rc<Shared>,
     stream: TcpStream,
     address: SocketAddr,
-    hand_over: HandOver,
+    transfer: TransferFn,
 ) {
     let mut leftover = BytesMut::new();
     let greeted = greet(shared, &stream, &mut leftover);
     let hello = match timeout(shared.options.hello_timeout, greeted).await {
         Ok(Ok(hello)) => hello,
         Ok(Err(ended)) => return log_end(shared, address, &ended),
-        Err(_) => return log_end(shared, address, &Ended::Refused(Refusal::HelloTimeout)),
+        Err(_) => return log_end(shared, address, &CloseReason::Rejected(Rejection::HelloTimeout)),
     };
     if hello.wanted_shard == shared.options.shard {
         return adopt(shared, stream, leftover, hello, address);
     }
     match stream.detach() {
         Ok(stream) => {
-            hand_over(hello.wanted_shard, HandedOver { stream, leftover, hello, address });
+            transfer(
+                hello.wanted_shard,
+                TransferredConnection { stream, leftover, hello, address },
+            );
         }
         Err(error) => {
             tracing::warn!(%address, %error, "failed to transfer peer connection to its shard")
@@ -86,8 +89,8 @@ async fn greet_and_route(
 }
 
 /// Adopts a connection whose hello another shard has read.
-pub(crate) fn adopt_handed(shared: &Rc<Shared>, handed: HandedOver) {
-    let HandedOver { stream, leftover, hello, address } = handed;
+pub(crate) fn adopt_transferred(shared: &Rc<Shared>, transferred: TransferredConnection) {
+    let TransferredConnection { stream, leftover, hello, address } = transferred;
     adopt(shared, TcpStream::attach(stream), leftover, hello, address);
 }
 
@@ -101,13 +104,13 @@ fn adopt(
     let known = shared.directory(hello.identity.peer.node);
     let mut verdict = hello.validate(&shared.identity(), known);
     if verdict.is_ok() && hello.wanted_shard != shared.options.shard {
-        verdict = Err(Refusal::NoSuchShard);
+        verdict = Err(Rejection::NoSuchShard);
     }
     if verdict.is_ok() && !hello.one_call {
         shared.replace_inbound(hello.identity.peer);
     }
     if verdict.is_ok() && shared.inbound.borrow().len() >= shared.options.inbound_max {
-        verdict = Err(Refusal::TooManyConnections);
+        verdict = Err(Rejection::TooManyConnections);
     }
     let number = shared.number();
     let task = {
@@ -132,9 +135,9 @@ fn adopt(
     }
 }
 
-fn log_end(shared: &Shared, address: SocketAddr, ended: &Ended) {
+fn log_end(shared: &Shared, address: SocketAddr, ended: &CloseReason) {
     if ended.is_misbehaviour() {
-        shared.refusals.note(&address.ip().to_string(), ended);
+        shared.rejections.note(&address.ip().to_string(), ended);
     } else {
         tracing::debug!(%address, "accepted connection ended: {ended}");
     }
@@ -145,19 +148,19 @@ async fn serve(
     stream: TcpStream,
     leftover: BytesMut,
     hello: &Hello,
-    verdict: Result<u16, Refusal>,
-) -> Ended {
+    verdict: Result<u16, Rejection>,
+) -> CloseReason {
     match timeout(shared.options.hello_timeout, reply(shared, &stream, verdict)).await {
         Ok(Ok(())) => {}
         Ok(Err(error)) => return error.into(),
-        Err(_) => return Ended::Silent,
+        Err(_) => return CloseReason::Silent,
     }
-    if let Err(refusal) = verdict {
-        return Ended::Refused(refusal);
+    if let Err(rejection) = verdict {
+        return CloseReason::Rejected(rejection);
     }
-    let heard = shared.record_handshake(&hello.identity);
+    let last_heard = shared.record_handshake(&hello.identity);
     let options = &shared.options;
-    let responses = Rc::new(Outbox::new(options.answer_queue_bytes_max));
+    let responses = Rc::new(Outbox::new(options.response_queue_bytes_max));
     let calls = Calls {
         shared: Rc::clone(shared),
         from: hello.identity.peer,
@@ -168,7 +171,7 @@ async fn serve(
     let mut reader = FrameReader::new(leftover, options.frame_bytes_max);
     let reading = async {
         loop {
-            let read = reader.next(&stream, options.silence_max, &heard).await;
+            let read = reader.next(&stream, options.read_timeout, &last_heard).await;
             if let Err(ended) = read.and_then(|frame| calls.take(frame)) {
                 return ended;
             }
@@ -178,7 +181,7 @@ async fn serve(
             yield_if_needed().await;
         }
     };
-    or(reading, write_frames(&responses, &stream, options.beat_interval, |_| true)).await
+    or(reading, write_frames(&responses, &stream, options.heartbeat_interval, |_| true)).await
 }
 
 /// Handles the frames of one inbound connection and queues the responses.
@@ -191,7 +194,7 @@ struct Calls {
 }
 
 impl Calls {
-    fn take(&self, frame: Frame) -> Result<(), Ended> {
+    fn take(&self, frame: Frame) -> Result<(), CloseReason> {
         match frame.kind {
             FrameKind::Heartbeat => {}
             FrameKind::Message => {
@@ -203,11 +206,11 @@ impl Calls {
         Ok(())
     }
 
-    fn start(&self, frame: Frame) -> Result<(), Ended> {
+    fn start(&self, frame: Frame) -> Result<(), CloseReason> {
         let options = &self.shared.options;
-        let responses_bytes_max = options.answer_queue_bytes_max.max(options.frame_bytes_max);
+        let responses_bytes_max = options.response_queue_bytes_max.max(options.frame_bytes_max);
         if self.responses.bytes() > responses_bytes_max + FAILURES_BYTES_MAX {
-            return Err(Ended::Unread);
+            return Err(CloseReason::Unread);
         }
         if self.running.get() >= options.calls_running_max {
             let busy = CallFailure::new(CallFailure::BUSY, "too many concurrent calls");

@@ -25,11 +25,11 @@
 //! - Messages and calls to one peer shard arrive in order while the connection lasts. They are lost
 //!   only if the connection fails or [`Peers::send`] rejects them.
 //! - Every queue is bounded in bytes, and a slow peer never delays another.
-//! - A connection that receives nothing for [`Options::silence_max`] is closed, and reopened on
+//! - A connection that receives nothing for [`Options::read_timeout`] is closed, and reopened on
 //!   demand; idle connections send heartbeats. [`Peers::node_state`] reports when a node was last
 //!   heard from.
 //! - A peer that violates the protocol is disconnected, is logged at most once a minute per address
-//!   ([`Refusal`]), and costs no more memory than it sent.
+//!   ([`Rejection`]), and costs no more memory than it sent.
 //!
 //! The crate needs only an ordered byte stream, so TLS can wrap it (`handshake.rs`).
 
@@ -43,17 +43,17 @@ mod link;
 mod options;
 mod outbox;
 mod peers;
-mod refusal;
-mod refusal_log;
+mod rejection;
+mod rejection_log;
 mod shared;
 
-pub use error::{BadMessage, CallError, CallFailure, Ended, FrameError, SendError};
+pub use error::{BadMessage, CallError, CallFailure, CloseReason, FrameError, SendError};
 pub use frame::Body;
 pub use handler::{Handler, HandlerFuture, PeerId};
-pub use inbound::HandedOver;
+pub use inbound::TransferredConnection;
 pub use options::{
-    ANSWER_QUEUE_BYTES_MAX, BACKLOG, CALLS_RUNNING_MAX, FRAME_BYTES_MAX, GREETING_MAX, INBOUND_MAX,
-    Options, PEER_QUEUE_BYTES_MAX,
+    BACKLOG, CALLS_RUNNING_MAX, FRAME_BYTES_MAX, HANDSHAKES_MAX, INBOUND_MAX, Options,
+    PEER_QUEUE_BYTES_MAX, RESPONSE_QUEUE_BYTES_MAX,
 };
 pub use peers::{NodeAddress, NodeState, Peers, Stats};
-pub use refusal::Refusal;
+pub use rejection::Rejection;

@@ -21,7 +21,7 @@ use crate::handshake::{Connected, dial, initiate_handshake};
 use crate::hello::Identity;
 use crate::outbox::Outbox;
 use crate::shared::Shared;
-use crate::{CallError, CallFailure, Ended, FrameError, Options, PeerId, SendError};
+use crate::{CallError, CallFailure, CloseReason, FrameError, Options, PeerId, SendError};
 
 pub(crate) type Response = Result<Bytes, CallError>;
 
@@ -124,7 +124,7 @@ impl Link {
             };
             self.remote.set(None);
             self.note(&shared, &ended);
-            if matches!(ended, Ended::Idle) {
+            if matches!(ended, CloseReason::Idle) {
                 continue;
             }
             self.back_off(&shared.options, connected_at);
@@ -133,8 +133,8 @@ impl Link {
         }
     }
 
-    async fn connect(&self, shared: &Shared) -> Result<Connected, Ended> {
-        let Some(node) = shared.node(self.peer.node) else { return Err(Ended::Closed) };
+    async fn connect(&self, shared: &Shared) -> Result<Connected, CloseReason> {
+        let Some(node) = shared.node(self.peer.node) else { return Err(CloseReason::Closed) };
         let known = (node.address.host.clone(), node.address.port);
         let preferred = shared.preferred.borrow().get(&self.peer.node).cloned();
         let first = preferred.as_ref().unwrap_or(&known);
@@ -144,8 +144,8 @@ impl Link {
             // so its errors are ignored.
             connected = self.connect_to(shared, &known).await.or(connected);
         }
-        if let Err(Ended::Refused(refusal)) = &connected {
-            node.refused.set(Some(*refusal));
+        if let Err(CloseReason::Rejected(rejection)) = &connected {
+            node.rejected.set(Some(*rejection));
         }
         connected
     }
@@ -154,27 +154,27 @@ impl Link {
         &self,
         shared: &Shared,
         (host, port): &(String, u16),
-    ) -> Result<Connected, Ended> {
+    ) -> Result<Connected, CloseReason> {
         let limit = shared.options.connect_timeout;
         let stream = dial(host, *port, limit).await?;
         let hello = initiate_handshake(shared, stream, self.peer.node, self.peer.shard, false);
-        timeout(limit, hello).await.map_err(|_| Ended::ConnectTimeout)?
+        timeout(limit, hello).await.map_err(|_| CloseReason::ConnectTimeout)?
     }
 
     /// Writes and reads until the connection ends.
-    async fn exchange(&self, shared: &Shared, connected: Connected) -> Ended {
+    async fn exchange(&self, shared: &Shared, connected: Connected) -> CloseReason {
         let Connected { stream, leftover, reply } = connected;
         self.remote.set(Some(reply.identity));
         self.resume_at.set(None);
-        let heard = shared.record_handshake(&reply.identity);
+        let last_heard = shared.record_handshake(&reply.identity);
         shared.handler.connected(self.peer);
         let options = &shared.options;
         let mut reader = FrameReader::new(leftover, options.frame_bytes_max);
         let wanted = |call| self.calls.borrow().contains_key(&call);
-        let writing = write_frames(&self.outbox, &stream, options.beat_interval, wanted);
+        let writing = write_frames(&self.outbox, &stream, options.heartbeat_interval, wanted);
         let reading = async {
             loop {
-                let read = reader.next(&stream, options.silence_max, &heard).await;
+                let read = reader.next(&stream, options.read_timeout, &last_heard).await;
                 if let Err(ended) = read.and_then(|frame| Ok(self.handle_response(frame)?)) {
                     return ended;
                 }
@@ -184,14 +184,14 @@ impl Link {
     }
 
     /// Completes once nothing has been queued for `idle_max` and nothing is in flight.
-    async fn unused_for(&self, idle_max: Duration) -> Ended {
+    async fn unused_for(&self, idle_max: Duration) -> CloseReason {
         loop {
             sleep_until(self.used.get() + idle_max).await;
             if self.used.get().elapsed() < idle_max {
                 continue;
             }
             if self.outbox.bytes() == 0 && self.calls.borrow().is_empty() {
-                return Ended::Idle;
+                return CloseReason::Idle;
             }
             self.used.set(Instant::now());
         }
@@ -214,10 +214,10 @@ impl Link {
         Ok(())
     }
 
-    fn note(&self, shared: &Shared, ended: &Ended) {
+    fn note(&self, shared: &Shared, ended: &CloseReason) {
         let Some(node) = shared.node(self.peer.node) else { return };
         if ended.is_misbehaviour() {
-            shared.refusals.note(&node.address.to_string(), ended);
+            shared.rejections.note(&node.address.to_string(), ended);
         } else {
             tracing::debug!(peer = %self.peer, address = %node.address, "connection ended: {ended}");
         }
@@ -236,14 +236,14 @@ impl Link {
     }
 
     /// Drops the queue and fails all calls. Calls that were never written are safe to retry.
-    pub fn fail(&self, ended: &Ended, was_connected: bool) {
+    pub fn fail(&self, ended: &CloseReason, was_connected: bool) {
         let unsent: BTreeSet<u64> = self.outbox.queued_calls();
         self.dropped.set(self.dropped.get() + self.outbox.queued_messages());
         self.outbox.clear();
         let calls = std::mem::take(&mut *self.calls.borrow_mut());
         for (call, waiting) in calls {
             let error = match ended {
-                Ended::Refused(refusal) => CallError::Refused(*refusal),
+                CloseReason::Rejected(rejection) => CallError::Rejected(*rejection),
                 _ if was_connected && !unsent.contains(&call) => CallError::Lost(ended.to_string()),
                 _ => CallError::Unreachable(ended.to_string()),
             };
@@ -256,14 +256,14 @@ impl Link {
 pub(crate) async fn write_frames(
     outbox: &Outbox,
     stream: &TcpStream,
-    beat_interval: Duration,
+    heartbeat_interval: Duration,
     wanted: impl Fn(u64) -> bool,
-) -> Ended {
+) -> CloseReason {
     let mut pieces = Vec::new();
     loop {
         let taken = outbox.take(&mut pieces, &wanted);
         if pieces.is_empty() {
-            if timeout(beat_interval, outbox.filled()).await.is_ok() {
+            if timeout(heartbeat_interval, outbox.filled()).await.is_ok() {
                 continue;
             }
             pieces.extend(OutFrame::new(FrameKind::Heartbeat, 0, 0, Vec::new()).pieces);

@@ -10,7 +10,7 @@ pub const FRAME_BYTES_MAX: usize = 65 << 20;
 pub const PEER_QUEUE_BYTES_MAX: usize = 64 << 20;
 /// Maximum bytes of responses queued for one peer shard. Further responses are replaced with
 /// [`crate::CallFailure::BUSY`].
-pub const ANSWER_QUEUE_BYTES_MAX: usize = 64 << 20;
+pub const RESPONSE_QUEUE_BYTES_MAX: usize = 64 << 20;
 /// Additional queue space for failure responses. A peer that leaves more unread is disconnected.
 pub(crate) const FAILURES_BYTES_MAX: usize = 1 << 20;
 /// Maximum concurrent calls from one peer shard.
@@ -18,7 +18,7 @@ pub const CALLS_RUNNING_MAX: usize = 256;
 /// Maximum inbound connections per shard.
 pub const INBOUND_MAX: usize = 1024;
 /// Maximum pending handshakes per shard; beyond that, the oldest is closed.
-pub const GREETING_MAX: usize = 64;
+pub const HANDSHAKES_MAX: usize = 64;
 /// The listen backlog of each shard.
 pub const BACKLOG: i32 = 128;
 
@@ -36,22 +36,22 @@ pub struct Options {
     pub frame_bytes_max: usize,
     /// See [`PEER_QUEUE_BYTES_MAX`].
     pub queue_bytes_max: usize,
-    /// See [`ANSWER_QUEUE_BYTES_MAX`].
-    pub answer_queue_bytes_max: usize,
+    /// See [`RESPONSE_QUEUE_BYTES_MAX`].
+    pub response_queue_bytes_max: usize,
     /// See [`CALLS_RUNNING_MAX`].
     pub calls_running_max: usize,
     /// See [`INBOUND_MAX`].
     pub inbound_max: usize,
-    /// See [`GREETING_MAX`].
-    pub greeting_max: usize,
+    /// See [`HANDSHAKES_MAX`].
+    pub handshakes_max: usize,
     /// The timeout for each TCP connection attempt, and again for the handshake.
     pub connect_timeout: Duration,
     /// How long an inbound connection may take to send its hello.
     pub hello_timeout: Duration,
     /// The heartbeat interval of an idle connection.
-    pub beat_interval: Duration,
+    pub heartbeat_interval: Duration,
     /// A connection that receives nothing for this long is considered dead.
-    pub silence_max: Duration,
+    pub read_timeout: Duration,
     /// The initiator closes a connection that has carried only heartbeats for this long. The
     /// acceptor is limited to [`INBOUND_MAX`] connections, and over months most shards contact most
     /// others.
@@ -71,14 +71,14 @@ impl Options {
             shard_count,
             frame_bytes_max: FRAME_BYTES_MAX,
             queue_bytes_max: PEER_QUEUE_BYTES_MAX,
-            answer_queue_bytes_max: ANSWER_QUEUE_BYTES_MAX,
+            response_queue_bytes_max: RESPONSE_QUEUE_BYTES_MAX,
             calls_running_max: CALLS_RUNNING_MAX,
             inbound_max: INBOUND_MAX,
-            greeting_max: GREETING_MAX,
+            handshakes_max: HANDSHAKES_MAX,
             connect_timeout: Duration::from_secs(1),
             hello_timeout: Duration::from_secs(5),
-            beat_interval: Duration::from_millis(500),
-            silence_max: Duration::from_secs(2),
+            heartbeat_interval: Duration::from_millis(500),
+            read_timeout: Duration::from_secs(2),
             idle_max: Duration::from_secs(300),
             backoff_min: Duration::from_millis(50),
             backoff_max: Duration::from_secs(1),

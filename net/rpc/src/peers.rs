@@ -15,10 +15,10 @@ use runtime::time::{Instant, sleep, timeout};
 use crate::frame::{Body, FrameKind, FrameReader, OutFrame, body_bytes};
 use crate::handshake::{dial, initiate_handshake};
 use crate::hello::{ANY_NODE, Identity, NO_CLUSTER};
-use crate::inbound::{HandedOver, adopt_handed, start_handshake};
+use crate::inbound::{TransferredConnection, adopt_transferred, start_handshake};
 use crate::link::{Link, read_failure};
 use crate::shared::{Node, Shared};
-use crate::{CallError, Ended, FrameError, Handler, Options, PeerId, Refusal, SendError};
+use crate::{CallError, CloseReason, FrameError, Handler, Options, PeerId, Rejection, SendError};
 
 /// The pause after a failed accept, which usually means that file descriptors are exhausted.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
@@ -45,11 +45,11 @@ impl fmt::Display for NodeAddress {
 pub struct NodeState {
     pub address: NodeAddress,
     /// When this shard last received anything from the node, including heartbeats.
-    pub heard: Option<Instant>,
+    pub last_heard: Option<Instant>,
     /// The shard count that the node reported; `None` before the first connection.
     pub shard_count: Option<u16>,
     /// Why either side rejected the last connection attempt.
-    pub refused: Option<Refusal>,
+    pub rejected: Option<Rejection>,
     /// The node's shards with an established outbound connection.
     pub connected: Vec<ShardId>,
     pub queued_bytes: usize,
@@ -65,10 +65,10 @@ pub struct Stats {
     pub greeting: usize,
     pub queued_bytes: usize,
     pub dropped: u64,
-    /// Connections rejected or closed for protocol violations; `refused_logged` of them were
+    /// Connections rejected or closed for protocol violations; `rejected_logged` of them were
     /// logged.
-    pub refused: u64,
-    pub refused_logged: u64,
+    pub rejected: u64,
+    pub rejected_logged: u64,
     /// Connections that a node of another cluster opened to this node's id.
     pub foreign_links: u64,
 }
@@ -105,9 +105,9 @@ impl Peers {
         let directory = address.directory;
         let known = Rc::new(Node {
             address,
-            heard: before.map(|before| Rc::clone(&before.heard)).unwrap_or_default(),
+            last_heard: before.map(|before| Rc::clone(&before.last_heard)).unwrap_or_default(),
             shard_count: Default::default(),
-            refused: Default::default(),
+            rejected: Default::default(),
         });
         self.shared.nodes.borrow_mut().insert(node, known);
         self.end_links(|link| link.peer.node == node);
@@ -153,7 +153,7 @@ impl Peers {
         let _forget = Forget { link, call };
         match timeout(limit, response).await {
             Ok(Ok(response)) => response,
-            Ok(Err(_)) => Err(CallError::Lost(Ended::Closed.to_string())),
+            Ok(Err(_)) => Err(CallError::Lost(CloseReason::Closed.to_string())),
             Err(_) => Err(CallError::Timeout),
         }
     }
@@ -184,23 +184,24 @@ impl Peers {
     ) -> Result<(PeerId, Bytes), CallError> {
         const CALL: u64 = 1;
         let options = &self.shared.options;
-        let unreachable = |ended: Ended| match ended {
-            Ended::Refused(refusal) => CallError::Refused(refusal),
+        let unreachable = |ended: CloseReason| match ended {
+            CloseReason::Rejected(rejection) => CallError::Rejected(rejection),
             ended => CallError::Unreachable(ended.to_string()),
         };
         let stream = dial(host, port, options.connect_timeout).await.map_err(unreachable)?;
         let hello = initiate_handshake(&self.shared, stream, ANY_NODE, ShardId(0), true);
         let connected = timeout(options.connect_timeout, hello).await;
-        let connected = connected.unwrap_or(Err(Ended::ConnectTimeout)).map_err(unreachable)?;
-        let lost = |ended: Ended| CallError::Lost(ended.to_string());
+        let connected =
+            connected.unwrap_or(Err(CloseReason::ConnectTimeout)).map_err(unreachable)?;
+        let lost = |ended: CloseReason| CallError::Lost(ended.to_string());
         let mut pieces = OutFrame::new(FrameKind::Call, method, CALL, body).pieces;
         let stream = &connected.stream;
         stream.write_all(&mut pieces).await.map_err(|error| lost(error.into()))?;
-        let heard = self.shared.record_handshake(&connected.reply.identity);
+        let last_heard = self.shared.record_handshake(&connected.reply.identity);
         let mut reader = FrameReader::new(connected.leftover, options.frame_bytes_max);
         let heartbeats = async {
             loop {
-                sleep(options.beat_interval).await;
+                sleep(options.heartbeat_interval).await;
                 let heartbeat = OutFrame::new(FrameKind::Heartbeat, 0, 0, Vec::new());
                 let mut pieces = heartbeat.pieces;
                 if let Err(error) = stream.write_all(&mut pieces).await {
@@ -210,7 +211,8 @@ impl Peers {
         };
         let response = async {
             loop {
-                let frame = reader.next(stream, options.silence_max, &heard).await.map_err(lost)?;
+                let frame =
+                    reader.next(stream, options.read_timeout, &last_heard).await.map_err(lost)?;
                 match frame.kind {
                     FrameKind::Heartbeat => {}
                     FrameKind::Response if frame.call == CALL => return Ok(frame.body),
@@ -226,21 +228,21 @@ impl Peers {
         Ok((connected.reply.identity.peer, body))
     }
 
-    /// Accepts connections until the future is dropped. `hand_over` receives those that request
+    /// Accepts connections until the future is dropped. `transfer` receives those that request
     /// another shard of this node, and must pass them to [`Peers::adopt`] on that shard.
     pub async fn accept(
         &self,
         listener: TcpListener,
-        hand_over: impl Fn(ShardId, HandedOver) + 'static,
+        transfer: impl Fn(ShardId, TransferredConnection) + 'static,
     ) {
-        let hand_over: Rc<dyn Fn(ShardId, HandedOver)> = Rc::new(hand_over);
+        let transfer: Rc<dyn Fn(ShardId, TransferredConnection)> = Rc::new(transfer);
         loop {
             match listener.accept().await {
                 Ok((stream, address)) => {
-                    start_handshake(&self.shared, stream, address, Rc::clone(&hand_over));
+                    start_handshake(&self.shared, stream, address, Rc::clone(&transfer));
                 }
                 Err(error) => {
-                    self.shared.refusals.note("any", &format_args!("accept failed: {error}"));
+                    self.shared.rejections.note("any", &format_args!("accept failed: {error}"));
                     sleep(ACCEPT_PAUSE).await;
                 }
             }
@@ -248,8 +250,8 @@ impl Peers {
     }
 
     /// Adopts a connection that another shard of this node accepted.
-    pub fn adopt(&self, handed: HandedOver) {
-        adopt_handed(&self.shared, handed);
+    pub fn adopt(&self, transferred: TransferredConnection) {
+        adopt_transferred(&self.shared, transferred);
     }
 
     /// The state of a node, if it is known.
@@ -260,9 +262,9 @@ impl Peers {
         let connected = links().filter(|(link, _)| link.remote.get().is_some());
         Some(NodeState {
             address: known.address.clone(),
-            heard: known.heard.get(),
+            last_heard: known.last_heard.get(),
             shard_count: known.shard_count.get(),
-            refused: known.refused.get(),
+            rejected: known.rejected.get(),
             connected: connected.map(|(link, _)| link.peer.shard).collect(),
             queued_bytes: links().map(|(link, _)| link.outbox.bytes()).sum(),
             dropped: links().map(|(link, _)| link.dropped.get()).sum(),
@@ -272,15 +274,15 @@ impl Peers {
     /// Totals over all nodes.
     pub fn stats(&self) -> Stats {
         let links = self.links.borrow();
-        let (refused, refused_logged) = self.shared.refusals.counts();
+        let (rejected, rejected_logged) = self.shared.rejections.counts();
         Stats {
             outbound: links.values().filter(|(link, _)| link.remote.get().is_some()).count(),
             inbound: self.shared.inbound.borrow().len(),
             greeting: self.shared.greeting.borrow().len(),
             queued_bytes: links.values().map(|(link, _)| link.outbox.bytes()).sum(),
             dropped: links.values().map(|(link, _)| link.dropped.get()).sum(),
-            refused,
-            refused_logged,
+            rejected,
+            rejected_logged,
             foreign_links: self.shared.foreign_links.get(),
         }
     }
@@ -326,7 +328,7 @@ impl Peers {
         drop(links);
         for (link, task) in ended {
             drop(task);
-            link.fail(&Ended::Closed, true);
+            link.fail(&CloseReason::Closed, true);
         }
     }
 }

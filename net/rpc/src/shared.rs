@@ -9,8 +9,8 @@ use runtime::time::Instant;
 
 use crate::hello::{Identity, NO_CLUSTER};
 use crate::peers::NodeAddress;
-use crate::refusal_log::RefusalLog;
-use crate::{Handler, Options, PeerId, Refusal};
+use crate::rejection_log::RejectionLog;
+use crate::{Handler, Options, PeerId, Rejection};
 
 pub(crate) struct Shared {
     pub options: Options,
@@ -19,7 +19,7 @@ pub(crate) struct Shared {
     pub nodes: RefCell<BTreeMap<i32, Rc<Node>>>,
     /// Addresses that are dialled before those of `nodes`.
     pub preferred: RefCell<BTreeMap<i32, (String, u16)>>,
-    pub refusals: RefusalLog,
+    pub rejections: RejectionLog,
     /// See [`crate::Stats::foreign_links`].
     pub foreign_links: Cell<u64>,
     /// Inbound connections that have sent a valid hello.
@@ -33,11 +33,11 @@ pub(crate) struct Shared {
 pub(crate) struct Node {
     pub address: NodeAddress,
     /// When any connection of this shard last received bytes from the node.
-    pub heard: Rc<Cell<Option<Instant>>>,
+    pub last_heard: Rc<Cell<Option<Instant>>>,
     /// The shard count that the node reported in its last handshake.
     pub shard_count: Cell<Option<u16>>,
     /// Why the last connection attempt was rejected.
-    pub refused: Cell<Option<Refusal>>,
+    pub rejected: Cell<Option<Rejection>>,
 }
 
 pub(crate) struct Inbound {
@@ -55,7 +55,7 @@ impl Shared {
             nodes: RefCell::default(),
             preferred: RefCell::default(),
             foreign_links: Cell::new(0),
-            refusals: RefusalLog::default(),
+            rejections: RejectionLog::default(),
             inbound: RefCell::default(),
             greeting: RefCell::default(),
             numbers: Cell::new(0),
@@ -85,9 +85,9 @@ impl Shared {
         match self.node(identity.peer.node) {
             Some(node) => {
                 node.shard_count.set(Some(identity.shard_count));
-                node.refused.set(None);
-                node.heard.set(Some(Instant::now()));
-                Rc::clone(&node.heard)
+                node.rejected.set(None);
+                node.last_heard.set(Some(Instant::now()));
+                Rc::clone(&node.last_heard)
             }
             None => Rc::default(),
         }

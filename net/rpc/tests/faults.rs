@@ -74,7 +74,7 @@ struct Plan {
 }
 
 /// A shard that endlessly sends to and calls every shard of every other node.
-async fn shard(cx: Context<HandedOver>, node: i32, incarnation: u64, plan: Plan) {
+async fn shard(cx: Context<TransferredConnection>, node: i32, incarnation: u64, plan: Plan) {
     let me = PeerId { node, shard: cx.id };
     let handler = Rc::new(Counting { me, received: plan.received });
     let options = Options::new(node, directory(node), cx.id, SHARDS);
@@ -89,7 +89,7 @@ async fn shard(cx: Context<HandedOver>, node: i32, incarnation: u64, plan: Plan)
     let listener = TcpListener::bind(([0, 0, 0, 0], PORT).into(), BACKLOG).unwrap();
     let (accepting, mailbox) = (Rc::clone(&peers), cx.mailbox.clone());
     spawn(Class::Latency, async move {
-        accepting.accept(listener, move |to, handed| mailbox.send(to, handed)).await;
+        accepting.accept(listener, move |to, transferred| mailbox.send(to, transferred)).await;
     })
     .detach();
     for to in others().flat_map(|node| (0..SHARDS).map(move |shard| (node, shard))) {
@@ -115,7 +115,7 @@ async fn talk(peers: Rc<Peers>, to: PeerId, incarnation: u64, calls: Rc<RefCell<
                     calls.borrow_mut().responded.push((to.node, Instant::now()));
                 }
                 Err(CallError::Failed(failure)) => panic!("{failure}"),
-                Err(CallError::Refused(refusal)) => panic!("{refusal}"),
+                Err(CallError::Rejected(rejection)) => panic!("{rejection}"),
                 Err(_) => calls.borrow_mut().failed += 1,
             }
         }
@@ -152,7 +152,7 @@ fn trouble(seed: u64) {
             match w.random_below(4) {
                 0 => w.cut(&nodes[one], &nodes[other]),
                 1 => w.cut_one_way(&nodes[one], &nodes[other]),
-                2 => w.mend_all(),
+                2 => w.heal_all(),
                 _ => {
                     let crash = [runtime::sim::Crash::Kill, runtime::sim::Crash::PowerCut];
                     nodes[one].crash(crash[w.random_below(2) as usize]);
@@ -162,7 +162,7 @@ fn trouble(seed: u64) {
                 }
             }
         }
-        w.mend_all();
+        w.heal_all();
         w.set_network(NetworkFaults::default());
         // Soon after healing, every node responds to every other.
         sleep(Duration::from_secs(4)).await;
@@ -201,26 +201,27 @@ fn an_idle_connection_stays_and_a_silent_one_is_noticed() {
     });
     let w = world.clone();
     world.run(async move {
-        let heard = Rc::new(support::Recorder::default());
+        let recorder = Rc::new(support::Recorder::default());
         let options = Options::new(1, directory(1), ShardId(0), 1);
-        let silence_max = options.silence_max;
-        let peers = Peers::new(options, heard.clone());
+        let read_timeout = options.read_timeout;
+        let peers = Peers::new(options, recorder.clone());
         let to = PeerId { node: 2, shard: ShardId(0) };
         let host = "node-2".to_owned();
         peers.set_node(2, NodeAddress { host, port: PORT, directory: None });
         peers.call(to, ECHO, Vec::new(), CALL_LIMIT).await.unwrap();
-        sleep(30 * silence_max).await;
-        assert_eq!(heard.connected.borrow().len(), 1, "heartbeats keep it open");
+        sleep(30 * read_timeout).await;
+        assert_eq!(recorder.connected.borrow().len(), 1, "heartbeats keep it open");
         let state = peers.node_state(2).unwrap();
         assert!(
-            state.last_heard.unwrap().elapsed() < silence_max && heard.unreachable.borrow().is_empty()
+            state.last_heard.unwrap().elapsed() < read_timeout
+                && recorder.unreachable.borrow().is_empty()
         );
         // No traffic in either direction: without heartbeats this would go unnoticed for a minute.
         w.cut(&node, w.driver());
         let began = Instant::now();
-        heard.wait(|heard| !heard.unreachable.borrow().is_empty()).await;
-        assert!(began.elapsed() <= 2 * silence_max, "{:?}", began.elapsed());
-        w.mend_all();
+        recorder.wait(|recorder| !recorder.unreachable.borrow().is_empty()).await;
+        assert!(began.elapsed() <= 2 * read_timeout, "{:?}", began.elapsed());
+        w.heal_all();
         peers.call(to, ECHO, Vec::new(), CALL_LIMIT).await.unwrap();
     });
 }
@@ -232,10 +233,10 @@ fn an_unused_connection_is_closed_and_the_next_call_reconnects() {
     let plan = Plan { received: Rc::default(), calls: Rc::default() };
     node.start(1, move |cx| quiet_shard(cx, plan.clone()));
     world.run(async move {
-        let heard = Rc::new(support::Recorder::default());
+        let recorder = Rc::new(support::Recorder::default());
         let options = Options::new(1, directory(1), ShardId(0), 1);
         let idle_max = options.idle_max;
-        let peers = Peers::new(options, heard.clone());
+        let peers = Peers::new(options, recorder.clone());
         let to = PeerId { node: 2, shard: ShardId(0) };
         let host = "node-2".to_owned();
         peers.set_node(2, NodeAddress { host, port: PORT, directory: None });
@@ -244,16 +245,16 @@ fn an_unused_connection_is_closed_and_the_next_call_reconnects() {
             call().await.unwrap();
             sleep(idle_max * 2 / 3).await;
         }
-        assert_eq!((peers.stats().outbound, heard.connected.borrow().len()), (1, 1));
+        assert_eq!((peers.stats().outbound, recorder.connected.borrow().len()), (1, 1));
         sleep(idle_max).await;
         assert_eq!(peers.stats().outbound, 0);
         call().await.unwrap();
-        assert_eq!(heard.connected.borrow().len(), 2);
-        assert!(heard.unreachable.borrow().is_empty(), "nothing went wrong");
+        assert_eq!(recorder.connected.borrow().len(), 2);
+        assert!(recorder.unreachable.borrow().is_empty(), "nothing went wrong");
     });
 }
 
-async fn quiet_shard(cx: Context<HandedOver>, plan: Plan) {
+async fn quiet_shard(cx: Context<TransferredConnection>, plan: Plan) {
     let me = PeerId { node: 2, shard: cx.id };
     let handler = Rc::new(Counting { me, received: plan.received });
     let peers = Peers::new(Options::new(2, directory(2), cx.id, 1), handler);

@@ -71,12 +71,12 @@ async fn proxy_handshake(a: &Node, b: &Node) -> (TcpStream, TcpStream, Bytes, Ta
 
 /// Asserts that the node still serves calls, has rejected `rejected` connections, and logged at
 /// most one of them.
-async fn assert_still_serving(b: &Node, refused: u64) {
+async fn assert_still_serving(b: &Node, rejected: u64) {
     let c = Node::new(30);
     c.knows(b);
     c.peers.call(b.id, ECHO, Vec::new(), LIMIT).await.unwrap();
     let stats = b.peers.stats();
-    assert_eq!((stats.refused, stats.refused_logged), (refused, refused.min(1)), "{stats:?}");
+    assert_eq!((stats.rejected, stats.rejected_logged), (rejected, rejected.min(1)), "{stats:?}");
 }
 
 #[test]
@@ -96,14 +96,14 @@ fn other_protocols_on_the_peer_port_are_rejected_at_their_first_byte() {
             }
         }
         assert_still_serving(&b, 60).await;
-        assert_eq!(b.heard.messages.borrow().len(), 0);
+        assert_eq!(b.recorder.messages.borrow().len(), 0);
     });
 }
 
 #[test]
 fn the_oldest_incomplete_handshakes_are_closed_to_make_room() {
     block_on(async {
-        let b = Node::with(2, |options| options.greeting_max = 4);
+        let b = Node::with(2, |options| options.handshakes_max = 4);
         let mut waiting = Vec::new();
         for len in [0, 3, 4, 100, 127, 0, 1, 2] {
             let stream = TcpStream::connect(b.address).await.unwrap();
@@ -199,7 +199,7 @@ fn invalid_frames_close_only_their_connection() {
             let (_from, to, _hello, _calling) = proxy_handshake(&a, &b).await;
             write(&to, &bytes).await;
             closed(&to).await;
-            assert_eq!(b.heard.messages.borrow().len(), 0, "case {number}");
+            assert_eq!(b.recorder.messages.borrow().len(), 0, "case {number}");
             assert_still_serving(&b, 1).await;
         });
     }
@@ -212,7 +212,7 @@ fn a_peer_that_calls_and_never_reads_is_disconnected() {
         let (a, b) = (
             Node::new(1),
             Node::with(2, |options| {
-                (options.frame_bytes_max, options.answer_queue_bytes_max) =
+                (options.frame_bytes_max, options.response_queue_bytes_max) =
                     (ANSWER_BYTES, ANSWER_BYTES);
             }),
         );
@@ -241,7 +241,7 @@ fn a_truncated_frame_is_not_delivered() {
             write(&to, &whole[..len]).await;
             drop(to);
             assert_still_serving(&b, 0).await;
-            assert_eq!(b.heard.messages.borrow().len(), 0, "{count}");
+            assert_eq!(b.recorder.messages.borrow().len(), 0, "{count}");
             a.peers.remove_node(2);
         }
     });
@@ -255,8 +255,8 @@ fn a_peer_that_sends_an_invalid_response_is_disconnected() {
             let (from, _to, _hello, calling) = proxy_handshake(&a, &b).await;
             write(&from, &bytes).await;
             calling.await;
-            assert_eq!(a.peers.stats().refused, 1);
-            assert_eq!(*a.heard.unreachable.borrow(), [b.id]);
+            assert_eq!(a.peers.stats().rejected, 1);
+            assert_eq!(*a.recorder.unreachable.borrow(), [b.id]);
         });
     }
 }
@@ -275,8 +275,8 @@ fn a_server_of_another_protocol_at_a_peers_address_is_rejected() {
             closed(&stream).await;
         });
         let serving = spawn(Class::Latency, serving);
-        let refused = peers.call(peer, ECHO, Vec::new(), LIMIT).await;
-        assert_eq!(refused, Err(CallError::Refused(Refusal::WrongMagic)));
+        let rejected = peers.call(peer, ECHO, Vec::new(), LIMIT).await;
+        assert_eq!(rejected, Err(CallError::Rejected(Rejection::WrongMagic)));
         serving.await;
     });
 }

@@ -23,12 +23,12 @@ fn messages_arrive_in_order_and_calls_get_responses() {
         }
         let response = a.peers.call(b.id, ECHO, pieces(&["an", "swer"]), LIMIT).await;
         assert_eq!(response, Ok(Bytes::from_static(b"answer")));
-        let messages = b.heard.messages.borrow();
+        let messages = b.recorder.messages.borrow();
         assert_eq!(messages.len(), 500, "a call overtakes no message");
         for (number, (from, kind, body)) in messages.iter().enumerate() {
             assert_eq!((*from, *kind, &body[..]), (a.id, 5, &(number as u32).to_le_bytes()[..]));
         }
-        assert_eq!(*a.heard.connected.borrow(), [b.id]);
+        assert_eq!(*a.recorder.connected.borrow(), [b.id]);
         let state = a.peers.node_state(2).unwrap();
         assert!(state.last_heard.is_some() && state.shard_count == Some(1));
         assert_eq!((state.connected, state.queued_bytes), (vec![ShardId(0)], 0));
@@ -76,7 +76,7 @@ fn a_peer_that_does_not_read_fills_only_its_own_queue() {
         let (a, slow, quick) = (Node::with(1, bound), Node::new(2), Node::new(3));
         a.knows(&slow);
         a.knows(&quick);
-        slow.heard.full.set(true);
+        slow.recorder.full.set(true);
         let piece = Bytes::from(vec![1; 100_000]);
         let full = loop {
             if let Err(error) = a.peers.send(slow.id, 1, vec![piece.clone()]) {
@@ -94,7 +94,7 @@ fn a_peer_that_does_not_read_fills_only_its_own_queue() {
             Err(CallError::NotSent(SendError::Full { .. }))
         ));
         a.peers.call(quick.id, ECHO, Vec::new(), LIMIT).await.unwrap();
-        assert_eq!(slow.heard.messages.borrow().len(), 1);
+        assert_eq!(slow.recorder.messages.borrow().len(), 1);
     });
 }
 
@@ -117,7 +117,7 @@ fn calls_beyond_the_limit_fail_immediately_as_busy() {
         let (peers, peer) = (Rc::clone(&a.peers), b.id);
         let first = async move { peers.call(peer, NEVER, Vec::new(), LIMIT).await };
         let first = spawn(Class::Latency, first);
-        b.heard.wait(|heard| heard.calls.get() == 1).await;
+        b.recorder.wait(|recorder| recorder.calls.get() == 1).await;
         match a.peers.call(peer, ECHO, Vec::new(), LIMIT).await {
             Err(CallError::Failed(failure)) => assert_eq!(failure.code, CallFailure::BUSY),
             other => panic!("{other:?}"),
@@ -139,10 +139,10 @@ fn a_node_can_be_called_by_address_without_knowing_its_id() {
             a.peers.call_address(&host, port, ECHO, pieces(&["hi"]), LIMIT).await.unwrap();
         assert_eq!((who, &response[..]), (b.id, &b"hi"[..]));
         a.peers.call(b.id, ECHO, Vec::new(), LIMIT).await.unwrap();
-        assert_eq!(a.heard.connected.borrow().len(), 1, "the persistent connection is kept");
+        assert_eq!(a.recorder.connected.borrow().len(), 1, "the persistent connection is kept");
         let (host, port) = (a.address.ip().to_string(), a.address.port());
         let own = a.peers.call_address(&host, port, ECHO, Vec::new(), LIMIT);
-        assert_eq!(own.await, Err(CallError::Refused(Refusal::OwnNodeId)));
+        assert_eq!(own.await, Err(CallError::Rejected(Rejection::OwnNodeId)));
     });
 }
 
@@ -152,15 +152,15 @@ fn a_foreign_cluster_is_rejected_on_both_sides() {
         let (a, b) = (Node::new(1), Node::new(2));
         a.knows(&b);
         b.peers.set_cluster_id([8; 16]);
-        let refused = a.peers.call(b.id, ECHO, Vec::new(), LIMIT).await;
-        assert_eq!(refused, Err(CallError::Refused(Refusal::ForeignCluster)));
+        let rejected = a.peers.call(b.id, ECHO, Vec::new(), LIMIT).await;
+        assert_eq!(rejected, Err(CallError::Rejected(Rejection::ForeignCluster)));
         let state = a.peers.node_state(2).unwrap();
-        assert_eq!((state.refused, state.last_heard), (Some(Refusal::ForeignCluster), None));
+        assert_eq!((state.rejected, state.last_heard), (Some(Rejection::ForeignCluster), None));
         assert_eq!(b.peers.stats().inbound, 0);
         // A node that does not know its cluster id yet accepts any peer.
         b.peers.set_cluster_id([0; 16]);
         a.peers.call(b.id, ECHO, Vec::new(), LIMIT).await.unwrap();
-        assert_eq!(a.peers.node_state(2).unwrap().refused, None);
+        assert_eq!(a.peers.node_state(2).unwrap().rejected, None);
         b.peers.set_cluster_id([8; 16]);
         assert_eq!(b.peers.stats().inbound, 0, "the connection turned out to be foreign");
     });
@@ -178,7 +178,7 @@ fn a_node_id_with_another_directory_is_rejected() {
         );
         b.peers.set_node(1, NodeAddress { directory: Some(directory(1)), ..address_of(a.address) });
         for (node, expected) in
-            [(&a, Ok(Bytes::new())), (&imposter, Err(CallError::Refused(Refusal::UsedNodeId)))]
+            [(&a, Ok(Bytes::new())), (&imposter, Err(CallError::Rejected(Rejection::UsedNodeId)))]
         {
             node.knows(&b);
             assert_eq!(node.peers.call(b.id, ECHO, Vec::new(), LIMIT).await, expected);
@@ -188,8 +188,8 @@ fn a_node_id_with_another_directory_is_rejected() {
             1,
             NodeAddress { directory: Some(directory(1)), ..address_of(imposter.address) },
         );
-        let refused = b.peers.call(a.id, ECHO, Vec::new(), LIMIT).await;
-        assert_eq!(refused, Err(CallError::Refused(Refusal::OtherDirectory)));
+        let rejected = b.peers.call(a.id, ECHO, Vec::new(), LIMIT).await;
+        assert_eq!(rejected, Err(CallError::Rejected(Rejection::OtherDirectory)));
     });
 }
 
@@ -205,7 +205,7 @@ fn after_a_restart_at_the_same_address_messages_flow_again() {
         );
         a.peers.call(peer, ECHO, Vec::new(), LIMIT).await.unwrap();
         b.stop();
-        a.heard.wait(|heard| *heard.unreachable.borrow() == [peer]).await;
+        a.recorder.wait(|recorder| *recorder.unreachable.borrow() == [peer]).await;
         assert_eq!(a.peers.send(peer, 1, Vec::new()), Err(SendError::Unreachable(2)));
         let nobody = a.peers.call(peer, ECHO, Vec::new(), LIMIT).await;
         assert!(matches!(nobody, Err(CallError::Unreachable(_))), "{nobody:?}");
@@ -213,7 +213,7 @@ fn after_a_restart_at_the_same_address_messages_flow_again() {
         let response = a.peers.call(peer, ECHO, pieces(&["again"]), LIMIT).await;
         assert_eq!(response, Ok(Bytes::from_static(b"again")));
         a.peers.send(peer, 1, pieces(&["message"])).unwrap();
-        b.heard.wait_messages(1).await;
+        b.recorder.wait_messages(1).await;
     });
 }
 
@@ -225,7 +225,7 @@ fn a_call_in_progress_is_lost_with_its_connection() {
         let (peers, peer) = (Rc::clone(&a.peers), b.id);
         let call = async move { peers.call(peer, NEVER, Vec::new(), LIMIT).await };
         let call = spawn(Class::Latency, call);
-        b.heard.wait(|heard| heard.calls.get() == 1).await;
+        b.recorder.wait(|recorder| recorder.calls.get() == 1).await;
         b.stop();
         assert!(matches!(call.await, Err(CallError::Lost(_))));
     });
@@ -236,7 +236,7 @@ fn a_connection_reaches_the_shard_that_it_asks_for() {
     const SHARDS: u16 = 3;
     let ports = Arc::new(Mutex::new(None));
     let options = shards::Options { count: SHARDS as usize, ..shards::Options::default() };
-    shards::run(options, move |cx: Context<Option<HandedOver>>| {
+    shards::run(options, move |cx: Context<Option<TransferredConnection>>| {
         let ports = Arc::clone(&ports);
         async move { shard_of_both_nodes(cx, ports).await }
     })
@@ -244,22 +244,27 @@ fn a_connection_reaches_the_shard_that_it_asks_for() {
 
     /// Shard 0 listens for the node, and each shard adopts its own connections without sending
     /// anything. A second node, running on shard 0, calls each shard.
-    async fn shard_of_both_nodes(cx: Context<Option<HandedOver>>, done: Arc<Mutex<Option<()>>>) {
-        let heard = Rc::new(Recorder::default());
+    async fn shard_of_both_nodes(
+        cx: Context<Option<TransferredConnection>>,
+        done: Arc<Mutex<Option<()>>>,
+    ) {
+        let recorder = Rc::new(Recorder::default());
         let server = with_long_timeouts(Options::new(1, directory(1), cx.id, SHARDS));
-        let peers = Rc::new(Peers::new(server, heard.clone()));
+        let peers = Rc::new(Peers::new(server, recorder.clone()));
         if cx.id != ShardId(0) {
-            while let (_, Some(handed)) = cx.mailbox.recv().await {
-                peers.adopt(handed);
+            while let (_, Some(transferred)) = cx.mailbox.recv().await {
+                peers.adopt(transferred);
             }
-            assert_eq!(heard.calls.get(), 1, "shard {}", cx.id);
+            assert_eq!(recorder.calls.get(), 1, "shard {}", cx.id);
             return;
         }
         let listener = TcpListener::bind("127.0.0.1:0".parse().unwrap(), BACKLOG).unwrap();
         let address = listener.local_addr().unwrap();
         let (accepting, mailbox) = (Rc::clone(&peers), cx.mailbox.clone());
         let accepting = spawn(Class::Latency, async move {
-            accepting.accept(listener, move |to, handed| mailbox.send(to, Some(handed))).await;
+            accepting
+                .accept(listener, move |to, transferred| mailbox.send(to, Some(transferred)))
+                .await;
         });
         let client = with_long_timeouts(Options::new(2, directory(2), ShardId(0), 1));
         let client = Peers::new(client, Rc::new(Recorder::default()));
@@ -271,7 +276,7 @@ fn a_connection_reaches_the_shard_that_it_asks_for() {
         }
         let beyond = PeerId { node: 1, shard: ShardId(SHARDS) };
         let beyond = client.call(beyond, ECHO, Vec::new(), LIMIT).await;
-        assert_eq!(beyond, Err(CallError::Refused(Refusal::NoSuchShard)));
+        assert_eq!(beyond, Err(CallError::Rejected(Rejection::NoSuchShard)));
         for shard in 1..SHARDS {
             cx.mailbox.send(ShardId(shard), None);
         }

@@ -54,7 +54,7 @@ pub enum IoUringUnavailable {
          io_uring_enter and io_uring_register, in a container with \
          `--security-opt seccomp=deploy/seccomp-io-uring.json`"
     )]
-    Refused { source: std::io::Error },
+    Denied { source: std::io::Error },
     /// The kernel has no io_uring, or one that is too old.
     #[error("this kernel has no usable io_uring ({source}); run Linux 5.15 or newer")]
     Missing { source: std::io::Error },

@@ -88,8 +88,8 @@ fn a_directory_is_renamed_only_if_the_predicate_accepts_it() {
     block_on(async {
         let dir = Dir::new().await;
         let renamed = async |from: &str, owner: Option<&'static [u8]>| {
-            let fits = move |found: Option<&[u8]>| found == owner;
-            fs::rename_if(dir.join(from), dir.join("gone"), "owner", fits).await.unwrap()
+            let predicate = move |found: Option<&[u8]>| found == owner;
+            fs::rename_if(dir.join(from), dir.join("gone"), "owner", predicate).await.unwrap()
         };
         assert!(!renamed("t-0", None).await, "the directory does not exist");
         fs::create_dir_all(dir.join("t-0")).await.unwrap();
@@ -107,7 +107,7 @@ fn a_supported_file_system_can_be_synced_and_a_missing_directory_is_an_error() {
     block_on(async {
         let dir = Dir::new().await;
         if let Some(disk) = FileSystem::open(dir.path()).await.unwrap() {
-            fs::write_beside(dir.join("a"), b"beside").await.unwrap();
+            fs::write_temp_file(dir.join("a"), b"beside").await.unwrap();
             disk.sync().await.unwrap();
             disk.sync().await.unwrap();
         }
@@ -121,10 +121,10 @@ fn a_temporary_file_replaces_its_target_by_a_rename() {
         let dir = Dir::new().await;
         let place = dir.join("a");
         fs::write_atomic(&place, b"old").await.unwrap();
-        let beside = fs::write_beside(&place, b"new").await.unwrap();
-        assert_eq!(beside, fs::beside(&place));
+        let temp_path = fs::write_temp_file(&place, b"new").await.unwrap();
+        assert_eq!(temp_path, fs::temp_path(&place));
         assert_eq!(fs::read(&place).await.unwrap(), "old");
-        fs::rename(&beside, &place).await.unwrap();
+        fs::rename(&temp_path, &place).await.unwrap();
         assert_eq!(fs::read(&place).await.unwrap(), "new");
     });
 }

@@ -128,8 +128,8 @@ fn every_shard_accepts_on_the_shared_port() {
 
 #[test]
 fn zero_shards_are_rejected() {
-    let refused = shards::run(options(0), |_: Context<()>| async {}).unwrap_err();
-    assert!(refused.to_string().contains("0 shards"));
+    let error = shards::run(options(0), |_: Context<()>| async {}).unwrap_err();
+    assert!(error.to_string().contains("0 shards"));
 }
 
 /// The CPUs that this thread may run on.

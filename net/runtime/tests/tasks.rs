@@ -48,15 +48,15 @@ fn a_timeout_drops_its_future() {
 fn a_dropped_task_is_cancelled_and_its_future_dropped() {
     block_on(async {
         let dropped = Rc::new(Notify::new());
-        struct Tell(Rc<Notify>);
-        impl Drop for Tell {
+        struct NotifyOnDrop(Rc<Notify>);
+        impl Drop for NotifyOnDrop {
             fn drop(&mut self) {
                 self.0.notify_one();
             }
         }
-        let tell = Tell(Rc::clone(&dropped));
+        let guard = NotifyOnDrop(Rc::clone(&dropped));
         let task = spawn(Class::Background, async move {
-            let _tell = tell;
+            let _guard = guard;
             std::future::pending::<()>().await;
         });
         yield_now().await;
@@ -204,8 +204,8 @@ fn connecting_to_a_closed_port_fails() {
         let listener = TcpListener::bind("127.0.0.1:0".parse().unwrap(), 1).unwrap();
         let addr = listener.local_addr().unwrap();
         drop(listener);
-        let refused = TcpStream::connect(addr).await.err().unwrap();
-        assert_eq!(refused.kind(), std::io::ErrorKind::ConnectionRefused);
+        let error = TcpStream::connect(addr).await.err().unwrap();
+        assert_eq!(error.kind(), std::io::ErrorKind::ConnectionRefused);
     });
 }
 

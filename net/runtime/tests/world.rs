@@ -453,13 +453,13 @@ fn node_clocks_have_the_configured_offset_and_drift() {
     let node = world.add_node("late", DiskFaults::default());
     node.set_clock(-5_000, 100);
     let seen = Rc::new(Cell::new((0, 0)));
-    let told = Rc::clone(&seen);
+    let recorded = Rc::clone(&seen);
     node.start(1, move |_: Context<()>| {
-        let told = Rc::clone(&told);
+        let recorded = Rc::clone(&recorded);
         async move {
             let first = wall_clock_ms();
             sleep(Duration::from_secs(100_000)).await;
-            told.set((first, wall_clock_ms()));
+            recorded.set((first, wall_clock_ms()));
         }
     });
     let inside = node.clone();

@@ -22,8 +22,8 @@ fn a_killed_node_closes_its_connections_and_accepts_no_new_ones() {
         node.kill();
         let mut buf = BytesMut::new();
         assert_eq!(stream.read(&mut buf).await.unwrap_or(0), 0);
-        let refused = TcpStream::connect(address(&node)).await.err().unwrap();
-        assert_eq!(refused.kind(), ErrorKind::ConnectionRefused);
+        let error = TcpStream::connect(address(&node)).await.err().unwrap();
+        assert_eq!(error.kind(), ErrorKind::ConnectionRefused);
     });
 }
 
@@ -66,7 +66,7 @@ fn a_partition_stalls_a_connection_and_healing_it_delivers_everything() {
             }
             let mut pinging = Box::pin(long_ping(&stream, 50_000));
             assert!(timeout(Duration::from_secs(5), &mut pinging).await.is_err());
-            w.mend(&node, w.driver());
+            w.heal(&node, w.driver());
             pinging.await.unwrap();
         }
         w.cut(&node, w.driver());

@@ -76,7 +76,7 @@ fn load(address: &str, connections: usize, depth: usize, body_bytes: usize, dura
     request.put_slice(&[0, 0, 0, 8, 0, 0, 0, 1, 0, 0]);
     request.put_bytes(7, body_bytes);
     let burst = Bytes::from(request.repeat(depth));
-    let mut answers = vec![0; depth * (8 + body_bytes)];
+    let mut responses = vec![0; depth * (8 + body_bytes)];
     let connect = || {
         let stream = TcpStream::connect(address).expect("the server listens");
         stream.set_nodelay(true).expect("an open socket");
@@ -89,7 +89,7 @@ fn load(address: &str, connections: usize, depth: usize, body_bytes: usize, dura
             stream.write_all(&burst).expect("the server reads");
         }
         for stream in &mut streams {
-            stream.read_exact(&mut answers).expect("the server responds");
+            stream.read_exact(&mut responses).expect("the server responds");
         }
         rounds += 1;
     }

@@ -11,10 +11,10 @@ use tracing::{error, warn};
 
 use crate::{
     accept_rate::AcceptRate,
-    call_queue::CallSlots,
     connection::Connection,
     connection_info::ConnectionInfo,
-    connection_limits::{ConnectionLimits, Refusal},
+    connection_limits::{ConnectionLimits, Rejection},
+    request_queue::RequestSlots,
     service::{Reply, Request, Service},
     shard_state::ShardState,
     transport::Transport,
@@ -30,7 +30,7 @@ pub struct Acceptor<S, C, F> {
     pub name: Rc<str>,
     pub service: Rc<S>,
     pub start: Rc<C>,
-    pub slots: Rc<CallSlots<F>>,
+    pub slots: Rc<RequestSlots<F>>,
 }
 
 impl<S, C, F> Acceptor<S, C, F>
@@ -64,9 +64,9 @@ where
     fn admit(&self, stream: TcpStream, peer: SocketAddr) {
         // A dual-stack socket reports an IPv4 client as a mapped IPv6 address; use the IPv4 form.
         let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
-        let place = match self.limits.admit(peer.ip()) {
-            Ok(place) => place,
-            Err(refusal) => return self.refuse(&refusal, peer),
+        let admission = match self.limits.admit(peer.ip()) {
+            Ok(admission) => admission,
+            Err(rejection) => return self.reject(&rejection, peer),
         };
         // These fail only if the peer has already disconnected, which the first read reports.
         let _ = stream.set_nodelay(true);
@@ -74,30 +74,30 @@ where
         let options = &self.shard.options;
         let _ = stream.set_buffer_sizes(options.send_buffer_bytes, options.receive_buffer_bytes);
         self.shard.counters.accepted.add(1);
-        let (id, vitals) = self.shard.enter();
+        let (id, deadlines) = self.shard.enter();
         let connection = Connection {
             shard: Rc::clone(&self.shard),
             service: Rc::clone(&self.service),
             start: Rc::clone(&self.start),
             info: ConnectionInfo::new(id, Rc::clone(&self.name), peer),
-            vitals,
+            deadlines,
             transport: Transport::Plain(stream),
-            place,
+            admission,
             slots: Rc::clone(&self.slots),
         };
         spawn(Class::Latency, connection.serve()).detach();
     }
 
-    fn refuse(&self, refusal: &Refusal, peer: SocketAddr) {
+    fn reject(&self, rejection: &Rejection, peer: SocketAddr) {
         let counters = &self.shard.counters;
-        match refusal {
-            Refusal::Node { .. } | Refusal::Descriptors { .. } => {
+        match rejection {
+            Rejection::Node { .. } | Rejection::Descriptors { .. } => {
                 counters.refused_by_node_limit.add(1)
             }
-            Refusal::Address { .. } => counters.refused_by_address_limit.add(1),
+            Rejection::Address { .. } => counters.refused_by_address_limit.add(1),
         }
         if self.shard.may_log() {
-            warn!(%peer, listener = %self.name, "connection rejected: {refusal}");
+            warn!(%peer, listener = %self.name, "connection rejected: {rejection}");
         }
     }
 }

@@ -7,7 +7,7 @@
 //! Three rules keep the shard from blocking:
 //! - Partial frames may use three quarters of the budget, so complete requests always find room.
 //! - One connection at a time may overdraw to complete its partial frame, so frames cannot
-//!   deadlock. If that connection stalls, the sweeper soon closes it (`vitals`).
+//!   deadlock. If that connection stalls, the sweeper soon closes it (`deadlines`).
 //! - A connection that holds almost nothing can always make small reads, so heartbeats and metadata
 //!   requests get through, and a disconnect is noticed.
 //!
@@ -180,10 +180,10 @@ impl Account {
     }
 
     /// Transfers the already charged bytes of a complete request to a permit for its handler.
-    pub fn hand_over(self: &Rc<Self>, bytes: usize) -> Charge {
+    pub fn issue_permit(self: &Rc<Self>, bytes: usize) -> MemoryPermit {
         self.in_requests.set(self.in_requests.get() + bytes);
         self.budget.in_requests.set(self.budget.in_requests.get() + bytes);
-        Charge { account: Rc::clone(self), bytes }
+        MemoryPermit { account: Rc::clone(self), bytes }
     }
 
     /// Bytes charged and not released.
@@ -202,7 +202,7 @@ impl Account {
     }
 
     /// Whether the next read from the socket is to be a small one.
-    pub fn reads_little(&self) -> bool {
+    pub fn limits_read_size(&self) -> bool {
         self.budget.is_used_up()
     }
 
@@ -214,7 +214,7 @@ impl Account {
     /// Called when reading ends. Releases the overdraft and all bytes except those of requests in
     /// progress, and leaves the wait queue, where it would swallow wake-ups meant for later
     /// waiters.
-    pub fn settle(&self) {
+    pub fn stop_reading(&self) {
         self.budget.stop_waiting(self.id);
         self.release(self.held.get() - self.in_requests.get());
         self.budget.end_overdraft(self.id);
@@ -223,21 +223,21 @@ impl Account {
 
 impl Drop for Account {
     fn drop(&mut self) {
-        self.settle();
+        self.stop_reading();
     }
 }
 
 /// The memory of a request in progress; returned to the shard's budget on drop.
 #[derive(Debug)]
-pub struct Charge {
+pub struct MemoryPermit {
     account: Rc<Account>,
     bytes: usize,
 }
 
-impl Charge {
+impl MemoryPermit {
     /// Releases all but `bytes`, for a request that continues without its body.
     pub fn shrink(&mut self, bytes: usize) {
-        let Charge { account, bytes: held } = self;
+        let MemoryPermit { account, bytes: held } = self;
         let returned = held.saturating_sub(bytes);
         *held -= returned;
         account.in_requests.set(account.in_requests.get() - returned);
@@ -247,7 +247,7 @@ impl Charge {
     }
 }
 
-impl Drop for Charge {
+impl Drop for MemoryPermit {
     fn drop(&mut self) {
         self.shrink(0);
     }
@@ -332,13 +332,13 @@ mod tests {
     #[test]
     fn a_connection_that_holds_almost_nothing_can_always_read() {
         let [holder, small, _] = accounts(100);
-        assert!(!small.reads_little());
+        assert!(!small.limits_read_size());
         holder.charge(200 * K);
-        assert!(small.reads_little());
+        assert!(small.limits_read_size());
         assert!(admits(&small, Want::Fresh, &Arc::default()));
         small.charge(K);
         assert!(!admits(&small, Want::Fresh, &Arc::default()));
-        let mut request = small.hand_over(K);
+        let mut request = small.issue_permit(K);
         request.shrink(K - 1);
         assert!(admits(&small, Want::Fresh, &Arc::default()));
     }
@@ -363,7 +363,7 @@ mod tests {
         let [holder, waiting, _] = accounts(100);
         let woken = Arc::<Woken>::default();
         holder.charge(200);
-        let [first, mut second] = [holder.hand_over(100), holder.hand_over(100)];
+        let [first, mut second] = [holder.issue_permit(100), holder.issue_permit(100)];
         assert!(!admits(&waiting, Want::Growth(1), &woken));
         drop(first);
         assert!(!admits(&waiting, Want::Growth(1), &woken));
@@ -385,9 +385,9 @@ mod tests {
         assert!(admits(&first, Want::Growth(1), &Arc::default()), "overdraws");
         assert!(!admits(&second, Want::Fresh, &Arc::default()));
         assert!(!admits(&third, Want::Fresh, &woken));
-        let _request = first.hand_over(60 * K);
-        second.settle();
-        first.settle();
+        let _request = first.issue_permit(60 * K);
+        second.stop_reading();
+        first.stop_reading();
         assert_eq!(first.held(), 60 * K);
         assert_eq!(woken.0.load(Ordering::Relaxed), 1);
         assert!(admits(&third, Want::Growth(50 * K), &Arc::default()), "overdraws next");

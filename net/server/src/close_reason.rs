@@ -33,7 +33,7 @@ pub enum CloseReason {
 
 impl CloseReason {
     /// Whether the client may still have to receive responses written before the close.
-    pub(crate) fn follows_answers(&self) -> bool {
+    pub(crate) fn follows_responses(&self) -> bool {
         match self {
             CloseReason::Frame(_)
             | CloseReason::Header(_)

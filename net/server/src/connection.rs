@@ -28,25 +28,25 @@ use runtime::{
 use tracing::{debug, warn};
 
 use crate::{
-    answers::Answers,
     byte_budget::{Account, SMALL_BYTES_MAX, Want},
-    call_queue::{CallQueue, CallSlots},
-    call_waker::CallWaker,
     close_reason::CloseReason,
     connection_info::ConnectionInfo,
-    connection_limits::Place,
+    connection_limits::Admission,
+    deadlines::ConnectionDeadlines,
     frame::LENGTH_BYTES,
     linger::linger,
     read_buffer::ReadBuffer,
+    request_queue::{RequestQueue, RequestSlots},
+    request_waker::RequestWaker,
+    responses::ResponseQueue,
     service::{Pipelining, Reply, Request, Service},
     shard_state::ShardState,
     transport::Transport,
-    vitals::Vitals,
 };
 
 /// Rounds before the task yields to the shard's other tasks, and requests per round.
-const TURNS_MAX: usize = 16;
-const REQUESTS_PER_TURN_MAX: usize = 64;
+const ROUNDS_MAX: usize = 16;
+const REQUESTS_PER_ROUND_MAX: usize = 64;
 
 /// Barriers up to this size are copied, so that a long poll does not pin a shared read chunk.
 const COPIED_REQUEST_BYTES_MAX: usize = 4 << 10;
@@ -57,10 +57,10 @@ pub struct Connection<S, C, F> {
     pub service: Rc<S>,
     pub start: Rc<C>,
     pub info: Rc<ConnectionInfo>,
-    pub vitals: Rc<Vitals>,
+    pub deadlines: Rc<ConnectionDeadlines>,
     pub transport: Transport,
-    pub place: Place,
-    pub slots: Rc<CallSlots<F>>,
+    pub admission: Admission,
+    pub slots: Rc<RequestSlots<F>>,
 }
 
 impl<S, C, F> Connection<S, C, F>
@@ -72,36 +72,36 @@ where
     /// Serves the connection until it is closed and all its requests have completed.
     pub async fn serve(self) {
         let slots = Rc::clone(&self.slots);
-        let calls_max = self.shard.options.calls_max;
-        let line = Line {
+        let in_flight_max = self.shard.options.in_flight_max;
+        let session = Session {
             account: Account::new(&self.shard.budget, self.info.id),
             connection: self,
-            calls: RefCell::new(CallQueue::new(slots, calls_max)),
-            call_waker: RefCell::default(),
-            answers: RefCell::default(),
+            requests: RefCell::new(RequestQueue::new(slots, in_flight_max)),
+            request_waker: RefCell::default(),
+            responses: RefCell::default(),
             muted_until: Cell::new(None),
             reading_ended: RefCell::default(),
             progress: Cell::new(false),
         };
-        let reason = line.run().await;
-        line.end(&reason);
-        line.finish_calls().await;
-        if reason.follows_answers() {
-            let Connection { shard, vitals, transport, .. } = &line.connection;
-            linger(shard, vitals, transport).await;
+        let reason = session.run().await;
+        session.end(&reason);
+        session.finish_requests().await;
+        if reason.follows_responses() {
+            let Connection { shard, deadlines, transport, .. } = &session.connection;
+            linger(shard, deadlines, transport).await;
         }
-        line.leave();
+        session.leave();
     }
 }
 
 /// A connection that is being served.
-struct Line<S, C, F> {
+struct Session<S, C, F> {
     connection: Connection<S, C, F>,
     account: Rc<Account>,
-    calls: RefCell<CallQueue<F>>,
+    requests: RefCell<RequestQueue<F>>,
     /// Set once a request has started.
-    call_waker: RefCell<Option<CallWaker>>,
-    answers: RefCell<Answers>,
+    request_waker: RefCell<Option<RequestWaker>>,
+    responses: RefCell<ResponseQueue>,
     muted_until: Cell<Option<Instant>>,
     /// Why reading ended.
     reading_ended: RefCell<Option<CloseReason>>,
@@ -109,7 +109,7 @@ struct Line<S, C, F> {
     progress: Cell<bool>,
 }
 
-impl<S, C, F> Line<S, C, F>
+impl<S, C, F> Session<S, C, F>
 where
     S: Service,
     C: Fn(Rc<S>, Rc<ConnectionInfo>, Request) -> F,
@@ -117,20 +117,20 @@ where
 {
     async fn run(&self) -> CloseReason {
         let mut reading = pin!(self.read_requests());
-        let mut writing = pin!(self.write_answers());
+        let mut writing = pin!(self.write_responses());
         let mut reading_done = false;
         poll_fn(|cx| {
-            self.connection.vitals.set_waker(cx);
-            self.poll_calls(cx);
-            for _ in 0..TURNS_MAX {
-                if let Some(reason) = self.connection.vitals.take_verdict() {
+            self.connection.deadlines.set_waker(cx);
+            self.poll_requests(cx);
+            for _ in 0..ROUNDS_MAX {
+                if let Some(reason) = self.connection.deadlines.take_close_reason() {
                     return Poll::Ready(reason);
                 }
                 self.progress.set(false);
                 if !reading_done {
                     reading_done = reading.as_mut().poll(cx).is_ready();
                 }
-                self.queue_answers();
+                self.queue_responses();
                 if let Poll::Ready(reason) = writing.as_mut().poll(cx) {
                     return Poll::Ready(reason);
                 }
@@ -151,7 +151,7 @@ where
             if let Err(reason) = self.start_requests(&mut buffer).await {
                 break reason;
             }
-            self.end_turn().await;
+            self.end_round().await;
             match self.receive(&mut buffer).await {
                 Ok(0) => break CloseReason::Client,
                 Ok(_) => {}
@@ -166,28 +166,28 @@ where
 
     /// Releases all memory except that of running requests, and tells long polls to finish.
     fn end_reading(&self) {
-        let Connection { vitals, info, .. } = &self.connection;
-        self.account.settle();
-        vitals.begun_frame.set(None);
+        let Connection { deadlines, info, .. } = &self.connection;
+        self.account.stop_reading();
+        deadlines.partial_frame.set(None);
         info.set_gone();
     }
 
     /// Starts each complete request in `buffer` as soon as it is allowed to.
     async fn start_requests(&self, buffer: &mut ReadBuffer) -> Result<(), CloseReason> {
-        let Connection { shard, vitals, .. } = &self.connection;
-        let received = vitals.active.get();
+        let Connection { shard, deadlines, .. } = &self.connection;
+        let received = deadlines.active.get();
         let mut started = 0;
         while let Some(frame) = buffer.split(&shard.splitter)? {
-            vitals.begun_frame.set(None);
+            deadlines.partial_frame.set(None);
             self.account.end_overdraft();
             self.start_request(frame.freeze(), received).await?;
             started += 1;
-            if started % REQUESTS_PER_TURN_MAX == 0 {
-                self.end_turn().await;
+            if started % REQUESTS_PER_ROUND_MAX == 0 {
+                self.end_round().await;
             }
             yield_if_needed().await;
         }
-        buffer.give_back_if_empty(&shard.pool, &self.account);
+        buffer.release_if_empty(&shard.pool, &self.account);
         Ok(())
     }
 
@@ -205,28 +205,28 @@ where
         };
         let header = RequestHeader::parse(&mut body)?;
         self.may_start(pipelining).await;
-        let charge = self.account.hand_over(request_bytes);
-        let request = Request { header, body, received, charge };
-        let mut call = Some(start(Rc::clone(service), Rc::clone(info), request));
+        let permit = self.account.issue_permit(request_bytes);
+        let request = Request { header, body, received, permit };
+        let mut future = Some(start(Rc::clone(service), Rc::clone(info), request));
         shard.counters.requests.add(1);
         poll_fn(|cx| {
-            let call = call.take().expect("polled once");
-            self.renew_call_waker(cx);
-            let waker = self.call_waker.borrow();
+            let future = future.take().expect("polled once");
+            self.renew_request_waker(cx);
+            let waker = self.request_waker.borrow();
             let waker = waker.as_ref().expect("just renewed").waker();
             let cx = &mut Context::from_waker(waker);
-            self.calls.borrow_mut().start(call, pipelining, cx);
+            self.requests.borrow_mut().start(future, pipelining, cx);
             Poll::Ready(())
         })
         .await;
-        self.queue_answers();
+        self.queue_responses();
         Ok(())
     }
 
     /// Waits until a request of this kind may be started.
     async fn may_start(&self, pipelining: Pipelining) {
         loop {
-            poll_fn(|_| match self.has_room_for_call(pipelining) {
+            poll_fn(|_| match self.has_room_for_request(pipelining) {
                 true => Poll::Ready(()),
                 false => Poll::Pending,
             })
@@ -238,20 +238,20 @@ where
         }
     }
 
-    fn has_room_for_call(&self, pipelining: Pipelining) -> bool {
-        let Connection { shard, vitals, .. } = &self.connection;
-        let unsent = vitals.unsent.get();
-        self.calls.borrow().may_start(pipelining)
+    fn has_room_for_request(&self, pipelining: Pipelining) -> bool {
+        let Connection { shard, deadlines, .. } = &self.connection;
+        let unsent = deadlines.unsent.get();
+        self.requests.borrow().may_start(pipelining)
             && unsent < shard.options.unsent_bytes_max
-            && !(unsent > 0 && shard.is_pressed())
-            && self.answers.borrow().end().is_none()
+            && !(unsent > 0 && shard.is_over_unsent_limit())
+            && self.responses.borrow().end().is_none()
     }
 
     /// Reads once, when data and memory are available. Returns 0 at the end of the stream.
     async fn receive(&self, buffer: &mut ReadBuffer) -> Result<usize, CloseReason> {
-        let Connection { shard, vitals, transport, .. } = &self.connection;
+        let Connection { shard, deadlines, transport, .. } = &self.connection;
         match buffer.want(&shard.splitter)? {
-            None => self.set_begun_frame(buffer),
+            None => self.set_partial_frame(buffer),
             Some(want @ Want::Fresh) => self.may_take(want).await,
             Some(want @ Want::Growth(growth)) => {
                 if growth > SMALL_BYTES_MAX {
@@ -259,7 +259,7 @@ where
                 }
                 self.may_take(want).await;
                 buffer.grow(growth, &shard.pool, &self.account);
-                self.set_begun_frame(buffer);
+                self.set_partial_frame(buffer);
             }
         }
         let count = poll_fn(|cx| {
@@ -271,7 +271,7 @@ where
             Poll::Ready(Ok(count))
         })
         .await?;
-        vitals.active.set(Instant::now());
+        deadlines.active.set(Instant::now());
         shard.counters.bytes_in.add(count);
         Ok(count)
     }
@@ -280,12 +280,12 @@ where
     /// poll.
     async fn is_not_barred(&self) {
         poll_fn(|_| {
-            if !self.calls.borrow().is_barred() {
+            if !self.requests.borrow().is_barred() {
                 return Poll::Ready(());
             }
             // Another connection may complete its frame meanwhile.
             self.account.end_overdraft();
-            self.connection.vitals.begun_frame.set(None);
+            self.connection.deadlines.partial_frame.set(None);
             Poll::Pending
         })
         .await;
@@ -293,25 +293,25 @@ where
 
     /// Waits for memory. If it has to wait, the deadline of the partial frame is reset.
     async fn may_take(&self, want: Want) {
-        let Connection { shard, vitals, .. } = &self.connection;
+        let Connection { shard, deadlines, .. } = &self.connection;
         poll_fn(|cx| {
             let admitted = self.account.poll_admit(want, cx);
             if admitted.is_pending() {
-                vitals.begun_frame.set(None);
+                deadlines.partial_frame.set(None);
             }
             if shard.is_stopping() { Poll::Ready(()) } else { admitted }
         })
         .await;
     }
 
-    fn set_begun_frame(&self, buffer: &ReadBuffer) {
-        let begun_frame = &self.connection.vitals.begun_frame;
-        let since = begun_frame.get().map_or_else(Instant::now, |(since, _)| since);
-        begun_frame.set(Some((since, buffer.begun_bytes())));
+    fn set_partial_frame(&self, buffer: &ReadBuffer) {
+        let partial_frame = &self.connection.deadlines.partial_frame;
+        let since = partial_frame.get().map_or_else(Instant::now, |(since, _)| since);
+        partial_frame.set(Some((since, buffer.partial_bytes())));
     }
 
     /// Yields to the writing half and the running requests.
-    async fn end_turn(&self) {
+    async fn end_round(&self) {
         let mut ended = false;
         poll_fn(|_| match std::mem::replace(&mut ended, true) {
             true => Poll::Ready(()),
@@ -324,45 +324,45 @@ where
     }
 
     /// Returns true if the requests must be polled to register a new waker.
-    fn renew_call_waker(&self, cx: &Context<'_>) -> bool {
-        let mut waker = self.call_waker.borrow_mut();
+    fn renew_request_waker(&self, cx: &Context<'_>) -> bool {
+        let mut waker = self.request_waker.borrow_mut();
         let is_new = !waker.as_ref().is_some_and(|waker| waker.is_of(cx));
         if is_new {
-            *waker = Some(CallWaker::new(cx));
+            *waker = Some(RequestWaker::new(cx));
         }
         is_new
     }
 
     /// Polls the running requests if one was woken. Always clears the flag: while it is set, the
     /// task counts as scheduled and further wake-ups are ignored.
-    fn poll_calls(&self, cx: &Context<'_>) {
-        let was_woken = self.call_waker.borrow().as_ref().is_some_and(CallWaker::take_woken);
-        if self.calls.borrow().running() == 0 {
+    fn poll_requests(&self, cx: &Context<'_>) {
+        let was_woken = self.request_waker.borrow().as_ref().is_some_and(RequestWaker::take_woken);
+        if self.requests.borrow().running() == 0 {
             return;
         }
-        let is_new = self.renew_call_waker(cx);
+        let is_new = self.renew_request_waker(cx);
         if was_woken || is_new {
-            let waker = self.call_waker.borrow();
+            let waker = self.request_waker.borrow();
             let waker = waker.as_ref().expect("just renewed").waker();
-            self.calls.borrow_mut().poll(&mut Context::from_waker(waker));
+            self.requests.borrow_mut().poll(&mut Context::from_waker(waker));
         }
     }
 
     /// Moves the responses that are next in order to the writing half.
-    fn queue_answers(&self) {
-        let Connection { shard, vitals, .. } = &self.connection;
-        let mut calls = self.calls.borrow_mut();
-        while let Some(reply) = calls.pop() {
+    fn queue_responses(&self) {
+        let Connection { shard, deadlines, .. } = &self.connection;
+        let mut requests = self.requests.borrow_mut();
+        while let Some(reply) = requests.pop() {
             self.progress.set(true);
             self.mute(reply.mute);
-            let bytes = self.answers.borrow_mut().push(reply.outcome);
-            if bytes > 0 && vitals.unsent.get() == 0 {
-                vitals.note_taken(Instant::now());
+            let bytes = self.responses.borrow_mut().push(reply.outcome);
+            if bytes > 0 && deadlines.unsent.get() == 0 {
+                deadlines.record_write(Instant::now());
             }
-            vitals.unsent.set(vitals.unsent.get() + bytes);
+            deadlines.unsent.set(deadlines.unsent.get() + bytes);
             shard.counters.unsent_bytes.add(bytes);
         }
-        self.count_calls(calls.running());
+        self.count_requests(requests.running());
     }
 
     fn mute(&self, duration: Duration) {
@@ -374,34 +374,34 @@ where
         }
     }
 
-    fn count_calls(&self, running: usize) {
-        let Connection { shard, vitals, .. } = &self.connection;
+    fn count_requests(&self, running: usize) {
+        let Connection { shard, deadlines, .. } = &self.connection;
         shard.counters.calls_in_flight.add(running);
-        shard.counters.calls_in_flight.subtract(vitals.calls.replace(running));
+        shard.counters.calls_in_flight.subtract(deadlines.requests.replace(running));
     }
 
     fn count_sent(&self, bytes: usize) {
-        let Connection { shard, vitals, .. } = &self.connection;
-        vitals.unsent.set(vitals.unsent.get() - bytes);
+        let Connection { shard, deadlines, .. } = &self.connection;
+        deadlines.unsent.set(deadlines.unsent.get() - bytes);
         shard.counters.unsent_bytes.subtract(bytes);
     }
 
     /// The writing half. Ends the connection.
-    async fn write_answers(&self) -> CloseReason {
-        let Connection { shard, vitals, .. } = &self.connection;
+    async fn write_responses(&self) -> CloseReason {
+        let Connection { shard, deadlines, .. } = &self.connection;
         let mut batch = Vec::new();
         loop {
-            if let Err(reason) = poll_fn(|_| self.poll_answers()).await {
+            if let Err(reason) = poll_fn(|_| self.poll_responses()).await {
                 return reason;
             }
-            let bytes = self.answers.borrow_mut().take_batch(&mut batch);
+            let bytes = self.responses.borrow_mut().take_batch(&mut batch);
             if let Err(error) = self.write(&mut batch).await {
                 return error.into();
             }
             self.count_sent(bytes);
             shard.counters.bytes_out.add(bytes);
-            if vitals.unsent.get() > 0 {
-                vitals.note_taken(Instant::now());
+            if deadlines.unsent.get() > 0 {
+                deadlines.record_write(Instant::now());
                 // The client may read as fast as this writes.
                 yield_if_needed().await;
             }
@@ -412,14 +412,14 @@ where
     /// Writes all of `batch`. If the client stalls, its responses are copied: otherwise each small
     /// slice could pin a whole cache slab for as long as a slow consumer takes.
     async fn write(&self, batch: &mut Vec<Bytes>) -> io::Result<()> {
-        let Connection { vitals, transport, .. } = &self.connection;
+        let Connection { deadlines, transport, .. } = &self.connection;
         let mut is_detached = false;
-        vitals.neglected.set(false);
+        deadlines.stalled.set(false);
         loop {
             let written = {
                 let mut writing = pin!(transport.write_all(batch));
                 poll_fn(|cx| match writing.as_mut().poll(cx) {
-                    Poll::Pending if vitals.neglected.take() => Poll::Ready(None),
+                    Poll::Pending if deadlines.stalled.take() => Poll::Ready(None),
                     polled => polled.map(Some),
                 })
                 .await
@@ -430,22 +430,22 @@ where
             if !std::mem::replace(&mut is_detached, true) {
                 batch.iter_mut().for_each(|part| *part = Bytes::copy_from_slice(part));
             }
-            while self.answers.borrow_mut().detach_next() {
+            while self.responses.borrow_mut().detach_next() {
                 yield_if_needed().await;
             }
         }
     }
 
     /// Ready when there is something to write, or with the reason to close.
-    fn poll_answers(&self) -> Poll<Result<(), CloseReason>> {
-        let answers = self.answers.borrow();
-        if !answers.is_empty() {
+    fn poll_responses(&self) -> Poll<Result<(), CloseReason>> {
+        let responses = self.responses.borrow();
+        if !responses.is_empty() {
             return Poll::Ready(Ok(()));
         }
-        if let Some(reason) = answers.end() {
+        if let Some(reason) = responses.end() {
             return Poll::Ready(Err(CloseReason::Service(reason.clone())));
         }
-        if self.calls.borrow().is_empty()
+        if self.requests.borrow().is_empty()
             && let Some(reason) = self.reading_ended.borrow_mut().take()
         {
             return Poll::Ready(Err(reason));
@@ -456,7 +456,7 @@ where
     fn end(&self, reason: &CloseReason) {
         let Connection { shard, info, transport, .. } = &self.connection;
         self.end_reading();
-        match reason.follows_answers() {
+        match reason.follows_responses() {
             true => transport.end_writing(),
             false => transport.shut_down(),
         }
@@ -470,27 +470,29 @@ where
     }
 
     /// Runs started requests to completion: a disconnect never interrupts their effects.
-    async fn finish_calls(&self) {
-        let Connection { shard, vitals, .. } = &self.connection;
-        drop(self.answers.take());
-        self.count_sent(vitals.unsent.get());
+    async fn finish_requests(&self) {
+        let Connection { shard, deadlines, .. } = &self.connection;
+        drop(self.responses.take());
+        self.count_sent(deadlines.unsent.get());
         poll_fn(|cx| {
-            vitals.set_waker(cx);
-            self.poll_calls(cx);
-            let running = self.calls.borrow().running();
-            self.count_calls(running);
+            deadlines.set_waker(cx);
+            self.poll_requests(cx);
+            let running = self.requests.borrow().running();
+            self.count_requests(running);
             match running == 0 || shard.is_abandoned() {
                 true => Poll::Ready(()),
                 false => Poll::Pending,
             }
         })
         .await;
-        self.count_calls(0);
+        self.count_requests(0);
     }
 
     fn leave(self) {
-        let Line { connection: Connection { shard, service, info, place, .. }, account, .. } = self;
-        drop((account, place));
+        let Session {
+            connection: Connection { shard, service, info, admission, .. }, account, ..
+        } = self;
+        drop((account, admission));
         service.closed(&info);
         shard.leave(info.id);
     }

@@ -19,7 +19,7 @@ use std::{
 
 /// Why a new connection was closed at once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Refusal {
+pub enum Rejection {
     #[error("the node has max.connections = {limit} connections")]
     Node { limit: usize },
     #[error(
@@ -84,7 +84,7 @@ impl ConnectionLimits {
     }
 
     /// Caps connections at the number that there are descriptors for, whatever the other limits.
-    pub fn leave_room(&self, room: usize) {
+    pub fn set_descriptor_capacity(&self, room: usize) {
         self.lock().room = room;
     }
 
@@ -94,23 +94,23 @@ impl ConnectionLimits {
     }
 
     /// Counts a connection from `address` until the returned value is dropped.
-    pub fn admit(self: &Arc<Self>, address: IpAddr) -> Result<Place, Refusal> {
+    pub fn admit(self: &Arc<Self>, address: IpAddr) -> Result<Admission, Rejection> {
         let address = address.to_canonical();
         let mut state = self.lock();
         let limit = state.overrides.get(&address).copied().unwrap_or(state.per_address_max);
         if state.total >= state.per_node_max {
-            return Err(Refusal::Node { limit: state.per_node_max });
+            return Err(Rejection::Node { limit: state.per_node_max });
         }
         if state.total >= state.room {
-            return Err(Refusal::Descriptors { room: state.room });
+            return Err(Rejection::Descriptors { room: state.room });
         }
         if state.by_address.get(&address).copied().unwrap_or(0) >= limit {
-            return Err(Refusal::Address { address, limit });
+            return Err(Rejection::Address { address, limit });
         }
         state.total += 1;
         *state.by_address.entry(address).or_insert(0) += 1;
         drop(state);
-        Ok(Place { limits: Arc::clone(self), address })
+        Ok(Admission { limits: Arc::clone(self), address })
     }
 
     /// How many connections the node has.
@@ -130,12 +130,12 @@ fn canonical(overrides: impl IntoIterator<Item = (IpAddr, usize)>) -> BTreeMap<I
 
 /// One counted connection.
 #[derive(Debug)]
-pub struct Place {
+pub struct Admission {
     limits: Arc<ConnectionLimits>,
     address: IpAddr,
 }
 
-impl Drop for Place {
+impl Drop for Admission {
     fn drop(&mut self) {
         let mut state = self.limits.lock();
         state.total -= 1;
@@ -161,8 +161,8 @@ mod tests {
         let limits = ConnectionLimits::new(10, 2, []);
         let first = limits.admit(ip(1)).expect("first");
         let _second = limits.admit(ip(1)).expect("second");
-        let refusal = Refusal::Address { address: ip(1), limit: 2 };
-        assert_eq!(limits.admit(ip(1)).expect_err("third"), refusal);
+        let rejection = Rejection::Address { address: ip(1), limit: 2 };
+        assert_eq!(limits.admit(ip(1)).expect_err("third"), rejection);
         limits.admit(ip(2)).expect("another address has its own count");
         drop(first);
         limits.admit(ip(1)).expect("the address is below its limit again");
@@ -172,7 +172,7 @@ mod tests {
     fn a_node_at_its_limit_rejects_every_address() {
         let limits = ConnectionLimits::new(2, 2, []);
         let _places = [limits.admit(ip(1)), limits.admit(ip(2))].map(|p| p.expect("admitted"));
-        assert_eq!(limits.admit(ip(3)).expect_err("full"), Refusal::Node { limit: 2 });
+        assert_eq!(limits.admit(ip(3)).expect_err("full"), Rejection::Node { limit: 2 });
         assert_eq!(limits.open(), 2);
     }
 
@@ -192,19 +192,19 @@ mod tests {
         let _second = limits.admit(ip(1)).expect("the limit is higher now");
         assert!(limits.admit(ip(2)).is_err());
         limits.set(1, 9, []);
-        assert_eq!(limits.admit(ip(1)).expect_err("full"), Refusal::Node { limit: 1 });
+        assert_eq!(limits.admit(ip(1)).expect_err("full"), Rejection::Node { limit: 1 });
         assert_eq!(limits.open(), 2);
     }
 
     #[test]
     fn the_descriptor_capacity_caps_every_limit() {
         let limits = ConnectionLimits::new(10, 10, []);
-        limits.leave_room(1);
+        limits.set_descriptor_capacity(1);
         let _place = limits.admit(ip(1)).expect("first");
-        let refusal = Refusal::Descriptors { room: 1 };
-        assert_eq!(limits.admit(ip(1)).expect_err("second"), refusal);
+        let rejection = Rejection::Descriptors { room: 1 };
+        assert_eq!(limits.admit(ip(1)).expect_err("second"), rejection);
         limits.set(20, 20, []);
-        assert_eq!(limits.admit(ip(2)).expect_err("still"), refusal);
+        assert_eq!(limits.admit(ip(2)).expect_err("still"), rejection);
     }
 
     #[test]

@@ -67,12 +67,12 @@ impl FrameSplitter {
         let length = i32::from_be_bytes(*field);
         match usize::try_from(length) {
             Ok(length) if length <= self.frame_bytes_max => Ok(LENGTH_BYTES + length),
-            Ok(length) => Err(self.refusal(*field, length)),
+            Ok(length) => Err(self.oversize_error(*field, length)),
             Err(_) => Err(FrameError::Negative { length }),
         }
     }
 
-    fn refusal(&self, field: [u8; LENGTH_BYTES], length: usize) -> FrameError {
+    fn oversize_error(&self, field: [u8; LENGTH_BYTES], length: usize) -> FrameError {
         const VERBS: [&[u8; LENGTH_BYTES]; 7] =
             [b"GET ", b"POST", b"PUT ", b"HEAD", b"OPTI", b"DELE", b"PRI "];
         match field {
@@ -119,8 +119,8 @@ mod tests {
     fn a_frame_of_the_maximum_size_passes_and_a_larger_one_is_rejected_before_it_arrives() {
         assert_eq!(split(&1000i32.to_be_bytes()), Ok(None));
         assert_eq!(SPLITTER.wanted(&1000i32.to_be_bytes()), Ok(1004));
-        let refusal = FrameError::TooLarge { length: 1001, frame_bytes_max: 1000 };
-        assert_eq!(split(&1001i32.to_be_bytes()), Err(refusal));
+        let oversize_error = FrameError::TooLarge { length: 1001, frame_bytes_max: 1000 };
+        assert_eq!(split(&1001i32.to_be_bytes()), Err(oversize_error));
     }
 
     #[test]

@@ -3,36 +3,36 @@
 //! the crate knows nothing of partitions, topics or groups.
 //!
 //! Bind a [`Server`], start it with a [`Service`], and stop it. The sans-I/O parts (`frame`,
-//! `read_buffer`, `call_queue`, `answers`, `byte_budget`, `vitals`, `accept_rate`,
+//! `read_buffer`, `request_queue`, `responses`, `byte_budget`, `deadlines`, `accept_rate`,
 //! `connection_limits`) have unit tests; `connection` drives them on a socket.
 //!
 //! Source: Kafka's `SocketServer`, `Processor`, `Selector` and `ConnectionQuotas`.
 
 mod accept_rate;
 mod acceptor;
-mod answers;
 mod byte_budget;
-mod call_queue;
-mod call_waker;
 mod close_reason;
 mod connection;
 mod connection_info;
 mod connection_limits;
 mod counters;
+mod deadlines;
 mod frame;
 mod linger;
 mod options;
 mod read_buffer;
+mod request_queue;
+mod request_waker;
+mod responses;
 mod server;
 mod service;
 mod shard_state;
 mod transport;
-mod vitals;
 
-pub use byte_budget::Charge;
+pub use byte_budget::MemoryPermit;
 pub use close_reason::CloseReason;
 pub use connection_info::{ConnectionId, ConnectionInfo};
-pub use connection_limits::{ConnectionLimits, Refusal};
+pub use connection_limits::{ConnectionLimits, Rejection};
 pub use counters::{Count, Counters};
 pub use frame::{FrameError, FrameSplitter};
 pub use options::{Listener, Options};

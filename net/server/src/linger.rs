@@ -13,16 +13,16 @@ use std::{
 use bytes::BytesMut;
 use runtime::{task::yield_if_needed, time::timeout};
 
-use crate::{shard_state::ShardState, transport::Transport, vitals::Vitals};
+use crate::{deadlines::ConnectionDeadlines, shard_state::ShardState, transport::Transport};
 
 /// How long a client that keeps sending has to notice the close.
 const LINGER: Duration = Duration::from_secs(1);
 const READ_BYTES: usize = 4 << 10;
 
 /// Waits for the client to close, then shuts the socket down.
-pub async fn linger(shard: &ShardState, vitals: &Vitals, transport: &Transport) {
+pub async fn linger(shard: &ShardState, deadlines: &ConnectionDeadlines, transport: &Transport) {
     let drain = drain(|into, cx| {
-        vitals.set_waker(cx);
+        deadlines.set_waker(cx);
         match shard.is_abandoned() {
             true => Poll::Ready(Ok(0)),
             false => transport.poll_read(into, cx),
@@ -55,17 +55,17 @@ mod tests {
     #[test]
     fn other_tasks_run_while_a_client_never_stops_sending() {
         block_on(async {
-            let had_turn = Rc::new(Cell::new(false));
-            let other = Rc::clone(&had_turn);
+            let other_ran = Rc::new(Cell::new(false));
+            let other = Rc::clone(&other_ran);
             spawn(Class::Latency, async move { other.set(true) }).detach();
             // Bounded, so that a drain that never yields fails the test instead of hanging it.
             let mut reads = 0..100_000_000;
-            drain(|_, _| match had_turn.get() || reads.next().is_none() {
+            drain(|_, _| match other_ran.get() || reads.next().is_none() {
                 true => Poll::Ready(Ok(0)),
                 false => Poll::Ready(Ok(READ_BYTES)),
             })
             .await;
-            assert!(had_turn.get());
+            assert!(other_ran.get());
         });
     }
 }

@@ -10,14 +10,14 @@ pub struct Options {
     /// Bytes of requests in memory on this shard (`queued.max.request.bytes`); see `byte_budget`.
     pub request_bytes_max: usize,
     /// Maximum concurrent requests per connection, among those that may overlap.
-    pub calls_max: usize,
+    pub in_flight_max: usize,
     /// A connection starts no further request while it has this many bytes of unsent responses.
     pub unsent_bytes_max: usize,
     /// Bytes of unsent responses on this shard. Above it, a connection with unsent responses starts
     /// no requests, and one that reads none of them for `partial_frame_timeout` is closed.
     pub unsent_bytes_shard_max: usize,
     /// A frame must be complete within this time plus one second for each 64 KiB received, or
-    /// sooner if other connections wait for memory (`vitals`).
+    /// sooner if other connections wait for memory (`deadlines`).
     pub partial_frame_timeout: Duration,
     /// A connection without any traffic is closed (`connections.max.idle.ms`).
     pub idle_timeout: Duration,
@@ -39,7 +39,7 @@ impl Default for Options {
         Options {
             frame_bytes_max: 100 << 20,
             request_bytes_max: 256 << 20,
-            calls_max: 64,
+            in_flight_max: 64,
             unsent_bytes_max: 16 << 20,
             unsent_bytes_shard_max: 256 << 20,
             partial_frame_timeout: Duration::from_secs(30),

@@ -67,7 +67,7 @@ impl ReadPool {
     }
 
     /// Reads a few heartbeat-sized requests into a separate allocation.
-    fn poll_read_little(
+    fn poll_read_small(
         read: impl FnOnce(&mut BytesMut) -> Poll<io::Result<usize>>,
     ) -> Poll<io::Result<BytesMut>> {
         let mut room = BytesMut::with_capacity(SMALL_BYTES_MAX);
@@ -80,7 +80,8 @@ impl ReadPool {
             let mut retired = self.retired.borrow_mut();
             let free = |(buffer, _): &mut (BytesMut, usize)| buffer.try_reclaim(capacity);
             if let Some(place) = retired.buffers.iter_mut().position(free) {
-                let (buffer, size) = retired.buffers.remove(place).expect("the index was just found");
+                let (buffer, size) =
+                    retired.buffers.remove(place).expect("the index was just found");
                 retired.bytes -= size;
                 return buffer;
             }
@@ -120,7 +121,7 @@ pub struct ReadBuffer {
 
 impl ReadBuffer {
     /// The bytes received of the partial frame.
-    pub fn begun_bytes(&self) -> usize {
+    pub fn partial_bytes(&self) -> usize {
         self.data.len()
     }
 
@@ -165,9 +166,9 @@ impl ReadBuffer {
     }
 
     /// Releases the memory of an empty buffer.
-    pub fn give_back_if_empty(&mut self, pool: &ReadPool, account: &Account) {
+    pub fn release_if_empty(&mut self, pool: &ReadPool, account: &Account) {
         if self.data.is_empty() {
-            self.give_back(pool, account);
+            self.release(pool, account);
         }
     }
 
@@ -180,8 +181,8 @@ impl ReadBuffer {
     ) -> Poll<io::Result<usize>> {
         if self.own_capacity == 0 {
             assert!(self.data.is_empty(), "grow comes before poll_fill");
-            self.data = ready!(match account.reads_little() {
-                true => ReadPool::poll_read_little(read),
+            self.data = ready!(match account.limits_read_size() {
+                true => ReadPool::poll_read_small(read),
                 false => pool.poll_read_chunk(read),
             })?;
             account.charge(self.data.len());
@@ -198,10 +199,10 @@ impl ReadBuffer {
     pub fn clear(&mut self, pool: &ReadPool, account: &Account) {
         account.release(self.data.len());
         self.data.clear();
-        self.give_back(pool, account);
+        self.release(pool, account);
     }
 
-    fn give_back(&mut self, pool: &ReadPool, account: &Account) {
+    fn release(&mut self, pool: &ReadPool, account: &Account) {
         let buffer = mem::take(&mut self.data);
         pool.retire(buffer, mem::take(&mut self.own_capacity));
         account.release(mem::take(&mut self.slack));
@@ -270,7 +271,7 @@ mod tests {
         pool: &ReadPool,
         account: &Account,
     ) {
-        buffer.give_back_if_empty(pool, account);
+        buffer.release_if_empty(pool, account);
         if let Some(Want::Growth(growth)) = buffer.want(splitter).expect("good frames") {
             buffer.grow(growth, pool, account);
         }
@@ -305,7 +306,7 @@ mod tests {
             }
             let before = account.held();
             make_room(&mut buffer, &splitter, &pool, account);
-            let (held, present) = (account.held(), buffer.begun_bytes());
+            let (held, present) = (account.held(), buffer.partial_bytes());
             let allowed = (present * GROWTH + GROWTH_FLOOR).max(buffer.longest_frame);
             assert!(held <= allowed.max(before), "{held} bytes held for {present} present");
             if fill(&mut buffer, &pool, account, &mut stream) == 0 {

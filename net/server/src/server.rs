@@ -10,11 +10,11 @@ use runtime::{
 
 use crate::{
     acceptor::Acceptor,
-    call_queue::CallSlots,
     connection_info::ConnectionInfo,
     connection_limits::ConnectionLimits,
     counters::Counters,
     options::{Listener, Options},
+    request_queue::RequestSlots,
     service::{Reply, Request, Service},
     shard_state::ShardState,
 };
@@ -82,7 +82,7 @@ impl Server {
         C: Fn(Rc<S>, Rc<ConnectionInfo>, Request) -> F + 'static,
         F: Future<Output = Reply> + 'static,
     {
-        let (start, slots) = (Rc::new(start), CallSlots::new());
+        let (start, slots) = (Rc::new(start), RequestSlots::new());
         let accepting = self.sockets.into_iter().map(|(name, socket, _)| {
             let acceptor = Acceptor {
                 shard: Rc::clone(&self.shard),
@@ -129,10 +129,10 @@ impl RunningServer {
     /// Stops accepting, responds to every completely received request, and closes each connection
     /// after its last response. After `grace_period`, the remaining connections are closed and
     /// their running requests dropped. Returns when no connection is left.
-    pub async fn stop(self, patience: Duration) {
+    pub async fn stop(self, grace_period: Duration) {
         drop(self.accepting);
         self.shard.stop();
-        if timeout(patience, all_closed(&self.shard)).await.is_err() {
+        if timeout(grace_period, all_closed(&self.shard)).await.is_err() {
             self.shard.abandon();
             all_closed(&self.shard).await;
         }
@@ -152,7 +152,7 @@ async fn sweep(shard: Rc<ShardState>) {
         while !shard.has_connections() {
             shard.changed.notified().await;
         }
-        sleep(shard.deadlines.sweep_interval()).await;
+        sleep(shard.timeouts.sweep_interval()).await;
         shard.sweep();
     }
 }

@@ -7,7 +7,7 @@
 //! - a [`Pipelining::Barrier`] starts when all earlier requests have completed, and later ones
 //!   start when it has completed. That is Kafka's rule for all requests;
 //! - consecutive [`Pipelining::Overlap`] requests run concurrently, at most
-//!   [`Options::calls_max`](crate::Options::calls_max) of them;
+//!   [`Options::in_flight_max`](crate::Options::calls_max) of them;
 //! - a started request is polled to completion, even if its client disconnects. Only the end of the
 //!   shutdown grace period cancels requests.
 //!
@@ -20,7 +20,7 @@ use bytes::Bytes;
 use protocol::RequestHeader;
 use runtime::time::Instant;
 
-use crate::{byte_budget::Charge, connection_info::ConnectionInfo};
+use crate::{byte_budget::MemoryPermit, connection_info::ConnectionInfo};
 
 /// Handles the requests of a shard's connections.
 pub trait Service: 'static {
@@ -59,7 +59,7 @@ pub struct Request {
     pub received: Instant,
     /// The request's share of the shard's memory budget, held until it completes. A handler that
     /// waits long should drop the body and shrink this.
-    pub charge: Charge,
+    pub permit: MemoryPermit,
 }
 
 /// The result of handling a request.

@@ -15,10 +15,10 @@ use crate::{
     close_reason::CloseReason,
     connection_info::ConnectionId,
     counters::Counters,
+    deadlines::{ConnectionDeadlines, Pressure, Timeouts},
     frame::FrameSplitter,
     options::Options,
     read_buffer::ReadPool,
-    vitals::{Deadlines, Pressure, Vitals},
 };
 
 /// Maximum log lines about bad input per second; the rest is only counted.
@@ -28,13 +28,13 @@ const LOG_LINES_PER_SECOND: u32 = 10;
 pub struct ShardState {
     pub options: Options,
     pub splitter: FrameSplitter,
-    pub deadlines: Deadlines,
+    pub timeouts: Timeouts,
     pub budget: Rc<ByteBudget>,
     pub pool: ReadPool,
     pub counters: Arc<Counters>,
     /// As configured now; may change while the server runs.
     pub accepts_per_second: Cell<u32>,
-    connections: RefCell<BTreeMap<ConnectionId, Rc<Vitals>>>,
+    connections: RefCell<BTreeMap<ConnectionId, Rc<ConnectionDeadlines>>>,
     next_id: Cell<u64>,
     stopping: Cell<bool>,
     abandoned: Cell<bool>,
@@ -48,7 +48,7 @@ impl ShardState {
         let counters = Arc::<Counters>::default();
         Rc::new(ShardState {
             splitter: FrameSplitter::new(options.frame_bytes_max),
-            deadlines: Deadlines::new(&options),
+            timeouts: Timeouts::new(&options),
             budget: Rc::new(ByteBudget::new(options.request_bytes_max, counters.clone())),
             pool: ReadPool::default(),
             counters,
@@ -64,16 +64,16 @@ impl ShardState {
     }
 
     /// Registers a new connection until `leave` is called.
-    pub fn enter(&self) -> (ConnectionId, Rc<Vitals>) {
+    pub fn enter(&self) -> (ConnectionId, Rc<ConnectionDeadlines>) {
         let id = ConnectionId(self.next_id.replace(self.next_id.get() + 1));
-        let vitals = Rc::new(Vitals::new(Instant::now()));
+        let deadlines = Rc::new(ConnectionDeadlines::new(Instant::now()));
         let mut connections = self.connections.borrow_mut();
-        connections.insert(id, Rc::clone(&vitals));
+        connections.insert(id, Rc::clone(&deadlines));
         self.counters.connections.add(1);
         if connections.len() == 1 {
             self.changed.notify_waiters();
         }
-        (id, vitals)
+        (id, deadlines)
     }
 
     pub fn leave(&self, id: ConnectionId) {
@@ -103,19 +103,19 @@ impl ShardState {
     pub fn stop(&self) {
         self.stopping.set(true);
         self.changed.notify_waiters();
-        self.connections.borrow().values().for_each(|vitals| vitals.wake());
+        self.connections.borrow().values().for_each(|deadlines| deadlines.wake());
     }
 
     /// Ends all connections now.
     pub fn abandon(&self) {
         self.abandoned.set(true);
-        for vitals in self.connections.borrow().values() {
-            vitals.condemn(CloseReason::Abandoned);
+        for deadlines in self.connections.borrow().values() {
+            deadlines.close(CloseReason::Abandoned);
         }
     }
 
     /// Whether unsent responses exceed the shard's limit, so that slow readers are not served.
-    pub fn is_pressed(&self) -> bool {
+    pub fn is_over_unsent_limit(&self) -> bool {
         self.counters.unsent_bytes.get() > self.options.unsent_bytes_shard_max as u64
     }
 
@@ -123,13 +123,15 @@ impl ShardState {
     /// stalled.
     pub fn sweep(&self) {
         let now = Instant::now();
-        let pressure =
-            Pressure { requests: self.budget.is_exhausted(), answers: self.is_pressed() };
-        for vitals in self.connections.borrow().values() {
-            if let Some(reason) = vitals.overdue(now, &self.deadlines, pressure) {
-                vitals.condemn(reason);
+        let pressure = Pressure {
+            requests: self.budget.is_exhausted(),
+            responses: self.is_over_unsent_limit(),
+        };
+        for deadlines in self.connections.borrow().values() {
+            if let Some(reason) = deadlines.overdue(now, &self.timeouts, pressure) {
+                deadlines.close(reason);
             }
-            vitals.look_for_neglect(now, &self.deadlines);
+            deadlines.check_stalled_reader(now, &self.timeouts);
         }
     }
 

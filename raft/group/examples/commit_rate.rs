@@ -129,7 +129,7 @@ async fn measure_core() {
             self.0.set(self.0.get() + 1);
         }
     }
-    let shard = RaftShard::new(RaftOptions::new(ReplicaId(1), 0), Rc::new(MemoryWal::forgetful()));
+    let shard = RaftShard::new(RaftOptions::new(ReplicaId(1), 0), Rc::new(MemoryWal::discarding()));
     let count = Rc::new(Cell::new(0));
     let run = task::spawn(task::Class::Latency, {
         let (shard, count) = (Rc::clone(&shard), Count(Rc::clone(&count)));
@@ -149,7 +149,7 @@ async fn measure_core() {
             truncate(&shard, group);
         }
     }
-    shard.settled().await.unwrap();
+    shard.all_durable().await.unwrap();
     println!(
         "core, in memory: {:.0} entries/s, {} ns CPU/entry ({} delivered)",
         entries as f64 / started.elapsed().as_secs_f64(),
@@ -165,7 +165,7 @@ fn main() {
     runtime::block_on(async move {
         measure_core().await;
         for (groups, clients) in [(1, 1), (1, 64), (16, 64)] {
-            measure("memory", Rc::new(MemoryWal::forgetful()), groups, clients).await;
+            measure("memory", Rc::new(MemoryWal::discarding()), groups, clients).await;
         }
         let Some(dir) = dir else { return };
         for backend in [WriteBackend::IoUring, WriteBackend::CommitThread] {

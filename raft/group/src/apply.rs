@@ -28,7 +28,7 @@ pub struct Committed {
 
 /// A sole voter's [`crate::Durability::Memory`] entry that has reached the page cache. It will be
 /// [`Committed`] unless the operating system crashes first, and may already be applied. For groups
-/// with several voters, see [`Apply::held`].
+/// with several voters, see [`Apply::majority_staged`].
 #[derive(Clone, Debug)]
 pub struct Accepted {
     pub ticket: WindowTicket,
@@ -38,7 +38,7 @@ pub struct Accepted {
 /// All entries up to `index` are durable on `voters` voters; see
 /// [`crate::RaftShard::request_replica_acks`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Copied {
+pub struct Replicated {
     pub raft_group: RaftGroupId,
     pub voters: usize,
     pub index: RaftIndex,
@@ -97,14 +97,14 @@ pub trait Apply {
     /// majority. It can be acknowledged to producers that requested memory durability, but must not
     /// be applied or exposed to readers before its `apply`, which may never happen. Not called if
     /// `apply` comes first.
-    fn held(&mut self, ticket: WindowTicket) {
+    fn majority_staged(&mut self, ticket: WindowTicket) {
         let _ = ticket;
     }
 
     /// Entries have the number of replica acknowledgements requested with
     /// [`crate::RaftShard::request_replica_acks`]. This does not imply that they are committed.
-    fn copied(&mut self, copied: Copied) {
-        let _ = copied;
+    fn replicated(&mut self, replicated: Replicated) {
+        let _ = replicated;
     }
 
     /// A group's leadership changed. Ordered with respect to `apply`.
@@ -153,8 +153,8 @@ impl Transport for NoPeers {
 pub(crate) enum Event {
     Committed(Committed),
     Accepted(Accepted),
-    Held(WindowTicket),
-    Copied(Copied),
+    MajorityStaged(WindowTicket),
+    Replicated(Replicated),
     /// A majority has confirmed this replica's leadership; for
     /// [`crate::RaftShard::confirm_leadership`].
     Confirmed,

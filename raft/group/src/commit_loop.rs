@@ -155,8 +155,8 @@ impl<W: FrameLog> RaftShard<W> {
             match event {
                 Event::Committed(committed) => apply.apply(committed),
                 Event::Accepted(accepted) => apply.accepted(accepted),
-                Event::Held(ticket) => apply.held(ticket),
-                Event::Copied(copied) => apply.copied(copied),
+                Event::MajorityStaged(ticket) => apply.majority_staged(ticket),
+                Event::Replicated(replicated) => apply.replicated(replicated),
                 Event::Confirmed => has_progress = true,
                 Event::Leadership(change) => apply.leadership_changed(change),
                 Event::Membership(change) => apply.membership_changed(change),

@@ -90,8 +90,8 @@ pub enum GroupError {
     #[error("invalid membership for Raft group {0}")]
     BadMembership(RaftGroupId),
     /// A checkpoint was requested beyond the applied index.
-    #[error("Raft group {raft_group} is applied up to {applied}, not up to {asked}")]
-    NotApplied { raft_group: RaftGroupId, asked: RaftIndex, applied: RaftIndex },
+    #[error("Raft group {raft_group} is applied up to {applied}, not up to {requested}")]
+    NotApplied { raft_group: RaftGroupId, requested: RaftIndex, applied: RaftIndex },
     /// A snapshot cannot be installed while this replica leads or campaigns; it is offered again.
     #[error("this replica is not a follower in Raft group {0}")]
     NotFollower(RaftGroupId),

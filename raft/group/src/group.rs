@@ -22,9 +22,9 @@ use storage::wal::{FrameBuilder, WalError, WalPosition};
 use crate::apply::{Event, Leadership, LeadershipChange, Outbox};
 use crate::frame_kind::FrameKind;
 use crate::group_confirmation::Confirmation;
-use crate::group_copies::CopiesWanted;
 use crate::group_log::{GroupLog, LogEntry};
 use crate::group_memory::HeldInMemory;
+use crate::group_replica_acks::ReplicaAckRequests;
 use crate::group_snapshot::Installing;
 use crate::group_state::{HardState, LogStart, Membership, Origin};
 use crate::lost_entries::LostEntries;
@@ -103,7 +103,7 @@ pub(crate) struct Group {
     /// Acknowledged entries that this replica has lost and not fetched again.
     pub(crate) lost: Option<LostEntries>,
     /// Replica acknowledgements beyond the majority that the broker waits for.
-    pub(crate) copies: CopiesWanted,
+    pub(crate) copies: ReplicaAckRequests,
     /// Pending leadership confirmation rounds.
     pub(crate) confirmation: Confirmation,
     /// Back-pressure from in-sync followers, while this replica leads.
@@ -173,7 +173,7 @@ impl Group {
             offer_ticks: 0,
             memory: HeldInMemory::default(),
             lost: None,
-            copies: CopiesWanted::default(),
+            copies: ReplicaAckRequests::default(),
             confirmation: Confirmation::default(),
             lag_limit: None,
             #[cfg(simulation)]
@@ -181,7 +181,7 @@ impl Group {
         };
         group.pin_election_timeout();
         #[cfg(simulation)]
-        group.show_began();
+        group.show_started();
         Ok(group)
     }
 
@@ -361,8 +361,8 @@ impl Group {
         let log = &self.raft.raft_log.store;
         let index = index.0.max(log.start_index());
         if index > self.delivered {
-            let (asked, applied) = (RaftIndex(index), RaftIndex(self.delivered));
-            return Err(GroupError::NotApplied { raft_group: self.id, asked, applied });
+            let (requested, applied) = (RaftIndex(index), RaftIndex(self.delivered));
+            return Err(GroupError::NotApplied { raft_group: self.id, requested, applied });
         }
         let (_, membership) = self.memberships.iter().rfind(|(at, _)| *at <= index).expect("first");
         Ok(GroupCheckpoint {

@@ -40,7 +40,7 @@ impl Group {
 
     /// Requests a round that starts now or later in this term. Returns `None` unless this replica
     /// is the leader and has committed an entry of its term.
-    pub(crate) fn confirm_lead<W: FrameLog>(
+    pub(crate) fn start_confirmation<W: FrameLog>(
         &mut self,
         wal: &W,
         out: &mut Outbox,

@@ -131,7 +131,7 @@ impl Group {
             if !self.membership().has_majority(has) {
                 break;
             }
-            out.events.push(Event::Held(*first));
+            out.events.push(Event::MajorityStaged(*first));
             self.memory.pending.pop_front();
         }
     }

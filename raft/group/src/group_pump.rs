@@ -53,7 +53,7 @@ impl Group {
         self.advance_confirmation(out);
         self.note_leadership(out);
         self.note_lost_entries_restored();
-        self.report_copies(out);
+        self.report_replica_acks(out);
         self.update_lag();
         self.pin_election_timeout();
         #[cfg(simulation)]
@@ -183,7 +183,7 @@ impl Group {
         let mut messages = mem::take(&mut self.raft.msgs);
         self.memory.mark(&mut messages);
         self.stamp_unneeded(&mut messages);
-        self.name_acknowledged(&mut messages);
+        self.add_acknowledged_to_heartbeats(&mut messages);
         let ahead_of_write = self.is_leader() && self.durable.term == self.term();
         let is_early = |message: &Message| match message.get_msg_type() {
             MessageType::MsgHeartbeatResponse => true,

@@ -20,11 +20,11 @@ mod frame_log;
 mod group;
 mod group_checks;
 mod group_confirmation;
-mod group_copies;
 mod group_log;
 mod group_memory;
 mod group_proposals;
 mod group_pump;
+mod group_replica_acks;
 mod group_retention;
 mod group_snapshot;
 mod group_state;
@@ -49,8 +49,8 @@ mod window;
 mod wire;
 
 pub use apply::{
-    Accepted, Apply, Committed, Copied, Leadership, LeadershipChange, MembershipChange, NoPeers,
-    SnapshotOffer, Transport,
+    Accepted, Apply, Committed, Leadership, LeadershipChange, MembershipChange, NoPeers,
+    Replicated, SnapshotOffer, Transport,
 };
 pub use conf_change::{ConfChange, MemberChange};
 pub use error::{GroupError, ProposeError, RecoveryError, StateError, StepError, WindowFull};

@@ -71,7 +71,7 @@ impl LostEntries {
 
 impl Group {
     /// Puts the last entry that each follower acknowledged into its heartbeat.
-    pub(crate) fn name_acknowledged(&self, messages: &mut [Message]) {
+    pub(crate) fn add_acknowledged_to_heartbeats(&self, messages: &mut [Message]) {
         for message in messages {
             if message.get_msg_type() == MessageType::MsgHeartbeat
                 && let Some(progress) = self.raft.prs().get(message.to)
@@ -98,7 +98,7 @@ impl Group {
                 return None;
             }
             Comparison::Lost(lost) => {
-                self.note_lost(lost);
+                self.record_lost(lost);
                 lost.last.1
             }
         };
@@ -121,7 +121,7 @@ impl Group {
         Some(rejection)
     }
 
-    fn note_lost(&mut self, lost: LostEntries) {
+    fn record_lost(&mut self, lost: LostEntries) {
         if self.lost.is_none() {
             tracing::warn!(
                 raft_group = %self.id,

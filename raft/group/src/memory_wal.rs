@@ -1,6 +1,6 @@
 //! An in-memory model of [`storage::wal::Wal`], whose durable prefix is controlled by the test.
 //!
-//! With [`MemoryWal::in_steps`], a write stays in flight until [`MemoryWal::complete_write`] or
+//! With [`MemoryWal::stepped`], a write stays in flight until [`MemoryWal::complete_write`] or
 //! [`MemoryWal::fail_write`]; otherwise it completes when first polled. [`MemoryWal::crash`]
 //! returns what a restarted node would find: all durable frames and any prefix of the rest.
 
@@ -34,7 +34,7 @@ struct State {
     staged: u64,
     can_stage: bool,
     in_flight: Option<u64>,
-    in_steps: bool,
+    stepped: bool,
     keeps_frames: bool,
     failed: Option<WalError>,
     waker: Option<Waker>,
@@ -62,18 +62,18 @@ impl MemoryWal {
     }
 
     /// An empty WAL whose writes each wait for [`MemoryWal::complete_write`].
-    pub fn in_steps() -> MemoryWal {
+    pub fn stepped() -> MemoryWal {
         MemoryWal::with_frames(Vec::new(), true)
     }
 
     /// An empty WAL that completes writes immediately and discards their frames, for benchmarks.
-    pub fn forgetful() -> MemoryWal {
+    pub fn discarding() -> MemoryWal {
         let wal = MemoryWal::new();
         wal.state.borrow_mut().keeps_frames = false;
         wal
     }
 
-    fn with_frames(frames: Vec<MemoryFrame>, in_steps: bool) -> MemoryWal {
+    fn with_frames(frames: Vec<MemoryFrame>, stepped: bool) -> MemoryWal {
         let next = frames.last().map_or(1, |frame| frame.position.sequence + 1);
         MemoryWal {
             state: RefCell::new(State {
@@ -83,7 +83,7 @@ impl MemoryWal {
                 staged: next,
                 can_stage: true,
                 in_flight: None,
-                in_steps,
+                stepped,
                 keeps_frames: true,
                 failed: None,
                 waker: None,
@@ -97,7 +97,7 @@ impl MemoryWal {
         let state = self.state.borrow();
         let durable = state.frames.iter().filter(|f| f.position.sequence < state.durable).count();
         let kept = state.frames.len().min(durable + torn);
-        MemoryWal::with_frames(state.frames[..kept].to_vec(), state.in_steps)
+        MemoryWal::with_frames(state.frames[..kept].to_vec(), state.stepped)
     }
 
     /// The number of frames that are staged but not durable. Passing at least this many to
@@ -116,7 +116,7 @@ impl MemoryWal {
     pub fn lose_tail(&self, frames: usize) -> MemoryWal {
         let state = self.state.borrow();
         let kept = state.frames.len() - frames;
-        MemoryWal::with_frames(state.frames[..kept].to_vec(), state.in_steps)
+        MemoryWal::with_frames(state.frames[..kept].to_vec(), state.stepped)
     }
 
     /// All frames, durable or not, in order.
@@ -203,7 +203,7 @@ impl FrameLog for MemoryWal {
             state.in_flight = Some(state.next);
             state.next
         };
-        if !self.state.borrow().in_steps && self.state.borrow().failed.is_none() {
+        if !self.state.borrow().stepped && self.state.borrow().failed.is_none() {
             self.complete_write();
         }
         poll_fn(|context| {

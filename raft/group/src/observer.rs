@@ -30,9 +30,9 @@ pub trait Observer {
     /// A replica is sending its vote in a term, for itself or for another candidate.
     fn voted(&mut self, at: (RaftGroupId, ReplicaId), term: Term, candidate: ReplicaId);
     /// A replica started, with its recovered term and vote.
-    fn began(&mut self, at: (RaftGroupId, ReplicaId), term: Term, vote: Option<ReplicaId>);
+    fn started(&mut self, at: (RaftGroupId, ReplicaId), term: Term, vote: Option<ReplicaId>);
     /// A message was rejected as one that a correct replica never sends.
-    fn refused(&mut self, at: (RaftGroupId, ReplicaId), reason: &'static str);
+    fn rejected(&mut self, at: (RaftGroupId, ReplicaId), reason: &'static str);
     /// A replica has learned that it lacks entries up to `index`, which it had acknowledged.
     fn lost_entries(&mut self, at: (RaftGroupId, ReplicaId), index: u64) {
         let _ = (at, index);
@@ -101,9 +101,9 @@ impl Group {
         }
     }
 
-    pub(crate) fn show_began(&self) {
+    pub(crate) fn show_started(&self) {
         let (term, vote) = (self.term(), self.durable.vote);
-        notify(|observer| observer.began((self.id, self.replica), term, vote));
+        notify(|observer| observer.started((self.id, self.replica), term, vote));
         let log = &self.raft.raft_log.store;
         let entries: Vec<u64> = (log.start_index() + 1..=log.last_index_known()).collect();
         self.show_appended(&entries);
@@ -116,7 +116,7 @@ impl Group {
 
     pub(crate) fn show_rejected(&self, reason: &'static str) {
         let at = (self.id, self.replica);
-        notify(|observer| observer.refused(at, reason));
+        notify(|observer| observer.rejected(at, reason));
     }
 }
 

@@ -101,7 +101,7 @@ impl RecoveredGroup {
     /// The term jumps ahead, so that terms the other replicas may have used are not reused. If the
     /// broker's data is ahead of the log, up to `applied`, the log restarts after that index: the
     /// data was copied out of band, and new entries must not reuse its indexes.
-    pub fn continue_alone(&mut self, replica: ReplicaId, applied: RaftIndex) {
+    pub fn force_sole_voter(&mut self, replica: ReplicaId, applied: RaftIndex) {
         self.start.membership = Membership::of_voters([replica]);
         let (term, last) = self.last();
         if applied > last {
@@ -133,13 +133,13 @@ pub struct NewestGroups {
     pub groups: Vec<RecoveredGroup>,
     /// Stale copies in other streams. If such a stream stays in use, call
     /// [`crate::RaftShard::forget_copy`] on its shard once the group is durable elsewhere.
-    pub left_over: Vec<(u16, RaftGroupId)>,
+    pub stale_copies: Vec<(u16, RaftGroupId)>,
 }
 
 /// Picks the newest copy of each group.
 pub fn newest_of(recovered: impl IntoIterator<Item = RecoveredGroup>) -> NewestGroups {
     let mut newest = BTreeMap::<RaftGroupId, RecoveredGroup>::new();
-    let mut left_over = Vec::new();
+    let mut stale_copies = Vec::new();
     for group in recovered {
         let id = group.raft_group;
         let loser = match newest.remove(&id) {
@@ -156,9 +156,9 @@ pub fn newest_of(recovered: impl IntoIterator<Item = RecoveredGroup>) -> NewestG
                 other
             }
         };
-        left_over.push((loser.stream, id));
+        stale_copies.push((loser.stream, id));
     }
-    NewestGroups { groups: newest.into_values().collect(), left_over }
+    NewestGroups { groups: newest.into_values().collect(), stale_copies }
 }
 
 impl StreamReplay {
@@ -386,14 +386,14 @@ mod tests {
             generation: 1,
         };
         assert_eq!(group.last_membership().voters, [1, 2, 3, 4].map(ReplicaId));
-        group.continue_alone(ReplicaId(3), RaftIndex(12));
+        group.force_sole_voter(ReplicaId(3), RaftIndex(12));
         assert!(group.last_membership().is_sole_voter(ReplicaId(3)));
         assert_eq!(group.last(), (Term(5), RaftIndex(12)));
         let kinds: Vec<EntryKind> = group.entries().map(|(_, kind, _)| kind).collect();
         assert_eq!(kinds, [EntryKind::Inline, EntryKind::Empty]);
         assert_eq!(group.hard_state.vote, None);
         assert!(group.hard_state.term > Term(5), "terms that others used are skipped");
-        group.continue_alone(ReplicaId(3), RaftIndex(20));
+        group.force_sole_voter(ReplicaId(3), RaftIndex(20));
         assert_eq!(group.last(), (Term(5), RaftIndex(20)), "the data is ahead of the log");
         assert_ne!(group.stream, 0, "the group is rewritten");
     }

@@ -62,7 +62,7 @@ impl<W: FrameLog> RaftShard<W> {
     }
 
     /// Adds a group recovered from a WAL. A group from another stream is rewritten into this
-    /// shard's; once [`RaftShard::settled`] returns, its old stream is no longer needed.
+    /// shard's; once [`RaftShard::all_durable`] returns, its old stream is no longer needed.
     ///
     /// All entries after the log start are applied again: immediately up to the known commit index,
     /// the rest once they are committed again. A sole voter is leader when this returns.
@@ -172,7 +172,7 @@ impl<W: FrameLog> RaftShard<W> {
     }
 
     /// Wakes the tasks waiting for window space, so that they can recheck during a long wait.
-    pub fn wake_who_waits_for_room(&self) {
+    pub fn wake_window_waiters(&self) {
         self.closed.notify_waiters();
     }
 
@@ -235,11 +235,11 @@ impl<W: FrameLog> RaftShard<W> {
 
     /// Requests [`crate::Apply::replicated`] once all entries up to `index` are durable on `voters`
     /// voters, or on all voters if there are fewer. The request is dropped when leadership is lost.
-    pub fn want_copies(&self, raft_group: RaftGroupId, index: RaftIndex, voters: usize) {
+    pub fn request_replica_acks(&self, raft_group: RaftGroupId, index: RaftIndex, voters: usize) {
         let mut state = self.state.borrow_mut();
         // An unknown group never reports.
         let _ = self.step_group(&mut state, raft_group, |group, out, _, _| {
-            group.want_copies(index.0, voters, out);
+            group.request_replica_acks(index.0, voters, out);
             Ok(())
         });
     }
@@ -336,7 +336,7 @@ impl<W: FrameLog> RaftShard<W> {
     }
 
     /// Waits until everything sealed up to now is durable.
-    pub async fn settled(&self) -> Result<(), WalError> {
+    pub async fn all_durable(&self) -> Result<(), WalError> {
         let Some(last) = self.state.borrow().out.last_sealed else {
             return self.failure().map_or(Ok(()), Err);
         };
@@ -373,11 +373,11 @@ impl<W: FrameLog> RaftShard<W> {
     /// Confirms with a majority that this replica was the leader at some point during the call. If
     /// so, it knows every entry that was acknowledged before the call. Returns false if it is not
     /// the leader or not ready.
-    pub async fn leads_now(&self, raft_group: RaftGroupId) -> bool {
+    pub async fn confirm_leadership(&self, raft_group: RaftGroupId) -> bool {
         let requested = {
             let mut state = self.state.borrow_mut();
             self.step_group(&mut state, raft_group, |group, out, _, wal| {
-                group.confirm_lead(wal, out)
+                group.start_confirmation(wal, out)
             })
         };
         let Ok(Some((term, round))) = requested else { return false };

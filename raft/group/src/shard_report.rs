@@ -21,7 +21,7 @@ pub struct GroupStatus {
     pub raft_group: RaftGroupId,
     pub leadership: LeadershipChange,
     /// This replica is transferring leadership, and rejects proposals meanwhile.
-    pub hands_over: bool,
+    pub is_transferring: bool,
     pub term: Term,
     pub membership: Membership,
     /// The index just before the first entry in memory.
@@ -62,7 +62,7 @@ impl GroupStatus {
         GroupStatus {
             raft_group: group.id,
             leadership: group.leadership,
-            hands_over: group.raft.lead_transferee.is_some(),
+            is_transferring: group.raft.lead_transferee.is_some(),
             term: group.term(),
             membership: group.membership().clone(),
             log_start: RaftIndex(log.store.start_index()),

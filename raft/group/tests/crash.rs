@@ -230,7 +230,7 @@ fn a_checkpoint_releases_memory_and_frames() {
     let ahead = BTreeMap::from([(GROUP, RaftIndex(99))]);
     assert!(matches!(
         node.shard.checkpoint(&ahead),
-        Err(GroupError::NotApplied { asked: RaftIndex(99), applied: RaftIndex(12), .. })
+        Err(GroupError::NotApplied { requested: RaftIndex(99), applied: RaftIndex(12), .. })
     ));
     node.shard.checkpointed(&checkpoint);
     assert_eq!(node.shard.stats().log_bytes, 3 * 4096);

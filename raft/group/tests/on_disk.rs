@@ -110,7 +110,7 @@ fn run_on_disk(backend: WriteBackend) {
                 written.get_mut(&group).unwrap().push(bytes);
                 if n % 3 == 0 {
                     node.shard.window_closed().await;
-                    node.shard.settled().await.unwrap();
+                    node.shard.all_durable().await.unwrap();
                     task::yield_now().await;
                 }
             }
@@ -151,7 +151,7 @@ fn run_on_disk(backend: WriteBackend) {
         for group in newest_of(replay.finish().unwrap()).groups {
             node.shard.add_group(group).unwrap();
         }
-        node.shard.settled().await.unwrap();
+        node.shard.all_durable().await.unwrap();
         node.shard.stop();
         node.run.await;
         let node = start(&dirs[1], 1, backend, None).await;

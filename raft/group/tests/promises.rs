@@ -5,10 +5,10 @@ use crate::node::*;
 use raft_group::*;
 
 /// The voter counts that were reported for the entry at `index`.
-fn copied(cluster: &mut Cluster, replica: u64, index: RaftIndex) -> Vec<usize> {
+fn replicated(cluster: &mut Cluster, replica: u64, index: RaftIndex) -> Vec<usize> {
     let heard = cluster.at(replica).heard.borrow();
-    let copied = heard.copied.iter().filter(|copied| copied.index >= index);
-    copied.map(|copied| copied.voters).collect()
+    let replicated = heard.replicated.iter().filter(|replicated| replicated.index >= index);
+    replicated.map(|replicated| replicated.voters).collect()
 }
 
 fn last_index(cluster: &mut Cluster, replica: u64) -> RaftIndex {
@@ -23,16 +23,16 @@ fn a_leader_reports_when_every_voter_has_an_entry_and_not_before() {
     cluster.at(1).append("a");
     cluster.settle();
     let index = last_index(&mut cluster, 1);
-    cluster.at(1).shard.want_copies(GROUP, index, 3);
+    cluster.at(1).shard.request_replica_acks(GROUP, index, 3);
     cluster.settle();
     assert_eq!(cluster.at(1).applied_text(), ["a"], "it is committed");
-    assert_eq!(copied(&mut cluster, 1, index), [0; 0], "and one voter lacks it");
+    assert_eq!(replicated(&mut cluster, 1, index), [0; 0], "and one voter lacks it");
     cluster.cut[2] = false;
-    while copied(&mut cluster, 1, index).is_empty() {
+    while replicated(&mut cluster, 1, index).is_empty() {
         cluster.tick();
         cluster.settle();
     }
-    assert_eq!(copied(&mut cluster, 1, index), [3]);
+    assert_eq!(replicated(&mut cluster, 1, index), [3]);
 }
 
 #[test]
@@ -44,16 +44,16 @@ fn each_voter_count_is_reported_separately_and_immediately_if_already_met() {
     cluster.settle();
     let index = last_index(&mut cluster, 1);
     for voters in [4, 5, 9] {
-        cluster.at(1).shard.want_copies(GROUP, index, voters);
+        cluster.at(1).shard.request_replica_acks(GROUP, index, voters);
     }
     cluster.settle();
-    assert_eq!(copied(&mut cluster, 1, index), [4]);
+    assert_eq!(replicated(&mut cluster, 1, index), [4]);
     cluster.cut[4] = false;
-    while copied(&mut cluster, 1, index).len() < 3 {
+    while replicated(&mut cluster, 1, index).len() < 3 {
         cluster.tick();
         cluster.settle();
     }
-    assert_eq!(copied(&mut cluster, 1, index)[1..], [5, 9], "9 means all voters");
+    assert_eq!(replicated(&mut cluster, 1, index)[1..], [5, 9], "9 means all voters");
 }
 
 #[test]
@@ -61,9 +61,9 @@ fn a_follower_reports_no_replica_acknowledgements() {
     let mut cluster = Cluster::new(3, 1);
     cluster.elect(1);
     let index = last_index(&mut cluster, 2);
-    cluster.at(2).shard.want_copies(GROUP, index, 3);
+    cluster.at(2).shard.request_replica_acks(GROUP, index, 3);
     cluster.settle();
-    assert_eq!(copied(&mut cluster, 2, index), [0; 0]);
+    assert_eq!(replicated(&mut cluster, 2, index), [0; 0]);
 }
 
 #[test]
@@ -71,12 +71,12 @@ fn leadership_is_confirmed_after_a_round_but_not_on_a_partitioned_leader() {
     let mut cluster = Cluster::new(3, 1);
     cluster.elect(1);
     let shard = cluster.at(1).shard.clone();
-    let mut connected = Box::pin(shard.leads_now(GROUP));
+    let mut connected = Box::pin(shard.confirm_leadership(GROUP));
     assert_eq!(poll_while_woken(connected.as_mut()), None, "no follower has responded yet");
     cluster.settle();
     assert_eq!(poll_while_woken(connected.as_mut()), Some(true));
     cluster.cut[0] = true;
-    let mut cut_off = Box::pin(shard.leads_now(GROUP));
+    let mut cut_off = Box::pin(shard.confirm_leadership(GROUP));
     let leads = loop {
         match poll_while_woken(cut_off.as_mut()) {
             Some(leads) => break leads,
@@ -91,7 +91,7 @@ fn leadership_is_confirmed_after_a_round_but_not_on_a_partitioned_leader() {
 fn a_sole_voter_confirms_its_leadership_immediately() {
     let node = Node::ready();
     for _ in 0..2 {
-        let mut leads = Box::pin(node.shard.leads_now(GROUP));
+        let mut leads = Box::pin(node.shard.confirm_leadership(GROUP));
         assert_eq!(poll_while_woken(leads.as_mut()), Some(true));
     }
 }
@@ -101,7 +101,7 @@ fn responses_that_predate_a_request_do_not_confirm_it() {
     let mut cluster = Cluster::new(3, 1);
     cluster.elect(1);
     let shard = cluster.at(1).shard.clone();
-    let mut first = Box::pin(shard.leads_now(GROUP));
+    let mut first = Box::pin(shard.confirm_leadership(GROUP));
     assert_eq!(poll_while_woken(first.as_mut()), None);
     cluster.run(1);
     while let Some(to_follower) = cluster.network.iter().position(|message| message.to != 1) {
@@ -109,7 +109,7 @@ fn responses_that_predate_a_request_do_not_confirm_it() {
     }
     let responses = cluster.network.len();
     assert!(responses >= 2);
-    let mut second = Box::pin(shard.leads_now(GROUP));
+    let mut second = Box::pin(shard.confirm_leadership(GROUP));
     assert_eq!(poll_while_woken(second.as_mut()), None);
     (0..responses).for_each(|_| cluster.deliver(0));
     assert_eq!(poll_while_woken(first.as_mut()), Some(true));

@@ -21,15 +21,15 @@ fn a_group_moves_with_all_its_entries() {
         old.finish();
     }
     let old = old.wal.crash(0);
-    let mut new = Node::with(on_stream(1), MemoryWal::in_steps());
+    let mut new = Node::with(on_stream(1), MemoryWal::stepped());
     for group in all(&[(0, &old)]).groups {
         new.shard.add_group(group).unwrap();
     }
     let shard = std::rc::Rc::clone(&new.shard);
-    let mut settled = std::pin::pin!(shard.settled());
-    assert!(poll_while_woken(settled.as_mut()).is_none());
+    let mut all_durable = std::pin::pin!(shard.all_durable());
+    assert!(poll_while_woken(all_durable.as_mut()).is_none());
     new.finish();
-    assert!(matches!(poll_while_woken(settled.as_mut()), Some(Ok(()))));
+    assert!(matches!(poll_while_woken(all_durable.as_mut()), Some(Ok(()))));
     assert_eq!(new.applied_text(), ["a", "b"]);
     new.append("c");
     new.finish();
@@ -49,7 +49,7 @@ fn an_interrupted_move_leaves_the_old_stream_authoritative() {
         old.finish();
     }
     let old_wal = old.wal.crash(0);
-    let mut new = Node::with(on_stream(1), MemoryWal::in_steps());
+    let mut new = Node::with(on_stream(1), MemoryWal::stepped());
     for group in all(&[(0, &old_wal)]).groups {
         new.shard.add_group(group).unwrap();
     }
@@ -62,7 +62,7 @@ fn an_interrupted_move_leaves_the_old_stream_authoritative() {
         // After five frames (origin, empty, a, b, c), the new copy is complete and valid.
         let from_new = found.groups[0].stream == 1;
         assert!(torn >= 5 || !from_new, "{torn} frames");
-        assert_eq!(found.left_over.len(), usize::from(torn >= 5), "{torn} frames");
+        assert_eq!(found.stale_copies.len(), usize::from(torn >= 5), "{torn} frames");
         let mut retried = Node::with(on_stream(1), new_wal);
         for group in found.groups {
             retried.shard.add_group(group).unwrap();
@@ -79,7 +79,7 @@ fn an_interrupted_move_leaves_the_old_stream_authoritative() {
 fn many_streams_become_two_and_two_become_many() {
     let mut wals = Vec::new();
     for stream in 0..4u16 {
-        let mut node = Node::with(on_stream(stream), MemoryWal::in_steps());
+        let mut node = Node::with(on_stream(stream), MemoryWal::stepped());
         for n in 0..3 {
             let group = RaftGroupId(u64::from(stream) * 10 + n);
             node.shard.create_group(group, Membership::of_voters([ME])).unwrap();
@@ -93,11 +93,11 @@ fn many_streams_become_two_and_two_become_many() {
         let refs: Vec<_> = wals.iter().map(|(stream, wal)| (*stream, wal)).collect();
         let found = all(&refs);
         assert_eq!(found.groups.len(), 12);
-        assert_eq!(found.left_over, []);
+        assert_eq!(found.stale_copies, []);
         let mut nodes: Vec<_> = (0..shards)
             .map(|stream| {
                 let wal = wals.iter().find(|(s, _)| *s == stream).map(|(_, wal)| wal.crash(0));
-                Node::with(on_stream(stream), wal.unwrap_or_else(MemoryWal::in_steps))
+                Node::with(on_stream(stream), wal.unwrap_or_else(MemoryWal::stepped))
             })
             .collect();
         let mut moved = Vec::new();
@@ -130,7 +130,7 @@ fn many_streams_become_two_and_two_become_many() {
 fn random_moves_and_crashes_lose_nothing() {
     for seed in 0..100 {
         let mut random = Random::new(seed);
-        let mut wals = [MemoryWal::in_steps(), MemoryWal::in_steps()];
+        let mut wals = [MemoryWal::stepped(), MemoryWal::stepped()];
         let mut written = Vec::new();
         let mut created = false;
         for incarnation in 0..12 {
@@ -143,16 +143,16 @@ fn random_moves_and_crashes_lose_nothing() {
                 nodes[home].finish();
                 created = true;
             }
-            let mut left_over = found.left_over;
+            let mut stale_copies = found.stale_copies;
             for group in found.groups {
                 if usize::from(group.stream) != home {
-                    left_over.push((group.stream, GROUP));
+                    stale_copies.push((group.stream, GROUP));
                 }
                 nodes[home].shard.add_group(group).unwrap();
             }
             if random.below(4) > 0 {
                 nodes[home].finish();
-                for (stream, group) in left_over {
+                for (stream, group) in stale_copies {
                     if usize::from(stream) != home {
                         nodes[usize::from(stream)].shard.forget_copy(group).unwrap();
                     }
@@ -183,13 +183,13 @@ fn random_moves_and_crashes_lose_nothing() {
 /// One of three replicas receives `last` on stream 0, moves to stream 1 and receives `then`. It
 /// crashes before the old copy is marked as removed.
 fn moved(last: Message, then: Message) -> RecoveredGroup {
-    let mut old = Node::with(on_stream(0), MemoryWal::in_steps());
+    let mut old = Node::with(on_stream(0), MemoryWal::stepped());
     let voters = Membership::of_voters([1, 2, 3].map(ReplicaId));
     old.shard.create_group(GROUP, voters).unwrap();
     old.shard.step(GROUP, last).unwrap();
     old.finish();
     let old = old.wal.crash(0);
-    let mut new = Node::with(on_stream(1), MemoryWal::in_steps());
+    let mut new = Node::with(on_stream(1), MemoryWal::stepped());
     for group in all(&[(0, &old)]).groups {
         new.shard.add_group(group).unwrap();
     }

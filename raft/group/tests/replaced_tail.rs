@@ -7,7 +7,7 @@ use raft_group::*;
 
 /// One of three replicas, which has written the uncommitted `tail` from the leader of term 2.
 fn with_tail(tail: &[(u64, &str)]) -> Node {
-    let mut node = Node::with(options(ME.0, 0), MemoryWal::in_steps());
+    let mut node = Node::with(options(ME.0, 0), MemoryWal::stepped());
     let voters = Membership::of_voters([1, 2, 3].map(ReplicaId));
     node.shard.create_group(GROUP, voters).unwrap();
     node.shard.step(GROUP, append((2, 2), (1, 1), tail, 1)).unwrap();

@@ -13,7 +13,7 @@ fn with_all_in_sync() -> Cluster {
     let mut cluster = Cluster::new(3, 1);
     // The leader keeps next to nothing for followers that are not in sync.
     let options = RaftOptions { peer_log_bytes_max: 1, ..options(1, 1) };
-    *cluster.at(1) = Node::with(options, MemoryWal::in_steps());
+    *cluster.at(1) = Node::with(options, MemoryWal::stepped());
     let voters = Membership::of_voters([1, 2, 3].map(ReplicaId));
     cluster.at(1).shard.create_group(GROUP, voters).unwrap();
     cluster.elect(1);

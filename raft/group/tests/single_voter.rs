@@ -136,7 +136,7 @@ fn a_full_window_and_a_full_queue_hold_the_caller_back_until_there_is_room() {
     let mut options = RaftOptions::new(ME, 0);
     options.window_bytes_max = 100;
     options.queued_bytes_max = 150;
-    let mut node = Node::with(options, MemoryWal::in_steps());
+    let mut node = Node::with(options, MemoryWal::stepped());
     node.shard.create_group(GROUP, Membership::of_voters([ME])).unwrap();
     node.finish();
     node.append(&"a".repeat(80));
@@ -194,12 +194,12 @@ fn after_a_failed_write_nothing_is_applied_accepted_or_proposed() {
             node.append("waiting");
         }
         let shard = std::rc::Rc::clone(&node.shard);
-        let mut settled = pin!(shard.settled());
-        assert!(poll_while_woken(settled.as_mut()).is_none());
+        let mut all_durable = pin!(shard.all_durable());
+        assert!(poll_while_woken(all_durable.as_mut()).is_none());
         node.wal.fail_write();
         node.run();
         assert!(matches!(node.result, Some(Err(_))), "{:?}", node.result);
-        assert!(matches!(poll_while_woken(settled.as_mut()), Some(Err(_))));
+        assert!(matches!(poll_while_woken(all_durable.as_mut()), Some(Err(_))));
         assert_eq!(node.heard.borrow().lines.len(), before);
         let rejected = node.shard.open_window(GROUP, Durability::Disk).err();
         assert_eq!(rejected, Some(ProposeError::Stopped));

@@ -14,7 +14,7 @@ fn three() -> Membership {
 fn with_little_room_on(replica: u64) -> Cluster {
     let mut cluster = Cluster::new(3, 1);
     let options = RaftOptions { queued_bytes_max: QUEUED_BYTES_MAX, ..options(replica, 1) };
-    *cluster.at(replica) = Node::with(options, MemoryWal::in_steps());
+    *cluster.at(replica) = Node::with(options, MemoryWal::stepped());
     cluster.at(replica).shard.create_group(GROUP, three()).unwrap();
     cluster.elect(1);
     cluster
@@ -107,7 +107,7 @@ fn a_leader_whose_disk_stalls_keeps_room_for_urgent_entries() {
 fn a_busy_leader_leaves_room_for_other_groups() {
     let (busy, quiet, own) = (GROUP, RaftGroupId(8), RaftGroupId(9));
     let options = RaftOptions { queued_bytes_max: QUEUED_BYTES_MAX, ..RaftOptions::new(ME, 0) };
-    let mut node = Node::with(options, MemoryWal::in_steps());
+    let mut node = Node::with(options, MemoryWal::stepped());
     for (group, members) in [(busy, three()), (quiet, three()), (own, Membership::of_voters([ME]))]
     {
         node.shard.create_group(group, members).unwrap();

@@ -157,7 +157,7 @@ fn membership_changes_only_after_its_commit_index_is_durable() {
     cluster.at(1).append("a");
     cluster.settle();
     // The second replica starts from the creation of the group and follows its log.
-    let second = Node::with(options(2, 1), MemoryWal::in_steps());
+    let second = Node::with(options(2, 1), MemoryWal::stepped());
     second.shard.create_group(GROUP, Membership::of_voters([ReplicaId(1)])).unwrap();
     cluster.nodes.push(second);
     cluster.cut.push(false);
@@ -192,7 +192,7 @@ fn membership_changes_only_after_its_commit_index_is_durable() {
     assert_eq!(cluster.at(2).shard.status(GROUP).unwrap().membership.voters.len(), 2);
 
     // Two changes at once go through a joint configuration, which is left automatically.
-    let third = Node::with(options(3, 1), MemoryWal::in_steps());
+    let third = Node::with(options(3, 1), MemoryWal::stepped());
     third.shard.create_group(GROUP, Membership::of_voters([ReplicaId(1)])).unwrap();
     cluster.nodes.push(third);
     cluster.cut.push(false);
@@ -226,7 +226,7 @@ fn released_payloads_are_never_sent_to_a_new_member() {
     let applied = cluster.at(1).shard.status(GROUP).unwrap().delivered;
     cluster.at(1).shard.release_payloads(GROUP, applied);
     assert!(cluster.at(1).shard.entry(GROUP, applied).is_none());
-    let second = Node::with(options(2, 1), MemoryWal::in_steps());
+    let second = Node::with(options(2, 1), MemoryWal::stepped());
     second.shard.create_group(GROUP, Membership::of_voters([ReplicaId(1)])).unwrap();
     cluster.nodes.push(second);
     cluster.cut.push(false);

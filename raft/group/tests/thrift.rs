@@ -78,7 +78,7 @@ fn entries_appended_during_a_snapshot_copy_are_retained() {
     let mut cluster = led_by_one();
     let before = commit(&mut cluster, "a");
     cluster.at(1).shard.release_payloads(GROUP, before);
-    let learner = Node::with(options(4, 1), MemoryWal::in_steps());
+    let learner = Node::with(options(4, 1), MemoryWal::stepped());
     learner.shard.create_group(GROUP, Membership::of_voters((1..=3).map(ReplicaId))).unwrap();
     cluster.nodes.push(learner);
     cluster.cut.push(false);

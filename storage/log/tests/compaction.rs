@@ -235,8 +235,8 @@ fn a_corrupt_swap_file_loses_only_the_corrupt_records() {
         let starts = batch_starts(&image[&name]);
         let (second, last) = (starts[1], *starts.last().unwrap());
         assert!(starts.len() > 2, "{starts:?}");
-        type Damage = Box<dyn Fn(&mut Vec<u8>)>;
-        let damages: [(&str, Damage); 6] = [
+        type Corruption = Box<dyn Fn(&mut Vec<u8>)>;
+        let corruptions: [(&str, Corruption); 6] = [
             ("a length", Box::new(move |bytes| bytes[second + 9] ^= 0x40)),
             ("the last length", Box::new(move |bytes| bytes[last + 9] ^= 0x40)),
             ("an offset, far away", Box::new(move |bytes| bytes[second] ^= 0x40)),
@@ -244,10 +244,10 @@ fn a_corrupt_swap_file_loses_only_the_corrupt_records() {
             ("truncated between batches", Box::new(move |bytes| bytes.truncate(last))),
             ("truncated to nothing", Box::new(|bytes| bytes.clear())),
         ];
-        for (number, (what, damage)) in damages.iter().enumerate() {
+        for (number, (what, corruption)) in corruptions.iter().enumerate() {
             let dir = scratch.path().join(format!("corrupt-{number}"));
             let mut image = image.clone();
-            damage(image.get_mut(&name).unwrap());
+            corruption(image.get_mut(&name).unwrap());
             put_image(&dir, &image).await;
             let log = open(&dir, state);
             log.append(&[], &[]).await.unwrap_or_else(|error| panic!("{what}: {error}"));

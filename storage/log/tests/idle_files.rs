@@ -63,7 +63,7 @@ fn a_log_whose_directory_was_removed_while_idle_recovers_after_a_recheck() {
         runtime::fs::remove_dir_all(&dir).await.expect("data exists");
         let next = batch(1, &[NOW], 200, Codec::None);
         log.append(std::slice::from_ref(&next), &[]).await.expect_err("there is no directory");
-        log.doubt_files();
+        log.recheck_files();
         write(&log, 1).await;
         assert_eq!(log.read(everything(1)).await.expect("data exists").bytes, next);
         let lost = log.read(everything(0)).await;

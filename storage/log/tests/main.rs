@@ -1,16 +1,16 @@
 //! Integration tests of `storage`, in one binary: each further binary costs a link step.
 
-mod began_anew;
 mod compacted;
 mod compaction;
-mod compaction_damage;
-mod damaged;
+mod compaction_corruption;
+mod corruption;
 mod idle_files;
 mod kafka_files;
 mod log_model;
 mod misread_length;
 mod model;
 mod repair;
+mod reset;
 mod scratch;
 mod scrub;
 #[cfg(simulation)]

@@ -65,20 +65,20 @@ fn no_reader_gets_or_skips_a_batch_with_a_wrong_base_offset_length_or_content() 
     runtime::block_on(async {
         let scratch = Scratch::new();
         let dir = scratch.path().join("t-0");
-        let (model, state, sound) = written(&dir, 10).await;
+        let (model, state, intact) = written(&dir, 10).await;
         let of_base_offset = [(0, 128), (3, 1), (7, 1), (7, 2), (7, 4), (7, 8), (7, 16)];
         let others = [(11, 1), (layout::MAGIC, 1), (26, 1), (layout::BATCH_OVERHEAD + 20, 1)];
         let mut position = 0;
         for batch in &model.batches {
             for (byte, bit) in of_base_offset.into_iter().chain(others) {
-                let mut image = sound.clone();
+                let mut image = intact.clone();
                 image.get_mut(FIRST).unwrap()[position + byte] ^= bit;
                 let log = reopen(&dir, &image, state).await;
                 for (offset, bytes_max) in (0..model.end_offset).flat_map(|at| [(at, 1), (at, 700)])
                 {
                     let failed = read_on(&log, &model, offset, bytes_max).await;
                     assert!(failed.is_some() || offset >= batch.next_offset());
-                    assert!(failed.is_none_or(|error| error.damaged_segment() == Some(0)));
+                    assert!(failed.is_none_or(|error| error.corrupt_segment() == Some(0)));
                 }
             }
             position += batch.bytes.len();
@@ -89,22 +89,22 @@ fn no_reader_gets_or_skips_a_batch_with_a_wrong_base_offset_length_or_content() 
 #[test]
 fn a_repaired_closed_or_active_segment_equals_the_original() {
     runtime::block_on(async {
-        type Damage = fn(&mut Vec<u8>);
-        let damages: [Damage; 3] =
+        type Corruption = fn(&mut Vec<u8>);
+        let corruptions: [Corruption; 3] =
             [|it| it[700] ^= 1, |it| it[512..1024].fill(0), |it| it.truncate(600)];
-        for (damage, batches) in damages.into_iter().flat_map(|it| [(it, 10), (it, 40)]) {
+        for (corruption, batches) in corruptions.into_iter().flat_map(|it| [(it, 10), (it, 40)]) {
             let scratch = Scratch::new();
             let dir = scratch.path().join("t-0");
-            let (mut model, state, sound) = written(&dir, batches).await;
-            let mut image = sound.clone();
-            damage(image.get_mut(FIRST).unwrap());
+            let (mut model, state, intact) = written(&dir, batches).await;
+            let mut image = intact.clone();
+            corruption(image.get_mut(FIRST).unwrap());
             let log = reopen(&dir, &image, state).await;
-            let damaged = read_on(&log, &model, 0, 700).await.unwrap().damaged_segment().unwrap();
-            let state = repair(&log, damaged, |offsets| piece(&model, offsets)).await.unwrap();
+            let corrupted = read_on(&log, &model, 0, 700).await.unwrap().corrupt_segment().unwrap();
+            let state = repair(&log, corrupted, |offsets| piece(&model, offsets)).await.unwrap();
             check(&log, &model).await;
             let repaired = take_image(&dir).await;
             for name in [FIRST, "00000000000000000000.index"] {
-                assert_eq!(repaired[name], sound[name], "{name}");
+                assert_eq!(repaired[name], intact[name], "{name}");
             }
             // Reopens from a checkpoint taken before the repair.
             let log = open(&store(), &dir, small(), state);
@@ -158,9 +158,9 @@ fn repair_of_a_compacted_log_rewrites_all_closed_segments_and_the_corrupt_one_la
         image.get_mut(FIRST).unwrap()[700] ^= 1;
         let log = reopen(&dir, &image, state).await;
         log.set_config(Rc::new(LogConfig { compact: true, ..small() }));
-        let behind = log.compact(NOW, i64::MAX, 1 << 20).await.unwrap();
-        assert!(behind.bytes_after < behind.bytes_before);
-        assert_eq!(log.damaged_segment(), Some(0));
+        let later = log.compact(NOW, i64::MAX, 1 << 20).await.unwrap();
+        assert!(later.bytes_after < later.bytes_before);
+        assert_eq!(log.corrupt_segment(), Some(0));
 
         let mut ends = Vec::new();
         let source = |offsets: Range<i64>| {
@@ -169,7 +169,7 @@ fn repair_of_a_compacted_log_rewrites_all_closed_segments_and_the_corrupt_one_la
         };
         let state = repair(&log, 0, source).await.unwrap();
         assert_eq!(ends.last(), ends.iter().min());
-        assert_eq!((log.damaged_segment(), state.cleaned_offset), (None, 0));
+        assert_eq!((log.corrupt_segment(), state.cleaned_offset), (None, 0));
         check(&log, &model).await;
 
         log.compact(NOW, i64::MAX, 1 << 20).await.unwrap();
@@ -183,12 +183,12 @@ fn repair_of_a_compacted_log_rewrites_all_closed_segments_and_the_corrupt_one_la
 /// A replica that has lost the files of these segments, counted from the oldest.
 async fn replica_without(
     dir: &Path,
-    sound: &Image,
+    intact: &Image,
     state: LogState,
     gone: Range<usize>,
 ) -> Rc<Log> {
-    let bases: Vec<&str> = sound.keys().filter_map(|name| name.strip_suffix(".log")).collect();
-    let mut image = sound.clone();
+    let bases: Vec<&str> = intact.keys().filter_map(|name| name.strip_suffix(".log")).collect();
+    let mut image = intact.clone();
     image.retain(|name, _| !bases[gone.clone()].iter().any(|base| name.starts_with(base)));
     put_image(dir, &image).await;
     open_replica(dir, state)
@@ -204,13 +204,13 @@ fn missing_segments_are_not_skipped_and_are_restored_unchanged() {
         for gone in [0..1, 0..3, 1..3] {
             let scratch = Scratch::new();
             let dir = scratch.path().join("t-0");
-            let (model, state, sound) = written(&dir, 90).await;
-            let log = replica_without(&dir, &sound, state, gone).await;
-            assert_eq!(read_on(&log, &model, 0, 700).await.unwrap().damaged_segment(), Some(0));
+            let (model, state, intact) = written(&dir, 90).await;
+            let log = replica_without(&dir, &intact, state, gone).await;
+            assert_eq!(read_on(&log, &model, 0, 700).await.unwrap().corrupt_segment(), Some(0));
             repair(&log, 0, |offsets| piece(&model, offsets)).await.unwrap();
             check(&log, &model).await;
             let repaired = take_image(&dir).await;
-            for (name, bytes) in sound.iter().filter(|(name, _)| name.ends_with(".log")) {
+            for (name, bytes) in intact.iter().filter(|(name, _)| name.ends_with(".log")) {
                 assert_eq!(repaired.get(name), Some(bytes), "{name}");
             }
         }
@@ -222,21 +222,21 @@ fn a_multi_segment_repair_resumes_after_a_restart_and_timestamp_lookups_fail_unt
     runtime::block_on(async {
         let scratch = Scratch::new();
         let dir = scratch.path().join("t-0");
-        let (mut model, state, sound) = written(&dir, 90).await;
+        let (mut model, state, intact) = written(&dir, 90).await;
         // within a batch
         model.log_start_offset = 4;
         let state = LogState { log_start_offset: 4, ..state };
-        let log = replica_without(&dir, &sound, state, 0..3).await;
-        assert_eq!(log.offset_for_timestamp(5).await.unwrap_err().damaged_segment(), Some(0));
+        let log = replica_without(&dir, &intact, state, 0..3).await;
+        assert_eq!(log.offset_for_timestamp(5).await.unwrap_err().corrupt_segment(), Some(0));
         let half = |offsets: Range<i64>| piece(&model, offsets.start..offsets.end / 2);
         repair(&log, 0, half).await.unwrap_err();
 
         let log = open_replica(&dir, state);
         log.retain(0).await.unwrap();
-        let rest = log.damaged_segment().expect("detected without a read");
+        let rest = log.corrupt_segment().expect("detected without a read");
         assert!(rest > 4);
         repair(&log, rest, |offsets| piece(&model, offsets)).await.unwrap();
-        assert_eq!(log.damaged_segment(), None);
+        assert_eq!(log.corrupt_segment(), None);
         check(&log, &model).await;
     });
 }
@@ -246,10 +246,10 @@ fn a_repair_does_not_request_offsets_that_other_replicas_have_deleted() {
     runtime::block_on(async {
         let scratch = Scratch::new();
         let dir = scratch.path().join("t-0");
-        let (mut model, state, sound) = written(&dir, 90).await;
-        let log = replica_without(&dir, &sound, state, 0..3).await;
+        let (mut model, state, intact) = written(&dir, 90).await;
+        let log = replica_without(&dir, &intact, state, 0..3).await;
         model.log_start_offset = 30;
-        log.want_start(30);
+        log.request_log_start(30);
         assert_eq!(log.log_start_offset(), 0, "not checkpointed yet");
         repair(&log, 0, |offsets| piece(&model, offsets.start.max(30)..offsets.end)).await.unwrap();
         check(&log, &model).await;

@@ -65,7 +65,7 @@ async fn scrub(log: &Log) -> (Vec<i64>, usize) {
             match scrub.step().await {
                 Ok(step) if !step.is_done => continue,
                 Ok(step) => rebuilt += usize::from(step.rebuilt_indexes),
-                Err(error) => corrupt.push(error.damaged_segment().expect("a corruption error")),
+                Err(error) => corrupt.push(error.corrupt_segment().expect("a corruption error")),
             }
             break;
         }
@@ -74,7 +74,7 @@ async fn scrub(log: &Log) -> (Vec<i64>, usize) {
 }
 
 fn is_corrupt<T>(result: Result<T, LogError>) -> bool {
-    result.is_err_and(|error| error.damaged_segment().is_some())
+    result.is_err_and(|error| error.corrupt_segment().is_some())
 }
 
 async fn empty_batches(dir: &Path) -> Vec<BatchHeader> {
@@ -100,7 +100,7 @@ fn a_missing_segment_fails_reads_lookups_and_scrubs_even_after_compaction() {
                 for _ in 0..2 {
                     log.compact(NOW, i64::MAX, 1 << 20).await.unwrap();
                 }
-                assert!(log.damaged_segment().is_some(), "{case}");
+                assert!(log.corrupt_segment().is_some(), "{case}");
                 assert_eq!(log.log_start_offset(), 0, "{case}");
                 for offset in [first, end - 1] {
                     assert!(is_corrupt(log.read(everything(offset)).await), "{case}");
@@ -225,7 +225,7 @@ fn an_appended_missing_range_is_an_error_after_a_restart_and_gone_without_a_chec
         log.append(&[model.append(&[99], 10, Codec::None)], &[]).await.unwrap();
         let log = open(&store(), &log.dir(), small(), log.sync().await.unwrap());
         assert!(is_corrupt(log.read(everything(missing.end - 1)).await));
-        assert_eq!(log.damaged_segment(), Some(missing.start));
+        assert_eq!(log.corrupt_segment(), Some(missing.start));
         assert_eq!(read_from(&log, missing.end, 700).await, model.from(missing.end));
     });
 }

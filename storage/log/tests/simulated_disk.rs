@@ -42,7 +42,7 @@ where
 }
 
 /// Makes reads of these files fail until the fault rules are cleared.
-fn harm(node: &NodeHandle, paths: &[&str]) {
+fn fail_reads(node: &NodeHandle, paths: &[&str]) {
     for path in paths {
         let (path, operation, error) = (path.to_string(), DiskOperation::Read, ErrorKind::Other);
         let rule = FaultRule { path, operation, error, times: u32::MAX };
@@ -65,11 +65,11 @@ fn a_segment_that_cannot_be_read_is_closed_and_can_be_read_later() {
         let state = log.sync().await.unwrap();
         // After a restart the segment must be read to rebuild the producer state.
         let log = open(&store, Path::new(DIR), small(), state);
-        harm(&node, &["*.log"]);
+        fail_reads(&node, &["*.log"]);
         append(&log, &mut model, 6..30).await;
         let lost = log.read(everything(0)).await;
         assert!(matches!(lost, Err(LogError::Corrupt { .. })), "{lost:?}");
-        node.with_disk(|disk| disk.forget_rules());
+        node.with_disk(|disk| disk.clear_rules());
         check(&log, &model).await;
     });
 }
@@ -81,7 +81,7 @@ fn unreadable_indexes_snapshots_and_epoch_checkpoints_are_tolerated() {
         let log = open(&store, Path::new(DIR), small(), LogState::new(0, NOW));
         append(&log, &mut model, 0..25).await;
         let state = log.close().await.unwrap();
-        harm(&node, &["*.snapshot", "*leader-epoch-checkpoint", "*.index"]);
+        fail_reads(&node, &["*.snapshot", "*leader-epoch-checkpoint", "*.index"]);
         let log = open(&store, Path::new(DIR), small(), state);
         assert!(log.leader_epochs().await.expect("the epochs are reset").entries().is_empty());
         append(&log, &mut model, 25..50).await;
@@ -123,21 +123,21 @@ fn a_compaction_that_runs_out_of_space_removes_its_files() {
             log.append(&[batch], &[]).await.unwrap();
         }
         log.mark_checkpointed(&log.sync().await.unwrap());
-        let mut refused = 0;
+        let mut failures = 0;
         // Capacity grows in steps: first nothing fits, then the segment, then its indexes too.
         loop {
-            node.with_disk(|disk| disk.faults_mut().capacity = disk.used() + 10 * refused);
+            node.with_disk(|disk| disk.faults_mut().capacity = disk.used() + 10 * failures);
             match log.compact(compacted::NOW, i64::MAX, compacted::MAP_BYTES).await {
                 Ok(compacted) => break assert!(compacted.bytes_after < compacted.bytes_before),
                 Err(error) => assert!(error.is_disk_full(), "{error}"),
             }
-            refused += 1;
-            assert!(refused < 100, "compaction never had enough space");
+            failures += 1;
+            assert!(failures < 100, "compaction never had enough space");
             assert!(node.with_disk(|disk| disk.files("*.cleaned").is_empty()));
             // The files are removed in the background.
             runtime::time::sleep(Duration::from_secs(1)).await;
         }
-        assert!(refused > 5, "{refused}");
+        assert!(failures > 5, "{failures}");
     });
 }
 
@@ -180,7 +180,7 @@ fn a_roll_after_a_crash_reads_no_large_segment_and_snapshots_resume_after_produc
         }
         let state = log.sync().await.expect("a checkpoint");
         let log = open(&store, Path::new(DIR), large(), state);
-        harm(&node, &["*.log"]);
+        fail_reads(&node, &["*.log"]);
         let snapshots = || node.with_disk(|disk| disk.files("*.snapshot"));
         for offset in 18..30 {
             log.append(&[batch(offset)], &[]).await.expect("the append reads no segment");
@@ -197,7 +197,7 @@ fn a_roll_after_a_crash_reads_no_large_segment_and_snapshots_resume_after_produc
 #[test]
 fn an_idle_log_resumes_the_deletions_of_an_earlier_run() {
     on_a_disk(|node| async move {
-        let doomed = || node.with_disk(|disk| disk.files("*.deleted")).len();
+        let to_delete = || node.with_disk(|disk| disk.files("*.deleted")).len();
         let config = LogConfig { retention_ms: 0, ..small() };
         let mut model = Model::default();
         let log = open(&store(), Path::new(DIR), config.clone(), LogState::new(0, NOW));
@@ -206,13 +206,13 @@ fn an_idle_log_resumes_the_deletions_of_an_earlier_run() {
             log.mark_checkpointed(&log.sync().await.expect("a checkpoint"));
         }
         let state = log.close().await.expect("a clean stop");
-        assert!(doomed() > 0, "deletion is delayed by a minute");
+        assert!(to_delete() > 0, "deletion is delayed by a minute");
         // The reaper ends with the process; a new store stands for the next process.
         let store = store();
         let log = open(&store, Path::new(DIR), config, state);
         assert_eq!(store.files_to_remove(), 0);
         log.retain(NOW + 2_000).await.expect("retention runs");
-        assert_eq!(store.files_to_remove(), doomed());
+        assert_eq!(store.files_to_remove(), to_delete());
     });
 }
 
@@ -225,12 +225,12 @@ fn a_timestamp_lookup_finds_its_record_even_if_the_log_hibernates_meanwhile() {
             log.append(&[batch], &[]).await.expect("write succeeds");
         }
         log.sync().await.expect("sync succeeds");
-        for patience in 1.. {
+        for polls in 1.. {
             log.hibernate().await.expect("the log hibernates");
             let mut lookup = Box::pin(log.offset_for_timestamp(NOW + 7));
-            for _ in 0..patience {
+            for _ in 0..polls {
                 if poll_fn(|cx| Poll::Ready(lookup.as_mut().poll(cx).is_ready())).await {
-                    assert!(patience > 1, "the lookup was never interrupted");
+                    assert!(polls > 1, "the lookup was never interrupted");
                     return;
                 }
                 runtime::time::sleep(Duration::from_micros(10)).await;

@@ -23,10 +23,10 @@ fn batch(offset: i64, epoch: i32) -> Bytes {
     Bytes::copy_from_slice(builder.finish().expect("a batch"))
 }
 
-async fn store(data_dir: &Path, together_from: usize) -> Rc<LogStore> {
+async fn store(data_dir: &Path, syncfs_logs_min: usize) -> Rc<LogStore> {
     let store = LogStore::new(LogStoreOptions {
         open_files_max: 7,
-        together_from,
+        syncfs_logs_min,
         ..LogStoreOptions::default()
     });
     store.open_file_system(data_dir).await.expect("the file system opens");
@@ -69,10 +69,10 @@ fn one_syncfs_leaves_the_same_files_as_individual_syncs() {
     runtime::block_on(async {
         let scratch = Scratch::new();
         let mut found = Vec::new();
-        for (name, together_from) in [("one-by-one", usize::MAX), ("together", 1)] {
+        for (name, syncfs_logs_min) in [("one-by-one", usize::MAX), ("together", 1)] {
             let dir = scratch.path().join(name);
             runtime::fs::create_dir_all(&dir).await.expect("directory is created");
-            let store = store(&dir, together_from).await;
+            let store = store(&dir, syncfs_logs_min).await;
             let logs = open(&store, &dir, &nothing());
             store.make_dirs(&logs).await.expect("directories are created");
             append(&logs, 1).await;
@@ -139,7 +139,7 @@ mod on_a_faulty_disk {
     const DATA: &str = "/data";
 
     /// The first run: writes, syncs and saves the states in stages, as checkpoints would.
-    async fn live(kept: Rc<RefCell<Vec<LogState>>>) {
+    async fn first_run(kept: Rc<RefCell<Vec<LogState>>>) {
         runtime::fs::create_dir_all(DATA).await.expect("directory is created");
         runtime::fs::sync_dir("/").await.expect("sync succeeds");
         let store = store(Path::new(DATA), 1).await;
@@ -154,7 +154,7 @@ mod on_a_faulty_disk {
     }
 
     /// The second run: checks that the logs match the saved states and accept replayed batches.
-    async fn live_again(states: Vec<LogState>) {
+    async fn second_run(states: Vec<LogState>) {
         let data = Path::new(DATA);
         let store = store(data, 1).await;
         let logs = open(&store, data, &states);
@@ -191,23 +191,23 @@ mod on_a_faulty_disk {
 
     /// Runs until a power loss at disk operation `end`, then restarts. Returns the number of disk
     /// operations of the first run.
-    fn live_twice(seed: u64, end: u64) -> u64 {
+    fn run_and_restart(seed: u64, end: u64) -> u64 {
         let world = World::with_seed(seed);
         let faults = DiskFaults { ordered_metadata: seed == 0, ..DiskFaults::default() };
         let node = world.add_node("a", faults);
         let kept = Rc::new(RefCell::new(nothing()));
         let keep = Rc::clone(&kept);
         node.crash_at_disk_operation(end, Crash::PowerCut);
-        node.start(1, move |_: Context<()>| live(Rc::clone(&keep)));
+        node.start(1, move |_: Context<()>| first_run(Rc::clone(&keep)));
         let operations = Rc::new(Cell::new(0));
         let (inside, count) = (node.clone(), Rc::clone(&operations));
         world.run(async move {
             inside.ended().await;
             inside.power_cut();
-            inside.with_disk(|disk| disk.forget_rules());
+            inside.with_disk(|disk| disk.clear_rules());
             count.set(inside.with_disk(|disk| disk.operations()));
             let states = kept.borrow().clone();
-            inside.start(1, move |_: Context<()>| live_again(states.clone()));
+            inside.start(1, move |_: Context<()>| second_run(states.clone()));
             inside.ended().await;
         });
         operations.get()
@@ -218,10 +218,10 @@ mod on_a_faulty_disk {
         // The data directory is durable after this many operations.
         const FIRST: u64 = 3;
         for seed in 0..4 {
-            let last = live_twice(seed, u64::MAX);
+            let last = run_and_restart(seed, u64::MAX);
             assert!(last > 100, "{last}");
             for end in FIRST..=last {
-                live_twice(seed, end);
+                run_and_restart(seed, end);
             }
         }
     }
@@ -231,11 +231,11 @@ mod on_a_faulty_disk {
         for file in ["*.log", "*.timeindex", "/data"] {
             let world = World::with_seed(1);
             let node = world.add_node("a", DiskFaults::default());
-            let told = Rc::new(Cell::new(0));
-            let tell = Rc::clone(&told);
+            let reported = Rc::new(Cell::new(0));
+            let counter = Rc::clone(&reported);
             let inside = node.clone();
             node.start(1, move |_: Context<()>| {
-                let (tell, node) = (Rc::clone(&tell), inside.clone());
+                let (counter, node) = (Rc::clone(&counter), inside.clone());
                 async move {
                     let data = Path::new(DATA);
                     runtime::fs::create_dir_all(DATA).await.expect("directory is created");
@@ -249,13 +249,13 @@ mod on_a_faulty_disk {
                     for leave in [Leave::Open, Leave::Open, Leave::Closed] {
                         let failed = store.sync_all(&logs, leave).await;
                         assert!(matches!(failed, Err(LogError::Failed { .. })), "{failed:?}");
-                        tell.set(tell.get() + 1);
+                        counter.set(counter.get() + 1);
                     }
                 }
             });
             let inside = node.clone();
             world.run(async move { inside.ended().await });
-            assert_eq!(told.get(), 3);
+            assert_eq!(reported.get(), 3);
         }
     }
 }

@@ -164,19 +164,19 @@ fn a_bit_flip_before_the_last_write_is_reported_with_file_and_position() {
         wal.settle().await.unwrap();
         drop(wal);
         let image = take_image(&dir).await;
-        let damaged_dir = scratch.path().join("corrupt");
+        let corrupted_dir = scratch.path().join("corrupt");
         for position in &positions[..positions.len() - 1] {
             for within in [0, 8, 16, 40, 64, 80, 128, 4096, 5000] {
-                let mut damaged = image.clone();
+                let mut corrupted = image.clone();
                 let name = format!("{:020}.wal", position.file);
                 let at = position.offset as usize + within;
-                damaged.get_mut(&name).unwrap()[at] ^= 0x10;
-                put_image(&damaged_dir, &damaged).await;
-                match read_all(&damaged_dir, ReplayPoint::START).await {
+                corrupted.get_mut(&name).unwrap()[at] ^= 0x10;
+                put_image(&corrupted_dir, &corrupted).await;
+                match read_all(&corrupted_dir, ReplayPoint::START).await {
                     Err(WalError::Corrupt { file, offset, expected_sequence, .. }) => {
                         assert_eq!(expected_sequence, position.sequence);
                         assert_eq!(offset, position.offset);
-                        assert_eq!(file, damaged_dir.join(&name));
+                        assert_eq!(file, corrupted_dir.join(&name));
                     }
                     other => panic!("{position} byte {within}: {:?}", other.map(|(f, _)| f)),
                 }
@@ -200,9 +200,9 @@ fn a_misdirected_write_is_detected() {
         let mut image = take_image(&dir).await;
         let file = image.get_mut("00000000000000000001.wal").unwrap();
         file.copy_within(3 * 4096..4 * 4096, 4096);
-        let damaged = scratch.path().join("corrupt");
-        put_image(&damaged, &image).await;
-        let error = read_all(&damaged, ReplayPoint::START).await.err().expect("recovery fails");
+        let corrupted = scratch.path().join("corrupt");
+        put_image(&corrupted, &image).await;
+        let error = read_all(&corrupted, ReplayPoint::START).await.err().expect("recovery fails");
         assert!(
             matches!(error, WalError::Corrupt { offset: 4096, expected_sequence: 2, .. }),
             "{error}"
@@ -226,13 +226,13 @@ fn a_missing_file_that_the_checkpoint_needs_is_detected() {
         drop(wal);
         let mut image = take_image(&dir).await;
         image.remove("00000000000000000002.wal");
-        let damaged = scratch.path().join("corrupt");
-        put_image(&damaged, &image).await;
+        let corrupted = scratch.path().join("corrupt");
+        put_image(&corrupted, &image).await;
         let position = WalPosition { sequence: 4, file: 2, offset: 0 };
         let from = ReplayPoint { position, epoch_min: 0 };
-        let missing = read_all(&damaged, from).await.err().expect("recovery fails");
+        let missing = read_all(&corrupted, from).await.err().expect("recovery fails");
         assert!(matches!(missing, WalError::MissingFile { .. }), "{missing}");
-        let hole = read_all(&damaged, ReplayPoint::START).await.err().expect("recovery fails");
+        let hole = read_all(&corrupted, ReplayPoint::START).await.err().expect("recovery fails");
         assert!(matches!(hole, WalError::Corrupt { .. }), "{hole}");
     });
 }
@@ -275,7 +275,7 @@ fn spare_files_are_deleted_on_request() {
             image.keys().filter(|name| name.ends_with(".wal")).count()
         };
         assert_eq!(files().await, 2 + options().spare_files_max, "two in use or next");
-        wal.give_back_spares();
+        wal.delete_spare_files();
         wal.settle().await.unwrap();
         assert_eq!(files().await, 2);
         seal(&wal, 41, 20_000);

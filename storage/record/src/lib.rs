@@ -22,8 +22,8 @@ mod lz4_frame;
 mod sequence;
 
 pub use append::{
-    AppendRules, BatchRefusal, CompressedCheck, RECORD_ERRORS_MAX, RecordError, RecordErrorFault,
-    RefusalKind, Scratch, Stored, Validated, validate_for_append, validate_form,
+    AppendRules, BatchRejection, CompressedCheck, RECORD_ERRORS_MAX, RecordError, RecordErrorFault,
+    RejectionKind, Scratch, Stored, Validated, validate_for_append, validate_form,
 };
 pub use builder::{BatchBuilder, BuildError, ProducerFields};
 pub use checksum::crc32c;

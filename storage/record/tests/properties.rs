@@ -10,7 +10,7 @@ use record::{
 type Headers = Vec<(Vec<u8>, Option<Vec<u8>>)>;
 
 #[derive(Debug, Clone)]
-struct Made {
+struct TestRecord {
     timestamp: i64,
     key: Option<Vec<u8>>,
     value: Option<Vec<u8>>,
@@ -21,21 +21,26 @@ fn bytes(max: usize) -> impl Strategy<Value = Vec<u8>> {
     prop::collection::vec(any::<u8>(), 0..max)
 }
 
-fn made() -> impl Strategy<Value = Made> {
+fn test_record() -> impl Strategy<Value = TestRecord> {
     (
         prop_oneof![0i64..2_000_000_000_000, Just(-1), any::<i64>()],
         prop::option::of(bytes(20)),
         prop::option::of(bytes(200)),
         prop::collection::vec((bytes(8), prop::option::of(bytes(8))), 0..3),
     )
-        .prop_map(|(timestamp, key, value, headers)| Made { timestamp, key, value, headers })
+        .prop_map(|(timestamp, key, value, headers)| TestRecord {
+            timestamp,
+            key,
+            value,
+            headers,
+        })
 }
 
 fn codec() -> impl Strategy<Value = Codec> {
     prop::sample::select(&Codec::ALL[..])
 }
 
-fn build(records: &[Made], codec: Codec) -> Vec<u8> {
+fn build(records: &[TestRecord], codec: Codec) -> Vec<u8> {
     let producer = ProducerFields { producer_id: 9, producer_epoch: 2, base_sequence: 40 };
     let mut b = BatchBuilder::new().codec(codec).producer(producer);
     for r in records {
@@ -48,7 +53,7 @@ fn build(records: &[Made], codec: Codec) -> Vec<u8> {
     b.finish().unwrap().to_vec()
 }
 
-fn read(batch: &[u8]) -> Result<Vec<Made>, String> {
+fn read(batch: &[u8]) -> Result<Vec<TestRecord>, String> {
     let view = BatchView::parse(batch).map_err(|e| e.to_string())?;
     let mut d = Decompressor::default();
     let records = view.plain_records(&mut d).map_err(|e| e.to_string())?;
@@ -56,7 +61,7 @@ fn read(batch: &[u8]) -> Result<Vec<Made>, String> {
     records
         .map(|r| {
             let r = r.map_err(|e| e.to_string())?;
-            Ok(Made {
+            Ok(TestRecord {
                 timestamp: times.timestamp_of(&r),
                 key: r.key.map(<[u8]>::to_vec),
                 value: r.value.map(<[u8]>::to_vec),
@@ -91,7 +96,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(400))]
 
     #[test]
-    fn built_batches_round_trip(records in prop::collection::vec(made(), 1..20), codec in codec()) {
+    fn built_batches_round_trip(records in prop::collection::vec(test_record(), 1..20), codec in codec()) {
         let batch = build(&records, codec);
         let header = validate(&batch).unwrap();
         prop_assert_eq!(header.records_count as usize, records.len());
@@ -102,7 +107,7 @@ proptest! {
 
     #[test]
     fn an_accepted_batch_is_readable_and_has_a_correct_header(
-        records in prop::collection::vec(made(), 1..12),
+        records in prop::collection::vec(test_record(), 1..12),
         codec in codec(),
         rules in any_rules(),
     ) {
@@ -126,7 +131,7 @@ proptest! {
 
     #[test]
     fn a_mutated_batch_never_panics_and_is_readable_if_accepted(
-        records in prop::collection::vec(made(), 1..6),
+        records in prop::collection::vec(test_record(), 1..6),
         codec in codec(),
         mut rules in any_rules(),
         edits in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..5),
@@ -178,7 +183,8 @@ fn sequences_wrap_from_the_largest_to_zero() {
 
 #[test]
 fn concatenated_batches_are_walked_and_a_truncated_one_ends_the_walk() {
-    let one = build(&[Made { timestamp: 1, key: None, value: None, headers: vec![] }], Codec::None);
+    let one =
+        build(&[TestRecord { timestamp: 1, key: None, value: None, headers: vec![] }], Codec::None);
     let mut log = one.repeat(3);
     log.truncate(log.len() - 1);
     let walked: Vec<bool> = batches(&log).map(|b| b.is_ok()).collect();
@@ -193,8 +199,8 @@ fn a_bomb_is_rejected_as_too_large_and_a_trusted_header_is_not_decompressed() {
     let sent = b.finish().unwrap().to_vec();
     let rules = AppendRules::default();
     let mut scratch = Scratch::new(1 << 20);
-    let refusal = validate_for_append(&sent, &rules, &mut scratch).unwrap_err();
-    assert_eq!(refusal.kind(), record::RefusalKind::MessageTooLarge);
+    let rejection = validate_for_append(&sent, &rules, &mut scratch).unwrap_err();
+    assert_eq!(rejection.kind(), record::RejectionKind::MessageTooLarge);
     let trusting = AppendRules { compressed_check: CompressedCheck::HeaderOnly, ..rules };
     assert!(validate_for_append(&sent, &trusting, &mut scratch).is_ok());
     let compacted = AppendRules { compacted: true, ..trusting };

@@ -81,12 +81,12 @@ impl Cluster {
             }
             Fault::DiskError { node } => self.node(*node).disk.disk.set_flushes_fail(true),
             Fault::RollingRestart => self.restart_one_by_one()?,
-            Fault::Move => self.scatter(),
-            Fault::Vote { node } => self.take_vote(*node),
+            Fault::Move => self.reassign_randomly(),
+            Fault::Vote { node } => self.remove_voter(*node),
             Fault::Replace { node } => {
                 self.node(*node).kill()?;
-                self.let_go(*node);
-                self.node(*node).begin_anew()?;
+                self.decommission(*node);
+                self.node(*node).reset()?;
             }
             Fault::Both(one, other) => {
                 self.inject(one)?;
@@ -131,7 +131,7 @@ impl Cluster {
     /// Heals a fault and starts the affected nodes that are down, without waiting for readiness.
     pub fn heal(&mut self, fault: &Fault) -> Result<()> {
         for (receiver, from) in fault.cuts(self.nodes.len()) {
-            network::mend(receiver, sender(from))?;
+            network::remove_cut(receiver, sender(from))?;
         }
         match fault {
             Fault::Pause { node } | Fault::Lead { node } => {
@@ -179,12 +179,12 @@ impl Cluster {
     /// Undoes the parts of a fault that can only be undone once all nodes are back.
     pub fn settle(&mut self, fault: &Fault) {
         match fault {
-            Fault::Move => self.make_whole(),
-            Fault::Vote { node } => self.give_vote(*node),
-            Fault::Lead { .. } => self.lead_as_preferred(),
+            Fault::Move => self.restore_replication(),
+            Fault::Vote { node } => self.add_voter(*node),
+            Fault::Lead { .. } => self.elect_preferred_leaders(),
             Fault::Replace { node } => {
-                self.give_vote(*node);
-                self.make_whole();
+                self.add_voter(*node);
+                self.restore_replication();
             }
             Fault::Both(one, other) => {
                 self.settle(one);
@@ -204,7 +204,7 @@ impl Cluster {
     pub fn watch(&mut self) -> Result<()> {
         for node in self.nodes.iter_mut().filter(|node| !node.excused) {
             if let Some(status) = node.exited()? {
-                let words = node.last_words();
+                let words = node.exit_reason();
                 self.failures.push(format!("node {} exited with {status}: {words}", node.id));
                 node.kill()?;
                 node.start()?;

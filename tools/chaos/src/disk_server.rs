@@ -21,11 +21,11 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 
 const FILE: INodeNo = INodeNo(2);
 const FILE_NAME: &str = "disk";
-const FOR_EVER: Duration = Duration::from_secs(3600);
+const ATTRIBUTE_TTL: Duration = Duration::from_secs(3600);
 /// Enough threads that a fast request does not queue after one delayed by a slow disk.
 const SERVER_THREADS: usize = 4;
 const INODES: &str = "16384";
-const UNMOUNT_PATIENCE: Duration = Duration::from_secs(20);
+const UNMOUNT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Serves one file, `disk`.
 struct Server {
@@ -61,13 +61,13 @@ impl Server {
 impl Filesystem for Server {
     fn lookup(&self, _: &Request, _: INodeNo, name: &OsStr, reply: ReplyEntry) {
         match name == FILE_NAME {
-            true => reply.entry(&FOR_EVER, &self.attributes(FILE), Generation(0)),
+            true => reply.entry(&ATTRIBUTE_TTL, &self.attributes(FILE), Generation(0)),
             false => reply.error(Errno::ENOENT),
         }
     }
 
     fn getattr(&self, _: &Request, inode: INodeNo, _: Option<FileHandle>, reply: ReplyAttr) {
-        reply.attr(&FOR_EVER, &self.attributes(inode));
+        reply.attr(&ATTRIBUTE_TTL, &self.attributes(inode));
     }
 
     fn open(&self, _: &Request, _: INodeNo, _: OpenFlags, reply: ReplyOpen) {
@@ -165,17 +165,17 @@ impl MountedDisk {
         let (image, root) = (self.image.to_string_lossy(), self.root.to_string_lossy());
         let mount =
             || shell::run("mount", &["-t", "ext4", "-o", "loop,noatime", &image, &root]).map(drop);
-        mount().or_else(|refusal| {
+        mount().or_else(|mount_error| {
             // e2fsck's status only reports its findings; the next mount shows whether the repair
             // worked.
             let repaired = shell::run("e2fsck", &["-f", "-y", &image]);
-            mount().with_context(|| format!("{refusal:#}; e2fsck: {repaired:?}"))
+            mount().with_context(|| format!("{mount_error:#}; e2fsck: {repaired:?}"))
         })
     }
 
     /// Unmounts the file system after its last user has exited, even if it has unwritten data.
     fn unmount(&self) -> Result<()> {
-        let end = Instant::now() + UNMOUNT_PATIENCE;
+        let end = Instant::now() + UNMOUNT_TIMEOUT;
         let root = self.root.to_string_lossy();
         while let Err(error) = shell::run("umount", &[&root]) {
             if Instant::now() > end {

@@ -27,8 +27,8 @@ const PROCESSES_PER_ROLE: u32 = 1000;
 /// Process numbers of the librdkafka producer, which is the first role.
 pub const LIBRDKAFKA_PRODUCERS: Range<u32> = PROCESSES_PER_ROLE..2 * PROCESSES_PER_ROLE;
 /// Long enough for producers to time out a record (60 s) and report it.
-pub const END_PATIENCE: Duration = Duration::from_secs(100);
-const READ_PATIENCE: Duration = Duration::from_secs(600);
+pub const EXIT_TIMEOUT: Duration = Duration::from_secs(100);
+const READ_TIMEOUT: Duration = Duration::from_secs(600);
 const LISTEN: Duration = Duration::from_millis(50);
 
 /// Libraries that a run uses.
@@ -76,7 +76,7 @@ struct Running {
     /// The thread that reads the program's output; `None` once joined.
     process: Option<JoinHandle<Result<Process>>>,
     /// Clearing this flag closes the program's input, which asks it to stop.
-    go_on: Arc<AtomicBool>,
+    keep_running: Arc<AtomicBool>,
 }
 
 pub struct Load {
@@ -119,16 +119,16 @@ impl Load {
         let log = File::create(self.out.join(format!("clients-{number}-{name}.log")))?;
         command.args(args).arg(request.to_string());
         let process = Process::start_logged(&mut command, Some(log))?;
-        let go_on = Arc::new(AtomicBool::new(true));
-        let open = go_on.clone();
+        let keep_running = Arc::new(AtomicBool::new(true));
+        let open = keep_running.clone();
         let listener = std::thread::spawn(move || listen(process, &recorder, first_op, &open));
-        Ok(Running { name, process: Some(listener), go_on })
+        Ok(Running { name, process: Some(listener), keep_running })
     }
 
     pub fn create_topic(&mut self) -> Result<()> {
         let roles = json!([{"role": "create", "replicas": 3}]);
         let words = self.clients.rdkafka.clone();
-        self.start("librdkafka", &words, roles)?.end(END_PATIENCE)
+        self.start("librdkafka", &words, roles)?.end(EXIT_TIMEOUT)
     }
 
     /// Starts a producer, a tailing consumer and a group member for every library.
@@ -151,27 +151,27 @@ impl Load {
 
     /// Describes the programs that exited unexpectedly.
     pub fn ended(&mut self) -> Vec<String> {
-        let mut told = Vec::new();
+        let mut messages = Vec::new();
         for running in &mut self.running {
             if running.process.as_ref().is_some_and(JoinHandle::is_finished) {
                 let why = match running.end(Duration::ZERO) {
                     Ok(()) => "no error reported".to_owned(),
                     Err(error) => format!("{error:#}"),
                 };
-                told.push(format!("the {} clients exited: {why}", running.name));
+                messages.push(format!("the {} clients exited: {why}", running.name));
             }
         }
         self.running.retain(|running| running.process.is_some());
-        told
+        messages
     }
 
     /// Stops producing and waits until every sent record is acknowledged or has failed. Returns the
     /// fatal errors that the programs reported.
     pub fn finish(&mut self) -> Vec<String> {
         for running in &self.running {
-            running.go_on.store(false, Ordering::Relaxed);
+            running.keep_running.store(false, Ordering::Relaxed);
         }
-        let ended = self.running.drain(..).map(|mut running| running.end(END_PATIENCE));
+        let ended = self.running.drain(..).map(|mut running| running.end(EXIT_TIMEOUT));
         ended.filter_map(Result::err).map(|error| format!("{error:#}")).collect()
     }
 
@@ -187,7 +187,7 @@ impl Load {
         }
         readers.iter_mut().try_for_each(|reader| {
             reader
-                .end(READ_PATIENCE)
+                .end(READ_TIMEOUT)
                 .with_context(|| format!("{} cannot read to the end", reader.name))
         })
     }
@@ -195,16 +195,16 @@ impl Load {
 
 impl Running {
     /// Waits for the program to exit; returns its error, if any.
-    fn end(&mut self, patience: Duration) -> Result<()> {
+    fn end(&mut self, timeout: Duration) -> Result<()> {
         let Some(listener) = self.process.take() else {
             return Ok(());
         };
-        let end = Instant::now() + patience;
+        let end = Instant::now() + timeout;
         while !listener.is_finished() && Instant::now() < end {
             std::thread::sleep(LISTEN);
         }
         if !listener.is_finished() {
-            bail!("the {} clients did not exit within {} s", self.name, patience.as_secs());
+            bail!("the {} clients did not exit within {} s", self.name, timeout.as_secs());
         }
         let Ok(process) = listener.join() else { bail!("listening to {} panicked", self.name) };
         let mut process = process?;

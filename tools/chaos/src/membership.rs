@@ -12,20 +12,20 @@ use std::time::{Duration, Instant};
 
 /// Replication factor of all topics outside of reassignments.
 const REPLICAS: usize = 3;
-const PATIENCE: Duration = Duration::from_secs(60);
-const AGAIN: Duration = Duration::from_millis(200);
+const TIMEOUT: Duration = Duration::from_secs(60);
+const RETRY_BACKOFF: Duration = Duration::from_millis(200);
 
 /// Retries until success, or returns the last error on timeout. An attempt that sees progress
 /// resets `since`.
-fn insist<T>(what: &str, mut attempt: impl FnMut(&mut Instant) -> Result<T>) -> Result<T> {
+fn retry<T>(what: &str, mut attempt: impl FnMut(&mut Instant) -> Result<T>) -> Result<T> {
     let mut since = Instant::now();
     loop {
         match attempt(&mut since) {
             Ok(done) => return Ok(done),
-            Err(error) if since.elapsed() > PATIENCE => {
-                bail!("{what}: timed out after {} s: {error:#}", PATIENCE.as_secs())
+            Err(error) if since.elapsed() > TIMEOUT => {
+                bail!("{what}: timed out after {} s: {error:#}", TIMEOUT.as_secs())
             }
-            Err(_) => std::thread::sleep(AGAIN),
+            Err(_) => std::thread::sleep(RETRY_BACKOFF),
         }
     }
 }
@@ -38,7 +38,7 @@ fn id(node: usize) -> i32 {
 fn place(bootstrap: &str, wanted: impl Fn(&mut Vec<Assigned>)) -> Result<()> {
     let mut goal: Option<Vec<Assigned>> = None;
     let mut fewest = usize::MAX;
-    insist("complete reassignments", |since| {
+    retry("complete reassignments", |since| {
         let mut client = Client::connect(bootstrap)?;
         let now = client.assignments()?;
         let goal = goal.get_or_insert_with(|| {
@@ -68,11 +68,11 @@ impl Cluster {
     }
 
     /// Starts reassigning each partition to two or three random replicas, without waiting.
-    pub(crate) fn scatter(&mut self) {
+    pub(crate) fn reassign_randomly(&mut self) {
         let all: Vec<i32> = self.nodes.iter().map(|node| id(node.id)).collect();
         let bootstrap = self.bootstrap();
         let seeded = &mut self.seeded;
-        let done = insist("start reassignments", |_| {
+        let done = retry("start reassignments", |_| {
             let mut client = Client::connect(&bootstrap)?;
             let mut wanted = client.assignments()?;
             for partition in &mut wanted {
@@ -86,7 +86,7 @@ impl Cluster {
     }
 
     /// Restores three replicas per partition, with preferred leaders spread over all nodes.
-    pub(crate) fn make_whole(&mut self) {
+    pub(crate) fn restore_replication(&mut self) {
         let nodes = self.nodes.len();
         let done = place(&self.bootstrap(), |wanted| {
             for (first, partition) in wanted.iter_mut().enumerate() {
@@ -98,17 +98,17 @@ impl Cluster {
     }
 
     /// Runs a preferred leader election for every partition.
-    pub(crate) fn lead_as_preferred(&mut self) {
+    pub(crate) fn elect_preferred_leaders(&mut self) {
         let bootstrap = self.bootstrap();
-        let done = insist("elect preferred leaders", |_| {
+        let done = retry("elect preferred leaders", |_| {
             Ok(Client::connect(&bootstrap)?.elect_preferred()?)
         });
         self.note(done);
     }
 
-    pub(crate) fn take_vote(&mut self, node: usize) {
+    pub(crate) fn remove_voter(&mut self, node: usize) {
         let bootstrap = self.beside(node);
-        let done = insist("remove voter", |_| {
+        let done = retry("remove voter", |_| {
             let mut client = Client::connect(&bootstrap)?;
             match client.voters()?.into_iter().find(|voter| voter.id == id(node)) {
                 Some(voter) => Ok(client.remove_voter(voter)?),
@@ -118,9 +118,9 @@ impl Cluster {
         self.note(done);
     }
 
-    pub(crate) fn give_vote(&mut self, node: usize) {
+    pub(crate) fn add_voter(&mut self, node: usize) {
         let bootstrap = self.beside(node);
-        let done = insist("add voter", |_| {
+        let done = retry("add voter", |_| {
             let mut client = Client::connect(&bootstrap)?;
             if client.voters()?.iter().any(|voter| voter.id == id(node)) {
                 return Ok(());
@@ -133,8 +133,8 @@ impl Cluster {
     }
 
     /// Decommissions a dead node: removes it as a voter, reassigns its replicas and unregisters it.
-    pub(crate) fn let_go(&mut self, node: usize) {
-        self.take_vote(node);
+    pub(crate) fn decommission(&mut self, node: usize) {
+        self.remove_voter(node);
         let bootstrap = self.beside(node);
         let nodes = self.nodes.len();
         let moved = place(&bootstrap, |wanted| {
@@ -148,7 +148,7 @@ impl Cluster {
             }
         });
         self.note(moved);
-        let done = insist("unregister dead node", |_| {
+        let done = retry("unregister dead node", |_| {
             let mut client = Client::connect(&bootstrap)?;
             let known = client.registered_nodes()?;
             let is_alive = known.contains(&Registered { id: id(node), alive: true });

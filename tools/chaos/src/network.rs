@@ -59,7 +59,7 @@ pub fn cut(node: usize, from: Ipv4Addr) -> Result<()> {
     rule("add", node, from)
 }
 
-pub fn mend(node: usize, from: Ipv4Addr) -> Result<()> {
+pub fn remove_cut(node: usize, from: Ipv4Addr) -> Result<()> {
     rule("del", node, from)
 }
 

@@ -19,8 +19,8 @@ const CLIENT_PORT: u16 = 9092;
 const PEER_PORT: u16 = 9093;
 const HTTP_PORT: u16 = 9644;
 const VOTERS: &str = "controller.quorum.voters=";
-const READY_PATIENCE: Duration = Duration::from_secs(60);
-const STOP_PATIENCE: Duration = Duration::from_secs(40);
+const READY_TIMEOUT: Duration = Duration::from_secs(60);
+const STOP_TIMEOUT: Duration = Duration::from_secs(40);
 const POLL: Duration = Duration::from_millis(50);
 
 pub struct Node {
@@ -68,26 +68,26 @@ impl Node {
             let mut stream = TcpStream::connect_timeout(&address, Duration::from_millis(500))?;
             stream.set_read_timeout(Some(Duration::from_millis(500)))?;
             stream.write_all(b"GET /ready HTTP/1.0\r\n\r\n")?;
-            let mut answer = [0; 32];
-            let length = stream.read(&mut answer)?;
-            Ok(answer[..length].windows(5).any(|word| word == b" 200 "))
+            let mut response = [0; 32];
+            let length = stream.read(&mut response)?;
+            Ok(response[..length].windows(5).any(|word| word == b" 200 "))
         };
         asked().unwrap_or(false)
     }
 
     pub fn wait_ready(&mut self) -> Result<()> {
-        let end = Instant::now() + READY_PATIENCE;
+        let end = Instant::now() + READY_TIMEOUT;
         while !self.is_ready() {
             if let Some(status) = self.exited()? {
                 bail!(
                     "node {} exited with {status} during startup: {}",
                     self.id,
-                    self.last_words()
+                    self.exit_reason()
                 );
             }
             if Instant::now() > end {
-                let waited = READY_PATIENCE.as_secs();
-                bail!("node {} is not ready after {waited} s: {}", self.id, self.last_words());
+                let waited = READY_TIMEOUT.as_secs();
+                bail!("node {} is not ready after {waited} s: {}", self.id, self.exit_reason());
             }
             std::thread::sleep(POLL);
         }
@@ -128,16 +128,16 @@ impl Node {
     /// Stops the node with SIGTERM, as an operator would.
     pub fn stop(&mut self) -> Result<()> {
         self.signal(Signal::TERM)?;
-        let end = Instant::now() + STOP_PATIENCE;
+        let end = Instant::now() + STOP_TIMEOUT;
         while self.is_running() {
             if Instant::now() > end {
-                bail!("node {} did not stop: {}", self.id, self.last_words());
+                bail!("node {} did not stop: {}", self.id, self.exit_reason());
             }
             std::thread::sleep(POLL);
         }
         let status = self.process.take().map(|mut child| child.wait()).transpose()?;
         match status.filter(|status| !status.success()) {
-            Some(status) => bail!("node {} stopped with {status}: {}", self.id, self.last_words()),
+            Some(status) => bail!("node {} stopped with {status}: {}", self.id, self.exit_reason()),
             None => Ok(()),
         }
     }
@@ -160,7 +160,7 @@ impl Node {
     }
 
     /// Deletes the node's data and configures it to join the cluster as a new node.
-    pub fn begin_anew(&mut self) -> Result<()> {
+    pub fn reset(&mut self) -> Result<()> {
         let data = self.disk.root.join("data");
         if data.exists() {
             fs::remove_dir_all(&data)?;
@@ -177,7 +177,7 @@ impl Node {
     }
 
     /// The panic message in the node's log, or else its last line.
-    pub fn last_words(&self) -> String {
+    pub fn exit_reason(&self) -> String {
         let log = fs::read(&self.log).unwrap_or_default();
         let log = String::from_utf8_lossy(&log).into_owned();
         let panic = log.lines().skip_while(|line| !line.contains("panicked at")).take(2);

@@ -66,10 +66,10 @@ impl Run<'_> {
             ("note", self.notes),
             (verdict::EXPLAINED, &self.verdict.explained),
             ("FAILED", self.failures),
-            ("ANOMALY", &self.verdict.told),
+            ("ANOMALY", &self.verdict.description),
         ] {
-            for told in all {
-                let _ = writeln!(text, "{kind}: {told}");
+            for description in all {
+                let _ = writeln!(text, "{kind}: {description}");
             }
         }
         let _ = writeln!(
@@ -97,7 +97,7 @@ impl Run<'_> {
                 "<tr><td>{:.0} s</td><td>{:.0} s</td><td>{}</td><td>{:.2} s</td></tr>",
                 seconds(fault.from),
                 seconds(fault.to),
-                escape(&fault.told),
+                escape(&fault.description),
                 seconds(fault.worst_gap)
             );
         }
@@ -126,7 +126,7 @@ impl Run<'_> {
                  <title>{}</title></rect>",
                 (to - from).max(1.0),
                 COLOURS[2].1,
-                escape(&fault.told)
+                escape(&fault.description)
             );
         }
         let lines: [fn(&Second) -> u32; 2] = [|second| second.acknowledged, |second| second.read];
@@ -190,7 +190,7 @@ mod tests {
         let verdict = Verdict {
             metrics: Default::default(),
             anomalies: 1,
-            told: vec!["t-0: lost <5>".into()],
+            description: vec!["t-0: lost <5>".into()],
             explained: vec!["t-1: twice".into()],
         };
         let args = Args::parse_from(["chaos"]);

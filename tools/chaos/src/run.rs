@@ -22,7 +22,7 @@ const WARM_UP: Duration = Duration::from_secs(5);
 /// healed, is stuck.
 const QUIET_NS: u64 = 5_000_000_000;
 const WATCH: Duration = Duration::from_millis(200);
-const TELL: Duration = Duration::from_secs(30);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Set by the first interrupt, which stops fault injection but still produces a verdict. A second
 /// interrupt exits immediately.
@@ -42,7 +42,7 @@ struct Running<'a> {
     recorder: Arc<Recorder>,
     stop: Arc<AtomicBool>,
     began: Instant,
-    told: Instant,
+    last_progress: Instant,
 }
 
 pub fn run(args: &Args) -> Result<bool> {
@@ -66,7 +66,7 @@ pub fn run(args: &Args) -> Result<bool> {
     let clients = Clients::install(args)?;
     let load = Load::new(args, clients, cluster.bootstrap(), recorder.clone(), &out);
     let began = Instant::now();
-    let mut running = Running { args, cluster, load, recorder, stop, began, told: began };
+    let mut running = Running { args, cluster, load, recorder, stop, began, last_progress: began };
     running.load.create_topic()?;
     running.load.begin(args.rate)?;
     running.wait_until(Instant::now() + WARM_UP)?;
@@ -75,14 +75,14 @@ pub fn run(args: &Args) -> Result<bool> {
             println!("interrupted; interrupt again to exit without a verdict");
             break;
         }
-        running.bring(step)?;
+        running.run_slot(step)?;
     }
     running.conclude(seed, &out)
 }
 
 impl Running<'_> {
     /// Runs one slot: injects the fault, heals it, and leaves the remaining time for recovery.
-    fn bring(&mut self, step: &Step) -> Result<()> {
+    fn run_slot(&mut self, step: &Step) -> Result<()> {
         let end = Instant::now() + Duration::from_secs(self.args.slot);
         self.recorder.begin_slot();
         let (from, clock) = (now(), self.began.elapsed().as_secs());
@@ -121,8 +121,8 @@ impl Running<'_> {
             for why in self.load.ended() {
                 self.fail(why);
             }
-            if self.told.elapsed() > TELL {
-                self.told = Instant::now();
+            if self.last_progress.elapsed() > PROGRESS_INTERVAL {
+                self.last_progress = Instant::now();
                 let counts = self.recorder.counts();
                 println!(
                     "{:>6} s  {} acknowledged, {} unknown, {} rejected",
@@ -149,7 +149,7 @@ impl Running<'_> {
         let counts = self.recorder.counts();
         let timeline = self.recorder.finish()?;
         println!("{:>6} s  checking the history", self.began.elapsed().as_secs());
-        let verdict = verdict::judge(&self.recorder.path, came_through)?;
+        let verdict = verdict::check_history(&self.recorder.path, came_through)?;
         let run = Run {
             args: self.args,
             seed,

@@ -10,8 +10,8 @@ pub fn run(program: &str, args: &[&str]) -> Result<String> {
         .output()
         .with_context(|| format!("cannot start {program}"))?;
     if !output.status.success() {
-        let told = String::from_utf8_lossy(&output.stderr);
-        bail!("{program} {}: {}", args.join(" "), told.trim());
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        bail!("{program} {}: {}", args.join(" "), stderr.trim());
     }
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }

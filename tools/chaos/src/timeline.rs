@@ -13,9 +13,9 @@ pub struct Second {
 
 /// A fault that was injected.
 #[derive(Debug, Clone)]
-pub struct Happened {
+pub struct FaultRecord {
     pub name: &'static str,
-    pub told: String,
+    pub description: String,
     /// Nanoseconds since the run began.
     pub from: u64,
     pub to: u64,
@@ -28,7 +28,7 @@ pub struct Timeline {
     /// The time of the host's clock at which the run began.
     pub began: u64,
     pub seconds: Vec<Second>,
-    pub faults: Vec<Happened>,
+    pub faults: Vec<FaultRecord>,
     last_acknowledged: BTreeMap<String, u64>,
     worst_gap: u64,
 }
@@ -77,9 +77,9 @@ impl Timeline {
         quiet: u64,
     ) -> Vec<String> {
         let began = self.began;
-        self.faults.push(Happened {
+        self.faults.push(FaultRecord {
             name: fault.name(),
-            told: fault.to_string(),
+            description: fault.to_string(),
             from: from.saturating_sub(began),
             to: to.saturating_sub(began),
             worst_gap: self.worst_gap,

@@ -158,8 +158,8 @@ fn worst_realtime_lag(history: &History, logs: &[PartitionLog]) -> u64 {
     // The time at which each position of each partition was first known.
     let mut known: Vec<Vec<u64>> = logs.iter().map(|l| vec![u64::MAX; l.by_index.len()]).collect();
     let mut note = |partition: PartitionId, value: u64, time: u64| {
-        if let Some(place) = logs[partition.0 as usize].places.get(&value) {
-            let first = &mut known[partition.0 as usize][place.0 as usize];
+        if let Some(position) = logs[partition.0 as usize].positions.get(&value) {
+            let first = &mut known[partition.0 as usize][position.0 as usize];
             *first = (*first).min(time);
         }
     };
@@ -176,11 +176,11 @@ fn worst_realtime_lag(history: &History, logs: &[PartitionLog]) -> u64 {
     for op in history.ops.iter().filter(|op| op.outcome == Outcome::Ok) {
         last.extend(history.reads(op).iter().map(|r| (r.partition, r.value)));
         for (partition, value) in last.drain() {
-            let places = &logs[partition.0 as usize].places;
-            let Some(place) = places.get(&value) else {
+            let positions = &logs[partition.0 as usize].positions;
+            let Some(position) = positions.get(&value) else {
                 continue;
             };
-            if let Some(first) = known[partition.0 as usize].get(place.1 as usize + 1) {
+            if let Some(first) = known[partition.0 as usize].get(position.1 as usize + 1) {
                 worst = worst.max(op.invoked.saturating_sub(*first));
             }
         }

@@ -49,7 +49,7 @@ pub enum EventOp {
 /// An observation in JSON form, with partitions and groups given by name.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Told {
+pub enum JsonObservation {
     HighWatermark(String, i64),
     LastStableOffset(String, i64),
     LogStart(String, i64),
@@ -81,7 +81,7 @@ pub struct Event {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub reads: Vec<(String, i64, u64)>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub told: Vec<Told>,
+    pub told: Vec<JsonObservation>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub subscribed: bool,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -173,32 +173,38 @@ fn parts(builder: &mut HistoryBuilder, id: OpId, event: &Event) {
     builder.polled_as(id, assignment, event.rebalanced);
 }
 
-fn observation(builder: &mut HistoryBuilder, told: &Told) -> Observation {
+fn observation(builder: &mut HistoryBuilder, told: &JsonObservation) -> Observation {
     let mut p = |name: &str| builder.partition(name);
     match told {
-        Told::HighWatermark(n, offset) => {
+        JsonObservation::HighWatermark(n, offset) => {
             Observation::HighWatermark { partition: p(n), offset: *offset }
         }
-        Told::LastStableOffset(n, offset) => {
+        JsonObservation::LastStableOffset(n, offset) => {
             Observation::LastStableOffset { partition: p(n), offset: *offset }
         }
-        Told::LogStart(n, offset) => Observation::LogStart { partition: p(n), offset: *offset },
-        Told::LeaderEpoch(n, epoch) => Observation::LeaderEpoch { partition: p(n), epoch: *epoch },
-        Told::Assigned(n, from_start) => {
+        JsonObservation::LogStart(n, offset) => {
+            Observation::LogStart { partition: p(n), offset: *offset }
+        }
+        JsonObservation::LeaderEpoch(n, epoch) => {
+            Observation::LeaderEpoch { partition: p(n), epoch: *epoch }
+        }
+        JsonObservation::Assigned(n, from_start) => {
             Observation::Assigned { partition: n.as_deref().map(p), from_start: *from_start }
         }
-        Told::Copies(n, value, copies, wanted) => {
+        JsonObservation::Copies(n, value, copies, wanted) => {
             let (value, copies, wanted) = (*value, *copies, *wanted);
             Observation::Copies { partition: p(n), value, copies, wanted }
         }
-        Told::Corrupt(n, offset) => Observation::Corrupt { partition: p(n), offset: *offset },
-        Told::Committed(g, generation, n, offset) => Observation::Committed {
+        JsonObservation::Corrupt(n, offset) => {
+            Observation::Corrupt { partition: p(n), offset: *offset }
+        }
+        JsonObservation::Committed(g, generation, n, offset) => Observation::Committed {
             group: builder.group(g),
             generation: *generation,
             partition: builder.partition(n),
             offset: *offset,
         },
-        Told::FetchedCommit(g, generation, n, offset) => Observation::FetchedCommit {
+        JsonObservation::FetchedCommit(g, generation, n, offset) => Observation::FetchedCommit {
             group: builder.group(g),
             generation: *generation,
             partition: builder.partition(n),

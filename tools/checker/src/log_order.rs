@@ -15,7 +15,7 @@ pub(crate) struct PartitionLog {
     /// The offset and one value for each position, in offset order.
     pub by_index: Vec<(i64, u64)>,
     /// The first and last position of each value.
-    pub places: HashMap<u64, (u32, u32)>,
+    pub positions: HashMap<u64, (u32, u32)>,
     /// The operation that sent each value.
     pub writers: HashMap<u64, Writer>,
     /// Offsets with several values.
@@ -42,7 +42,7 @@ impl PartitionLog {
 
     /// The number of positions from one value to another; 1 if either position is unknown.
     pub fn distance(&self, from: u64, to: u64) -> i64 {
-        match (self.places.get(&from), self.places.get(&to)) {
+        match (self.positions.get(&from), self.positions.get(&to)) {
             (Some(from), Some(to)) => i64::from(to.0) - i64::from(from.1),
             _ => 1,
         }
@@ -50,7 +50,7 @@ impl PartitionLog {
 
     /// Counts the positions strictly between two values whose records cannot have been removed.
     pub fn kept_between(&self, from: u64, to: u64) -> usize {
-        let (Some(from), Some(to)) = (self.places.get(&from), self.places.get(&to)) else {
+        let (Some(from), Some(to)) = (self.positions.get(&from), self.positions.get(&to)) else {
             return 0;
         };
         let between = from.1 as usize + 1..(to.0 as usize).max(from.1 as usize + 1);
@@ -178,10 +178,10 @@ fn arrange(log: &mut PartitionLog, (evidence, contradictions): (Evidence, Vec<(i
     log.conflicts.sort_unstable();
     log.by_index = evidence.into_iter().collect();
     log.by_index.sort_unstable();
-    log.places.reserve(log.by_index.len());
+    log.positions.reserve(log.by_index.len());
     for (i, (_, value)) in log.by_index.iter().enumerate() {
-        let place = log.places.entry(*value).or_insert((i as u32, i as u32));
-        place.1 = i as u32;
+        let position = log.positions.entry(*value).or_insert((i as u32, i as u32));
+        position.1 = i as u32;
     }
     // Conflicting values all get the position of their offset.
     for (offset, values) in &log.conflicts {
@@ -189,8 +189,8 @@ fn arrange(log: &mut PartitionLog, (evidence, contradictions): (Evidence, Vec<(i
             continue;
         };
         for value in values {
-            let place = log.places.entry(*value).or_insert((i as u32, i as u32));
-            *place = (place.0.min(i as u32), place.1.max(i as u32));
+            let position = log.positions.entry(*value).or_insert((i as u32, i as u32));
+            *position = (position.0.min(i as u32), position.1.max(i as u32));
         }
     }
 }

@@ -46,10 +46,10 @@ pub(crate) fn regressions(history: &History, out: &mut Vec<Anomaly>) {
                 _ => continue,
             };
             let entry = highest.entry((op.process, partition, which)).or_insert((after, 0));
-            let (before, came) = *entry;
+            let (before, arrived) = *entry;
             if after >= before {
                 *entry = (after, op.completed);
-            } else if came <= op.invoked {
+            } else if arrived <= op.invoked {
                 out.push(regression(op, partition, which, before, after));
             }
         }

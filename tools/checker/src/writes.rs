@@ -20,16 +20,16 @@ pub(crate) fn offsets(
         }
         let mut offsets: HashMap<u64, Vec<i64>> = HashMap::new();
         for (offset, value) in &log.by_index {
-            let place = log.places[value];
-            if place.0 != place.1 {
+            let position = log.positions[value];
+            if position.0 != position.1 {
                 offsets.entry(*value).or_default().push(*offset);
             }
         }
         for (offset, values) in &log.conflicts {
             for value in values {
-                let place = log.places[value];
+                let position = log.positions[value];
                 let list = offsets.entry(*value).or_default();
-                if place.0 != place.1 && !list.contains(offset) {
+                if position.0 != position.1 && !list.contains(offset) {
                     list.push(*offset);
                 }
             }
@@ -45,9 +45,9 @@ pub(crate) fn offsets(
 }
 
 /// The values read by the `ok` operations that match the predicate, by partition.
-pub(crate) fn seen(history: &History, those: impl Fn(&Op) -> bool) -> Vec<HashSet<u64>> {
+pub(crate) fn seen(history: &History, predicate: impl Fn(&Op) -> bool) -> Vec<HashSet<u64>> {
     let mut seen: Vec<HashSet<u64>> = vec![HashSet::new(); history.partition_count()];
-    for op in history.ops.iter().filter(|op| op.outcome == Outcome::Ok && those(op)) {
+    for op in history.ops.iter().filter(|op| op.outcome == Outcome::Ok && predicate(op)) {
         for read in history.reads(op) {
             seen[read.partition.0 as usize].insert(read.value);
         }
@@ -57,12 +57,12 @@ pub(crate) fn seen(history: &History, those: impl Fn(&Op) -> bool) -> Vec<HashSe
 
 /// Finds reads of failed sends, of values that were never sent, and of the reader's own writes.
 pub(crate) fn reads(history: &History, logs: &[PartitionLog], out: &mut Vec<Anomaly>) {
-    let mut told: HashSet<(PartitionId, u64)> = HashSet::new();
+    let mut reported: HashSet<(PartitionId, u64)> = HashSet::new();
     for op in &history.ops {
         for read in history.reads(op) {
             let (partition, value) = (read.partition, read.value);
             let Some(writer) = logs[partition.0 as usize].writers.get(&value) else {
-                if told.insert((partition, value)) {
+                if reported.insert((partition, value)) {
                     let (offset, reader) = (read.offset, op.id);
                     out.push(Anomaly::Phantom { partition, value, offset, reader });
                 }
@@ -73,7 +73,7 @@ pub(crate) fn reads(history: &History, logs: &[PartitionLog], out: &mut Vec<Anom
                 out.push(Anomaly::PrecommittedRead { partition, value, op: op.id });
             } else if op.outcome == Outcome::Ok
                 && writer.outcome == Outcome::Fail
-                && told.insert((partition, value))
+                && reported.insert((partition, value))
             {
                 let (reader, writer) = (op.id, writer.id);
                 out.push(Anomaly::AbortedRead { partition, value, reader, writer });
@@ -90,11 +90,13 @@ pub(crate) fn lost(
     out: &mut Vec<Anomaly>,
 ) {
     for (i, (log, seen)) in logs.iter().zip(seen).enumerate() {
-        let Some(bound) = seen.iter().filter_map(|v| log.places.get(v)).map(|p| p.0).max() else {
+        let Some(bound) = seen.iter().filter_map(|v| log.positions.get(v)).map(|p| p.0).max()
+        else {
             continue;
         };
         for (offset, value) in &log.by_index[..=bound as usize] {
-            if log.may_be_removed(*offset) || log.places[value].1 > bound || seen.contains(value) {
+            if log.may_be_removed(*offset) || log.positions[value].1 > bound || seen.contains(value)
+            {
                 continue;
             }
             if let Some(writer) = log.writers.get(value).filter(|w| w.committed) {
@@ -146,7 +148,7 @@ pub(crate) fn vanished(
     reader: u32,
     out: &mut Vec<Anomaly>,
 ) {
-    let told: HashSet<(PartitionId, u64)> = out
+    let reported: HashSet<(PartitionId, u64)> = out
         .iter()
         .filter_map(|a| match a {
             Anomaly::LostWrite { partition, value, .. }
@@ -159,7 +161,7 @@ pub(crate) fn vanished(
         let partition = PartitionId(i as u32);
         for (offset, value) in log.by_index.iter().copied() {
             let is_there = log.may_be_removed(offset) || found.contains(&value);
-            if !is_there && !told.contains(&(partition, value)) {
+            if !is_there && !reported.contains(&(partition, value)) {
                 out.push(Anomaly::Vanished { partition, value, offset });
             }
         }

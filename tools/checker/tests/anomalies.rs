@@ -3,13 +3,13 @@
 use checker::*;
 
 /// Builds a history with one partition and a clock that advances automatically.
-struct Story {
+struct Scenario {
     b: HistoryBuilder,
     t: PartitionId,
     time: u64,
 }
 
-impl Story {
+impl Scenario {
     fn new() -> Self {
         let mut b = History::builder();
         let t = b.partition("t-0");
@@ -53,7 +53,7 @@ impl Story {
         op
     }
 
-    fn told(&mut self, process: u32, kind: OpKind, what: Observation) -> OpId {
+    fn observe(&mut self, process: u32, kind: OpKind, what: Observation) -> OpId {
         let time = self.tick();
         let op = self.b.invoke(process, kind, time);
         self.b.observe(op, what);
@@ -77,7 +77,7 @@ impl Story {
 
 #[test]
 fn a_clean_history_is_valid() {
-    let mut s = Story::new();
+    let mut s = Scenario::new();
     for v in 0..10 {
         s.sent(v, v as i64);
     }
@@ -91,7 +91,7 @@ fn a_clean_history_is_valid() {
 
 #[test]
 fn two_values_at_one_offset_are_inconsistent() {
-    let mut s = Story::new();
+    let mut s = Scenario::new();
     s.sent(1, 0);
     s.sent(2, 1);
     s.poll(2, &[(0, 1), (1, 2)]);
@@ -102,7 +102,7 @@ fn two_values_at_one_offset_are_inconsistent() {
 
 #[test]
 fn an_acknowledged_offset_where_another_value_lives_is_inconsistent() {
-    let mut s = Story::new();
+    let mut s = Scenario::new();
     s.sent(1, 0);
     s.sent(2, 0);
     s.poll(2, &[(0, 1), (1, 2)]);
@@ -113,7 +113,7 @@ fn an_acknowledged_offset_where_another_value_lives_is_inconsistent() {
 
 #[test]
 fn one_value_at_two_offsets_is_a_duplicate_with_idempotent_producers_only() {
-    let mut s = Story::new();
+    let mut s = Scenario::new();
     s.sent(1, 0);
     s.sent(2, 1);
     s.poll(2, &[(0, 1), (1, 2), (2, 1)]);
@@ -126,7 +126,7 @@ fn one_value_at_two_offsets_is_a_duplicate_with_idempotent_producers_only() {
 
 #[test]
 fn a_read_of_a_send_that_failed_is_an_aborted_read() {
-    let mut s = Story::new();
+    let mut s = Scenario::new();
     s.sent(9, 0);
     s.send(1, 1, Outcome::Fail, None);
     s.poll(2, &[(0, 9), (1, 1)]);
@@ -135,7 +135,7 @@ fn a_read_of_a_send_that_failed_is_an_aborted_read() {
 
 #[test]
 fn a_read_of_a_send_with_an_unknown_outcome_is_valid() {
-    let mut s = Story::new();
+    let mut s = Scenario::new();
     s.sent(9, 0);
     s.send(1, 1, Outcome::Info, None);
     s.poll(2, &[(0, 9), (1, 1)]);
@@ -144,7 +144,7 @@ fn a_read_of_a_send_with_an_unknown_outcome_is_valid() {
 
 #[test]
 fn a_read_of_a_value_that_was_never_sent_is_a_phantom() {
-    let mut s = Story::new();
+    let mut s = Scenario::new();
     s.sent(1, 0);
     s.poll(2, &[(0, 1), (1, 77)]);
     s.expect(&[AnomalyKind::Phantom]);
@@ -152,7 +152,7 @@ fn a_read_of_a_value_that_was_never_sent_is_a_phantom() {
 
 #[test]
 fn an_acknowledged_value_that_all_readers_skipped_is_lost() {
-    let mut s = Story::new();
+    let mut s = Scenario::new();
     s.sent(1, 0);
     let writer = s.sent(2, 1);
     s.sent(3, 2);
@@ -165,7 +165,7 @@ fn an_acknowledged_value_that_all_readers_skipped_is_lost() {
 
 #[test]
 fn a_value_after_all_reads_is_not_lost_and_a_failed_one_never_is() {
-    let mut s = Story::new();
+    let mut s = Scenario::new();
     s.sent(1, 0);
     s.send(1, 5, Outcome::Fail, None);
     s.sent(2, 1);
@@ -175,7 +175,7 @@ fn a_value_after_all_reads_is_not_lost_and_a_failed_one_never_is() {
 
 #[test]
 fn a_partly_read_send_with_an_unknown_outcome_must_be_complete() {
-    let mut s = Story::new();
+    let mut s = Scenario::new();
     s.sent(9, 0);
     let time = s.tick();
     let op = s.b.invoke(1, OpKind::Send, time);
@@ -193,7 +193,7 @@ fn a_partly_read_send_with_an_unknown_outcome_must_be_complete() {
 
 #[test]
 fn an_acknowledged_value_that_the_final_reads_miss_is_unseen() {
-    let mut s = Story::new();
+    let mut s = Scenario::new();
     s.sent(1, 0);
     s.sent(2, 1);
     s.poll(2, &[(0, 1)]);
@@ -203,37 +203,37 @@ fn an_acknowledged_value_that_the_final_reads_miss_is_unseen() {
 
 #[test]
 fn a_value_that_was_seen_but_that_the_last_reader_misses_has_vanished() {
-    let story = || {
-        let mut s = Story::new();
+    let scenario = || {
+        let mut s = Scenario::new();
         s.sent(1, 0);
         s.sent(2, 1);
         s.poll(2, &[(0, 1), (1, 2)]);
         s.poll(3, &[(0, 1)]);
         s
     };
-    let mut s = story();
+    let mut s = scenario();
     s.b.read_to_the_end_by(3);
     s.expect(&[AnomalyKind::Vanished]);
-    let mut s = story();
+    let mut s = scenario();
     s.poll(3, &[(1, 2)]);
     s.b.read_to_the_end_by(3);
     s.expect(&[]);
-    let mut s = story();
+    let mut s = scenario();
     let t = s.t;
-    s.told(3, OpKind::Observe, Observation::LogStart { partition: t, offset: 2 });
+    s.observe(3, OpKind::Observe, Observation::LogStart { partition: t, offset: 2 });
     s.b.read_to_the_end_by(3);
     s.expect(&[]);
 }
 
 #[test]
 fn deleted_records_are_neither_lost_nor_unseen_nor_skipped() {
-    let mut s = Story::new();
+    let mut s = Scenario::new();
     for v in 0..6 {
         s.sent(v, v as i64);
     }
     s.poll(2, &[(0, 0)]);
     let t = s.t;
-    s.told(3, OpKind::Observe, Observation::LogStart { partition: t, offset: 4 });
+    s.observe(3, OpKind::Observe, Observation::LogStart { partition: t, offset: 4 });
     s.poll(2, &[(4, 4), (5, 5)]);
     s.b.read_to_the_end();
     s.expect(&[]);
@@ -241,7 +241,7 @@ fn deleted_records_are_neither_lost_nor_unseen_nor_skipped() {
 
 #[test]
 fn a_transaction_that_reads_its_own_writes_is_a_precommitted_read() {
-    let mut s = Story::new();
+    let mut s = Scenario::new();
     let op = s.b.invoke(1, OpKind::Transaction, 1);
     s.b.send(op, s.t, 5);
     s.b.read(op, s.t, 0, 5);
@@ -252,7 +252,7 @@ fn a_transaction_that_reads_its_own_writes_is_a_precommitted_read() {
 #[test]
 fn a_jump_inside_one_poll_is_an_internal_skip_unless_its_group_rebalanced() {
     for (rebalanced, kinds) in [(false, &[AnomalyKind::IntPollSkip][..]), (true, &[][..])] {
-        let mut s = Story::new();
+        let mut s = Scenario::new();
         for v in 0..4 {
             s.sent(v, v as i64);
         }
@@ -264,7 +264,7 @@ fn a_jump_inside_one_poll_is_an_internal_skip_unless_its_group_rebalanced() {
 
 #[test]
 fn going_back_inside_one_poll_is_internally_nonmonotonic() {
-    let mut s = Story::new();
+    let mut s = Scenario::new();
     s.sent(1, 0);
     s.sent(2, 1);
     s.poll(2, &[(0, 1), (1, 2), (0, 1)]);
@@ -276,7 +276,7 @@ fn a_jump_between_two_polls_is_a_skip_for_assigned_consumers() {
     for (a, kinds) in
         [(Assignment::Assigned, &[AnomalyKind::PollSkip][..]), (Assignment::Subscribed, &[][..])]
     {
-        let mut s = Story::new();
+        let mut s = Scenario::new();
         for v in 0..4 {
             s.sent(v, v as i64);
         }
@@ -290,13 +290,13 @@ fn a_jump_between_two_polls_is_a_skip_for_assigned_consumers() {
 #[test]
 fn going_back_between_two_polls_is_nonmonotonic_unless_the_consumer_was_reassigned() {
     for (assign, kinds) in [(false, &[AnomalyKind::NonmonotonicPoll][..]), (true, &[][..])] {
-        let mut s = Story::new();
+        let mut s = Scenario::new();
         s.sent(1, 0);
         s.sent(2, 1);
         s.poll(2, &[(0, 1), (1, 2)]);
         if assign {
             let partition = Some(s.t);
-            s.told(2, OpKind::Assign, Observation::Assigned { partition, from_start: true });
+            s.observe(2, OpKind::Assign, Observation::Assigned { partition, from_start: true });
         }
         s.poll(2, &[(0, 1)]);
         s.expect(kinds);
@@ -305,7 +305,7 @@ fn going_back_between_two_polls_is_nonmonotonic_unless_the_consumer_was_reassign
 
 #[test]
 fn a_gap_of_offsets_without_records_is_no_skip() {
-    let mut s = Story::new();
+    let mut s = Scenario::new();
     s.sent(1, 0);
     s.sent(2, 7);
     s.poll(2, &[(0, 1)]);
@@ -315,7 +315,7 @@ fn a_gap_of_offsets_without_records_is_no_skip() {
 
 #[test]
 fn sends_of_one_operation_stored_out_of_order_are_internally_nonmonotonic() {
-    let mut s = Story::new();
+    let mut s = Scenario::new();
     let op = s.b.invoke(1, OpKind::Send, 1);
     for (value, offset) in [(1, 1), (2, 0)] {
         s.b.send(op, s.t, value);
@@ -328,13 +328,13 @@ fn sends_of_one_operation_stored_out_of_order_are_internally_nonmonotonic() {
 
 #[test]
 fn consecutive_sends_stored_out_of_order_are_nonmonotonic_if_they_did_not_overlap() {
-    let mut s = Story::new();
+    let mut s = Scenario::new();
     s.sent(1, 1);
     s.sent(2, 0);
     s.poll(2, &[(0, 2), (1, 1)]);
     s.expect(&[AnomalyKind::NonmonotonicSend]);
 
-    let mut s = Story::new();
+    let mut s = Scenario::new();
     let a = s.b.invoke(1, OpKind::Send, 1);
     let b = s.b.invoke(1, OpKind::Send, 2);
     for (op, value, offset) in [(a, 1, 1), (b, 2, 0)] {
@@ -349,81 +349,89 @@ fn consecutive_sends_stored_out_of_order_are_nonmonotonic_if_they_did_not_overla
 #[test]
 fn a_watermark_that_goes_back_is_a_regression_for_one_client_in_sequence() {
     for (process, kinds) in [(1, &[AnomalyKind::OffsetRegression][..]), (2, &[][..])] {
-        let mut s = Story::new();
+        let mut s = Scenario::new();
         let partition = s.t;
-        s.told(1, OpKind::Observe, Observation::HighWatermark { partition, offset: 9 });
-        s.told(process, OpKind::Observe, Observation::HighWatermark { partition, offset: 8 });
+        s.observe(1, OpKind::Observe, Observation::HighWatermark { partition, offset: 9 });
+        s.observe(process, OpKind::Observe, Observation::HighWatermark { partition, offset: 8 });
         s.expect(kinds);
     }
-    let mut s = Story::new();
+    let mut s = Scenario::new();
     let partition = s.t;
-    s.told(1, OpKind::Observe, Observation::LastStableOffset { partition, offset: 9 });
-    s.told(1, OpKind::Observe, Observation::HighWatermark { partition, offset: 8 });
-    s.told(1, OpKind::Observe, Observation::LastStableOffset { partition, offset: 7 });
+    s.observe(1, OpKind::Observe, Observation::LastStableOffset { partition, offset: 9 });
+    s.observe(1, OpKind::Observe, Observation::HighWatermark { partition, offset: 8 });
+    s.observe(1, OpKind::Observe, Observation::LastStableOffset { partition, offset: 7 });
     s.expect(&[AnomalyKind::OffsetRegression]);
 }
 
 #[test]
 fn a_leader_epoch_that_goes_back_is_a_regression() {
-    let mut s = Story::new();
+    let mut s = Scenario::new();
     let partition = s.t;
-    s.told(1, OpKind::Observe, Observation::LeaderEpoch { partition, epoch: 3 });
-    s.told(1, OpKind::Observe, Observation::LeaderEpoch { partition, epoch: 2 });
+    s.observe(1, OpKind::Observe, Observation::LeaderEpoch { partition, epoch: 3 });
+    s.observe(1, OpKind::Observe, Observation::LeaderEpoch { partition, epoch: 2 });
     s.expect(&[AnomalyKind::LeaderEpochRegression]);
 }
 
 #[test]
 fn a_fetched_offset_below_the_committed_one_is_a_regression() {
-    let mut s = Story::new();
+    let mut s = Scenario::new();
     let (partition, group) = (s.t, s.b.group("g"));
     let generation = 4;
     let commit = |offset| Observation::Committed { group, generation, partition, offset };
     let fetch = |offset| Observation::FetchedCommit { group, generation, partition, offset };
-    s.told(1, OpKind::Commit, commit(5));
-    s.told(1, OpKind::Commit, commit(8));
-    s.told(1, OpKind::FetchCommitted, fetch(8));
-    s.told(1, OpKind::FetchCommitted, fetch(5));
-    s.told(1, OpKind::FetchCommitted, fetch(-1));
+    s.observe(1, OpKind::Commit, commit(5));
+    s.observe(1, OpKind::Commit, commit(8));
+    s.observe(1, OpKind::FetchCommitted, fetch(8));
+    s.observe(1, OpKind::FetchCommitted, fetch(5));
+    s.observe(1, OpKind::FetchCommitted, fetch(-1));
     s.expect(&[AnomalyKind::GroupOffsetRegression, AnomalyKind::GroupOffsetRegression]);
 }
 
 #[test]
 fn a_committed_offset_that_was_reset_may_be_fetched() {
-    let mut s = Story::new();
+    let mut s = Scenario::new();
     let (partition, group) = (s.t, s.b.group("g"));
     let generation = 4;
     let commit = |offset| Observation::Committed { group, generation, partition, offset };
     let fetch = |offset| Observation::FetchedCommit { group, generation, partition, offset };
-    s.told(1, OpKind::Commit, commit(8));
-    s.told(1, OpKind::Commit, commit(5));
-    s.told(1, OpKind::FetchCommitted, fetch(5));
+    s.observe(1, OpKind::Commit, commit(8));
+    s.observe(1, OpKind::Commit, commit(5));
+    s.observe(1, OpKind::FetchCommitted, fetch(5));
     // This commit never completes, so it may take effect at any time.
     let op = s.b.invoke(2, OpKind::Commit, 1);
     s.b.observe(op, commit(3));
-    s.told(1, OpKind::FetchCommitted, fetch(3));
+    s.observe(1, OpKind::FetchCommitted, fetch(3));
     s.expect(&[]);
 }
 
 #[test]
 fn a_record_with_changed_bytes_is_corrupt() {
-    let mut s = Story::new();
+    let mut s = Scenario::new();
     let partition = s.t;
-    s.told(1, OpKind::Poll, Observation::Corrupt { partition, offset: 3 });
+    s.observe(1, OpKind::Poll, Observation::Corrupt { partition, offset: 3 });
     s.expect(&[AnomalyKind::Corrupt]);
 }
 
 #[test]
 fn a_value_that_too_few_replicas_had_was_acknowledged_too_early() {
-    let mut s = Story::new();
+    let mut s = Scenario::new();
     let partition = s.t;
-    s.told(1, OpKind::Observe, Observation::Copies { partition, value: 7, copies: 3, wanted: 3 });
-    s.told(1, OpKind::Observe, Observation::Copies { partition, value: 8, copies: 2, wanted: 3 });
+    s.observe(
+        1,
+        OpKind::Observe,
+        Observation::Copies { partition, value: 7, copies: 3, wanted: 3 },
+    );
+    s.observe(
+        1,
+        OpKind::Observe,
+        Observation::Copies { partition, value: 8, copies: 2, wanted: 3 },
+    );
     s.expect(&[AnomalyKind::AckedBelowMinInSync]);
 }
 
 #[test]
 fn a_kind_of_operation_that_never_succeeded_proves_nothing() {
-    let mut s = Story::new();
+    let mut s = Scenario::new();
     s.sent(1, 0);
     let op = s.b.invoke(2, OpKind::Poll, 1);
     s.b.complete(op, Outcome::Info, 2);
@@ -432,7 +440,7 @@ fn a_kind_of_operation_that_never_succeeded_proves_nothing() {
 
 #[test]
 fn a_send_without_acknowledgement_is_never_lost() {
-    let mut s = Story::new();
+    let mut s = Scenario::new();
     s.sent(1, 0);
     let op = s.b.invoke(1, OpKind::Send, 50);
     s.b.send(op, s.t, 2);
@@ -445,7 +453,7 @@ fn a_send_without_acknowledgement_is_never_lost() {
 
 #[test]
 fn staleness_is_measured_from_the_first_evidence_to_the_poll_that_missed_it() {
-    let mut s = Story::new();
+    let mut s = Scenario::new();
     s.sent(1, 0);
     s.sent(2, 1);
     s.time = 1000;

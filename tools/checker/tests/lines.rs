@@ -1,6 +1,6 @@
 //! Tests of the JSON lines format and of a large history.
 
-use checker::json::{self, Event, EventOp, EventType, Told};
+use checker::json::{self, Event, EventOp, EventType, JsonObservation};
 use checker::{AnomalyKind, History, OpKind, Outcome, check};
 
 fn event(id: u64, event_type: EventType, op: EventOp, time: u64) -> Event {
@@ -24,7 +24,7 @@ fn lines(events: &[Event]) -> Vec<u8> {
     out
 }
 
-fn story() -> Vec<Event> {
+fn scenario() -> Vec<Event> {
     let sent = |offset| vec![("t-0".to_owned(), 41, offset)];
     vec![
         Event { sends: sent(None), ..event(7, EventType::Invoke, EventOp::Send, 100) },
@@ -32,7 +32,7 @@ fn story() -> Vec<Event> {
         event(8, EventType::Invoke, EventOp::Poll, 200),
         Event {
             reads: vec![("t-0".to_owned(), 3, 41)],
-            told: vec![Told::HighWatermark("t-0".to_owned(), 4)],
+            told: vec![JsonObservation::HighWatermark("t-0".to_owned(), 4)],
             ..event(8, EventType::Ok, EventOp::Poll, 230)
         },
         Event {
@@ -44,14 +44,14 @@ fn story() -> Vec<Event> {
 
 #[test]
 fn a_history_of_lines_is_read_and_checked() {
-    let h = json::read(&lines(&story())[..], true).unwrap();
+    let h = json::read(&lines(&scenario())[..], true).unwrap();
     assert_eq!(h.ops().len(), 3);
     assert_eq!(h.ops()[2].outcome, Outcome::Info);
     assert_eq!(h.sends(&h.ops()[2])[0].value, 1, "an open operation keeps its values");
     assert!(check(&h).is_valid(), "{}", check(&h).describe(&h, 9));
-    let mut story = story();
-    story[3].reads[0].2 = 40;
-    let h = json::read(&lines(&story)[..], false).unwrap();
+    let mut scenario = scenario();
+    scenario[3].reads[0].2 = 40;
+    let h = json::read(&lines(&scenario)[..], false).unwrap();
     let report = check(&h);
     assert_eq!(report.count(AnomalyKind::Phantom), 1);
     assert!(report.describe(&h, 9).contains("t-0: "), "{}", report.describe(&h, 9));
@@ -59,7 +59,7 @@ fn a_history_of_lines_is_read_and_checked() {
 
 #[test]
 fn a_truncated_last_line_is_ignored_and_a_bad_line_before_it_is_an_error() {
-    let whole = lines(&story());
+    let whole = lines(&scenario());
     let cut = &whole[..whole.len() - 9];
     assert_eq!(json::read(cut, false).unwrap().ops().len(), 2);
     let mut bad = whole.clone();

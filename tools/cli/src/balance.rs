@@ -16,19 +16,19 @@ const MOVES_MAX: usize = 100_000;
 
 /// The number of replicas or leaders on each node, in total and per topic.
 struct Load {
-    in_all: BTreeMap<i32, usize>,
+    total: BTreeMap<i32, usize>,
     of_topic: Vec<BTreeMap<i32, usize>>,
 }
 
 impl Load {
     fn new(nodes: &[Node], topics: usize) -> Load {
         let none: BTreeMap<i32, usize> = nodes.iter().map(|node| (node.id, 0)).collect();
-        Load { in_all: none.clone(), of_topic: vec![none; topics] }
+        Load { total: none.clone(), of_topic: vec![none; topics] }
     }
 
     /// Offline nodes are not counted: they are neither sources nor targets of a move.
     fn change(&mut self, topic: usize, node: i32, by: isize) {
-        for counts in [&mut self.in_all, &mut self.of_topic[topic]] {
+        for counts in [&mut self.total, &mut self.of_topic[topic]] {
             if let Some(count) = counts.get_mut(&node) {
                 *count = count.saturating_add_signed(by);
             }
@@ -36,31 +36,31 @@ impl Load {
     }
 
     /// How much the topic's count on `source` exceeds that on `target`.
-    fn excess(&self, topic: usize, rich: i32, poor: i32) -> isize {
+    fn excess(&self, topic: usize, source: i32, target: i32) -> isize {
         let of = |node| self.of_topic[topic].get(&node).map_or(0, |count| *count as isize);
-        of(rich) - of(poor)
+        of(source) - of(target)
     }
 
     /// Pairs of nodes where the first has at least two more than the second, largest first.
     fn uneven(&self) -> impl Iterator<Item = (i32, i32)> + use<> {
         let mut by_load: Vec<(usize, i32)> =
-            self.in_all.iter().map(|(id, count)| (*count, *id)).collect();
+            self.total.iter().map(|(id, count)| (*count, *id)).collect();
         by_load.sort_unstable();
-        let rich_first = by_load.clone().into_iter().rev();
-        rich_first.flat_map(move |(much, rich)| {
-            let poor: Vec<_> =
+        let busiest_first = by_load.clone().into_iter().rev();
+        busiest_first.flat_map(move |(much, source)| {
+            let target: Vec<_> =
                 by_load.iter().take_while(|(little, _)| little + 2 <= much).collect();
-            poor.into_iter().map(|(_, poor)| (rich, *poor)).collect::<Vec<_>>()
+            target.into_iter().map(|(_, target)| (source, *target)).collect::<Vec<_>>()
         })
     }
 
     /// The nodes with the highest and lowest count of a topic, if the counts differ by at least two
     /// and the first node's total is not the smaller one.
     fn uneven_in(&self, topic: usize) -> Option<(i32, i32)> {
-        let load = |(id, count): (&i32, &usize)| (*count, self.in_all[id], *id);
-        let rich = self.of_topic[topic].iter().map(load).max()?;
-        let poor = self.of_topic[topic].iter().map(load).min()?;
-        (rich.0 >= poor.0 + 2 && rich.1 >= poor.1).then_some((rich.2, poor.2))
+        let load = |(id, count): (&i32, &usize)| (*count, self.total[id], *id);
+        let source = self.of_topic[topic].iter().map(load).max()?;
+        let target = self.of_topic[topic].iter().map(load).min()?;
+        (source.0 >= target.0 + 2 && source.1 >= target.1).then_some((source.2, target.2))
     }
 }
 
@@ -69,7 +69,7 @@ struct Balance<'a> {
     lists: Vec<Vec<i32>>,
     /// The indexes of each topic's partitions in `lists`.
     topics: Vec<Vec<usize>>,
-    copies: Load,
+    replica_load: Load,
     leaders: Load,
 }
 
@@ -85,7 +85,7 @@ pub fn balance(nodes: &[Node], assigned: &[Assigned]) -> Vec<Step> {
     let mut balance = Balance {
         counts: Counts::new(nodes, assigned),
         lists: assigned.iter().map(|partition| partition.replicas.clone()).collect(),
-        copies: load(),
+        replica_load: load(),
         leaders: load(),
         topics,
     };
@@ -94,8 +94,8 @@ pub fn balance(nodes: &[Node], assigned: &[Assigned]) -> Vec<Step> {
             balance.count(topic, at, 1);
         }
     }
-    balance.spread(|balance| &balance.copies, Balance::move_copy);
-    balance.spread(|balance| &balance.leaders, Balance::move_lead);
+    balance.spread(|balance| &balance.replica_load, Balance::move_replica);
+    balance.spread(|balance| &balance.leaders, Balance::move_leader);
     let changed = assigned.iter().zip(balance.lists);
     let changed = changed.filter(|(partition, to)| partition.replicas != *to);
     changed.map(|(partition, to)| step(partition, to)).collect()
@@ -104,7 +104,7 @@ pub fn balance(nodes: &[Node], assigned: &[Assigned]) -> Vec<Step> {
 impl Balance<'_> {
     fn count(&mut self, topic: usize, at: usize, by: isize) {
         let list = &self.lists[at];
-        list.iter().for_each(|node| self.copies.change(topic, *node, by));
+        list.iter().for_each(|node| self.replica_load.change(topic, *node, by));
         list.first().into_iter().for_each(|node| self.leaders.change(topic, *node, by));
     }
 
@@ -131,8 +131,8 @@ impl Balance<'_> {
         while std::mem::take(&mut evened) {
             for topic in 0..self.topics.len() {
                 while moves < moves_max
-                    && let Some((rich, poor)) = load(self).uneven_in(topic)
-                    && one(self, topic, rich, poor)
+                    && let Some((source, target)) = load(self).uneven_in(topic)
+                    && one(self, topic, source, target)
                 {
                     (moves, evened) = (moves + 1, true);
                     while moves < moves_max && self.move_one(&load, &one) {
@@ -150,10 +150,10 @@ impl Balance<'_> {
         one: &impl Fn(&mut Self, usize, i32, i32) -> bool,
     ) -> bool {
         let uneven = load(self).uneven();
-        for (rich, poor) in uneven {
+        for (source, target) in uneven {
             let mut topics: Vec<usize> = (0..self.topics.len()).collect();
-            topics.sort_by_key(|topic| -load(self).excess(*topic, rich, poor));
-            if topics.into_iter().any(|topic| one(self, topic, rich, poor)) {
+            topics.sort_by_key(|topic| -load(self).excess(*topic, source, target));
+            if topics.into_iter().any(|topic| one(self, topic, source, target)) {
                 return true;
             }
         }
@@ -161,18 +161,18 @@ impl Balance<'_> {
     }
 
     /// Moves a replica of this topic from `source` to `target`, unless that adds a rack conflict.
-    fn move_copy(&mut self, topic: usize, rich: i32, poor: i32) -> bool {
+    fn move_replica(&mut self, topic: usize, source: i32, target: i32) -> bool {
         for at in self.topics[topic].clone() {
             let list = &self.lists[at];
-            let Some(place) = list.iter().position(|id| *id == rich) else { continue };
-            let rest: Vec<i32> = list.iter().copied().filter(|id| *id != rich).collect();
+            let Some(place) = list.iter().position(|id| *id == source) else { continue };
+            let rest: Vec<i32> = list.iter().copied().filter(|id| *id != source).collect();
             let worse =
-                self.counts.shares_rack(poor, &rest) && !self.counts.shares_rack(rich, &rest);
-            if rest.contains(&poor) || worse || !self.counts.has_majority(list) {
+                self.counts.shares_rack(target, &rest) && !self.counts.shares_rack(source, &rest);
+            if rest.contains(&target) || worse || !self.counts.has_majority(list) {
                 continue;
             }
             let mut to = list.clone();
-            to[place] = poor;
+            to[place] = target;
             self.replace(topic, at, to);
             return true;
         }
@@ -180,13 +180,13 @@ impl Balance<'_> {
     }
 
     /// Makes `target` the preferred leader of a partition of this topic in place of `source`.
-    fn move_lead(&mut self, topic: usize, rich: i32, poor: i32) -> bool {
+    fn move_leader(&mut self, topic: usize, source: i32, target: i32) -> bool {
         for at in self.topics[topic].clone() {
             let list = &self.lists[at];
-            if list.first() != Some(&rich) || !self.counts.has_majority(list) {
+            if list.first() != Some(&source) || !self.counts.has_majority(list) {
                 continue;
             }
-            let Some(place) = list.iter().position(|id| *id == poor) else { continue };
+            let Some(place) = list.iter().position(|id| *id == target) else { continue };
             let mut to = list.clone();
             to[..=place].rotate_right(1);
             self.replace(topic, at, to);

@@ -19,7 +19,7 @@ use std::time::Duration;
 
 /// Partitions submitted at a time. Later batches are not started if the command is interrupted.
 const STEPS_AT_ONCE: usize = 64;
-pub const LOOK_AGAIN: Duration = Duration::from_millis(500);
+pub const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
@@ -41,7 +41,7 @@ pub enum Command {
         /// The node.id of the node to drain
         node: i32,
         #[command(flatten)]
-        how: How,
+        options: PlanOptions,
         #[command(flatten)]
         connect: Connect,
     },
@@ -63,14 +63,14 @@ pub enum Command {
     /// Balance replicas and leaders across all nodes, for example after adding a node
     Balance {
         #[command(flatten)]
-        how: How,
+        options: PlanOptions,
         #[command(flatten)]
         connect: Connect,
     },
 }
 
 #[derive(Clone, Copy, Debug, Args)]
-pub struct How {
+pub struct PlanOptions {
     /// Show the planned reassignments without executing them
     #[arg(long)]
     pub dry_run: bool,
@@ -80,9 +80,9 @@ pub fn run(command: Command) -> Result<()> {
     match command {
         Command::Nodes { connect } => nodes::run(&connect),
         Command::Health(args) => health::run(&args),
-        Command::Drain { node, how, connect } => {
+        Command::Drain { node, options, connect } => {
             let mut client = connect.client()?;
-            if drain(&mut client, node, how, connect.output)? {
+            if drain(&mut client, node, options, connect.output)? {
                 let sentence = format!("node {node} has no replicas left");
                 done(connect.output, &sentence, &json!({ "drained": node }))?;
             }
@@ -91,16 +91,16 @@ pub fn run(command: Command) -> Result<()> {
         Command::Remove(args) => remove::run(&args),
         Command::Wait { timeout, connect } => {
             let addresses: Vec<String> = connect.bootstrap.split(',').map(str::to_owned).collect();
-            let (nodes, patience) = (addresses.len(), Duration::from_secs(timeout));
-            wait_for_nodes(&addresses, nodes, Some(patience))
+            let (nodes, wait_max) = (addresses.len(), Duration::from_secs(timeout));
+            wait_for_nodes(&addresses, nodes, Some(wait_max))
                 .map_err(|sentence| anyhow!(sentence))?;
             done(connect.output, &format!("{nodes} nodes are alive"), &json!({ "alive": nodes }))
         }
-        Command::Balance { how, connect } => {
+        Command::Balance { options, connect } => {
             let mut client = connect.client()?;
-            refuse_if_moving(&mut client)?;
+            ensure_no_reassignments(&mut client)?;
             let steps = balance(&client.live_nodes()?, &client.assignments()?);
-            if carry_out(&mut client, &steps, how, connect.output)? {
+            if execute(&mut client, &steps, options, connect.output)? {
                 let sentence = format!("{} partitions were moved", steps.len());
                 done(connect.output, &sentence, &json!({ "moved": steps.len() }))?;
             }
@@ -110,8 +110,8 @@ pub fn run(command: Command) -> Result<()> {
 }
 
 /// Returns whether the node is now empty; a dry run changes nothing.
-fn drain(client: &mut Client, node: i32, how: How, output: Output) -> Result<bool> {
-    refuse_if_moving(client)?;
+fn drain(client: &mut Client, node: i32, options: PlanOptions, output: Output) -> Result<bool> {
+    ensure_no_reassignments(client)?;
     let (nodes, assigned) = (client.live_nodes()?, client.assignments()?);
     let has_any = assigned.iter().any(|partition| partition.replicas.contains(&node));
     if !has_any && !nodes.iter().any(|other| other.id == node) {
@@ -122,11 +122,11 @@ fn drain(client: &mut Client, node: i32, how: How, output: Output) -> Result<boo
         );
     }
     let steps = plan::drain(&nodes, &assigned, node).map_err(sentence)?;
-    carry_out(client, &steps, how, output)
+    execute(client, &steps, options, output)
 }
 
 /// A plan counts the current replicas, so ongoing reassignments would be counted wrongly.
-pub fn refuse_if_moving(client: &mut Client) -> Result<()> {
+pub fn ensure_no_reassignments(client: &mut Client) -> Result<()> {
     match client.reassignments()?.len() {
         0 => Ok(()),
         moving => {
@@ -140,8 +140,13 @@ pub fn sentence(NoPlan(sentence): NoPlan) -> anyhow::Error {
 }
 
 /// Submits the planned reassignments and waits for them. Returns false for a dry run.
-pub fn carry_out(client: &mut Client, steps: &[Step], how: How, output: Output) -> Result<bool> {
-    if how.dry_run {
+pub fn execute(
+    client: &mut Client,
+    steps: &[Step],
+    options: PlanOptions,
+    output: Output,
+) -> Result<bool> {
+    if options.dry_run {
         show(steps, output)?;
         return Ok(false);
     }
@@ -154,7 +159,7 @@ pub fn carry_out(client: &mut Client, steps: &[Step], how: How, output: Output) 
         client.reassign(&wanted)?;
         let before = (round * STEPS_AT_ONCE) as u64;
         let mut noted = false;
-        while let Some((left, next)) = not_there(client, &wanted)? {
+        while let Some((left, next)) = pending_reassignments(client, &wanted)? {
             if !noted && let Some(step) = without_majority(steps, &client.live_nodes()?) {
                 noted = true;
                 note(&format!(
@@ -167,7 +172,7 @@ pub fn carry_out(client: &mut Client, steps: &[Step], how: How, output: Output) 
             }
             bar.set_position(before + (wanted.len() - left) as u64);
             bar.set_message(next);
-            sleep(LOOK_AGAIN);
+            sleep(POLL_INTERVAL);
         }
         bar.set_position(before + wanted.len() as u64);
     }
@@ -182,7 +187,10 @@ fn without_majority<'a>(steps: &'a [Step], live: &[Node]) -> Option<&'a Step> {
 }
 
 /// The number of partitions that have not reached their target, with the name of the first.
-fn not_there(client: &mut Client, wanted: &[Assigned]) -> Result<Option<(usize, String)>> {
+fn pending_reassignments(
+    client: &mut Client,
+    wanted: &[Assigned],
+) -> Result<Option<(usize, String)>> {
     let moving = client.reassignments()?;
     let there = client.assignments()?;
     let arrived = |wanted: &Assigned| {

@@ -1,7 +1,7 @@
 //! `millrace consume`: prints records to standard output as they arrive.
 
 use crate::command::{Connect, Output};
-use crate::place;
+use crate::start_position;
 use anyhow::Result;
 use client::{ReadRecord, Start};
 use serde_json::{Value, json};
@@ -12,7 +12,7 @@ use std::io::{BufWriter, Write};
 pub struct Args {
     topic: String,
     /// Where to start: beginning, end, an offset, or a UTC time like 2026-01-31T12:00:00Z
-    #[arg(short, long, default_value = "beginning", value_parser = place::parse, value_name = "PLACE")]
+    #[arg(short, long, default_value = "beginning", value_parser = start_position::parse, value_name = "PLACE")]
     from: Start,
     /// Read this partition only
     #[arg(short, long, value_parser = clap::value_parser!(i32).range(0..))]
@@ -66,7 +66,7 @@ fn merge(records: Vec<ReadRecord>) -> impl Iterator<Item = ReadRecord> {
 /// Partition, offset, time, key and value, separated by tabs. Key and value are raw bytes; null is
 /// a dash.
 fn as_line(record: &ReadRecord) -> Vec<u8> {
-    let time = place::show(record.timestamp_ms);
+    let time = start_position::show(record.timestamp_ms);
     let mut line = format!("{}\t{}\t{time}", record.partition, record.offset).into_bytes();
     for bytes in [&record.key, &record.value] {
         line.push(b'\t');

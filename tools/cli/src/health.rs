@@ -3,7 +3,7 @@
 //! Uses the Kafka protocol only. One node's metadata can be stale, so the command also confirms the
 //! metadata majority and connects to every node that is listed as alive.
 
-use crate::cluster::LOOK_AGAIN;
+use crate::cluster::POLL_INTERVAL;
 use crate::command::{Connect, Output};
 use crate::output::{json, lines};
 use anyhow::{Result, bail};
@@ -64,7 +64,7 @@ pub fn run(args: &Args) -> Result<()> {
         if problems.is_empty() || began.elapsed() >= Duration::from_secs(args.wait) {
             break (seen, problems);
         }
-        thread::sleep(LOOK_AGAIN);
+        thread::sleep(POLL_INTERVAL);
     };
     let printed = print(&seen, &problems, args.connect.output);
     // Before the output's own error: a closed pipe counts as success.

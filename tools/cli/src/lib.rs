@@ -17,14 +17,14 @@ mod health;
 mod lines;
 mod nodes;
 mod output;
-mod place;
 mod plan;
 mod produce;
 mod remove;
+mod start_position;
 mod text_line;
 mod topic;
 mod wait;
 
 pub use command::{Command, run};
-pub use output::{note, say};
+pub use output::{note, print_line};
 pub use wait::wait_for_nodes;

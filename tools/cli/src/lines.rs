@@ -128,7 +128,7 @@ mod tests {
     #[test]
     fn an_endless_line_is_rejected() {
         let mut lines = Lines::of(std::io::repeat(b'x'));
-        let refused = std::iter::repeat_with(|| lines.next()).find_map(Result::err);
-        assert!(refused.unwrap().to_string().contains("bytes"));
+        let rejected = std::iter::repeat_with(|| lines.next()).find_map(Result::err);
+        assert!(rejected.unwrap().to_string().contains("bytes"));
     }
 }

@@ -43,7 +43,7 @@ pub fn lines<T: Display>(lines: impl IntoIterator<Item = T>) -> Result<()> {
 }
 
 /// Prints a line and ignores a closed output, for programs that must keep running.
-pub fn say(line: impl Display) {
+pub fn print_line(line: impl Display) {
     let _ = lines([line]);
 }
 

@@ -100,14 +100,14 @@ fn check_majority(counts: &Counts<'_>, partition: &Assigned) -> Result<(), NoPla
     }
     let is_dead = |id: &&i32| !counts.racks.contains_key(*id);
     let dead: Vec<i32> = partition.replicas.iter().filter(is_dead).copied().collect();
-    let (copies, nodes) =
+    let (replica_count, nodes) =
         (partition.replicas.len(), if dead.len() == 1 { "node" } else { "nodes" });
     Err(NoPlan(format!(
-        "{}-{} cannot be moved: only {} of its {copies} replicas are on live nodes, and a majority \
+        "{}-{} cannot be moved: only {} of its {replica_count} replicas are on live nodes, and a majority \
          is required; start {nodes} {} again, or delete the topic",
         partition.topic,
         partition.partition,
-        copies - dead.len(),
+        replica_count - dead.len(),
         crate::output::list(&dead)
     )))
 }
@@ -119,7 +119,7 @@ pub fn drain(nodes: &[Node], assigned: &[Assigned], node: i32) -> Result<Vec<Ste
     for partition in assigned.iter().filter(|partition| partition.replicas.contains(&node)) {
         check_majority(&counts, partition)?;
         let rest: Vec<i32> = partition.replicas.iter().copied().filter(|id| *id != node).collect();
-        let heir = counts.best(&rest, Some(node)).ok_or_else(|| {
+        let replacement = counts.best(&rest, Some(node)).ok_or_else(|| {
             let others = nodes.iter().filter(|other| other.id != node).count();
             NoPlan(format!(
                 "node {node} cannot be drained: {}-{} has {} replicas and only {others} other \
@@ -129,7 +129,7 @@ pub fn drain(nodes: &[Node], assigned: &[Assigned], node: i32) -> Result<Vec<Ste
                 partition.replicas.len()
             ))
         })?;
-        let replace = |id: &i32| if *id == node { heir } else { *id };
+        let replace = |id: &i32| if *id == node { replacement } else { *id };
         let mut to: Vec<i32> = partition.replicas.iter().map(replace).collect();
         if partition.replicas[0] == node {
             to = counts.led_by_least(to);
@@ -145,11 +145,11 @@ pub fn replicate(
     nodes: &[Node],
     assigned: &[Assigned],
     topic: &str,
-    copies: usize,
+    replica_count: usize,
 ) -> Result<Vec<Step>, NoPlan> {
-    if copies > nodes.len() {
+    if replica_count > nodes.len() {
         return Err(NoPlan(format!(
-            "topic {topic} cannot have {copies} replicas: only {} nodes are alive",
+            "topic {topic} cannot have {replica_count} replicas: only {} nodes are alive",
             nodes.len()
         )));
     }
@@ -157,7 +157,7 @@ pub fn replicate(
     let mut steps = Vec::new();
     for partition in assigned.iter().filter(|partition| partition.topic == topic) {
         let mut to = partition.replicas.clone();
-        while to.len() > copies {
+        while to.len() > replica_count {
             if let Some(dead) = to.iter().position(|id| !counts.racks.contains_key(id)) {
                 to.remove(dead);
                 continue;
@@ -169,7 +169,7 @@ pub fn replicate(
                 None => break,
             }
         }
-        while to.len() < copies {
+        while to.len() < replica_count {
             let Some(node) = counts.best(&to, None) else { break };
             to.push(node);
         }
@@ -274,8 +274,8 @@ pub(crate) mod tests {
         let assigned = topic(&lists);
         let steps = balance(&nodes, &assigned);
         let after = after(&assigned, &steps);
-        let (copies, leaders) = spread(&nodes, &after);
-        assert!(copies <= 1 && leaders <= 1, "{copies} {leaders}");
+        let (replica_count, leaders) = spread(&nodes, &after);
+        assert!(replica_count <= 1 && leaders <= 1, "{replica_count} {leaders}");
         let moved: usize = steps
             .iter()
             .map(|step| step.to.iter().filter(|node| !step.from.contains(node)).count())

@@ -13,7 +13,7 @@ use client::{Client, ErrorCode, Registered, Voter};
 use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::json;
 
-use crate::cluster::{How, LOOK_AGAIN, carry_out, sentence};
+use crate::cluster::{POLL_INTERVAL, PlanOptions, execute, sentence};
 use crate::command::Connect;
 use crate::output::{done, list, note};
 use crate::plan;
@@ -23,7 +23,7 @@ pub struct Args {
     /// The node.id of the node to remove
     node: i32,
     #[command(flatten)]
-    how: How,
+    options: PlanOptions,
     /// Seconds to wait for the node to be stopped (default: no limit)
     #[arg(long, value_name = "SECONDS")]
     timeout: Option<u64>,
@@ -33,12 +33,12 @@ pub struct Args {
 
 pub fn run(args: &Args) -> Result<()> {
     let (node, output) = (args.node, args.connect.output);
-    let mut client = beside(&mut args.connect.client()?, node)?;
+    let mut client = connect_excluding(&mut args.connect.client()?, node)?;
     let nodes = [client.registered_nodes()?, client.dedicated_controllers()?].concat();
     let voters = client.voters()?;
     // A controller that is not a voter appears in no list; only unregistering it reveals it.
     if !is_known(&mut client, node, &nodes, &voters)?
-        && (args.how.dry_run || unregister_if_stopped(&mut client, node)?)
+        && (args.options.dry_run || unregister_if_stopped(&mut client, node)?)
     {
         let known: Vec<i32> = nodes.iter().map(|node| node.id).collect();
         let sentence =
@@ -46,15 +46,15 @@ pub fn run(args: &Args) -> Result<()> {
         return done(output, &sentence, &json!({ "removed": node }));
     }
     check_votes(node, &nodes, &voters)?;
-    if args.how.dry_run {
+    if args.options.dry_run {
         let steps = plan::drain(&client.live_nodes()?, &client.assignments()?, node);
-        carry_out(&mut client, &steps.map_err(sentence)?, args.how, output)?;
+        execute(&mut client, &steps.map_err(sentence)?, args.options, output)?;
         return Ok(());
     }
-    let mut is_told = false;
+    let mut is_notified = false;
     let since = Instant::now();
     loop {
-        empty(&mut client, args)?;
+        drain_node(&mut client, args)?;
         if let Some(voter) = client.voters()?.into_iter().find(|voter| voter.id == node) {
             client.remove_voter(voter)?;
         }
@@ -71,11 +71,11 @@ pub fn run(args: &Args) -> Result<()> {
                  remove it again"
             );
         }
-        if !is_told {
+        if !is_notified {
             note(&format!("node {node} is drained and not a voter; stop it now"));
-            is_told = true;
+            is_notified = true;
         }
-        sleep(LOOK_AGAIN);
+        sleep(POLL_INTERVAL);
     }
     let voters: Vec<i32> = client.voters()?.iter().map(|voter| voter.id).collect();
     if voters.len().is_multiple_of(2) {
@@ -103,7 +103,7 @@ fn unregister_if_stopped(client: &mut Client, node: i32) -> Result<bool> {
 }
 
 /// A client that does not depend on the node being removed.
-fn beside(client: &mut Client, node: i32) -> Result<Client> {
+fn connect_excluding(client: &mut Client, node: i32) -> Result<Client> {
     let mut others = client.live_nodes()?;
     others.retain(|other| other.id != node);
     if others.is_empty() {
@@ -155,16 +155,16 @@ fn check_votes(node: i32, nodes: &[Registered], voters: &[Voter]) -> Result<()> 
 }
 
 /// Moves all replicas off the node, after waiting for reassignments that are already running.
-fn empty(client: &mut Client, args: &Args) -> Result<()> {
+fn drain_node(client: &mut Client, args: &Args) -> Result<()> {
     let node = args.node;
-    let coming: Vec<(String, i32)> = client
+    let incoming: Vec<(String, i32)> = client
         .reassignments()?
         .into_iter()
         .filter(|moving| moving.adding.contains(&node))
         .map(|moving| (moving.topic, moving.partition))
         .collect();
-    if !coming.is_empty() {
-        client.cancel_reassignment(&coming)?;
+    if !incoming.is_empty() {
+        client.cancel_reassignment(&incoming)?;
     }
     // The spinner is hidden if standard error is not a terminal.
     let spinner = ProgressBar::new_spinner();
@@ -178,10 +178,10 @@ fn empty(client: &mut Client, args: &Args) -> Result<()> {
             moving.len()
         ));
         spinner.tick();
-        sleep(LOOK_AGAIN);
+        sleep(POLL_INTERVAL);
     }
     spinner.finish_and_clear();
     let steps = plan::drain(&client.live_nodes()?, &client.assignments()?, node);
-    carry_out(client, &steps.map_err(sentence)?, args.how, args.connect.output)?;
+    execute(client, &steps.map_err(sentence)?, args.options, args.connect.output)?;
     Ok(())
 }

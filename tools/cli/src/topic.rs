@@ -1,6 +1,6 @@
 //! `millrace topic create|list|describe|alter|delete`.
 
-use crate::cluster::{self, How};
+use crate::cluster::{self, PlanOptions};
 use crate::command::{Connect, Output};
 use crate::output::{done, json, lines, list, number_or_dash, table};
 use anyhow::{Result, bail};
@@ -46,7 +46,7 @@ pub enum Command {
         #[arg(short, long, value_parser = clap::value_parser!(u16).range(1..))]
         replication: u16,
         #[command(flatten)]
-        how: How,
+        options: PlanOptions,
         #[command(flatten)]
         connect: Connect,
     },
@@ -81,14 +81,14 @@ pub fn run(command: Command) -> Result<()> {
         Command::Describe { topic, connect } => {
             print_description(&connect.client()?.describe_topic(&topic)?, connect.output)
         }
-        Command::Alter { topic, replication, how, connect } => {
+        Command::Alter { topic, replication, options, connect } => {
             let mut client = connect.client()?;
             client.describe_topic(&topic)?;
-            cluster::refuse_if_moving(&mut client)?;
+            cluster::ensure_no_reassignments(&mut client)?;
             let (nodes, assigned) = (client.live_nodes()?, client.assignments()?);
             let steps = crate::plan::replicate(&nodes, &assigned, &topic, replication.into());
             let steps = steps.map_err(cluster::sentence)?;
-            if cluster::carry_out(&mut client, &steps, how, connect.output)? {
+            if cluster::execute(&mut client, &steps, options, connect.output)? {
                 let sentence = format!("each partition of {topic} has {replication} replicas");
                 let value = json!({ "altered": topic, "replication": replication });
                 done(connect.output, &sentence, &value)?;

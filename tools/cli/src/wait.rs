@@ -7,22 +7,22 @@ use client::Client;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-const LOOK_AGAIN: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Waits until the node at each address reports `nodes` live nodes. After `timeout`, the error
 /// names a node that does not.
 pub fn wait_for_nodes(
     addresses: &[String],
     nodes: usize,
-    patience: Option<Duration>,
+    timeout: Option<Duration>,
 ) -> Result<(), String> {
     let begin = Instant::now();
     for address in addresses {
         while !knows(address, nodes) {
-            if patience.is_some_and(|patience| begin.elapsed() > patience) {
+            if timeout.is_some_and(|timeout| begin.elapsed() > timeout) {
                 return Err(format!("{address} does not report {nodes} live nodes"));
             }
-            sleep(LOOK_AGAIN);
+            sleep(POLL_INTERVAL);
         }
     }
     Ok(())

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 /// Long enough for a topic to be created, a coordinator to load or a node to restart.
-const RETRY_PATIENCE: Duration = Duration::from_secs(10);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 const GROUP_KEY: i8 = 0;
 
@@ -99,13 +99,13 @@ impl Client {
             topic.map(|topic| vec![MetadataRequestTopic::default().with_name(Some(name(topic)))]);
         let request =
             MetadataRequest::default().with_topics(topics).with_allow_auto_topic_creation(create);
-        let answer = self.any()?.call(&request)?;
-        let nodes = answer
+        let response = self.any()?.call(&request)?;
+        let nodes = response
             .brokers
             .iter()
             .map(|node| (node.node_id.0, format!("{}:{}", node.host, node.port)));
         self.addresses = nodes.collect();
-        Ok(answer)
+        Ok(response)
     }
 
     /// Metadata of one topic. With `create`, the broker may auto-create the topic, and the call
@@ -141,13 +141,13 @@ impl Client {
 
     /// Refreshes the leaders of `topic` after a failure that stale metadata may have caused. If the
     /// refresh fails, the next attempt reports the error.
-    pub(crate) fn look_again<T>(
+    pub(crate) fn refresh_leaders<T>(
         &mut self,
         topic: &mut MetadataResponseTopic,
         done: &Result<T, ClientError>,
     ) {
         let name = topic.name.clone().unwrap_or_default();
-        if done.as_ref().is_err_and(may_pass)
+        if done.as_ref().is_err_and(is_transient)
             && let Ok(mut found) = self.look_up(&name, false)
         {
             let known = |index| topic.partitions.iter().any(|has| has.partition_index == index);
@@ -169,15 +169,19 @@ impl Client {
                 true => request.clone().with_coordinator_keys(vec![key.clone()]),
                 false => request.clone().with_key(key.clone()),
             };
-            let answer = connection.call(&request)?;
-            match answer.coordinators.into_iter().next() {
+            let response = connection.call(&request)?;
+            match response.coordinators.into_iter().next() {
                 Some(found) => {
                     ClientError::check(what, found.error_code, found.error_message.as_deref())?;
                     Ok(format!("{}:{}", found.host, found.port))
                 }
                 None => {
-                    ClientError::check(what, answer.error_code, answer.error_message.as_deref())?;
-                    Ok(format!("{}:{}", answer.host, answer.port))
+                    ClientError::check(
+                        what,
+                        response.error_code,
+                        response.error_message.as_deref(),
+                    )?;
+                    Ok(format!("{}:{}", response.host, response.port))
                 }
             }
         })?;
@@ -230,8 +234,8 @@ pub(crate) fn retry<T>(
     let mut end = None;
     loop {
         match attempt() {
-            Err(error) if may_pass(&error) => {
-                if Instant::now() >= *end.get_or_insert_with(|| Instant::now() + RETRY_PATIENCE) {
+            Err(error) if is_transient(&error) => {
+                if Instant::now() >= *end.get_or_insert_with(|| Instant::now() + RETRY_TIMEOUT) {
                     return Err(error);
                 }
                 std::thread::sleep(RETRY_PAUSE);
@@ -241,7 +245,7 @@ pub(crate) fn retry<T>(
     }
 }
 
-fn may_pass(error: &ClientError) -> bool {
+fn is_transient(error: &ClientError) -> bool {
     match error {
         ClientError::NoLeader { .. }
         | ClientError::Connect { .. }
@@ -260,11 +264,11 @@ fn may_pass(error: &ClientError) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::stand_in;
+    use crate::mock_cluster;
 
     #[test]
     fn tls_is_suspected_only_if_the_address_never_responded() {
-        let (address, cluster) = stand_in::start(1, &[1]);
+        let (address, cluster) = mock_cluster::start(1, &[1]);
         let mut client = Client::connect(&address).unwrap();
         cluster.lock().unwrap().nodes.clear();
         let lost = client.look_up("t", false).unwrap_err().to_string();
@@ -275,7 +279,7 @@ mod tests {
 
     #[test]
     fn a_node_known_from_metadata_is_used_when_the_bootstrap_node_is_gone() {
-        let (addresses, cluster) = stand_in::start(2, &[1]);
+        let (addresses, cluster) = mock_cluster::start(2, &[1]);
         let mut client = Client::connect(addresses.split(',').next().unwrap()).unwrap();
         assert_eq!(client.live_nodes().unwrap().len(), 2);
         cluster.lock().unwrap().nodes.remove(&1);

@@ -12,11 +12,11 @@ use std::time::Duration;
 const CLIENT_ID: &str = "millrace-cli";
 /// Applies to connecting and to the first response, so that a hung node does not block trying the
 /// next one.
-const CONNECT_PATIENCE: Duration = Duration::from_secs(10);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Longer than the broker may take for any request of this client.
-const ANSWER_PATIENCE: Duration = Duration::from_secs(60);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Fetch responses are the largest; a larger size means that the peer does not speak Kafka.
-const ANSWER_BYTES_MAX: i32 = 512 * 1024 * 1024;
+const RESPONSE_BYTES_MAX: i32 = 512 * 1024 * 1024;
 
 pub struct Connection {
     address: String,
@@ -32,8 +32,8 @@ impl Connection {
     /// Connects and learns which versions the node serves.
     pub fn open(address: &str) -> Result<Self, ClientError> {
         let stream = connect(address)?;
-        let timeouts = stream.set_read_timeout(Some(CONNECT_PATIENCE));
-        let timeouts = timeouts.and_then(|()| stream.set_write_timeout(Some(ANSWER_PATIENCE)));
+        let timeouts = stream.set_read_timeout(Some(CONNECT_TIMEOUT));
+        let timeouts = timeouts.and_then(|()| stream.set_write_timeout(Some(RESPONSE_TIMEOUT)));
         timeouts.and_then(|()| stream.set_nodelay(true)).map_err(|cause| broken(address, cause))?;
         let mut connection = Self {
             address: address.to_owned(),
@@ -43,8 +43,8 @@ impl Connection {
             is_broken: false,
         };
         connection.learn_versions()?;
-        let patient = connection.stream.set_read_timeout(Some(ANSWER_PATIENCE));
-        patient.map_err(|cause| broken(address, cause))?;
+        let timeout_set = connection.stream.set_read_timeout(Some(RESPONSE_TIMEOUT));
+        timeout_set.map_err(|cause| broken(address, cause))?;
         Ok(connection)
     }
 
@@ -54,8 +54,8 @@ impl Connection {
             .with_client_software_name(StrBytes::from_static_str(CLIENT_ID))
             .with_client_software_version(StrBytes::from_static_str(env!("CARGO_PKG_VERSION")));
         let frame = self.exchange_frame(&request, 3)?;
-        let answer = match decode::<ApiVersionsResponse>(frame.clone(), 3) {
-            Ok(answer) if answer.error_code == ErrorCode::None.code() => answer,
+        let response = match decode::<ApiVersionsResponse>(frame.clone(), 3) {
+            Ok(response) if response.error_code == ErrorCode::None.code() => response,
             _ => {
                 let frame = self.exchange_frame(&request, 0)?;
                 decode::<ApiVersionsResponse>(frame, 0)?
@@ -63,11 +63,11 @@ impl Connection {
         };
         ClientError::check(
             || format!("ask {} for its versions", self.address),
-            answer.error_code,
+            response.error_code,
             None,
         )?;
         let ranges =
-            answer.api_keys.iter().map(|api| (api.api_key, (api.min_version, api.max_version)));
+            response.api_keys.iter().map(|api| (api.api_key, (api.min_version, api.max_version)));
         self.served = ranges.collect();
         Ok(())
     }
@@ -140,21 +140,21 @@ impl Connection {
         for segment in frame {
             self.stream.write_all(segment).map_err(|cause| broken(&self.address, cause))?;
         }
-        let answer = self.read_frame()?;
-        let got = answer.first_chunk().map_or(-1, |id| i32::from_be_bytes(*id));
+        let response = self.read_frame()?;
+        let got = response.first_chunk().map_or(-1, |id| i32::from_be_bytes(*id));
         if got != header.correlation_id {
             let (address, expected) = (self.address.clone(), header.correlation_id);
             return Err(ClientError::AnswerOrder { address, expected, got });
         }
         self.is_broken = false;
-        Ok(answer)
+        Ok(response)
     }
 
     fn read_frame(&mut self) -> Result<Bytes, ClientError> {
         let mut size = [0; 4];
         self.read_exact(&mut size)?;
         let bytes = i32::from_be_bytes(size);
-        if !(4..=ANSWER_BYTES_MAX).contains(&bytes) {
+        if !(4..=RESPONSE_BYTES_MAX).contains(&bytes) {
             return Err(ClientError::AnswerSize { address: self.address.clone(), bytes });
         }
         let mut frame = BytesMut::zeroed(bytes as usize);
@@ -174,7 +174,7 @@ fn connect(address: &str) -> Result<TcpStream, ClientError> {
     })?;
     let mut last = std::io::Error::new(ErrorKind::NotFound, "the name has no address");
     for candidate in found {
-        match TcpStream::connect_timeout(&candidate, CONNECT_PATIENCE) {
+        match TcpStream::connect_timeout(&candidate, CONNECT_TIMEOUT) {
             Ok(stream) => return Ok(stream),
             Err(error) => last = error,
         }
@@ -202,7 +202,7 @@ mod tests {
     use super::*;
     use std::net::TcpListener;
 
-    fn refusal(answer: &'static [u8]) -> ClientError {
+    fn open_error(response: &'static [u8]) -> ClientError {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap().to_string();
         let broker = std::thread::spawn(move || {
@@ -211,22 +211,22 @@ mod tests {
             stream.read_exact(&mut size).unwrap();
             let mut request = vec![0; i32::from_be_bytes(size) as usize];
             stream.read_exact(&mut request).unwrap();
-            stream.write_all(answer).unwrap();
+            stream.write_all(response).unwrap();
         });
-        let refusal = Connection::open(&address).err().unwrap();
+        let open_error = Connection::open(&address).err().unwrap();
         broker.join().unwrap();
-        refusal
+        open_error
     }
 
     #[test]
     fn a_peer_that_is_not_a_broker_is_reported() {
-        assert!(matches!(refusal(b""), ClientError::Closed { .. }));
+        assert!(matches!(open_error(b""), ClientError::Closed { .. }));
         assert!(matches!(
-            refusal(b"HTTP/1.1 400 Bad Request\r\n\r\n"),
+            open_error(b"HTTP/1.1 400 Bad Request\r\n\r\n"),
             ClientError::AnswerSize { .. }
         ));
         assert!(matches!(
-            refusal(b"\0\0\0\x04\0\0\0\x63"),
+            open_error(b"\0\0\0\x04\0\0\0\x63"),
             ClientError::AnswerOrder { got: 0x63, .. }
         ));
     }
@@ -239,7 +239,10 @@ mod tests {
     #[test]
     fn a_closed_port_is_reported_with_its_address() {
         let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
-        let told = Connection::open(&format!("127.0.0.1:{port}")).err().unwrap().to_string();
-        assert!(told.contains(&port.to_string()) && told.contains("--bootstrap"), "{told}");
+        let message = Connection::open(&format!("127.0.0.1:{port}")).err().unwrap().to_string();
+        assert!(
+            message.contains(&port.to_string()) && message.contains("--bootstrap"),
+            "{message}"
+        );
     }
 }

@@ -67,9 +67,9 @@ impl Client {
         let mut groups = retry(|| {
             let mut groups = Vec::new();
             for node in self.metadata()?.brokers {
-                let answer = self.node(node.node_id.0)?.call(&ListGroupsRequest::default())?;
-                ClientError::check(|| "list groups".to_owned(), answer.error_code, None)?;
-                groups.extend(answer.groups.into_iter().map(|group| Group {
+                let response = self.node(node.node_id.0)?.call(&ListGroupsRequest::default())?;
+                ClientError::check(|| "list groups".to_owned(), response.error_code, None)?;
+                groups.extend(response.groups.into_iter().map(|group| Group {
                     id: group.group_id.to_string(),
                     protocol_type: group.protocol_type.to_string(),
                     state: group.group_state.to_string(),
@@ -84,16 +84,16 @@ impl Client {
     pub fn describe_group(&mut self, group: &str) -> Result<GroupDescription, ClientError> {
         let id = GroupId(StrBytes::from_string(group.to_owned()));
         let request = DescribeGroupsRequest::default().with_groups(vec![id.clone()]);
-        let answer = retry(|| {
-            let answer = self.coordinator(group)?.call(&request)?;
-            let code = answer.groups.first().map_or(0, |described| described.error_code);
+        let response = retry(|| {
+            let response = self.coordinator(group)?.call(&request)?;
+            let code = response.groups.first().map_or(0, |described| described.error_code);
             if code != ErrorCode::GroupIdNotFound.code() {
                 ClientError::check(|| format!("describe group {group}"), code, None)?;
             }
-            Ok(answer)
+            Ok(response)
         })?;
         let missing = || ClientError::NoGroup { group: group.to_owned() };
-        let described = answer.groups.into_iter().next().ok_or_else(missing)?;
+        let described = response.groups.into_iter().next().ok_or_else(missing)?;
         if described.error_code != ErrorCode::None.code() || described.group_state.as_str() == DEAD
         {
             return Err(missing());
@@ -170,10 +170,10 @@ impl Client {
             }
             false => OffsetFetchRequest::default().with_group_id(id.clone()).with_topics(None),
         };
-        let answer = connection.call_up_to(&request, version)?;
+        let response = connection.call_up_to(&request, version)?;
         let mut offsets = Vec::new();
-        ClientError::check(what, answer.error_code, None)?;
-        for topic in &answer.topics {
+        ClientError::check(what, response.error_code, None)?;
+        for topic in &response.topics {
             for partition in &topic.partitions {
                 ClientError::check(what, partition.error_code, None)?;
                 offsets.push((
@@ -182,7 +182,7 @@ impl Client {
                 ));
             }
         }
-        for group in &answer.groups {
+        for group in &response.groups {
             ClientError::check(what, group.error_code, None)?;
             for topic in &group.topics {
                 for partition in &topic.partitions {

@@ -13,10 +13,10 @@ mod disk_space;
 mod error;
 mod groups;
 mod membership;
+#[cfg(test)]
+mod mock_cluster;
 mod placement;
 mod reading;
-#[cfg(test)]
-mod stand_in;
 mod topics;
 mod writing;
 

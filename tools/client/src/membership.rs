@@ -39,12 +39,12 @@ impl Client {
         let request = DescribeClusterRequest::default()
             .with_endpoint_type(BROKERS)
             .with_include_fenced_brokers(true);
-        let answer = self.ask(&request)?;
-        let message = answer.error_message.as_ref().map(ToString::to_string);
+        let response = self.ask(&request)?;
+        let message = response.error_message.as_ref().map(ToString::to_string);
         let what = || "describe the cluster".to_owned();
-        ClientError::check(what, answer.error_code, message.as_deref())?;
+        ClientError::check(what, response.error_code, message.as_deref())?;
         let node = |id, fenced: bool| Registered { id, alive: !fenced };
-        let mut nodes: Vec<Registered> = answer
+        let mut nodes: Vec<Registered> = response
             .brokers
             .iter()
             .map(|broker| node(broker.broker_id.0, broker.is_fenced))
@@ -88,11 +88,11 @@ impl Client {
             .with_topic_name(name(METADATA_TOPIC))
             .with_partitions(vec![partition]);
         let request = DescribeQuorumRequest::default().with_topics(vec![topic]);
-        let answer = self.ask(&request)?;
+        let response = self.ask(&request)?;
         let what = || "describe the voters".to_owned();
-        ClientError::check(what, answer.error_code, answer.error_message.as_deref())?;
+        ClientError::check(what, response.error_code, response.error_message.as_deref())?;
         let mut replicas = Vec::new();
-        for partition in answer.topics.iter().flat_map(|topic| &topic.partitions) {
+        for partition in response.topics.iter().flat_map(|topic| &topic.partitions) {
             ClientError::check(what, partition.error_code, partition.error_message.as_deref())?;
             replicas.extend(which(partition).iter().cloned());
         }
@@ -107,9 +107,9 @@ impl Client {
             .with_timeout_ms(TIMEOUT_MS)
             .with_voter_id(voter.id)
             .with_voter_directory_id(voter.directory);
-        let answer = self.ask(&request)?;
+        let response = self.ask(&request)?;
         let what = || format!("add node {} as a voter", voter.id);
-        let done = ClientError::check(what, answer.error_code, answer.error_message.as_deref());
+        let done = ClientError::check(what, response.error_code, response.error_message.as_deref());
         unless(done, ErrorCode::DuplicateVoter)
     }
 
@@ -119,9 +119,9 @@ impl Client {
             .with_cluster_id(None)
             .with_voter_id(voter.id)
             .with_voter_directory_id(voter.directory);
-        let answer = self.ask(&request)?;
+        let response = self.ask(&request)?;
         let what = || format!("remove node {} as a voter", voter.id);
-        let done = ClientError::check(what, answer.error_code, answer.error_message.as_deref());
+        let done = ClientError::check(what, response.error_code, response.error_message.as_deref());
         unless(done, ErrorCode::VoterNotFound)
     }
 
@@ -131,9 +131,9 @@ impl Client {
             .with_election_type(PREFERRED)
             .with_topic_partitions(None)
             .with_timeout_ms(TIMEOUT_MS);
-        let answer = self.ask(&request)?;
-        ClientError::check(|| "elect leaders".to_owned(), answer.error_code, None)?;
-        for topic in &answer.replica_election_results {
+        let response = self.ask(&request)?;
+        ClientError::check(|| "elect leaders".to_owned(), response.error_code, None)?;
+        for topic in &response.replica_election_results {
             for partition in &topic.partition_result {
                 let what =
                     || format!("elect a leader of {}-{}", &*topic.topic, partition.partition_id);
@@ -148,9 +148,9 @@ impl Client {
     /// Unregisters a node that is not alive. Succeeds if the node is not registered.
     pub fn unregister(&mut self, node: i32) -> Result<(), ClientError> {
         let request = UnregisterBrokerRequest::default().with_broker_id(BrokerId(node));
-        let answer = self.ask(&request)?;
+        let response = self.ask(&request)?;
         let what = || format!("unregister node {node}");
-        let done = ClientError::check(what, answer.error_code, answer.error_message.as_deref());
+        let done = ClientError::check(what, response.error_code, response.error_message.as_deref());
         unless(done, ErrorCode::BrokerIdNotRegistered)
     }
 }

@@ -129,11 +129,11 @@ impl Client {
         let request = AlterPartitionReassignmentsRequest::default()
             .with_timeout_ms(TIMEOUT_MS)
             .with_topics(topics.collect());
-        let answer = self.any()?.call(&request)?;
+        let response = self.any()?.call(&request)?;
         let text = |message: &Option<StrBytes>| message.as_ref().map(ToString::to_string);
         let what = || "change replicas".to_owned();
-        ClientError::check(what, answer.error_code, text(&answer.error_message).as_deref())?;
-        for topic in &answer.responses {
+        ClientError::check(what, response.error_code, text(&response.error_message).as_deref())?;
+        for topic in &response.responses {
             for partition in &topic.partitions {
                 let index = partition.partition_index;
                 let what = || format!("change the replicas of {}-{index}", &*topic.name);
@@ -149,16 +149,16 @@ impl Client {
         let request = ListPartitionReassignmentsRequest::default()
             .with_timeout_ms(TIMEOUT_MS)
             .with_topics(None);
-        let answer = self.ask(&request)?;
-        let message = answer.error_message.as_ref().map(ToString::to_string);
+        let response = self.ask(&request)?;
+        let message = response.error_message.as_ref().map(ToString::to_string);
         ClientError::check(
             || "list reassignments".to_owned(),
-            answer.error_code,
+            response.error_code,
             message.as_deref(),
         )?;
         let ids = |nodes: &[BrokerId]| nodes.iter().map(|node| node.0).collect();
         let mut all = Vec::new();
-        for topic in &answer.topics {
+        for topic in &response.topics {
             for partition in &topic.partitions {
                 all.push(Reassigned {
                     topic: topic.name.to_string(),

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 
 /// The wait for new records, summed over all leaders.
 const WAIT_MS: i32 = 500;
-const ANSWER_BYTES: i32 = 16 * 1024 * 1024;
+const RESPONSE_BYTES: i32 = 16 * 1024 * 1024;
 const PARTITION_BYTES: i32 = 1024 * 1024;
 /// A batch is at most this large once it is decompressed.
 const BATCH_BYTES_MAX: usize = 256 * 1024 * 1024;
@@ -109,7 +109,7 @@ impl Reader<'_> {
         let mut records = Vec::new();
         retry(|| {
             let read = self.read_once(&mut records);
-            self.client.look_again(&mut self.topic, &read);
+            self.client.refresh_leaders(&mut self.topic, &read);
             read
         })?;
         Ok(records)
@@ -119,7 +119,7 @@ impl Reader<'_> {
     pub fn ends(&mut self) -> Result<BTreeMap<i32, i64>, ClientError> {
         retry(|| {
             let ends = self.client.offsets(&self.topic, LATEST);
-            self.client.look_again(&mut self.topic, &ends);
+            self.client.refresh_leaders(&mut self.topic, &ends);
             ends
         })
     }
@@ -172,15 +172,15 @@ impl Reader<'_> {
             .with_replica_id(BrokerId(-1))
             .with_max_wait_ms(wait_ms)
             .with_min_bytes(1)
-            .with_max_bytes(ANSWER_BYTES)
+            .with_max_bytes(RESPONSE_BYTES)
             .with_session_id(0)
             .with_session_epoch(NO_SESSION)
             .with_topics(vec![
                 FetchTopic::default().with_topic(name(&topic)).with_partitions(partitions),
             ]);
-        let answer = self.client.node(leader)?.call_up_to(&request, BY_NAME_MAX)?;
-        ClientError::check(|| format!("read {topic}"), answer.error_code, None)?;
-        for found in answer.responses.into_iter().flat_map(|topic| topic.partitions) {
+        let response = self.client.node(leader)?.call_up_to(&request, BY_NAME_MAX)?;
+        ClientError::check(|| format!("read {topic}"), response.error_code, None)?;
+        for found in response.responses.into_iter().flat_map(|topic| topic.partitions) {
             let partition = found.partition_index;
             ClientError::check(|| format!("read {topic}-{partition}"), found.error_code, None)?;
             let bytes = found.records.unwrap_or_default();
@@ -256,7 +256,7 @@ fn read_batch(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Codec, NewRecord, stand_in};
+    use crate::{Codec, NewRecord, mock_cluster};
     use protocol::ApiKey;
 
     /// A batch for each record, all in partition 0.
@@ -279,11 +279,11 @@ mod tests {
 
     #[test]
     fn a_reader_whose_connection_is_lost_reads_everything_once() {
-        let (address, cluster) = stand_in::start(1, &[1]);
+        let (address, cluster) = mock_cluster::start(1, &[1]);
         let mut client = Client::connect(&address).unwrap();
         write(&mut client, 3);
         for lost in [ApiKey::ListOffsets, ApiKey::Metadata, ApiKey::Fetch] {
-            cluster.lock().unwrap().loses_answer = Some(lost);
+            cluster.lock().unwrap().drops_response = Some(lost);
             let reader = client.reader("t", None, Start::Beginning).unwrap();
             assert_eq!(read_all(reader), [0, 1, 2], "{lost:?}");
         }
@@ -291,7 +291,7 @@ mod tests {
 
     #[test]
     fn a_partition_is_read_while_another_has_no_leader() {
-        let (address, _) = stand_in::start(1, &[1, -1]);
+        let (address, _) = mock_cluster::start(1, &[1, -1]);
         let mut client = Client::connect(&address).unwrap();
         write(&mut client, 2);
         let reader = client.reader("t", Some(0), Start::Beginning).unwrap();
@@ -300,7 +300,7 @@ mod tests {
 
     #[test]
     fn an_offset_that_a_shorter_partition_lacks_is_its_end() {
-        let (address, _) = stand_in::start(1, &[1, 1]);
+        let (address, _) = mock_cluster::start(1, &[1, 1]);
         let mut client = Client::connect(&address).unwrap();
         write(&mut client, 3);
         let reader = client.reader("t", None, Start::Offset(2)).unwrap();

@@ -85,8 +85,8 @@ impl Client {
             .with_configs(configs.collect());
         let request =
             CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS);
-        let answer = self.any()?.call(&request)?;
-        answer.topics.iter().try_for_each(|created| {
+        let response = self.any()?.call(&request)?;
+        response.topics.iter().try_for_each(|created| {
             let what = || format!("create topic {}", new.name);
             ClientError::check(what, created.error_code, created.error_message.as_deref())
         })
@@ -102,8 +102,8 @@ impl Client {
             }
             false => request.with_topic_names(vec![name(topic)]),
         };
-        let answer = connection.call(&request)?;
-        answer.responses.iter().try_for_each(|deleted| {
+        let response = connection.call(&request)?;
+        response.responses.iter().try_for_each(|deleted| {
             let what = || format!("delete topic {topic}");
             // Kafka's message for this case misleadingly mentions a server and a partition.
             let missing = deleted.error_code == ErrorCode::UnknownTopicOrPartition.code();
@@ -172,9 +172,10 @@ impl Client {
             .with_resource_type(TOPIC_RESOURCE)
             .with_resource_name(StrBytes::from_string(topic.to_owned()))
             .with_configuration_keys(None);
-        let answer = self.ask(&DescribeConfigsRequest::default().with_resources(vec![resource]))?;
+        let response =
+            self.ask(&DescribeConfigsRequest::default().with_resources(vec![resource]))?;
         let mut configs = Vec::new();
-        for result in answer.results {
+        for result in response.results {
             let what = || format!("read the configuration of topic {topic}");
             ClientError::check(what, result.error_code, result.error_message.as_deref())?;
             let own =
@@ -206,14 +207,14 @@ impl Client {
         };
         let mut offsets = BTreeMap::new();
         for (leader, partitions) in by_leader(topic, ask)? {
-            let asked = ListOffsetsTopic::default()
+            let requested = ListOffsetsTopic::default()
                 .with_name(topic_name.clone())
                 .with_partitions(partitions);
             let request = ListOffsetsRequest::default()
                 .with_replica_id(BrokerId(-1))
-                .with_topics(vec![asked]);
-            let answer = self.node(leader)?.call(&request)?;
-            for found in answer.topics.iter().flat_map(|topic| &topic.partitions) {
+                .with_topics(vec![requested]);
+            let response = self.node(leader)?.call(&request)?;
+            for found in response.topics.iter().flat_map(|topic| &topic.partitions) {
                 let what =
                     || format!("look up offsets of {}-{}", topic_name.0, found.partition_index);
                 ClientError::check(what, found.error_code, None)?;
@@ -245,11 +246,11 @@ fn ids(nodes: &[BrokerId]) -> Vec<i32> {
 
 #[cfg(test)]
 mod tests {
-    use crate::{Client, stand_in};
+    use crate::{Client, mock_cluster};
 
     #[test]
     fn a_topic_is_described_even_if_a_leader_is_missing_or_has_just_died() {
-        let (address, cluster) = stand_in::start(1, &[1, -1, 2]);
+        let (address, cluster) = mock_cluster::start(1, &[1, -1, 2]);
         let nobody_listens = 1;
         cluster.lock().unwrap().nodes.insert(2, nobody_listens);
         let described = Client::connect(&address).unwrap().describe_topic("t").unwrap();

@@ -83,11 +83,11 @@ impl Client {
     /// Requests a producer id, without retries.
     fn new_producer(&mut self) -> Result<ProducerFields, ClientError> {
         let request = InitProducerIdRequest::default().with_transactional_id(None);
-        let answer = self.any()?.call(&request)?;
-        ClientError::check(|| "get a producer id".to_owned(), answer.error_code, None)?;
+        let response = self.any()?.call(&request)?;
+        ClientError::check(|| "get a producer id".to_owned(), response.error_code, None)?;
         Ok(ProducerFields {
-            producer_id: answer.producer_id.0,
-            producer_epoch: answer.producer_epoch,
+            producer_id: response.producer_id.0,
+            producer_epoch: response.producer_epoch,
             base_sequence: 0,
         })
     }
@@ -156,7 +156,7 @@ impl Writer<'_> {
         let mut producer = self.producers.remove(&partition);
         retry(|| {
             let sent = self.send_once(partition, &mut batch, &mut producer);
-            self.client.look_again(&mut self.topic, &sent);
+            self.client.refresh_leaders(&mut self.topic, &sent);
             sent
         })?;
         if let Some(mut producer) = producer {
@@ -207,12 +207,12 @@ impl Writer<'_> {
         };
         let frame =
             protocol::produce::encode_produce_request(&header, None, ACKS_ALL, TIMEOUT_MS, &[part]);
-        let answer = connection.exchange(&header, &frame)?;
-        let (_, answer) = protocol::decode_response::<ProduceResponse>(answer, version)?;
-        let parts = answer.responses.iter().filter(|answered| answered.name == topic);
-        parts.flat_map(|answered| &answered.partition_responses).try_for_each(|answered| {
+        let response = connection.exchange(&header, &frame)?;
+        let (_, response) = protocol::decode_response::<ProduceResponse>(response, version)?;
+        let parts = response.responses.iter().filter(|result| result.name == topic);
+        parts.flat_map(|result| &result.partition_responses).try_for_each(|result| {
             let what = || format!("write to {}-{partition}", topic.0);
-            ClientError::check(what, answered.error_code, answered.error_message.as_deref())
+            ClientError::check(what, result.error_code, result.error_message.as_deref())
         })
     }
 }
@@ -250,7 +250,7 @@ fn murmur2(data: &[u8]) -> u32 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::stand_in;
+    use crate::mock_cluster;
     use record::BatchHeader;
 
     fn record(bytes: usize) -> NewRecord {
@@ -259,11 +259,11 @@ mod tests {
 
     #[test]
     fn a_batch_whose_response_is_lost_is_sent_again_and_written_once() {
-        let (address, cluster) = stand_in::start(1, &[1]);
+        let (address, cluster) = mock_cluster::start(1, &[1]);
         let mut client = Client::connect(&address).unwrap();
         let mut writer = client.writer("t", None, Codec::None).unwrap();
         for written in 1..4 {
-            cluster.lock().unwrap().loses_answer = Some(ApiKey::Produce);
+            cluster.lock().unwrap().drops_response = Some(ApiKey::Produce);
             writer.write(&record(1)).unwrap();
             assert_eq!(writer.flush().unwrap(), written);
         }
@@ -273,7 +273,7 @@ mod tests {
 
     #[test]
     fn the_writer_switches_to_the_new_leader_when_one_dies() {
-        let (addresses, cluster) = stand_in::start(2, &[1]);
+        let (addresses, cluster) = mock_cluster::start(2, &[1]);
         let mut client = Client::connect(addresses.split(',').next().unwrap()).unwrap();
         let mut writer = client.writer("t", None, Codec::None).unwrap();
         writer.write(&record(1)).unwrap();
@@ -289,7 +289,7 @@ mod tests {
 
     #[test]
     fn writing_continues_after_a_node_lost_records_acknowledged_from_memory() {
-        let (address, cluster) = stand_in::start(1, &[1]);
+        let (address, cluster) = mock_cluster::start(1, &[1]);
         let mut client = Client::connect(&address).unwrap();
         let mut writer = client.writer("t", None, Codec::None).unwrap();
         for written in 1..5 {
@@ -304,7 +304,7 @@ mod tests {
 
     #[test]
     fn records_of_mixed_size_make_no_batch_too_large() {
-        let (address, cluster) = stand_in::start(1, &[1]);
+        let (address, cluster) = mock_cluster::start(1, &[1]);
         let mut client = Client::connect(&address).unwrap();
         let mut writer = client.writer("t", None, Codec::None).unwrap();
         for bytes in [400_000, 900_000, 10, 300_000, 300_000, 10] {
@@ -319,7 +319,7 @@ mod tests {
 
     #[test]
     fn records_without_keys_go_where_there_is_a_leader() {
-        let (address, cluster) = stand_in::start(1, &[-1, 1, -1, 1]);
+        let (address, cluster) = mock_cluster::start(1, &[-1, 1, -1, 1]);
         let mut client = Client::connect(&address).unwrap();
         let mut writer = client.writer("t", None, Codec::None).unwrap();
         for _ in 0..3 {

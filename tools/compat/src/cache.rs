@@ -41,8 +41,8 @@ impl Cache {
         }
         fs::create_dir_all(&self.root)
             .with_context(|| format!("cannot create {}", self.root.display()))?;
-        let turn = fs::File::create(self.root.join(format!("{name}.lock")))?;
-        turn.lock()?;
+        let lock_file = fs::File::create(self.root.join(format!("{name}.lock")))?;
+        lock_file.lock()?;
         if complete.exists() {
             return Ok(folder);
         }

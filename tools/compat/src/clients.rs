@@ -130,9 +130,9 @@ impl Client {
             }
             Version::Kcat => match KCAT.command() {
                 Ok(mut kcat) => {
-                    let told =
+                    let printed =
                         String::from_utf8_lossy(&kcat.arg("-V").output()?.stdout).into_owned();
-                    let version = told.split("Version ").nth(1).unwrap_or_default();
+                    let version = printed.split("Version ").nth(1).unwrap_or_default();
                     version.split_whitespace().next().unwrap_or_default().to_owned()
                 }
                 Err(_) => String::new(),

@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 
 const TOPIC: &str = "placed";
 const PLACED: &str = "1:2:3,2:3:1,3:1:2";
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 const REASSIGN: &str = "org.apache.kafka.tools.reassign.ReassignPartitionsCommand";
 const ELECT: &str = "org.apache.kafka.tools.LeaderElectionCommand";
@@ -28,7 +28,7 @@ pub const CHANGES: [Check; 13] = [
     ("reassign-partitions --generate", generate),
     ("reassign-partitions --execute, --verify, --list", reassign),
     ("reassign-partitions --throttle, --cancel", throttle_and_cancel),
-    ("reassign-partitions, refusals", refuse_to_reassign),
+    ("reassign-partitions, refusals", invalid_reassignments),
     ("leader-election", elect),
     ("metadata-quorum describe", describe_quorum),
     ("metadata-quorum remove-controller, add-controller", change_voters),
@@ -36,7 +36,7 @@ pub const CHANGES: [Check; 13] = [
     ("log-dirs --describe", describe_log_dirs),
     ("configs --entity-type brokers", configure_brokers),
     ("replica-verification", verify_replicas),
-    ("cluster unregister, refused", refuse_to_unregister),
+    ("cluster unregister, refused", unregister_unknown_broker),
 ];
 
 fn create_placed(kit: &Kit<'_>) -> Result<()> {
@@ -44,7 +44,7 @@ fn create_placed(kit: &Kit<'_>) -> Result<()> {
     shows(&kit.tool(TOPICS, &args)?, &["Created topic placed."])?;
     is_placed(kit, &["1,2,3", "2,3,1", "3,1,2"])?;
     let unknown = ["--create", "--topic", "elsewhere", "--replica-assignment", "1:2:9"];
-    kit.refused(TOPICS, &unknown, "includes broker 9, but no such broker is registered")
+    kit.fails_with(TOPICS, &unknown, "includes broker 9, but no such broker is registered")
 }
 
 fn is_placed(kit: &Kit<'_>, replicas: &[&str]) -> Result<()> {
@@ -120,14 +120,14 @@ fn throttle_and_cancel(kit: &Kit<'_>) -> Result<()> {
     is_placed(kit, &["3,2,1", "2,3", "3,1,2"])
 }
 
-fn refuse_to_reassign(kit: &Kit<'_>) -> Result<()> {
-    let refused = |lists: &[(i32, &[i32])], why: &str| {
+fn invalid_reassignments(kit: &Kit<'_>) -> Result<()> {
+    let fails_with = |lists: &[(i32, &[i32])], why: &str| {
         let file = wanted(kit, lists)?;
-        kit.refused(REASSIGN, &["--reassignment-json-file", &file, "--execute"], why)
+        kit.fails_with(REASSIGN, &["--reassignment-json-file", &file, "--execute"], why)
     };
-    refused(&[(0, &[1, 2, 9])], "Unknown broker id 9")?;
-    refused(&[(0, &[1, 1])], "Partition replica lists may not contain duplicate entries")?;
-    refused(&[(7, &[1, 2])], "Unable to find partition: placed-7")
+    fails_with(&[(0, &[1, 2, 9])], "Unknown broker id 9")?;
+    fails_with(&[(0, &[1, 1])], "Partition replica lists may not contain duplicate entries")?;
+    fails_with(&[(7, &[1, 2])], "Unable to find partition: placed-7")
 }
 
 fn elect(kit: &Kit<'_>) -> Result<()> {
@@ -139,7 +139,7 @@ fn elect(kit: &Kit<'_>) -> Result<()> {
     let one = ["--election-type", "unclean", "--topic", TOPIC, "--partition", "1"];
     kit.shows(ELECT, &one, &["Valid replica already elected for partitions placed-1"])?;
     let none = ["--election-type", "preferred", "--topic", "nowhere", "--partition", "1"];
-    kit.refused(ELECT, &none, "No such topic as nowhere")
+    kit.fails_with(ELECT, &none, "No such topic as nowhere")
 }
 
 fn describe_quorum(kit: &Kit<'_>) -> Result<()> {
@@ -188,7 +188,7 @@ fn describe_log_dirs(kit: &Kit<'_>) -> Result<()> {
     let expected = ["from brokers 1,2,3", "\"partition\":\"placed-0\"", "\"error\":null"];
     kit.shows(LOG_DIRS, &of_topic, &expected)?;
     let unknown = ["--describe", "--broker-list", "1,9"];
-    kit.refused(LOG_DIRS, &unknown, "The given brokers do not exist from --broker-list: 9")
+    kit.fails_with(LOG_DIRS, &unknown, "The given brokers do not exist from --broker-list: 9")
 }
 
 fn configure_brokers(kit: &Kit<'_>) -> Result<()> {
@@ -214,7 +214,7 @@ fn verify_replicas(kit: &Kit<'_>) -> Result<()> {
     let mut command = kit.suites.jars.java(VERIFY);
     command.args(["--broker-list", &kit.bootstrap, "--topics-include", TOPIC]);
     let process = Process::start(command.args(["--report-interval-ms", "1000"]))?;
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + TIMEOUT;
     while Instant::now() < end {
         match process.line(Duration::from_millis(100)) {
             Line::Text(line) if line.contains("max lag is 0 for partition placed") => return Ok(()),
@@ -222,10 +222,10 @@ fn verify_replicas(kit: &Kit<'_>) -> Result<()> {
             Line::Text(_) | Line::NotYet => {}
         }
     }
-    bail!("no report within {} s: {}", PATIENCE.as_secs(), last_line(&process.errors()))
+    bail!("no report within {} s: {}", TIMEOUT.as_secs(), last_line(&process.errors()))
 }
 
-fn refuse_to_unregister(kit: &Kit<'_>) -> Result<()> {
+fn unregister_unknown_broker(kit: &Kit<'_>) -> Result<()> {
     let args = ["unregister", "--id", "77", "--bootstrap-server", &kit.bootstrap];
-    kit.refused(CLUSTER, &args, "Broker ID 77 is not currently registered")
+    kit.fails_with(CLUSTER, &args, "Broker ID 77 is not currently registered")
 }

@@ -13,14 +13,14 @@ use std::time::{Duration, Instant};
 
 const TOPIC: &str = "cluster";
 const PARTITIONS: usize = 6;
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 pub type Check = (&'static str, fn(&Kit<'_>) -> Result<()>);
 
 const WHOLE: [Check; 5] = [
     ("topics --create, --describe", create),
     ("topics --describe --under-replicated-partitions", nothing_is_under_replicated),
-    ("broker-api-versions", every_node_tells_its_versions),
+    ("broker-api-versions", every_node_reports_its_versions),
     ("cluster cluster-id", cluster_id),
     ("cluster list-endpoints", endpoints),
 ];
@@ -96,13 +96,13 @@ fn create(kit: &Kit<'_>) -> Result<()> {
 
 /// Polls until `ask` returns a value or the timeout expires.
 pub fn eventually<T>(what: &str, mut ask: impl FnMut() -> Result<Option<T>>) -> Result<T> {
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + TIMEOUT;
     loop {
         if let Some(found) = ask()? {
             return Ok(found);
         }
         if Instant::now() > end {
-            bail!("waited {} s for {what}", PATIENCE.as_secs());
+            bail!("waited {} s for {what}", TIMEOUT.as_secs());
         }
     }
 }
@@ -113,7 +113,7 @@ fn nothing_is_under_replicated(kit: &Kit<'_>) -> Result<()> {
     Ok(())
 }
 
-fn every_node_tells_its_versions(kit: &Kit<'_>) -> Result<()> {
+fn every_node_reports_its_versions(kit: &Kit<'_>) -> Result<()> {
     let output = kit.tool("org.apache.kafka.tools.BrokerApiVersionsCommand", &[])?;
     let nodes = output.lines().filter(|line| line.contains("(id: ")).count();
     ensure!(nodes == kit.suites.brokers.nodes, "{nodes} nodes responded: {output}");

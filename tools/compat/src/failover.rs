@@ -30,7 +30,7 @@ const CHUNK: i64 = 20;
 const CHUNKS: i64 = 30;
 const RECORDS: i64 = CHUNK * CHUNKS;
 /// Covers the longest time that a library, with its defaults, waits before finding the new leader.
-const PATIENCE: Duration = Duration::from_secs(90);
+const TIMEOUT: Duration = Duration::from_secs(90);
 
 /// A client, and a cluster whose nodes may be killed.
 pub struct Victim<'a> {
@@ -117,7 +117,7 @@ impl Victim<'_> {
 
 /// Waits for the next event that matches `wanted`, skipping others.
 fn wait_for(process: &Process, what: &str, wanted: impl Fn(&Event) -> bool) -> Result<Event> {
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + TIMEOUT;
     loop {
         match process.line(Duration::from_millis(100)) {
             Line::Text(line) => match parse(&line)? {
@@ -128,7 +128,7 @@ fn wait_for(process: &Process, what: &str, wanted: impl Fn(&Event) -> bool) -> R
                 bail!("the client exited before {what}: {}", last_line(&process.errors()))
             }
             Line::NotYet if Instant::now() > end => {
-                let waited = PATIENCE.as_secs();
+                let waited = TIMEOUT.as_secs();
                 bail!("waited {waited} s for {what}: {}", last_line(&process.errors()))
             }
             Line::NotYet => {}

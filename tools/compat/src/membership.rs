@@ -17,9 +17,9 @@ use std::time::{Duration, Instant};
 
 const PARTITIONS: [i32; 4] = [0, 1, 2, 3];
 /// Covers a rebalance with the slowest heartbeat and backoff of all the libraries.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// The longest default session timeout is 45 s; then comes a rebalance.
-const CRASH_PATIENCE: Duration = Duration::from_secs(120);
+const CRASH_TIMEOUT: Duration = Duration::from_secs(120);
 const NAMES: [&str; 5] = ["join", "rebalance", "leave", "crash", "resume"];
 /// Three eager assignors and the cooperative one (KIP-429).
 const ASSIGNORS: [&str; 4] = ["range", "roundrobin", "sticky", "cooperative-sticky"];
@@ -76,7 +76,7 @@ impl Member {
     /// Closes the member's input, so that it leaves the group cleanly and exits.
     fn leave(mut self) -> Result<Vec<Record>> {
         self.process.end_input();
-        wait(&mut [&mut self], PATIENCE, "the member to leave", |members| members[0].ended)?;
+        wait(&mut [&mut self], TIMEOUT, "the member to leave", |members| members[0].ended)?;
         ensure!(self.left, "the member did not leave: {}", last_line(&self.process.errors()));
         Ok(self.records)
     }
@@ -85,11 +85,11 @@ impl Member {
 /// Reads the members' output until the condition holds.
 fn wait(
     members: &mut [&mut Member],
-    patience: Duration,
+    timeout: Duration,
     what: &str,
     holds: impl Fn(&[&mut Member]) -> bool,
 ) -> Result<()> {
-    let end = Instant::now() + patience;
+    let end = Instant::now() + timeout;
     loop {
         for member in members.iter_mut() {
             member.listen()?;
@@ -105,7 +105,7 @@ fn wait(
                 members.iter().map(|member| (&member.assigned, member.records.len())).collect();
             bail!(
                 "waited {} s for {what}; partitions and records of each: {has:?}",
-                patience.as_secs()
+                timeout.as_secs()
             );
         }
         std::thread::sleep(Duration::from_millis(10));
@@ -113,7 +113,7 @@ fn wait(
 }
 
 /// Whether every partition has exactly one owner and every member owns at least one.
-fn shared_out(members: &[&mut Member]) -> bool {
+fn fully_assigned(members: &[&mut Member]) -> bool {
     let owned: usize = members.iter().map(|member| member.assigned.len()).sum();
     let all: BTreeSet<i32> =
         members.iter().flat_map(|member| member.assigned.iter().copied()).collect();
@@ -199,29 +199,29 @@ impl<'a> Group<'a> {
     }
 
     /// Waits until the present members own everything, sends, and waits until they have read it.
-    fn settle(&mut self, patience: Duration) -> Result<()> {
-        wait(&mut self.members(), patience, "the partitions to be assigned", shared_out)?;
+    fn settle(&mut self, timeout: Duration) -> Result<()> {
+        wait(&mut self.members(), timeout, "the partitions to be assigned", fully_assigned)?;
         let numbers = self.send()?;
-        wait(&mut self.members(), PATIENCE, "the records", |members| {
+        wait(&mut self.members(), TIMEOUT, "the records", |members| {
             all_seen(members, numbers.clone())
         })
     }
 
     fn join(&mut self) -> Result<()> {
         self.first = Some(self.member()?);
-        self.settle(PATIENCE)
+        self.settle(TIMEOUT)
     }
 
     fn rebalance(&mut self) -> Result<()> {
         self.second = Some(self.member()?);
-        self.settle(PATIENCE)
+        self.settle(TIMEOUT)
     }
 
     fn leave(&mut self) -> Result<()> {
         if let Some(second) = self.second.take() {
             second.leave()?;
         }
-        self.settle(PATIENCE)
+        self.settle(TIMEOUT)
     }
 
     /// Records that the dead member read but did not commit may be delivered twice; none is lost.
@@ -230,7 +230,7 @@ impl<'a> Group<'a> {
         if let Some(mut second) = self.second.take() {
             second.process.crash();
         }
-        self.settle(CRASH_PATIENCE)
+        self.settle(CRASH_TIMEOUT)
     }
 
     /// A member that joins after all others have left gets exactly the unread records.
@@ -240,7 +240,7 @@ impl<'a> Group<'a> {
         }
         let numbers = self.send()?;
         let mut last = self.member()?;
-        wait(&mut [&mut last], PATIENCE, "the records", |members| {
+        wait(&mut [&mut last], TIMEOUT, "the records", |members| {
             all_seen(members, numbers.clone())
         })?;
         has_numbers(&last.leave()?, numbers)

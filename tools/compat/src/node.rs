@@ -12,8 +12,8 @@ use std::process::Command;
 use std::sync::atomic::{AtomicU16, AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
-const START_PATIENCE: Duration = Duration::from_secs(90);
-const STOP_PATIENCE: Duration = Duration::from_secs(60);
+const START_TIMEOUT: Duration = Duration::from_secs(90);
+const STOP_TIMEOUT: Duration = Duration::from_secs(60);
 const CLUSTER_ID: &str = "bWlsbHJhY2UtY29tcGF0MA";
 
 /// How brokers are started in this run.
@@ -106,7 +106,7 @@ impl Brokers {
         members.iter_mut().try_for_each(Member::start)?;
         members.iter_mut().try_for_each(Member::wait_until_ready)?;
         if members.len() > 1 {
-            self.wait_until_acquainted(&bootstrap)?;
+            self.wait_until_all_registered(&bootstrap)?;
         }
         let (bootstrap, data) = (bootstrap.join(","), Some(data.to_path_buf()));
         Ok(Node { bootstrap, data, members, keep: self.keep })
@@ -114,10 +114,10 @@ impl Brokers {
 
     /// A node is ready once it is registered itself, but creating a replicated topic needs every
     /// node to know all the others.
-    fn wait_until_acquainted(&self, bootstrap: &[String]) -> Result<()> {
+    fn wait_until_all_registered(&self, bootstrap: &[String]) -> Result<()> {
         let mut wait = self.binary()?;
-        let patience = START_PATIENCE.as_secs().to_string();
-        wait.args(["cluster", "wait", "--timeout", &patience, "-b", &bootstrap.join(",")]);
+        let timeout = START_TIMEOUT.as_secs().to_string();
+        wait.args(["cluster", "wait", "--timeout", &timeout, "-b", &bootstrap.join(",")]);
         crate::toolchain::must(&mut wait)
     }
 
@@ -192,25 +192,25 @@ fn kafka_properties(index: usize, ports: &[(u16, u16)], data: &Path) -> String {
 /// Waits for the startup message (Kafka: standard error; Millrace: standard output). The message
 /// shows that the node has joined the cluster, which an open port does not.
 fn wait_until_ready(process: &mut Process, kind: Broker, port: u16) -> Result<()> {
-    let end = Instant::now() + START_PATIENCE;
-    let mut told = false;
+    let end = Instant::now() + START_TIMEOUT;
+    let mut printed = false;
     while Instant::now() < end {
         let ready = match kind {
             Broker::Kafka => process.errors().contains("Kafka Server started"),
-            Broker::Millrace => told && TcpStream::connect(("127.0.0.1", port)).is_ok(),
+            Broker::Millrace => printed && TcpStream::connect(("127.0.0.1", port)).is_ok(),
         };
         if ready {
             return Ok(());
         }
         if let Some(status) = process.exited()? {
-            bail!("{} exited with {status} during startup: {}", kind.name(), process.last_words());
+            bail!("{} exited with {status} during startup: {}", kind.name(), process.exit_reason());
         }
         // Drain the output, so that the broker never blocks on the pipe.
         if let Line::Text(line) = process.line(Duration::from_millis(20)) {
-            told |= line.contains("is ready");
+            printed |= line.contains("is ready");
         }
     }
-    bail!("{} is not ready after {} s: {}", kind.name(), START_PATIENCE.as_secs(), process.errors())
+    bail!("{} is not ready after {} s: {}", kind.name(), START_TIMEOUT.as_secs(), process.errors())
 }
 
 impl Member {
@@ -231,10 +231,10 @@ impl Member {
             return Ok(());
         };
         process.terminate();
-        let status = process.wait(STOP_PATIENCE).context("the broker did not stop")?;
+        let status = process.wait(STOP_TIMEOUT).context("the broker did not stop")?;
         // The JVM exits with 143 after SIGTERM.
         if !status.success() && status.code() != Some(143) {
-            bail!("the broker exited with {status}: {}", process.last_words());
+            bail!("the broker exited with {status}: {}", process.exit_reason());
         }
         Ok(())
     }
@@ -252,7 +252,7 @@ impl Node {
             if let Some(process) = &mut member.process
                 && let Some(status) = process.exited()?
             {
-                bail!("the broker exited with {status}: {}", process.last_words());
+                bail!("the broker exited with {status}: {}", process.exit_reason());
             }
         }
         Ok(())

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 struct Shell<'a> {
     suites: &'a Suites,
@@ -26,7 +26,7 @@ const CHECKS: [Check; 8] = [
     ("consume --from", places),
     ("group list, describe", groups),
     ("topic delete", delete),
-    ("refusals", refusals),
+    ("refusals", rejected_commands),
 ];
 
 pub fn run(suites: &Suites, report: &mut Report) -> Result<()> {
@@ -48,7 +48,7 @@ impl Shell<'_> {
         let _ = process.write(input.as_bytes());
         process.end_input();
         let mut output = String::new();
-        let end = Instant::now() + PATIENCE;
+        let end = Instant::now() + TIMEOUT;
         loop {
             match process.line(Duration::from_millis(50)) {
                 Line::Text(line) => output = output + &line + "\n",
@@ -57,8 +57,8 @@ impl Shell<'_> {
                 Line::NotYet => {}
             }
         }
-        let status = process.wait(PATIENCE)?;
-        ensure!(status.success(), "{}", process.last_words());
+        let status = process.wait(TIMEOUT)?;
+        ensure!(status.success(), "{}", process.exit_reason());
         Ok(output)
     }
 
@@ -74,11 +74,11 @@ impl Shell<'_> {
     }
 
     /// Checks that the command fails with an error that contains `expected`.
-    fn refuses(&self, words: &str, expected: &str) -> Result<()> {
+    fn fails_with(&self, words: &str, expected: &str) -> Result<()> {
         match self.run(words, "") {
             Ok(output) => bail!("`{words}` unexpectedly succeeded: {output}"),
-            Err(told) if told.to_string().contains(expected) => Ok(()),
-            Err(told) => bail!("`{words}` failed with a different error: {told}"),
+            Err(printed) if printed.to_string().contains(expected) => Ok(()),
+            Err(printed) => bail!("`{words}` failed with a different error: {printed}"),
         }
     }
 }
@@ -94,9 +94,9 @@ fn create(shell: &Shell<'_>) -> Result<()> {
 }
 
 fn describe(shell: &Shell<'_>) -> Result<()> {
-    let told = shell.json("topic describe orders")?;
-    ensure!(told["partitions"].as_array().is_some_and(|all| all.len() == 3), "{told}");
-    ensure!(told["configs"] == json!({"retention.ms": "3600000"}), "{told}");
+    let printed = shell.json("topic describe orders")?;
+    ensure!(printed["partitions"].as_array().is_some_and(|all| all.len() == 3), "{printed}");
+    ensure!(printed["configs"] == json!({"retention.ms": "3600000"}), "{printed}");
     shell.run("topic describe orders", "").map(drop)
 }
 
@@ -138,7 +138,7 @@ fn places(shell: &Shell<'_>) -> Result<()> {
 fn groups(shell: &Shell<'_>) -> Result<()> {
     let request = json!({"command": "member", "bootstrap": shell.bootstrap, "topic": "orders", "group": "readers"});
     let mut member = java_program(&shell.suites.jars).start(&request)?;
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + TIMEOUT;
     let mut read = 0;
     while read < 100 {
         match member.line(Duration::from_millis(100)) {
@@ -149,7 +149,7 @@ fn groups(shell: &Shell<'_>) -> Result<()> {
     let described = shell.json("group describe readers")?;
     ensure!(described["state"] == "Stable", "{described}");
     member.end_input();
-    member.wait(PATIENCE)?;
+    member.wait(TIMEOUT)?;
     let described = shell.json("group describe readers")?;
     let rows = described["offsets"].as_array().cloned().unwrap_or_default();
     ensure!(rows.len() == 3 && rows.iter().all(|row| row["lag"] == 0), "{described}");
@@ -165,11 +165,11 @@ fn delete(shell: &Shell<'_>) -> Result<()> {
     Ok(())
 }
 
-fn refusals(shell: &Shell<'_>) -> Result<()> {
-    shell.refuses("topic create places", "TOPIC_ALREADY_EXISTS")?;
-    shell.refuses("topic delete absent", "UNKNOWN_TOPIC_OR_PARTITION")?;
-    shell.refuses("topic create t --config no.such=1", "INVALID_CONFIG")?;
-    shell.refuses("consume absent", "does not exist")?;
-    shell.refuses("consume places --partition 9", "has no partition 9")?;
-    shell.refuses("group describe absent", "does not exist")
+fn rejected_commands(shell: &Shell<'_>) -> Result<()> {
+    shell.fails_with("topic create places", "TOPIC_ALREADY_EXISTS")?;
+    shell.fails_with("topic delete absent", "UNKNOWN_TOPIC_OR_PARTITION")?;
+    shell.fails_with("topic create t --config no.such=1", "INVALID_CONFIG")?;
+    shell.fails_with("consume absent", "does not exist")?;
+    shell.fails_with("consume places --partition 9", "has no partition 9")?;
+    shell.fails_with("group describe absent", "does not exist")
 }

@@ -67,9 +67,9 @@ impl Process {
         Ok(Self { child, input, lines, stderr })
     }
 
-    /// The next line of standard output, waiting for at most `patience`.
-    pub fn line(&self, patience: Duration) -> Line {
-        match self.lines.recv_timeout(patience) {
+    /// The next line of standard output, waiting for at most `timeout`.
+    pub fn line(&self, timeout: Duration) -> Line {
+        match self.lines.recv_timeout(timeout) {
             Ok(line) => Line::Text(line),
             Err(RecvTimeoutError::Timeout) => Line::NotYet,
             Err(RecvTimeoutError::Disconnected) => Line::Ended,
@@ -83,7 +83,7 @@ impl Process {
     }
 
     /// The reason for the exit in one line: the panic message, or else the last line of errors.
-    pub fn last_words(&self) -> String {
+    pub fn exit_reason(&self) -> String {
         let errors = self.errors();
         let mut lines =
             errors.lines().map(str::trim).skip_while(|line| !line.contains("panicked at"));
@@ -119,15 +119,15 @@ impl Process {
         Ok(self.child.try_wait()?)
     }
 
-    pub fn wait(&mut self, patience: Duration) -> Result<ExitStatus> {
-        let end = Instant::now() + patience;
+    pub fn wait(&mut self, timeout: Duration) -> Result<ExitStatus> {
+        let end = Instant::now() + timeout;
         while Instant::now() < end {
             if let Some(status) = self.exited()? {
                 return Ok(status);
             }
             std::thread::sleep(POLL);
         }
-        bail!("still running after {} s", patience.as_secs())
+        bail!("still running after {} s", timeout.as_secs())
     }
 }
 

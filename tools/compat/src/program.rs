@@ -9,9 +9,9 @@ use std::ffi::OsString;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// The timeout for a second attempt.
-const MORE_PATIENCE: Duration = Duration::from_secs(180);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// How a client program is started.
 #[derive(Clone, Debug)]
@@ -75,12 +75,12 @@ impl Program {
 
     /// Runs a request to completion and returns the events that it printed.
     pub fn run(&self, request: &Value) -> Result<Vec<Event>> {
-        self.run_within(PATIENCE, request)
+        self.run_within(TIMEOUT, request)
     }
 
-    fn run_within(&self, patience: Duration, request: &Value) -> Result<Vec<Event>> {
+    fn run_within(&self, timeout: Duration, request: &Value) -> Result<Vec<Event>> {
         let mut process = self.start(request)?;
-        let end = Instant::now() + patience;
+        let end = Instant::now() + timeout;
         let mut events = Vec::new();
         loop {
             match process.line(Duration::from_millis(100)) {
@@ -90,14 +90,14 @@ impl Program {
                     let seen = events.len();
                     bail!(
                         "still running after {} s, {seen} lines so far. {}",
-                        patience.as_secs(),
+                        timeout.as_secs(),
                         last_line(&process.errors())
                     );
                 }
                 Line::NotYet => {}
             }
         }
-        let status = process.wait(PATIENCE)?;
+        let status = process.wait(TIMEOUT)?;
         if !status.success() {
             bail!("{}", last_line(&process.errors()));
         }
@@ -150,16 +150,16 @@ impl Program {
     /// is retried once. The caller must report a second failure, or the matrix would silently omit
     /// scenarios.
     pub fn abilities(&self) -> Result<Abilities> {
-        match self.abilities_within(PATIENCE) {
+        match self.abilities_within(TIMEOUT) {
             Ok(abilities) => Ok(abilities),
             Err(first) => self
-                .abilities_within(MORE_PATIENCE)
+                .abilities_within(RETRY_TIMEOUT)
                 .with_context(|| format!("feature query failed twice; first error: {first:#}")),
         }
     }
 
-    fn abilities_within(&self, patience: Duration) -> Result<Abilities> {
-        let events = self.run_within(patience, &json!({"command": "codecs"}))?;
+    fn abilities_within(&self, timeout: Duration) -> Result<Abilities> {
+        let events = self.run_within(timeout, &json!({"command": "codecs"}))?;
         match events.into_iter().next() {
             Some(Event::Codecs(abilities)) => Ok(abilities),
             other => bail!("asked for codecs, got {other:?}"),
@@ -212,9 +212,9 @@ mod tests {
         };
         let silent = program("echo it broke >&2; exit 3".to_owned()).abilities();
         assert!(format!("{:#}", silent.unwrap_err()).contains("it broke"));
-        let answer = r#"{"event":"codecs","codecs":["gzip"]}"#;
+        let response = r#"{"event":"codecs","codecs":["gzip"]}"#;
         let asked = asked.display();
-        let second = program(format!("test -e '{asked}' && echo '{answer}'; touch '{asked}'"));
+        let second = program(format!("test -e '{asked}' && echo '{response}'; touch '{asked}'"));
         assert_eq!(second.abilities().unwrap().codecs, ["gzip"]);
     }
 

@@ -10,8 +10,8 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::time::{Duration, Instant};
 
-const PATIENCE: Duration = Duration::from_secs(120);
-const LOOK_AGAIN: Duration = Duration::from_millis(100);
+const TIMEOUT: Duration = Duration::from_secs(120);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const CONNECT: &str = "org.apache.kafka.connect.cli.ConnectStandalone";
 /// The file's initial content, and the text appended while Connect is running.
 const TEXT: [&str; 2] = ["foo\nbar\n", "another line\n"];
@@ -56,15 +56,15 @@ fn copy_a_file(suites: &Suites, node: &Node) -> Result<()> {
     let mut command = suites.jars.java(CONNECT);
     let mut connect = Process::start(command.args(files.iter().map(|(file, _)| file)))?;
     let mut text = String::new();
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + TIMEOUT;
     for more in TEXT {
         text += more;
         fs::write(&from, &text)?;
         while fs::read_to_string(&to).unwrap_or_default() != text {
             if Instant::now() > end || connect.exited()?.is_some() {
-                bail!("the file was not copied: {}", connect.last_words());
+                bail!("the file was not copied: {}", connect.exit_reason());
             }
-            std::thread::sleep(LOOK_AGAIN);
+            std::thread::sleep(POLL_INTERVAL);
         }
     }
     drop(connect);
@@ -76,12 +76,12 @@ fn count_words(suites: &Suites, node: &Node) -> Result<()> {
     let mut command = suites.jars.java("WordCount");
     let streams = Process::start(command.arg(&node.bootstrap).arg(&folder))?;
     let mut missing = BTreeSet::from(COUNTS);
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + TIMEOUT;
     while !missing.is_empty() {
-        match streams.line(LOOK_AGAIN) {
+        match streams.line(POLL_INTERVAL) {
             Line::Text(line) => drop(missing.remove(line.as_str())),
             Line::NotYet if Instant::now() < end => {}
-            _ => bail!("counts {missing:?} are missing: {}", streams.last_words()),
+            _ => bail!("counts {missing:?} are missing: {}", streams.exit_reason()),
         }
     }
     drop(streams);

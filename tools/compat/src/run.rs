@@ -133,7 +133,7 @@ pub fn run(args: &Args) -> Result<bool> {
     install(&chosen, &suites.cache);
     let reports = run_all(chosen, &suites, args.jobs.max(1));
     matrix::save(args.broker, suites.brokers.nodes, &reports, args.update)?;
-    tell(args.broker, suites.brokers.nodes, &reports)
+    print_summary(args.broker, suites.brokers.nodes, &reports)
 }
 
 /// The binary that `cargo xtask compat` has built, or the release build of this checkout.
@@ -178,7 +178,7 @@ fn run_all(chosen: Vec<Suite>, suites: &Suites, jobs: usize) -> Vec<Report> {
 
 /// Prints the failures and the totals. A scenario that also fails on Apache Kafka is the client's
 /// fault and is not counted.
-fn tell(broker: Broker, nodes: usize, reports: &[Report]) -> Result<bool> {
+fn print_summary(broker: Broker, nodes: usize, reports: &[Report]) -> Result<bool> {
     let reference = matrix::reference(nodes).context("cannot load Apache Kafka's results")?;
     let (mut passed, mut failed) = (0, 0);
     for report in reports {

@@ -291,10 +291,10 @@ mod tests {
     #[test]
     fn lost_duplicated_reordered_and_unexpected_records_are_each_reported() {
         assert!(has_numbers(&[record(0, 0), record(1, 1)], 0..2).is_ok());
-        let told = |records: &[Record]| has_numbers(records, 0..2).unwrap_err().to_string();
-        assert!(told(&[record(0, 0)]).contains("missing"));
-        assert!(told(&[record(0, 0), record(0, 1)]).contains("twice"));
-        assert!(told(&[record(0, 1), record(1, 0)]).contains("offset 0 after 1"));
-        assert!(told(&[record(0, 0), record(1, 1), record(7, 2)]).contains("was not sent"));
+        let printed = |records: &[Record]| has_numbers(records, 0..2).unwrap_err().to_string();
+        assert!(printed(&[record(0, 0)]).contains("missing"));
+        assert!(printed(&[record(0, 0), record(0, 1)]).contains("twice"));
+        assert!(printed(&[record(0, 1), record(1, 0)]).contains("offset 0 after 1"));
+        assert!(printed(&[record(0, 0), record(1, 1), record(7, 2)]).contains("was not sent"));
     }
 }

@@ -122,23 +122,23 @@ fn dump_log(suites: &Suites, files: &[PathBuf], more: &[&str]) -> Result<String>
         .args(more)
         .output()
         .context("cannot start DumpLogSegments")?;
-    let told = [output.stdout, output.stderr].concat();
-    let told = String::from_utf8_lossy(&told).into_owned();
+    let printed = [output.stdout, output.stderr].concat();
+    let printed = String::from_utf8_lossy(&printed).into_owned();
     let bad = ["mismatch", "Found ", "isvalid: false", "Exception", "Could not find"];
-    let complaint = told.lines().find(|line| bad.iter().any(|word| line.contains(word)));
+    let complaint = printed.lines().find(|line| bad.iter().any(|word| line.contains(word)));
     ensure!(
         output.status.success() && complaint.is_none(),
         "{}",
         complaint.unwrap_or("DumpLogSegments failed without a message")
     );
-    Ok(told)
+    Ok(printed)
 }
 
 fn dump(suites: &Suites, partitions: &[PathBuf], written: &[Record]) -> Result<()> {
     let logs = files(partitions, &["log"])?;
     ensure!(logs.len() > partitions.len(), "{} segments are too few for a test", logs.len());
-    let told = dump_log(suites, &logs, &["--deep-iteration"])?;
-    let records = told.lines().filter(|line| line.trim_start().starts_with("| offset:")).count();
+    let printed = dump_log(suites, &logs, &["--deep-iteration"])?;
+    let records = printed.lines().filter(|line| line.trim_start().starts_with("| offset:")).count();
     ensure!(
         records == written.len(),
         "{records} records in the files, {} were written",
@@ -152,8 +152,8 @@ fn check_indexes(suites: &Suites, partitions: &[PathBuf]) -> Result<()> {
     let all = files(partitions, &["index", "timeindex", "txnindex", "snapshot"])?;
     let indexes = files(partitions, &["index", "timeindex"])?;
     ensure!(indexes.len() > partitions.len(), "{} indexes are too few for a test", indexes.len());
-    let told = dump_log(suites, &indexes, &["--index-sanity-check"])?;
-    let passed = told.lines().filter(|line| line.contains("passed sanity check")).count();
+    let printed = dump_log(suites, &indexes, &["--index-sanity-check"])?;
+    let passed = printed.lines().filter(|line| line.contains("passed sanity check")).count();
     ensure!(
         passed == indexes.len(),
         "{passed} of {} indexes passed the sanity check",

@@ -44,6 +44,6 @@ pub fn must(command: &mut Command) -> Result<()> {
     if output.status.success() {
         return Ok(());
     }
-    let told = [output.stdout, output.stderr].concat();
-    bail!("{program} exited with {}:\n{}", output.status, String::from_utf8_lossy(&told).trim())
+    let printed = [output.stdout, output.stderr].concat();
+    bail!("{program} exited with {}:\n{}", output.status, String::from_utf8_lossy(&printed).trim())
 }

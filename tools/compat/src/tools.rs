@@ -13,7 +13,7 @@ use std::path::PathBuf;
 use std::process::{Command, ExitStatus};
 use std::time::{Duration, Instant};
 
-const PATIENCE: Duration = Duration::from_secs(90);
+const TIMEOUT: Duration = Duration::from_secs(90);
 const PERF_RECORDS: &str = "20000";
 
 pub struct Kit<'a> {
@@ -66,16 +66,16 @@ impl Kit<'_> {
     }
 
     /// Runs a tool that must fail with a message containing `why`.
-    pub fn refused(&self, class: &str, args: &[&str], why: &str) -> Result<()> {
-        let (status, told) = self.run(class, args, "")?;
-        ensure!(!status.success(), "the tool unexpectedly succeeded: {}", last_line(&told));
-        shows(&told, &[why])
+    pub fn fails_with(&self, class: &str, args: &[&str], why: &str) -> Result<()> {
+        let (status, printed) = self.run(class, args, "")?;
+        ensure!(!status.success(), "the tool unexpectedly succeeded: {}", last_line(&printed));
+        shows(&printed, &[why])
     }
 
     fn fed(&self, class: &str, args: &[&str], input: &str) -> Result<String> {
-        let (status, told) = self.run(class, args, input)?;
-        ensure!(status.success(), "{status}: {}", last_line(&told));
-        Ok(told)
+        let (status, printed) = self.run(class, args, input)?;
+        ensure!(status.success(), "{status}: {}", last_line(&printed));
+        Ok(printed)
     }
 
     /// Returns a tool's exit status and all its output.
@@ -89,7 +89,7 @@ impl Kit<'_> {
         let _ = process.write(input.as_bytes());
         process.end_input();
         let output = read(&process)?;
-        let status = process.wait(PATIENCE)?;
+        let status = process.wait(TIMEOUT)?;
         Ok((status, format!("{output}\n{}", process.errors())))
     }
 
@@ -99,7 +99,7 @@ impl Kit<'_> {
 }
 
 fn read(process: &Process) -> Result<String> {
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + TIMEOUT;
     let mut output = String::new();
     loop {
         match process.line(Duration::from_millis(100)) {
@@ -108,7 +108,7 @@ fn read(process: &Process) -> Result<String> {
             Line::NotYet if Instant::now() > end => {
                 bail!(
                     "still running after {} s: {}",
-                    PATIENCE.as_secs(),
+                    TIMEOUT.as_secs(),
                     last_line(&process.errors())
                 )
             }

@@ -27,7 +27,7 @@ pub struct Consumer {
     with_session: bool,
     session: (i32, i32),
     /// The positions that the node's fetch session has.
-    told: Positions,
+    reported: Positions,
     /// The last high watermarks received.
     pub ends: Positions,
     /// The largest leader epoch seen in a batch.
@@ -60,7 +60,7 @@ impl Consumer {
             assignment,
             next,
             session: (0, 0),
-            told: Positions::new(),
+            reported: Positions::new(),
             ends: Positions::new(),
             epochs: BTreeMap::new(),
             decompressor: Decompressor::default(),
@@ -75,29 +75,29 @@ impl Consumer {
         let op = self.run.begin(self.process, OpKind::Poll);
         let rebalanced = self.assignment == Assignment::Subscribed;
         self.run.history.borrow_mut().polled_as(op, self.assignment, rebalanced);
-        let Ok(answer) = self.connection.call(&request).await else {
+        let Ok(response) = self.connection.call(&request).await else {
             self.run.end(op, Outcome::Info);
             self.forget_session();
             self.connection = self.run.connect().await;
             return false;
         };
-        if answer.error_code != 0 {
+        if response.error_code != 0 {
             self.run.end(op, Outcome::Fail);
             self.run.mark("a fetch session was lost");
             self.forget_session();
             return false;
         }
         if self.with_session {
-            self.session = match answer.session_id {
+            self.session = match response.session_id {
                 0 => (0, 0),
                 id => (id, self.session.1 + 1),
             };
-            if answer.session_id != 0 {
+            if response.session_id != 0 {
                 self.run.mark("a fetch session was used");
             }
         }
         let mut pause = false;
-        for topic in answer.responses {
+        for topic in response.responses {
             for found in topic.partitions {
                 let at = (topic.topic.to_string(), found.partition_index);
                 if stale.as_ref().is_some_and(|(of, _)| *of == at) {
@@ -107,7 +107,7 @@ impl Consumer {
                 }
                 if found.error_code != 0 {
                     pause = true;
-                    self.refused(&at, found.error_code).await;
+                    self.handle_error(&at, found.error_code).await;
                     continue;
                 }
                 let name = format!("{}-{}", at.0, at.1);
@@ -115,7 +115,7 @@ impl Consumer {
                 let observed =
                     Observation::HighWatermark { partition, offset: found.high_watermark };
                 self.run.history.borrow_mut().observe(op, observed);
-                self.begins(op, &at, found.log_start_offset, &deleted);
+                self.check_log_start(op, &at, found.log_start_offset, &deleted);
                 self.ends.insert(at.clone(), found.high_watermark);
                 self.run.ends.borrow_mut().insert(at.clone(), found.high_watermark);
                 self.take(op, &at, partition, &found.records.unwrap_or_default());
@@ -131,15 +131,15 @@ impl Consumer {
 
     fn forget_session(&mut self) {
         self.session = (0, 0);
-        self.told.clear();
+        self.reported.clear();
     }
 
-    async fn refused(&mut self, at: &(String, i32), code: i16) {
+    async fn handle_error(&mut self, at: &(String, i32), code: i16) {
         let error = ErrorCode::from_code(code);
         let next = self.next.get(at).copied().unwrap_or(0);
         match error {
-            Some(ErrorCode::OffsetOutOfRange) => self.begin_anew(at, next).await,
-            Some(ErrorCode::CorruptMessage) if self.run.may_be_damaged() => {
+            Some(ErrorCode::OffsetOutOfRange) => self.reset_position(at, next).await,
+            Some(ErrorCode::CorruptMessage) if self.run.may_be_corrupt() => {
                 self.run.mark("a fetch of corrupt records was rejected");
             }
             Some(error) if error.is_retriable() && error != ErrorCode::CorruptMessage => {}
@@ -151,7 +151,7 @@ impl Consumer {
     }
 
     /// `next` was out of range: resumes at the log start offset, which must be greater.
-    async fn begin_anew(&mut self, at: &(String, i32), next: i64) {
+    async fn reset_position(&mut self, at: &(String, i32), next: i64) {
         let part = ListOffsetsPartition::default()
             .with_partition_index(at.1)
             .with_current_leader_epoch(-1)
@@ -162,34 +162,34 @@ impl Consumer {
             ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(vec![topic]);
         let deleted = self.run.deletions.borrow().clone();
         let op = self.run.begin(self.process, OpKind::Observe);
-        let Ok(answer) = self.connection.call(&request).await else {
+        let Ok(response) = self.connection.call(&request).await else {
             self.run.end(op, Outcome::Info);
             self.connection = self.run.connect().await;
             return;
         };
-        let told = &answer.topics[0].partitions[0];
-        if told.error_code != 0 {
+        let reported = &response.topics[0].partitions[0];
+        if reported.error_code != 0 {
             return self.run.end(op, Outcome::Fail);
         }
-        self.begins(op, at, told.offset, &deleted);
+        self.check_log_start(op, at, reported.offset, &deleted);
         self.run.end(op, Outcome::Ok);
-        if told.offset <= next {
-            let text = format!("{at:?} begins at {}, but {next} was out of range", told.offset);
+        if reported.offset <= next {
+            let text = format!("{at:?} begins at {}, but {next} was out of range", reported.offset);
             self.run.violation(text);
         }
         self.run.mark("a consumer resumed at the log start offset");
-        self.next.insert(at.clone(), told.offset.max(next));
+        self.next.insert(at.clone(), reported.offset.max(next));
     }
 
     /// Records a log start offset and checks it against the deletions; `known` is their state when
     /// the request was sent.
-    fn begins(&self, op: OpId, at: &(String, i32), start: i64, known: &Deletions) {
+    fn check_log_start(&self, op: OpId, at: &(String, i32), start: i64, known: &Deletions) {
         let name = format!("{}-{}", at.0, at.1);
         let partition = self.run.history.borrow_mut().partition(&name);
         let observed = Observation::LogStart { partition, offset: start };
         self.run.history.borrow_mut().observe(op, observed);
         let least = known.get(at).map_or(0, |deletion| deletion.done);
-        let most = self.run.deletions.borrow().get(at).map_or(0, |deletion| deletion.asked);
+        let most = self.run.deletions.borrow().get(at).map_or(0, |deletion| deletion.requested);
         if start < least || (start > most && !self.run.is_retained(at)) {
             let text = format!("{name} begins at {start}; deleted up to {least}, requested {most}");
             self.run.violation(text);
@@ -221,18 +221,18 @@ impl Consumer {
     fn request(&mut self, stale: &Option<((String, i32), i32)>) -> FetchRequest {
         let mut topics: BTreeMap<String, Vec<FetchPartition>> = BTreeMap::new();
         for (at, offset) in &self.next {
-            if self.with_session && self.told.get(at) == Some(offset) {
+            if self.with_session && self.reported.get(at) == Some(offset) {
                 continue;
             }
-            self.told.insert(at.clone(), *offset);
+            self.reported.insert(at.clone(), *offset);
             let epoch = stale.as_ref().filter(|(of, _)| of == at).map_or(-1, |(_, epoch)| *epoch);
-            let asked = FetchPartition::default()
+            let requested = FetchPartition::default()
                 .with_partition(at.1)
                 .with_current_leader_epoch(epoch)
                 .with_fetch_offset(*offset)
                 .with_log_start_offset(-1)
                 .with_partition_max_bytes(1 + self.run.below(100_000) as i32);
-            topics.entry(at.0.clone()).or_default().push(asked);
+            topics.entry(at.0.clone()).or_default().push(requested);
         }
         let topics = topics.into_iter().map(|(topic, partitions)| {
             FetchTopic::default().with_topic(topic_name(&topic)).with_partitions(partitions)

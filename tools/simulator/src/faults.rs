@@ -1,6 +1,6 @@
 //! Injects faults into a single node while clients run, and heals them.
 
-use crate::damage;
+use crate::corruption;
 use crate::plan::{Fault, RESERVE_BYTES};
 use crate::shared::Run;
 use broker::node::{NodeContext, shard_main};
@@ -10,7 +10,7 @@ use runtime::time::{sleep, timeout};
 use std::time::Duration;
 
 /// A node must exit within this time after a failed sync.
-const ENDED: Duration = Duration::from_secs(60);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Starts the node with a random number of shards.
 pub fn start(run: &Run) {
@@ -21,7 +21,7 @@ pub fn start(run: &Run) {
 pub fn start_with(run: &Run, shards: usize) {
     let text = run.plan.properties(run.address, shards);
     let (config, _) = NodeConfig::from_properties(&text).expect("the plan's configuration");
-    check_last_life(run);
+    check_last_exit(run);
     let context = NodeContext::new(config, shards, |_| ());
     run.context.replace(Some(context.clone()));
     run.node.start(shards, move |shard| shard_main(shard, context.clone()));
@@ -29,25 +29,27 @@ pub fn start_with(run: &Run, shards: usize) {
 
 /// Reports a violation if the last incarnation exited with an error. Faults that justify an exit
 /// take the error first.
-pub fn check_last_life(run: &Run) {
-    if let Some(reason) = run.context.take().and_then(|life| life.failure.get().cloned()) {
+pub fn check_last_exit(run: &Run) {
+    if let Some(reason) =
+        run.context.take().and_then(|incarnation| incarnation.failure.get().cloned())
+    {
         run.violation(format!("a node exited unexpectedly: {reason}"));
     }
 }
 
 /// Injects one fault after another, each preceded by a fault-free period.
-pub async fn break_things(run: &Run) {
+pub async fn inject_faults(run: &Run) {
     for _ in 0..run.plan.faults {
         sleep(Duration::from_millis(run.below(2_000))).await;
         let kind = run.plan.kinds[run.below(run.plan.kinds.len() as u64) as usize];
         // Disarm any crash that the previous fault scheduled but never triggered.
-        run.node.with_disk(|disk| disk.forget_rules());
-        break_one(run, kind).await;
-        run_again(run).await;
+        run.node.with_disk(|disk| disk.clear_rules());
+        inject_one(run, kind).await;
+        restart_stopped(run).await;
     }
 }
 
-async fn break_one(run: &Run, kind: Fault) {
+async fn inject_one(run: &Run, kind: Fault) {
     match kind {
         Fault::Kill => run.node.kill(),
         Fault::PowerCut => run.node.power_cut(),
@@ -62,7 +64,7 @@ async fn break_one(run: &Run, kind: Fault) {
                 run.violation("a node did not stop when requested".to_owned());
             }
         }
-        Fault::SyncError => refuse_sync(run).await,
+        Fault::SyncError => fail_sync(run).await,
         Fault::SlowDisk => {
             run.mark("the disk was slow");
             run.node.with_disk(|disk| disk.faults_mut().stall = 0.02);
@@ -87,10 +89,10 @@ async fn break_one(run: &Run, kind: Fault) {
             if run.plan.kinds.contains(&Fault::Kill) && run.below(2) == 0 {
                 run.node.kill();
             }
-            run.world.mend_all();
+            run.world.heal_all();
         }
-        Fault::WalFlip => damage::flip_in_wal(run).await,
-        Fault::SegmentFlip => damage::flip_in_segments(run).await,
+        Fault::WalFlip => corruption::flip_in_wal(run).await,
+        Fault::SegmentFlip => corruption::flip_in_segments(run).await,
         Fault::FullDisk => fill_disk(run).await,
         Fault::Clock => set_clock(run),
     }
@@ -140,7 +142,7 @@ async fn crash_at_boot(run: &Run) {
 }
 
 /// The node must exit at the first failed WAL sync; its unsynced data is then lost.
-async fn refuse_sync(run: &Run) {
+async fn fail_sync(run: &Run) {
     let rule = FaultRule {
         path: "*.wal".to_owned(),
         operation: DiskOperation::Sync,
@@ -148,7 +150,7 @@ async fn refuse_sync(run: &Run) {
         times: 1,
     };
     run.node.with_disk(|disk| disk.fail(rule));
-    match timeout(ENDED, run.node.ended()).await {
+    match timeout(EXIT_TIMEOUT, run.node.ended()).await {
         Ok(()) => run.mark("a failed sync stopped the node"),
         Err(_) if run.node.with_disk(|disk| disk.rules()) > 0 => {
             run.mark("the sync fault never triggered")
@@ -158,7 +160,7 @@ async fn refuse_sync(run: &Run) {
         }
         Err(_) => run.violation("a node continued after a failed WAL sync".to_owned()),
     }
-    run.node.with_disk(|disk| disk.forget_rules());
+    run.node.with_disk(|disk| disk.clear_rules());
     run.context.take();
     run.node.power_cut();
 }
@@ -169,7 +171,7 @@ fn failure(run: &Run) -> Option<String> {
 }
 
 /// Restarts the node if it is down. A crash takes effect only when this task yields.
-async fn run_again(run: &Run) {
+async fn restart_stopped(run: &Run) {
     sleep(Duration::from_millis(1 + run.below(500))).await;
     if !run.node.is_running() {
         run.crashes.set(run.crashes.get() + 1);
@@ -179,9 +181,9 @@ async fn run_again(run: &Run) {
 
 /// Ends all faults.
 pub async fn heal(run: &Run) {
-    run.world.mend_all();
+    run.world.heal_all();
     run.world.set_network(NetworkFaults::default());
     run.node.set_clock(0, 0);
-    run.node.with_disk(|disk| disk.forget_rules());
-    run_again(run).await;
+    run.node.with_disk(|disk| disk.clear_rules());
+    restart_stopped(run).await;
 }

@@ -12,20 +12,20 @@ use std::rc::Rc;
 use std::time::Duration;
 
 const GROUP: &str = "g";
-const LONER: &str = "loner";
+const STANDALONE_GROUP: &str = "loner";
 /// The commits of all generations form one sequence: a fenced member cannot commit, and a
 /// partition's new owner resumes from the committed offset.
 const ONE_SEQUENCE: i32 = 0;
 
 /// The reason why a member must start over.
-enum Again {
+enum Retry {
     Lost,
-    Refused,
+    Rejected,
 }
 
-impl From<Lost> for Again {
-    fn from(Lost: Lost) -> Again {
-        Again::Lost
+impl From<Lost> for Retry {
+    fn from(Lost: Lost) -> Retry {
+        Retry::Lost
     }
 }
 
@@ -42,20 +42,20 @@ pub async fn member(run: Rc<Run>) {
     while !run.quiet.get() {
         match membership(&run, &mut connection).await {
             Ok(()) => {}
-            Err(Again::Refused) => sleep(RETRY_PAUSE).await,
-            Err(Again::Lost) => connection = run.connect().await,
+            Err(Retry::Rejected) => sleep(RETRY_PAUSE).await,
+            Err(Retry::Lost) => connection = run.connect().await,
         }
     }
 }
 
 /// Finds the coordinator. The first such request creates the offsets topic.
-async fn find_coordinator(connection: &mut Connection) -> Result<(), Again> {
+async fn find_coordinator(connection: &mut Connection) -> Result<(), Retry> {
     let find = FindCoordinatorRequest::default().with_coordinator_keys(vec![text(GROUP)]);
     let found = connection.call(&find).await?;
     accepted(found.coordinators[0].error_code)
 }
 
-async fn membership(run: &Rc<Run>, connection: &mut Connection) -> Result<(), Again> {
+async fn membership(run: &Rc<Run>, connection: &mut Connection) -> Result<(), Retry> {
     find_coordinator(connection).await?;
     let joined = join(run, connection).await?;
     run.mark("a member joined the group");
@@ -81,32 +81,32 @@ async fn membership(run: &Rc<Run>, connection: &mut Connection) -> Result<(), Ag
     Ok(())
 }
 
-fn accepted(code: i16) -> Result<(), Again> {
-    if code == ErrorCode::None.code() { Ok(()) } else { Err(Again::Refused) }
+fn accepted(code: i16) -> Result<(), Retry> {
+    if code == ErrorCode::None.code() { Ok(()) } else { Err(Retry::Rejected) }
 }
 
-async fn join(run: &Run, connection: &mut Connection) -> Result<Joined, Again> {
-    let mut answer = connection.call(&requests::join(GROUP, &StrBytes::default())).await?;
-    if answer.error_code == ErrorCode::MemberIdRequired.code() {
-        answer = connection.call(&requests::join(GROUP, &answer.member_id)).await?;
+async fn join(run: &Run, connection: &mut Connection) -> Result<Joined, Retry> {
+    let mut response = connection.call(&requests::join(GROUP, &StrBytes::default())).await?;
+    if response.error_code == ErrorCode::MemberIdRequired.code() {
+        response = connection.call(&requests::join(GROUP, &response.member_id)).await?;
     }
-    accepted(answer.error_code)?;
-    let sync = requests::sync(GROUP, &answer, &run.partitions());
+    accepted(response.error_code)?;
+    let sync = requests::sync(GROUP, &response, &run.partitions());
     let synced = connection.call(&sync).await?;
     accepted(synced.error_code)?;
     let owned = requests::assigned(&synced);
     for at in &owned {
-        let member = answer.member_id.to_string();
-        let key = (answer.generation_id, at.clone());
+        let member = response.member_id.to_string();
+        let key = (response.generation_id, at.clone());
         let other = run.owners.borrow_mut().insert(key, member.clone());
         if let Some(other) = other.filter(|other| *other != member) {
-            let generation = answer.generation_id;
+            let generation = response.generation_id;
             run.violation(format!(
                 "{at:?}: owned by {other} and {member} in generation {generation}"
             ));
         }
     }
-    Ok(Joined { member: answer.member_id, generation: answer.generation_id, owned })
+    Ok(Joined { member: response.member_id, generation: response.generation_id, owned })
 }
 
 async fn commit(
@@ -114,7 +114,7 @@ async fn commit(
     connection: &mut Connection,
     joined: &Joined,
     next: &Positions,
-) -> Result<(), Again> {
+) -> Result<(), Retry> {
     let Some(((topic, index), offset)) =
         next.iter().nth(run.below(next.len().max(1) as u64) as usize)
     else {
@@ -130,11 +130,11 @@ async fn commit(
     run.history.borrow_mut().observe(op, observed);
     let at = (topic.clone(), *index);
     let request = requests::commit(GROUP, joined.generation, &joined.member, &at, *offset);
-    let Ok(answer) = connection.call(&request).await else {
+    let Ok(response) = connection.call(&request).await else {
         run.end(op, Outcome::Info);
-        return Err(Again::Lost);
+        return Err(Retry::Lost);
     };
-    let code = answer.topics[0].partitions[0].error_code;
+    let code = response.topics[0].partitions[0].error_code;
     match ErrorCode::from_code(code) {
         Some(ErrorCode::None) => {
             run.mark("an offset was committed");
@@ -157,20 +157,20 @@ async fn committed(
     run: &Run,
     connection: &mut Connection,
     of: &[(String, i32)],
-) -> Result<Vec<((String, i32), i64)>, Again> {
+) -> Result<Vec<((String, i32), i64)>, Retry> {
     let op = run.begin(run.process(), OpKind::FetchCommitted);
     let request = requests::committed(GROUP, of);
-    let Ok(answer) = connection.call(&request).await else {
+    let Ok(response) = connection.call(&request).await else {
         run.end(op, Outcome::Info);
-        return Err(Again::Lost);
+        return Err(Retry::Lost);
     };
-    let told = &answer.groups[0];
+    let reported = &response.groups[0];
     let mut offsets = Vec::new();
-    for topic in &told.topics {
+    for topic in &reported.topics {
         for part in &topic.partitions {
-            if told.error_code != 0 || part.error_code != 0 {
+            if reported.error_code != 0 || part.error_code != 0 {
                 run.end(op, Outcome::Fail);
-                return Err(Again::Refused);
+                return Err(Retry::Rejected);
             }
             let at = (topic.name.to_string(), part.partition_index);
             let mut history = run.history.borrow_mut();
@@ -183,9 +183,9 @@ async fn committed(
             offsets.push((at, offset));
         }
     }
-    let outcome = if told.error_code == 0 { Outcome::Ok } else { Outcome::Fail };
+    let outcome = if reported.error_code == 0 { Outcome::Ok } else { Outcome::Fail };
     run.end(op, outcome);
-    accepted(told.error_code)?;
+    accepted(reported.error_code)?;
     Ok(offsets)
 }
 
@@ -201,20 +201,21 @@ pub async fn fetch_committed(run: &Run) {
         };
         match fetched.await {
             Ok(_) => return,
-            Err(Again::Refused) => sleep(RETRY_PAUSE).await,
-            Err(Again::Lost) => connection = run.connect().await,
+            Err(Retry::Rejected) => sleep(RETRY_PAUSE).await,
+            Err(Retry::Lost) => connection = run.connect().await,
         }
     }
 }
 
 /// Commits and deletes offsets of a group without members, one request at a time. Each request is
 /// retried until it gets a response, so the committed offset is always known.
-pub async fn loner(run: Rc<Run>) {
+pub async fn commit_standalone(run: Rc<Run>) {
     let at = ("t0".to_owned(), 0);
     let mut connection = run.connect().await;
     // The first FindCoordinator request creates the offsets topic.
-    let find = FindCoordinatorRequest::default().with_coordinator_keys(vec![text(LONER)]);
-    let code = |answer: &FindCoordinatorResponse| answer.coordinators[0].error_code;
+    let find =
+        FindCoordinatorRequest::default().with_coordinator_keys(vec![text(STANDALONE_GROUP)]);
+    let code = |response: &FindCoordinatorResponse| response.coordinators[0].error_code;
     if let Err(error) = until_done(&run, &mut connection, &find, code).await {
         return run.violation(format!("a coordinator was not found: {error:?}"));
     }
@@ -226,24 +227,26 @@ pub async fn loner(run: Rc<Run>) {
         let what = match committed {
             -1 if run.below(2) == 0 => {
                 run.mark("a committed offset was deleted");
-                until_done(&run, &mut connection, &delete_offset(&at), |answer| {
-                    let part = answer.topics.first().and_then(|topic| topic.partitions.first());
-                    part.map_or(answer.error_code, |part| part.error_code)
+                until_done(&run, &mut connection, &delete_offset(&at), |response| {
+                    let part = response.topics.first().and_then(|topic| topic.partitions.first());
+                    part.map_or(response.error_code, |part| part.error_code)
                 })
                 .await
             }
             -1 => {
                 run.mark("a group was deleted");
-                let request =
-                    DeleteGroupsRequest::default().with_groups_names(vec![GroupId(text(LONER))]);
-                until_done(&run, &mut connection, &request, |answer| answer.results[0].error_code)
-                    .await
+                let request = DeleteGroupsRequest::default()
+                    .with_groups_names(vec![GroupId(text(STANDALONE_GROUP))]);
+                until_done(&run, &mut connection, &request, |response| {
+                    response.results[0].error_code
+                })
+                .await
             }
             _ => {
-                let nobody = StrBytes::default();
-                let request = requests::commit(LONER, -1, &nobody, &at, committed);
-                until_done(&run, &mut connection, &request, |answer| {
-                    answer.topics[0].partitions[0].error_code
+                let no_member = StrBytes::default();
+                let request = requests::commit(STANDALONE_GROUP, -1, &no_member, &at, committed);
+                until_done(&run, &mut connection, &request, |response| {
+                    response.topics[0].partitions[0].error_code
                 })
                 .await
             }
@@ -252,9 +255,10 @@ pub async fn loner(run: Rc<Run>) {
             return run.violation(format!("a group without members got {error:?}"));
         }
         sleep(Duration::from_millis(run.below(1_000))).await;
-        let told = offset_of_loner(&run, &mut connection, &at).await;
-        if told != committed {
-            let text = format!("a group without members has {told}, but {committed} was committed");
+        let reported = standalone_offset(&run, &mut connection, &at).await;
+        if reported != committed {
+            let text =
+                format!("a group without members has {reported}, but {committed} was committed");
             return run.violation(text);
         }
     }
@@ -268,7 +272,9 @@ fn delete_offset(at: &(String, i32)) -> OffsetDeleteRequest {
     let topic = OffsetDeleteRequestTopic::default()
         .with_name(topic_name(&at.0))
         .with_partitions(vec![part]);
-    OffsetDeleteRequest::default().with_group_id(GroupId(text(LONER))).with_topics(vec![topic])
+    OffsetDeleteRequest::default()
+        .with_group_id(GroupId(text(STANDALONE_GROUP)))
+        .with_topics(vec![topic])
 }
 
 /// Retries a request until it succeeds or the group does not exist.
@@ -281,7 +287,7 @@ async fn until_done<T: protocol::ApiRequest>(
     loop {
         match connection.call(request).await {
             Err(Lost) => *connection = run.connect().await,
-            Ok(answer) => match ErrorCode::from_code(code(&answer)) {
+            Ok(response) => match ErrorCode::from_code(code(&response)) {
                 Some(ErrorCode::None | ErrorCode::GroupIdNotFound) => return Ok(()),
                 Some(error) if error.is_retriable() => sleep(RETRY_PAUSE).await,
                 error => return Err(error),
@@ -290,13 +296,13 @@ async fn until_done<T: protocol::ApiRequest>(
     }
 }
 
-async fn offset_of_loner(run: &Run, connection: &mut Connection, at: &(String, i32)) -> i64 {
-    let request = requests::committed(LONER, std::slice::from_ref(at));
+async fn standalone_offset(run: &Run, connection: &mut Connection, at: &(String, i32)) -> i64 {
+    let request = requests::committed(STANDALONE_GROUP, std::slice::from_ref(at));
     loop {
         match connection.call(&request).await {
             Err(Lost) => *connection = run.connect().await,
-            Ok(answer) => {
-                let group = &answer.groups[0];
+            Ok(response) => {
+                let group = &response.groups[0];
                 let part = group.topics.first().and_then(|topic| topic.partitions.first());
                 match part.filter(|part| group.error_code == 0 && part.error_code == 0) {
                     Some(part) => return part.committed_offset,

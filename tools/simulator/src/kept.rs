@@ -9,7 +9,7 @@ use crate::scenario::{self, Verdict};
 use crate::seeds;
 
 /// A seed and the bug that it found.
-pub struct Kept {
+pub struct RegressionSeed {
     pub seed: u64,
     pub cluster: bool,
     /// Fixed here, so that new features do not change the run.
@@ -17,12 +17,12 @@ pub struct Kept {
     pub found: &'static str,
 }
 
-const fn node(seed: u64, found: &'static str) -> Kept {
-    Kept { seed, cluster: false, features: &[], found }
+const fn node(seed: u64, found: &'static str) -> RegressionSeed {
+    RegressionSeed { seed, cluster: false, features: &[], found }
 }
 
-const fn nodes(seed: u64, found: &'static str) -> Kept {
-    Kept { seed, cluster: true, features: &[], found }
+const fn nodes(seed: u64, found: &'static str) -> RegressionSeed {
+    RegressionSeed { seed, cluster: true, features: &[], found }
 }
 
 /// Seeds that were found together share one description.
@@ -33,7 +33,7 @@ const CLUSTERS: &str = "a window that kept another entry's index; a metadata gro
 
 const GAP: &str = "a batch that followed a rejected one got a sequence gap error";
 
-pub const ALL: &[Kept] = &[
+pub const ALL: &[RegressionSeed] = &[
     node(3, EARLY),
     node(4, EARLY),
     node(17, EARLY),
@@ -133,7 +133,7 @@ pub const ALL: &[Kept] = &[
     nodes(2_000_007_719, "a copy of a group in a left-over stream was trusted and never durable"),
 ];
 
-impl Kept {
+impl RegressionSeed {
     /// Runs the seed.
     pub fn run(&self) -> Result<Verdict, String> {
         seeds::run(self.seed, false, |seed| match self.cluster {

@@ -9,7 +9,7 @@ struct Here;
 
 impl FormatTime for Here {
     fn format_time(&self, line: &mut Writer<'_>) -> fmt::Result {
-        match runtime::sim::here() {
+        match runtime::sim::current_time_and_node() {
             Some((time, node)) => write!(line, "{:.6} {node}", time.as_secs_f64()),
             None => Ok(()),
         }

@@ -14,7 +14,7 @@ mod cluster;
 #[cfg(simulation)]
 mod consumer;
 #[cfg(simulation)]
-mod damage;
+mod corruption;
 #[cfg(simulation)]
 mod faults;
 #[cfg(simulation)]

@@ -103,7 +103,7 @@ pub const ALL: &[Mutant] = &[
 ];
 
 /// The result of hunting a mutant.
-pub struct Fate {
+pub struct HuntResult {
     pub name: &'static str,
     pub seeds: u64,
     /// `None` if the mutant survived.
@@ -111,7 +111,7 @@ pub struct Fate {
 }
 
 /// Runs a mutant over seeds until one fails.
-pub fn hunt(mutant: &Mutant, seeds: impl Iterator<Item = u64>) -> Fate {
+pub fn hunt(mutant: &Mutant, seeds: impl Iterator<Item = u64>) -> HuntResult {
     choose(mutant.name);
     let mut tried = 0;
     let mut caught_by = None;
@@ -132,7 +132,7 @@ pub fn hunt(mutant: &Mutant, seeds: impl Iterator<Item = u64>) -> Fate {
         }
     }
     choose("");
-    Fate { name: mutant.name, seeds: tried, caught_by }
+    HuntResult { name: mutant.name, seeds: tried, caught_by }
 }
 
 /// Hunts all single-node mutants, all cluster mutants, or `only` one of them. Prints each result
@@ -150,8 +150,8 @@ pub fn hunt_all(cluster: bool, only: Option<&str>, first: u64, seeds: u64) -> bo
                 loop {
                     let nth = next.fetch_add(1, Ordering::Relaxed);
                     let Some(mutant) = hunted.get(nth) else { return };
-                    let fate = hunt(mutant, first..first.saturating_add(seeds));
-                    if !fate.tell(mutant) {
+                    let result = hunt(mutant, first..first.saturating_add(seeds));
+                    if !result.report(mutant) {
                         survivors.fetch_add(1, Ordering::Relaxed);
                     }
                 }
@@ -163,9 +163,9 @@ pub fn hunt_all(cluster: bool, only: Option<&str>, first: u64, seeds: u64) -> bo
     survivors == 0 && !hunted.is_empty()
 }
 
-impl Fate {
+impl HuntResult {
     /// Prints the result; returns whether the mutant was caught.
-    fn tell(&self, mutant: &Mutant) -> bool {
+    fn report(&self, mutant: &Mutant) -> bool {
         let (name, seeds) = (self.name, self.seeds);
         match &self.caught_by {
             Some(reason) => println!("{name:<30} caught after {seeds:>3} by {}", short(reason)),

@@ -14,7 +14,7 @@ pub struct Plan {
     /// Further clients.
     pub clients: Vec<Client>,
     /// The features that producers use.
-    pub habits: Vec<Habit>,
+    pub producer_features: Vec<ProducerFeature>,
     /// The number of faults.
     pub faults: u64,
     /// Kinds of faults that may occur.
@@ -48,12 +48,12 @@ pub enum Client {
     /// Adds partitions to topics.
     Grower,
     /// A group without members that commits and deletes offsets.
-    Loner,
+    StandaloneCommitter,
 }
 
 /// A feature that producers may use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Habit {
+pub enum ProducerFeature {
     /// Several requests in flight.
     Pipelining,
     /// Several partitions in one request.
@@ -128,12 +128,22 @@ impl Plan {
         if kinds.is_empty() {
             kinds.push(Fault::Stop);
         }
-        let all =
-            [Client::Churn, Client::Deleter, Client::Configurer, Client::Grower, Client::Loner];
+        let all = [
+            Client::Churn,
+            Client::Deleter,
+            Client::Configurer,
+            Client::Grower,
+            Client::StandaloneCommitter,
+        ];
         let clients = all.into_iter().filter(|_| below(3) == 0).collect();
-        let all =
-            [Habit::Pipelining, Habit::Spreading, Habit::Compression, Habit::Plain, Habit::Epochs];
-        let habits = all.into_iter().filter(|_| below(3) == 0).collect();
+        let all = [
+            ProducerFeature::Pipelining,
+            ProducerFeature::Spreading,
+            ProducerFeature::Compression,
+            ProducerFeature::Plain,
+            ProducerFeature::Epochs,
+        ];
+        let producer_features = all.into_iter().filter(|_| below(3) == 0).collect();
         let value_bytes = 1 + [64, 1_000, 20_000][below(3) as usize];
         // A batch has to fit into a segment.
         let segment_bytes = [16_384, 65_536, 1 << 20][below(3) as usize].max(6 * value_bytes);
@@ -148,7 +158,7 @@ impl Plan {
             consumers: below(3) as u32,
             members: below(3) as u32,
             clients,
-            habits,
+            producer_features,
             faults: below(8),
             memory: below(2) == 0 && !kinds.iter().any(|kind| kind.kills()),
             kinds,

@@ -1,8 +1,8 @@
 //! Producers. An idempotent producer retries a batch with the same sequence until it gets a
 //! definite response. A plain producer sends once and, with acks=0, gets no response.
 
-use crate::plan::Habit;
-use crate::shared::{At, RETRY_PAUSE, Run, payload};
+use crate::plan::ProducerFeature;
+use crate::shared::{RETRY_PAUSE, Run, TopicPartition, payload};
 use crate::wire::{Connection, Lost};
 use bytes::Bytes;
 use checker::{OpId, OpKind, Outcome};
@@ -22,15 +22,15 @@ const CODECS: [Codec; 5] = [Codec::None, Codec::Gzip, Codec::Snappy, Codec::Lz4,
 /// One batch, from the moment it is sent for the first time.
 struct Batch {
     op: OpId,
-    at: At,
+    at: TopicPartition,
     values: Vec<u64>,
     records: Bytes,
 }
 
 /// The node's response for one batch.
 #[derive(Clone, Copy)]
-enum Answer {
-    Stands(i64),
+enum BatchResult {
+    Appended(i64),
     Error(Option<ErrorCode>),
 }
 
@@ -43,11 +43,11 @@ struct Producer {
     epoch: i16,
     acks: i16,
     codec: Codec,
-    sequences: BTreeMap<At, i32>,
+    sequences: BTreeMap<TopicPartition, i32>,
     /// The next sequence numbers of the previous epoch.
-    before: BTreeMap<At, i32>,
+    before: BTreeMap<TopicPartition, i32>,
     /// The last batch of each partition, with its base offset.
-    last: BTreeMap<At, (Bytes, i64)>,
+    last: BTreeMap<TopicPartition, (Bytes, i64)>,
 }
 
 /// Writes until the run is quiet or all batches are sent, and completes every batch that it starts.
@@ -58,13 +58,13 @@ pub async fn produce(run: Rc<Run>) {
         let requests = producer.requests();
         sent += requests.iter().map(|request| request.len() as u64).sum::<u64>();
         let ended = match producer.id {
-            Some(_) => producer.bring_in(requests).await,
+            Some(_) => producer.send_until_appended(requests).await,
             None => producer.try_once(requests).await,
         };
         if !ended {
             return;
         }
-        if producer.id.is_some() && run.has(Habit::Epochs) && run.below(8) == 0 {
+        if producer.id.is_some() && run.has(ProducerFeature::Epochs) && run.below(8) == 0 {
             producer.change_epoch().await;
         }
         if run.below(6) == 0 {
@@ -79,14 +79,17 @@ pub async fn produce(run: Rc<Run>) {
 impl Producer {
     async fn new(run: Rc<Run>) -> Producer {
         let mut connection = run.connect().await;
-        let plain = run.has(Habit::Plain) && run.below(2) == 0;
+        let plain = run.has(ProducerFeature::Plain) && run.below(2) == 0;
         let id = match plain {
             true => None,
             false => Some(init_producer_id(&run, &mut connection).await),
         };
         let acks = if plain { run.below(3) as i16 - 1 } else { -1 };
-        let codec =
-            if run.has(Habit::Compression) { CODECS[run.below(5) as usize] } else { Codec::None };
+        let codec = if run.has(ProducerFeature::Compression) {
+            CODECS[run.below(5) as usize]
+        } else {
+            Codec::None
+        };
         Producer {
             process: run.process(),
             run,
@@ -104,13 +107,14 @@ impl Producer {
     /// The next requests, each with batches for different partitions.
     fn requests(&mut self) -> Vec<Vec<Batch>> {
         let run = self.run.clone();
-        let requests = if run.has(Habit::Pipelining) { 1 + run.below(REQUESTS_MAX) } else { 1 };
+        let requests =
+            if run.has(ProducerFeature::Pipelining) { 1 + run.below(REQUESTS_MAX) } else { 1 };
         let mut all = Vec::new();
         for _ in 0..requests {
             let partitions = run.partitions();
-            let batches = if run.has(Habit::Spreading) { 1 + run.below(4) } else { 1 };
+            let batches = if run.has(ProducerFeature::Spreading) { 1 + run.below(4) } else { 1 };
             let any = |_| partitions[run.below(partitions.len() as u64) as usize].clone();
-            let targets: BTreeSet<At> = (0..batches).map(any).collect();
+            let targets: BTreeSet<TopicPartition> = (0..batches).map(any).collect();
             // An unknown producer may start at any sequence, so its first batch must be appended
             // before the next one is sent.
             let begins = targets.iter().any(|at| !self.sequences.contains_key(at));
@@ -122,7 +126,7 @@ impl Producer {
         all
     }
 
-    fn next_batch(&mut self, at: At) -> Batch {
+    fn next_batch(&mut self, at: TopicPartition) -> Batch {
         let run = self.run.clone();
         let values: Vec<u64> = (0..1 + run.below(5)).map(|_| run.value()).collect();
         let mut fields = ProducerFields::default();
@@ -148,23 +152,23 @@ impl Producer {
 
     /// Retries until every batch is appended. Returns false if one is rejected, which is a
     /// violation.
-    async fn bring_in(&mut self, mut left: Vec<Vec<Batch>>) -> bool {
-        let mut refused = false;
+    async fn send_until_appended(&mut self, mut left: Vec<Vec<Batch>>) -> bool {
+        let mut rejected = false;
         while !left.is_empty() {
-            let (answers, lost) = self.exchange(&left).await;
+            let (responses, lost) = self.exchange(&left).await;
             let mut again = Vec::new();
             // After a batch that needs a retry, all later ones of its partition are out of order.
-            let mut behind = BTreeSet::new();
+            let mut follows_retry = BTreeSet::new();
             for (nth, request) in left.into_iter().enumerate() {
                 let mut rest = Vec::new();
                 for (at, batch) in request.into_iter().enumerate() {
-                    let answer = answers.get(nth).map(|answers| answers[at]);
-                    match answer {
-                        Some(Answer::Stands(base)) => self.stands(batch, base),
-                        Some(Answer::Error(error))
-                            if !may_retry(error, behind.contains(&batch.at)) =>
+                    let response = responses.get(nth).map(|responses| responses[at]);
+                    match response {
+                        Some(BatchResult::Appended(base)) => self.record_appended(batch, base),
+                        Some(BatchResult::Error(error))
+                            if !may_retry(error, follows_retry.contains(&batch.at)) =>
                         {
-                            refused = true;
+                            rejected = true;
                             self.run.violation(format!(
                                 "produce to {:?} failed with {error:?}",
                                 batch.at
@@ -172,10 +176,10 @@ impl Producer {
                             self.run.end(batch.op, Outcome::Info);
                         }
                         _ => {
-                            if answer.is_some() {
+                            if response.is_some() {
                                 self.run.mark("produce failed with a retriable error");
                             }
-                            behind.insert(batch.at.clone());
+                            follows_retry.insert(batch.at.clone());
                             rest.push(batch);
                         }
                     }
@@ -192,20 +196,20 @@ impl Producer {
                 sleep(RETRY_PAUSE).await;
             }
         }
-        !refused
+        !rejected
     }
 
     /// Sends once; a batch without a response may or may not be appended.
     async fn try_once(&mut self, requests: Vec<Vec<Batch>>) -> bool {
-        let (answers, lost) = self.exchange(&requests).await;
+        let (responses, lost) = self.exchange(&requests).await;
         for (nth, request) in requests.into_iter().enumerate() {
             for (at, batch) in request.into_iter().enumerate() {
-                match answers.get(nth).map(|answers| answers[at]) {
-                    Some(Answer::Stands(base)) => self.stands(batch, base),
-                    Some(Answer::Error(Some(ErrorCode::KafkaStorageError))) => {
+                match responses.get(nth).map(|responses| responses[at]) {
+                    Some(BatchResult::Appended(base)) => self.record_appended(batch, base),
+                    Some(BatchResult::Error(Some(ErrorCode::KafkaStorageError))) => {
                         self.run.end(batch.op, Outcome::Fail);
                     }
-                    Some(Answer::Error(error)) if !may_retry(error, false) => {
+                    Some(BatchResult::Error(error)) if !may_retry(error, false) => {
                         self.run
                             .violation(format!("produce to {:?} failed with {error:?}", batch.at));
                         self.run.end(batch.op, Outcome::Info);
@@ -228,7 +232,7 @@ impl Producer {
         true
     }
 
-    fn stands(&mut self, batch: Batch, base: i64) {
+    fn record_appended(&mut self, batch: Batch, base: i64) {
         let mut history = self.run.history.borrow_mut();
         let partition = history.partition(&format!("{}-{}", batch.at.0, batch.at.1));
         for (offset, value) in (base..).zip(&batch.values) {
@@ -252,9 +256,9 @@ impl Producer {
         let (at, records, base) = (at.clone(), records.clone(), *base);
         let op = self.run.begin(self.process, OpKind::Observe);
         let batch = Batch { op, at: at.clone(), values: Vec::new(), records };
-        let (answers, lost) = self.exchange(&[vec![batch]]).await;
-        match answers.first().map(|answers| answers[0]) {
-            Some(Answer::Stands(found)) => {
+        let (responses, lost) = self.exchange(&[vec![batch]]).await;
+        match responses.first().map(|responses| responses[0]) {
+            Some(BatchResult::Appended(found)) => {
                 self.run.mark("a batch was resent");
                 if found != base {
                     self.run.violation(format!(
@@ -262,7 +266,7 @@ impl Producer {
                     ));
                 }
             }
-            Some(Answer::Error(error)) if !may_retry(error, false) => {
+            Some(BatchResult::Error(error)) if !may_retry(error, false) => {
                 self.run.violation(format!("a resent batch of {at:?} failed with {error:?}"));
             }
             _ => {}
@@ -275,7 +279,7 @@ impl Producer {
 
     /// Sends all requests, then reads the responses. Returns those that arrived, and whether the
     /// connection broke.
-    async fn exchange(&mut self, requests: &[Vec<Batch>]) -> (Vec<Vec<Answer>>, bool) {
+    async fn exchange(&mut self, requests: &[Vec<Batch>]) -> (Vec<Vec<BatchResult>>, bool) {
         let mut headers = Vec::new();
         for request in requests {
             let parts: Vec<ProducePart> = request.iter().map(Batch::part).collect();
@@ -286,20 +290,20 @@ impl Producer {
             }
             headers.push(header);
         }
-        let mut answers = Vec::new();
+        let mut responses = Vec::new();
         if self.acks == 0 {
-            return (answers, false);
+            return (responses, false);
         }
         if headers.len() > 1 {
             self.run.mark("produce requests overlapped");
         }
         for (header, request) in headers.into_iter().zip(requests) {
             match self.connection.receive(&header).await {
-                Ok(answer) => answers.push(read_answer(answer, &header, request)),
-                Err(Lost) => return (answers, true),
+                Ok(response) => responses.push(read_results(response, &header, request)),
+                Err(Lost) => return (responses, true),
             }
         }
-        (answers, false)
+        (responses, false)
     }
 
     /// Bumps the epoch, like a client that cannot know a batch's outcome. The old epoch must then
@@ -314,7 +318,7 @@ impl Producer {
         };
         let at = at.clone();
         let batch = self.next_batch(at.clone());
-        if !self.bring_in(vec![vec![batch]]).await {
+        if !self.send_until_appended(vec![vec![batch]]).await {
             return;
         }
         let sequences = std::mem::replace(&mut self.sequences, self.before.clone());
@@ -323,13 +327,13 @@ impl Producer {
         self.epoch += 1;
         self.sequences = sequences;
         let op = zombie.op;
-        let (answers, lost) = self.exchange(&[vec![zombie]]).await;
-        match answers.first().map(|answers| answers[0]) {
-            Some(Answer::Error(Some(ErrorCode::InvalidProducerEpoch))) => {
+        let (responses, lost) = self.exchange(&[vec![zombie]]).await;
+        match responses.first().map(|responses| responses[0]) {
+            Some(BatchResult::Error(Some(ErrorCode::InvalidProducerEpoch))) => {
                 self.run.mark("a batch of an old producer epoch was rejected");
                 self.run.end(op, Outcome::Fail);
             }
-            Some(Answer::Stands(base)) => {
+            Some(BatchResult::Appended(base)) => {
                 self.run.violation(format!("an old producer epoch could append at {base}"));
                 self.run.end(op, Outcome::Info);
             }
@@ -353,27 +357,30 @@ impl Batch {
 }
 
 /// Whether the batch may be retried. It may be out of order if an earlier one needs a retry.
-fn may_retry(error: Option<ErrorCode>, behind: bool) -> bool {
+fn may_retry(error: Option<ErrorCode>, follows_retry: bool) -> bool {
     match error {
         None | Some(ErrorCode::None) => false,
-        Some(ErrorCode::OutOfOrderSequenceNumber) => behind,
+        Some(ErrorCode::OutOfOrderSequenceNumber) => follows_retry,
         Some(error) => error.is_retriable(),
     }
 }
 
 /// The result of each batch of the request.
-fn read_answer(answer: Bytes, header: &RequestHeader, request: &[Batch]) -> Vec<Answer> {
-    let answer = protocol::decode_response::<ProduceResponse>(answer, header.api_version);
-    let (_, answer) = answer.unwrap_or_else(|cause| panic!("invalid Produce response: {cause}"));
+fn read_results(response: Bytes, header: &RequestHeader, request: &[Batch]) -> Vec<BatchResult> {
+    let response = protocol::decode_response::<ProduceResponse>(response, header.api_version);
+    let (_, response) =
+        response.unwrap_or_else(|cause| panic!("invalid Produce response: {cause}"));
     let mut found = BTreeMap::new();
-    for topic in &answer.responses {
+    for topic in &response.responses {
         for part in &topic.partition_responses {
             let error = ErrorCode::from_code(part.error_code);
-            let answer = match error {
-                Some(ErrorCode::None) if part.base_offset >= 0 => Answer::Stands(part.base_offset),
-                error => Answer::Error(error),
+            let response = match error {
+                Some(ErrorCode::None) if part.base_offset >= 0 => {
+                    BatchResult::Appended(part.base_offset)
+                }
+                error => BatchResult::Error(error),
             };
-            found.insert((topic.name.to_string(), part.index), answer);
+            found.insert((topic.name.to_string(), part.index), response);
         }
     }
     let of = |batch: &Batch| found.get(&batch.at).copied();
@@ -419,7 +426,7 @@ async fn init_producer_id(run: &Run, connection: &mut Connection) -> i64 {
             .with_producer_epoch(-1)
             .with_transaction_timeout_ms(60_000);
         match connection.call(&request).await {
-            Ok(answer) if answer.error_code == 0 => return answer.producer_id.0,
+            Ok(response) if response.error_code == 0 => return response.producer_id.0,
             Ok(_) => {
                 run.mark("a producer id request failed");
                 sleep(RETRY_PAUSE).await;
@@ -438,14 +445,15 @@ pub async fn send_once(
     let header = connection.header(ApiKey::Produce);
     let part = ProducePart { topic, topic_id: Uuid::nil(), index: *index, records };
     connection.send(encode_produce_request(&header, None, -1, 10_000, &[part])).await?;
-    let answer = connection.receive(&header).await?;
-    Ok(read_one(answer, &header))
+    let response = connection.receive(&header).await?;
+    Ok(read_one(response, &header))
 }
 
 /// The error code and base offset in the response for a single batch.
-pub fn read_one(answer: Bytes, header: &RequestHeader) -> (i16, i64) {
-    let answer = protocol::decode_response::<ProduceResponse>(answer, header.api_version);
-    let (_, answer) = answer.unwrap_or_else(|cause| panic!("invalid Produce response: {cause}"));
-    let part = &answer.responses[0].partition_responses[0];
+pub fn read_one(response: Bytes, header: &RequestHeader) -> (i16, i64) {
+    let response = protocol::decode_response::<ProduceResponse>(response, header.api_version);
+    let (_, response) =
+        response.unwrap_or_else(|cause| panic!("invalid Produce response: {cause}"));
+    let part = &response.responses[0].partition_responses[0];
     (part.error_code, part.base_offset)
 }

@@ -1,6 +1,6 @@
 //! Builds the requests to a group coordinator, including the group leader's assignment.
 
-use crate::shared::{At, text, topic_name};
+use crate::shared::{TopicPartition, text, topic_name};
 use protocol::StrBytes;
 use protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use protocol::messages::leave_group_request::MemberIdentity;
@@ -29,7 +29,11 @@ pub fn join(group: &str, member: &StrBytes) -> JoinGroupRequest {
 }
 
 /// A SyncGroup request. The group leader includes a round-robin assignment for all members.
-pub fn sync(group: &str, joined: &JoinGroupResponse, partitions: &[At]) -> SyncGroupRequest {
+pub fn sync(
+    group: &str,
+    joined: &JoinGroupResponse,
+    partitions: &[TopicPartition],
+) -> SyncGroupRequest {
     let members = joined.members.len().max(1);
     let assignments = joined.members.iter().enumerate().map(|(nth, member)| {
         let share = partitions.iter().skip(nth).step_by(members);
@@ -48,8 +52,8 @@ pub fn sync(group: &str, joined: &JoinGroupResponse, partitions: &[At]) -> SyncG
 }
 
 /// The partitions that an assignment names.
-pub fn assigned(answer: &SyncGroupResponse) -> Vec<At> {
-    let lines = String::from_utf8_lossy(&answer.assignment).into_owned();
+pub fn assigned(response: &SyncGroupResponse) -> Vec<TopicPartition> {
+    let lines = String::from_utf8_lossy(&response.assignment).into_owned();
     let owned = lines.lines().filter_map(|line| {
         let (topic, index) = line.split_once(' ')?;
         Some((topic.to_owned(), index.parse().ok()?))
@@ -74,7 +78,7 @@ pub fn commit(
     group: &str,
     generation: i32,
     member: &StrBytes,
-    at: &At,
+    at: &TopicPartition,
     offset: i64,
 ) -> OffsetCommitRequest {
     let partition = OffsetCommitRequestPartition::default()
@@ -92,15 +96,15 @@ pub fn commit(
 }
 
 /// An OffsetFetch request for stable offsets, which no open transaction can change.
-pub fn committed(group: &str, of: &[At]) -> OffsetFetchRequest {
+pub fn committed(group: &str, of: &[TopicPartition]) -> OffsetFetchRequest {
     let topics = of.iter().map(|(topic, index)| {
         OffsetFetchRequestTopics::default()
             .with_name(topic_name(topic))
             .with_partition_indexes(vec![*index])
     });
-    let asked = OffsetFetchRequestGroup::default()
+    let requested = OffsetFetchRequestGroup::default()
         .with_group_id(GroupId(text(group)))
         .with_member_epoch(-1)
         .with_topics(Some(topics.collect()));
-    OffsetFetchRequest::default().with_groups(vec![asked]).with_require_stable(true)
+    OffsetFetchRequest::default().with_groups(vec![requested]).with_require_stable(true)
 }

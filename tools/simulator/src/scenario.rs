@@ -16,10 +16,10 @@ use std::rc::Rc;
 use std::time::Duration;
 
 /// After healing, everything must finish within this much virtual time.
-const HEALED: Duration = Duration::from_secs(300);
+const FINISH_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// The files of deleted partitions must be gone within this time.
-const LEFT_OVERS_GONE: Duration = Duration::from_secs(20);
+const CLEANUP_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The result of a run.
 #[derive(Debug)]
@@ -42,7 +42,7 @@ pub fn run(seed: u64) -> Verdict {
     let run = Run::new(world.clone(), node, plan);
     let finished = world.run(live(run.clone()));
     let history = run.history.take().finish();
-    faults::check_last_life(&run);
+    faults::check_last_exit(&run);
     let mut report = checker::check(&history);
     // A run is short: a client may try an operation once, lose the connection and never retry. The
     // total of acknowledged records over many seeds shows that clients make progress.
@@ -79,10 +79,10 @@ async fn live(run: Rc<Run>) -> Result<(), String> {
         readers.push(spawn(Class::Latency, group::member(run.clone())));
     }
     readers.extend(topics::clients(&run));
-    if run.with(Client::Loner) {
-        readers.push(spawn(Class::Latency, group::loner(run.clone())));
+    if run.with(Client::StandaloneCommitter) {
+        readers.push(spawn(Class::Latency, group::commit_standalone(run.clone())));
     }
-    faults::break_things(&run).await;
+    faults::inject_faults(&run).await;
     sleep(Duration::from_millis(run.below(3_000))).await;
     faults::heal(&run).await;
     run.quiet.set(true);
@@ -91,12 +91,14 @@ async fn live(run: Rc<Run>) -> Result<(), String> {
             client.await;
         }
     };
-    let stuck = |what: &str| format!("{what} in {HEALED:?} after healing");
-    timeout(HEALED, ended).await.map_err(|_| stuck("clients did not finish"))?;
-    timeout(HEALED, judge(run)).await.map_err(|_| stuck("the last read did not end"))?
+    let stuck = |what: &str| format!("{what} in {FINISH_TIMEOUT:?} after healing");
+    timeout(FINISH_TIMEOUT, ended).await.map_err(|_| stuck("clients did not finish"))?;
+    timeout(FINISH_TIMEOUT, final_checks(run))
+        .await
+        .map_err(|_| stuck("the last read did not end"))?
 }
 
-async fn judge(run: Rc<Run>) -> Result<(), String> {
+async fn final_checks(run: Rc<Run>) -> Result<(), String> {
     let next = run.partitions().into_iter().map(|at| (at, 0)).collect();
     let mut consumer = Consumer::new(run.clone(), next, Assignment::Assigned).await;
     if !consumer.read_to_the_end().await {
@@ -106,8 +108,8 @@ async fn judge(run: Rc<Run>) -> Result<(), String> {
     if run.plan.members > 0 {
         group::fetch_committed(&run).await;
     }
-    topics::judge_topics(&run).await;
-    sleep(LEFT_OVERS_GONE).await;
+    topics::check_topics(&run).await;
+    sleep(CLEANUP_TIMEOUT).await;
     for left_over in ["removed-", "-delete/"] {
         let found = run.node.with_disk(|disk| disk.files(left_over));
         if let Some(path) = found.first() {

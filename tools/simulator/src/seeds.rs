@@ -76,7 +76,7 @@ pub fn main() -> ExitCode {
         log::print(filter);
     }
     if args.kept {
-        return run_kept();
+        return run_regression_seeds();
     }
     if let Some(name) = &args.mutant {
         let Some(mutant) = mutants::ALL.iter().find(|mutant| mutant.name == name) else {
@@ -103,7 +103,7 @@ pub fn main() -> ExitCode {
 }
 
 /// Runs the regression seeds.
-fn run_kept() -> ExitCode {
+fn run_regression_seeds() -> ExitCode {
     let (mut one, mut several) = (Summary::default(), Summary::default());
     several.cluster = true;
     for kept in kept::ALL {

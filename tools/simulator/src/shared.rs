@@ -1,6 +1,6 @@
 //! The state that the clients of one run share: the history, counters and record values.
 
-use crate::plan::{Client, Habit, Plan};
+use crate::plan::{Client, Plan, ProducerFeature};
 use crate::wire::{Connection, Lost};
 use broker::node::NodeContext;
 use checker::{HistoryBuilder, OpId, OpKind, Outcome};
@@ -20,7 +20,7 @@ pub const RETRY_PAUSE: Duration = Duration::from_millis(50);
 /// The highest offset requested by DeleteRecords in a partition, and the highest one confirmed.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Deletion {
-    pub asked: i64,
+    pub requested: i64,
     pub done: i64,
 }
 
@@ -51,10 +51,10 @@ pub struct Run {
     /// The high watermarks that consumers have seen.
     pub ends: RefCell<BTreeMap<(String, i32), i64>>,
     /// Whether bits in segments are currently flipped, and when that last changed.
-    pub damaged: Cell<bool>,
-    pub damage_changed: Cell<u64>,
+    pub corrupted: Cell<bool>,
+    pub corruption_changed: Cell<u64>,
     /// The owner of each partition in each generation of the group.
-    pub owners: RefCell<BTreeMap<(i32, At), String>>,
+    pub owners: RefCell<BTreeMap<(i32, TopicPartition), String>>,
     next_process: Cell<u32>,
     next_value: Cell<u64>,
 }
@@ -79,16 +79,16 @@ impl Run {
             topics: RefCell::new(topics),
             deletions: RefCell::default(),
             ends: RefCell::default(),
-            damaged: Cell::default(),
-            damage_changed: Cell::default(),
+            corrupted: Cell::default(),
+            corruption_changed: Cell::default(),
             owners: RefCell::default(),
             next_process: Cell::default(),
             next_value: Cell::default(),
         })
     }
 
-    pub fn has(&self, habit: Habit) -> bool {
-        self.plan.habits.contains(&habit)
+    pub fn has(&self, feature: ProducerFeature) -> bool {
+        self.plan.producer_features.contains(&feature)
     }
 
     pub fn with(&self, client: Client) -> bool {
@@ -101,17 +101,17 @@ impl Run {
     }
 
     /// Whether a response that arrives now may concern corrupt records.
-    pub fn may_be_damaged(&self) -> bool {
-        const ANSWER: u64 = 60_000_000_000;
-        let recently =
-            self.damage_changed.get() > 0 && self.now() < self.damage_changed.get() + ANSWER;
-        self.damaged.get() || recently
+    pub fn may_be_corrupt(&self) -> bool {
+        const RESPONSE_DELAY_NS_MAX: u64 = 60_000_000_000;
+        let recently = self.corruption_changed.get() > 0
+            && self.now() < self.corruption_changed.get() + RESPONSE_DELAY_NS_MAX;
+        self.corrupted.get() || recently
     }
 
     /// Records that bits in segments were flipped or restored.
     pub fn set_corrupted(&self, there: bool) {
-        self.damaged.set(there);
-        self.damage_changed.set(self.now().max(1));
+        self.corrupted.set(there);
+        self.corruption_changed.set(self.now().max(1));
     }
 
     pub fn below(&self, bound: u64) -> u64 {
@@ -177,7 +177,7 @@ pub fn topic_name(name: &str) -> TopicName {
 }
 
 /// A topic name and a partition index.
-pub type At = (String, i32);
+pub type TopicPartition = (String, i32);
 
 /// The record bytes for `value`: the number, then filler whose length and content derive from it.
 pub fn payload(value: u64, bytes_max: u64) -> Vec<u8> {

@@ -11,7 +11,7 @@ use runtime::time::{sleep, timeout};
 use std::rc::Rc;
 use std::time::Duration;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 fn run(seed: u64) -> Rc<Run> {
     run_on(seed, DiskFaults { ordered_metadata: true, ..DiskFaults::default() })
@@ -45,14 +45,14 @@ fn a_node_exits_when_any_of_its_shards_cannot_start() {
         let within = run.clone();
         let ended = run.world.run(async move {
             start(&within);
-            timeout(PATIENCE, within.node.ended()).await.is_ok()
+            timeout(EXIT_TIMEOUT, within.node.ended()).await.is_ok()
         });
         if run.node.with_disk(|disk| disk.rules()) > 0 {
             continue; // a node of one shard
         }
         with_others += 1;
         assert!(ended, "seed {seed}: shard 1 could not start and the others wait for it");
-        let reason = run.context.take().and_then(|life| life.failure.get().cloned());
+        let reason = run.context.take().and_then(|incarnation| incarnation.failure.get().cloned());
         assert!(reason.as_ref().is_some_and(|it| it.contains("wal-1")), "{seed}: {reason:?}");
     }
     assert!(with_others > 0);
@@ -83,10 +83,10 @@ async fn delete_and_crash(run: Rc<Run>, operation: u64) -> bool {
     };
     let restarts = runtime::task::spawn(runtime::task::Class::Latency, crashed);
     topics::delete(&run, "doomed").await;
-    run.node.with_disk(|disk| disk.forget_rules());
+    run.node.with_disk(|disk| disk.clear_rules());
     let crashed = timeout(Duration::from_secs(1), restarts).await.is_ok();
     sleep(Duration::from_secs(20)).await;
-    topics::judge_topics(&run).await;
+    topics::check_topics(&run).await;
     crashed
 }
 
@@ -119,7 +119,7 @@ async fn write_and_lose_power(run: Rc<Run>, operation: u64) -> (bool, usize) {
     let killed = runtime::task::spawn(runtime::task::Class::Latency, killed);
     write_everywhere(&run, "written", 3).await;
     let killed = timeout(Duration::from_secs(2), killed).await.is_ok();
-    run.node.with_disk(|disk| disk.forget_rules());
+    run.node.with_disk(|disk| disk.clear_rules());
     // Wait for checkpoints to cover the segments.
     sleep(Duration::from_secs(5)).await;
     run.node.power_cut();
@@ -163,7 +163,7 @@ async fn start_and_crash(run: &Run, shards: usize, operation: u64) -> bool {
     run.node.crash_at_disk_operation(operation, Crash::Kill);
     start_with(run, shards);
     let crashed = timeout(Duration::from_secs(5), run.node.ended()).await.is_ok();
-    run.node.with_disk(|disk| disk.forget_rules());
+    run.node.with_disk(|disk| disk.clear_rules());
     crashed
 }
 

@@ -54,8 +54,8 @@ pub async fn create_topic(
     loop {
         match connection.call(&request).await {
             Err(Lost) => connection = run.connect().await,
-            Ok(answer) => {
-                let error = ErrorCode::from_code(answer.topics[0].error_code);
+            Ok(response) => {
+                let error = ErrorCode::from_code(response.topics[0].error_code);
                 match error {
                     Some(ErrorCode::None | ErrorCode::TopicAlreadyExists) => break,
                     Some(error) if error.is_retriable() => sleep(RETRY_PAUSE).await,
@@ -76,8 +76,8 @@ pub async fn churn(run: Rc<Run>) {
         let name = format!("churn{}", run.below(nth + 1));
         nth += 1;
         let configs = run.plan.topic_configs(run.plan.topics.len());
-        if let Err(refused) = create_topic(&run, &name, 1 + run.below(3) as i32, configs).await {
-            return run.violation(refused);
+        if let Err(error) = create_topic(&run, &name, 1 + run.below(3) as i32, configs).await {
+            return run.violation(error);
         }
         let mut connection = run.connect().await;
         let records = build(&[run.value()], ProducerFields::default(), run.plan.value_bytes);
@@ -97,7 +97,7 @@ pub async fn delete(run: &Run, name: &str) {
     loop {
         match connection.call(&request).await {
             Err(Lost) => connection = run.connect().await,
-            Ok(answer) => match ErrorCode::from_code(answer.responses[0].error_code) {
+            Ok(response) => match ErrorCode::from_code(response.responses[0].error_code) {
                 Some(ErrorCode::None | ErrorCode::UnknownTopicOrPartition) => break,
                 _ => sleep(RETRY_PAUSE).await,
             },
@@ -119,27 +119,27 @@ pub async fn delete_records(run: Rc<Run>) {
         let (at, end) = ends[run.below(ends.len() as u64) as usize].clone();
         // Delete everything, or up to an offset that is known to be committed.
         let before = if run.below(5) == 0 { -1 } else { run.below(end.max(0) as u64 + 1) as i64 };
-        let asked = if before < 0 { i64::MAX } else { before };
-        let most = run.deletions.borrow().get(&at).map_or(0, |deletion| deletion.asked);
-        run.deletions.borrow_mut().entry(at.clone()).or_default().asked = most.max(asked);
+        let requested = if before < 0 { i64::MAX } else { before };
+        let most = run.deletions.borrow().get(&at).map_or(0, |deletion| deletion.requested);
+        run.deletions.borrow_mut().entry(at.clone()).or_default().requested = most.max(requested);
         let part = DeleteRecordsPartition::default().with_partition_index(at.1).with_offset(before);
         let topic =
             DeleteRecordsTopic::default().with_name(topic_name(&at.0)).with_partitions(vec![part]);
         let request =
             DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(10_000);
-        let code = |answer: &protocol::messages::DeleteRecordsResponse| {
-            answer.topics[0].partitions[0].error_code
+        let code = |response: &protocol::messages::DeleteRecordsResponse| {
+            response.topics[0].partitions[0].error_code
         };
-        let answer = match until(&run, &mut connection, &request, code).await {
-            Ok(answer) => answer,
+        let response = match until(&run, &mut connection, &request, code).await {
+            Ok(response) => response,
             // Retention has moved the log start offset past the requested offset in the meantime.
             Err(Some(ErrorCode::OffsetOutOfRange)) if run.is_retained(&at) => continue,
             Err(error) => {
                 return run.violation(format!("DeleteRecords {at:?} to {before}: {error:?}"));
             }
         };
-        let start = answer.topics[0].partitions[0].low_watermark;
-        if start < before || (start > asked.max(most) && !run.is_retained(&at)) {
+        let start = response.topics[0].partitions[0].low_watermark;
+        if start < before || (start > requested.max(most) && !run.is_retained(&at)) {
             run.violation(format!("DeleteRecords {at:?} to {before} left {start}"));
         }
         run.mark("records were deleted");
@@ -166,9 +166,9 @@ pub async fn configure(run: Rc<Run>) {
             .with_resource_name(text("t0"))
             .with_configs(configs);
         let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
-        let code = |answer: &IncrementalAlterConfigsResponse| answer.responses[0].error_code;
+        let code = |response: &IncrementalAlterConfigsResponse| response.responses[0].error_code;
         let mut given_up = false;
-        let done = until_answered(&run, &mut connection, &request, code, &mut given_up);
+        let done = retry_until_response(&run, &mut connection, &request, code, &mut given_up);
         if let Err(error) = done.await {
             return run.violation(format!("a config was rejected: {error:?}"));
         }
@@ -178,9 +178,10 @@ pub async fn configure(run: Rc<Run>) {
         }
         run.mark("a config was changed");
         sleep(Duration::from_millis(run.below(1_500))).await;
-        let told = config_of(&run, &mut connection).await;
-        if !told.as_ref().is_some_and(|told| *told == value || late.contains(told)) {
-            return run.violation(format!("{CONFIG} was set to {value} and is {told:?}"));
+        let reported = config_of(&run, &mut connection).await;
+        if !reported.as_ref().is_some_and(|reported| *reported == value || late.contains(reported))
+        {
+            return run.violation(format!("{CONFIG} was set to {value} and is {reported:?}"));
         }
     }
 }
@@ -198,9 +199,10 @@ async fn config_of(run: &Run, connection: &mut Connection) -> Option<String> {
         .with_resource_name(text("t0"))
         .with_configuration_keys(Some(vec![text(CONFIG)]));
     let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
-    let answer = until(run, connection, &request, |answer| answer.results[0].error_code).await;
-    let answer = answer.ok()?;
-    let config = answer.results[0].configs.first()?;
+    let response =
+        until(run, connection, &request, |response| response.results[0].error_code).await;
+    let response = response.ok()?;
+    let config = response.results[0].configs.first()?;
     Some(config.value.as_ref()?.to_string())
 }
 
@@ -220,7 +222,8 @@ pub async fn grow(run: Rc<Run>) {
             .with_assignments(None);
         let request =
             CreatePartitionsRequest::default().with_topics(vec![topic]).with_timeout_ms(10_000);
-        let done = until(&run, &mut connection, &request, |answer| answer.results[0].error_code);
+        let done =
+            until(&run, &mut connection, &request, |response| response.results[0].error_code);
         match done.await {
             // An earlier attempt succeeded.
             Ok(_) | Err(Some(ErrorCode::InvalidPartitions)) => {}
@@ -238,12 +241,12 @@ async fn until<T: ApiRequest>(
     request: &T,
     code: impl Fn(&T::Response) -> i16,
 ) -> Result<T::Response, Option<ErrorCode>> {
-    until_answered(run, connection, request, code, &mut false).await
+    retry_until_response(run, connection, request, code, &mut false).await
 }
 
 /// Also reports whether an attempt was abandoned without a response. Such a request may still
 /// arrive when the network heals.
-async fn until_answered<T: ApiRequest>(
+async fn retry_until_response<T: ApiRequest>(
     run: &Run,
     connection: &mut Connection,
     request: &T,
@@ -256,8 +259,8 @@ async fn until_answered<T: ApiRequest>(
                 *given_up = true;
                 *connection = run.connect().await;
             }
-            Ok(answer) => match ErrorCode::from_code(code(&answer)) {
-                Some(ErrorCode::None) => return Ok(answer),
+            Ok(response) => match ErrorCode::from_code(code(&response)) {
+                Some(ErrorCode::None) => return Ok(response),
                 Some(error) if error.is_retriable() => sleep(RETRY_PAUSE).await,
                 error => return Err(error),
             },
@@ -285,18 +288,18 @@ pub fn clients(run: &Rc<Run>) -> Vec<runtime::task::Task<()>> {
 }
 
 /// Checks that the expected topics exist with all their partitions, and that deleted ones do not.
-pub async fn judge_topics(run: &Run) {
+pub async fn check_topics(run: &Run) {
     let mut connection = run.connect().await;
     let request = MetadataRequest::default().with_topics(None);
-    let answer = loop {
+    let response = loop {
         match connection.call(&request).await {
-            Ok(answer) => break answer,
+            Ok(response) => break response,
             Err(Lost) => connection = run.connect().await,
         }
     };
     for (topic, there) in run.expected.borrow().iter() {
         let name = topic_name(topic);
-        if answer.topics.iter().any(|has| has.name.as_ref() == Some(&name)) != *there {
+        if response.topics.iter().any(|has| has.name.as_ref() == Some(&name)) != *there {
             let what = if *there { "was created but is missing" } else { "was deleted but exists" };
             run.violation(format!("topic {topic} {what}"));
         }
@@ -309,7 +312,7 @@ pub async fn judge_topics(run: &Run) {
     }
     for (nth, least) in run.topics.borrow().iter().enumerate() {
         let name = topic_name(&format!("t{nth}"));
-        let found = answer.topics.iter().find(|has| has.name.as_ref() == Some(&name));
+        let found = response.topics.iter().find(|has| has.name.as_ref() == Some(&name));
         let found = found.map_or(0, |topic| topic.partitions.len() as i32);
         if found < *least {
             run.violation(format!("topic t{nth} has {found} partitions instead of {least}"));

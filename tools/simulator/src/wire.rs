@@ -15,7 +15,7 @@ const PRODUCE: i16 = 12;
 const FETCH: i16 = 12;
 const OFFSETS: i16 = 9;
 /// How long a client waits for a response or a connection, in virtual time.
-const PATIENCE: Duration = Duration::from_secs(20);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The connection broke, or the response timed out.
 #[derive(Debug)]
@@ -31,7 +31,7 @@ pub struct Connection {
 impl Connection {
     /// Connects, with a timeout.
     pub async fn open(address: SocketAddr) -> Result<Connection, Lost> {
-        let stream = timeout(PATIENCE, TcpStream::connect(address)).await;
+        let stream = timeout(REQUEST_TIMEOUT, TcpStream::connect(address)).await;
         let stream = stream.map_err(|_| Lost)?.map_err(|_| Lost)?;
         Ok(Connection { stream, buffer: BytesMut::new(), correlation_id: 0 })
     }
@@ -42,8 +42,8 @@ impl Connection {
         let frame = protocol::encode_request(&header, request)
             .unwrap_or_else(|cause| panic!("{:?} cannot be encoded: {cause}", T::API));
         self.send(vec![frame]).await?;
-        let answer = self.receive(&header).await?;
-        let decoded = protocol::decode_response::<T::Response>(answer, header.api_version);
+        let response = self.receive(&header).await?;
+        let decoded = protocol::decode_response::<T::Response>(response, header.api_version);
         let (_, body) =
             decoded.unwrap_or_else(|cause| panic!("invalid response to {:?}: {cause}", T::API));
         Ok(body)
@@ -69,7 +69,7 @@ impl Connection {
 
     /// Sends the segments of one frame.
     pub async fn send(&mut self, mut frame: Vec<Bytes>) -> Result<(), Lost> {
-        timeout(PATIENCE, self.stream.write_all(&mut frame))
+        timeout(REQUEST_TIMEOUT, self.stream.write_all(&mut frame))
             .await
             .map_err(|_| Lost)?
             .map_err(|_| Lost)
@@ -77,10 +77,10 @@ impl Connection {
 
     /// The response to the oldest outstanding request, without its length prefix.
     pub async fn receive(&mut self, header: &RequestHeader) -> Result<Bytes, Lost> {
-        let answer = timeout(PATIENCE, self.read_frame()).await.map_err(|_| Lost)??;
-        let id = answer.first_chunk().map(|id| i32::from_be_bytes(*id));
+        let response = timeout(REQUEST_TIMEOUT, self.read_frame()).await.map_err(|_| Lost)??;
+        let id = response.first_chunk().map(|id| i32::from_be_bytes(*id));
         assert_eq!(id, Some(header.correlation_id), "responses arrive in request order");
-        Ok(answer)
+        Ok(response)
     }
 
     async fn read_frame(&mut self) -> Result<Bytes, Lost> {

@@ -66,7 +66,7 @@ pub fn run(args: &Args) -> Result<bool> {
             tally.add(search(&program, 1, |begun| begun >= GATE_SEEDS, &[])?);
             let cluster = ["--cluster".to_owned()];
             tally.add(search(&program, 1, |begun| begun >= GATE_CLUSTER_SEEDS, &cluster)?);
-            tell(tally)
+            report(tally)
         }
         (None, None) => {
             let mutants = args.mutants.then_some("--mutants");
@@ -77,15 +77,15 @@ pub fn run(args: &Args) -> Result<bool> {
             tally.run(step::command(&program).arg("--kept"))?;
             let end = Instant::now() + Duration::from_secs_f64(minutes * 60.0);
             tally.add(search(&program, fresh_seed()?, |_| Instant::now() >= end, &args.args)?);
-            tell(tally)
+            report(tally)
         }
         (None, Some(count)) => {
-            tell(search(&program, fresh_seed()?, |begun| begun >= count, &args.args)?)
+            report(search(&program, fresh_seed()?, |begun| begun >= count, &args.args)?)
         }
     }
 }
 
-fn tell(tally: Tally) -> Result<bool> {
+fn report(tally: Tally) -> Result<bool> {
     println!("{tally}");
     Ok(tally.green())
 }

@@ -6,10 +6,10 @@ use anyhow::{Context, Result, bail};
 
 use super::{verification, writers};
 use crate::clock::now_ns;
-use crate::rivals::{Cluster, Departure, Durability, Place, System};
 use crate::sample::Sample;
 use crate::scenarios::{Settings, Stage, warm_up};
 use crate::statistics::median;
+use crate::systems::{Cluster, Departure, Durability, Place, System};
 use crate::wire::Admin;
 
 const COUNTS: [i32; 3] = [10, 1_000, 10_000];
@@ -112,7 +112,7 @@ fn depart_once(
         Departure::Stop => writers::Since::LastAcknowledged,
         Departure::Kill | Departure::Pause => writers::Since::At(now_ns()),
     };
-    cluster.take_away(victim, departure)?;
+    cluster.take_down(victim, departure)?;
     let back = writers.until_available(leader, since, UNAVAILABLE_MAX)?;
     let acknowledged = writers.finish()?;
 

@@ -10,7 +10,7 @@ use super::writers::Acknowledged;
 use crate::wire::{Admin, Connection, FetchPosition, encode_fetch, parse_fetch};
 
 const LIMIT: Duration = Duration::from_secs(60);
-const ANSWER_LIMIT: Duration = Duration::from_secs(5);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 const FETCH_BYTES: i32 = 1 << 20;
 
 /// Counts the acknowledged records that are missing.
@@ -86,11 +86,11 @@ fn fetch(
             }
             end = Some(high_watermark);
         }
-        connection.give_back(received);
+        connection.restore_received(received);
         if let Some(end) = end {
             return Ok(end);
         }
-        if asked.elapsed() > ANSWER_LIMIT {
+        if asked.elapsed() > RESPONSE_TIMEOUT {
             bail!("timed out waiting for a fetch response");
         }
     }

@@ -190,7 +190,7 @@ impl Writer {
                 acks.push((Ack { node: self.node, partition: self.partition, at_ns }, number));
             }
         }
-        connection.give_back(received);
+        connection.restore_received(received);
         Ok(())
     }
 }

@@ -70,9 +70,9 @@ pub(super) const KEYS: &[Key] = &[
     boolean("auto.create.topics.enable").default("true").high()
         .applied("Whether a Metadata request for an unknown topic may create it."),
     class("create.topic.policy.class.name").low()
-        .refused(POLICY),
+        .rejected(POLICY),
     class("alter.config.policy.class.name").low()
-        .refused(POLICY),
+        .rejected(POLICY),
     list("controller.quorum.voters").default("").high()
         .applied("The metadata voters, as id@host:port pairs; must be the same on every node. If unset, or if it lists only this node, the node forms a single-node cluster."),
     list("controller.quorum.bootstrap.servers").default("").high()

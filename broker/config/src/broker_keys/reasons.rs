@@ -36,14 +36,15 @@ pub const OPEN_WHEN_READY: &str = "all listeners open when the node is ready, an
 pub const JOINING: &str = "a node waits for its cluster indefinitely and logs what it waits for";
 pub const LINKS: &str = "nodes communicate over Millrace's own RPC, which has its own timeouts \
     and buffers";
-pub const MEETING: &str = "traffic between nodes uses the controller listener or \
+pub const PEER_LISTENER: &str = "traffic between nodes uses the controller listener or \
     millrace.peer.listener";
-pub const PEERS_IN_THE_CLEAR: &str = "traffic between nodes is plaintext in this release";
-pub const SENT_AT_ONCE: &str = "leaders push new records to their followers immediately; \
+pub const PLAINTEXT_PEERS: &str = "traffic between nodes is plaintext in this release";
+pub const PUSH_REPLICATION: &str = "leaders push new records to their followers immediately; \
     followers do not fetch";
 pub const COMMIT_INDEX: &str = "high watermarks are recorded in the WAL and its checkpoints";
-pub const HANDED_OVER: &str = "a node always transfers its leaderships before it shuts down";
-pub const GIVEN_BACK: &str = "a preferred leader regains leadership a few seconds after it is \
+pub const CONTROLLED_SHUTDOWN: &str =
+    "a node always transfers its leaderships before it shuts down";
+pub const PREFERRED_LEADER: &str = "a preferred leader regains leadership a few seconds after it is \
     back in sync, without a periodic check";
 pub const BY_MAJORITY: &str = "leaders are elected by a majority, and only a replica with all \
     committed records can win";

@@ -2,8 +2,8 @@
 //! Names, types, defaults and validators are those of Kafka 4.3.1 (class `KafkaConfig`).
 
 use super::reasons::{
-    BY_MAJORITY, COMMIT_INDEX, GIVEN_BACK, HANDED_OVER, LINKS, MEETING, NO_WINDOWS, SENT_AT_ONCE,
-    THREADS,
+    BY_MAJORITY, COMMIT_INDEX, CONTROLLED_SHUTDOWN, LINKS, NO_WINDOWS, PEER_LISTENER,
+    PREFERRED_LEADER, PUSH_REPLICATION, THREADS,
 };
 use crate::key::{Key, boolean, int, long, string};
 use crate::validator::Validator::AtLeast;
@@ -13,7 +13,7 @@ pub(super) const KEYS: &[Key] = &[
     int("num.replica.alter.log.dirs.threads").high()
         .no_effect(THREADS),
     boolean("controlled.shutdown.enable").default("true")
-        .no_effect(HANDED_OVER),
+        .no_effect(CONTROLLED_SHUTDOWN),
     long("replica.lag.time.max.ms").default("30000").high()
         .applied("A replica that has not caught up with the committed records for this long is out of sync."),
     int("replica.socket.timeout.ms").default("30000").high()
@@ -21,15 +21,15 @@ pub(super) const KEYS: &[Key] = &[
     int("replica.socket.receive.buffer.bytes").default("65536").high()
         .no_effect(LINKS),
     int("replica.fetch.max.bytes").default("1048576").valid(AtLeast(0))
-        .no_effect(SENT_AT_ONCE),
+        .no_effect(PUSH_REPLICATION),
     int("replica.fetch.wait.max.ms").default("500").high()
-        .no_effect(SENT_AT_ONCE),
+        .no_effect(PUSH_REPLICATION),
     int("replica.fetch.backoff.ms").default("1000").valid(AtLeast(0))
-        .no_effect(SENT_AT_ONCE),
+        .no_effect(PUSH_REPLICATION),
     int("replica.fetch.min.bytes").default("1").high()
-        .no_effect(SENT_AT_ONCE),
+        .no_effect(PUSH_REPLICATION),
     int("replica.fetch.response.max.bytes").default("10485760").valid(AtLeast(0))
-        .no_effect(SENT_AT_ONCE),
+        .no_effect(PUSH_REPLICATION),
     int("num.replica.fetchers").default("1").valid(AtLeast(1)).high().dynamic()
         .no_effect(THREADS),
     long("replica.high.watermark.checkpoint.interval.ms").default("5000").high()
@@ -37,13 +37,13 @@ pub(super) const KEYS: &[Key] = &[
     boolean("auto.leader.rebalance.enable").default("true").high()
         .applied("Whether a preferred leader regains leadership a few seconds after it is back in sync."),
     long("leader.imbalance.check.interval.seconds").default("300").valid(AtLeast(1)).high()
-        .no_effect(GIVEN_BACK),
+        .no_effect(PREFERRED_LEADER),
     long("unclean.leader.election.interval.ms").default("300000").valid(AtLeast(1)).internal()
         .no_effect(BY_MAJORITY),
     boolean("unclean.leader.election.enable").default("false").high().dynamic()
         .no_effect(BY_MAJORITY),
     string("inter.broker.listener.name")
-        .no_effect(MEETING),
+        .no_effect(PEER_LISTENER),
     string("replica.selector.class")
         .applied("With org.apache.kafka.common.replica.RackAwareReplicaSelector, consumers that set client.rack read from a replica in that rack. Custom Java classes cannot be loaded."),
     int("min.insync.replicas").default("1").valid(AtLeast(1)).high().dynamic()

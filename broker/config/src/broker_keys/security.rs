@@ -1,20 +1,20 @@
 //! TLS, SASL, delegation tokens and authorisation.
 //! Names, types, defaults and validators are those of Kafka 4.3.1 (class `KafkaConfig`).
 
-use super::reasons::{AUTHORIZER, PEERS_IN_THE_CLEAR, SASL, TLS, TOKENS};
+use super::reasons::{AUTHORIZER, PLAINTEXT_PEERS, SASL, TLS, TOKENS};
 use crate::key::{Key, boolean, class, double, int, list, long, password, short, string};
 use crate::validator::Validator::{AtLeast, Between, OneOf, OneOfIgnoringCase};
 
 #[rustfmt::skip]
 pub(super) const KEYS: &[Key] = &[
     string("authorizer.class.name").default("").low()
-        .refused(AUTHORIZER),
+        .rejected(AUTHORIZER),
     string("sasl.mechanism.controller.protocol").default("GSSAPI").high()
         .no_effect(SASL),
     int("connection.failed.authentication.delay.ms").default("100").valid(AtLeast(0)).low()
         .no_effect(SASL),
     string("security.inter.broker.protocol").default("PLAINTEXT").valid(OneOf(&["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"]))
-        .refused(PEERS_IN_THE_CLEAR),
+        .rejected(PLAINTEXT_PEERS),
     long("connections.max.reauth.ms").default("0")
         .no_effect(SASL),
     int("sasl.server.max.receive.size").default("524288")

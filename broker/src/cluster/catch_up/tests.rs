@@ -44,7 +44,7 @@ fn a_replica_that_already_has_the_entries_requests_no_copy() {
         cluster.offers.borrow_mut().insert(GROUP, offer);
         let mut work = pin!(shard.clone().catch_up(GROUP));
         let ended = poll_fn(|cx| Poll::Ready(work.as_mut().poll(cx))).await;
-        assert_eq!((ended, cluster.is_behind()), (Poll::Ready(()), false));
+        assert_eq!((ended, cluster.needs_catch_up()), (Poll::Ready(()), false));
     });
 }
 
@@ -55,7 +55,7 @@ fn a_slow_copy_satisfies_its_initial_offer_and_a_fast_one_the_newest() {
         let start = LogStart { index: RaftIndex(index), term, membership };
         SnapshotOffer { raft_group: GROUP, from: replica_of(NodeId(1)), start }
     };
-    let met = |copied| newest_met(Some(offer(50)), offer(10), RaftIndex(copied));
+    let met = |copied| newest_satisfied(Some(offer(50)), offer(10), RaftIndex(copied));
     assert_eq!([met(20), met(50)], [offer(10), offer(50)]);
 }
 
@@ -76,12 +76,12 @@ fn a_copy_stops_when_log_entries_advance_its_partition() {
     on_a_shard(|bench| async move {
         bench.shard.enter_cluster();
         let partition = bench.shard.partition(ID).unwrap();
-        let mut copied = Copied::behind(&partition.state.borrow());
+        let mut copied = CopyBuffer::after(&partition.state.borrow());
         bench.write(0, 1_000).await;
         let copy = PartitionCopy { end: 5, ..PartitionCopy::of(&partition) };
         let fetched = bench.shard.fetch_copy(OTHER, &partition, &copy, &mut copied, false, 0).await;
         assert!(matches!(fetched, Err(CopyError::NotNeeded)), "{fetched:?}");
-        let begun = bench.shard.begin_anew(&partition, 1).await.unwrap();
+        let begun = bench.shard.reset_partition(&partition, 1).await.unwrap();
         assert!(Rc::ptr_eq(&begun, &partition), "existing data is kept");
     });
 }
@@ -94,7 +94,7 @@ fn a_source_rejects_a_read_that_ends_above_its_high_watermark() {
             encode(&ReadBatches { topic, index: 0, offset: 0, bytes_max, can_wait, end })
         };
         assert!(bench.shard.clone().read_for_copy(ask(0)).await.is_ok());
-        let refused = bench.shard.clone().read_for_copy(ask(5)).await;
-        assert_eq!(refused.unwrap_err().code, NOT_HERE);
+        let rejected = bench.shard.clone().read_for_copy(ask(5)).await;
+        assert_eq!(rejected.unwrap_err().code, UNAVAILABLE);
     });
 }

@@ -28,7 +28,7 @@ fn messages_after_an_invalid_one_reach_their_groups() {
             heartbeat(healthy, peer, me),
         ];
         let from = PeerId { node: 2, shard: ShardId(0) };
-        assert!(shard.take_raft_messages(from, body.concat().into(), 0).is_ok());
+        assert!(shard.handle_raft_messages(from, body.concat().into(), 0).is_ok());
         let term = |group| shard.raft.status(group).unwrap().term;
         assert_eq!((term(broken), term(healthy)), (Term(1), Term(5)));
         assert_eq!(shard.metrics.raft_messages_rejected.get(), 2);

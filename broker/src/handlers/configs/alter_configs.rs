@@ -21,10 +21,10 @@ use protocol::messages::{
 use protocol::messages::{alter_configs_response, incremental_alter_configs_response};
 use protocol::{ErrorCode, StrBytes};
 
-use super::refusal::Refusal;
+use super::api_error::ApiError;
 use super::{client_metrics, overrides, resource};
 use crate::error_codes::KafkaCode;
-use crate::handlers::Call;
+use crate::handlers::RequestContext;
 use crate::metadata::{ConfigChange, ConfigResource, Image, MetadataRecord};
 use crate::shard::Change;
 
@@ -37,7 +37,7 @@ const OVERRIDES_MAX: usize = 1_000;
 
 /// The requested change to one resource, from either API.
 #[derive(Clone, Debug)]
-pub(super) struct Asked {
+pub(super) struct AlterResource {
     pub(super) kind: i8,
     pub(super) name: StrBytes,
     /// Whether the stored overrides are discarded first.
@@ -47,10 +47,10 @@ pub(super) struct Asked {
 
 /// The result for one resource.
 #[derive(Clone, Debug)]
-pub(super) struct Answered {
+pub(super) struct AlterResult {
     kind: i8,
     name: StrBytes,
-    pub(super) refusal: Option<Refusal>,
+    pub(super) api_error: Option<ApiError>,
 }
 
 /// Count and bytes of the stored non-topic resources, including the request's changes so far.
@@ -65,7 +65,7 @@ impl Stored {
         image: &Image,
         target: &ConfigResource,
         after: &BTreeMap<String, String>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), ApiError> {
         let all = || image.configs.iter().map(|(name, values)| bytes_of(name, values)).sum();
         let (count, bytes) = self.0.get_or_insert_with(|| (image.configs.len(), all()));
         let before = image.configs.get(target);
@@ -78,14 +78,15 @@ impl Stored {
             ),
         };
         if count_after > (*count).max(RESOURCES_MAX) {
-            let message = format!("Only {RESOURCES_MAX} groups and subscriptions can have configs.");
-            return Err(Refusal::new(ErrorCode::PolicyViolation, message));
+            let message =
+                format!("Only {RESOURCES_MAX} groups and subscriptions can have configs.");
+            return Err(ApiError::new(ErrorCode::PolicyViolation, message));
         }
         if bytes_after > (*bytes).max(RESOURCES_BYTES_MAX) {
             let message = format!(
                 "Group and subscription configs may total at most {RESOURCES_BYTES_MAX} bytes."
             );
-            return Err(Refusal::new(ErrorCode::PolicyViolation, message));
+            return Err(ApiError::new(ErrorCode::PolicyViolation, message));
         }
         (*count, *bytes) = (count_after, bytes_after);
         Ok(())
@@ -101,8 +102,8 @@ fn bytes_of(resource: &ConfigResource, values: &BTreeMap<String, String>) -> usi
 }
 
 /// Handles an AlterConfigs request.
-pub async fn replace(call: Call, request: AlterConfigsRequest) -> AlterConfigsResponse {
-    let asked = request.resources.into_iter().map(|resource| Asked {
+pub async fn replace(ctx: RequestContext, request: AlterConfigsRequest) -> AlterConfigsResponse {
+    let requested = request.resources.into_iter().map(|resource| AlterResource {
         kind: resource.resource_type,
         name: resource.resource_name,
         replaces: true,
@@ -116,9 +117,9 @@ pub async fn replace(call: Call, request: AlterConfigsRequest) -> AlterConfigsRe
             })
             .collect()),
     });
-    let answered = alter(&call, asked.collect(), request.validate_only).await;
-    let responses = answered.into_iter().map(|Answered { kind, name, refusal }| {
-        let (code, message) = wire(refusal);
+    let results = alter(&ctx, requested.collect(), request.validate_only).await;
+    let responses = results.into_iter().map(|AlterResult { kind, name, api_error }| {
+        let (code, message) = wire(api_error);
         alter_configs_response::AlterConfigsResourceResponse::default()
             .with_resource_type(kind)
             .with_resource_name(name)
@@ -130,13 +131,13 @@ pub async fn replace(call: Call, request: AlterConfigsRequest) -> AlterConfigsRe
 
 /// Handles an IncrementalAlterConfigs request.
 pub async fn change(
-    call: Call,
+    ctx: RequestContext,
     request: IncrementalAlterConfigsRequest,
 ) -> IncrementalAlterConfigsResponse {
     let validate_only = request.validate_only;
-    let answered = alter(&call, incremental(request), validate_only).await;
-    let responses = answered.into_iter().map(|Answered { kind, name, refusal }| {
-        let (code, message) = wire(refusal);
+    let results = alter(&ctx, incremental(request), validate_only).await;
+    let responses = results.into_iter().map(|AlterResult { kind, name, api_error }| {
+        let (code, message) = wire(api_error);
         incremental_alter_configs_response::AlterConfigsResourceResponse::default()
             .with_resource_type(kind)
             .with_resource_name(name)
@@ -146,14 +147,14 @@ pub async fn change(
     IncrementalAlterConfigsResponse::default().with_responses(responses.collect())
 }
 
-pub(super) fn incremental(request: IncrementalAlterConfigsRequest) -> Vec<Asked> {
-    let asked = request.resources.into_iter().map(|resource| Asked {
+pub(super) fn incremental(request: IncrementalAlterConfigsRequest) -> Vec<AlterResource> {
+    let requested = request.resources.into_iter().map(|resource| AlterResource {
         kind: resource.resource_type,
         name: resource.resource_name,
         replaces: false,
         alterations: alterations(resource.configs),
     });
-    asked.collect()
+    requested.collect()
 }
 
 /// An unknown operation takes precedence over every error except a malformed request.
@@ -174,76 +175,90 @@ fn alterations(configs: Vec<AlterableConfig>) -> Result<Vec<Alteration>, Invalid
     }
 }
 
-fn wire(refusal: Option<Refusal>) -> (i16, Option<StrBytes>) {
-    match refusal {
+fn wire(api_error: Option<ApiError>) -> (i16, Option<StrBytes>) {
+    match api_error {
         None => (ErrorCode::None.code(), None),
-        Some(refusal) => (refusal.error.code(), refusal.wire_message()),
+        Some(api_error) => (api_error.error.code(), api_error.wire_message()),
     }
 }
 
-async fn alter(call: &Call, asked: Vec<Asked>, validate_only: bool) -> Vec<Answered> {
-    let names: Vec<_> = asked.iter().map(|asked| (asked.kind, asked.name.clone())).collect();
-    let decided = move |image: &Image| decide(image, &asked, validate_only);
-    match call.shard.change_metadata(decided).await {
-        Ok(answered) => answered,
+async fn alter(
+    ctx: &RequestContext,
+    requested: Vec<AlterResource>,
+    validate_only: bool,
+) -> Vec<AlterResult> {
+    let names: Vec<_> =
+        requested.iter().map(|requested| (requested.kind, requested.name.clone())).collect();
+    let decided = move |image: &Image| decide(image, &requested, validate_only);
+    match ctx.shard.change_metadata(decided).await {
+        Ok(results) => results,
         Err(error) => {
-            let refusal = Refusal::new(error.code(), error.to_string());
-            let refused = |(kind, name)| Answered { kind, name, refusal: Some(refusal.clone()) };
-            names.into_iter().map(refused).collect()
+            let api_error = ApiError::new(error.code(), error.to_string());
+            let rejected =
+                |(kind, name)| AlterResult { kind, name, api_error: Some(api_error.clone()) };
+            names.into_iter().map(rejected).collect()
         }
     }
 }
 
 /// Validates a request and returns its metadata records and results. A duplicate resource gets one
 /// result.
-pub(super) fn decide(image: &Image, asked: &[Asked], validate_only: bool) -> Change<Vec<Answered>> {
-    let (mut records, mut answer, mut stored) = (Vec::new(), Vec::new(), Stored::default());
+pub(super) fn decide(
+    image: &Image,
+    requested: &[AlterResource],
+    validate_only: bool,
+) -> Change<Vec<AlterResult>> {
+    let (mut records, mut response, mut stored) = (Vec::new(), Vec::new(), Stored::default());
     let mut times: BTreeMap<(i8, &str), usize> = BTreeMap::new();
-    for asked in asked {
-        *times.entry((asked.kind, &asked.name)).or_default() += 1;
+    for requested in requested {
+        *times.entry((requested.kind, &requested.name)).or_default() += 1;
     }
-    for asked in asked {
+    for requested in requested {
         let mut warnings = Vec::new();
-        let outcome = match times.remove(&(asked.kind, &*asked.name)) {
+        let outcome = match times.remove(&(requested.kind, &*requested.name)) {
             None => continue,
-            Some(1) => altered(image, asked, &mut stored, &mut warnings),
-            Some(_) => Err(Refusal::invalid_request("Each resource must appear at most once.")),
+            Some(1) => altered(image, requested, &mut stored, &mut warnings),
+            Some(_) => Err(ApiError::invalid_request("Each resource must appear at most once.")),
         };
-        let refusal = match outcome {
+        let api_error = match outcome {
             Ok(record) => {
                 if !validate_only {
                     records.extend(record);
-                    overrides::log_warnings(&asked.name, &warnings);
+                    overrides::log_warnings(&requested.name, &warnings);
                 }
                 None
             }
-            Err(refusal) => Some(refusal),
+            Err(api_error) => Some(api_error),
         };
-        answer.push(Answered { kind: asked.kind, name: asked.name.clone(), refusal });
+        response.push(AlterResult {
+            kind: requested.kind,
+            name: requested.name.clone(),
+            api_error,
+        });
     }
-    Change { records, answer }
+    Change { records, response }
 }
 
 /// The record that makes the change, or none if nothing changes.
 fn altered(
     image: &Image,
-    asked: &Asked,
+    requested: &AlterResource,
     stored: &mut Stored,
     warnings: &mut Vec<Warning>,
-) -> Result<Option<MetadataRecord>, Refusal> {
-    let alterations = asked.alterations.as_ref().map_err(|error| match asked.kind {
+) -> Result<Option<MetadataRecord>, ApiError> {
+    let alterations = requested.alterations.as_ref().map_err(|error| match requested.kind {
         // In Kafka the broker validates its own configs, and reports an unknown operation.
-        resource::BROKER => Refusal::invalid_request(error.to_string()),
-        _ => Refusal::from(error.clone()),
+        resource::BROKER => ApiError::invalid_request(error.to_string()),
+        _ => ApiError::from(error.clone()),
     })?;
     config::check_shape(alterations)?;
-    let resolve = || resource::to_alter(image, asked.kind, &asked.name);
-    let resolved = match asked.kind {
+    let resolve = || resource::to_alter(image, requested.kind, &requested.name);
+    let resolved = match requested.kind {
         resource::TOPIC | resource::GROUP | resource::CLIENT_METRICS => None,
         _ => Some(resolve()?),
     };
-    config::check_lists(alterations, |name| resource::is_list(asked.kind, name))?;
-    if resource::is_missing_topic(image, asked.kind, &asked.name) {
+    config::check_lists(alterations, |name| resource::is_list(requested.kind, name))?;
+    if resource::is_missing_topic(image, requested.kind, &requested.name) {
         TopicOverrides::default().altered(alterations)?;
     }
     let target = match resolved {
@@ -252,10 +267,10 @@ fn altered(
     };
     let none = BTreeMap::new();
     let before = match &target {
-        ConfigResource::Topic(_) => resource::topic(image, &asked.name)?.overrides.as_map(),
+        ConfigResource::Topic(_) => resource::topic(image, &requested.name)?.overrides.as_map(),
         other => image.configs.get(other).unwrap_or(&none),
     };
-    let from = if asked.replaces { &none } else { before };
+    let from = if requested.replaces { &none } else { before };
     let after = match &target {
         ConfigResource::Topic(_) => {
             let after = TopicOverrides::from_stored(from.clone()).altered(alterations)?;
@@ -273,13 +288,13 @@ fn altered(
         }
         ConfigResource::Broker(node) => {
             let scope = node.map_or(DynamicScope::Cluster, |_| DynamicScope::Node);
-            alter_broker(image, scope, from, alterations, asked.replaces)?
+            alter_broker(image, scope, from, alterations, requested.replaces)?
         }
         ConfigResource::ClientMetrics(_) => client_metrics::altered(from, alterations)?,
     };
     if after.len() > OVERRIDES_MAX {
         let message = format!("A resource may have {OVERRIDES_MAX} overrides at most.");
-        return Err(Refusal::new(ErrorCode::InvalidConfig, message));
+        return Err(ApiError::new(ErrorCode::InvalidConfig, message));
     }
     if !matches!(target, ConfigResource::Topic(_)) {
         stored.replace(image, &target, &after)?;
@@ -294,13 +309,13 @@ fn alter_broker(
     from: &BTreeMap<String, String>,
     alterations: &[Alteration],
     replaces: bool,
-) -> Result<BTreeMap<String, String>, Refusal> {
+) -> Result<BTreeMap<String, String>, ApiError> {
     let unknown = alterations.iter().find(|altered| config::broker_key(&altered.name).is_none());
     if let Some(Alteration { name, .. }) = unknown.filter(|_| replaces) {
         return Err(InvalidConfig::UnknownBrokerConfig { name: name.clone() }.into());
     }
     let altered = image.defaults().alter_dynamic(scope, from, alterations);
-    altered.map_err(|error| Refusal::invalid_request(error.to_string()))
+    altered.map_err(|error| ApiError::invalid_request(error.to_string()))
 }
 
 /// The difference between two maps of overrides, as one record.

@@ -10,7 +10,7 @@ use config::{AlterOp, Alteration};
 use protocol::ErrorCode;
 use regex_syntax::ast::parse::Parser;
 
-use super::refusal::Refusal;
+use super::api_error::ApiError;
 
 const INTERVAL: &str = "interval.ms";
 const MATCH: &str = "match";
@@ -38,14 +38,14 @@ pub(super) const SOURCE: i8 = 7;
 pub(super) fn altered(
     stored: &BTreeMap<String, String>,
     alterations: &[Alteration],
-) -> Result<BTreeMap<String, String>, Refusal> {
+) -> Result<BTreeMap<String, String>, ApiError> {
     let mut after = stored.clone();
     for Alteration { name, op, value } in alterations {
         match (op, value) {
             (AlterOp::Delete, _) => drop(after.remove(name)),
             (_, None) => {
                 let message = format!("Null value not supported for : {name}");
-                return Err(Refusal::invalid_request(message));
+                return Err(ApiError::invalid_request(message));
             }
             (_, Some(value)) => drop(after.insert(name.clone(), value.clone())),
         }
@@ -55,7 +55,7 @@ pub(super) fn altered(
 }
 
 /// Checks a whole map.
-pub(super) fn check(values: &BTreeMap<String, String>) -> Result<(), Refusal> {
+pub(super) fn check(values: &BTreeMap<String, String>) -> Result<(), ApiError> {
     for (name, value) in values {
         match name.as_str() {
             INTERVAL => check_interval(value)?,
@@ -63,25 +63,25 @@ pub(super) fn check(values: &BTreeMap<String, String>) -> Result<(), Refusal> {
             METRICS => {}
             other => {
                 let message = format!("Unknown client metrics configuration: {other}");
-                return Err(Refusal::invalid_request(message));
+                return Err(ApiError::invalid_request(message));
             }
         }
     }
     Ok(())
 }
 
-fn check_interval(value: &str) -> Result<(), Refusal> {
+fn check_interval(value: &str) -> Result<(), ApiError> {
     match value.trim().parse::<i32>() {
         Ok(ms) if INTERVAL_MS.contains(&ms) => Ok(()),
-        _ => Err(Refusal::invalid_request(format!(
+        _ => Err(ApiError::invalid_request(format!(
             "Invalid value {value} for {INTERVAL}, interval must be between 100 and 3600000 \
              (1 hour)"
         ))),
     }
 }
 
-fn check_selector(selector: &str) -> Result<(), Refusal> {
-    let invalid = |message: String| Err(Refusal::new(ErrorCode::InvalidConfig, message));
+fn check_selector(selector: &str) -> Result<(), ApiError> {
+    let invalid = |message: String| Err(ApiError::new(ErrorCode::InvalidConfig, message));
     match selector.split_once('=') {
         Some((name, pattern)) if SELECTORS.contains(&name.trim()) => {
             let long = pattern.len() > SELECTOR_BYTES_MAX;
@@ -99,7 +99,7 @@ fn check_selector(selector: &str) -> Result<(), Refusal> {
 mod tests {
     use super::*;
 
-    fn set(name: &str, value: &str) -> Result<BTreeMap<String, String>, Refusal> {
+    fn set(name: &str, value: &str) -> Result<BTreeMap<String, String>, ApiError> {
         let alteration =
             Alteration { name: name.into(), op: AlterOp::Set, value: Some(value.into()) };
         altered(&BTreeMap::new(), &[alteration])

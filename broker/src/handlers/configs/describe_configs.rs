@@ -11,9 +11,9 @@ use protocol::messages::describe_configs_response::{
 use protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
 use protocol::{ErrorCode, StrBytes};
 
-use super::refusal::Refusal;
+use super::api_error::ApiError;
 use super::{client_metrics, resource};
-use crate::handlers::Call;
+use crate::handlers::RequestContext;
 use crate::metadata::{ConfigResource, Image};
 
 /// Maximum values in one response. Each takes a few hundred bytes, and ten request bytes can ask
@@ -22,8 +22,11 @@ const VALUES_MAX: usize = 1_000_000;
 const VALUE_BYTES: usize = 256;
 
 /// Handles a DescribeConfigs request.
-pub async fn handle(call: Call, request: DescribeConfigsRequest) -> DescribeConfigsResponse {
-    describe(&call.shard.image(), &request, VALUES_MAX).await
+pub async fn handle(
+    ctx: RequestContext,
+    request: DescribeConfigsRequest,
+) -> DescribeConfigsResponse {
+    describe(&ctx.shard.image(), &request, VALUES_MAX).await
 }
 
 /// Describes the requested resources in order, until `values_max` values have been looked up.
@@ -37,15 +40,15 @@ pub(super) async fn describe(
         Show { synonyms: request.include_synonyms, documentation: request.include_documentation };
     let types = check_types(request);
     let (mut values, mut results) = (0, Vec::with_capacity(request.resources.len()));
-    for asked in &request.resources {
+    for requested in &request.resources {
         let entries = types.clone().and_then(|()| match values < values_max {
-            true => entries(image, asked),
-            false => Err(Refusal::invalid_request(format!(
+            true => entries(image, requested),
+            false => Err(ApiError::invalid_request(format!(
                 "A response is limited to about {values_max} values; request fewer resources."
             ))),
         });
         values += entries.as_ref().map_or(0, Vec::len);
-        let result = show.resource(image, asked, entries);
+        let result = show.resource(image, requested, entries);
         values += result.configs.iter().map(weight).sum::<usize>();
         results.push(result);
         runtime::task::yield_if_needed().await;
@@ -60,17 +63,20 @@ fn weight(config: &DescribeConfigsResourceResult) -> usize {
 }
 
 /// An unknown resource type fails the whole request.
-fn check_types(request: &DescribeConfigsRequest) -> Result<(), Refusal> {
-    let mut types = request.resources.iter().map(|asked| asked.resource_type);
+fn check_types(request: &DescribeConfigsRequest) -> Result<(), ApiError> {
+    let mut types = request.resources.iter().map(|requested| requested.resource_type);
     match types.find(|kind| !resource::is_known(*kind)) {
-        Some(kind) => Err(Refusal::invalid_request(format!("Unexpected resource type {kind}"))),
+        Some(kind) => Err(ApiError::invalid_request(format!("Unexpected resource type {kind}"))),
         None => Ok(()),
     }
 }
 
-fn entries(image: &Image, asked: &DescribeConfigsResource) -> Result<Vec<ConfigEntry>, Refusal> {
-    let name: &str = &asked.resource_name;
-    match asked.resource_type {
+fn entries(
+    image: &Image,
+    requested: &DescribeConfigsResource,
+) -> Result<Vec<ConfigEntry>, ApiError> {
+    let name: &str = &requested.resource_name;
+    match requested.resource_type {
         resource::TOPIC => {
             let topic = resource::topic(image, name)?;
             Ok(topic.overrides.describe(image.defaults()))
@@ -78,13 +84,13 @@ fn entries(image: &Image, asked: &DescribeConfigsResource) -> Result<Vec<ConfigE
         resource::BROKER => match resource::broker(name)? {
             None => Ok(image.defaults().describe_cluster_default()),
             Some(id) if id == image.node => Ok(image.defaults().describe()),
-            Some(id) => Err(Refusal::invalid_request(format!(
+            Some(id) => Err(ApiError::invalid_request(format!(
                 "Unexpected broker id, expected {} or empty string, but received {}",
                 image.node.0, id.0
             ))),
         },
         resource::GROUP if name.is_empty() => {
-            Err(Refusal::invalid_request("Group name must not be empty"))
+            Err(ApiError::invalid_request("Group name must not be empty"))
         }
         resource::GROUP => {
             let stored = image.configs.get(&ConfigResource::Group(name.to_owned()));
@@ -92,21 +98,21 @@ fn entries(image: &Image, asked: &DescribeConfigsResource) -> Result<Vec<ConfigE
             Ok(overrides.describe(image.defaults()))
         }
         resource::BROKER_LOGGER if name.is_empty() => {
-            Err(Refusal::invalid_request("Broker id must not be empty"))
+            Err(ApiError::invalid_request("Broker id must not be empty"))
         }
         // Kafka's loggers are Java classes; Millrace has none whose level a request could change.
         resource::BROKER_LOGGER => match resource::broker(name)? {
             Some(id) if id == image.node => Ok(Vec::new()),
-            _ => Err(Refusal::invalid_request(format!(
+            _ => Err(ApiError::invalid_request(format!(
                 "Unexpected broker id, expected {} but received {name}",
                 image.node.0
             ))),
         },
         resource::CLIENT_METRICS if name.is_empty() => {
-            Err(Refusal::invalid_request("Client metrics subscription name must not be empty"))
+            Err(ApiError::invalid_request("Client metrics subscription name must not be empty"))
         }
         resource::CLIENT_METRICS => Ok(Vec::new()), // see `Show::client_metrics`
-        other => Err(Refusal::invalid_request(format!("Unsupported resource type: {other}"))),
+        other => Err(ApiError::invalid_request(format!("Unsupported resource type: {other}"))),
     }
 }
 
@@ -119,27 +125,27 @@ impl Show {
     fn resource(
         &self,
         image: &Image,
-        asked: &DescribeConfigsResource,
-        entries: Result<Vec<ConfigEntry>, Refusal>,
+        requested: &DescribeConfigsResource,
+        entries: Result<Vec<ConfigEntry>, ApiError>,
     ) -> DescribeConfigsResult {
         let result = DescribeConfigsResult::default()
-            .with_resource_type(asked.resource_type)
-            .with_resource_name(asked.resource_name.clone());
+            .with_resource_type(requested.resource_type)
+            .with_resource_name(requested.resource_name.clone());
         match entries {
-            Err(refusal) => result
-                .with_error_code(refusal.error.code())
-                .with_error_message(Some(StrBytes::from_string(refusal.message))),
+            Err(api_error) => result
+                .with_error_code(api_error.error.code())
+                .with_error_message(Some(StrBytes::from_string(api_error.message))),
             Ok(entries) => {
                 // An empty key list means all keys, as in Kafka.
-                let keys = asked.configuration_keys.as_deref().filter(|keys| !keys.is_empty());
+                let keys = requested.configuration_keys.as_deref().filter(|keys| !keys.is_empty());
                 let keys: Option<BTreeSet<&str>> =
                     keys.map(|keys| keys.iter().map(|key| &**key).collect());
                 let is_wanted = |key: &str| keys.as_ref().is_none_or(|keys| keys.contains(key));
                 let configs = entries.into_iter().filter(|entry| is_wanted(&entry.name));
                 let configs = configs.map(|entry| self.entry(entry));
                 let mut configs: Vec<_> = configs.collect();
-                if asked.resource_type == resource::CLIENT_METRICS {
-                    let rows = self.client_metrics(image, &asked.resource_name);
+                if requested.resource_type == resource::CLIENT_METRICS {
+                    let rows = self.client_metrics(image, &requested.resource_name);
                     configs.extend(rows.into_iter().filter(|row| is_wanted(&row.name)));
                 }
                 result

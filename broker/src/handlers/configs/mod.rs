@@ -5,10 +5,10 @@
 //! shard against the latest image.
 
 pub mod alter_configs;
+mod api_error;
 mod client_metrics;
 pub mod describe_configs;
 pub(super) mod overrides;
-mod refusal;
 mod resource;
 #[cfg(test)]
 mod tests;

@@ -3,7 +3,7 @@
 use config::KeyType;
 use protocol::ErrorCode;
 
-use super::refusal::Refusal;
+use super::api_error::ApiError;
 use crate::handlers::topics::is_valid_name;
 use crate::ids::NodeId;
 use crate::metadata::{ConfigResource, Image, Topic};
@@ -16,14 +16,14 @@ pub(super) const CLIENT_METRICS: i8 = 16;
 pub(super) const GROUP: i8 = 32;
 
 /// A live topic by name.
-pub(super) fn topic<'a>(image: &'a Image, name: &str) -> Result<&'a Topic, Refusal> {
+pub(super) fn topic<'a>(image: &'a Image, name: &str) -> Result<&'a Topic, ApiError> {
     match image.topic(name) {
         Some(topic) => Ok(topic),
-        None if is_valid_name(name) => Err(Refusal::new(
+        None if is_valid_name(name) => Err(ApiError::new(
             ErrorCode::UnknownTopicOrPartition,
             format!("The topic '{name}' does not exist."),
         )),
-        None => Err(Refusal::new(
+        None => Err(ApiError::new(
             ErrorCode::InvalidTopicException,
             format!("Topic name is invalid: '{name}'"),
         )),
@@ -31,13 +31,13 @@ pub(super) fn topic<'a>(image: &'a Image, name: &str) -> Result<&'a Topic, Refus
 }
 
 /// Parses a broker id; an empty name means the cluster-wide default.
-pub(super) fn broker(name: &str) -> Result<Option<NodeId>, Refusal> {
+pub(super) fn broker(name: &str) -> Result<Option<NodeId>, ApiError> {
     if name.is_empty() {
         return Ok(None);
     }
     let id = name.parse().map(|id| Some(NodeId(id)));
     id.map_err(|_| {
-        Refusal::invalid_request(format!("Broker id must be an integer, but it is: {name}"))
+        ApiError::invalid_request(format!("Broker id must be an integer, but it is: {name}"))
     })
 }
 
@@ -65,30 +65,30 @@ pub(super) fn is_known(kind: i8) -> bool {
 }
 
 /// The resource whose overrides a request changes.
-pub(super) fn to_alter(image: &Image, kind: i8, name: &str) -> Result<ConfigResource, Refusal> {
+pub(super) fn to_alter(image: &Image, kind: i8, name: &str) -> Result<ConfigResource, ApiError> {
     match kind {
         TOPIC if name.is_empty() => {
-            Err(Refusal::invalid_request("Default topic resources are not allowed."))
+            Err(ApiError::invalid_request("Default topic resources are not allowed."))
         }
         TOPIC => topic(image, name).map(|topic| ConfigResource::Topic(topic.id)),
         BROKER => match broker(name)? {
             Some(id) if !image.nodes.contains_key(&id) => {
                 let message = format!("Unexpected broker id {}: no such node", id.0);
-                Err(Refusal::invalid_request(message))
+                Err(ApiError::invalid_request(message))
             }
             node => Ok(ConfigResource::Broker(node)),
         },
         GROUP if name.is_empty() => {
-            Err(Refusal::invalid_request("Default group resources are not allowed."))
+            Err(ApiError::invalid_request("Default group resources are not allowed."))
         }
         GROUP => Ok(ConfigResource::Group(name.to_owned())),
         BROKER_LOGGER => {
-            Err(Refusal::invalid_request("Log levels cannot be changed while the node runs."))
+            Err(ApiError::invalid_request("Log levels cannot be changed while the node runs."))
         }
         CLIENT_METRICS if name.is_empty() => {
-            Err(Refusal::invalid_request("Default client metrics resources are not allowed."))
+            Err(ApiError::invalid_request("Default client metrics resources are not allowed."))
         }
         CLIENT_METRICS => Ok(ConfigResource::ClientMetrics(name.to_owned())),
-        other => Err(Refusal::invalid_request(format!("Unexpected resource type {other}"))),
+        other => Err(ApiError::invalid_request(format!("Unexpected resource type {other}"))),
     }
 }

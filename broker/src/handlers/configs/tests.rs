@@ -10,7 +10,7 @@ use protocol::messages::incremental_alter_configs_request::{
 use protocol::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest};
 use protocol::{ErrorCode, StrBytes};
 
-use super::alter_configs::{Answered, decide, incremental};
+use super::alter_configs::{AlterResult, decide, incremental};
 use super::describe_configs::describe;
 use super::resource::{BROKER, CLIENT_METRICS, GROUP, TOPIC};
 use crate::ids::{NodeId, RaftGroupId, TopicId};
@@ -69,8 +69,8 @@ fn alter(image: &mut Image, resources: Vec<AlterConfigsResource>) -> Vec<i16> {
     let request = IncrementalAlterConfigsRequest::default().with_resources(resources);
     let change = decide(image, &incremental(request), false);
     apply(image, change.records);
-    let code = |answered: &Answered| answered.refusal.as_ref().map_or(0, |r| r.error.code());
-    change.answer.iter().map(code).collect()
+    let code = |result: &AlterResult| result.api_error.as_ref().map_or(0, |r| r.error.code());
+    change.response.iter().map(code).collect()
 }
 
 #[test]
@@ -94,7 +94,7 @@ fn operations_of_one_request_take_effect_together_or_not_at_all() {
 fn resources_are_rejected_individually_and_a_duplicate_only_once() {
     let mut image = image();
     let set = [("retention.ms", SET, "1")];
-    let asked = vec![
+    let requested = vec![
         resource(TOPIC, "t", &set),
         resource(TOPIC, "nope", &set),
         resource(TOPIC, "bad name", &set),
@@ -107,7 +107,7 @@ fn resources_are_rejected_individually_and_a_duplicate_only_once() {
         resource(GROUP, "g", &set),
         resource(TOPIC, "t", &set),
     ];
-    assert_eq!(alter(&mut image, asked), [42, 3, 17, 42, 40, 42, 42, 42, 42, 40]);
+    assert_eq!(alter(&mut image, requested), [42, 3, 17, 42, 40, 42, 42, 42, 42, 40]);
 }
 
 #[test]
@@ -135,8 +135,8 @@ fn group_and_client_metrics_overrides_are_stored() {
     let mut image = image();
     let group = [("consumer.session.timeout.ms", SET, "50000")];
     let metrics = [("interval.ms", SET, "1000")];
-    let asked = vec![resource(GROUP, "g", &group), resource(CLIENT_METRICS, "m", &metrics)];
-    assert_eq!(alter(&mut image, asked), [0, 0]);
+    let requested = vec![resource(GROUP, "g", &group), resource(CLIENT_METRICS, "m", &metrics)];
+    assert_eq!(alter(&mut image, requested), [0, 0]);
     assert_eq!(image.configs.len(), 2);
     let group = [("consumer.session.timeout.ms", DELETE, "")];
     assert_eq!(alter(&mut image, vec![resource(GROUP, "g", &group)]), [0]);
@@ -147,29 +147,30 @@ fn group_and_client_metrics_overrides_are_stored() {
 fn the_old_api_replaces_all_overrides_of_a_resource() {
     let mut image = image();
     let text = |text: &str| StrBytes::from_string(text.to_owned());
-    let mut asked =
+    let mut requested =
         incremental(IncrementalAlterConfigsRequest::default().with_resources(vec![resource(
             TOPIC,
             "t",
             &[("retention.ms", SET, "5")],
         )]));
-    asked[0].replaces = true;
-    let change = decide(&image, &asked, false);
-    assert!(change.answer[0].refusal.is_none());
+    requested[0].replaces = true;
+    let change = decide(&image, &requested, false);
+    assert!(change.response[0].api_error.is_none());
     apply(&mut image, change.records);
     let overrides: Vec<_> = image.topic("t").expect("there").overrides.iter().collect();
     assert_eq!(overrides, [("retention.ms", "5")], "max.message.bytes is gone");
-    asked[0].kind = BROKER;
-    asked[0].name = text("");
-    let refusal = decide(&image, &asked, false).answer[0].refusal.clone().expect("rejected");
-    assert_eq!(refusal.error.code(), 40, "retention.ms is not a broker key");
+    requested[0].kind = BROKER;
+    requested[0].name = text("");
+    let api_error =
+        decide(&image, &requested, false).response[0].api_error.clone().expect("rejected");
+    assert_eq!(api_error.error.code(), 40, "retention.ms is not a broker key");
 }
 
 #[test]
 fn a_disallowed_operation_is_reported_before_resource_errors() {
     let mut image = image();
     let append = [("retention.ms", APPEND, "1")];
-    let asked = vec![
+    let requested = vec![
         resource(TOPIC, "", &append),
         resource(TOPIC, "bad name", &append),
         resource(GROUP, "", &append),
@@ -178,7 +179,7 @@ fn a_disallowed_operation_is_reported_before_resource_errors() {
         resource(BROKER, "9", &append),
         resource(8, "1", &append),
     ];
-    assert_eq!(alter(&mut image, asked), [40, 40, 40, 40, 40, 42, 42]);
+    assert_eq!(alter(&mut image, requested), [40, 40, 40, 40, 40, 42, 42]);
 }
 
 #[test]
@@ -216,13 +217,13 @@ fn stored_values_that_a_request_could_not_set_load_and_block_no_other_change() {
 #[test]
 fn topic_and_group_keys_of_kafka_4_4_wait_for_the_second_format() {
     let mut image = image();
-    let asked = vec![
+    let requested = vec![
         resource(TOPIC, "t", &[("remote.copy.lag.ms", SET, "5")]),
         resource(GROUP, "g", &[("errors.deadletterqueue.topic.name", SET, "dlq.g")]),
     ];
-    assert_eq!(alter(&mut image, asked.clone()), [40, 40]);
+    assert_eq!(alter(&mut image, requested.clone()), [40, 40]);
     apply(&mut image, vec![MetadataRecord::FinalizeFormat { version: FormatVersion::V2 }]);
-    assert_eq!(alter(&mut image, asked), [0, 0]);
+    assert_eq!(alter(&mut image, requested), [0, 0]);
     let key = Some(&["remote.copy.lag.ms"][..]);
     assert_eq!(described(&image, &[(TOPIC, "t")], key, usize::MAX), [(0, 1)]);
 }
@@ -251,16 +252,16 @@ fn described(
     values_max: usize,
 ) -> Vec<(i16, usize)> {
     let text = StrBytes::from_static_str;
-    let asked = resources.iter().map(|(kind, name)| {
+    let requested = resources.iter().map(|(kind, name)| {
         DescribeConfigsResource::default()
             .with_resource_type(*kind)
             .with_resource_name(text(name))
             .with_configuration_keys(keys.map(|keys| keys.iter().copied().map(text).collect()))
     });
-    let request = DescribeConfigsRequest::default().with_resources(asked.collect());
+    let request = DescribeConfigsRequest::default().with_resources(requested.collect());
     let image = image.clone();
-    let answer = async move { describe(&image, &request, values_max).await };
-    let results = runtime::block_on(answer).results;
+    let response = async move { describe(&image, &request, values_max).await };
+    let results = runtime::block_on(response).results;
     results.iter().map(|result| (result.error_code, result.configs.len())).collect()
 }
 
@@ -268,11 +269,11 @@ fn described(
 fn an_empty_key_list_describes_all_keys() {
     let image = image();
     for kind in [(TOPIC, "t"), (CLIENT_METRICS, "m")] {
-        let told = |keys| described(&image, &[kind], keys, usize::MAX)[0];
-        let (code, all) = told(None);
+        let reported = |keys| described(&image, &[kind], keys, usize::MAX)[0];
+        let (code, all) = reported(None);
         assert!(code == 0 && all > 1, "{kind:?}: {all}");
-        assert_eq!(told(Some(&[])), (0, all), "{kind:?}");
-        assert_eq!(told(Some(&["no.such.key"])), (0, 0), "{kind:?}");
+        assert_eq!(reported(Some(&[])), (0, all), "{kind:?}");
+        assert_eq!(reported(Some(&["no.such.key"])), (0, 0), "{kind:?}");
     }
     let two = Some(&["retention.ms", "retention.bytes"][..]);
     assert_eq!(described(&image, &[(TOPIC, "t")], two, usize::MAX), [(0, 2)]);
@@ -284,6 +285,10 @@ fn the_number_of_values_in_a_response_is_bounded() {
     let (topic, one) = ((TOPIC, "t"), Some(&["retention.ms"][..]));
     let invalid = ErrorCode::InvalidRequest.code();
     let all = described(&image, &[topic], None, usize::MAX)[0].1;
-    let told = described(&image, &[topic; 3], one, all + 1);
-    assert_eq!(told, [(0, 1), (0, 1), (invalid, 0)], "one key costs a lookup of all topic keys");
+    let reported = described(&image, &[topic; 3], one, all + 1);
+    assert_eq!(
+        reported,
+        [(0, 1), (0, 1), (invalid, 0)],
+        "one key costs a lookup of all topic keys"
+    );
 }

@@ -44,29 +44,29 @@ pub(super) fn code_of(error: Option<GroupError>) -> i16 {
 ///
 /// # Panics
 /// Always: a mismatch is a bug in the coordinator.
-pub(super) fn wrong_kind(response: &coordinator::Response) -> ! {
+pub(super) fn unexpected_response(response: &coordinator::Response) -> ! {
     panic!("unexpected response type from coordinator: {response:?}")
 }
 
 /// Maximum number of groups that one request queries concurrently.
-const SIDE_BY_SIDE: usize = 100;
+const CONCURRENT_QUERIES_MAX: usize = 100;
 
 /// Queries each item with bounded concurrency and returns the results in order. Yields between
 /// rounds, so that a request for very many groups does not starve the shard's other connections.
-pub(super) async fn ask_each<T, A, F>(
-    things: impl IntoIterator<Item = T>,
+pub(super) async fn query_each<T, A, F>(
+    items: impl IntoIterator<Item = T>,
     ask: impl Fn(T) -> F,
 ) -> Vec<A>
 where
     F: Future<Output = A>,
 {
-    let mut answers = Vec::new();
-    let mut things = things.into_iter().map(ask).peekable();
-    while things.peek().is_some() {
-        answers.extend(join_all(things.by_ref().take(SIDE_BY_SIDE)).await);
+    let mut results = Vec::new();
+    let mut items = items.into_iter().map(ask).peekable();
+    while items.peek().is_some() {
+        results.extend(join_all(items.by_ref().take(CONCURRENT_QUERIES_MAX)).await);
         task::yield_now().await;
     }
-    answers
+    results
 }
 
 /// The distinct group ids, in order of first appearance.

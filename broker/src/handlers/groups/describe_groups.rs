@@ -8,8 +8,10 @@ use protocol::messages::describe_groups_response::{
 };
 use protocol::messages::{DescribeGroupsRequest, DescribeGroupsResponse};
 
-use super::convert::{ask_each, code_of, distinct, group_id, nullable_wire, wire, wrong_kind};
-use crate::handlers::Call;
+use super::convert::{
+    code_of, distinct, group_id, nullable_wire, query_each, unexpected_response, wire,
+};
+use crate::handlers::RequestContext;
 
 /// First version in which an unknown group is an error; before, it is a dead group.
 const UNKNOWN_IS_ERROR_FROM: i16 = 6;
@@ -18,23 +20,23 @@ const ALL_OPERATIONS: i32 = 1 << 3 | 1 << 6 | 1 << 8 | 1 << 10 | 1 << 11;
 
 /// Handles a DescribeGroups request. A duplicate group gets one result; otherwise a small request
 /// could cause an arbitrarily large response.
-pub async fn handle(call: Call, request: DescribeGroupsRequest) -> DescribeGroupsResponse {
+pub async fn handle(ctx: RequestContext, request: DescribeGroupsRequest) -> DescribeGroupsResponse {
     let operations = request.include_authorized_operations.then_some(ALL_OPERATIONS);
-    let described = async |id| answer(&describe(&call, id).await, call.version(), operations);
+    let described = async |id| response(&describe(&ctx, id).await, ctx.version(), operations);
     DescribeGroupsResponse::default()
-        .with_groups(ask_each(distinct(&request.groups), described).await)
+        .with_groups(query_each(distinct(&request.groups), described).await)
 }
 
-async fn describe(call: &Call, id: Arc<str>) -> DescribedGroup {
-    let question = Request::DescribeGroups(vec![id.clone()]);
-    match call.shard.ask_coordinator(&id, question).await {
+async fn describe(ctx: &RequestContext, id: Arc<str>) -> DescribedGroup {
+    let query = Request::DescribeGroups(vec![id.clone()]);
+    match ctx.shard.call_coordinator(&id, query).await {
         Ok(Response::DescribeGroups(mut groups)) => groups.swap_remove(0),
-        Ok(other) => wrong_kind(&other),
+        Ok(other) => unexpected_response(&other),
         Err(error) => DescribedGroup::failed(id, GroupState::Unknown, error),
     }
 }
 
-fn answer(group: &DescribedGroup, version: i16, operations: Option<i32>) -> WireGroup {
+fn response(group: &DescribedGroup, version: i16, operations: Option<i32>) -> WireGroup {
     let member = |member: &coordinator::DescribedMember| {
         DescribedGroupMember::default()
             .with_member_id(wire(&member.member_id))
@@ -44,7 +46,7 @@ fn answer(group: &DescribedGroup, version: i16, operations: Option<i32>) -> Wire
             .with_member_metadata(member.metadata.clone())
             .with_member_assignment(member.assignment.clone())
     };
-    let mut answer = WireGroup::default()
+    let mut response = WireGroup::default()
         .with_group_id(group_id(&group.group_id))
         .with_group_state(wire(group.state.name()))
         .with_protocol_type(wire(&group.protocol_type))
@@ -53,17 +55,17 @@ fn answer(group: &DescribedGroup, version: i16, operations: Option<i32>) -> Wire
     match group.error {
         Some(GroupError::GroupIdNotFound) if version < UNKNOWN_IS_ERROR_FROM => {}
         Some(error) => {
-            answer.error_code = code_of(Some(error));
+            response.error_code = code_of(Some(error));
             if error == GroupError::GroupIdNotFound {
                 let message = format!("Group {} not found.", group.group_id);
-                answer.error_message = Some(wire(&message));
+                response.error_message = Some(wire(&message));
             }
-            return answer;
+            return response;
         }
         None => {}
     }
     if let Some(operations) = operations {
-        answer.authorized_operations = operations;
+        response.authorized_operations = operations;
     }
-    answer
+    response
 }

@@ -11,7 +11,7 @@ use protocol::messages::find_coordinator_response::Coordinator;
 use protocol::messages::{BrokerId, FindCoordinatorRequest, FindCoordinatorResponse};
 
 use super::convert::wire;
-use crate::handlers::Call;
+use crate::handlers::RequestContext;
 use crate::ids::NodeId;
 
 const KEY_TYPE_GROUP: i8 = 0;
@@ -22,20 +22,23 @@ const BATCHED_FROM: i16 = 4;
 type Found = Result<(NodeId, String, u16), (ErrorCode, &'static str)>;
 
 /// Handles a FindCoordinator request.
-pub async fn handle(call: Call, request: FindCoordinatorRequest) -> FindCoordinatorResponse {
+pub async fn handle(
+    ctx: RequestContext,
+    request: FindCoordinatorRequest,
+) -> FindCoordinatorResponse {
     if request.key_type == KEY_TYPE_GROUP
-        && let Err(error) = call.shard.ensure_offsets_topic().await
+        && let Err(error) = ctx.shard.ensure_offsets_topic().await
     {
         tracing::warn!(%error, "failed to create the offsets topic");
     }
-    call.shard.leaders_beyond_doubt().await;
-    if call.version() >= BATCHED_FROM {
-        let find = |key: &protocol::StrBytes| coordinator(key, find(&call, request.key_type, key));
+    ctx.shard.wait_leaders_confirmed().await;
+    if ctx.version() >= BATCHED_FROM {
+        let find = |key: &protocol::StrBytes| coordinator(key, find(&ctx, request.key_type, key));
         let coordinators = request.coordinator_keys.iter().map(find).collect();
         return FindCoordinatorResponse::default().with_coordinators(coordinators);
     }
     let response = FindCoordinatorResponse::default();
-    match find(&call, request.key_type, &request.key) {
+    match find(&ctx, request.key_type, &request.key) {
         Ok((node, host, port)) => response
             .with_error_message(Some(wire("NONE")))
             .with_node_id(BrokerId(node.0))
@@ -50,14 +53,14 @@ pub async fn handle(call: Call, request: FindCoordinatorRequest) -> FindCoordina
 }
 
 fn coordinator(key: &str, found: Found) -> Coordinator {
-    let answer = Coordinator::default().with_key(wire(key));
+    let entry = Coordinator::default().with_key(wire(key));
     match found {
-        Ok((node, host, port)) => answer
+        Ok((node, host, port)) => entry
             .with_error_message(Some(wire("")))
             .with_node_id(BrokerId(node.0))
             .with_host(wire(&host))
             .with_port(i32::from(port)),
-        Err((code, message)) => answer
+        Err((code, message)) => entry
             .with_error_code(code.code())
             .with_error_message(Some(wire(message)))
             .with_node_id(BrokerId(-1))
@@ -65,16 +68,16 @@ fn coordinator(key: &str, found: Found) -> Coordinator {
     }
 }
 
-fn find(call: &Call, key_type: i8, key: &str) -> Found {
+fn find(ctx: &RequestContext, key_type: i8, key: &str) -> Found {
     if key_type != KEY_TYPE_GROUP {
         return Err((ErrorCode::InvalidRequest, "only group coordinators are supported"));
     }
     let unavailable = (ErrorCode::CoordinatorNotAvailable, "the coordinator is not available");
-    let image = call.shard.image();
-    let leader = call.shard.coordinator_leader(key).ok_or(unavailable)?;
+    let image = ctx.shard.image();
+    let leader = ctx.shard.coordinator_leader(key).ok_or(unavailable)?;
     let node = image.nodes.get(&leader).filter(|node| !node.fenced).ok_or(unavailable)?;
     let endpoints: Arc<_> = node.endpoints.clone();
-    let endpoint = endpoints.iter().find(|(name, ..)| **name == *call.connection.listener);
+    let endpoint = endpoints.iter().find(|(name, ..)| **name == *ctx.connection.listener);
     let (_, _, host, port) = endpoint.ok_or(unavailable)?;
     Ok((leader, host.clone(), *port))
 }

@@ -4,10 +4,10 @@ use coordinator::{Protocol, Request, Response};
 use protocol::messages::join_group_response::JoinGroupResponseMember;
 use protocol::messages::{JoinGroupRequest, JoinGroupResponse};
 use protocol::{StrBytes, Uuid};
-use server::Charge;
+use server::MemoryPermit;
 
-use super::convert::{code_of, nullable_text, nullable_wire, text, wire, wrong_kind};
-use crate::handlers::Call;
+use super::convert::{code_of, nullable_text, nullable_wire, text, unexpected_response, wire};
+use crate::handlers::RequestContext;
 
 /// First version in which a dynamic member must rejoin with its assigned id (KIP-394).
 const KNOWN_MEMBER_ID_FROM: i16 = 4;
@@ -17,15 +17,19 @@ const NULLABLE_PROTOCOL_FROM: i16 = 7;
 const SKIP_ASSIGNMENT_FROM: i16 = 9;
 
 /// Handles a JoinGroup request, which may take as long as a rebalance.
-pub async fn handle(call: Call, request: JoinGroupRequest, held: Charge) -> JoinGroupResponse {
-    let version = call.version();
-    let question = question(&call, request);
-    let (group_id, member_id) = (question.group_id.clone(), question.member_id.clone());
-    let asked =
-        call.shard.ask_coordinator_late(&group_id, Request::JoinGroup(question), held).await;
-    let joined = match asked {
+pub async fn handle(
+    ctx: RequestContext,
+    request: JoinGroupRequest,
+    held: MemoryPermit,
+) -> JoinGroupResponse {
+    let version = ctx.version();
+    let query = query(&ctx, request);
+    let (group_id, member_id) = (query.group_id.clone(), query.member_id.clone());
+    let outcome =
+        ctx.shard.call_coordinator_deferred(&group_id, Request::JoinGroup(query), held).await;
+    let joined = match outcome {
         Ok(Response::JoinGroup(joined)) => joined,
-        Ok(other) => wrong_kind(&other),
+        Ok(other) => unexpected_response(&other),
         Err(error) => coordinator::JoinGroupResponse::failed(member_id, error),
     };
     let protocol_name = match nullable_wire(&joined.protocol_name) {
@@ -51,8 +55,8 @@ pub async fn handle(call: Call, request: JoinGroupRequest, held: Charge) -> Join
 
 /// Consumes the request. Only the protocol metadata still references the request's buffer, until
 /// the coordinator copies it.
-fn question(call: &Call, request: JoinGroupRequest) -> coordinator::JoinGroupRequest {
-    let version = call.version();
+fn query(ctx: &RequestContext, request: JoinGroupRequest) -> coordinator::JoinGroupRequest {
+    let version = ctx.version();
     let uuid = Uuid::from_bytes(runtime::random::uuid_bytes());
     let protocol = |p: protocol::messages::join_group_request::JoinGroupRequestProtocol| Protocol {
         name: text(&p.name),
@@ -62,8 +66,8 @@ fn question(call: &Call, request: JoinGroupRequest) -> coordinator::JoinGroupReq
         group_id: text(&request.group_id),
         member_id: text(&request.member_id),
         instance_id: nullable_text(&request.group_instance_id),
-        client_id: text(call.header.client_id.as_deref().unwrap_or_default()),
-        client_host: text(&format!("/{}", call.connection.peer.ip())),
+        client_id: text(ctx.header.client_id.as_deref().unwrap_or_default()),
+        client_host: text(&format!("/{}", ctx.connection.peer.ip())),
         session_timeout_ms: request.session_timeout_ms,
         rebalance_timeout_ms: match version {
             0 => request.session_timeout_ms,

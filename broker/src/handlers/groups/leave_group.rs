@@ -4,15 +4,15 @@ use coordinator::{MemberIdentity, Request, Response};
 use protocol::messages::leave_group_response::MemberResponse;
 use protocol::messages::{LeaveGroupRequest, LeaveGroupResponse};
 
-use super::convert::{code_of, nullable_text, nullable_wire, text, wire, wrong_kind};
-use crate::handlers::Call;
+use super::convert::{code_of, nullable_text, nullable_wire, text, unexpected_response, wire};
+use crate::handlers::RequestContext;
 
 /// First version that names several members.
 const BATCHED_FROM: i16 = 3;
 
 /// Handles a LeaveGroup request.
-pub async fn handle(call: Call, request: LeaveGroupRequest) -> LeaveGroupResponse {
-    let is_batched = call.version() >= BATCHED_FROM;
+pub async fn handle(ctx: RequestContext, request: LeaveGroupRequest) -> LeaveGroupResponse {
+    let is_batched = ctx.version() >= BATCHED_FROM;
     let members = match is_batched {
         true => request
             .members
@@ -24,11 +24,11 @@ pub async fn handle(call: Call, request: LeaveGroupRequest) -> LeaveGroupRespons
             .collect(),
         false => vec![MemberIdentity { member_id: text(&request.member_id), instance_id: None }],
     };
-    let question = coordinator::LeaveGroupRequest { group_id: text(&request.group_id), members };
-    let asked = call.shard.ask_coordinator(&request.group_id, Request::LeaveGroup(question)).await;
-    let left = match asked {
+    let query = coordinator::LeaveGroupRequest { group_id: text(&request.group_id), members };
+    let outcome = ctx.shard.call_coordinator(&request.group_id, Request::LeaveGroup(query)).await;
+    let left = match outcome {
         Ok(Response::LeaveGroup(left)) => left,
-        Ok(other) => wrong_kind(&other),
+        Ok(other) => unexpected_response(&other),
         Err(error) => coordinator::LeaveGroupResponse { error: Some(error), ..Default::default() },
     };
     if !is_batched {

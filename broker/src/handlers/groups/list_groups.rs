@@ -5,32 +5,32 @@ use futures_util::future::join_all;
 use protocol::messages::list_groups_response::ListedGroup;
 use protocol::messages::{ListGroupsRequest, ListGroupsResponse};
 
-use super::convert::{code_of, group_id, text, wire, wrong_kind};
-use crate::handlers::Call;
+use super::convert::{code_of, group_id, text, unexpected_response, wire};
+use crate::handlers::RequestContext;
 
 /// The only supported group type.
 const CLASSIC: &str = "classic";
 
 /// Handles a ListGroups request.
-pub async fn handle(call: Call, request: ListGroupsRequest) -> ListGroupsResponse {
+pub async fn handle(ctx: RequestContext, request: ListGroupsRequest) -> ListGroupsResponse {
     let types = &request.types_filter;
     if !types.is_empty() && !types.iter().any(|name| name.trim().eq_ignore_ascii_case(CLASSIC)) {
         return ListGroupsResponse::default();
     }
     let states = request.states_filter.iter().map(|state| text(state)).collect();
-    let question = Request::ListGroups(coordinator::ListGroupsRequest { states });
-    let asks = call.shard.shards().map(|to| {
-        let question = question.clone();
+    let query = Request::ListGroups(coordinator::ListGroupsRequest { states });
+    let asks = ctx.shard.shards().map(|to| {
+        let query = query.clone();
         let ask = move |there: std::rc::Rc<crate::shard::Shard>| async move {
-            there.ask_seats_here(question).await
+            there.call_local_coordinators(query).await
         };
-        call.shard.on(to, ask)
+        ctx.shard.on(to, ask)
     });
     let mut groups = Vec::new();
-    for answer in join_all(asks).await.into_iter().flatten() {
-        let listed = match answer {
+    for reply in join_all(asks).await.into_iter().flatten() {
+        let listed = match reply {
             Ok(Response::ListGroups(listed)) => listed,
-            Ok(other) => wrong_kind(&other),
+            Ok(other) => unexpected_response(&other),
             Err(GroupError::NotCoordinator) => continue,
             Err(error) => {
                 return ListGroupsResponse::default().with_error_code(code_of(Some(error)));

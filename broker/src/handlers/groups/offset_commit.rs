@@ -17,53 +17,53 @@ use protocol::messages::offset_commit_response::{
 use protocol::messages::{OffsetCommitRequest, OffsetCommitResponse, TopicName};
 use protocol::{ErrorCode, Uuid};
 
-use super::convert::{nullable_text, text, topic_name, wrong_kind};
+use super::convert::{nullable_text, text, topic_name, unexpected_response};
 use crate::error_codes::KafkaCode;
-use crate::handlers::Call;
+use crate::handlers::RequestContext;
 use crate::ids::TopicId;
 use crate::metadata::Image;
 
 /// First version in which topics are named by id.
 const TOPIC_IDS_FROM: i16 = 10;
 /// First version that reports a missing group as GROUP_ID_NOT_FOUND.
-const NAMES_MISSING_GROUP_FROM: i16 = 9;
+const GROUP_ID_NOT_FOUND_FROM: i16 = 9;
 /// Versions that can carry a retention time; -1 means the broker's default.
 const RETENTION_VERSIONS: std::ops::RangeInclusive<i16> = 2..=4;
 
 /// Handles an OffsetCommit request.
-pub async fn handle(call: Call, request: OffsetCommitRequest) -> OffsetCommitResponse {
-    let version = call.version();
-    let image = call.shard.image();
+pub async fn handle(ctx: RequestContext, request: OffsetCommitRequest) -> OffsetCommitResponse {
+    let version = ctx.version();
+    let image = ctx.shard.image();
     let by_id = version >= TOPIC_IDS_FROM;
-    let mut refused = Merged::new(by_id);
-    let questions: Vec<_> = request
+    let mut rejected = Merged::new(by_id);
+    let queries: Vec<_> = request
         .topics
         .iter()
-        .filter_map(|topic| question(&image, topic, by_id, &mut refused))
+        .filter_map(|topic| query(&image, topic, by_id, &mut rejected))
         .collect();
-    if questions.is_empty() {
-        return OffsetCommitResponse::default().with_topics(refused.topics);
+    if queries.is_empty() {
+        return OffsetCommitResponse::default().with_topics(rejected.topics);
     }
-    let mut answered: Vec<_> = questions.iter().map(to_answer).collect();
+    let mut accepted: Vec<_> = queries.iter().map(to_response).collect();
     let retention_ms = request.retention_time_ms;
-    let question = coordinator::OffsetCommitRequest {
+    let query = coordinator::OffsetCommitRequest {
         group_id: text(&request.group_id),
         generation: request.generation_id_or_member_epoch,
         member_id: text(&request.member_id),
         instance_id: nullable_text(&request.group_instance_id),
         retention_time_ms: Some(retention_ms)
             .filter(|ms| RETENTION_VERSIONS.contains(&version) && *ms != -1),
-        names_missing_group: version >= NAMES_MISSING_GROUP_FROM,
-        topics: questions,
+        supports_group_id_not_found: version >= GROUP_ID_NOT_FOUND_FROM,
+        topics: queries,
     };
-    let asked =
-        call.shard.ask_coordinator(&request.group_id, Request::OffsetCommit(question)).await;
-    let results: Result<Vec<TopicResult>, ErrorCode> = match asked {
+    let submitted =
+        ctx.shard.call_coordinator(&request.group_id, Request::OffsetCommit(query)).await;
+    let results: Result<Vec<TopicResult>, ErrorCode> = match submitted {
         Ok(Response::OffsetCommit(results)) => Ok(results),
-        Ok(other) => wrong_kind(&other),
+        Ok(other) => unexpected_response(&other),
         Err(error) => Err(error.code()),
     };
-    for (t, topic) in answered.iter_mut().enumerate() {
+    for (t, topic) in accepted.iter_mut().enumerate() {
         for (p, partition) in topic.partitions.iter_mut().enumerate() {
             let code = match &results {
                 Ok(results) => results[t].partitions[p].1.map_or(ErrorCode::None, |e| e.code()),
@@ -72,15 +72,15 @@ pub async fn handle(call: Call, request: OffsetCommitRequest) -> OffsetCommitRes
             partition.error_code = code.code();
         }
     }
-    OffsetCommitResponse::default().with_topics(refused.with(answered))
+    OffsetCommitResponse::default().with_topics(rejected.with(accepted))
 }
 
 /// Builds the coordinator request for a topic's existing partitions and rejects the others.
-fn question(
+fn query(
     image: &Image,
     topic: &OffsetCommitRequestTopic,
     by_id: bool,
-    refused: &mut Merged,
+    rejected: &mut Merged,
 ) -> Option<coordinator::OffsetCommitTopic> {
     let known = match by_id {
         true => image.topic_by_id(TopicId(*topic.topic_id.as_bytes())),
@@ -92,7 +92,7 @@ fn question(
     };
     let Some(known) = known else {
         let partitions = topic.partitions.iter().map(|p| partition(p.partition_index, error));
-        refused.add(at(&topic.name, topic.topic_id, partitions.collect()));
+        rejected.add(at(&topic.name, topic.topic_id, partitions.collect()));
         return None;
     };
     let exists = |index: i32| usize::try_from(index).is_ok_and(|i| i < known.partitions.len());
@@ -100,15 +100,15 @@ fn question(
         topic.partitions.iter().partition(|p| exists(p.partition_index));
     if !bad.is_empty() {
         let partitions = bad.into_iter().map(|p| partition(p.partition_index, error));
-        refused.add(at(&topic.name, topic.topic_id, partitions.collect()));
+        rejected.add(at(&topic.name, topic.topic_id, partitions.collect()));
     }
-    let asked = |p: &OffsetCommitRequestPartition| coordinator::OffsetCommitPartition {
+    let submitted = |p: &OffsetCommitRequestPartition| coordinator::OffsetCommitPartition {
         partition: p.partition_index,
         offset: p.committed_offset,
         leader_epoch: p.committed_leader_epoch,
         metadata: nullable_text(&p.committed_metadata),
     };
-    let partitions: Vec<_> = good.into_iter().map(asked).collect();
+    let partitions: Vec<_> = good.into_iter().map(submitted).collect();
     (!partitions.is_empty()).then(|| coordinator::OffsetCommitTopic {
         name: known.name.clone(),
         topic_id: known.id.0,
@@ -133,10 +133,10 @@ fn at(
         .with_partitions(partitions)
 }
 
-fn to_answer(question: &coordinator::OffsetCommitTopic) -> OffsetCommitResponseTopic {
-    let partitions = question.partitions.iter().map(|p| partition(p.partition, ErrorCode::None));
-    let id = Uuid::from_bytes(question.topic_id);
-    at(&topic_name(&question.name), id, partitions.collect())
+fn to_response(query: &coordinator::OffsetCommitTopic) -> OffsetCommitResponseTopic {
+    let partitions = query.partitions.iter().map(|p| partition(p.partition, ErrorCode::None));
+    let id = Uuid::from_bytes(query.topic_id);
+    at(&topic_name(&query.name), id, partitions.collect())
 }
 
 /// Response topics with duplicates merged (Kafka's `OffsetCommitResponse.Builder`).
@@ -166,11 +166,11 @@ impl Merged {
 
     /// Adds the coordinator's results. They keep the request's layout unless something was
     /// rejected.
-    fn with(mut self, answered: Vec<OffsetCommitResponseTopic>) -> Vec<OffsetCommitResponseTopic> {
+    fn with(mut self, accepted: Vec<OffsetCommitResponseTopic>) -> Vec<OffsetCommitResponseTopic> {
         if self.topics.is_empty() {
-            return answered;
+            return accepted;
         }
-        for topic in answered {
+        for topic in accepted {
             self.add(topic);
         }
         self.topics

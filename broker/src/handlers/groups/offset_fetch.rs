@@ -14,9 +14,9 @@ use protocol::messages::offset_fetch_response::{
 use protocol::messages::{OffsetFetchRequest, OffsetFetchResponse};
 use protocol::{ErrorCode, StrBytes, Uuid};
 
-use super::convert::{ask_each, text, topic_name, wire, wrong_kind};
+use super::convert::{query_each, text, topic_name, unexpected_response, wire};
 use crate::error_codes::KafkaCode;
-use crate::handlers::Call;
+use crate::handlers::RequestContext;
 use crate::ids::TopicId;
 use crate::metadata::Image;
 
@@ -28,12 +28,12 @@ const TOPIC_IDS_FROM: i16 = 10;
 const GROUP_ERROR_FROM: i16 = 2;
 
 /// Handles an OffsetFetch request.
-pub async fn handle(call: Call, request: OffsetFetchRequest) -> OffsetFetchResponse {
-    if call.version() >= BATCHED_FROM {
+pub async fn handle(ctx: RequestContext, request: OffsetFetchRequest) -> OffsetFetchResponse {
+    if ctx.version() >= BATCHED_FROM {
         let mut seen = BTreeSet::new();
         let mut groups = request.groups;
         groups.retain(|group| seen.insert(group.group_id.clone()));
-        let groups = ask_each(groups, |group| fetch_group(&call, group)).await;
+        let groups = query_each(groups, |group| fetch_group(&ctx, group)).await;
         return OffsetFetchResponse::default().with_groups(groups);
     }
     let topics = request.topics.map(|topics| {
@@ -44,18 +44,18 @@ pub async fn handle(call: Call, request: OffsetFetchRequest) -> OffsetFetchRespo
         };
         topics.into_iter().map(same).collect::<Vec<_>>()
     });
-    let asked = topics.clone();
+    let requested = topics.clone();
     let group =
         OffsetFetchRequestGroup::default().with_group_id(request.group_id).with_topics(topics);
-    let fetched = fetch_group(&call, group).await;
-    as_single(call.version(), fetched, asked)
+    let fetched = fetch_group(&ctx, group).await;
+    as_single(ctx.version(), fetched, requested)
 }
 
 /// Converts a per-group result into the single-group response of older versions.
 fn as_single(
     version: i16,
     fetched: OffsetFetchResponseGroup,
-    asked: Option<Vec<OffsetFetchRequestTopics>>,
+    requested: Option<Vec<OffsetFetchRequestTopics>>,
 ) -> OffsetFetchResponse {
     if fetched.error_code != 0 && version < GROUP_ERROR_FROM {
         let partition = |index: &i32| {
@@ -70,7 +70,7 @@ fn as_single(
                 .with_name(topic.name.clone())
                 .with_partitions(topic.partition_indexes.iter().map(partition).collect())
         };
-        let topics = asked.iter().flatten().map(topic).collect();
+        let topics = requested.iter().flatten().map(topic).collect();
         return OffsetFetchResponse::default().with_topics(topics);
     }
     let partition = |p: OffsetFetchResponsePartitions| {
@@ -91,37 +91,42 @@ fn as_single(
         .with_topics(fetched.topics.into_iter().map(topic).collect())
 }
 
-async fn fetch_group(call: &Call, group: OffsetFetchRequestGroup) -> OffsetFetchResponseGroup {
-    let by_id = call.version() >= TOPIC_IDS_FROM;
-    let image = call.shard.image();
-    let asked = group.topics.map(|topics| {
+async fn fetch_group(
+    ctx: &RequestContext,
+    group: OffsetFetchRequestGroup,
+) -> OffsetFetchResponseGroup {
+    let by_id = ctx.version() >= TOPIC_IDS_FROM;
+    let image = ctx.shard.image();
+    let requested = group.topics.map(|topics| {
         let resolve = |topic| resolve(&image, topic, by_id);
         topics.into_iter().map(resolve).collect::<Vec<_>>()
     });
-    let known = asked.as_ref().map(|topics| topics.iter().filter_map(Asked::question).collect());
-    let question =
-        coordinator::OffsetFetchRequest { group_id: text(&group.group_id), topics: known };
-    let answer = OffsetFetchResponseGroup::default().with_group_id(group.group_id.clone());
+    let known =
+        requested.as_ref().map(|topics| topics.iter().filter_map(RequestedTopic::query).collect());
+    let query = coordinator::OffsetFetchRequest { group_id: text(&group.group_id), topics: known };
+    let response = OffsetFetchResponseGroup::default().with_group_id(group.group_id.clone());
     let fetched =
-        match call.shard.ask_coordinator(&group.group_id, Request::OffsetFetch(question)).await {
+        match ctx.shard.call_coordinator(&group.group_id, Request::OffsetFetch(query)).await {
             Ok(Response::OffsetFetch(fetched)) => fetched,
-            Ok(other) => wrong_kind(&other),
-            Err(error) => return answer.with_error_code(as_told(error).code().code()),
+            Ok(other) => unexpected_response(&other),
+            Err(error) => return response.with_error_code(client_error(error).code().code()),
         };
     if let Some(error) = fetched.error {
-        return answer.with_error_code(as_told(error).code().code());
+        return response.with_error_code(client_error(error).code().code());
     }
     let mut fetched = fetched.topics.into_iter();
-    let topics = match asked {
-        Some(asked) => asked.into_iter().map(|topic| topic.answer(&mut fetched)).collect(),
-        None => fetched.filter_map(|topic| answer_of_all(&image, topic, by_id)).collect(),
+    let topics = match requested {
+        Some(requested) => {
+            requested.into_iter().map(|topic| topic.response(&mut fetched)).collect()
+        }
+        None => fetched.filter_map(|topic| listed_topic(&image, topic, by_id)).collect(),
     };
-    answer.with_topics(topics)
+    response.with_topics(topics)
 }
 
 /// Java consumers up to 3.8 treat COORDINATOR_NOT_AVAILABLE as fatal here, so Kafka sends
 /// NOT_COORDINATOR instead.
-fn as_told(error: GroupError) -> GroupError {
+fn client_error(error: GroupError) -> GroupError {
     match error {
         GroupError::CoordinatorNotAvailable => GroupError::NotCoordinator,
         other => other,
@@ -129,14 +134,14 @@ fn as_told(error: GroupError) -> GroupError {
 }
 
 /// A requested topic.
-struct Asked {
+struct RequestedTopic {
     topic: OffsetFetchRequestTopics,
     /// The topic's name and id; `None` for an unknown id.
     known: Option<(Arc<str>, [u8; 16])>,
 }
 
 /// An unknown topic name simply has no committed offsets; an unknown topic id is an error.
-fn resolve(image: &Image, topic: OffsetFetchRequestTopics, by_id: bool) -> Asked {
+fn resolve(image: &Image, topic: OffsetFetchRequestTopics, by_id: bool) -> RequestedTopic {
     let known = if by_id {
         let id = TopicId(*topic.topic_id.as_bytes());
         image.topic_by_id(id).map(|known| (known.name.clone(), known.id.0))
@@ -144,63 +149,63 @@ fn resolve(image: &Image, topic: OffsetFetchRequestTopics, by_id: bool) -> Asked
         let id = image.topic(&topic.name).map_or(TopicId::ZERO, |known| known.id);
         Some((text(&topic.name), id.0))
     };
-    Asked { topic, known }
+    RequestedTopic { topic, known }
 }
 
-impl Asked {
-    fn question(&self) -> Option<OffsetFetchTopic> {
+impl RequestedTopic {
+    fn query(&self) -> Option<OffsetFetchTopic> {
         let (name, topic_id) = self.known.clone()?;
         Some(OffsetFetchTopic { name, topic_id, partitions: self.topic.partition_indexes.clone() })
     }
 
     /// Consumes the next item of `fetched` if this topic was sent to the coordinator.
-    fn answer(
+    fn response(
         self,
         fetched: &mut impl Iterator<Item = coordinator::FetchedTopic>,
     ) -> OffsetFetchResponseTopics {
-        let answer = OffsetFetchResponseTopics::default()
+        let response = OffsetFetchResponseTopics::default()
             .with_name(self.topic.name)
             .with_topic_id(self.topic.topic_id);
         let partitions = match self.known.and_then(|_| fetched.next()) {
-            Some(fetched) => fetched.partitions.iter().map(answer_partition).collect(),
+            Some(fetched) => fetched.partitions.iter().map(partition_response).collect(),
             None => {
                 let unknown = |index: &i32| {
-                    answer_partition(&(*index, None))
+                    partition_response(&(*index, None))
                         .with_error_code(ErrorCode::UnknownTopicId.code())
                 };
                 self.topic.partition_indexes.iter().map(unknown).collect()
             }
         };
-        answer.with_partitions(partitions)
+        response.with_partitions(partitions)
     }
 }
 
 /// One topic of a response for all topics. With topic ids, deleted topics have no id and are
 /// omitted.
-fn answer_of_all(
+fn listed_topic(
     image: &Image,
     topic: coordinator::FetchedTopic,
     by_id: bool,
 ) -> Option<OffsetFetchResponseTopics> {
-    let answer = OffsetFetchResponseTopics::default()
-        .with_partitions(topic.partitions.iter().map(answer_partition).collect());
+    let response = OffsetFetchResponseTopics::default()
+        .with_partitions(topic.partitions.iter().map(partition_response).collect());
     if by_id {
         let known = image.topic(&topic.name)?;
-        return Some(answer.with_topic_id(Uuid::from_bytes(known.id.0)));
+        return Some(response.with_topic_id(Uuid::from_bytes(known.id.0)));
     }
-    Some(answer.with_name(topic_name(&topic.name)))
+    Some(response.with_name(topic_name(&topic.name)))
 }
 
-fn answer_partition(
+fn partition_response(
     (index, offset): &(i32, Option<CommittedOffset>),
 ) -> OffsetFetchResponsePartitions {
-    let answer = OffsetFetchResponsePartitions::default().with_partition_index(*index);
+    let response = OffsetFetchResponsePartitions::default().with_partition_index(*index);
     match offset {
-        Some(offset) => answer
+        Some(offset) => response
             .with_committed_offset(offset.offset)
             .with_committed_leader_epoch(offset.leader_epoch)
             .with_metadata(Some(wire(offset.metadata.as_deref().unwrap_or_default()))),
-        None => answer
+        None => response
             .with_committed_offset(-1)
             .with_committed_leader_epoch(-1)
             .with_metadata(Some(StrBytes::default())),

@@ -2,28 +2,32 @@
 
 use coordinator::{GroupError, Request, Response};
 use protocol::messages::{SyncGroupRequest, SyncGroupResponse};
-use server::Charge;
+use server::MemoryPermit;
 
-use super::convert::{code_of, nullable_text, nullable_wire, text, wrong_kind};
-use crate::handlers::Call;
+use super::convert::{code_of, nullable_text, nullable_wire, text, unexpected_response};
+use crate::handlers::RequestContext;
 
 /// First version in which a client must send its protocol type and name.
 const PROTOCOL_MANDATORY_FROM: i16 = 5;
 
 /// Handles a SyncGroup request. A follower waits for the leader's assignment.
-pub async fn handle(call: Call, request: SyncGroupRequest, held: Charge) -> SyncGroupResponse {
+pub async fn handle(
+    ctx: RequestContext,
+    request: SyncGroupRequest,
+    held: MemoryPermit,
+) -> SyncGroupResponse {
     let names_protocol = request.protocol_type.is_some() && request.protocol_name.is_some();
-    if call.version() >= PROTOCOL_MANDATORY_FROM && !names_protocol {
+    if ctx.version() >= PROTOCOL_MANDATORY_FROM && !names_protocol {
         let code = code_of(Some(GroupError::InconsistentGroupProtocol));
         return SyncGroupResponse::default().with_error_code(code);
     }
-    let question = question(request);
-    let group_id = question.group_id.clone();
-    let asked =
-        call.shard.ask_coordinator_late(&group_id, Request::SyncGroup(question), held).await;
-    let synced = match asked {
+    let query = query(request);
+    let group_id = query.group_id.clone();
+    let outcome =
+        ctx.shard.call_coordinator_deferred(&group_id, Request::SyncGroup(query), held).await;
+    let synced = match outcome {
         Ok(Response::SyncGroup(synced)) => synced,
-        Ok(other) => wrong_kind(&other),
+        Ok(other) => unexpected_response(&other),
         // The Java client throws on this error here, but rejoins on REBALANCE_IN_PROGRESS.
         Err(GroupError::CoordinatorLoadInProgress) => {
             coordinator::SyncGroupResponse::failed(GroupError::RebalanceInProgress)
@@ -39,7 +43,7 @@ pub async fn handle(call: Call, request: SyncGroupRequest, held: Charge) -> Sync
 
 /// Consumes the request. Only the assignments still reference the request's buffer, until the
 /// coordinator takes them.
-fn question(request: SyncGroupRequest) -> coordinator::SyncGroupRequest {
+fn query(request: SyncGroupRequest) -> coordinator::SyncGroupRequest {
     let mut assignments = request.assignments;
     if runtime::mutant::is("two-members-on-one-partition")
         && let Some(first) = assignments.first().map(|a| a.assignment.clone())

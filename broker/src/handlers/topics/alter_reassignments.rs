@@ -16,21 +16,21 @@ use protocol::messages::{
 };
 use protocol::{ErrorCode, StrBytes};
 
-use super::Refusal;
+use super::ApiError;
 use super::assignment::check_replicas;
 use crate::error_codes::KafkaCode;
-use crate::handlers::Call;
+use crate::handlers::RequestContext;
 use crate::ids::{NodeId, PartitionId, RaftGroupId};
 use crate::metadata::{Image, MetadataRecord, Placer};
 use crate::shard::Change;
 
 /// Handles an AlterPartitionReassignments request.
 pub async fn handle(
-    call: Call,
+    ctx: RequestContext,
     request: AlterPartitionReassignmentsRequest,
 ) -> AlterPartitionReassignmentsResponse {
     let alter = move |image: &Image| decide(image, &request);
-    call.shard.change_metadata(alter).await.unwrap_or_else(|error| {
+    ctx.shard.change_metadata(alter).await.unwrap_or_else(|error| {
         let message = StrBytes::from_string(error.to_string());
         AlterPartitionReassignmentsResponse::default()
             .with_error_code(error.code().code())
@@ -61,19 +61,19 @@ pub(super) fn decide(
     let mut responses = Vec::with_capacity(request.topics.len());
     for topic in &request.topics {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
-        for asked in &topic.partitions {
-            let outcome = plan(image, &mut placer, &topic.name, asked, allow);
-            let answer = ReassignablePartitionResponse::default()
-                .with_partition_index(asked.partition_index)
+        for requested in &topic.partitions {
+            let outcome = plan(image, &mut placer, &topic.name, requested, allow);
+            let response = ReassignablePartitionResponse::default()
+                .with_partition_index(requested.partition_index)
                 .with_error_message(None);
             partitions.push(match outcome {
                 Ok((id, plan)) => {
                     plans.insert(id, plan);
-                    answer
+                    response
                 }
-                Err(refusal) => {
-                    answer.with_error_code(refusal.error.code()).with_error_message(words(refusal))
-                }
+                Err(api_error) => response
+                    .with_error_code(api_error.error.code())
+                    .with_error_message(error_message(api_error)),
             });
         }
         let response = ReassignableTopicResponse::default().with_name(topic.name.clone());
@@ -81,7 +81,7 @@ pub(super) fn decide(
     }
     // `QuorumController` returns a default response to an empty request, without echoing
     // `allow_replication_factor_change`.
-    let answer = match request.topics.is_empty() {
+    let response = match request.topics.is_empty() {
         true => AlterPartitionReassignmentsResponse::default()
             .with_error_message(Some(StrBytes::from_static_str(""))),
         false => AlterPartitionReassignmentsResponse::default()
@@ -89,13 +89,13 @@ pub(super) fn decide(
             .with_error_message(None)
             .with_responses(responses),
     };
-    Change { records: records(image, &mut placer, &plans), answer }
+    Change { records: records(image, &mut placer, &plans), response }
 }
 
 /// The error message to send. Kafka sends none with NO_REASSIGNMENT_IN_PROGRESS.
-fn words(refusal: Refusal) -> Option<StrBytes> {
-    let has_none = refusal.error == ErrorCode::NoReassignmentInProgress;
-    refusal.wire_message().filter(|_| !has_none)
+fn error_message(api_error: ApiError) -> Option<StrBytes> {
+    let has_none = api_error.error == ErrorCode::NoReassignmentInProgress;
+    api_error.wire_message().filter(|_| !has_none)
 }
 
 fn records(
@@ -114,12 +114,12 @@ fn records(
         _ => true,
     });
     for (&PartitionId { topic, index }, plan) in plans {
-        let moves = image.move_of(PartitionId { topic, index }).is_some();
-        if moves && *plan != Plan::Keep {
-            records.push(MetadataRecord::CancelMove { topic, index });
+        let reassignments = image.reassignment_of(PartitionId { topic, index }).is_some();
+        if reassignments && *plan != Plan::Keep {
+            records.push(MetadataRecord::CancelReassignment { topic, index });
         }
         if let Plan::To(to) = *plan {
-            records.push(MetadataRecord::BeginMove { topic, index, to, id: 0 });
+            records.push(MetadataRecord::BeginReassignment { topic, index, to, id: 0 });
         }
     }
     records
@@ -129,24 +129,24 @@ fn plan(
     image: &Image,
     placer: &mut Placer<'_>,
     name: &str,
-    asked: &ReassignablePartition,
+    requested: &ReassignablePartition,
     allow_other_factor: bool,
-) -> Result<(PartitionId, Plan), Refusal> {
-    let unknown = |message| Refusal::new(ErrorCode::UnknownTopicOrPartition, message);
+) -> Result<(PartitionId, Plan), ApiError> {
+    let unknown = |message| ApiError::new(ErrorCode::UnknownTopicOrPartition, message);
     let topic = image.topic(name);
     let topic = topic.ok_or_else(|| {
-        unknown(format!("Unable to find a topic named {}.", super::as_said_back(name)))
+        unknown(format!("Unable to find a topic named {}.", super::echoed_name(name)))
     })?;
-    let index = asked.partition_index;
+    let index = requested.partition_index;
     let id = PartitionId { topic: topic.id, index };
     let from = image
         .group_of(id)
         .ok_or_else(|| unknown(format!("Unable to find partition {name}:{index}.")))?;
-    let Some(list) = &asked.replicas else {
-        let shown = image.reassignment(id).filter(|r| r.is_shown());
+    let Some(list) = &requested.replicas else {
+        let shown = image.reassignment(id).filter(|r| r.is_reported());
         return shown.map(|_| (id, Plan::Cancel)).ok_or_else(|| {
             let message = "No partition reassignment is in progress.";
-            Refusal::new(ErrorCode::NoReassignmentInProgress, message)
+            ApiError::new(ErrorCode::NoReassignmentInProgress, message)
         });
     };
     check_replicas(image, list, None)?;
@@ -157,12 +157,12 @@ fn plan(
     if image.voters(from) == target {
         return Ok((id, Plan::Cancel));
     }
-    if image.move_of(id).is_some_and(|moving| image.voters(moving.to) == target) {
+    if image.reassignment_of(id).is_some_and(|moving| image.voters(moving.to) == target) {
         return Ok((id, Plan::Keep));
     }
-    let to = placer.place_move(from, &target).ok_or_else(|| {
+    let to = placer.place_reassignment(from, &target).ok_or_else(|| {
         let message = format!("No raft group can have the voters {list:?}.");
-        Refusal::new(ErrorCode::InvalidReplicaAssignment, message)
+        ApiError::new(ErrorCode::InvalidReplicaAssignment, message)
     })?;
     Ok((id, Plan::To(to)))
 }
@@ -173,12 +173,12 @@ fn check_factor(
     id: PartitionId,
     from: RaftGroupId,
     list: &[BrokerId],
-) -> Result<(), Refusal> {
-    let group = image.move_of(id).map_or(from, |moving| moving.to);
+) -> Result<(), ApiError> {
+    let group = image.reassignment_of(id).map_or(from, |moving| moving.to);
     let now = image.voters(group).len();
     if now == list.len() {
         return Ok(());
     }
     let message = format!("The replication factor is changed from {now} to {}", list.len());
-    Err(Refusal::new(ErrorCode::InvalidReplicationFactor, message))
+    Err(ApiError::new(ErrorCode::InvalidReplicationFactor, message))
 }

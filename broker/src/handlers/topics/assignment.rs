@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use protocol::ErrorCode;
 use protocol::messages::BrokerId;
 
-use super::Refusal;
+use super::ApiError;
 use crate::ids::NodeId;
 use crate::metadata::{Image, PartitionRecord, Placer};
 
@@ -14,7 +14,7 @@ pub(super) fn place(
     image: &Image,
     placer: &mut Placer<'_>,
     replicas: usize,
-) -> Result<PartitionRecord, Refusal> {
+) -> Result<PartitionRecord, ApiError> {
     placer.place(replicas).ok_or_else(|| {
         let registered = image.brokers().count();
         let reason = match registered < replicas {
@@ -31,7 +31,7 @@ pub(super) fn place(
             "Unable to replicate the partition {replicas} time(s): The target replication factor of \
              {replicas} cannot be reached because only {reason}."
         );
-        Refusal::new(ErrorCode::InvalidReplicationFactor, message)
+        ApiError::new(ErrorCode::InvalidReplicationFactor, message)
     })
 }
 
@@ -39,11 +39,11 @@ pub(super) fn place(
 pub(super) fn place_on(
     placer: &mut Placer<'_>,
     replicas: &[BrokerId],
-) -> Result<PartitionRecord, Refusal> {
+) -> Result<PartitionRecord, ApiError> {
     let nodes: Vec<NodeId> = replicas.iter().map(|id| NodeId(id.0)).collect();
     placer.place_on(&nodes).ok_or_else(|| {
         let message = format!("No raft group has the voters {replicas:?}.");
-        Refusal::new(ErrorCode::InvalidReplicaAssignment, message)
+        ApiError::new(ErrorCode::InvalidReplicaAssignment, message)
     })
 }
 
@@ -53,25 +53,25 @@ pub(super) fn check_replicas(
     image: &Image,
     list: &[BrokerId],
     replicas: Option<usize>,
-) -> Result<(), Refusal> {
-    let refuse = |what: String| {
+) -> Result<(), ApiError> {
+    let reject = |what: String| {
         let message = format!("The manual partition assignment includes {what}");
-        Err(Refusal::new(ErrorCode::InvalidReplicaAssignment, message))
+        Err(ApiError::new(ErrorCode::InvalidReplicaAssignment, message))
     };
     if list.is_empty() {
-        return refuse("an empty replica list.".into());
+        return reject("an empty replica list.".into());
     }
     let mut seen = BTreeSet::new();
     for BrokerId(id) in list {
         if !image.nodes.get(&NodeId(*id)).is_some_and(|node| node.is_broker) {
-            return refuse(format!("broker {id}, but no such broker is registered."));
+            return reject(format!("broker {id}, but no such broker is registered."));
         }
         if !seen.insert(id) {
-            return refuse(format!("the broker {id} more than once."));
+            return reject(format!("the broker {id} more than once."));
         }
     }
     match replicas {
-        Some(others) if others != list.len() => refuse(format!(
+        Some(others) if others != list.len() => reject(format!(
             "a partition with {} replica(s), but this is not consistent with previous partitions, \
              which have {others} replica(s).",
             list.len()

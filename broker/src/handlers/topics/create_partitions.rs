@@ -9,33 +9,36 @@ use protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse};
 
 use super::assignment::{check_replicas, place, place_on};
 use super::name::partitions_max;
-use super::{NEW_PARTITIONS_MAX, Refusal, leader_patience};
+use super::{ApiError, NEW_PARTITIONS_MAX, leader_wait_timeout};
 use crate::error_codes::KafkaCode;
 use crate::groups::OFFSETS_TOPIC;
-use crate::handlers::Call;
+use crate::handlers::RequestContext;
 use crate::metadata::{Image, MetadataRecord, PartitionRecord, Placer, Topic};
 use crate::shard::Change;
 
 /// Handles a CreatePartitions request.
-pub async fn handle(call: Call, request: CreatePartitionsRequest) -> CreatePartitionsResponse {
+pub async fn handle(
+    ctx: RequestContext,
+    request: CreatePartitionsRequest,
+) -> CreatePartitionsResponse {
     let names: Vec<_> = request.topics.iter().map(|t| t.name.clone()).collect();
-    let patience = leader_patience(request.timeout_ms);
+    let timeout = leader_wait_timeout(request.timeout_ms);
     let grow = move |image: &Image| decide(image, &request);
-    let results = match call.shard.change_metadata(grow).await {
+    let results = match ctx.shard.change_metadata(grow).await {
         Ok(results) => {
-            let image = call.shard.image();
+            let image = ctx.shard.image();
             let grown = results.iter().filter(|topic| topic.error_code == 0);
             let grown = grown.filter_map(|topic| image.topic(&topic.name));
             let grown: Vec<_> = grown.map(|topic| topic.id).collect();
-            call.shard.leaders_known(&grown, patience).await;
+            ctx.shard.leaders_known(&grown, timeout).await;
             results
         }
         Err(error) => {
-            let refused = names.into_iter().map(|name| {
-                let refusal = Refusal::new(error.code(), error.to_string());
-                with_outcome(CreatePartitionsTopicResult::default().with_name(name), Err(refusal))
+            let rejected = names.into_iter().map(|name| {
+                let api_error = ApiError::new(error.code(), error.to_string());
+                with_outcome(CreatePartitionsTopicResult::default().with_name(name), Err(api_error))
             });
-            refused.collect()
+            rejected.collect()
         }
     };
     CreatePartitionsResponse::default().with_results(results)
@@ -52,16 +55,16 @@ pub(super) fn decide(
     }
     let mut placer = Placer::new(image);
     let (mut records, mut results, mut room) = (Vec::new(), Vec::new(), NEW_PARTITIONS_MAX);
-    for asked in &request.topics {
-        let plan = match counts.get_mut(&**asked.name) {
-            Some(1) => plan(image, &mut placer, asked, &mut room),
+    for requested in &request.topics {
+        let plan = match counts.get_mut(&**requested.name) {
+            Some(1) => plan(image, &mut placer, requested, &mut room),
             Some(0) | None => continue,
             Some(count) => {
                 *count = 0; // A duplicate topic gets one result.
-                Err(Refusal::new(ErrorCode::InvalidRequest, "Duplicate topic name."))
+                Err(ApiError::new(ErrorCode::InvalidRequest, "Duplicate topic name."))
             }
         };
-        let result = CreatePartitionsTopicResult::default().with_name(asked.name.clone());
+        let result = CreatePartitionsTopicResult::default().with_name(requested.name.clone());
         results.push(with_outcome(
             result,
             plan.map(|(topic, partitions)| {
@@ -75,38 +78,38 @@ pub(super) fn decide(
     if !records.is_empty() {
         records.splice(0..0, placer.take_created());
     }
-    Change { records, answer: results }
+    Change { records, response: results }
 }
 
 fn with_outcome(
     result: CreatePartitionsTopicResult,
-    outcome: Result<(), Refusal>,
+    outcome: Result<(), ApiError>,
 ) -> CreatePartitionsTopicResult {
     match outcome {
         Ok(()) => result.with_error_message(None),
-        Err(refusal) => {
-            result.with_error_code(refusal.error.code()).with_error_message(refusal.wire_message())
-        }
+        Err(api_error) => result
+            .with_error_code(api_error.error.code())
+            .with_error_message(api_error.wire_message()),
     }
 }
 
 fn plan<'a>(
     image: &'a Image,
     placer: &mut Placer<'_>,
-    asked: &CreatePartitionsTopic,
+    requested: &CreatePartitionsTopic,
     room: &mut usize,
-) -> Result<(&'a Topic, Vec<PartitionRecord>), Refusal> {
-    let topic = image.topic(&asked.name).ok_or_else(|| {
-        Refusal::new(
+) -> Result<(&'a Topic, Vec<PartitionRecord>), ApiError> {
+    let topic = image.topic(&requested.name).ok_or_else(|| {
+        ApiError::new(
             ErrorCode::UnknownTopicOrPartition,
             "This server does not host this topic-partition.",
         )
     })?;
-    let added = check_count(topic, asked.count)?;
-    if let Some(lists) = &asked.assignments
+    let added = check_count(topic, requested.count)?;
+    if let Some(lists) = &requested.assignments
         && lists.len() != added
     {
-        return Err(Refusal::new(
+        return Err(ApiError::new(
             ErrorCode::InvalidReplicaAssignment,
             format!(
                 "Attempted to add {added} additional partition(s), but only {} assignment(s) were \
@@ -118,12 +121,12 @@ fn plan<'a>(
     placer.begin_topic(Some(topic));
     let replicas = image.placement(topic, 0).map_or(1, |placement| placement.replicas.len());
     *room = room.checked_sub(added).ok_or_else(|| {
-        Refusal::new(
+        ApiError::new(
             ErrorCode::UnknownServerError,
             "Excessively large number of partitions per request.",
         )
     })?;
-    let partitions: Result<Vec<_>, _> = match &asked.assignments {
+    let partitions: Result<Vec<_>, _> = match &requested.assignments {
         None => (0..added).map(|_| place(image, placer, replicas)).collect(),
         Some(lists) => {
             let place = lists.iter().map(|list| {
@@ -137,7 +140,7 @@ fn plan<'a>(
 }
 
 /// Validates the new partition count and returns the number of partitions to add.
-fn check_count(topic: &Topic, count: i32) -> Result<usize, Refusal> {
+fn check_count(topic: &Topic, count: i32) -> Result<usize, ApiError> {
     let now = topic.partitions.len();
     let message = match usize::try_from(count) {
         Ok(count) if count > now && *topic.name == *OFFSETS_TOPIC => format!(
@@ -157,5 +160,5 @@ fn check_count(topic: &Topic, count: i32) -> Result<usize, Refusal> {
             topic.name
         ),
     };
-    Err(Refusal::new(ErrorCode::InvalidPartitions, message))
+    Err(ApiError::new(ErrorCode::InvalidPartitions, message))
 }

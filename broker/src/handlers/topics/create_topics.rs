@@ -13,9 +13,9 @@ use protocol::{ErrorCode, StrBytes, Uuid};
 
 use super::assignment::{check_replicas, place, place_on};
 use super::name::{check_collision, check_name};
-use super::{NEW_PARTITIONS_MAX, Refusal, leader_patience};
+use super::{ApiError, NEW_PARTITIONS_MAX, leader_wait_timeout};
 use crate::error_codes::KafkaCode;
-use crate::handlers::Call;
+use crate::handlers::RequestContext;
 use crate::handlers::configs::overrides::{check_topic, log_warnings};
 use crate::ids::TopicId;
 use crate::metadata::{Image, MetadataRecord, PartitionRecord, Placer};
@@ -25,24 +25,24 @@ use crate::shard::Change;
 const CLUSTER_METADATA: &str = "__cluster_metadata";
 
 /// Handles a CreateTopics request.
-pub async fn handle(call: Call, request: CreateTopicsRequest) -> CreateTopicsResponse {
-    let node = call.shard.node.clone();
+pub async fn handle(ctx: RequestContext, request: CreateTopicsRequest) -> CreateTopicsResponse {
+    let node = ctx.shard.node.clone();
     let names: Vec<_> = request.topics.iter().map(|t| t.name.clone()).collect();
-    let patience = leader_patience(request.timeout_ms);
+    let timeout = leader_wait_timeout(request.timeout_ms);
     let create = move |image: &Image| decide(image, &node.config, request);
-    let topics = match call.shard.change_metadata(create).await {
+    let topics = match ctx.shard.change_metadata(create).await {
         Ok(topics) => {
             let created = topics.iter().filter(|topic| topic.error_code == 0);
             let created: Vec<_> = created.map(|t| TopicId(t.topic_id.into_bytes())).collect();
-            call.shard.leaders_known(&created, patience).await;
+            ctx.shard.leaders_known(&created, timeout).await;
             topics
         }
         Err(error) => {
-            let refused = names.into_iter().map(|name| {
-                let refusal = Refusal::new(error.code(), error.to_string());
-                refused(CreatableTopicResult::default().with_name(name), refusal)
+            let rejected = names.into_iter().map(|name| {
+                let api_error = ApiError::new(error.code(), error.to_string());
+                rejected(CreatableTopicResult::default().with_name(name), api_error)
             });
-            refused.collect()
+            rejected.collect()
         }
     };
     CreateTopicsResponse::default().with_topics(topics)
@@ -60,35 +60,35 @@ pub(super) fn decide(
         *counts.entry(topic.name.to_string()).or_default() += 1;
     }
     let mut placer = Placer::new(image);
-    let (mut records, mut answer, mut answered) = (Vec::new(), Vec::new(), BTreeSet::new());
+    let (mut records, mut response, mut seen) = (Vec::new(), Vec::new(), BTreeSet::new());
     for topic in &request.topics {
         let result = CreatableTopicResult::default().with_name(topic.name.clone());
         let plan = match counts[&**topic.name] {
-            1 if too_many => Err(Refusal::new(
+            1 if too_many => Err(ApiError::new(
                 ErrorCode::PolicyViolation,
                 "Excessively large number of partitions per request.",
             )),
             1 => plan(image, config, &mut placer, topic),
-            _ => Err(Refusal::new(ErrorCode::InvalidRequest, "Duplicate topic name.")),
+            _ => Err(ApiError::new(ErrorCode::InvalidRequest, "Duplicate topic name.")),
         };
-        if !answered.insert(&**topic.name) {
+        if !seen.insert(&**topic.name) {
             continue;
         }
         match plan {
             Ok(plan) => {
-                answer.push(plan.describe(image, result));
+                response.push(plan.describe(image, result));
                 if !request.validate_only {
                     log_warnings(&topic.name, &plan.overrides.warnings(&TopicOverrides::default()));
                     records.push(plan.into_record(&topic.name));
                 }
             }
-            Err(refusal) => answer.push(refused(result, refusal)),
+            Err(api_error) => response.push(rejected(result, api_error)),
         }
     }
     if !records.is_empty() {
         records.splice(0..0, placer.take_created());
     }
-    Change { records, answer }
+    Change { records, response }
 }
 
 fn new_partitions(config: &NodeConfig, request: &CreateTopicsRequest) -> usize {
@@ -113,23 +113,23 @@ fn plan(
     config: &NodeConfig,
     placer: &mut Placer<'_>,
     topic: &CreatableTopic,
-) -> Result<Plan, Refusal> {
+) -> Result<Plan, ApiError> {
     let name: &str = &topic.name;
     if name == CLUSTER_METADATA {
         let message = format!("Creation of internal topic {name} is prohibited.");
-        return Err(Refusal::new(ErrorCode::InvalidRequest, message));
+        return Err(ApiError::new(ErrorCode::InvalidRequest, message));
     }
     check_name(name)?;
     check_collision(image, name)?;
     if image.topic(name).is_some() {
         let message = format!("Topic '{name}' already exists.");
-        return Err(Refusal::new(ErrorCode::TopicAlreadyExists, message));
+        return Err(ApiError::new(ErrorCode::TopicAlreadyExists, message));
     }
     let pairs = topic.configs.iter();
     let pairs = pairs.map(|c| (&*c.name, c.value.as_deref()));
     let overrides = TopicOverrides::from_request(pairs)
         .and_then(|new| check_topic(image, &TopicOverrides::default(), &new).map(|()| new))
-        .map_err(|e| Refusal::new(ErrorCode::InvalidConfig, e.to_string()))?;
+        .map_err(|e| ApiError::new(ErrorCode::InvalidConfig, e.to_string()))?;
     placer.begin_topic(None);
     let (partitions, replicas) = match topic.assignments.is_empty() {
         true => place_anywhere(image, config, placer, topic)?,
@@ -144,7 +144,7 @@ fn place_anywhere(
     config: &NodeConfig,
     placer: &mut Placer<'_>,
     topic: &CreatableTopic,
-) -> Result<(Vec<PartitionRecord>, usize), Refusal> {
+) -> Result<(Vec<PartitionRecord>, usize), ApiError> {
     let replicas = match topic.replication_factor {
         -1 => config.default_replication_factor,
         given => given,
@@ -155,13 +155,13 @@ fn place_anywhere(
     };
     let replicas = usize::try_from(replicas).ok().filter(|n| *n > 0);
     let replicas = replicas.ok_or_else(|| {
-        Refusal::new(
+        ApiError::new(
             ErrorCode::InvalidReplicationFactor,
             "Replication factor must be larger than 0, or -1 to use the default value.",
         )
     })?;
     if count <= 0 {
-        return Err(Refusal::new(
+        return Err(ApiError::new(
             ErrorCode::InvalidPartitions,
             "Number of partitions was set to an invalid non-positive value.",
         ));
@@ -174,8 +174,8 @@ fn place_as_assigned(
     image: &Image,
     placer: &mut Placer<'_>,
     topic: &CreatableTopic,
-) -> Result<(Vec<PartitionRecord>, usize), Refusal> {
-    let invalid = |message: &str| Err(Refusal::new(ErrorCode::InvalidRequest, message));
+) -> Result<(Vec<PartitionRecord>, usize), ApiError> {
+    let invalid = |message: &str| Err(ApiError::new(ErrorCode::InvalidRequest, message));
     if topic.replication_factor != -1 {
         return invalid(
             "A manual partition assignment was specified, but replication factor was not set to -1.",
@@ -191,7 +191,7 @@ fn place_as_assigned(
     for assignment in &topic.assignments {
         let index = assignment.partition_index;
         if lists.insert(index, &assignment.broker_ids).is_some() {
-            return Err(Refusal::new(
+            return Err(ApiError::new(
                 ErrorCode::InvalidReplicaAssignment,
                 format!("Found multiple manual partition assignments for partition {index}"),
             ));
@@ -200,7 +200,7 @@ fn place_as_assigned(
         replicas.get_or_insert(assignment.broker_ids.len());
     }
     if !lists.keys().copied().eq(0..lists.len() as i32) {
-        return Err(Refusal::new(
+        return Err(ApiError::new(
             ErrorCode::InvalidReplicaAssignment,
             "partitions should be a consecutive 0-based integer sequence",
         ));
@@ -212,10 +212,10 @@ fn place_as_assigned(
 impl Plan {
     fn describe(&self, image: &Image, result: CreatableTopicResult) -> CreatableTopicResult {
         // Millrace's own keys are shown only if set, because clients expect Kafka's list.
-        let is_shown = |entry: &ConfigEntry| {
+        let is_reported = |entry: &ConfigEntry| {
             !entry.name.starts_with("millrace.") || entry.source == ConfigSource::DynamicTopic
         };
-        let configs = self.overrides.describe(image.defaults()).into_iter().filter(is_shown);
+        let configs = self.overrides.describe(image.defaults()).into_iter().filter(is_reported);
         let configs = configs.map(|entry| {
             CreatableTopicConfigs::default()
                 .with_name(StrBytes::from_string(entry.name))
@@ -243,10 +243,10 @@ impl Plan {
     }
 }
 
-fn refused(result: CreatableTopicResult, refusal: Refusal) -> CreatableTopicResult {
+fn rejected(result: CreatableTopicResult, api_error: ApiError) -> CreatableTopicResult {
     result
-        .with_error_code(refusal.error.code())
-        .with_error_message(refusal.wire_message())
+        .with_error_code(api_error.error.code())
+        .with_error_message(api_error.wire_message())
         .with_num_partitions(-1)
         .with_replication_factor(-1)
         .with_configs(Some(Vec::new()))

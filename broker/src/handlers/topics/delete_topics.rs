@@ -7,9 +7,9 @@ use protocol::messages::delete_topics_response::DeletableTopicResult;
 use protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse, TopicName};
 use protocol::{ErrorCode, StrBytes, Uuid};
 
-use super::Refusal;
+use super::ApiError;
 use crate::error_codes::KafkaCode;
-use crate::handlers::Call;
+use crate::handlers::RequestContext;
 use crate::ids::TopicId;
 use crate::metadata::{Image, MetadataRecord, Topic};
 use crate::shard::Change;
@@ -20,9 +20,9 @@ const STATES_FROM: i16 = 6;
 const DISABLED_FROM: i16 = 3;
 
 /// Handles a DeleteTopics request.
-pub async fn handle(call: Call, request: DeleteTopicsRequest) -> DeleteTopicsResponse {
-    let version = call.version();
-    let asked = match version >= STATES_FROM {
+pub async fn handle(ctx: RequestContext, request: DeleteTopicsRequest) -> DeleteTopicsResponse {
+    let version = ctx.version();
+    let requested = match version >= STATES_FROM {
         true => request.topics,
         false => {
             let names = request.topic_names.into_iter();
@@ -30,23 +30,23 @@ pub async fn handle(call: Call, request: DeleteTopicsRequest) -> DeleteTopicsRes
             names.map(state).collect()
         }
     };
-    if !call.shard.node.config.delete_topics {
-        let refusal = match version >= DISABLED_FROM {
+    if !ctx.shard.node.config.delete_topics {
+        let api_error = match version >= DISABLED_FROM {
             true => ErrorCode::TopicDeletionDisabled,
             false => ErrorCode::InvalidRequest,
         };
-        return refuse_all(&asked, &Refusal::new(refusal, "Topic deletion is disabled."));
+        return reject_all(&requested, &ApiError::new(api_error, "Topic deletion is disabled."));
     }
-    let shared = asked.clone();
+    let shared = requested.clone();
     let delete = move |image: &Image| decide(image, &shared);
-    match call.shard.change_metadata(delete).await {
+    match ctx.shard.change_metadata(delete).await {
         Ok(responses) => DeleteTopicsResponse::default().with_responses(responses),
-        Err(error) => refuse_all(&asked, &Refusal::new(error.code(), error.to_string())),
+        Err(error) => reject_all(&requested, &ApiError::new(error.code(), error.to_string())),
     }
 }
 
-fn refuse_all(asked: &[DeleteTopicState], refusal: &Refusal) -> DeleteTopicsResponse {
-    let responses = asked.iter().map(|state| refused(state, refusal.clone()));
+fn reject_all(requested: &[DeleteTopicState], api_error: &ApiError) -> DeleteTopicsResponse {
+    let responses = requested.iter().map(|state| rejected(state, api_error.clone()));
     DeleteTopicsResponse::default().with_responses(responses.collect())
 }
 
@@ -54,16 +54,16 @@ fn refuse_all(asked: &[DeleteTopicState], refusal: &Refusal) -> DeleteTopicsResp
 /// rejected.
 pub(super) fn decide(
     image: &Image,
-    asked: &[DeleteTopicState],
+    requested: &[DeleteTopicState],
 ) -> Change<Vec<DeletableTopicResult>> {
-    let (mut records, mut answer) = (Vec::new(), Vec::new());
+    let (mut records, mut response) = (Vec::new(), Vec::new());
     let mut deleted = BTreeSet::new();
     let mut repeated = BTreeSet::new();
     let mut times: BTreeMap<_, usize> = BTreeMap::new();
-    for state in asked {
+    for state in requested {
         *times.entry(key(state)).or_default() += 1;
     }
-    for state in asked {
+    for state in requested {
         // An entry with both a name and an id, or with neither, gets its own error each time.
         let is_named = state.name.is_some() == state.topic_id.is_nil();
         let is_repeated = is_named && times[&key(state)] > 1;
@@ -76,7 +76,7 @@ pub(super) fn decide(
         };
         let found = found.and_then(|topic| match deleted.insert(topic.id) {
             true => Ok(topic),
-            false => Err(Refusal::new(
+            false => Err(ApiError::new(
                 ErrorCode::InvalidRequest,
                 "The provided topic name maps to an ID that was already supplied.",
             )),
@@ -84,16 +84,16 @@ pub(super) fn decide(
         match found {
             Ok(topic) => {
                 records.push(MetadataRecord::DeleteTopic { topic: topic.id });
-                answer.push(
+                response.push(
                     DeletableTopicResult::default()
                         .with_name(Some(name_of(topic)))
                         .with_topic_id(Uuid::from_bytes(topic.id.0)),
                 );
             }
-            Err(refusal) => answer.push(refused(state, refusal)),
+            Err(api_error) => response.push(rejected(state, api_error)),
         }
     }
-    Change { records, answer }
+    Change { records, response }
 }
 
 fn key(state: &DeleteTopicState) -> (Option<&str>, Uuid) {
@@ -101,21 +101,21 @@ fn key(state: &DeleteTopicState) -> (Option<&str>, Uuid) {
     (name, state.topic_id)
 }
 
-fn duplicate(state: &DeleteTopicState) -> Refusal {
+fn duplicate(state: &DeleteTopicState) -> ApiError {
     let what = match &state.name {
         Some(_) => "Duplicate topic name.",
         None => "Duplicate topic id.",
     };
-    Refusal::new(ErrorCode::InvalidRequest, what)
+    ApiError::new(ErrorCode::InvalidRequest, what)
 }
 
-fn find<'a>(image: &'a Image, state: &DeleteTopicState) -> Result<&'a Topic, Refusal> {
-    let invalid = |message: &str| Err(Refusal::new(ErrorCode::InvalidRequest, message));
+fn find<'a>(image: &'a Image, state: &DeleteTopicState) -> Result<&'a Topic, ApiError> {
+    let invalid = |message: &str| Err(ApiError::new(ErrorCode::InvalidRequest, message));
     match (&state.name, state.topic_id.is_nil()) {
         (Some(_), false) => invalid("You may not specify both topic name and topic id."),
         (None, true) => invalid("Neither topic name nor id were specified."),
         (Some(name), true) => image.topic(name).map(|topic| &**topic).ok_or_else(|| {
-            Refusal::new(
+            ApiError::new(
                 ErrorCode::UnknownTopicOrPartition,
                 "This server does not host this topic-partition.",
             )
@@ -123,7 +123,7 @@ fn find<'a>(image: &'a Image, state: &DeleteTopicState) -> Result<&'a Topic, Ref
         (None, false) => {
             let topic = image.topic_by_id(TopicId(state.topic_id.into_bytes()));
             topic.map(|topic| &**topic).ok_or_else(|| {
-                Refusal::new(ErrorCode::UnknownTopicId, "This server does not host this topic ID.")
+                ApiError::new(ErrorCode::UnknownTopicId, "This server does not host this topic ID.")
             })
         }
     }
@@ -133,10 +133,10 @@ fn name_of(topic: &Topic) -> TopicName {
     TopicName(StrBytes::from_string(topic.name.to_string()))
 }
 
-fn refused(state: &DeleteTopicState, refusal: Refusal) -> DeletableTopicResult {
+fn rejected(state: &DeleteTopicState, api_error: ApiError) -> DeletableTopicResult {
     DeletableTopicResult::default()
         .with_name(state.name.clone())
         .with_topic_id(state.topic_id)
-        .with_error_code(refusal.error.code())
-        .with_error_message(refusal.wire_message())
+        .with_error_code(api_error.error.code())
+        .with_error_message(api_error.wire_message())
 }

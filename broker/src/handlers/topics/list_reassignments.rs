@@ -12,16 +12,16 @@ use protocol::messages::{
     BrokerId, ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse, TopicName,
 };
 
-use crate::handlers::Call;
+use crate::handlers::RequestContext;
 use crate::ids::{NodeId, PartitionId};
 use crate::metadata::{Image, Topic};
 
 /// Handles a ListPartitionReassignments request.
 pub async fn handle(
-    call: Call,
+    ctx: RequestContext,
     request: ListPartitionReassignmentsRequest,
 ) -> ListPartitionReassignmentsResponse {
-    list(&call.shard.image(), &request)
+    list(&ctx.shard.image(), &request)
 }
 
 pub(super) fn list(
@@ -30,17 +30,17 @@ pub(super) fn list(
 ) -> ListPartitionReassignmentsResponse {
     let topics = match &request.topics {
         None => {
-            let mut ids: Vec<_> = image.moves.keys().map(|id| id.topic).collect();
+            let mut ids: Vec<_> = image.reassignments.keys().map(|id| id.topic).collect();
             ids.dedup();
             let topics = ids.into_iter().filter_map(|id| image.topic_by_id(id));
             topics
                 .filter_map(|topic| ongoing(image, topic, 0..topic.partitions.len() as i32))
                 .collect()
         }
-        Some(asked) => {
-            let found = asked.iter().filter_map(|asked| {
-                let topic = image.topic(&asked.name)?;
-                ongoing(image, topic, asked.partition_indexes.iter().copied())
+        Some(requested) => {
+            let found = requested.iter().filter_map(|requested| {
+                let topic = image.topic(&requested.name)?;
+                ongoing(image, topic, requested.partition_indexes.iter().copied())
             });
             found.collect()
         }
@@ -60,7 +60,7 @@ fn ongoing(
     let partitions: Vec<OngoingPartitionReassignment> = indexes
         .filter_map(|index| {
             let id = PartitionId { topic: topic.id, index };
-            let shown = image.reassignment(id).filter(|r| r.is_shown())?;
+            let shown = image.reassignment(id).filter(|r| r.is_reported())?;
             let ongoing = OngoingPartitionReassignment::default()
                 .with_partition_index(index)
                 .with_replicas(ids(shown.replicas))

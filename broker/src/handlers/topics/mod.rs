@@ -5,6 +5,7 @@
 //! Source: Kafka's `ControllerApis` and `ReplicationControlManager`.
 
 pub mod alter_reassignments;
+mod api_error;
 mod assignment;
 mod auto_create;
 pub mod create_partitions;
@@ -15,12 +16,11 @@ pub mod list_reassignments;
 mod name;
 #[cfg(test)]
 mod reassignment_tests;
-mod refusal;
 #[cfg(test)]
 mod tests;
 
 pub use auto_create::auto_create;
-pub use name::{as_said_back, is_valid_name};
+pub use name::{echoed_name, is_valid_name};
 
-use limits::{NEW_PARTITIONS_MAX, leader_patience};
-use refusal::Refusal;
+use api_error::ApiError;
+use limits::{NEW_PARTITIONS_MAX, leader_wait_timeout};

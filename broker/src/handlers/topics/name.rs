@@ -1,6 +1,6 @@
 //! Topic name validation. Source: Kafka's `Topic.validate` and `Topic.hasCollision`.
 
-use super::Refusal;
+use super::ApiError;
 use crate::metadata::{Image, Topic};
 use protocol::ErrorCode;
 
@@ -23,12 +23,12 @@ pub fn is_valid_name(name: &str) -> bool {
 
 /// The name to echo in an error message. An overlong name is replaced, because the message may be
 /// repeated for many partitions.
-pub fn as_said_back(name: &str) -> &str {
+pub fn echoed_name(name: &str) -> &str {
     if name.len() > NAME_LENGTH_MAX { "(name too long)" } else { name }
 }
 
 /// Validates a topic name.
-pub(super) fn check_name(name: &str) -> Result<(), Refusal> {
+pub(super) fn check_name(name: &str) -> Result<(), ApiError> {
     let is_legal = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'.' | b'_' | b'-');
     let problem = if name.is_empty() {
         "it cannot be empty".to_owned()
@@ -44,18 +44,18 @@ pub(super) fn check_name(name: &str) -> Result<(), Refusal> {
         return Ok(());
     };
     let message = format!("Topic name is invalid: {problem}");
-    Err(Refusal::new(ErrorCode::InvalidTopicException, message))
+    Err(ApiError::new(ErrorCode::InvalidTopicException, message))
 }
 
 /// Rejects a name that differs from an existing topic's only in `.` and `_`, because their metric
 /// names would collide.
-pub(super) fn check_collision(image: &Image, name: &str) -> Result<(), Refusal> {
+pub(super) fn check_collision(image: &Image, name: &str) -> Result<(), ApiError> {
     if image.topic(name).is_some() {
         return Ok(());
     }
     match colliding(image, "", name) {
         None => Ok(()),
-        Some(other) => Err(Refusal::new(
+        Some(other) => Err(ApiError::new(
             ErrorCode::InvalidTopicException,
             format!("Topic '{name}' collides with existing topic: {}", other.name),
         )),

@@ -56,11 +56,16 @@ fn apply(image: &mut Image, records: Vec<MetadataRecord>) {
     }
 }
 
-type Asked<'a> = (i32, Option<&'a [i32]>);
+type RequestedPartition<'a> = (i32, Option<&'a [i32]>);
 
 /// Applies the request to the image and returns the error codes of the response.
-fn alter(image: &mut Image, topic: &str, allow: bool, asked: &[Asked<'_>]) -> Vec<ErrorCode> {
-    let partitions = asked.iter().map(|(index, replicas)| {
+fn alter(
+    image: &mut Image,
+    topic: &str,
+    allow: bool,
+    requested: &[RequestedPartition<'_>],
+) -> Vec<ErrorCode> {
+    let partitions = requested.iter().map(|(index, replicas)| {
         let replicas = replicas.map(|ids| ids.iter().copied().map(BrokerId).collect());
         ReassignablePartition::default().with_partition_index(*index).with_replicas(replicas)
     });
@@ -72,23 +77,23 @@ fn alter(image: &mut Image, topic: &str, allow: bool, asked: &[Asked<'_>]) -> Ve
         .with_topics(vec![topic]);
     let change = alter_reassignments::decide(image, &request);
     apply(image, change.records);
-    let answered = change.answer.responses.iter().flat_map(|topic| &topic.partitions);
-    answered.map(|p| ErrorCode::from_code(p.error_code).expect("Kafka's")).collect()
+    let results = change.response.responses.iter().flat_map(|topic| &topic.partitions);
+    results.map(|p| ErrorCode::from_code(p.error_code).expect("Kafka's")).collect()
 }
 
 /// Index, replicas, adding, removing.
 type Listed = (i32, Vec<i32>, Vec<i32>, Vec<i32>);
 
-fn listed(image: &Image, asked: Option<&[i32]>) -> Vec<Listed> {
-    let topics = asked.map(|indexes| {
+fn listed(image: &Image, requested: Option<&[i32]>) -> Vec<Listed> {
+    let topics = requested.map(|indexes| {
         let name = TopicName(StrBytes::from_static_str("t"));
         let topic = ListPartitionReassignmentsTopics::default().with_name(name);
         vec![topic.with_partition_indexes(indexes.to_vec())]
     });
     let request = ListPartitionReassignmentsRequest::default().with_topics(topics);
-    let answer = list_reassignments::list(image, &request);
+    let response = list_reassignments::list(image, &request);
     let ids = |ids: &[BrokerId]| ids.iter().map(|id| id.0).collect();
-    let all = answer.topics.iter().flat_map(|topic| &topic.partitions);
+    let all = response.topics.iter().flat_map(|topic| &topic.partitions);
     all.map(|p| {
         let (adding, removing) = (ids(&p.adding_replicas), ids(&p.removing_replicas));
         (p.partition_index, ids(&p.replicas), adding, removing)
@@ -106,12 +111,12 @@ fn a_reassignment_is_listed_until_it_is_cancelled() {
     assert_eq!(listed(&image, None), [first.clone(), second]);
     assert_eq!(listed(&image, Some(&[0, 1, 9])), [first]);
     let id = PartitionId { topic: TOPIC, index: 0 };
-    let moving = *image.move_of(id).expect("a reassignment");
+    let moving = *image.reassignment_of(id).expect("a reassignment");
     assert!(image.fits(image.group_of(id).expect("placed"), moving.to));
     let codes = alter(&mut image, "t", true, &[(0, None), (1, None), (2, None)]);
     assert_eq!(codes, [Done, NoReassignmentInProgress, Done]);
     assert_eq!(listed(&image, None), []);
-    assert_eq!(image.moves.len(), 0);
+    assert_eq!(image.reassignments.len(), 0);
 }
 
 #[test]
@@ -120,14 +125,14 @@ fn a_new_target_replaces_the_first_and_the_current_replicas_cancel_it() {
     let mut image = image();
     let id = PartitionId { topic: TOPIC, index: 1 };
     assert_eq!(alter(&mut image, "t", true, &[(1, Some(&[3, 4]))]), [Done]);
-    let first = *image.move_of(id).expect("a reassignment");
+    let first = *image.reassignment_of(id).expect("a reassignment");
     assert_eq!(alter(&mut image, "t", true, &[(1, Some(&[3, 4]))]), [Done]);
-    assert_eq!(image.move_of(id), Some(&first), "repeating the target changes nothing");
+    assert_eq!(image.reassignment_of(id), Some(&first), "repeating the target changes nothing");
     assert_eq!(alter(&mut image, "t", true, &[(1, Some(&[4, 3]))]), [Done]);
-    let second = *image.move_of(id).expect("a reassignment");
+    let second = *image.reassignment_of(id).expect("a reassignment");
     assert!(second.id > first.id && second.to != first.to);
     assert_eq!(alter(&mut image, "t", true, &[(1, Some(&[1, 2]))]), [Done]);
-    assert_eq!(image.move_of(id), None);
+    assert_eq!(image.reassignment_of(id), None);
     // The same partition twice in one request: the last entry wins.
     assert_eq!(alter(&mut image, "t", true, &[(1, Some(&[3])), (1, Some(&[4]))]), [Done, Done]);
     assert_eq!(listed(&image, None), [(1, vec![4, 1, 2], vec![4], vec![1, 2])]);
@@ -138,7 +143,7 @@ fn reordering_replicas_is_executed_but_not_listed() {
     let mut image = image();
     let codes = alter(&mut image, "t", false, &[(0, Some(&[2, 1]))]);
     assert_eq!(codes, [ErrorCode::None]);
-    assert_eq!((image.moves.len(), listed(&image, None)), (1, vec![]));
+    assert_eq!((image.reassignments.len(), listed(&image, None)), (1, vec![]));
     let codes = alter(&mut image, "t", true, &[(0, None)]);
     assert_eq!(codes, [ErrorCode::NoReassignmentInProgress]);
 }
@@ -176,12 +181,12 @@ fn invalid_reassignments_are_rejected_with_kafkas_codes() {
 fn reassignments_survive_a_metadata_snapshot_and_end_with_their_topic() {
     let mut image = image();
     alter(&mut image, "t", true, &[(0, Some(&[3, 1])), (2, Some(&[4]))]);
-    apply(&mut image, vec![MetadataRecord::SealMove { topic: TOPIC, index: 2, at: 0 }]);
+    apply(&mut image, vec![MetadataRecord::SealReassignment { topic: TOPIC, index: 2, at: 0 }]);
     let (config, _) = NodeConfig::from_properties("node.id=1\nlog.dirs=/x").expect("a good file");
     let mut copy = Image::empty("c", NodeId(1), 2, Arc::new(config.values));
     copy.index = 99;
     image.to_records().iter().for_each(|record| copy.apply(record).expect("a valid record"));
-    assert_eq!(copy.moves, image.moves);
+    assert_eq!(copy.reassignments, image.reassignments);
     apply(&mut image, vec![MetadataRecord::DeleteTopic { topic: TOPIC }]);
-    assert!(image.moves.is_empty());
+    assert!(image.reassignments.is_empty());
 }

@@ -58,18 +58,18 @@ fn create(image: &mut Image, topics: Vec<CreatableTopic>) -> Vec<i16> {
     let change =
         create_topics::decide(image, &config(), CreateTopicsRequest::default().with_topics(topics));
     apply(image, change.records);
-    change.answer.iter().map(|topic| topic.error_code).collect()
+    change.response.iter().map(|topic| topic.error_code).collect()
 }
 
 fn grow(image: &mut Image, text: &str, count: i32) -> i16 {
-    let asked = CreatePartitionsTopic::default()
+    let requested = CreatePartitionsTopic::default()
         .with_name(name(text))
         .with_count(count)
         .with_assignments(None);
-    let request = CreatePartitionsRequest::default().with_topics(vec![asked]);
+    let request = CreatePartitionsRequest::default().with_topics(vec![requested]);
     let change = create_partitions::decide(image, &request);
     apply(image, change.records);
-    change.answer[0].error_code
+    change.response[0].error_code
 }
 
 #[test]
@@ -100,17 +100,17 @@ fn partitions_fill_the_groups_evenly_over_topics_of_all_sizes() {
 #[test]
 fn duplicate_colliding_and_existing_names_are_rejected_individually() {
     let mut image = image();
-    let asked = ["twice", "good.x", "twice", "bad name", "__cluster_metadata"];
-    let codes = create(&mut image, asked.iter().map(|name| topic(name, 1)).collect());
+    let requested = ["twice", "good.x", "twice", "bad name", "__cluster_metadata"];
+    let codes = create(&mut image, requested.iter().map(|name| topic(name, 1)).collect());
     let invalid = ErrorCode::InvalidTopicException.code();
     assert_eq!(codes, [42, 0, invalid, 42]);
-    let asked = ["good.x", "good_x", "goodyx"];
-    let codes = create(&mut image, asked.iter().map(|name| topic(name, 1)).collect());
+    let requested = ["good.x", "good_x", "goodyx"];
+    let codes = create(&mut image, requested.iter().map(|name| topic(name, 1)).collect());
     assert_eq!(codes, [ErrorCode::TopicAlreadyExists.code(), invalid, 0]);
-    let asked = ["a.b_c.d", "a_b.c"];
-    assert_eq!(create(&mut image, asked.iter().map(|name| topic(name, 1)).collect()), [0, 0]);
-    let asked = ["a_b.c_d", "a.b.c", "a.b", "a.b.c.d.", "a.b.cd"];
-    let codes = create(&mut image, asked.iter().map(|name| topic(name, 1)).collect());
+    let requested = ["a.b_c.d", "a_b.c"];
+    assert_eq!(create(&mut image, requested.iter().map(|name| topic(name, 1)).collect()), [0, 0]);
+    let requested = ["a_b.c_d", "a.b.c", "a.b", "a.b.c.d.", "a.b.cd"];
+    let codes = create(&mut image, requested.iter().map(|name| topic(name, 1)).collect());
     assert_eq!(codes, [invalid, invalid, 0, 0, 0]);
     assert!(image.topic("twice").is_none());
 }
@@ -173,7 +173,7 @@ fn validate_only_changes_nothing() {
     let request =
         CreateTopicsRequest::default().with_topics(vec![topic("a", 3)]).with_validate_only(true);
     let change = create_topics::decide(&image, &config(), request);
-    assert_eq!((change.records.len(), change.answer[0].num_partitions), (0, 3));
+    assert_eq!((change.records.len(), change.response[0].num_partitions), (0, 3));
 }
 
 #[test]
@@ -198,7 +198,7 @@ fn a_topic_is_deleted_by_name_or_id_and_gets_another_id_when_it_is_created_again
     let first = id(&image, "a");
     let by_name = |text: &str| DeleteTopicState::default().with_name(Some(name(text)));
     let by_id = |id: Uuid| DeleteTopicState::default().with_name(None).with_topic_id(id);
-    let asked = [
+    let requested = [
         by_name("a"),
         by_id(id(&image, "b")),
         by_name("b"),
@@ -211,8 +211,8 @@ fn a_topic_is_deleted_by_name_or_id_and_gets_another_id_when_it_is_created_again
         by_name("a").with_topic_id(first),
         by_name("a").with_topic_id(first),
     ];
-    let change = delete_topics::decide(&image, &asked);
-    let codes: Vec<i16> = change.answer.iter().map(|topic| topic.error_code).collect();
+    let change = delete_topics::decide(&image, &requested);
+    let codes: Vec<i16> = change.response.iter().map(|topic| topic.error_code).collect();
     assert_eq!(codes, [0, 0, 42, 42, 3, 100, 42, 42, 42, 42]);
     apply(&mut image, change.records);
     let left: Vec<&str> = image.topics().map(|topic| &*topic.name).collect();

@@ -52,7 +52,7 @@ impl Selector {
     fn offer(&mut self, state: &PartitionState, batch: Bytes) {
         let Ok(header) = BatchHeader::parse(&batch) else { return };
         let last = header.last_offset();
-        let is_wanted = (state.log_start_offset()..state.destaged_end()).contains(&last);
+        let is_wanted = (state.log_start_offset()..state.flushed_end()).contains(&last);
         if !is_wanted || state.epochs.epoch_of(last) != Some(header.partition_leader_epoch) {
             return;
         }
@@ -96,7 +96,7 @@ pub(in crate::shard) async fn backfill_spills(shard: &Shard) -> Result<(), LogEr
 /// The first flushed offset that the partition's spill log lacks.
 fn missing_from(partition: &Partition) -> Option<i64> {
     let end = partition.spill.borrow().as_ref()?.log.end_offset();
-    (end < partition.state.borrow().destaged_end()).then_some(end)
+    (end < partition.state.borrow().flushed_end()).then_some(end)
 }
 
 async fn copy_cached(partition: &Partition) -> Result<(), LogError> {
@@ -104,7 +104,7 @@ async fn copy_cached(partition: &Partition) -> Result<(), LogError> {
         let mut batches = Vec::new();
         {
             let state = partition.state.borrow();
-            state.tail.read(next, state.destaged_end(), BUFFER_BYTES_MAX, true, &mut batches);
+            state.tail.read(next, state.flushed_end(), BUFFER_BYTES_MAX, true, &mut batches);
         }
         if batches.is_empty() {
             break;
@@ -117,8 +117,8 @@ async fn copy_cached(partition: &Partition) -> Result<(), LogError> {
 async fn scan_wal(shard: &Shard, selectors: &mut Selectors) -> Result<(), LogError> {
     let config = &shard.node.config;
     let failed = |error: &dyn Display| wal_error(shard, error);
-    let settled = timeout(WAL_WAIT_MAX, shard.raft.settled()).await;
-    settled.map_err(|_| failed(&"writes are pending"))?.map_err(|error| failed(&error))?;
+    let all_durable = timeout(WAL_WAIT_MAX, shard.raft.all_durable()).await;
+    all_durable.map_err(|_| failed(&"writes are pending"))?.map_err(|error| failed(&error))?;
     let end = shard.wal.durable_end();
     let checkpoint = Checkpoint::load(&checkpoint_path(&config.data_dir, shard.id.0)).await;
     let from = checkpoint.map_err(|error| failed(&error))?.unwrap_or_default().replay_from;
@@ -165,7 +165,7 @@ async fn write_selected(selectors: &mut Selectors) -> Result<(), LogError> {
 fn skip_gap(shard: &Shard, partition: &Partition, selector: &Selector) -> Result<(), LogError> {
     let resume = {
         let state = partition.state.borrow();
-        let resume = selector.first_after_gap.min(state.destaged_end());
+        let resume = selector.first_after_gap.min(state.flushed_end());
         if resume > state.log_start_offset() && shard.other_replicas(partition.id).is_empty() {
             let dir = partition.log.dir();
             let problem = format!("offset {} of {} is missing", selector.next, dir.display());

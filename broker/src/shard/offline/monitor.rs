@@ -12,11 +12,11 @@ use futures_util::future::join_all;
 use runtime::fs;
 use runtime::task::{self, Class};
 use runtime::time::{Instant, sleep, timeout};
-use storage::log::{Aside, LogError, put_aside};
+use storage::log::{LogError, RenameReason, rename_dirs};
 
 use super::rebuild::run_rebuild_loop;
 use super::spill::SPILL_PREFIX;
-use crate::cluster::stored_elsewhere;
+use crate::cluster::checkpointed_by_peers;
 use crate::metadata::OfflineSet;
 use crate::node::private_dir;
 use crate::shard::{METADATA_SHARD, Partition, Shard, replica_of};
@@ -76,12 +76,12 @@ async fn run_report_loop(shard: Rc<Shard>) {
 /// Leaves out partitions that are being reassigned to this node: it is not their replica yet.
 fn offline_set(partitions: &[Rc<Partition>]) -> OfflineSet {
     let states = partitions.iter().map(|partition| partition.state.borrow());
-    states.filter(|state| !state.coming).map(|state| (state.id, state.group)).collect()
+    states.filter(|state| !state.is_adding).map(|state| (state.id, state.group)).collect()
 }
 
 fn report(shard: &Rc<Shard>, offline: OfflineSet) {
     let from = shard.id;
-    shard.tell(METADATA_SHARD, move |there| {
+    shard.send_to(METADATA_SHARD, move |there| {
         there.offline.reports.borrow_mut().insert(from, offline);
         let all = there.offline.reports.borrow().values().flat_map(OfflineSet::clone).collect();
         there.publish_offline(there.node.node_id(), all);
@@ -94,7 +94,7 @@ fn transfer_leadership(shard: &Shard, offline: &OfflineSet) -> bool {
     let image = shard.image();
     let mut any = false;
     for group in offline.values().copied().collect::<BTreeSet<_>>() {
-        if shard.leads_as_told(&image, group)
+        if shard.leads_in_image(&image, group)
             && let Some(to) = image.better_leader_among(group, |node| shard.has_space_to_lead(node))
         {
             any = true;
@@ -112,7 +112,7 @@ fn transfer_leadership(shard: &Shard, offline: &OfflineSet) -> bool {
 /// Drops spilled batches that other replicas have in checkpointed segments. A spill log of one
 /// segment is kept whole, so that a short outage is repaired without the network.
 async fn run_trim_loop(shard: Rc<Shard>) {
-    shard.forgotten_everywhere().await;
+    shard.wait_checkpoints_pruned().await;
     loop {
         sleep(INTERVAL).await;
         let is_large = |partition: &Rc<Partition>| {
@@ -121,7 +121,7 @@ async fn run_trim_loop(shard: Rc<Shard>) {
         };
         let large: Vec<_> = shard.offline_partitions().into_iter().filter(is_large).collect();
         let ids: Vec<_> = large.iter().map(|partition| partition.id).collect();
-        let stored = stored_elsewhere(&shard, &ids).await;
+        let stored = checkpointed_by_peers(&shard, &ids).await;
         for partition in large {
             // A rebuild in progress reads the spill log.
             if partition.is_offline()
@@ -138,7 +138,7 @@ async fn trim(shard: &Shard, partition: &Partition, offset: i64) {
     let spill = partition.flush_log();
     spill.delete_before(offset.min(spill.end_offset()));
     match spill.retain(shard.clock_ms()).await {
-        Ok(retained) if retained.waits_for_checkpoint => shard.destage.owe_checkpoint(),
+        Ok(retained) if retained.waits_for_checkpoint => shard.segment_flush.schedule_checkpoint(),
         Ok(_) => {}
         Err(error) => tracing::debug!(%error, "failed to trim a spill log; will retry"),
     }
@@ -171,11 +171,11 @@ async fn remove_stale_spills(shard: &Rc<Shard>) -> Result<(), LogError> {
     if stale.is_empty() {
         return Ok(());
     }
-    shard.forgotten_everywhere().await;
+    shard.wait_checkpoints_pruned().await;
     let used = shard.shards().map(|to| shard.on(to, |there| async move { used_spills(&there) }));
     let used: BTreeSet<PathBuf> = join_all(used).await.into_iter().flatten().collect();
     stale.retain(|spill| !used.contains(spill));
-    put_aside(&stale, Aside::Doomed).await?;
+    rename_dirs(&stale, RenameReason::Deletion).await?;
     shard.log_store.resume_deletions(&dir).await
 }
 

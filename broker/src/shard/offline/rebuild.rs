@@ -13,7 +13,7 @@ use runtime::task::yield_if_needed;
 use runtime::time::{Instant, sleep};
 use storage::log::{Log, LogError, Probe, ReadRequest};
 
-use crate::cluster::{Copied, CopyError, batch_start, fetch_from_peers};
+use crate::cluster::{CopyBuffer, CopyError, batch_start, fetch_from_peers};
 use crate::shard::pace::Pace;
 use crate::shard::{Partition, Shard};
 
@@ -74,7 +74,7 @@ pub(super) async fn run_rebuild_loop(shard: Rc<Shard>) {
             shard.offline.added.notified().await;
         }
         // After a change of the shard count, an old checkpoint may still refer to a spill log.
-        shard.forgotten_everywhere().await;
+        shard.wait_checkpoints_pruned().await;
         sleep(ROUND_INTERVAL).await;
         let partitions = shard.offline_partitions();
         attempts.retain(|id, _| shard.partition(*id).is_some_and(|it| it.is_offline()));
@@ -122,7 +122,7 @@ pub(super) async fn rebuild(shard: &Rc<Shard>, partition: &Rc<Partition>) -> Res
     while log.end_offset() < partition.flush_log().end_offset() {
         if Instant::now() >= deadline {
             log.sync().await?;
-            shard.destage.owe_checkpoint();
+            shard.segment_flush.schedule_checkpoint();
             return Ok(());
         }
         extend(shard, partition).await?;
@@ -138,7 +138,7 @@ async fn discard_expired(shard: &Shard, partition: &Partition) -> Result<bool, C
     if end >= spill_start {
         return Ok(false);
     }
-    let elsewhere = shard.log_start_elsewhere(partition.id).await.unwrap_or(0);
+    let elsewhere = shard.log_start_of_peers(partition.id).await.unwrap_or(0);
     let log_start = {
         let mut state = partition.state.borrow_mut();
         state.advance_log_start(elsewhere);
@@ -162,7 +162,7 @@ async fn extend(shard: &Shard, partition: &Partition) -> Result<(), CopyError> {
     let (log, spill) = (&partition.log, partition.flush_log());
     let end = log.end_offset();
     let epoch = partition.state.borrow().epochs.epoch_of(end).unwrap_or(0);
-    let mut copied = Copied::at(end, epoch);
+    let mut copied = CopyBuffer::at(end, epoch);
     let (spill_start, mut corrupt_until) = (spill.log_start_offset(), None);
     if end >= spill_start {
         if let Err(error) = read_spill(&spill, &mut copied).await {
@@ -200,11 +200,11 @@ fn is_only_replica(shard: &Shard, partition: &Partition) -> bool {
     image.placement_by_id(partition.id).is_some_and(|it| *it.replicas == [image.node])
 }
 
-async fn read_spill(spill: &Log, copied: &mut Copied) -> Result<(), CopyError> {
+async fn read_spill(spill: &Log, copied: &mut CopyBuffer) -> Result<(), CopyError> {
     let offset = copied.end;
     let request =
         ReadRequest { offset, bytes_max: READ_BYTES, min_one_batch: true, offset_end: i64::MAX };
-    let corrupt = |error: &dyn std::fmt::Display| CopyError::Damaged(format!("spill log: {error}"));
+    let corrupt = |error: &dyn std::fmt::Display| CopyError::Invalid(format!("spill log: {error}"));
     let read = spill.read(request).await.map_err(|error| corrupt(&error))?;
     copied.take(&read.bytes, i64::MAX).map_err(|error| corrupt(&error))
 }
@@ -214,7 +214,7 @@ async fn go_online(shard: &Rc<Shard>, partition: &Rc<Partition>) -> Result<(), C
     let log = &partition.log;
     let _lock = shard.maintenance.acquire(1).await;
     // Includes the batch whose write failed, so a fault that the probe missed shows up here.
-    shard.destage_all(Pace::Hurried).await?;
+    shard.flush_to_segments(Pace::Urgent).await?;
     let spill = partition.flush_log();
     if log.end_offset() < spill.log_start_offset() {
         // The spill log was restarted; the next round fetches the gap without holding the lock.

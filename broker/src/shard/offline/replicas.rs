@@ -79,7 +79,7 @@ impl Shard {
             _ if error.is_disk_full() => return Err(error),
             _ if partition.is_offline() => {
                 if !error.is_failed_sync() {
-                    partition.flush_log().doubt_files();
+                    partition.flush_log().recheck_files();
                 }
                 return Err(error);
             }
@@ -109,8 +109,8 @@ impl Shard {
         self.attach_spill(partition, spill);
         self.offline.failures.set(self.offline.failures.get() + 1);
         self.metrics.replica_failures.add(1);
-        self.destage.mark_dirty(partition);
-        partition.state.borrow_mut().waiters.news();
+        self.segment_flush.mark_dirty(partition);
+        partition.state.borrow_mut().waiters.wake_fetches();
     }
 
     /// Restores the offline state from a checkpoint; `spilled` is the state of the spill log.
@@ -158,7 +158,7 @@ impl Shard {
 
     fn retire(&self, spill: Spill) {
         self.offline.retired.borrow_mut().push(spill.log);
-        self.destage.owe_checkpoint();
+        self.segment_flush.schedule_checkpoint();
     }
 
     /// Deletes the `count` oldest retired spill logs, after a checkpoint that omits them.
@@ -187,7 +187,7 @@ impl Shard {
     ) -> Result<(), CheckpointFailure> {
         let _lock = self.maintenance.acquire(1).await;
         // Secures what this replica already has.
-        self.checkpoint(Pace::Hurried).await?;
+        self.checkpoint(Pace::Urgent).await?;
         if self.still_has(partition) && partition.state.borrow().high_watermark() < offset {
             self.take_offline(partition, &"it lags, and the replicas that are ahead are offline");
             self.skip_spill_to(partition, offset);

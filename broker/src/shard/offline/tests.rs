@@ -33,13 +33,13 @@ async fn checkpoint(bench: &Bench) {
     bench.run_with(bench.shard.clone().checkpoint_now()).await.unwrap();
 }
 
-async fn append(bench: &Bench, patience: Duration) -> AppendError {
+async fn append(bench: &Bench, time_limit: Duration) -> AppendError {
     let mut batch = BatchBuilder::new();
     batch.push(1, None, Some(b"v"), &[]).unwrap();
     let records = Bytes::copy_from_slice(batch.finish().unwrap());
     let part = AppendPart { slot: 0, partition: ID, records, missing: None };
     let origin = Origin::Client { api_version: 9, all: true };
-    let mut responses = bench.shard.append(vec![part], origin, Some(patience)).await;
+    let mut responses = bench.shard.append(vec![part], origin, Some(time_limit)).await;
     responses.remove(0).1.unwrap_err().error
 }
 
@@ -61,7 +61,7 @@ fn unsynced_batches_that_left_the_cache_are_recovered_from_the_wal() {
             bench.write(0, timestamp).await;
             bench.write(1, 99).await;
         }
-        shard.destage_calmly().await.unwrap();
+        shard.flush_throttled().await.unwrap();
         assert_eq!(timestamps(&bench, &partition).await, [10, 11, 12]);
         bench.write(0, 13).await;
         replace_dir_by_file(&partition).await;
@@ -92,7 +92,7 @@ fn a_replica_that_fails_again_before_the_next_checkpoint_loses_nothing() {
         let partition = bench.shard.partition(ID).unwrap();
         for timestamp in 0..3 {
             bench.write(0, timestamp).await;
-            bench.shard.destage_calmly().await.unwrap();
+            bench.shard.flush_throttled().await.unwrap();
             replace_dir_by_file(&partition).await;
             checkpoint(&bench).await;
             assert!(partition.is_offline());
@@ -106,7 +106,7 @@ fn a_replica_that_fails_again_before_the_next_checkpoint_loses_nothing() {
 #[test]
 fn an_append_that_finds_no_room_times_out() {
     on_a_shard(|bench| async move {
-        bench.shard.destage.pinned.set(bench.shard.node.config.tail_cache_bytes + 1);
+        bench.shard.segment_flush.pinned.set(bench.shard.node.config.tail_cache_bytes + 1);
         assert!(matches!(append(&bench, Duration::from_millis(1)).await, AppendError::TimedOut));
         assert_eq!(bench.shard.partition(ID).unwrap().state.borrow().log_end_offset(), 0);
     });

@@ -96,7 +96,7 @@ impl Handler for Recorder {
 pub struct Node {
     pub id: PeerId,
     pub peers: Rc<Peers>,
-    pub heard: Rc<Recorder>,
+    pub recorder: Rc<Recorder>,
     pub address: SocketAddr,
     accepting: Task<()>,
 }
@@ -113,8 +113,8 @@ impl Node {
     pub fn at(node: i32, address: SocketAddr, change: impl FnOnce(&mut Options)) -> Node {
         let mut options = with_long_timeouts(Options::new(node, directory(node), ShardId(0), 1));
         change(&mut options);
-        let heard = Rc::new(Recorder::default());
-        let peers = Rc::new(Peers::new(options, heard.clone()));
+        let recorder = Rc::new(Recorder::default());
+        let peers = Rc::new(Peers::new(options, recorder.clone()));
         peers.set_cluster_id(CLUSTER);
         let listener = TcpListener::bind(address, BACKLOG).unwrap();
         let address = listener.local_addr().unwrap();
@@ -125,7 +125,7 @@ impl Node {
             })
         };
         let id = PeerId { node, shard: ShardId(0) };
-        Node { id, peers, heard, address, accepting }
+        Node { id, peers, recorder, address, accepting }
     }
 
     pub fn knows(&self, other: &Node) {
@@ -141,7 +141,7 @@ impl Node {
 
 /// Raises the timeouts so that a busy machine cannot reach them.
 pub fn with_long_timeouts(options: Options) -> Options {
-    Options { connect_timeout: LIMIT, hello_timeout: LIMIT, silence_max: LIMIT, ..options }
+    Options { connect_timeout: LIMIT, hello_timeout: LIMIT, read_timeout: LIMIT, ..options }
 }
 
 pub fn directory(node: i32) -> [u8; 16] {

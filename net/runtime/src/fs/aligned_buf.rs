@@ -57,22 +57,22 @@ impl AlignedBuf {
 
     /// Splits off the unused capacity, from the next multiple of [`ALIGNMENT`], as a separate
     /// buffer. Only slabs can be split; returns `None` for a plain allocation.
-    pub fn take_rest(&mut self) -> Option<AlignedBuf> {
-        self.take_rest_behind(self.len)
+    pub fn split_remainder(&mut self) -> Option<AlignedBuf> {
+        self.split_remainder_after(self.len)
     }
 
     /// As [`AlignedBuf::split_remainder`], but this buffer keeps a capacity of at least `bytes`.
-    pub fn take_rest_behind(&mut self, bytes: usize) -> Option<AlignedBuf> {
+    pub fn split_remainder_after(&mut self, bytes: usize) -> Option<AlignedBuf> {
         let slab = Arc::clone(self.slab.as_ref()?);
         let used = bytes.max(self.len).next_multiple_of(ALIGNMENT);
-        let rest = self.capacity.saturating_sub(used);
-        if rest == 0 {
+        let remainder = self.capacity.saturating_sub(used);
+        if remainder == 0 {
             return None;
         }
         self.capacity = used;
         // SAFETY: within the slab, which the new buffer holds too.
         let ptr = unsafe { self.ptr.add(used) };
-        Some(AlignedBuf { ptr, len: 0, capacity: rest, slab: Some(slab) })
+        Some(AlignedBuf { ptr, len: 0, capacity: remainder, slab: Some(slab) })
     }
 
     /// `len` zero bytes.
@@ -258,7 +258,7 @@ mod tests {
     fn the_remainder_of_a_slab_is_a_separate_buffer() {
         let mut first = AlignedBuf::in_slab();
         first.extend_from_slice(&[1; 5000]);
-        let mut second = first.take_rest().expect("a slab is larger");
+        let mut second = first.split_remainder().expect("a slab is larger");
         assert_eq!((first.capacity(), second.capacity()), (8192, SLAB_BYTES - 8192));
         second.extend_from_slice(&[2; 100]);
         first.pad();
@@ -267,7 +267,7 @@ mod tests {
         first.extend_from_slice(&[3; 5000]);
         assert_eq!((first[4999], first[8191], first[8192]), (1, 0, 3));
         assert_eq!(second[..], [2; 100]);
-        assert!(first.take_rest().is_none(), "an allocation has no remainder");
+        assert!(first.split_remainder().is_none(), "an allocation has no remainder");
         let (first, second) = (first.freeze(), second.freeze());
         drop(first);
         assert_eq!(second[..], [2; 100]);

@@ -12,15 +12,15 @@ mod file;
 mod file_system;
 mod names;
 mod slab;
-mod slab_rests;
+mod slab_remainders;
 
 pub use aligned_buf::{ALIGNMENT, AlignedBuf};
 pub use direct_file::{DirectFile, WriteBackend};
 pub use file::{File, OpenOptions};
 pub use file_system::FileSystem;
 pub use names::{
-    DirEntry, DiskSpace, beside, create_dir_all, disk_space, exists, read, read_dir,
-    remove_dir_all, remove_file, rename, rename_if, sync_dir, write_atomic, write_beside,
+    DirEntry, DiskSpace, create_dir_all, disk_space, exists, read, read_dir, remove_dir_all,
+    remove_file, rename, rename_if, sync_dir, temp_path, write_atomic, write_temp_file,
 };
-pub use slab::{SLAB_BYTES, give_back_slabs};
-pub use slab_rests::SlabRests;
+pub use slab::{SLAB_BYTES, release_free_slabs};
+pub use slab_remainders::SlabRemainders;

@@ -59,9 +59,9 @@ pub async fn rename_if(
     from: impl AsRef<Path>,
     to: impl AsRef<Path>,
     name: &str,
-    fits: impl FnOnce(Option<&[u8]>) -> bool + Send + 'static,
+    predicate: impl FnOnce(Option<&[u8]>) -> bool + Send + 'static,
 ) -> io::Result<bool> {
-    world::names::rename_if(from.as_ref(), to.as_ref(), name, fits).await
+    world::names::rename_if(from.as_ref(), to.as_ref(), name, predicate).await
 }
 
 /// Makes the creations, renames and removals in a directory durable.
@@ -92,7 +92,7 @@ pub async fn read(path: impl AsRef<Path>) -> io::Result<Bytes> {
 /// syncs it, renames it, and syncs the directory.
 pub async fn write_atomic(path: impl AsRef<Path>, content: &[u8]) -> io::Result<()> {
     let path = path.as_ref();
-    let (file, tmp) = write_tmp(path, content).await?;
+    let (file, tmp) = create_temp_file(path, content).await?;
     file.sync_data().await?;
     file.close().await?;
     rename(&tmp, path).await?;
@@ -106,21 +106,21 @@ pub async fn write_atomic(path: impl AsRef<Path>, content: &[u8]) -> io::Result<
 /// writes `<name>.tmp` and returns its path. The caller must then sync, rename, and sync again.
 ///
 /// [`FileSystem::sync`]: super::FileSystem::sync
-pub async fn write_beside(path: impl AsRef<Path>, content: &[u8]) -> io::Result<PathBuf> {
-    let (file, tmp) = write_tmp(path.as_ref(), content).await?;
+pub async fn write_temp_file(path: impl AsRef<Path>, content: &[u8]) -> io::Result<PathBuf> {
+    let (file, tmp) = create_temp_file(path.as_ref(), content).await?;
     file.close().await?;
     Ok(tmp)
 }
 
-/// The temporary file in which [`write_beside`] and [`write_atomic`] prepare `path`.
-pub fn beside(path: impl AsRef<Path>) -> PathBuf {
+/// The temporary file in which [`write_temp_file`] and [`write_atomic`] prepare `path`.
+pub fn temp_path(path: impl AsRef<Path>) -> PathBuf {
     let mut tmp = path.as_ref().as_os_str().to_owned();
     tmp.push(".tmp");
     PathBuf::from(tmp)
 }
 
-async fn write_tmp(path: &Path, content: &[u8]) -> io::Result<(File, PathBuf)> {
-    let tmp = beside(path);
+async fn create_temp_file(path: &Path, content: &[u8]) -> io::Result<(File, PathBuf)> {
+    let tmp = temp_path(path);
     let file = File::open(&tmp, &OpenOptions::REPLACE).await?;
     file.write_all_at(0, Bytes::copy_from_slice(content)).await?;
     Ok((file, tmp))

@@ -19,30 +19,30 @@ use std::ptr::NonNull;
 /// The size of a slab: twice the largest window of a Raft group, with headers.
 pub const SLAB_BYTES: usize = (16 << 20) + (2 << 20);
 /// Trimming never reduces a thread's free slabs below this number.
-const KEPT_MIN: usize = 8;
+const FREE_SLABS_MIN: usize = 8;
 /// Maximum free slabs per thread: 576 MiB.
-const KEPT_MAX: usize = 32;
+const FREE_SLABS_MAX: usize = 32;
 /// Drops between two trims of the free list.
-const LOOK_AFTER: u32 = 64;
+const TRIM_INTERVAL_DROPS: u32 = 64;
 /// Slabs are aligned to a huge page.
 const HUGE_PAGE: usize = 2 << 20;
 
 thread_local! {
-    static KEPT: RefCell<Kept> = const { RefCell::new(Kept::new()) };
+    static FREE_LIST: RefCell<FreeList> = const { RefCell::new(FreeList::new()) };
     static ALLOCATES: Cell<bool> = const { Cell::new(false) };
 }
 
 /// The free slabs of a thread.
-struct Kept {
+struct FreeList {
     slabs: Vec<Mapping>,
     /// The minimum number of free slabs since the last trim.
     spare: usize,
     drops: u32,
 }
 
-impl Kept {
-    const fn new() -> Kept {
-        Kept { slabs: Vec::new(), spare: 0, drops: 0 }
+impl FreeList {
+    const fn new() -> FreeList {
+        FreeList { slabs: Vec::new(), spare: 0, drops: 0 }
     }
 
     fn take(&mut self) -> Option<Mapping> {
@@ -51,18 +51,18 @@ impl Kept {
         slab
     }
 
-    fn give_back(&mut self) {
-        self.slabs.truncate(KEPT_MIN);
+    fn release(&mut self) {
+        self.slabs.truncate(FREE_SLABS_MIN);
         self.spare = self.spare.min(self.slabs.len());
     }
 
     fn put(&mut self, slab: Mapping) {
         self.drops += 1;
-        if self.slabs.len() < KEPT_MAX {
+        if self.slabs.len() < FREE_SLABS_MAX {
             self.slabs.push(slab);
         }
-        if self.drops >= LOOK_AFTER {
-            let spare = self.spare.saturating_sub(KEPT_MIN).div_ceil(2);
+        if self.drops >= TRIM_INTERVAL_DROPS {
+            let spare = self.spare.saturating_sub(FREE_SLABS_MIN).div_ceil(2);
             self.slabs.truncate(self.slabs.len() - spare);
             self.spare = self.slabs.len();
             self.drops = 0;
@@ -71,8 +71,8 @@ impl Kept {
 }
 
 /// Returns all but a few of this thread's free slabs to the operating system.
-pub fn give_back_slabs() {
-    KEPT.with_borrow_mut(Kept::give_back);
+pub fn release_free_slabs() {
+    FREE_LIST.with_borrow_mut(FreeList::release);
 }
 
 /// Memory of [`SLAB_BYTES`]; not cleared.
@@ -83,7 +83,7 @@ pub(super) struct Slab {
 impl Slab {
     pub fn new() -> Slab {
         ALLOCATES.set(true);
-        let kept = KEPT.with_borrow_mut(Kept::take);
+        let kept = FREE_LIST.with_borrow_mut(FreeList::take);
         Slab { mapping: Some(kept.unwrap_or_else(Mapping::new)) }
     }
 
@@ -96,7 +96,7 @@ impl Drop for Slab {
     fn drop(&mut self) {
         let Some(mapping) = self.mapping.take() else { return };
         // The free list may already be destroyed while the thread exits.
-        let _ = KEPT.try_with(|kept| {
+        let _ = FREE_LIST.try_with(|kept| {
             if ALLOCATES.get() {
                 kept.borrow_mut().put(mapping);
             }
@@ -177,7 +177,7 @@ mod tests {
     use super::*;
 
     fn kept() -> usize {
-        KEPT.with_borrow(|kept| kept.slabs.len())
+        FREE_LIST.with_borrow(|kept| kept.slabs.len())
     }
 
     #[test]
@@ -188,11 +188,11 @@ mod tests {
         drop(first);
         let again = Slab::new();
         assert_eq!(again.start(), start);
-        let many: Vec<Slab> = (0..KEPT_MIN + 3).map(|_| Slab::new()).collect();
+        let many: Vec<Slab> = (0..FREE_SLABS_MIN + 3).map(|_| Slab::new()).collect();
         drop((again, many));
-        assert_eq!(kept(), KEPT_MIN + 4, "as many as were used at once");
-        give_back_slabs();
-        assert_eq!(kept(), KEPT_MIN);
+        assert_eq!(kept(), FREE_SLABS_MIN + 4, "as many as were used at once");
+        release_free_slabs();
+        assert_eq!(kept(), FREE_SLABS_MIN);
     }
 
     #[test]
@@ -202,26 +202,26 @@ mod tests {
                 drop((0..at_once).map(|_| Slab::new()).collect::<Vec<_>>());
             }
         };
-        rounds(3 * KEPT_MIN, 20);
-        assert_eq!(kept(), 3 * KEPT_MIN);
-        rounds(1, 20 * LOOK_AFTER as usize);
-        assert!(kept() <= KEPT_MIN + 1, "{}", kept());
+        rounds(3 * FREE_SLABS_MIN, 20);
+        assert_eq!(kept(), 3 * FREE_SLABS_MIN);
+        rounds(1, 20 * TRIM_INTERVAL_DROPS as usize);
+        assert!(kept() <= FREE_SLABS_MIN + 1, "{}", kept());
     }
 
     #[test]
     fn released_slabs_no_longer_count_as_spare() {
-        let mut kept = Kept::new();
+        let mut kept = FreeList::new();
         let mut put = |slabs| (0..slabs).for_each(|_| kept.put(Mapping::new()));
-        put(2 * LOOK_AFTER - 1);
-        kept.give_back();
+        put(2 * TRIM_INTERVAL_DROPS - 1);
+        kept.release();
         kept.put(Mapping::new());
-        assert_eq!(kept.slabs.len(), KEPT_MIN + 1);
+        assert_eq!(kept.slabs.len(), FREE_SLABS_MIN + 1);
     }
 
     #[test]
     fn a_thread_keeps_at_most_the_maximum_number_of_free_slabs() {
-        drop((0..KEPT_MAX + 3).map(|_| Slab::new()).collect::<Vec<_>>());
-        assert_eq!(kept(), KEPT_MAX);
+        drop((0..FREE_SLABS_MAX + 3).map(|_| Slab::new()).collect::<Vec<_>>());
+        assert_eq!(kept(), FREE_SLABS_MAX);
     }
 
     #[test]

@@ -25,7 +25,7 @@ const BUSY: Duration = Duration::from_millis(1);
 const IDLE: Duration = Duration::from_millis(10);
 /// The maximum interval for an unresponsive shard (a long task, a stopped process). It backs off
 /// because glommio counts pending wakers in 16 bits.
-const UNANSWERED: Duration = Duration::from_millis(100);
+const UNRESPONSIVE: Duration = Duration::from_millis(100);
 
 /// Ignored by default and otherwise unused by the process.
 const INTERRUPT: libc::c_int = libc::SIGURG;
@@ -45,7 +45,7 @@ impl Activity {
 struct Pulse {
     waker: Mutex<Option<Waker>>,
     /// The shard has seen the last beat.
-    answered: AtomicBool,
+    acknowledged: AtomicBool,
     /// Other tasks ran since the previous heartbeat.
     busy: AtomicBool,
     ended: AtomicBool,
@@ -79,7 +79,7 @@ impl Heartbeat {
             let now = activity.0.get();
             pulse.busy.store(now != before, Ordering::Relaxed);
             before = now;
-            pulse.answered.store(true, Ordering::Relaxed);
+            pulse.acknowledged.store(true, Ordering::Relaxed);
             *pulse.waker.lock().expect("no panic while locked") = Some(cx.waker().clone());
             Poll::<()>::Pending
         })
@@ -92,8 +92,8 @@ impl Pulse {
         let mut pause = BUSY;
         while !self.ended.load(Ordering::Relaxed) {
             std::thread::sleep(pause);
-            pause = match self.answered.swap(false, Ordering::Relaxed) {
-                false => (pause * 2).min(UNANSWERED),
+            pause = match self.acknowledged.swap(false, Ordering::Relaxed) {
+                false => (pause * 2).min(UNRESPONSIVE),
                 true if self.busy.load(Ordering::Relaxed) => BUSY,
                 true => IDLE,
             };

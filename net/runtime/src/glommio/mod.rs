@@ -9,12 +9,12 @@
 //! Files, limits and mailboxes come from `src/linux`. File operations use a separate io_uring ring,
 //! in addition to glommio's three.
 
-#[path = "../linux/completion.rs"]
-mod answer;
 #[path = "../linux/blocking.rs"]
 mod blocking;
 #[path = "../linux/commit_thread.rs"]
 mod commit_thread;
+#[path = "../linux/completion.rs"]
+mod completion;
 #[path = "../linux/cpu_latency.rs"]
 mod cpu_latency;
 #[path = "../linux/descriptors.rs"]

@@ -77,7 +77,7 @@ impl Shard {
     }
 
     /// glommio does not expose this, so the shard never writes inline.
-    pub fn has_nothing_else(&self) -> bool {
+    pub fn is_otherwise_idle(&self) -> bool {
         false
     }
 

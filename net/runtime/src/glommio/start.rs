@@ -11,7 +11,7 @@ use super::cpu_latency::SyncedWrites;
 use super::file_io::FileIo;
 use super::heartbeat::Heartbeat;
 pub use super::launch::fail_stop;
-use super::launch::{Prepared, Setup, launch, refused, requested_backend};
+use super::launch::{Prepared, Setup, launch, requested_backend, shard_error};
 use super::ring::Ring;
 use super::shard::Shard;
 use super::{io_uring_probe, limits};
@@ -84,10 +84,10 @@ fn prepare(opts: &Options, setup: Setup) -> Result<GlommioShard, StartError> {
         builder = builder.spin_before_park(opts.spin);
     }
     Ok(GlommioShard {
-        executor: builder.make().map_err(|e| refused(id, e))?,
-        files: FileIo::start(Some(Rc::clone(&ring))).map_err(|e| refused(id, e))?,
-        threads: Threads::start().map_err(|e| refused(id, e))?,
-        heartbeat: Heartbeat::start().map_err(|e| refused(id, e))?,
+        executor: builder.make().map_err(|e| shard_error(id, e))?,
+        files: FileIo::start(Some(Rc::clone(&ring))).map_err(|e| shard_error(id, e))?,
+        threads: Threads::start().map_err(|e| shard_error(id, e))?,
+        heartbeat: Heartbeat::start().map_err(|e| shard_error(id, e))?,
         ring,
         writes,
         slice: opts.slice,

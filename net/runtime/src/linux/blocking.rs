@@ -6,8 +6,8 @@
 use std::cell::OnceCell;
 use std::io;
 
-use super::answer::ask;
 use super::commit_thread::CommitThread;
+use super::completion::completion_pair;
 use super::queue::{Receiver, Sender, start_worker};
 use super::shard::Shard;
 
@@ -55,17 +55,17 @@ impl HelperThread {
 
     /// Blocks until the jobs queued so far have run.
     pub fn drain(&self) {
-        let (asked, answer) = ask();
-        self.queue(move || asked.complete(()));
-        futures_lite::future::block_on(answer);
+        let (completer, completion) = completion_pair();
+        self.queue(move || completer.complete(()));
+        futures_lite::future::block_on(completion);
     }
 }
 
 /// Runs `f` on the helper thread. If the future is dropped, `f` still runs.
 pub(super) async fn run<R: Send + 'static>(f: impl FnOnce() -> R + Send + 'static) -> R {
-    let (asked, answer) = ask();
-    Shard::current().threads.helper.queue(move || asked.complete(f()));
-    answer.await
+    let (completer, completion) = completion_pair();
+    Shard::current().threads.helper.queue(move || completer.complete(f()));
+    completion.await
 }
 
 /// Runs the DNS lookup `f` on the resolver thread. If the future is dropped before `f` starts, `f`
@@ -73,22 +73,24 @@ pub(super) async fn run<R: Send + 'static>(f: impl FnOnce() -> R + Send + 'stati
 pub(super) async fn look_up<R: Send + 'static>(
     f: impl FnOnce() -> R + Send + 'static,
 ) -> io::Result<R> {
-    let (asked, answer) = ask();
+    let (completer, completion) = completion_pair();
     Shard::current().threads.resolver()?.queue(move || {
-        if asked.is_awaited() {
-            asked.complete(f());
+        if completer.is_awaited() {
+            completer.complete(f());
         }
     });
-    Ok(answer.await)
+    Ok(completion.await)
 }
 
 /// Runs `f`, which may take seconds, on a new thread, or on the helper thread if none can be
 /// started. If the future is dropped, `f` still runs.
-pub(super) async fn run_apart<R: Send + 'static>(f: impl FnOnce() -> R + Send + 'static) -> R {
+pub(super) async fn run_on_new_thread<R: Send + 'static>(
+    f: impl FnOnce() -> R + Send + 'static,
+) -> R {
     let Ok(thread) = HelperThread::start("helper") else { return run(f).await };
-    let (asked, answer) = ask();
-    thread.queue(move || asked.complete(f()));
-    answer.await
+    let (completer, completion) = completion_pair();
+    thread.queue(move || completer.complete(f()));
+    completion.await
 }
 
 #[cfg(test)]
@@ -105,7 +107,7 @@ mod tests {
     use crate::time::timeout;
 
     /// Fails the test if it hangs.
-    const PATIENCE: Duration = Duration::from_secs(30);
+    const TIMEOUT: Duration = Duration::from_secs(30);
 
     #[test]
     fn files_do_not_wait_for_dns_and_abandoned_lookups_are_skipped() {
@@ -113,7 +115,7 @@ mod tests {
             let (reply, replies) = mpsc::channel();
             let mut silent = pin!(look_up(move || replies.recv()));
             assert!(poll_once(&mut silent).await.is_none());
-            timeout(PATIENCE, run(|| ())).await.expect("the helper thread is free");
+            timeout(TIMEOUT, run(|| ())).await.expect("the helper thread is free");
 
             let given_up = Arc::new(AtomicBool::new(false));
             let has_run = Arc::clone(&given_up);

@@ -19,23 +19,23 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::answer::{Asked, ask};
+use super::completion::{Completer, completion_pair};
 use super::queue::{Receiver, Sender, start_worker};
 use super::realtime;
 use super::syscalls;
 use super::time::now_ns;
 
 /// Larger writes than this always go to the thread.
-const HERE_BYTES_MAX: usize = 64 << 10;
+const INLINE_BYTES_MAX: usize = 64 << 10;
 /// A shard writes inline only while the average write takes less than this.
-const HERE_NS_MAX: u64 = 250_000;
+const INLINE_NS_MAX: u64 = 250_000;
 /// The latest write has a weight of 1/N in that average.
-const PACE_WEIGHT: u64 = 8;
+const LATENCY_WEIGHT: u64 = 8;
 
 pub(super) struct CommitThread {
     requests: Sender<Request>,
     /// Moving average of the latency of small writes; starts high because it is unknown.
-    pace_ns: Cell<u64>,
+    latency_ns: Cell<u64>,
     in_flight: Cell<usize>,
     priority: Cell<u8>,
 }
@@ -46,7 +46,7 @@ struct Request {
     pos: u64,
     bufs: Vec<Bytes>,
     priority: u8,
-    asked: Asked<Written>,
+    completer: Completer<Written>,
 }
 
 /// The result of a write and its duration in nanoseconds.
@@ -58,7 +58,7 @@ impl CommitThread {
         let requests = start_worker("commit", serve)?;
         Ok(CommitThread {
             requests,
-            pace_ns: Cell::new(HERE_NS_MAX * PACE_WEIGHT),
+            latency_ns: Cell::new(INLINE_NS_MAX * LATENCY_WEIGHT),
             in_flight: Cell::new(0),
             priority: Cell::new(0),
         })
@@ -66,46 +66,49 @@ impl CommitThread {
 
     /// The thread's priority in the real-time class from the next write on, 0 for the ordinary
     /// class.
-    #[cfg_attr(feature = "glommio", allow(dead_code, reason = "only the built-in executor uses it"))]
+    #[cfg_attr(
+        feature = "glommio",
+        allow(dead_code, reason = "only the built-in executor uses it")
+    )]
     pub fn set_priority(&self, priority: u8) {
         self.priority.set(priority);
     }
 
     /// Writes all of `bufs` from `pos`; on stable storage when it returns.
     pub async fn write(&self, fd: Arc<OwnedFd>, pos: u64, bufs: Vec<Bytes>) -> io::Result<()> {
-        let small = bytes_of(&bufs) <= HERE_BYTES_MAX;
-        let (asked, answer) = ask();
-        let request = Request { fd: Some(fd), pos, bufs, priority: self.priority.get(), asked };
+        let small = bytes_of(&bufs) <= INLINE_BYTES_MAX;
+        let (completer, completion) = completion_pair();
+        let request = Request { fd: Some(fd), pos, bufs, priority: self.priority.get(), completer };
         let _busy = Busy::new(&self.in_flight);
         self.requests.send(request).map_err(|_| io::Error::other("the commit thread has ended"))?;
-        let (result, took_ns) = answer.await;
+        let (result, took_ns) = completion.await;
         if small {
-            self.note_pace(took_ns);
+            self.record_latency(took_ns);
         }
         result
     }
 
     /// Blocks until the writes queued so far have ended.
     pub fn drain(&self) {
-        let (asked, answer) = ask();
-        let marker = Request { fd: None, pos: 0, bufs: Vec::new(), priority: 0, asked };
+        let (completer, completion) = completion_pair();
+        let marker = Request { fd: None, pos: 0, bufs: Vec::new(), priority: 0, completer };
         if self.requests.send(marker).is_ok() {
-            drop(futures_lite::future::block_on(answer));
+            drop(futures_lite::future::block_on(completion));
         }
     }
 
     /// Whether the shard may perform this write inline.
-    pub fn may_write_here(&self, bufs: &[Bytes]) -> bool {
+    pub fn may_write_inline(&self, bufs: &[Bytes]) -> bool {
         self.in_flight.get() == 0
-            && self.pace_ns.get() < HERE_NS_MAX
-            && bytes_of(bufs) <= HERE_BYTES_MAX
+            && self.latency_ns.get() < INLINE_NS_MAX
+            && bytes_of(bufs) <= INLINE_BYTES_MAX
     }
 
     /// As [`CommitThread::write`], on the calling thread.
-    pub fn write_here(&self, fd: &OwnedFd, pos: u64, bufs: Vec<Bytes>) -> io::Result<()> {
+    pub fn write_inline(&self, fd: &OwnedFd, pos: u64, bufs: Vec<Bytes>) -> io::Result<()> {
         let begin = now_ns();
         let result = write_all(fd, pos, bufs);
-        self.note_pace(now_ns() - begin);
+        self.record_latency(now_ns() - begin);
         result
     }
 
@@ -115,9 +118,9 @@ impl CommitThread {
         self.in_flight.get() > 0
     }
 
-    fn note_pace(&self, took_ns: u64) {
-        let pace_ns = self.pace_ns.get();
-        self.pace_ns.set(pace_ns - pace_ns / PACE_WEIGHT + took_ns / PACE_WEIGHT);
+    fn record_latency(&self, took_ns: u64) {
+        let latency_ns = self.latency_ns.get();
+        self.latency_ns.set(latency_ns - latency_ns / LATENCY_WEIGHT + took_ns / LATENCY_WEIGHT);
     }
 }
 
@@ -143,14 +146,14 @@ fn bytes_of(bufs: &[Bytes]) -> usize {
 
 fn serve(requests: Receiver<Request>) {
     let mut last_priority = 0;
-    for Request { fd, pos, bufs, priority, asked } in requests {
+    for Request { fd, pos, bufs, priority, completer } in requests {
         if std::mem::replace(&mut last_priority, priority) != priority {
             // The permission granted at startup may have been revoked.
             let _ = realtime::set_class(priority);
         }
         let begin = now_ns();
         let result = fd.map_or(Ok(()), |fd| write_all(&fd, pos, bufs));
-        asked.complete((result, now_ns() - begin));
+        completer.complete((result, now_ns() - begin));
     }
 }
 
@@ -166,20 +169,20 @@ mod tests {
     fn a_shard_writes_inline_only_after_fast_writes_and_not_after_a_stall() {
         let commit = CommitThread::start().expect("a thread");
         let small = [Bytes::from_static(&[0; 4096])];
-        assert!(!commit.may_write_here(&small), "the disk latency is not known yet");
+        assert!(!commit.may_write_inline(&small), "the disk latency is not known yet");
         let mut writes = 0;
-        while !commit.may_write_here(&small) {
-            commit.note_pace(HERE_NS_MAX / 2);
+        while !commit.may_write_inline(&small) {
+            commit.record_latency(INLINE_NS_MAX / 2);
             writes += 1;
             assert!(writes < 100);
         }
-        assert!(!commit.may_write_here(&[Bytes::from(vec![0; HERE_BYTES_MAX + 1])]));
-        commit.note_pace(100 * HERE_NS_MAX);
-        assert!(!commit.may_write_here(&small));
+        assert!(!commit.may_write_inline(&[Bytes::from(vec![0; INLINE_BYTES_MAX + 1])]));
+        commit.record_latency(100 * INLINE_NS_MAX);
+        assert!(!commit.may_write_inline(&small));
         let busy = Busy::new(&commit.in_flight);
-        (0..100).for_each(|_| commit.note_pace(HERE_NS_MAX / 2));
-        assert!(!commit.may_write_here(&small), "the thread is busy");
+        (0..100).for_each(|_| commit.record_latency(INLINE_NS_MAX / 2));
+        assert!(!commit.may_write_inline(&small), "the thread is busy");
         drop(busy);
-        assert!(commit.may_write_here(&small));
+        assert!(commit.may_write_inline(&small));
     }
 }

@@ -27,11 +27,11 @@ const WRITES_MIN: u64 = 20;
 
 /// The synced writes of one shard, on a cache line of its own.
 #[derive(Clone, Default)]
-pub struct SyncedWrites(Arc<Line>);
+pub struct SyncedWrites(Arc<CacheLine>);
 
 #[derive(Default)]
 #[repr(align(64))]
-struct Line(AtomicU64);
+struct CacheLine(AtomicU64);
 
 impl SyncedWrites {
     pub fn count(&self) {
@@ -41,7 +41,7 @@ impl SyncedWrites {
 
 /// The node's latency request; released on drop.
 #[must_use]
-pub struct Bound {
+pub struct LatencyBound {
     device: PathBuf,
     held: Option<File>,
     /// The write counters of the shards; empty unless the bound depends on them.
@@ -49,22 +49,24 @@ pub struct Bound {
     seen: u64,
 }
 
-impl Bound {
+impl LatencyBound {
     /// Requests the bound that the options specify. With [`CpuLatency::WhileWriting`] nothing is
     /// requested yet, nor ever if the host does not allow it.
     ///
     /// # Errors
     /// `StartError::CpuLatency`: only root can write to the device, and containers lack it.
-    pub fn new(opts: &Options) -> Result<Bound, StartError> {
-        let refused = |source| StartError::CpuLatency { source };
-        Bound::at(DEVICE.into(), opts.cpu_latency, opts.count).map_err(refused)
+    pub fn new(opts: &Options) -> Result<LatencyBound, StartError> {
+        let error = |source| StartError::CpuLatency { source };
+        LatencyBound::at(DEVICE.into(), opts.cpu_latency, opts.count).map_err(error)
     }
 
-    fn at(device: PathBuf, wanted: CpuLatency, shards: usize) -> io::Result<Bound> {
-        let mut bound = Bound { device, held: None, shards: Vec::new(), seen: 0 };
+    fn at(device: PathBuf, wanted: CpuLatency, shards: usize) -> io::Result<LatencyBound> {
+        let mut bound = LatencyBound { device, held: None, shards: Vec::new(), seen: 0 };
         match wanted {
             CpuLatency::OfHost => {}
-            CpuLatency::AtMost(latency) => bound.held = Some(ask(&bound.device, latency)?),
+            CpuLatency::AtMost(latency) => {
+                bound.held = Some(request_bound(&bound.device, latency)?)
+            }
             CpuLatency::WhileWriting if writable(&bound.device) => {
                 bound.shards.resize_with(shards, SyncedWrites::default);
             }
@@ -84,24 +86,24 @@ impl Bound {
         while self.follows_writes()
             && matches!(reports.recv_timeout(PERIOD), Err(RecvTimeoutError::Timeout))
         {
-            self.look();
+            self.update();
         }
     }
 
-    /// Whether [`Bound::look`] has anything to do.
+    /// Whether [`LatencyBound::update`] has anything to do.
     fn follows_writes(&self) -> bool {
         !self.shards.is_empty()
     }
 
     /// Requests or releases the bound after a period. A failed request is retried after the next.
-    fn look(&mut self) {
+    fn update(&mut self) {
         let written: u64 = self.shards.iter().map(|s| s.0.0.load(Ordering::Relaxed)).sum();
         let busy = written - self.seen >= WRITES_MIN;
         self.seen = written;
         if !busy {
             self.held = None;
         } else if self.held.is_none() {
-            self.held = ask(&self.device, Duration::ZERO).ok();
+            self.held = request_bound(&self.device, Duration::ZERO).ok();
         }
     }
 }
@@ -110,7 +112,7 @@ fn writable(device: &Path) -> bool {
     OpenOptions::new().write(true).open(device).is_ok()
 }
 
-fn ask(device: &Path, latency: Duration) -> io::Result<File> {
+fn request_bound(device: &Path, latency: Duration) -> io::Result<File> {
     let mut file = OpenOptions::new().write(true).open(device)?;
     // The kernel takes a 32-bit number of microseconds in one write.
     let microseconds = i32::try_from(latency.as_micros()).unwrap_or(i32::MAX);
@@ -126,7 +128,7 @@ mod tests {
     fn the_latency_is_written_as_one_number_of_microseconds() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let wanted = CpuLatency::AtMost(Duration::from_micros(70_000));
-        let bound = Bound::at(file.path().into(), wanted, 1).unwrap();
+        let bound = LatencyBound::at(file.path().into(), wanted, 1).unwrap();
         assert_eq!(std::fs::read(file.path()).unwrap(), 70_000i32.to_ne_bytes());
         assert!(bound.held.is_some() && !bound.follows_writes());
     }
@@ -136,29 +138,29 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let nothing = dir.path().join("nothing");
         let wanted = CpuLatency::AtMost(Duration::ZERO);
-        let refused = Bound::at(nothing.clone(), wanted, 1);
-        assert_eq!(refused.err().unwrap().kind(), io::ErrorKind::NotFound);
-        assert!(!Bound::at(nothing, CpuLatency::WhileWriting, 1).unwrap().follows_writes());
+        let error = LatencyBound::at(nothing.clone(), wanted, 1);
+        assert_eq!(error.err().unwrap().kind(), io::ErrorKind::NotFound);
+        assert!(!LatencyBound::at(nothing, CpuLatency::WhileWriting, 1).unwrap().follows_writes());
     }
 
     #[test]
     fn the_bound_is_requested_only_while_the_shards_write_enough_in_total() {
         let file = tempfile::NamedTempFile::new().unwrap();
-        let mut bound = Bound::at(file.path().into(), CpuLatency::WhileWriting, 2).unwrap();
+        let mut bound = LatencyBound::at(file.path().into(), CpuLatency::WhileWriting, 2).unwrap();
         assert!(bound.follows_writes());
-        let write = |bound: &Bound, shard: usize, times: u64| {
+        let write = |bound: &LatencyBound, shard: usize, times: u64| {
             (0..times).for_each(|_| bound.writes_of(shard).count());
         };
         for _ in 0..2 {
-            bound.look();
+            bound.update();
             assert!(bound.held.is_none(), "too few writes");
             write(&bound, 0, WRITES_MIN - 1);
             write(&bound, 1, 1);
-            bound.look();
+            bound.update();
             assert!(bound.held.is_some());
             assert_eq!(std::fs::read(file.path()).unwrap(), 0i32.to_ne_bytes());
             write(&bound, 1, WRITES_MIN);
-            bound.look();
+            bound.update();
             assert!(bound.held.is_some(), "the writes continue");
             write(&bound, 0, WRITES_MIN - 1);
         }
@@ -167,9 +169,9 @@ mod tests {
     #[test]
     fn the_host_default_never_requests_a_bound() {
         let file = tempfile::NamedTempFile::new().unwrap();
-        let mut bound = Bound::at(file.path().into(), CpuLatency::OfHost, 1).unwrap();
+        let mut bound = LatencyBound::at(file.path().into(), CpuLatency::OfHost, 1).unwrap();
         (0..WRITES_MIN).for_each(|_| bound.writes_of(0).count());
-        bound.look();
+        bound.update();
         assert!(bound.held.is_none() && std::fs::read(file.path()).unwrap().is_empty());
     }
 }

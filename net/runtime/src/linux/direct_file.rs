@@ -65,9 +65,9 @@ impl DirectFile {
         if self.backend == WriteBackend::CommitThread {
             let shard = Shard::current();
             let commit = shard.commit_thread();
-            if commit.may_write_here(&bufs) && shard.has_nothing_else() {
+            if commit.may_write_inline(&bufs) && shard.is_otherwise_idle() {
                 shard.writes.count();
-                return commit.write_here(&self.fd, pos, bufs);
+                return commit.write_inline(&self.fd, pos, bufs);
             }
         }
         self.write_durable(pos, bufs).await

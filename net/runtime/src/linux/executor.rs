@@ -87,7 +87,7 @@ impl Wake for Header {
             shard.is_some()
         });
         if !ours {
-            self.wake_from_afar();
+            self.wake_remote();
         }
     }
 
@@ -99,7 +99,7 @@ impl Wake for Header {
 }
 
 impl Header {
-    fn wake_from_afar(self: Arc<Self>) {
+    fn wake_remote(self: Arc<Self>) {
         let remote = Arc::clone(&self.remote);
         remote.woken.push(self);
         fence(Ordering::SeqCst);
@@ -192,7 +192,7 @@ impl Executor {
     }
 
     /// Whether the running task should yield: its time slice is over, or events are pending.
-    pub fn wants_the_thread(&self, reactor: &Reactor) -> bool {
+    pub fn should_yield(&self, reactor: &Reactor) -> bool {
         reactor.has_events()
             || !self.remote.woken.is_empty()
             || now_ns().saturating_sub(self.polled_since.get()) > self.slice_ns
@@ -224,7 +224,7 @@ impl Executor {
     }
 
     /// Whether no other task is ready and no events are pending.
-    pub fn has_nothing_else(&self, reactor: &Reactor) -> bool {
+    pub fn is_otherwise_idle(&self, reactor: &Reactor) -> bool {
         !self.has_ready() && self.remote.woken.is_empty() && !reactor.has_events()
     }
 
@@ -348,7 +348,7 @@ impl Executor {
         let next = self.timers.borrow().keys().next().map_or(u64::MAX, |key| key.0);
         let end = next.min(begin + self.spin_ns);
         while now_ns() < end {
-            if reactor.poll() || !self.has_nothing_else(reactor) {
+            if reactor.poll() || !self.is_otherwise_idle(reactor) {
                 return true;
             }
             std::hint::spin_loop();

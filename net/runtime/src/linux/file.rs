@@ -52,7 +52,7 @@ enum Direct {
     Unknown,
     Open(Arc<OwnedFd>),
     /// The file system does not support direct I/O.
-    Refused,
+    Unsupported,
 }
 
 impl File {
@@ -81,7 +81,7 @@ impl File {
             opened => opened?,
         };
         if options.read {
-            read_no_further(&fd);
+            disable_readahead(&fd);
         }
         Ok(File { fd: Arc::new(fd), keeps_pages: Cell::new(false), direct: RefCell::default() })
     }
@@ -126,7 +126,7 @@ impl File {
         let shard = Shard::current();
         if is_bulk && !self.keeps_pages.get() {
             match shard.files.write(&self.fd, pos, bufs.clone(), libc::RWF_DONTCACHE).await {
-                Err(e) if is_refusal(&e) => self.keeps_pages.set(true),
+                Err(e) if is_unsupported(&e) => self.keeps_pages.set(true),
                 done => return done,
             }
         }
@@ -156,8 +156,8 @@ impl File {
             let shard = Shard::current();
             let (written, gathered) = shard.files.write_aligned(direct, at, gathered).await;
             match written {
-                Err(e) if is_refusal(&e) => {
-                    self.direct.replace(Direct::Refused);
+                Err(e) if is_unsupported(&e) => {
+                    self.direct.replace(Direct::Unsupported);
                     self.write_buffered(at, vec![gathered.freeze()], true).await?;
                 }
                 written => {
@@ -184,7 +184,7 @@ impl File {
         match &*self.direct.borrow() {
             Direct::Unknown => {}
             Direct::Open(fd) => return Some(Arc::clone(fd)),
-            Direct::Refused => return None,
+            Direct::Unsupported => return None,
         }
         let path = CString::new(format!("/proc/self/fd/{}", self.fd.as_raw_fd()));
         let path = path.expect("digits and slashes");
@@ -195,7 +195,7 @@ impl File {
                 let fd = Arc::new(fd);
                 (Direct::Open(Arc::clone(&fd)), Some(fd))
             }
-            Err(_) => (Direct::Refused, None),
+            Err(_) => (Direct::Unsupported, None),
         };
         self.direct.replace(state);
         fd
@@ -264,7 +264,7 @@ impl Pieces {
 }
 
 /// Whether the file system does not support this kind of write; nothing was written.
-fn is_refusal(e: &io::Error) -> bool {
+fn is_unsupported(e: &io::Error) -> bool {
     matches!(e.raw_os_error(), Some(libc::EOPNOTSUPP | libc::ENOSYS | libc::EINVAL))
 }
 
@@ -302,7 +302,7 @@ fn read_cached(fd: &OwnedFd, pos: u64, into: &mut Vec<u8>, len: usize) -> io::Re
 
 /// Disables kernel readahead. On hosts that read megabytes ahead, each readahead delays writes and
 /// syncs of the same disk by 4 ms (block trace of benchmark scenario 20).
-fn read_no_further(fd: &OwnedFd) {
+fn disable_readahead(fd: &OwnedFd) {
     // SAFETY: a plain call on a descriptor that is open. It is a hint, so its result does not
     // matter.
     unsafe { libc::posix_fadvise(fd.as_raw_fd(), 0, 0, libc::POSIX_FADV_RANDOM) };

@@ -25,7 +25,7 @@ impl FileSystem {
 
     pub async fn sync(&self) -> io::Result<()> {
         let dir = Arc::clone(&self.dir);
-        blocking::run_apart(move || {
+        blocking::run_on_new_thread(move || {
             // SAFETY: the descriptor is open.
             match unsafe { libc::syncfs(dir.as_raw_fd()) } {
                 0 => Ok(()),

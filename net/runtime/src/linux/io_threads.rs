@@ -15,8 +15,8 @@ use std::os::fd::RawFd;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use super::answer::{Answer, ask};
 use super::blocking::HelperThread;
+use super::completion::{Completion, completion_pair};
 
 /// Threads per shard, and so the number of file operations that it has in the kernel at once.
 const THREADS_MAX: usize = 16;
@@ -54,19 +54,19 @@ impl IoThreads {
         &self,
         writes_to: Option<RawFd>,
         operation: impl FnOnce() -> R + Send + 'static,
-    ) -> Answer<R> {
+    ) -> Completion<R> {
         let mut workers = self.workers.borrow_mut();
         let index = choose(&mut workers, writes_to);
         let worker = &mut workers[index];
         worker.queued.push_back(writes_to);
         let finished = Arc::clone(&worker.finished);
-        let (asked, answer) = ask();
+        let (completer, completion) = completion_pair();
         worker.thread.queue(move || {
             let result = operation();
             finished.fetch_add(1, Ordering::Release);
-            asked.complete(result);
+            completer.complete(result);
         });
-        answer
+        completion
     }
 
     /// Blocks until no operation is in flight, at the end of the shard.

@@ -11,7 +11,7 @@ use crate::shards::IoUringUnavailable;
 pub(super) fn probe() -> Result<(), IoUringUnavailable> {
     if seccomp_kills() {
         let source = io::Error::other("its system calls end the process with SIGSYS");
-        return Err(IoUringUnavailable::Refused { source });
+        return Err(IoUringUnavailable::Denied { source });
     }
     let mut ring = IoUring::new(1).map_err(explain)?;
     // Linux 5.13 added resource tags together with the repeated polls that the executor needs.
@@ -29,11 +29,11 @@ pub(super) fn explain(source: io::Error) -> IoUringUnavailable {
     match source.raw_os_error() {
         Some(libc::ENOMEM) => IoUringUnavailable::Memlock { limit: limits::memlock_bytes() },
         Some(libc::EPERM | libc::EACCES) => match disabled_setting() {
-            0 => IoUringUnavailable::Refused { source },
+            0 => IoUringUnavailable::Denied { source },
             setting => IoUringUnavailable::Disabled { setting },
         },
         // Podman's and some other profiles return ENOSYS for calls that they do not allow.
-        Some(libc::ENOSYS) if has_seccomp_filter() => IoUringUnavailable::Refused { source },
+        Some(libc::ENOSYS) if has_seccomp_filter() => IoUringUnavailable::Denied { source },
         _ => IoUringUnavailable::Missing { source },
     }
 }

@@ -6,7 +6,7 @@ use std::future::Future;
 use std::io::Write;
 use std::sync::mpsc;
 
-use super::cpu_latency::{Bound, SyncedWrites};
+use super::cpu_latency::{LatencyBound, SyncedWrites};
 use super::limits;
 use super::mailbox::Mailbox;
 use crate::shards::{self, Context, IoBackend, Options, ShardId, StartError};
@@ -44,7 +44,7 @@ where
     F: Fn(Context<M>) -> Fut + Clone + Send + 'static,
     Fut: Future<Output = ()> + 'static,
 {
-    let mut cpu_latency = Bound::new(opts)?;
+    let mut cpu_latency = LatencyBound::new(opts)?;
     let cpus = opts.pin.cpus(opts.count, &limits::allowed_cpus().unwrap_or_default());
     let (report, reports) = mpsc::channel();
     let (mut threads, mut signals) = (Vec::new(), Vec::new());
@@ -71,7 +71,7 @@ where
                 shard.run(async move { main(context).await });
             }
         });
-        started = spawned.map(|thread| threads.push(thread)).map_err(|e| refused(id, e));
+        started = spawned.map(|thread| threads.push(thread)).map_err(|e| shard_error(id, e));
         if started.is_err() {
             break;
         }
@@ -92,7 +92,7 @@ where
 }
 
 /// The error for a shard that could not get a thread, a descriptor or memory.
-pub(super) fn refused(shard: u16, error: impl ToString) -> StartError {
+pub(super) fn shard_error(shard: u16, error: impl ToString) -> StartError {
     StartError::Shard { shard, reason: error.to_string() }
 }
 

@@ -19,9 +19,9 @@ pub mod start;
 pub mod task;
 pub mod time;
 
-mod answer;
 mod blocking;
 mod commit_thread;
+mod completion;
 mod cpu_latency;
 mod descriptors;
 mod epoll;

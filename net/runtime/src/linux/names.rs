@@ -43,24 +43,24 @@ pub async fn rename_if(
     from: &Path,
     to: &Path,
     name: &str,
-    fits: impl FnOnce(Option<&[u8]>) -> bool + Send + 'static,
+    predicate: impl FnOnce(Option<&[u8]>) -> bool + Send + 'static,
 ) -> io::Result<bool> {
-    static TURN: Mutex<()> = Mutex::new(());
+    static RENAME_LOCK: Mutex<()> = Mutex::new(());
     let (file, to) = (from.join(name), to.to_owned());
     with_path(from, move |from| {
-        let _turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
-        let content = match there(std::fs::read(file)) {
+        let _guard = RENAME_LOCK.lock().unwrap_or_else(PoisonError::into_inner);
+        let content = match if_found(std::fs::read(file)) {
             // An unreadable file is treated as empty.
             Err(error) if error.raw_os_error() == Some(libc::EIO) => Some(Vec::new()),
             content => content?,
         };
-        Ok(fits(content.as_deref()) && there(std::fs::rename(from, to))?.is_some())
+        Ok(predicate(content.as_deref()) && if_found(std::fs::rename(from, to))?.is_some())
     })
     .await
 }
 
 /// Maps `NotFound` to `None`.
-fn there<T>(done: io::Result<T>) -> io::Result<Option<T>> {
+fn if_found<T>(done: io::Result<T>) -> io::Result<Option<T>> {
     match done {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         done => done.map(Some),

@@ -77,7 +77,7 @@ impl TcpStream {
 
     pub async fn read(&self, buf: &mut impl BufMut) -> io::Result<usize> {
         loop {
-            if self.worth_a_try() {
+            if self.may_be_readable() {
                 let spare = buf.chunk_mut();
                 let room = spare.len();
                 let flags = libc::MSG_DONTWAIT;
@@ -103,7 +103,7 @@ impl TcpStream {
 
     /// Whether `recv` may find data. The readiness flag is cleared before the `recv`, so data that
     /// arrives later sets it again.
-    fn worth_a_try(&self) -> bool {
+    fn may_be_readable(&self) -> bool {
         let noted = match &*self.poller.0.borrow() {
             Some(poller) => poller.watch.ready.replace(false) || poller.watch.hung_up.get(),
             None => false,

@@ -125,7 +125,7 @@ struct Channel<T> {
     /// The sender was dropped.
     is_closed: AtomicBool,
     /// The receiver was dropped.
-    is_deserted: AtomicBool,
+    is_disconnected: AtomicBool,
 }
 
 /// The shard's end. Once it is dropped and the queue is empty, the worker's iterator ends.
@@ -142,7 +142,7 @@ pub(super) struct Receiver<T> {
 
 /// The worker has ended.
 #[derive(Debug)]
-pub(super) struct Deserted;
+pub(super) struct Disconnected;
 
 /// Starts a thread that runs `work` on the values sent to it.
 ///
@@ -155,7 +155,7 @@ pub(super) fn start_worker<T: Send + 'static>(
     let channel = Arc::new(Channel {
         queue: Queue::new(),
         is_closed: AtomicBool::new(false),
-        is_deserted: AtomicBool::new(false),
+        is_disconnected: AtomicBool::new(false),
     });
     let receiver = Receiver { channel: Arc::clone(&channel), taken: Taken::default() };
     let thread = thread::Builder::new().name(name.to_owned()).spawn(move || work(receiver))?;
@@ -164,10 +164,10 @@ pub(super) fn start_worker<T: Send + 'static>(
 
 impl<T> Sender<T> {
     /// # Errors
-    /// [`Deserted`]: the value is lost.
-    pub fn send(&self, value: T) -> Result<(), Deserted> {
-        if self.channel.is_deserted.load(Ordering::Acquire) {
-            return Err(Deserted);
+    /// [`Disconnected`]: the value is lost.
+    pub fn send(&self, value: T) -> Result<(), Disconnected> {
+        if self.channel.is_disconnected.load(Ordering::Acquire) {
+            return Err(Disconnected);
         }
         self.channel.queue.push(value);
         self.worker.unpark();
@@ -204,7 +204,7 @@ impl<T> Iterator for Receiver<T> {
 
 impl<T> Drop for Receiver<T> {
     fn drop(&mut self) {
-        self.channel.is_deserted.store(true, Ordering::Release);
+        self.channel.is_disconnected.store(true, Ordering::Release);
     }
 }
 

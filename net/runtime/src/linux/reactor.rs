@@ -35,7 +35,7 @@ impl Reactor {
     /// Whether events are pending, or may be. No system call.
     pub fn has_events(&self) -> bool {
         match self {
-            Reactor::IoUring(ring) => ring.has_news(),
+            Reactor::IoUring(ring) => ring.has_completions(),
             Reactor::Epoll(epoll) => epoll.unpolled_ns() > EPOLL_INTERVAL_NS_MAX,
         }
     }
@@ -52,7 +52,7 @@ impl Reactor {
         match self {
             Reactor::IoUring(ring) => {
                 // Some completions are only posted when the kernel is entered.
-                let has_events = ring.has_news();
+                let has_events = ring.has_completions();
                 if has_events || ring.has_entries() {
                     ring.turn(0);
                 }

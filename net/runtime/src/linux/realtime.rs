@@ -106,8 +106,8 @@ impl Realtime {
 
     /// Samples the thread's CPU use once per window; returns whether a window has just ended.
     fn measure(&self, now_ns: u64) -> bool {
-        let (began, before) = self.window.get();
-        let passed = now_ns.saturating_sub(began);
+        let (started, before) = self.window.get();
+        let passed = now_ns.saturating_sub(started);
         if self.always || self.priority == 0 || passed < WINDOW_NS {
             return false;
         }
@@ -145,15 +145,15 @@ const LOWEST: u8 = 1;
 /// # Errors
 /// `StartError::Realtime`: the host denies the required priority.
 pub(super) fn granted(wanted: shards::Realtime) -> Result<u8, StartError> {
-    let ask = |priority| {
-        let asked = std::thread::Builder::new().spawn(move || set_class(priority))?.join();
-        asked.expect("it cannot panic").map(|()| priority)
+    let probe = |priority| {
+        let requested = std::thread::Builder::new().spawn(move || set_class(priority))?.join();
+        requested.expect("it cannot panic").map(|()| priority)
     };
     match wanted {
         shards::Realtime::Never => Ok(0),
-        shards::Realtime::IfGranted => Ok(ask(LOWEST).unwrap_or(0)),
+        shards::Realtime::IfGranted => Ok(probe(LOWEST).unwrap_or(0)),
         shards::Realtime::Priority(priority) => {
-            ask(priority).map_err(|source| StartError::Realtime { priority, source })
+            probe(priority).map_err(|source| StartError::Realtime { priority, source })
         }
     }
 }
@@ -185,13 +185,13 @@ mod tests {
     use super::*;
 
     thread_local! {
-        static ASKED: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
+        static REQUESTED: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
         static USED: Cell<u64> = const { Cell::new(0) };
     }
 
     fn thread_of(priority: u8, always: bool) -> Realtime {
         let set = |priority| {
-            ASKED.with_borrow_mut(|asked| asked.push(priority));
+            REQUESTED.with_borrow_mut(|requested| requested.push(priority));
             Ok(())
         };
         Realtime::in_ordinary_class(priority, always, set, || USED.get())
@@ -207,16 +207,16 @@ mod tests {
     fn a_shard_with_high_cpu_use_in_short_bursts_leaves_the_class_until_its_use_drops() {
         let realtime = thread_of(7, false);
         window(&realtime, WINDOW_NS, 20);
-        assert_eq!(ASKED.take(), [7]);
+        assert_eq!(REQUESTED.take(), [7]);
         window(&realtime, 2 * WINDOW_NS, 60);
-        assert_eq!(ASKED.take(), [0]);
+        assert_eq!(REQUESTED.take(), [0]);
         realtime.parked(2 * WINDOW_NS, 2 * WINDOW_NS + SLEEP_NS);
-        assert!(ASKED.take().is_empty(), "one sleep is not enough");
+        assert!(REQUESTED.take().is_empty(), "one sleep is not enough");
         (3..3 + u64::from(PENALTY_WINDOWS)).for_each(|nth| window(&realtime, nth * WINDOW_NS, 10));
-        assert_eq!(ASKED.take(), [7]);
+        assert_eq!(REQUESTED.take(), [7]);
         let always = thread_of(7, true);
         window(&always, WINDOW_NS, 90);
-        assert_eq!(ASKED.take(), [7], "an explicit priority ignores CPU use");
+        assert_eq!(REQUESTED.take(), [7], "an explicit priority ignores CPU use");
     }
 
     #[test]
@@ -225,12 +225,12 @@ mod tests {
         for nth in 1..=1_000 {
             window(&realtime, nth * WINDOW_NS, if nth % 2 == 1 { 40 } else { 15 });
         }
-        assert!(ASKED.take().is_empty());
+        assert!(REQUESTED.take().is_empty());
         assert_eq!(realtime.priority(), 0, "and so does its commit thread");
         for nth in 1..=u64::from(PENALTY_WINDOWS_MAX) {
             window(&realtime, (1_000 + nth) * WINDOW_NS, 15);
         }
-        assert_eq!(ASKED.take(), [7], "however long that went on");
+        assert_eq!(REQUESTED.take(), [7], "however long that went on");
     }
 
     #[test]
@@ -238,12 +238,12 @@ mod tests {
         let realtime = thread_of(7, false);
         window(&realtime, WINDOW_NS, 60);
         realtime.ran(3 * WINDOW_NS / 2);
-        assert!(ASKED.take().is_empty(), "it was never in it");
+        assert!(REQUESTED.take().is_empty(), "it was never in it");
         USED.set(USED.get() + WINDOW_NS / 100);
         realtime.ran(2 * WINDOW_NS);
-        assert_eq!(ASKED.take(), [7], "it was starved");
+        assert_eq!(REQUESTED.take(), [7], "it was starved");
         realtime.ran(2 * WINDOW_NS + BUSY_NS + 1);
-        assert_eq!(ASKED.take(), [0], "but not for long");
+        assert_eq!(REQUESTED.take(), [0], "but not for long");
     }
 
     #[test]
@@ -252,13 +252,13 @@ mod tests {
         realtime.parked(0, SLEEP_NS);
         let busy = SLEEP_NS + BUSY_NS;
         realtime.ran(busy);
-        assert_eq!(ASKED.take(), [7], "it may run for that long");
+        assert_eq!(REQUESTED.take(), [7], "it may run for that long");
         realtime.parked(busy, busy + SLEEP_NS - 1);
         realtime.ran(busy + SLEEP_NS);
-        assert_eq!(ASKED.take(), [0], "it did not sleep");
+        assert_eq!(REQUESTED.take(), [0], "it did not sleep");
         realtime.parked(2 * busy, 2 * busy + SLEEP_NS);
         realtime.ran(2 * busy + SLEEP_NS + 1);
-        assert_eq!(ASKED.take(), [7]);
+        assert_eq!(REQUESTED.take(), [7]);
     }
 
     #[test]
@@ -267,12 +267,11 @@ mod tests {
         realtime.parked(0, SLEEP_NS);
         realtime.ran(2 * BUSY_NS);
         realtime.parked(2 * BUSY_NS, 3 * BUSY_NS);
-        assert!(ASKED.take().is_empty());
+        assert!(REQUESTED.take().is_empty());
     }
 
     #[test]
-    fn the_priority_is_applied_if_the_host_allows_it_and_the_error_names_the_remedy_otherwise()
-    {
+    fn the_priority_is_applied_if_the_host_allows_it_and_the_error_names_the_remedy_otherwise() {
         // SAFETY: plain system calls about the calling thread.
         let class = || unsafe { libc::sched_getscheduler(0) } & !libc::SCHED_RESET_ON_FORK;
         let required = granted(shards::Realtime::Priority(1));

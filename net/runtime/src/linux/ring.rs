@@ -326,7 +326,7 @@ impl Ring {
             let submitted = self.uring.borrow().submit();
             match submitted {
                 Ok(_) => return,
-                Err(e) => ride_out(&e),
+                Err(e) => handle_enter_error(&e),
             }
             // If the completion queue is full, the kernel takes more once there is room.
             self.collect();
@@ -386,7 +386,7 @@ impl Ring {
         while self.in_flight.get() > 0 {
             let waited = self.uring.borrow().submit_and_wait(1);
             if let Err(e) = waited {
-                ride_out(&e);
+                handle_enter_error(&e);
             }
             self.collect();
         }
@@ -457,7 +457,7 @@ impl Drop for Operation {
 ///
 /// # Panics
 /// If the ring is unusable.
-fn ride_out(error: &io::Error) {
+fn handle_enter_error(error: &io::Error) {
     match error.raw_os_error() {
         Some(libc::ETIME | libc::EINTR | libc::EBUSY) => {}
         // The entries stay queued. Without the pause a real-time shard would starve memory reclaim.

@@ -51,7 +51,7 @@ impl Ring {
     }
 
     /// Whether completions are available or deferred. No system call.
-    pub fn has_news(&self) -> bool {
+    pub fn has_completions(&self) -> bool {
         let mut uring = self.uring.borrow_mut();
         let flagged = {
             let entries = uring.submission();
@@ -81,7 +81,7 @@ impl Ring {
             }
         };
         if let Err(e) = turned {
-            super::ride_out(&e);
+            super::handle_enter_error(&e);
         }
         drop(uring);
         self.collect();

@@ -72,7 +72,7 @@ impl Shard {
     }
 
     /// Whether the running task is the only one with something to do.
-    pub fn has_nothing_else(&self) -> bool {
-        self.executor.has_nothing_else(&self.reactor)
+    pub fn is_otherwise_idle(&self) -> bool {
+        self.executor.is_otherwise_idle(&self.reactor)
     }
 }

@@ -7,7 +7,7 @@ use std::rc::Rc;
 use super::epoll::Epoll;
 use super::executor::Executor;
 pub use super::launch::fail_stop;
-use super::launch::{Prepared, Setup, launch, refused, requested_backend};
+use super::launch::{Prepared, Setup, launch, requested_backend, shard_error};
 use super::reactor::Reactor;
 use super::ring::Ring;
 use super::shard::Shard;
@@ -75,11 +75,11 @@ fn prepare(
         tracing::warn!(%error, "failed to pin shard {id} to CPU {cpu}; it runs unpinned");
     }
     let reactor = match backend {
-        IoBackend::Epoll => Reactor::Epoll(Epoll::new().map_err(|e| refused(id, e))?),
+        IoBackend::Epoll => Reactor::Epoll(Epoll::new().map_err(|e| shard_error(id, e))?),
         _ => Reactor::IoUring(Rc::new(Ring::for_executor().map_err(io_uring_probe::explain)?)),
     };
-    let executor = Executor::new(opts, priority, &reactor).map_err(|e| refused(id, e))?;
-    Shard::new(reactor, executor, setup.writes).map_err(|e| refused(id, e))
+    let executor = Executor::new(opts, priority, &reactor).map_err(|e| shard_error(id, e))?;
+    Shard::new(reactor, executor, setup.writes).map_err(|e| shard_error(id, e))
 }
 
 impl Prepared for Rc<Shard> {

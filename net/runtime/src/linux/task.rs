@@ -72,7 +72,7 @@ pub fn spawn<T: 'static>(class: Class, f: impl Future<Output = T> + 'static) -> 
 
 pub async fn yield_if_needed() {
     let shard = Shard::current();
-    if shard.executor.wants_the_thread(&shard.reactor) {
+    if shard.executor.should_yield(&shard.reactor) {
         futures_lite::future::yield_now().await;
     }
 }

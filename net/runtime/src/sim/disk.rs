@@ -91,7 +91,7 @@ impl Disk {
     }
 
     /// Removes the remaining rules and any scheduled crash.
-    pub fn forget_rules(&mut self) {
+    pub fn clear_rules(&mut self) {
         self.rules.clear();
         self.crash_at = None;
     }
@@ -194,7 +194,7 @@ impl Disk {
     }
 
     /// Fails if a rule matches this operation.
-    pub(super) fn ruled(&mut self, operation: DiskOperation, path: &Path) -> io::Result<()> {
+    pub(super) fn apply_rules(&mut self, operation: DiskOperation, path: &Path) -> io::Result<()> {
         if let Some(rule) = self.faults.permanent.iter().find(|r| r.covers(operation, path)) {
             return Err(rule.failure(path));
         }

@@ -28,7 +28,7 @@ pub(super) struct Handle {
 /// The disk of the current node.
 pub(super) fn disk() -> Rc<RefCell<Disk>> {
     let kernel = Kernel::current();
-    let node = kernel.place().node;
+    let node = kernel.location().node;
     let nodes = kernel.nodes.borrow();
     Rc::clone(&nodes[node].disk)
 }
@@ -49,7 +49,7 @@ pub(super) async fn operate(
         if operation != DiskOperation::Read
             && let Some(crash) = disk.count()
         {
-            kernel.doom(kernel.place(), crash);
+            kernel.schedule_crash(kernel.location(), crash);
         }
         let faults = disk.faults().clone();
         let (range, error) = match operation {
@@ -66,7 +66,7 @@ pub(super) async fn operate(
         let failure = if kernel.chance(error) {
             Err(io::Error::other(format!("simulated failure of {operation:?}")))
         } else {
-            disk.ruled(operation, path)
+            disk.apply_rules(operation, path)
         };
         (time, failure)
     };

@@ -26,12 +26,12 @@ type Sector = [u8; SECTOR];
 pub(super) struct FileData {
     content: Vec<u8>,
     undo: BTreeMap<u64, Sector>,
-    doomed: BTreeSet<u64>,
+    failed_sectors: BTreeSet<u64>,
     durable_len: usize,
     /// The number of whole-file snapshots taken; `stable_snapshot` is the newest durable one.
     snapshots: Cell<u64>,
     stable_snapshot: u64,
-    harm: Vec<Harm>,
+    corruption: Vec<Corruption>,
     /// The path that the file was last renamed to.
     pub name: Option<PathBuf>,
     /// Wall clock of the last write.
@@ -45,12 +45,12 @@ pub(super) struct Snapshot {
     sectors: Vec<(u64, Sector)>,
     whole: Option<WholeFile>,
     /// How many of the file's corruptions the snapshot already includes.
-    harm: usize,
+    corruption: usize,
 }
 
 /// A spontaneous change of one byte, applied to every copy of it.
 #[derive(Clone, Copy)]
-struct Harm {
+struct Corruption {
     byte: u64,
     was: u8,
     is: u8,
@@ -88,7 +88,7 @@ impl FileData {
         }
         // Writing makes whole pages dirty again.
         let pages = (start / PAGE * PAGE / SECTOR)..(end.next_multiple_of(PAGE) / SECTOR);
-        self.doomed.retain(|&sector| !pages.contains(&(sector as usize)));
+        self.failed_sectors.retain(|&sector| !pages.contains(&(sector as usize)));
         self.content[start..end].copy_from_slice(bytes);
     }
 
@@ -125,14 +125,14 @@ impl FileData {
 
     /// The snapshot for a sync of the whole file.
     pub fn snapshot(&self) -> Snapshot {
-        let dirty = self.undo.keys().filter(|index| !self.doomed.contains(index));
+        let dirty = self.undo.keys().filter(|index| !self.failed_sectors.contains(index));
         let sectors = dirty.map(|&index| (index, self.sector(index))).collect();
         let number = self.snapshots.get() + 1;
         self.snapshots.set(number);
         Snapshot {
             sectors,
             whole: Some(WholeFile { number, len: self.content.len() }),
-            harm: self.harm.len(),
+            corruption: self.corruption.len(),
         }
     }
 
@@ -141,7 +141,7 @@ impl FileData {
         let first = pos / SECTOR as u64;
         let end = (pos + len).div_ceil(SECTOR as u64);
         let sectors = (first..end).map(|index| (index, self.sector(index))).collect();
-        Snapshot { sectors, whole: None, harm: self.harm.len() }
+        Snapshot { sectors, whole: None, corruption: self.corruption.len() }
     }
 
     /// Makes `snapshot` durable, unless a later snapshot has already become durable.
@@ -154,8 +154,8 @@ impl FileData {
             self.durable_len = len;
         }
         for (index, mut stable) in snapshot.sectors {
-            for harm in &self.harm[snapshot.harm..] {
-                harm.meet(index, &mut stable);
+            for corruption in &self.corruption[snapshot.corruption..] {
+                corruption.apply(index, &mut stable);
             }
             if self.sector(index) == stable {
                 self.undo.remove(&index);
@@ -168,7 +168,7 @@ impl FileData {
     /// Records a failed sync: its sectors are marked clean and will never be written.
     pub fn sync_failed(&mut self, snapshot: Snapshot) {
         let covered = snapshot.sectors.into_iter().map(|(index, _)| index);
-        self.doomed.extend(covered.filter(|index| self.undo.contains_key(index)));
+        self.failed_sectors.extend(covered.filter(|index| self.undo.contains_key(index)));
     }
 
     /// The content on stable storage.
@@ -213,28 +213,28 @@ impl FileData {
         }
         self.content.resize(len, 0);
         self.durable_len = len;
-        self.doomed.clear();
+        self.failed_sectors.clear();
     }
 
     /// Changes a byte from `was` to `is` in the page cache, on stable storage and in syncs in
     /// progress. Copies that hold a different value are unchanged.
     pub fn corrupt(&mut self, byte: u64, was: u8, is: u8) {
-        let harm = Harm { byte, was, is };
+        let corruption = Corruption { byte, was, is };
         let content = usize::try_from(byte).ok().and_then(|at| self.content.get_mut(at));
         if let Some(content) = content.filter(|content| **content == was) {
             *content = is;
         }
         let index = byte / SECTOR as u64;
         if let Some(stable) = self.undo.get_mut(&index) {
-            harm.meet(index, stable);
+            corruption.apply(index, stable);
         }
-        self.harm.push(harm);
+        self.corruption.push(corruption);
     }
 }
 
-impl Harm {
+impl Corruption {
     /// Applies the change to a sector.
-    fn meet(&self, index: u64, sector: &mut Sector) {
+    fn apply(&self, index: u64, sector: &mut Sector) {
         let byte = &mut sector[self.byte as usize % SECTOR];
         if index == self.byte / SECTOR as u64 && *byte == self.was {
             *byte = self.is;

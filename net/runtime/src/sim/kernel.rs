@@ -18,7 +18,7 @@ use std::task::{Poll, Wake, Waker};
 use super::network::Network;
 use super::node::{Crash, Node};
 use super::rng::{Rng, mix};
-use super::time::Pace;
+use super::time::ClockRate;
 use crate::task::Class;
 
 /// Virtual time that polling a task takes, at most.
@@ -26,7 +26,7 @@ const POLL_NS_MAX: u64 = 2_000;
 
 /// Where a task runs.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
-pub(super) struct Place {
+pub(super) struct Location {
     pub node: usize,
     pub incarnation: u64,
 }
@@ -34,11 +34,11 @@ pub(super) struct Place {
 pub(super) type TaskId = u64;
 
 struct Slot {
-    place: Place,
+    location: Location,
     future: Option<Pin<Box<dyn Future<Output = ()>>>>,
     waker: Arc<TaskWaker>,
     /// The spawning task and the class, until this task is first polled.
-    starts_behind: Option<(TaskId, Class)>,
+    spawned_by: Option<(TaskId, Class)>,
 }
 
 struct TaskWaker {
@@ -82,17 +82,17 @@ pub(super) struct Kernel {
     steps: Cell<u64>,
     trace: Cell<u64>,
     numbers: Cell<u64>,
-    place: Cell<Option<Place>>,
+    location: Cell<Option<Location>>,
     /// The task that is being polled.
     running: Cell<Option<TaskId>>,
     tasks: RefCell<BTreeMap<TaskId, Slot>>,
     ready: Arc<Mutex<Vec<TaskId>>>,
     /// Clocks that run faster or slower than the world's, by node.
-    pub paces: RefCell<BTreeMap<usize, Pace>>,
+    pub clock_rates: RefCell<BTreeMap<usize, ClockRate>>,
     /// Nodes that get no CPU, with their tasks that could run.
     paused: RefCell<BTreeMap<usize, Vec<TaskId>>>,
     cancelled: RefCell<Vec<TaskId>>,
-    doomed: RefCell<Vec<(Place, Crash)>>,
+    pending_crashes: RefCell<Vec<(Location, Crash)>>,
     events: RefCell<BTreeMap<EventKey, Event>>,
 }
 
@@ -112,14 +112,14 @@ impl Kernel {
             steps: Cell::new(0),
             trace: Cell::new(mix(seed)),
             numbers: Cell::new(0),
-            place: Cell::new(None),
+            location: Cell::new(None),
             running: Cell::new(None),
             tasks: RefCell::default(),
             ready: Arc::default(),
-            paces: RefCell::default(),
+            clock_rates: RefCell::default(),
             paused: RefCell::default(),
             cancelled: RefCell::default(),
-            doomed: RefCell::default(),
+            pending_crashes: RefCell::default(),
             events: RefCell::default(),
         })
     }
@@ -153,13 +153,13 @@ impl Kernel {
     }
 
     /// Where the running task is.
-    pub fn place(&self) -> Place {
-        self.place.get().expect("runtime used outside a task of a simulated shard")
+    pub fn location(&self) -> Location {
+        self.location.get().expect("runtime used outside a task of a simulated shard")
     }
 
     /// Where the running task is, if one runs.
-    pub fn running(&self) -> Option<Place> {
-        self.place.get()
+    pub fn running(&self) -> Option<Location> {
+        self.location.get()
     }
 
     pub fn now(&self) -> u64 {
@@ -205,12 +205,12 @@ impl Kernel {
 
     pub fn spawn(
         &self,
-        place: Place,
+        location: Location,
         class: Class,
         future: Pin<Box<dyn Future<Output = ()>>>,
     ) -> TaskId {
         let id = self.number();
-        let starts_behind = self.running.get().map(|spawner| (spawner, class));
+        let spawned_by = self.running.get().map(|spawner| (spawner, class));
         let waker = Arc::new(TaskWaker {
             id,
             queued: AtomicBool::new(true),
@@ -218,7 +218,7 @@ impl Kernel {
         });
         self.tasks
             .borrow_mut()
-            .insert(id, Slot { place, future: Some(future), waker, starts_behind });
+            .insert(id, Slot { location, future: Some(future), waker, spawned_by });
         self.ready.lock().expect("no panic while locked").push(id);
         id
     }
@@ -229,8 +229,8 @@ impl Kernel {
     }
 
     /// Schedules a crash of an incarnation before the next task runs.
-    pub fn doom(&self, place: Place, crash: Crash) {
-        self.doomed.borrow_mut().push((place, crash));
+    pub fn schedule_crash(&self, location: Location, crash: Crash) {
+        self.pending_crashes.borrow_mut().push((location, crash));
     }
 
     /// Runs no task of a node from now on.
@@ -251,7 +251,7 @@ impl Kernel {
     pub fn run_until(self: &Rc<Self>, done: impl Fn() -> bool) {
         self.enter(|| {
             loop {
-                self.settle();
+                self.apply_pending();
                 if done() {
                     return;
                 }
@@ -261,39 +261,39 @@ impl Kernel {
     }
 
     /// Applies the pending cancellations and crashes.
-    fn settle(self: &Rc<Self>) {
+    fn apply_pending(self: &Rc<Self>) {
         loop {
-            let doomed = std::mem::take(&mut *self.doomed.borrow_mut());
+            let pending_crashes = std::mem::take(&mut *self.pending_crashes.borrow_mut());
             let cancelled = std::mem::take(&mut *self.cancelled.borrow_mut());
-            if doomed.is_empty() && cancelled.is_empty() {
+            if pending_crashes.is_empty() && cancelled.is_empty() {
                 return;
             }
             for id in cancelled {
                 let slot = self.tasks.borrow_mut().remove(&id);
                 self.drop_slot(slot);
             }
-            for (place, crash) in doomed {
-                super::node::end_life(self, place, crash);
+            for (location, crash) in pending_crashes {
+                super::node::end_incarnation(self, location, crash);
             }
         }
     }
 
     fn drop_slot(&self, slot: Option<Slot>) {
         if let Some(slot) = slot {
-            let before = self.place.replace(Some(slot.place));
+            let before = self.location.replace(Some(slot.location));
             drop(slot);
-            self.place.set(before);
+            self.location.set(before);
         }
     }
 
     /// Drops every task of an incarnation.
-    pub fn drop_tasks(&self, place: Place) {
+    pub fn drop_tasks(&self, location: Location) {
         loop {
             let ids: Vec<TaskId> = self
                 .tasks
                 .borrow()
                 .iter()
-                .filter(|(_, slot)| slot.place == place)
+                .filter(|(_, slot)| slot.location == location)
                 .map(|(&id, _)| id)
                 .collect();
             if ids.is_empty() {
@@ -337,7 +337,7 @@ impl Kernel {
         let mut paused = self.paused.borrow_mut();
         if !paused.is_empty() {
             ready.retain(|id| {
-                let node = tasks.get(id).map(|slot| slot.place.node);
+                let node = tasks.get(id).map(|slot| slot.location.node);
                 let held = node.and_then(|node| paused.get_mut(&node));
                 held.map(|held| held.push(*id)).is_none()
             });
@@ -346,26 +346,26 @@ impl Kernel {
             return None;
         }
         let mut index = self.below(ready.len() as u64) as usize;
-        let starts_behind = |id: &TaskId| tasks.get(id).and_then(|slot| slot.starts_behind);
-        if let Some(spawner) = starts_behind(&ready[index]) {
+        let spawned_by = |id: &TaskId| tasks.get(id).and_then(|slot| slot.spawned_by);
+        if let Some(spawner) = spawned_by(&ready[index]) {
             let siblings =
-                ready.iter().enumerate().filter(|(_, id)| starts_behind(id) == Some(spawner));
+                ready.iter().enumerate().filter(|(_, id)| spawned_by(id) == Some(spawner));
             index = siblings.min_by_key(|(_, id)| **id).map_or(index, |(first, _)| first);
         }
         Some(ready.swap_remove(index))
     }
 
     fn poll(self: &Rc<Self>, id: TaskId) {
-        let (mut future, place, waker) = {
+        let (mut future, location, waker) = {
             let mut tasks = self.tasks.borrow_mut();
             let Some(slot) = tasks.get_mut(&id) else { return };
             let Some(future) = slot.future.take() else { return };
-            slot.starts_behind = None;
+            slot.spawned_by = None;
             slot.waker.queued.store(false, Ordering::Relaxed);
-            (future, slot.place, Waker::from(Arc::clone(&slot.waker)))
+            (future, slot.location, Waker::from(Arc::clone(&slot.waker)))
         };
         self.trace(id);
-        let before = self.place.replace(Some(place));
+        let before = self.location.replace(Some(location));
         let spawner = self.running.replace(Some(id));
         let mut cx = std::task::Context::from_waker(&waker);
         let polled = catch_unwind(AssertUnwindSafe(|| future.as_mut().poll(&mut cx)));
@@ -385,18 +385,18 @@ impl Kernel {
             Err(payload) => {
                 drop(future);
                 self.tasks.borrow_mut().remove(&id);
-                self.place.set(before);
-                self.judge(place, payload);
+                self.location.set(before);
+                self.handle_panic(location, payload);
                 return;
             }
         }
-        self.place.set(before);
+        self.location.set(before);
     }
 
     /// A panic ends the run, unless it is a fail-stop of the node.
-    fn judge(&self, place: Place, payload: Box<dyn Any + Send>) {
+    fn handle_panic(&self, location: Location, payload: Box<dyn Any + Send>) {
         if payload.is::<FailStop>() {
-            self.doom(place, Crash::Kill);
+            self.schedule_crash(location, Crash::Kill);
         } else {
             resume_unwind(payload);
         }
@@ -410,13 +410,13 @@ impl Kernel {
                     .tasks
                     .borrow()
                     .values()
-                    .map(|slot| (slot.place.node, slot.place.incarnation))
+                    .map(|slot| (slot.location.node, slot.location.incarnation))
                     .collect();
                 if places.is_empty() {
                     break;
                 }
                 for (node, incarnation) in places {
-                    self.drop_tasks(Place { node, incarnation });
+                    self.drop_tasks(Location { node, incarnation });
                 }
             }
             let events = std::mem::take(&mut *self.events.borrow_mut());

@@ -38,7 +38,7 @@
 //! with `ConnectionRefused`; connecting to one without power times out.
 //!
 //! **Clocks.** A node's wall clock may be offset and may drift. Its monotonic clock is exact unless
-//! [`NodeHandle::set_pace`] changes its rate.
+//! [`NodeHandle::set_clock_rate`] changes its rate.
 
 mod bit_flip;
 mod disk;
@@ -68,4 +68,4 @@ pub use disk::Disk;
 pub use disk_faults::{DiskFaults, DiskOperation, FaultRule};
 pub use network::NetworkFaults;
 pub use node::{Crash, NodeHandle};
-pub use world::{World, WorldOptions, here};
+pub use world::{World, WorldOptions, current_time_and_node};

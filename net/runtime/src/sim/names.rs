@@ -36,12 +36,12 @@ pub async fn rename_if(
     from: &Path,
     to: &Path,
     name: &str,
-    fits: impl FnOnce(Option<&[u8]>) -> bool,
+    predicate: impl FnOnce(Option<&[u8]>) -> bool,
 ) -> io::Result<bool> {
     let disk = disk();
     operate(&disk, DiskOperation::Name, to, 5).await?;
     let content = disk.borrow().read(from.join(name));
-    if !fits(content.as_deref()) || disk.borrow().find(from).is_err() {
+    if !predicate(content.as_deref()) || disk.borrow().find(from).is_err() {
         return Ok(false);
     }
     disk.borrow_mut().rename(from, to).map(|()| true)

@@ -10,7 +10,7 @@ use std::task::Poll;
 
 use bytes::{Buf, BufMut, Bytes};
 
-use super::kernel::{Kernel, Place};
+use super::kernel::{Kernel, Location};
 use super::network::{Backlog, Connection, End, delay, passes, send, send_fin, send_reset};
 use super::node::{address, at_address};
 
@@ -25,10 +25,10 @@ pub struct TcpListener {
 impl TcpListener {
     pub fn bind(addr: SocketAddr, backlog: i32) -> io::Result<TcpListener> {
         let kernel = Kernel::current();
-        let place = kernel.place();
+        let location = kernel.location();
         let ours = addr.ip().is_unspecified()
             || addr.ip().is_loopback()
-            || addr.ip() == address(place.node);
+            || addr.ip() == address(location.node);
         if !ours {
             return Err(io::ErrorKind::AddrNotAvailable.into());
         }
@@ -40,7 +40,7 @@ impl TcpListener {
             open: true,
         }));
         let mut network = kernel.network.borrow_mut();
-        let sharing = network.listeners.entry((place.node, port)).or_default();
+        let sharing = network.listeners.entry((location.node, port)).or_default();
         sharing.push(Rc::downgrade(&backlog));
         Ok(TcpListener { backlog, addr: SocketAddr::new(addr.ip(), port) })
     }
@@ -124,16 +124,16 @@ impl TcpStream {
 
     pub async fn connect(addr: SocketAddr) -> io::Result<TcpStream> {
         let kernel = Kernel::current();
-        let place = kernel.place();
+        let location = kernel.location();
         let local = addr.ip().is_loopback() || addr.ip().is_unspecified();
-        let to = if local { place.node } else { remote(&kernel, addr.ip())? };
-        reach(&kernel, place.node, to).await?;
-        let source = if local { IpAddr::V4(Ipv4Addr::LOCALHOST) } else { address(place.node) };
+        let to = if local { location.node } else { remote(&kernel, addr.ip())? };
+        reach(&kernel, location.node, to).await?;
+        let source = if local { IpAddr::V4(Ipv4Addr::LOCALHOST) } else { address(location.node) };
         let source = SocketAddr::new(source, ephemeral(&kernel));
         let incarnation = kernel.nodes.borrow()[to].incarnation;
-        let there = Place { node: to, incarnation };
+        let there = Location { node: to, incarnation };
         let connection = Rc::new(RefCell::new(Connection {
-            ends: [End::new(place, source), End::new(there, addr)],
+            ends: [End::new(location, source), End::new(there, addr)],
             pipes: Default::default(),
             window: 16_384 << kernel.below(5),
         }));

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 
-use super::kernel::{Event, Kernel, Place};
+use super::kernel::{Event, Kernel, Location};
 use super::net::TcpStream;
 
 /// First pause before a lost segment is sent again.
@@ -69,7 +69,7 @@ pub(super) struct Backlog {
 
 /// One end of a connection.
 pub(super) struct End {
-    pub place: Place,
+    pub location: Location,
     pub addr: SocketAddr,
     pub error: Option<io::ErrorKind>,
     /// The stream was dropped.
@@ -110,9 +110,9 @@ pub(super) struct Connection {
 }
 
 impl End {
-    pub fn new(place: Place, addr: SocketAddr) -> End {
+    pub fn new(location: Location, addr: SocketAddr) -> End {
         End {
-            place,
+            location,
             addr,
             error: None,
             closed: false,
@@ -197,7 +197,7 @@ pub(super) fn send_reset(kernel: &Rc<Kernel>, connection: &Rc<RefCell<Connection
 fn push(kernel: &Rc<Kernel>, connection: &Rc<RefCell<Connection>>, side: usize, segment: Segment) {
     let (from, to) = {
         let connection = connection.borrow();
-        (connection.ends[side].place.node, connection.ends[1 - side].place.node)
+        (connection.ends[side].location.node, connection.ends[1 - side].location.node)
     };
     let time = kernel.now() + delay(kernel, from, to);
     let mut c = connection.borrow_mut();
@@ -223,7 +223,7 @@ fn schedule(kernel: &Rc<Kernel>, connection: &Rc<RefCell<Connection>>, side: usi
 fn deliver(kernel: &Rc<Kernel>, connection: &Rc<RefCell<Connection>>, side: usize) {
     let (from, to) = {
         let c = connection.borrow();
-        (c.ends[side].place, c.ends[1 - side].place)
+        (c.ends[side].location, c.ends[1 - side].location)
     };
     if !passes(kernel, from.node, to.node) {
         return retransmit(kernel, connection, side);
@@ -293,7 +293,7 @@ fn retransmit(kernel: &Rc<Kernel>, connection: &Rc<RefCell<Connection>>, side: u
 }
 
 /// Silences the connections of an incarnation, as a power cut does.
-pub(super) fn silence(kernel: &Rc<Kernel>, place: Place) {
+pub(super) fn silence(kernel: &Rc<Kernel>, location: Location) {
     let connections = {
         let mut network = kernel.network.borrow_mut();
         network.connections.retain(|c| c.strong_count() > 0);
@@ -302,7 +302,7 @@ pub(super) fn silence(kernel: &Rc<Kernel>, place: Place) {
     for connection in connections.iter().filter_map(Weak::upgrade) {
         for side in 0..2 {
             let mut c = connection.borrow_mut();
-            if c.ends[side].place == place {
+            if c.ends[side].location == location {
                 c.ends[side].silent = true;
                 c.pipes[side].segments.clear();
                 c.pipes[side].in_flight = 0;

@@ -7,7 +7,7 @@ use std::rc::Rc;
 
 use super::disk::Disk;
 use super::disk_faults::DiskFaults;
-use super::kernel::{Kernel, Place};
+use super::kernel::{Kernel, Location};
 use super::mailbox::Mailbox;
 use crate::shards::{self, Context, ShardId};
 use crate::sync::Notify;
@@ -99,7 +99,7 @@ impl NodeHandle {
         Fut: Future<Output = ()> + 'static,
     {
         assert!(!self.is_running(), "{} is already running", self.name());
-        let (place, left) = {
+        let (location, left) = {
             let mut nodes = self.kernel.nodes.borrow_mut();
             let node = &mut nodes[self.index];
             node.incarnation += 1;
@@ -108,22 +108,22 @@ impl NodeHandle {
             node.stop = Rc::default();
             node.stop_is_awaited = Cell::default();
             node.shards_left = Rc::new(Cell::new(count));
-            let place = Place { node: self.index, incarnation: node.incarnation };
-            (place, Rc::clone(&node.shards_left))
+            let location = Location { node: self.index, incarnation: node.incarnation };
+            (location, Rc::clone(&node.shards_left))
         };
         self.kernel.resume(self.index);
         for (index, mailbox) in Mailbox::mesh(count).into_iter().enumerate() {
             let mailbox = shards::Mailbox(mailbox);
             let context = Context { id: ShardId(index as u16), count, mailbox };
             let (main, left) = (main.clone(), Rc::clone(&left));
-            let life = async move {
+            let shard_main = async move {
                 main(context).await;
                 left.set(left.get() - 1);
                 if left.get() == 0 {
-                    Kernel::current().doom(place, Crash::Kill);
+                    Kernel::current().schedule_crash(location, Crash::Kill);
                 }
             };
-            self.kernel.spawn(place, Class::Latency, Box::pin(life));
+            self.kernel.spawn(location, Class::Latency, Box::pin(shard_main));
         }
     }
 
@@ -180,8 +180,8 @@ impl NodeHandle {
 
     /// Kills the process or cuts the power.
     pub fn crash(&self, crash: Crash) {
-        let place = Place { node: self.index, incarnation: self.incarnation() };
-        self.kernel.doom(place, crash);
+        let location = Location { node: self.index, incarnation: self.incarnation() };
+        self.kernel.schedule_crash(location, crash);
     }
 
     /// Pauses the node, as SIGSTOP or a hypervisor does: pending disk operations finish,
@@ -213,8 +213,8 @@ impl NodeHandle {
 
     /// Sets the rate of the monotonic clock, and of timers set from now on; 1000 is the rate of
     /// virtual time.
-    pub fn set_pace(&self, permille: u64) {
-        super::time::set_pace(&self.kernel, self.index, permille);
+    pub fn set_clock_rate(&self, permille: u64) {
+        super::time::set_clock_rate(&self.kernel, self.index, permille);
     }
 }
 
@@ -233,24 +233,24 @@ pub(super) fn at_address(ip: IpAddr) -> Option<usize> {
 }
 
 /// Ends an incarnation: drops its tasks, and applies the crash to its disk and connections.
-pub(super) fn end_life(kernel: &Rc<Kernel>, place: Place, crash: Crash) {
+pub(super) fn end_incarnation(kernel: &Rc<Kernel>, location: Location, crash: Crash) {
     let (disk, ended) = {
         let mut nodes = kernel.nodes.borrow_mut();
-        let node = &mut nodes[place.node];
-        let this_life = node.incarnation == place.incarnation;
+        let node = &mut nodes[location.node];
+        let is_current = node.incarnation == location.incarnation;
         // A machine without a running process can still lose its power.
-        if !this_life || !(node.running || (crash == Crash::PowerCut && node.powered)) {
+        if !is_current || !(node.running || (crash == Crash::PowerCut && node.powered)) {
             return;
         }
         node.running = false;
         node.powered = crash == Crash::Kill;
         (Rc::clone(&node.disk), Rc::clone(&node.ended))
     };
-    kernel.trace(place.node as u64 ^ (crash as u64) << 32);
+    kernel.trace(location.node as u64 ^ (crash as u64) << 32);
     if crash == Crash::PowerCut {
-        super::network::silence(kernel, place);
+        super::network::silence(kernel, location);
     }
-    kernel.drop_tasks(place);
+    kernel.drop_tasks(location);
     if crash == Crash::PowerCut {
         disk.borrow_mut().power_cut(&mut kernel.rng.borrow_mut());
     }

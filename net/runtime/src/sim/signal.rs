@@ -9,7 +9,7 @@ use crate::signal::StopSignal;
 pub fn stop_requested() -> impl Future<Output = io::Result<StopSignal>> {
     let kernel = Kernel::current();
     let stop = {
-        let node = &kernel.nodes.borrow()[kernel.place().node];
+        let node = &kernel.nodes.borrow()[kernel.location().node];
         node.stop_is_awaited.set(true);
         Rc::clone(&node.stop)
     };

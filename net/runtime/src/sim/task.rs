@@ -59,19 +59,19 @@ impl<T> Drop for Task<T> {
 
 pub fn spawn<T: 'static>(class: Class, f: impl Future<Output = T> + 'static) -> Task<T> {
     let kernel = Kernel::current();
-    spawn_at(&kernel, kernel.place(), class, f)
+    spawn_at(&kernel, kernel.location(), class, f)
 }
 
 pub(super) fn spawn_at<T: 'static>(
     kernel: &Rc<Kernel>,
-    place: super::kernel::Place,
+    location: super::kernel::Location,
     class: Class,
     f: impl Future<Output = T> + 'static,
 ) -> Task<T> {
     let join = Rc::new(RefCell::new(Join { output: None, waker: None }));
     let result = Rc::clone(&join);
     let id = kernel.spawn(
-        place,
+        location,
         class,
         Box::pin(async move {
             let output = f.await;

@@ -9,57 +9,57 @@ use super::kernel::{Event, EventKey, Kernel};
 
 /// A node's monotonic clock, if its rate differs from virtual time.
 #[derive(Copy, Clone)]
-pub(super) struct Pace {
+pub(super) struct ClockRate {
     /// When this rate took effect, in virtual time and on the node's clock.
     world: u64,
-    here: u64,
+    local: u64,
     permille: u64,
 }
 
-impl Pace {
-    /// A clock that reads `here` at virtual time `world`, and then runs at `permille`.
-    fn from(world: u64, here: u64, permille: u64) -> Pace {
+impl ClockRate {
+    /// A clock that reads `local` at virtual time `world`, and then runs at `permille`.
+    fn from(world: u64, local: u64, permille: u64) -> ClockRate {
         assert!(permille > 0, "the clock rate must be positive");
-        Pace { world, here, permille }
+        ClockRate { world, local, permille }
     }
 
-    fn here(&self, world: u64) -> u64 {
-        self.here + (world - self.world) * self.permille / 1000
+    fn local(&self, world: u64) -> u64 {
+        self.local + (world - self.world) * self.permille / 1000
     }
 
-    /// The first virtual time at which this clock reaches `here`.
-    fn world(&self, here: u64) -> u64 {
-        let away = here.saturating_sub(self.here).saturating_mul(1000);
-        self.world.saturating_add(away.div_ceil(self.permille))
+    /// The first virtual time at which this clock reaches `local`.
+    fn world(&self, local: u64) -> u64 {
+        let ahead = local.saturating_sub(self.local).saturating_mul(1000);
+        self.world.saturating_add(ahead.div_ceil(self.permille))
     }
 }
 
 /// Sets the rate of a node's clock from now on.
-pub(super) fn set_pace(kernel: &Kernel, node: usize, permille: u64) {
+pub(super) fn set_clock_rate(kernel: &Kernel, node: usize, permille: u64) {
     let now = kernel.now();
-    let mut paces = kernel.paces.borrow_mut();
-    let here = paces.get(&node).map_or(now, |pace| pace.here(now));
+    let mut clock_rates = kernel.clock_rates.borrow_mut();
+    let local = clock_rates.get(&node).map_or(now, |clock_rate| clock_rate.local(now));
     // A node whose rate was never changed reads virtual time directly.
-    if permille != 1000 || paces.contains_key(&node) {
-        paces.insert(node, Pace::from(now, here, permille));
+    if permille != 1000 || clock_rates.contains_key(&node) {
+        clock_rates.insert(node, ClockRate::from(now, local, permille));
     }
 }
 
 /// The clock rate of the running task's node; `None` if it reads virtual time directly.
-fn pace(kernel: &Kernel) -> Option<Pace> {
+fn clock_rate(kernel: &Kernel) -> Option<ClockRate> {
     let node = kernel.running()?.node;
-    kernel.paces.borrow().get(&node).copied()
+    kernel.clock_rates.borrow().get(&node).copied()
 }
 
 pub fn now_ns() -> u64 {
     let kernel = Kernel::current();
     let now = kernel.now();
-    pace(&kernel).map_or(now, |pace| pace.here(now))
+    clock_rate(&kernel).map_or(now, |clock_rate| clock_rate.local(now))
 }
 
 pub fn wall_clock_ms() -> i64 {
     let kernel = Kernel::current();
-    let node = kernel.place().node;
+    let node = kernel.location().node;
     let now = kernel.now();
     kernel.nodes.borrow()[node].clock.wall_ms(now)
 }
@@ -89,7 +89,8 @@ impl Future for Sleep {
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
         let kernel = Kernel::current();
         self.forget();
-        let deadline = pace(&kernel).map_or(self.deadline_ns, |pace| pace.world(self.deadline_ns));
+        let deadline = clock_rate(&kernel)
+            .map_or(self.deadline_ns, |clock_rate| clock_rate.world(self.deadline_ns));
         if kernel.now() >= deadline {
             return Poll::Ready(());
         }
@@ -120,14 +121,14 @@ mod tests {
         let world = World::with_seed(16);
         let node = world.add_node("fast", DiskFaults::default());
         let seen = Rc::new(Cell::new(Duration::ZERO));
-        let told = Rc::clone(&seen);
-        node.set_pace(1_250);
+        let recorded = Rc::clone(&seen);
+        node.set_clock_rate(1_250);
         node.start(1, move |_: Context<()>| {
-            let told = Rc::clone(&told);
+            let recorded = Rc::clone(&recorded);
             async move {
                 let first = Instant::now();
                 sleep(Duration::from_secs(100)).await;
-                told.set(first.elapsed());
+                recorded.set(first.elapsed());
             }
         });
         let inside = node.clone();

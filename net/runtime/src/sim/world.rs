@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use super::disk_faults::DiskFaults;
-use super::kernel::{Event, Kernel, Place};
+use super::kernel::{Event, Kernel, Location};
 use super::network::NetworkFaults;
 use super::node::{self, Crash, NodeHandle};
 use crate::task::Class;
@@ -77,11 +77,11 @@ impl World {
     /// # Panics
     /// If a task panics, on a deadlock, or if the steps run out. The seed is printed.
     pub fn run<T: 'static>(&self, scenario: impl Future<Output = T> + 'static) -> T {
-        let _tell = TellSeed(self.kernel.seed);
+        let _guard = PrintSeedOnPanic(self.kernel.seed);
         let result = Rc::new(RefCell::new(None));
         let slot = Rc::clone(&result);
-        let place = Place { node: 0, incarnation: 0 };
-        let task = super::task::spawn_at(&self.kernel, place, Class::Latency, async move {
+        let location = Location { node: 0, incarnation: 0 };
+        let task = super::task::spawn_at(&self.kernel, location, Class::Latency, async move {
             *slot.borrow_mut() = Some(scenario.await);
         });
         self.kernel.run_until(|| result.borrow().is_some());
@@ -146,14 +146,14 @@ impl World {
     }
 
     /// Restores traffic between two nodes.
-    pub fn mend(&self, a: &NodeHandle, b: &NodeHandle) {
+    pub fn heal(&self, a: &NodeHandle, b: &NodeHandle) {
         let mut network = self.kernel.network.borrow_mut();
         network.cuts.remove(&(a.index, b.index));
         network.cuts.remove(&(b.index, a.index));
     }
 
     /// Restores all traffic.
-    pub fn mend_all(&self) {
+    pub fn heal_all(&self) {
         self.kernel.network.borrow_mut().cuts.clear();
     }
 }
@@ -173,9 +173,9 @@ impl Drop for World {
 }
 
 /// Prints the seed when a run fails.
-struct TellSeed(u64);
+struct PrintSeedOnPanic(u64);
 
-impl Drop for TellSeed {
+impl Drop for PrintSeedOnPanic {
     fn drop(&mut self) {
         if std::thread::panicking() {
             eprintln!("the simulated run of seed {} failed", self.0);
@@ -184,9 +184,9 @@ impl Drop for TellSeed {
 }
 
 /// The virtual time and the node whose task runs now; absent outside a task of a world.
-pub fn here() -> Option<(Duration, String)> {
+pub fn current_time_and_node() -> Option<(Duration, String)> {
     let kernel = Kernel::try_current()?;
-    let place = kernel.running()?;
-    let name = kernel.nodes.try_borrow().ok()?.get(place.node)?.name.clone();
+    let location = kernel.running()?;
+    let name = kernel.nodes.try_borrow().ok()?.get(location.node)?.name.clone();
     Some((Duration::from_nanos(kernel.now()), name))
 }

@@ -37,7 +37,7 @@ pub enum Api {
     /// Releases its body, and responds when its client has disconnected.
     UntilGone,
     /// Echoes, and stores its waker in `left_waker`.
-    Restless,
+    KeepWaker,
 }
 
 #[derive(Default)]
@@ -83,13 +83,13 @@ impl Service for Gated {
             gate.notified().await;
         }
         let key = request.header.api_key;
-        if key == Api::Restless as i16 {
+        if key == Api::KeepWaker as i16 {
             let waker = poll_fn(|cx| Poll::Ready(cx.waker().clone())).await;
             self.left_waker.replace(Some(waker));
         }
         if key == Api::UntilGone as i16 {
             request.body.clear();
-            request.charge.shrink(request.body.len());
+            request.permit.shrink(request.body.len());
             connection.gone().await;
         }
         self.finished.borrow_mut().push(id);
@@ -120,30 +120,30 @@ fn head(id: i32, body_bytes: usize) -> Bytes {
 }
 
 /// A server on a port of its own.
-pub struct Site {
+pub struct Fixture {
     pub service: Rc<Gated>,
     pub server: RunningServer,
     pub counters: Arc<Counters>,
     pub address: SocketAddr,
 }
 
-impl Site {
-    pub fn open() -> Site {
+impl Fixture {
+    pub fn open() -> Fixture {
         Self::open_with(Options::default(), ConnectionLimits::with_defaults())
     }
 
-    pub fn with(options: Options) -> Site {
+    pub fn with(options: Options) -> Fixture {
         Self::open_with(options, ConnectionLimits::with_defaults())
     }
 
-    pub fn open_with(options: Options, limits: Arc<ConnectionLimits>) -> Site {
+    pub fn open_with(options: Options, limits: Arc<ConnectionLimits>) -> Fixture {
         let address = "127.0.0.1:0".parse().expect("an address");
         let listeners = [Listener { name: "PLAINTEXT".into(), address }];
         let server = Server::bind(options, limits, &listeners).expect("a free port");
         let address = server.listeners()[0].address;
         let service = Rc::<Gated>::default();
         let server = server.start(Rc::clone(&service));
-        Site { service, counters: server.counters(), server, address }
+        Fixture { service, counters: server.counters(), server, address }
     }
 
     pub async fn client(&self) -> Client {

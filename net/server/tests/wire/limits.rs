@@ -6,23 +6,23 @@ use runtime::block_on;
 use runtime::task::{self, Class};
 use server::{ConnectionLimits, Options};
 
-use crate::harness::{Api, Client, Site, request, until};
+use crate::harness::{Api, Client, Fixture, request, until};
 
 #[test]
 fn max_connections_per_ip_is_enforced_and_a_close_frees_capacity() {
     block_on(async {
         let limits = ConnectionLimits::new(100, 2, []);
-        let site = Site::open_with(Options::default(), limits);
-        let mut clients = vec![site.client().await, site.client().await];
+        let fixture = Fixture::open_with(Options::default(), limits);
+        let mut clients = vec![fixture.client().await, fixture.client().await];
         for client in &mut clients {
             client.send(Api::Echo, 1, b"").await;
             client.expect(&[1]).await;
         }
-        assert_eq!(site.client().await.receive().await, None, "the third is closed");
-        assert_eq!(site.counters.refused_by_address_limit.get(), 1);
+        assert_eq!(fixture.client().await.receive().await, None, "the third is closed");
+        assert_eq!(fixture.counters.refused_by_address_limit.get(), 1);
         clients.pop();
-        until("the connection is released", || site.counters.connections.get() == 1).await;
-        let mut client = site.client().await;
+        until("the connection is released", || fixture.counters.connections.get() == 1).await;
+        let mut client = fixture.client().await;
         client.send(Api::Echo, 2, b"").await;
         client.expect(&[2]).await;
     });
@@ -32,12 +32,12 @@ fn max_connections_per_ip_is_enforced_and_a_close_frees_capacity() {
 fn max_connections_is_enforced() {
     block_on(async {
         let limits = ConnectionLimits::new(1, 10, []);
-        let site = Site::open_with(Options::default(), limits);
-        let mut client = site.client().await;
+        let fixture = Fixture::open_with(Options::default(), limits);
+        let mut client = fixture.client().await;
         client.send(Api::Echo, 1, b"").await;
         client.expect(&[1]).await;
-        assert_eq!(site.client().await.receive().await, None);
-        assert_eq!(site.counters.refused_by_node_limit.get(), 1);
+        assert_eq!(fixture.client().await.receive().await, None);
+        assert_eq!(fixture.counters.refused_by_node_limit.get(), 1);
         client.send(Api::Echo, 2, b"").await;
         client.expect(&[2]).await;
     });
@@ -46,34 +46,34 @@ fn max_connections_is_enforced() {
 #[test]
 fn connections_above_the_rate_wait_and_are_served() {
     block_on(async {
-        let site = Site::with(Options { accepts_per_second: 5, ..Options::default() });
+        let fixture = Fixture::with(Options { accepts_per_second: 5, ..Options::default() });
         for id in 0..8 {
-            let mut client = site.client().await;
+            let mut client = fixture.client().await;
             client.send(Api::Echo, id, b"").await;
             client.expect(&[id]).await;
         }
-        assert!(site.counters.accepts_delayed.get() > 0);
-        assert_eq!(site.counters.accepted.get(), 8);
+        assert!(fixture.counters.accepts_delayed.get() > 0);
+        assert_eq!(fixture.counters.accepted.get(), 8);
     });
 }
 
 #[test]
 fn a_client_that_reads_no_responses_is_not_served_until_it_does() {
-    const ANSWER: u64 = 1 << 20;
+    const RESPONSE_BYTES: u64 = 1 << 20;
     block_on(async {
         let options = Options { unsent_bytes_max: 4 << 20, ..Options::default() };
-        let bound = options.unsent_bytes_max as u64 + ANSWER + 8;
-        let site = Site::with(options);
-        let mut client = site.client().await;
+        let bound = options.unsent_bytes_max as u64 + RESPONSE_BYTES + 8;
+        let fixture = Fixture::with(options);
+        let mut client = fixture.client().await;
         let ids: Vec<i32> = (0..64).collect();
         for id in &ids {
-            client.send(Api::Large, *id, &(ANSWER as u32).to_be_bytes()).await;
+            client.send(Api::Large, *id, &(RESPONSE_BYTES as u32).to_be_bytes()).await;
         }
-        until("it is full", || site.counters.unsent_bytes.get() >= 4 << 20).await;
-        assert!(site.service.started().len() < 64);
-        assert!(site.counters.unsent_bytes.get() <= bound);
+        until("it is full", || fixture.counters.unsent_bytes.get() >= 4 << 20).await;
+        assert!(fixture.service.started().len() < 64);
+        assert!(fixture.counters.unsent_bytes.get() <= bound);
         client.expect(&ids).await;
-        until("all is sent", || site.counters.unsent_bytes.get() == 0).await;
+        until("all is sent", || fixture.counters.unsent_bytes.get() == 0).await;
     });
 }
 
@@ -81,13 +81,13 @@ fn a_client_that_reads_no_responses_is_not_served_until_it_does() {
 fn unread_responses_release_the_cache_that_they_are_slices_of() {
     block_on(async {
         let soon = Duration::from_millis(40);
-        let site = Site::with(Options { partial_frame_timeout: soon, ..Options::default() });
-        let mut client = site.client().await;
+        let fixture = Fixture::with(Options { partial_frame_timeout: soon, ..Options::default() });
+        let mut client = fixture.client().await;
         client.send(Api::Large, 1, &(64u32 << 20).to_be_bytes()).await;
-        until("the cache alone holds it", || site.service.cache.borrow().is_unique()).await;
-        assert!(site.counters.unsent_bytes.get() > 0);
+        until("the cache alone holds it", || fixture.service.cache.borrow().is_unique()).await;
+        assert!(fixture.counters.unsent_bytes.get() > 0);
         let (_, body) = client.receive().await.expect("a response");
-        assert!(body == *site.service.cache.borrow(), "it arrives whole");
+        assert!(body == *fixture.service.cache.borrow(), "it arrives whole");
     });
 }
 
@@ -95,19 +95,19 @@ fn unread_responses_release_the_cache_that_they_are_slices_of() {
 fn slow_readers_of_a_shard_share_a_bound_and_others_are_served() {
     block_on(async {
         let options = Options { unsent_bytes_shard_max: 4 << 20, ..Options::default() };
-        let site = Site::with(options);
-        let slow = [site.client().await, site.client().await];
+        let fixture = Fixture::with(options);
+        let slow = [fixture.client().await, fixture.client().await];
         for client in &slow {
             client.send(Api::Large, 1, &(16u32 << 20).to_be_bytes()).await;
             client.send(Api::Large, 2, &(16u32 << 20).to_be_bytes()).await;
         }
-        until("both wait", || site.service.started() == [1, 1]).await;
-        let mut healthy = site.client().await;
+        until("both wait", || fixture.service.started() == [1, 1]).await;
+        let mut healthy = fixture.client().await;
         for id in 10..20 {
             healthy.send(Api::Echo, id, b"").await;
             healthy.expect(&[id]).await;
         }
-        assert!(!site.service.started().contains(&2));
+        assert!(!fixture.service.started().contains(&2));
         for mut client in slow {
             client.expect(&[1, 2]).await;
         }
@@ -118,84 +118,84 @@ fn slow_readers_of_a_shard_share_a_bound_and_others_are_served() {
 fn requests_above_the_byte_budget_wait_and_all_complete() {
     block_on(async {
         let options = Options { request_bytes_max: 16 << 10, ..Options::default() };
-        let site = Site::with(options);
+        let fixture = Fixture::with(options);
         let body = vec![1; 40 << 10];
         let halves: Vec<(Client, Vec<u8>)> = {
             let mut halves = Vec::new();
             for id in 0..4 {
-                let client = site.client().await;
+                let client = fixture.client().await;
                 let bytes = request(Api::Overlap, id, &body);
                 client.send_raw(&bytes[..20 << 10]).await;
                 halves.push((client, bytes[20 << 10..].to_vec()));
             }
             halves
         };
-        until("the budget is used up", || site.counters.request_bytes.get() >= 16 << 10).await;
+        until("the budget is used up", || fixture.counters.request_bytes.get() >= 16 << 10).await;
         for (client, rest) in &halves {
             client.send_raw(rest).await;
         }
         for (id, (mut client, _)) in halves.into_iter().enumerate() {
             client.expect(&[id as i32]).await;
         }
-        until("nothing is held", || site.counters.request_bytes.get() == 0).await;
+        until("nothing is held", || fixture.counters.request_bytes.get() == 0).await;
     });
 }
 
 #[test]
 fn waiting_requests_that_hold_the_whole_budget_do_not_block_small_ones() {
     block_on(async {
-        let site = Site::with(Options { request_bytes_max: 16 << 10, ..Options::default() });
-        let mut holder = site.client().await;
-        site.service.close_gate(1);
+        let fixture = Fixture::with(Options { request_bytes_max: 16 << 10, ..Options::default() });
+        let mut holder = fixture.client().await;
+        fixture.service.close_gate(1);
         holder.send(Api::Echo, 1, &[1; 40 << 10]).await;
-        until("the request runs", || site.service.started() == [1]).await;
-        assert!(site.counters.request_bytes.get() > 40 << 10);
-        let mut others = [site.client().await, site.client().await];
+        until("the request runs", || fixture.service.started() == [1]).await;
+        assert!(fixture.counters.request_bytes.get() > 40 << 10);
+        let mut others = [fixture.client().await, fixture.client().await];
         for id in 2..10 {
             for client in &mut others {
                 client.send(Api::Echo, id, b"").await;
-                until("it is served", || site.service.finished().contains(&id)).await;
+                until("it is served", || fixture.service.finished().contains(&id)).await;
                 client.expect(&[id]).await;
             }
         }
-        site.service.open(1);
+        fixture.service.open(1);
         holder.expect(&[1]).await;
-        until("nothing is held", || site.counters.request_bytes.get() == 0).await;
+        until("nothing is held", || fixture.counters.request_bytes.get() == 0).await;
     });
 }
 
 #[test]
 fn a_request_that_waits_without_its_body_releases_its_memory_and_notices_a_disconnect() {
     block_on(async {
-        let site = Site::with(Options { request_bytes_max: 16 << 10, ..Options::default() });
-        let client = site.client().await;
+        let fixture = Fixture::with(Options { request_bytes_max: 16 << 10, ..Options::default() });
+        let client = fixture.client().await;
         client.send(Api::UntilGone, 1, &[1; 40 << 10]).await;
-        until("the request runs", || site.service.started() == [1]).await;
-        until("it holds nothing", || site.counters.request_bytes.get() == 0).await;
+        until("the request runs", || fixture.service.started() == [1]).await;
+        until("it holds nothing", || fixture.counters.request_bytes.get() == 0).await;
         drop(client);
-        until("it ends", || site.service.finished() == [1]).await;
+        until("it ends", || fixture.service.finished() == [1]).await;
     });
 }
 
 #[test]
 fn a_large_request_after_a_waiting_barrier_is_not_read_until_it_can_start() {
     block_on(async {
-        let site = Site::open();
-        let client = site.client().await;
-        site.service.close_gate(1);
+        let fixture = Fixture::open();
+        let client = fixture.client().await;
+        fixture.service.close_gate(1);
         client.send(Api::Echo, 1, b"").await;
-        until("the request runs", || site.service.started() == [1]).await;
+        until("the request runs", || fixture.service.started() == [1]).await;
         let sent = task::spawn(Class::Latency, async move {
             client.send(Api::Echo, 2, &vec![1; 32 << 20]).await;
             client
         });
-        let mut other = site.client().await;
+        let mut other = fixture.client().await;
         for id in 10..500 {
             other.send(Api::Echo, id, b"").await;
             other.expect(&[id]).await;
-            assert!(site.counters.request_bytes.get() < 1 << 20);
+            assert!(fixture.counters.request_bytes.get() < 1 << 20);
         }
-        site.service.open(1);
+        fixture.service.open(1);
         sent.await.expect(&[1, 2]).await;
     });
 }
@@ -204,17 +204,17 @@ fn a_large_request_after_a_waiting_barrier_is_not_read_until_it_can_start() {
 fn a_closed_connection_holds_only_the_memory_of_its_running_requests() {
     block_on(async {
         let soon = Duration::from_millis(40);
-        let site = Site::with(Options { partial_frame_timeout: soon, ..Options::default() });
-        let mut client = site.client().await;
-        site.service.close_gate(1);
+        let fixture = Fixture::with(Options { partial_frame_timeout: soon, ..Options::default() });
+        let mut client = fixture.client().await;
+        fixture.service.close_gate(1);
         let running = request(Api::Overlap, 1, b"body");
         let begun = &request(Api::Overlap, 2, &[1; 100 << 10])[..50 << 10];
         client.send_raw(&[&running[..], begun].concat()).await;
-        until("the request runs", || site.service.started() == [1]).await;
+        until("the request runs", || fixture.service.started() == [1]).await;
         assert_eq!(client.receive().await, None, "the partial frame never ends");
-        assert_eq!(site.counters.request_bytes.get(), running.len() as u64);
-        site.service.open(1);
-        until("nothing is held", || site.counters.request_bytes.get() == 0).await;
+        assert_eq!(fixture.counters.request_bytes.get(), running.len() as u64);
+        fixture.service.open(1);
+        until("nothing is held", || fixture.counters.request_bytes.get() == 0).await;
     });
 }
 
@@ -226,16 +226,16 @@ fn stuck_frames_that_fill_the_budget_block_large_requests_briefly_and_small_ones
             partial_frame_timeout: Duration::from_millis(200),
             ..Options::default()
         };
-        let site = Site::with(options);
+        let fixture = Fixture::with(options);
         let bytes = request(Api::Overlap, 1, &vec![1; 100 << 10]);
-        let mut stuck = [site.client().await, site.client().await];
+        let mut stuck = [fixture.client().await, fixture.client().await];
         for client in &stuck {
             client.send_raw(&bytes[..20 << 10]).await;
         }
-        until("both are stuck", || site.counters.bytes_in.get() == 40 << 10).await;
-        let mut large = site.client().await;
+        until("both are stuck", || fixture.counters.bytes_in.get() == 40 << 10).await;
+        let mut large = fixture.client().await;
         large.send_raw(&bytes).await;
-        let mut small = site.client().await;
+        let mut small = fixture.client().await;
         small.send(Api::Echo, 2, b"").await;
         small.expect(&[2]).await;
         large.expect(&[1]).await;

@@ -2,8 +2,8 @@
 
 mod harness;
 
+mod bad_input;
 mod deadlines;
 mod limits;
 mod order;
-mod refusals;
 mod stop;

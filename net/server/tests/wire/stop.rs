@@ -8,14 +8,14 @@ use runtime::{
     task::{Class, spawn},
 };
 
-use crate::harness::{Api, Client, Site, until};
+use crate::harness::{Api, Client, Fixture, until};
 
 const LONG: Duration = Duration::from_secs(3600);
 
 #[test]
 fn a_stop_responds_to_completely_received_requests_and_closes() {
     block_on(async {
-        let Site { service, server, counters, address } = Site::open();
+        let Fixture { service, server, counters, address } = Fixture::open();
         let connect = async || Client::connect(address).await;
         let (mut busy, mut idle, mut half) = (connect().await, connect().await, connect().await);
         service.close_gate(1);
@@ -38,7 +38,7 @@ fn a_stop_responds_to_completely_received_requests_and_closes() {
 #[test]
 fn a_stop_ends_long_polls() {
     block_on(async {
-        let Site { service, server, address, .. } = Site::open();
+        let Fixture { service, server, address, .. } = Fixture::open();
         let mut client = Client::connect(address).await;
         client.send(Api::UntilGone, 1, b"").await;
         until("it waits", || service.started() == [1]).await;
@@ -50,7 +50,7 @@ fn a_stop_ends_long_polls() {
 #[test]
 fn a_stop_drops_requests_that_outlast_the_grace_period() {
     block_on(async {
-        let Site { service, server, address, .. } = Site::open();
+        let Fixture { service, server, address, .. } = Fixture::open();
         let mut client = Client::connect(address).await;
         service.close_gate(1);
         client.send(Api::Echo, 1, b"").await;

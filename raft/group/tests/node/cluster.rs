@@ -15,7 +15,7 @@ pub struct Cluster {
 impl Cluster {
     pub fn new(members: u64, seed: u64) -> Cluster {
         let nodes = (1..=members).map(|id| {
-            let node = Node::with(options(id, seed), MemoryWal::in_steps());
+            let node = Node::with(options(id, seed), MemoryWal::stepped());
             let voters = (1..=members).map(ReplicaId);
             node.shard.create_group(GROUP, Membership::of_voters(voters)).unwrap();
             node

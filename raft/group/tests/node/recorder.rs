@@ -14,7 +14,7 @@ pub struct Heard {
     pub memberships: Vec<MembershipChange>,
     pub offers: Vec<SnapshotOffer>,
     pub held: Vec<WindowTicket>,
-    pub copied: Vec<Copied>,
+    pub replicated: Vec<Replicated>,
     /// The callbacks as text, in order.
     pub lines: Vec<String>,
 }
@@ -50,8 +50,8 @@ impl Apply for Recorder {
         heard.held.push(ticket);
     }
 
-    fn copied(&mut self, copied: Copied) {
-        self.0.borrow_mut().copied.push(copied);
+    fn replicated(&mut self, replicated: Replicated) {
+        self.0.borrow_mut().replicated.push(replicated);
     }
 
     fn leadership_changed(&mut self, change: LeadershipChange) {

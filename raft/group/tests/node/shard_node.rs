@@ -77,7 +77,7 @@ impl Node {
 
     /// An empty node whose writes are completed manually.
     pub fn new() -> Node {
-        Node::with(RaftOptions::new(ME, 0), MemoryWal::in_steps())
+        Node::with(RaftOptions::new(ME, 0), MemoryWal::stepped())
     }
 
     /// A node that leads [`GROUP`] alone and is ready.

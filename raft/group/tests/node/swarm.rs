@@ -66,7 +66,7 @@ impl Swarm {
         let voters = 3 + random.below(nodes as usize - 2) as u64;
         let first = Membership::of_voters((1..=voters).map(ReplicaId));
         let peers = (1..=nodes).map(|replica| Peer {
-            node: Node::with(options(replica, seed), MemoryWal::in_steps()),
+            node: Node::with(options(replica, seed), MemoryWal::stepped()),
             has_group: false,
             seen: 0,
             last: START,

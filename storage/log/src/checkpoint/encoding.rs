@@ -169,9 +169,9 @@ mod tests {
             assert!(Checkpoint::decode(&Bytes::copy_from_slice(&bytes[..len])).is_err(), "{len}");
         }
         for bit in 0..bytes.len() * 8 {
-            let mut damaged = bytes.clone();
-            damaged[bit / 8] ^= 1 << (bit % 8);
-            assert!(Checkpoint::decode(&Bytes::from(damaged)).is_err(), "bit {bit}");
+            let mut corrupted = bytes.clone();
+            corrupted[bit / 8] ^= 1 << (bit % 8);
+            assert!(Checkpoint::decode(&Bytes::from(corrupted)).is_err(), "bit {bit}");
         }
     }
 

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 pub enum CheckpointError {
     /// The file is corrupt. The node does not start.
     #[error("checkpoint {file} cannot be used: {reason}")]
-    Damaged { file: PathBuf, reason: &'static str },
+    Corrupt { file: PathBuf, reason: &'static str },
 
     /// Reading or writing failed; the old file is still there.
     #[error("{operation} {file}: {message}")]

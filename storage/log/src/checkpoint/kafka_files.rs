@@ -44,7 +44,7 @@ pub async fn read_offsets(
     }
     let bytes = fs::read(&path).await.map_err(io("read"))?;
     parse_offsets(&String::from_utf8_lossy(&bytes))
-        .ok_or(CheckpointError::Damaged { file: path.clone(), reason: "not a list of offsets" })
+        .ok_or(CheckpointError::Corrupt { file: path.clone(), reason: "not a list of offsets" })
 }
 
 /// Writes the clean shutdown marker, which makes Kafka trust the recovery points. `broker_epoch`

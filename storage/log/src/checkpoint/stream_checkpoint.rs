@@ -92,7 +92,7 @@ impl Checkpoint {
         let decoded = Checkpoint::decode(&bytes);
         decoded
             .map(Some)
-            .map_err(|reason| CheckpointError::Damaged { file: path.to_path_buf(), reason })
+            .map_err(|reason| CheckpointError::Corrupt { file: path.to_path_buf(), reason })
     }
 
     /// Replaces the checkpoint at `path`, durably on return. A crash in the middle leaves the old

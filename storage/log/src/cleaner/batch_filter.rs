@@ -91,12 +91,12 @@ impl<'a> BatchFilter<'a> {
         let mut records = batch.plain_records(&mut self.decompressor)?;
         while let Some(record) = records.next() {
             let record = record?;
-            let stays = !is_aborted && {
-                let tombstone_stays =
+            let is_retained = !is_aborted && {
+                let retains_tombstone =
                     self.keeps_tombstones || horizon.is_none_or(|horizon| self.now_ms < horizon);
-                stays(self.map, records.offset_of(&record), &record, tombstone_stays)
+                is_retained(self.map, records.offset_of(&record), &record, retains_tombstone)
             };
-            if stays {
+            if is_retained {
                 has_tombstone |= record.value.is_none();
                 kept.push((record_timestamp(&header, &record), record));
             }
@@ -124,14 +124,14 @@ impl<'a> BatchFilter<'a> {
 }
 
 /// Whether a record is retained, ignoring transactions.
-fn stays(map: &OffsetMap, offset: i64, record: &Record<'_>, tombstone_stays: bool) -> bool {
+fn is_retained(map: &OffsetMap, offset: i64, record: &Record<'_>, retains_tombstone: bool) -> bool {
     if offset >= map.end_offset() {
         return true;
     }
     // Compaction removes records without a key.
     let Some(key) = record.key else { return false };
     let is_newest = map.newest(key).is_none_or(|newest| offset >= newest);
-    is_newest && (record.value.is_some() || tombstone_stays)
+    is_newest && (record.value.is_some() || retains_tombstone)
 }
 
 /// The record's stored timestamp. With `LogAppendTime`, consumers see the batch's instead.

@@ -97,7 +97,7 @@ impl Log {
             (inner.state.active.base_offset, inner.state.end_offset)
         };
         assert!(end_offset > base, "cannot roll empty segment {base}");
-        self.cut_failed_write(base).await?;
+        self.truncate_failed_write(base).await?;
         self.flush_indexes().await?;
         for kind in [FileKind::Index, FileKind::TimeIndex] {
             self.write(base, kind, 0, Vec::new()).await?;
@@ -119,12 +119,12 @@ impl Log {
     }
 
     /// Truncates any partial write that a full disk left after the end of the active segment.
-    async fn cut_failed_write(&self, base: i64) -> Result<(), LogError> {
+    async fn truncate_failed_write(&self, base: i64) -> Result<(), LogError> {
         let expected = u64::from(self.inner.borrow().state.active.log_bytes);
         let path = self.path(base, FileKind::Log);
         let file = self.store.files.open((self.id, base, FileKind::Log), &path, true).await?;
         match file.len().await.map_err(LogError::io("stat", &path))? > expected {
-            true => self.cut(base, FileKind::Log, expected).await,
+            true => self.truncate(base, FileKind::Log, expected).await,
             false => Ok(()),
         }
     }

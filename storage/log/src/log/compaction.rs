@@ -120,32 +120,32 @@ impl Log {
             self.largest_timestamps().await?;
         }
         loop {
-            match self.compact_sound(now_ms, stable_offset, map_bytes_max).await {
-                Err(error) if error.is_damage() && self.leave_alone(&error) => {}
+            match self.compact_cleanable(now_ms, stable_offset, map_bytes_max).await {
+                Err(error) if error.is_corruption() && self.mark_uncleanable(&error) => {}
                 compacted => return compacted,
             }
         }
     }
 
     /// Compacts the segments after the last one known to be corrupt.
-    async fn compact_sound(
+    async fn compact_cleanable(
         &self,
         now_ms: i64,
         stable_offset: i64,
         map_bytes_max: usize,
     ) -> Result<Compacted, LogError> {
         let segments = self.inner.borrow().compactible(stable_offset, now_ms);
-        let (segments, is_damaged) = self.inner.borrow().behind_damage(segments);
+        let (segments, is_corrupt) = self.inner.borrow().after_corruption(segments);
         let Some(last) = segments.last() else { return Ok(Compacted::default()) };
         let end_offset = self.inner.borrow().segment_after(last.base_offset).unwrap_or(0);
         let start = segments[0].base_offset;
         let aborted = self.aborted_transactions(start, end_offset).await?;
         let map = self.build_map(&segments, end_offset, &aborted, map_bytes_max).await?;
         let active_since_ms = now_ms.saturating_sub(self.config().producer_id_expiration_ms);
-        let producers = self.survey(&segments, &aborted, active_since_ms).await?;
+        let producers = self.scan_producers(&segments, &aborted, active_since_ms).await?;
         let delete_retention_ms = self.config().delete_retention_ms;
         let mut filter = BatchFilter::new(&map, &aborted, now_ms, delete_retention_ms);
-        if is_damaged {
+        if is_corrupt {
             filter.keep_tombstones();
         }
         let mut compacted = Compacted { cleaned_offset: map.end_offset(), ..Compacted::default() };
@@ -194,7 +194,7 @@ impl Log {
         let begun = segments.partition_point(|segment| segment.base_offset <= cleaned);
         for segment in &segments[begun.saturating_sub(1)..] {
             let mut scan = self.scan_closed(segment).await?;
-            while let Some((header, bytes)) = scan.next_sound().await? {
+            while let Some((header, bytes)) = scan.next_verified().await? {
                 // Resume at the cleaned offset, or the map would fill up at the same batch again.
                 let is_new = header.next_offset() > cleaned;
                 if is_new && map.is_full() {
@@ -230,7 +230,7 @@ impl Log {
             let end_offset = self.inner.borrow().end_of(&segments[count]);
             let mut scan = self.scan_closed(&segments[count]).await?;
             let mut removed_last = None;
-            while let Some((header, bytes)) = scan.next_sound().await? {
+            while let Some((header, bytes)) = scan.next_verified().await? {
                 let keep_header = producers.get(&header.producer_id) == Some(&header.base_offset);
                 let kept = filter.apply(&bytes, keep_header);
                 match kept.map_err(|error| scan.corrupt(error.to_string()))? {

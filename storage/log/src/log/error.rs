@@ -101,12 +101,12 @@ impl LogError {
     }
 
     /// Whether a file is corrupt or truncated.
-    pub(crate) fn is_damage(&self) -> bool {
+    pub(crate) fn is_corruption(&self) -> bool {
         matches!(self, LogError::Corrupt { .. } | LogError::Truncated { .. })
     }
 
     /// The base offset of the corrupt or truncated segment, if this is such an error.
-    pub fn damaged_segment(&self) -> Option<i64> {
+    pub fn corrupt_segment(&self) -> Option<i64> {
         let (LogError::Corrupt { file, .. } | LogError::Truncated { file, .. }) = self else {
             return None;
         };

@@ -22,7 +22,7 @@ pub(crate) async fn offset_entry_for(
 ) -> Result<Option<(i32, u32)>, LogError> {
     let before = |entry: &[u8]| i64::from(offset_index::entry(entry, 0).0) <= relative_offset;
     let found = last_entry(file, path, index_bytes, offset_index::ENTRY_BYTES, before).await;
-    let found = unless_damaged(found)?;
+    let found = unless_corrupt(found)?;
     Ok(found.map(|entry| offset_index::entry(&entry, 0)))
 }
 
@@ -35,13 +35,13 @@ pub(crate) async fn time_entry_for(
 ) -> Result<Option<(i64, i32)>, LogError> {
     let before = |entry: &[u8]| time_index::entry(entry, 0).0 <= timestamp;
     let found = last_entry(file, path, index_bytes, time_index::ENTRY_BYTES, before).await;
-    let found = unless_damaged(found)?;
+    let found = unless_corrupt(found)?;
     Ok(found.map(|entry| time_index::entry(&entry, 0)))
 }
 
-fn unless_damaged(found: Result<Option<Vec<u8>>, LogError>) -> Result<Option<Vec<u8>>, LogError> {
+fn unless_corrupt(found: Result<Option<Vec<u8>>, LogError>) -> Result<Option<Vec<u8>>, LogError> {
     match found {
-        Err(error) if error.is_damage() => Ok(None),
+        Err(error) if error.is_corruption() => Ok(None),
         found => found,
     }
 }

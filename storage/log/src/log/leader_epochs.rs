@@ -135,14 +135,14 @@ mod tests {
 
     #[test]
     fn epoch_end_offsets_match_kafka() {
-        let answer = |epoch| epochs().end_offset_for(epoch, 300);
-        assert_eq!(answer(-1), (-1, -1));
-        assert_eq!(answer(1), (1, 0));
-        assert_eq!(answer(2), (2, 100));
-        assert_eq!(answer(4), (2, 100));
-        assert_eq!(answer(5), (5, 250));
-        assert_eq!(answer(9), (9, 300));
-        assert_eq!(answer(10), (-1, -1));
+        let end_offset = |epoch| epochs().end_offset_for(epoch, 300);
+        assert_eq!(end_offset(-1), (-1, -1));
+        assert_eq!(end_offset(1), (1, 0));
+        assert_eq!(end_offset(2), (2, 100));
+        assert_eq!(end_offset(4), (2, 100));
+        assert_eq!(end_offset(5), (5, 250));
+        assert_eq!(end_offset(9), (9, 300));
+        assert_eq!(end_offset(10), (-1, -1));
         assert_eq!(LeaderEpochs::default().end_offset_for(0, 0), (-1, -1));
     }
 

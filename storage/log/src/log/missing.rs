@@ -43,7 +43,7 @@ impl Inner {
 impl Log {
     /// Writes a placeholder if records are missing between the log start offset and `first`, the
     /// base offset of the first segment.
-    pub(super) async fn hold_place_before(
+    pub(super) async fn write_placeholder_before(
         &self,
         first: i64,
     ) -> Result<Option<ClosedSegment>, LogError> {
@@ -98,7 +98,7 @@ impl Log {
     }
 
     /// Fails if the log has a placeholder: a timestamp lookup might match a missing record.
-    pub(super) fn refuse_if_incomplete(&self) -> Result<(), LogError> {
+    pub(super) fn fail_if_incomplete(&self) -> Result<(), LogError> {
         let Some(base) = self.inner.borrow().first_placeholder() else { return Ok(()) };
         let reason = "its batches are missing".to_owned();
         Err(LogError::Corrupt { file: self.path(base, FileKind::Log), position: 0, reason })

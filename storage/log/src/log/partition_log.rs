@@ -29,7 +29,7 @@ use super::partition_metadata::TopicId;
 use super::producers::Producers;
 use super::reaper::Reaper;
 use super::state::LogState;
-use super::sync_together::TOGETHER_FROM;
+use super::sync_together::SYNCFS_LOGS_MIN;
 use super::time_index::TimestampOffset;
 
 /// State shared by the logs of one shard.
@@ -37,7 +37,7 @@ pub struct LogStore {
     pub(super) files: Rc<OpenFiles>,
     pub(super) reaper: Rc<Reaper>,
     next_log: Cell<u64>,
-    pub(super) together_from: usize,
+    pub(super) syncfs_logs_min: usize,
     /// The data directory and its file system. Unset until opened; `None` if the file system cannot
     /// be synced as a whole.
     pub(super) file_system: OnceCell<Option<(PathBuf, FileSystem)>>,
@@ -54,7 +54,7 @@ pub struct LogStoreOptions {
     /// writes wait for their sync: the kernel may forget a write error once the file is closed.
     pub close_idle_after: Duration,
     /// The number of dirty logs from which one `syncfs` is used ([`LogStore::sync_all`]).
-    pub together_from: usize,
+    pub syncfs_logs_min: usize,
 }
 
 impl Default for LogStoreOptions {
@@ -62,7 +62,7 @@ impl Default for LogStoreOptions {
         LogStoreOptions {
             open_files_max: 1024,
             close_idle_after: Duration::from_secs(30),
-            together_from: TOGETHER_FROM,
+            syncfs_logs_min: SYNCFS_LOGS_MIN,
         }
     }
 }
@@ -75,7 +75,7 @@ impl LogStore {
             files: OpenFiles::start(options.open_files_max, options.close_idle_after),
             reaper: Reaper::start(),
             next_log: Cell::new(0),
-            together_from: options.together_from,
+            syncfs_logs_min: options.syncfs_logs_min,
             file_system: OnceCell::new(),
             failed: RefCell::new(None),
         })
@@ -139,7 +139,7 @@ pub(super) struct Inner {
     /// The offset of a snapshot that belongs to no segment, left by a clean shutdown.
     pub loose_snapshot: Option<i64>,
     /// The active segment is corrupt and must be rolled before the next append.
-    pub owes_roll: bool,
+    pub needs_roll: bool,
     /// Files written since their last sync, each with the value of `writes` at its last write.
     pub dirty: BTreeMap<(i64, FileKind), u64>,
     pub writes: u64,
@@ -156,7 +156,7 @@ pub(super) struct Inner {
     /// Changes when a segment is replaced, which invalidates reads in progress.
     pub generation: u64,
     /// Base offset of the last segment that compaction or recovery found corrupt.
-    pub damaged: Option<i64>,
+    pub corrupted: Option<i64>,
     /// Base offset of the segment that is being scrubbed; cleared when that segment is replaced.
     pub scrubbed_segment: Option<i64>,
     /// Base offset of the active segment in the last durable checkpoint. Recovery may return to
@@ -218,7 +218,7 @@ impl Log {
                 epochs_dirty: false,
                 producers,
                 loose_snapshot: None,
-                owes_roll: false,
+                needs_roll: false,
                 dirty: BTreeMap::new(),
                 writes: 0,
                 dir_dirty: false,
@@ -229,7 +229,7 @@ impl Log {
                 next_hint: 0,
                 failed: None,
                 generation: 0,
-                damaged: None,
+                corrupted: None,
                 scrubbed_segment: None,
                 checkpointed_base: state.active.base_offset,
                 checkpointed_start: state.log_start_offset,
@@ -300,7 +300,7 @@ impl Log {
     /// Returns `earlier`, a checkpointed state, with the currently requested log start offset,
     /// clamped to that state's offset range.
     pub fn with_log_start(&self, earlier: &LogState) -> LogState {
-        let wanted = self.inner.borrow().state_to_keep().log_start_offset;
+        let wanted = self.inner.borrow().state_to_checkpoint().log_start_offset;
         let log_start_offset = wanted.clamp(earlier.log_start_offset, earlier.end_offset);
         LogState { log_start_offset, ..*earlier }
     }
@@ -350,7 +350,7 @@ impl Log {
 
     /// Makes the next write check the directory as after a restart. Used when a write fails for a
     /// reason other than a full disk: files may have been removed, or a sector may be unreadable.
-    pub fn doubt_files(&self) {
+    pub fn recheck_files(&self) {
         let Some(_maintenance) = self.maintenance.try_acquire(1) else { return };
         self.forget_listing();
     }
@@ -426,7 +426,7 @@ impl Log {
 
 impl Inner {
     /// The state that the next checkpoint will record.
-    pub fn state_to_keep(&self) -> LogState {
+    pub fn state_to_checkpoint(&self) -> LogState {
         let log_start_offset = self.state.log_start_offset.max(self.wanted_start);
         LogState { log_start_offset, ..self.state }
     }

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use runtime::fs;
 
-use super::damage::read_small;
+use super::corruption::read_small;
 use super::error::LogError;
 use super::file_names::PARTITION_METADATA;
 

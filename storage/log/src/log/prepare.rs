@@ -11,7 +11,7 @@ use std::path::PathBuf;
 
 use runtime::fs::{self, File, OpenOptions};
 
-use super::damage::{index_batches, read_small};
+use super::corruption::{index_batches, read_small};
 use super::error::LogError;
 use super::file_names::{
     self, CLEANED_SUFFIX, DELETED_SUFFIX, FileKind, LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA,
@@ -48,16 +48,16 @@ impl Log {
     /// Reconciles the directory with the state, once. The caller holds the lock.
     pub(super) async fn prepare(&self) -> Result<(), LogError> {
         if self.inner.borrow().closed.is_none() {
-            self.fit_dir().await?;
+            self.reconcile_dir().await?;
         }
-        if self.inner.borrow().owes_roll {
+        if self.inner.borrow().needs_roll {
             self.roll(runtime::time::wall_clock_ms()).await?;
-            self.inner.borrow_mut().owes_roll = false;
+            self.inner.borrow_mut().needs_roll = false;
         }
         Ok(())
     }
 
-    async fn fit_dir(&self) -> Result<(), LogError> {
+    async fn reconcile_dir(&self) -> Result<(), LogError> {
         let dir = self.dir();
         let state = self.inner.borrow().state;
         if !fs::exists(&**dir).await.map_err(LogError::io("stat", &dir))? {
@@ -68,15 +68,15 @@ impl Log {
         {
             self.take_over_dir().await?;
         } else {
-            self.refuse_other_dir().await?;
+            self.check_dir_owner().await?;
         }
         let mut listing = self.list().await?;
         self.remove_beyond(&state, &mut listing).await?;
         // Padding hides the truncation, so record it now in case a later step fails.
-        if self.cut_active(&state, &listing).await? {
+        if self.truncate_active(&state, &listing).await? {
             let mut inner = self.inner.borrow_mut();
-            inner.owes_roll = true;
-            inner.damaged = Some(state.active.base_offset);
+            inner.needs_roll = true;
+            inner.corrupted = Some(state.active.base_offset);
         }
         self.adopt_snapshots(&state, &listing).await?;
         self.adopt_closed(&listing).await
@@ -86,7 +86,7 @@ impl Log {
     /// deleted topic of the same name, it is deleted. If it is this log's, its name is synced,
     /// since the process that created it may have exited before doing so.
     async fn take_over_dir(&self) -> Result<(), LogError> {
-        match self.doom_other().await? {
+        match self.delete_foreign_dir().await? {
             true => self.sync_parent_dir().await,
             false => self.create_dir().await,
         }
@@ -94,7 +94,7 @@ impl Log {
 
     /// Fails if another topic owns the directory. A deleted log may still receive writes after a
     /// new topic of the same name has taken over the directory.
-    async fn refuse_other_dir(&self) -> Result<(), LogError> {
+    async fn check_dir_owner(&self) -> Result<(), LogError> {
         let dir = self.dir();
         match owner_of_dir(&dir).await? {
             DirOwner::Topic(owner) if owner != self.topic_id() => {
@@ -196,9 +196,9 @@ impl Log {
             }
             _ => base == active || is_closed(base, listing),
         };
-        let doomed: Vec<(i64, FileKind)> =
+        let to_delete: Vec<(i64, FileKind)> =
             listing.keys().filter(|(base, kind)| !keep(*base, *kind, listing)).copied().collect();
-        for (base, kind) in doomed {
+        for (base, kind) in to_delete {
             let path = self.path(base, kind);
             fs::remove_file(&path).await.map_err(LogError::io("delete", &path))?;
             listing.remove(&(base, kind));
@@ -208,10 +208,10 @@ impl Log {
 
     /// Truncates or pads the active segment's files to the checkpointed sizes. Returns whether the
     /// segment is corrupt.
-    async fn cut_active(&self, state: &LogState, listing: &Listing) -> Result<bool, LogError> {
+    async fn truncate_active(&self, state: &LogState, listing: &Listing) -> Result<bool, LogError> {
         let active = &state.active;
         let base = active.base_offset;
-        let (mut rebuild, mut is_damaged) = (false, false);
+        let (mut rebuild, mut is_corrupt) = (false, false);
         for (kind, bytes) in [
             (FileKind::Log, active.log_bytes),
             (FileKind::Index, active.index_bytes),
@@ -221,16 +221,16 @@ impl Log {
             let expected = u64::from(bytes);
             let found = listing.get(&(base, kind)).map_or(0, |listed| listed.bytes);
             if found > expected {
-                self.cut(base, kind, expected).await?;
+                self.truncate(base, kind, expected).await?;
             } else if found < expected {
                 match kind {
                     FileKind::Log => {
-                        self.fill_up(base, expected, found).await?;
-                        is_damaged = true;
+                        self.pad_segment(base, expected, found).await?;
+                        is_corrupt = true;
                     }
                     FileKind::TxnIndex => {
-                        self.fill_up_aborted(base, expected, found).await?;
-                        is_damaged = true;
+                        self.pad_txn_index(base, expected, found).await?;
+                        is_corrupt = true;
                     }
                     _ => {
                         let file = self.path(base, kind);
@@ -241,12 +241,17 @@ impl Log {
             }
         }
         if rebuild {
-            return Ok(self.rebuild_indexes(active).await? | is_damaged);
+            return Ok(self.rebuild_indexes(active).await? | is_corrupt);
         }
-        Ok(is_damaged || !self.leads_to_end(active, state.end_offset).await?)
+        Ok(is_corrupt || !self.leads_to_end(active, state.end_offset).await?)
     }
 
-    pub(super) async fn cut(&self, base: i64, kind: FileKind, bytes: u64) -> Result<(), LogError> {
+    pub(super) async fn truncate(
+        &self,
+        base: i64,
+        kind: FileKind,
+        bytes: u64,
+    ) -> Result<(), LogError> {
         let path = self.path(base, kind);
         let options = OpenOptions { write: true, ..OpenOptions::default() };
         let file = File::open(&path, &options).await.map_err(LogError::io("open", &path))?;
@@ -264,15 +269,15 @@ impl Log {
         let limit = u64::from(active.log_bytes);
         let mut scan = SegmentScan::new(file, path, 0, limit, REBUILD_READ_BYTES);
         let interval = self.config().index_interval_bytes;
-        let (rebuilt, indexes, is_damaged) = index_batches(&mut scan, active, interval).await?;
+        let (rebuilt, indexes, is_corrupt) = index_batches(&mut scan, active, interval).await?;
         for (kind, bytes) in
             [(FileKind::Index, &indexes.index), (FileKind::TimeIndex, &indexes.time_index)]
         {
             self.write(base, kind, 0, vec![bytes.clone().into()]).await?;
-            self.cut(base, kind, bytes.len() as u64).await?;
+            self.truncate(base, kind, bytes.len() as u64).await?;
         }
         self.inner.borrow_mut().state.active = rebuilt;
-        Ok(is_damaged)
+        Ok(is_corrupt)
     }
 
     /// Loads the producer snapshot left by a clean shutdown or the last roll.
@@ -305,7 +310,7 @@ impl Log {
             })
             .collect();
         let first = closed.first().map_or(active, |segment| segment.base_offset);
-        let placeholder = self.hold_place_before(first).await?;
+        let placeholder = self.write_placeholder_before(first).await?;
         let mut inner = self.inner.borrow_mut();
         match placeholder {
             Some(placeholder) => closed.insert(0, placeholder),
@@ -322,18 +327,18 @@ impl Log {
             return Ok(());
         }
         let path = self.dir().join(LEADER_EPOCH_CHECKPOINT);
-        let (mut epochs, mut is_damaged) = (LeaderEpochs::default(), false);
+        let (mut epochs, mut is_corrupt) = (LeaderEpochs::default(), false);
         if let Some(bytes) = read_small(&path).await? {
             let read = LeaderEpochs::from_file(&String::from_utf8_lossy(&bytes));
-            is_damaged = read.is_none();
+            is_corrupt = read.is_none();
             epochs = read.unwrap_or_default();
         }
-        if is_damaged {
+        if is_corrupt {
             tracing::error!(file = %path.display(), "resetting corrupt leader epoch checkpoint");
         }
         let mut inner = self.inner.borrow_mut();
         if inner.epochs.is_none() {
-            let changed = is_damaged
+            let changed = is_corrupt
                 | epochs.truncate_from_end(inner.state.end_offset)
                 | epochs.truncate_from_start(inner.state.log_start_offset);
             inner.epochs_dirty |= changed;
@@ -349,11 +354,15 @@ impl Log {
     }
 
     /// Renames a segment file to `.deleted`. The reaper removes it, now or after a restart.
-    pub(super) async fn doom(&self, base: i64, kind: FileKind) -> Result<(), LogError> {
+    pub(super) async fn schedule_deletion(
+        &self,
+        base: i64,
+        kind: FileKind,
+    ) -> Result<(), LogError> {
         let path = self.path(base, kind);
-        let doomed = with_suffix(&path, DELETED_SUFFIX);
-        match fs::rename(&path, &doomed).await {
-            Ok(()) => self.store.reaper.add_file(doomed, self.delete_delay()),
+        let to_delete = with_suffix(&path, DELETED_SUFFIX);
+        match fs::rename(&path, &to_delete).await {
+            Ok(()) => self.store.reaper.add_file(to_delete, self.delete_delay()),
             // Not every segment has every file.
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
             Err(error) => return Err(LogError::io("rename", &path)(error)),

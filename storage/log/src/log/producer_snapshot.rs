@@ -18,7 +18,7 @@ const CHECKED_FROM: usize = 6;
 /// The maximum number of producers per log in a snapshot. The least recently active are evicted.
 pub const PRODUCERS_MAX: usize = 100_000;
 /// The number of producers evicted at once, since selecting them scans all producers.
-const GO_TOGETHER: usize = PRODUCERS_MAX / 16;
+const EVICTION_BATCH: usize = PRODUCERS_MAX / 16;
 
 /// The snapshot entry of one producer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -107,7 +107,7 @@ impl ProducerEntries {
         if self.entries.len() > PRODUCERS_MAX {
             let age = |entry: &ProducerEntry| (entry.timestamp, entry.producer_id);
             let mut ages: Vec<(i64, i64)> = self.entries.values().map(age).collect();
-            let oldest_kept = *ages.select_nth_unstable(GO_TOGETHER).1;
+            let oldest_kept = *ages.select_nth_unstable(EVICTION_BATCH).1;
             self.entries.retain(|_, entry| age(entry) >= oldest_kept);
         }
     }
@@ -201,9 +201,9 @@ mod tests {
         let bytes = entries.encode();
         assert_eq!(ProducerEntries::decode(&bytes), Some(entries));
         for bit in 0..bytes.len() * 8 {
-            let mut damaged = bytes.clone();
-            damaged[bit / 8] ^= 1 << (bit % 8);
-            assert_eq!(ProducerEntries::decode(&damaged), None, "bit {bit}");
+            let mut corrupted = bytes.clone();
+            corrupted[bit / 8] ^= 1 << (bit % 8);
+            assert_eq!(ProducerEntries::decode(&corrupted), None, "bit {bit}");
         }
     }
 
@@ -218,7 +218,7 @@ mod tests {
             entries.apply(&BatchView::parse(&batch).unwrap()).unwrap();
         }
         let stay: Vec<i64> = entries.iter().map(|entry| entry.producer_id).collect();
-        assert!((PRODUCERS_MAX - GO_TOGETHER..=PRODUCERS_MAX).contains(&stay.len()));
+        assert!((PRODUCERS_MAX - EVICTION_BATCH..=PRODUCERS_MAX).contains(&stay.len()));
         assert!(stay.into_iter().eq(count - entries.len() as i64..count));
     }
 

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use record::{BatchError, BatchView};
 use runtime::fs::{File, OpenOptions};
 
-use super::damage::read_small;
+use super::corruption::read_small;
 use super::error::LogError;
 use super::file_names::FileKind;
 use super::partition_log::Log;
@@ -65,7 +65,7 @@ impl Log {
 
     /// Drops all producers to free their memory. Snapshots are skipped until those producers have
     /// expired or are rebuilt from the segments.
-    pub fn lose_producers(&self, now_ms: i64) {
+    pub fn evict_all_producers(&self, now_ms: i64) {
         let mut inner = self.inner.borrow_mut();
         if !inner.producers.is_empty() {
             inner.producers = Producers::unknown(now_ms);
@@ -148,7 +148,7 @@ impl Log {
                 apply_batches(&mut scan, &mut producers).await
             };
             match applied.await {
-                Err(error) if error.is_damage() => {
+                Err(error) if error.is_corruption() => {
                     tracing::error!(%error, "skipping rest of corrupt segment for producer state");
                 }
                 applied => applied?,

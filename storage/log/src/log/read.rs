@@ -102,7 +102,7 @@ impl Log {
                 // Every segment's last batch ends where the next segment begins, even after
                 // compaction.
                 Ok(None) => return Err(self.ends_before(&place, offset)),
-                Err(error) if error.is_damage() => {
+                Err(error) if error.is_corruption() => {
                     // The segment was deleted meanwhile, or its files are lost.
                     self.check_range(offset)?;
                     self.check()?;
@@ -258,7 +258,7 @@ impl Log {
             bytes = scan.peek(wanted).await?;
         }
         let (end, next_offset) =
-            sound_batches(&bytes, wanted, request.offset_end, place, &scan).await?;
+            valid_batches(&bytes, wanted, request.offset_end, place, &scan).await?;
         let hint = Hint {
             offset: next_offset,
             base_offset: place.base_offset,
@@ -295,7 +295,7 @@ async fn walk_to(
 
 /// Returns the length of the prefix of `bytes` that consists of whole, valid batches within the
 /// read limits, and the offset after them. `bytes` starts at the cursor.
-async fn sound_batches(
+async fn valid_batches(
     bytes: &[u8],
     wanted: usize,
     offset_end: i64,

@@ -21,7 +21,7 @@ const STEP_BYTES: u64 = 2 << 20;
 /// Pause after each step and each file.
 const STEP_PAUSE: Duration = Duration::from_millis(2);
 
-struct Doomed {
+struct Deletion {
     path: PathBuf,
     is_dir: bool,
 }
@@ -29,7 +29,7 @@ struct Doomed {
 #[derive(Default)]
 pub(crate) struct Reaper {
     /// Ordered by due time; the sequence number breaks ties.
-    queue: RefCell<BTreeMap<(Instant, u64), Doomed>>,
+    queue: RefCell<BTreeMap<(Instant, u64), Deletion>>,
     number: Cell<u64>,
     added: Rc<Notify>,
     is_urgent: Rc<Cell<bool>>,
@@ -47,11 +47,11 @@ impl Reaper {
     }
 
     pub fn add_file(&self, path: PathBuf, delay: Duration) {
-        self.add(Doomed { path, is_dir: false }, delay);
+        self.add(Deletion { path, is_dir: false }, delay);
     }
 
     pub fn add_dir(&self, path: PathBuf, delay: Duration) {
-        self.add(Doomed { path, is_dir: true }, delay);
+        self.add(Deletion { path, is_dir: true }, delay);
     }
 
     pub fn set_urgent(&self, is_urgent: bool) {
@@ -63,9 +63,9 @@ impl Reaper {
         self.queue.borrow().len()
     }
 
-    fn add(&self, doomed: Doomed, delay: Duration) {
+    fn add(&self, to_delete: Deletion, delay: Duration) {
         let number = self.number.replace(self.number.get() + 1);
-        self.queue.borrow_mut().insert((Instant::now() + delay, number), doomed);
+        self.queue.borrow_mut().insert((Instant::now() + delay, number), to_delete);
         self.added.notify_one();
     }
 }
@@ -86,9 +86,9 @@ async fn run(reaper: Weak<Reaper>, added: Rc<Notify>, is_urgent: Rc<Cell<bool>>)
             continue;
         }
         let Some(strong) = reaper.upgrade() else { return };
-        let doomed = strong.queue.borrow_mut().pop_first();
+        let to_delete = strong.queue.borrow_mut().pop_first();
         drop(strong);
-        if let Some((_, Doomed { path, is_dir })) = doomed {
+        if let Some((_, Deletion { path, is_dir })) = to_delete {
             let removed = match is_dir {
                 true => remove_dir(&path, &is_urgent).await,
                 false => remove_file(&path, &is_urgent).await,

@@ -19,16 +19,16 @@ use super::error::LogError;
 use super::file_names::{DELETED_DIR_SUFFIX, PARTITION_METADATA, STRAY_DIR_SUFFIX};
 use super::partition_log::{Log, LogStore};
 use super::partition_metadata::{TopicId, topic_id_from_file};
-use super::sync_together::SIDE_BY_SIDE;
+use super::sync_together::CONCURRENT_LOGS_MAX;
 
 /// The file name limit of Linux file systems.
 const FILE_NAME_BYTES_MAX: usize = 255;
 
 /// The purpose for which a directory is renamed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Aside {
+pub enum RenameReason {
     /// The directory is deleted, now or after a restart ([`LogStore::resume_deletions`]).
-    Doomed,
+    Deletion,
     /// The directory belongs to no known partition and is left for an operator to handle. Kafka
     /// renames stray partitions the same way.
     Stray,
@@ -43,35 +43,35 @@ impl LogStore {
     /// Deletes logs. Their directories are durably renamed at once, and their files are removed in
     /// the background. Continues after an error and returns the first one.
     pub async fn delete_all(&self, logs: &[Rc<Log>]) -> Result<(), LogError> {
-        let (doomed, failed) = close_and_rename(logs, Aside::Doomed).await?;
-        for (dir, delay) in doomed {
+        let (to_delete, failed) = close_and_rename(logs, RenameReason::Deletion).await?;
+        for (dir, delay) in to_delete {
             self.reaper.add_dir(dir, delay);
         }
         failed.map_or(Ok(()), Err)
     }
 
-    /// Closes logs and keeps their files for an operator ([`Aside::Stray`]). Their directories are
+    /// Closes logs and keeps their files for an operator ([`RenameReason::Stray`]). Their directories are
     /// durably renamed at once. Returns the new names of the directories that existed.
-    pub async fn keep_aside(&self, logs: &[Rc<Log>]) -> Result<Vec<PathBuf>, LogError> {
-        let (kept, failed) = close_and_rename(logs, Aside::Stray).await?;
+    pub async fn keep_as_strays(&self, logs: &[Rc<Log>]) -> Result<Vec<PathBuf>, LogError> {
+        let (kept, failed) = close_and_rename(logs, RenameReason::Stray).await?;
         failed.map_or(Ok(kept.into_iter().map(|(dir, _)| dir).collect()), Err)
     }
 
     /// Durably renames directories of the given topics that no open log uses, and returns the new
-    /// names. With [`Aside::Doomed`], their files are removed in the background. A directory that
+    /// names. With [`RenameReason::Deletion`], their files are removed in the background. A directory that
     /// now belongs to another topic is skipped.
-    pub async fn put_aside_of(
+    pub async fn rename_topic_dirs(
         &self,
         dirs: &[(PathBuf, TopicId)],
-        aside: Aside,
+        reason: RenameReason,
     ) -> Result<Vec<PathBuf>, LogError> {
         let mut renamed = Vec::with_capacity(dirs.len());
         for (dir, topic_id) in dirs {
             let topic_id = *topic_id;
-            renamed.extend(rename_if(dir, aside, move |owner| owner == Some(topic_id)).await?);
+            renamed.extend(rename_if(dir, reason, move |owner| owner == Some(topic_id)).await?);
         }
         sync_parents(renamed.iter().map(PathBuf::as_path)).await?;
-        if aside == Aside::Doomed {
+        if reason == RenameReason::Deletion {
             renamed.iter().for_each(|dir| self.reaper.add_dir(dir.clone(), Duration::ZERO));
         }
         Ok(renamed)
@@ -80,14 +80,14 @@ impl LogStore {
     /// Queues the partition directories that an earlier process was deleting for the reaper.
     pub async fn resume_deletions(&self, data_dir: &Path) -> Result<(), LogError> {
         let listed = fs::read_dir(data_dir).await.map_err(LogError::io("list", data_dir))?;
-        let doomed =
+        let to_delete =
             |entry: &fs::DirEntry| entry.is_dir && entry.name.ends_with(DELETED_DIR_SUFFIX);
-        let doomed: Vec<_> = listed.into_iter().filter(doomed).collect();
-        if !doomed.is_empty() {
+        let to_delete: Vec<_> = listed.into_iter().filter(to_delete).collect();
+        if !to_delete.is_empty() {
             // The process that renamed them may have been killed before the rename was durable.
             fs::sync_dir(data_dir).await.map_err(LogError::io("sync", data_dir))?;
         }
-        for entry in doomed {
+        for entry in to_delete {
             self.reaper.add_dir(data_dir.join(&entry.name), Duration::ZERO);
         }
         Ok(())
@@ -98,7 +98,10 @@ impl Log {
     /// Closes the log and renames its directory, if it has one; the name is not durable yet.
     ///
     /// A new topic of the same name may already have renamed it and created its own directory.
-    async fn put_dir_aside(&self, aside: Aside) -> Result<Option<PathBuf>, LogError> {
+    async fn close_and_rename_dir(
+        &self,
+        reason: RenameReason,
+    ) -> Result<Option<PathBuf>, LogError> {
         let _permit = self.mutation.acquire(1).await;
         if !self.is_offline() {
             self.check()?;
@@ -107,19 +110,20 @@ impl Log {
         let began = self.inner.borrow().began_dir;
         self.inner.borrow_mut().failed = Some(LogError::Deleted { dir: dir.to_path_buf() });
         self.store.files.close_log(self.id);
-        rename_if(&dir, aside, move |owner| owner.map_or(began, |owner| owner == own)).await
+        rename_if(&dir, reason, move |owner| owner.map_or(began, |owner| owner == own)).await
     }
 
     /// Deletes the directory at this log's path if it belongs to another topic, such as a deleted
     /// one of the same name. Returns whether the directory exists and belongs to this log.
-    pub(super) async fn doom_other(&self) -> Result<bool, LogError> {
+    pub(super) async fn delete_foreign_dir(&self) -> Result<bool, LogError> {
         let (dir, own) = (self.dir(), self.topic_id());
-        let Some(doomed) = rename_if(&dir, Aside::Doomed, move |owner| owner != Some(own)).await?
+        let Some(to_delete) =
+            rename_if(&dir, RenameReason::Deletion, move |owner| owner != Some(own)).await?
         else {
             return fs::exists(&**dir).await.map_err(LogError::io("stat", &dir));
         };
-        sync_parents(std::iter::once(&*doomed)).await?;
-        self.store.reaper.add_dir(doomed, self.delete_delay());
+        sync_parents(std::iter::once(&*to_delete)).await?;
+        self.store.reaper.add_dir(to_delete, self.delete_delay());
         Ok(false)
     }
 }
@@ -128,10 +132,10 @@ impl Log {
 /// durable yet.
 async fn rename_if(
     dir: &Path,
-    aside: Aside,
+    reason: RenameReason,
     fits: impl FnOnce(Option<TopicId>) -> bool + Send + 'static,
 ) -> Result<Option<PathBuf>, LogError> {
-    let renamed = aside_of(dir, aside);
+    let renamed = renamed_path(dir, reason);
     let owner = |bytes: &[u8]| topic_id_from_file(&String::from_utf8_lossy(bytes));
     let fits = move |found: Option<&[u8]>| fits(found.and_then(owner));
     let done = fs::rename_if(dir, &renamed, PARTITION_METADATA, fits).await;
@@ -142,12 +146,12 @@ async fn rename_if(
 /// the delay after which its files may be deleted, and the first error.
 async fn close_and_rename(
     logs: &[Rc<Log>],
-    aside: Aside,
+    reason: RenameReason,
 ) -> Result<(Vec<(PathBuf, Duration)>, Option<LogError>), LogError> {
     let mut failed = None;
     let mut dirs = Vec::with_capacity(logs.len());
-    for together in logs.chunks(SIDE_BY_SIDE) {
-        let renamed = join_all(together.iter().map(|log| log.put_dir_aside(aside))).await;
+    for together in logs.chunks(CONCURRENT_LOGS_MAX) {
+        let renamed = join_all(together.iter().map(|log| log.close_and_rename_dir(reason))).await;
         for (log, renamed) in together.iter().zip(renamed) {
             match renamed {
                 Ok(Some(dir)) => dirs.push((dir, log.delete_delay())),
@@ -162,10 +166,13 @@ async fn close_and_rename(
 
 /// Renames partition directories, durably on return. Returns the new names in input order, with
 /// `None` for a directory that does not exist.
-pub async fn put_aside(dirs: &[PathBuf], aside: Aside) -> Result<Vec<Option<PathBuf>>, LogError> {
+pub async fn rename_dirs(
+    dirs: &[PathBuf],
+    reason: RenameReason,
+) -> Result<Vec<Option<PathBuf>>, LogError> {
     let mut renamed = Vec::with_capacity(dirs.len());
     for dir in dirs {
-        renamed.push(match rename(dir, aside).await {
+        renamed.push(match rename(dir, reason).await {
             Err(error) if error.is_not_found() => None,
             renamed => Some(renamed?),
         });
@@ -174,21 +181,21 @@ pub async fn put_aside(dirs: &[PathBuf], aside: Aside) -> Result<Vec<Option<Path
     Ok(renamed)
 }
 
-async fn rename(dir: &Path, aside: Aside) -> Result<PathBuf, LogError> {
-    let renamed = aside_of(dir, aside);
+async fn rename(dir: &Path, reason: RenameReason) -> Result<PathBuf, LogError> {
+    let renamed = renamed_path(dir, reason);
     fs::rename(dir, &renamed).await.map_err(LogError::io("rename", dir))?;
     Ok(renamed)
 }
 
 /// A unique new name. A long topic name is shortened to fit the file name limit, as in Kafka.
-fn aside_of(dir: &Path, aside: Aside) -> PathBuf {
+fn renamed_path(dir: &Path, reason: RenameReason) -> PathBuf {
     let name = dir.file_name().unwrap_or_default().to_string_lossy();
     let (topic, partition) = name.split_at(name.rfind('-').unwrap_or(name.len()));
     let unique: String =
         runtime::random::uuid_bytes().iter().map(|byte| format!("{byte:02x}")).collect();
-    let suffix = match aside {
-        Aside::Doomed => DELETED_DIR_SUFFIX,
-        Aside::Stray => STRAY_DIR_SUFFIX,
+    let suffix = match reason {
+        RenameReason::Deletion => DELETED_DIR_SUFFIX,
+        RenameReason::Stray => STRAY_DIR_SUFFIX,
     };
     let end = format!("{partition}.{unique}{suffix}");
     let topic = topic.get(..FILE_NAME_BYTES_MAX - end.len()).unwrap_or(topic);

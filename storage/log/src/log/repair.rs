@@ -34,7 +34,7 @@ pub struct Repair<'a> {
 }
 
 impl Log {
-    /// Begins the repair of the segment with this base offset ([`LogError::damaged_segment`]),
+    /// Begins the repair of the segment with this base offset ([`LogError::corrupt_segment`]),
     /// rolling it first if it is active. Waits for a running compaction. Returns `None` if the
     /// segment no longer exists.
     ///
@@ -61,11 +61,11 @@ impl Log {
         let Some(nth) = segments.iter().position(covers) else {
             return Ok(None);
         };
-        let damaged = segments.remove(nth);
+        let corrupted = segments.remove(nth);
         if !inner.config.compact {
             segments.clear();
         }
-        segments.push(damaged);
+        segments.push(corrupted);
         // The other replica may have compacted less.
         inner.state.cleaned_offset = 0;
         Ok(Some(Repair { log: self, segments, _maintenance }))
@@ -106,7 +106,7 @@ impl Repair<'_> {
             let mut offsets = base.max(log.inner.borrow().checkpointed_start)..*end_offset;
             let mut segment = *segment;
             while !offsets.is_empty() {
-                let written = self.write_anew(&segment, &mut offsets, &mut source).await;
+                let written = self.rewrite_segment(&segment, &mut offsets, &mut source).await;
                 if written.is_err() {
                     log.drop_cleaned(segment.base_offset).await;
                 }
@@ -119,7 +119,7 @@ impl Repair<'_> {
                 log.swap_in(&[replaced], written).await?;
                 bytes += written.bytes;
             }
-            log.inner.borrow_mut().damaged.take_if(|damaged| *damaged == base);
+            log.inner.borrow_mut().corrupted.take_if(|corrupted| *corrupted == base);
         }
         Ok(bytes)
     }
@@ -135,16 +135,16 @@ impl Repair<'_> {
     }
 
     /// Writes as many of `offsets` as fit into one segment, and advances the range past them.
-    async fn write_anew<E: From<LogError>>(
+    async fn rewrite_segment<E: From<LogError>>(
         &self,
         segment: &ClosedSegment,
         offsets: &mut Range<i64>,
         source: &mut impl AsyncFnMut(Range<i64>) -> Result<Vec<Bytes>, E>,
     ) -> Result<ClosedSegment, E> {
         let (log, base) = (self.log, segment.base_offset);
-        let mut anew = Cleaned::create(log, base).await?;
+        let mut fresh = Cleaned::create(log, base).await?;
         for aborted in log.txn_entries(base).await? {
-            aborted.push_to(&mut anew.indexes.txn_index);
+            aborted.push_to(&mut fresh.indexes.txn_index);
         }
         let mut written_to = base;
         'segment: while !offsets.is_empty() {
@@ -160,15 +160,15 @@ impl Repair<'_> {
                 if !follows || !offsets.contains(&header.last_offset()) {
                     return Err(LogError::Gap { expected, found: header.base_offset }.into());
                 }
-                if header.base_offset > base && !anew.takes(&header, self.bytes_max(segment)) {
+                if header.base_offset > base && !fresh.takes(&header, self.bytes_max(segment)) {
                     offsets.start = header.base_offset;
                     break 'segment;
                 }
-                anew.push(&batch, log.config().index_interval_bytes).await?;
+                fresh.push(&batch, log.config().index_interval_bytes).await?;
                 written_to = header.next_offset();
                 offsets.start = written_to;
             }
         }
-        Ok(log.finish_cleaned(anew, base, segment.written_ms).await?)
+        Ok(log.finish_cleaned(fresh, base, segment.written_ms).await?)
     }
 }

@@ -79,10 +79,10 @@ impl Log {
         }
         for kind in INDEXES.into_iter().chain([FileKind::Log]) {
             let path = with_suffix(&self.path(base, kind), CLEANED_SUFFIX);
-            let doomed = with_suffix(&path, DELETED_SUFFIX);
+            let to_delete = with_suffix(&path, DELETED_SUFFIX);
             // A file that cannot be renamed is removed the next time the log is prepared.
-            if fs::rename(&path, &doomed).await.is_ok() {
-                self.store.reaper.add_file(doomed, Duration::ZERO);
+            if fs::rename(&path, &to_delete).await.is_ok() {
+                self.store.reaper.add_file(to_delete, Duration::ZERO);
             }
         }
     }
@@ -127,7 +127,7 @@ impl Log {
     pub(super) async fn finish_swap(&self, base: i64, others: &[i64]) -> Result<(), LogError> {
         for other in others {
             for kind in FileKind::ALL {
-                self.doom(*other, kind).await?;
+                self.schedule_deletion(*other, kind).await?;
             }
             self.store.files.close_segment(self.id, *other);
         }
@@ -144,7 +144,7 @@ impl Log {
         let swap = with_suffix(&path, SWAP_SUFFIX);
         if fs::exists(&swap).await.map_err(LogError::io("stat", &swap))? {
             // Renaming over the old file would free all its blocks at once, on its last close.
-            self.doom(base, FileKind::Log).await?;
+            self.schedule_deletion(base, FileKind::Log).await?;
             rename(&swap, &path).await?;
         }
         self.store.files.close_segment(self.id, base);

@@ -5,7 +5,7 @@
 
 use record::BatchHeader;
 
-use super::damage::read_small;
+use super::corruption::read_small;
 use super::error::LogError;
 use super::file_names::FileKind;
 use super::offset_index;
@@ -46,7 +46,7 @@ impl Log {
             }
             let place = self.find(offset).await?;
             let found = match self.search_valid_batch(&place, offset).await {
-                Err(error) if error.is_damage() => Ok(ResumePoint::at(place.end_offset)),
+                Err(error) if error.is_corruption() => Ok(ResumePoint::at(place.end_offset)),
                 found => found,
             };
             if self.inner.borrow().generation == generation {
@@ -119,7 +119,7 @@ impl Log {
 
 fn unless_corrupt<T>(result: Result<Option<T>, LogError>) -> Result<Option<T>, LogError> {
     match result {
-        Err(error) if error.is_damage() => Ok(None),
+        Err(error) if error.is_corruption() => Ok(None),
         result => result,
     }
 }

@@ -39,7 +39,7 @@ impl Log {
     /// takes effect with the next checkpoint.
     pub async fn retain(&self, now_ms: i64) -> Result<Retained, LogError> {
         if let Some(start) = self.retention_start(now_ms).await? {
-            self.want_start(start);
+            self.request_log_start(start);
         }
         self.delete_segments(now_ms).await
     }
@@ -80,15 +80,16 @@ impl Log {
                 rolled => rolled?,
             }
         }
-        let doomed = &candidates[..count];
+        let to_delete = &candidates[..count];
         let mut retained = Retained::default();
         let (base, start) = {
             let inner = self.inner.borrow();
             (inner.checkpointed_base, inner.checkpointed_start)
         };
         drop(permit);
-        let is_free = |doomed: &&Candidate| doomed.base_offset < base && doomed.end_offset <= start;
-        for segment in doomed.iter().take_while(is_free) {
+        let is_free =
+            |to_delete: &&Candidate| to_delete.base_offset < base && to_delete.end_offset <= start;
+        for segment in to_delete.iter().take_while(is_free) {
             // Lock per segment, so that writers can run in between.
             let _permit = self.lock().await?;
             self.delete_segment(segment).await?;
@@ -96,27 +97,27 @@ impl Log {
             retained.deleted_bytes += segment.bytes;
         }
         retained.log_start_offset = self.log_start_offset();
-        retained.waits_for_checkpoint = retained.deleted_segments < doomed.len();
+        retained.waits_for_checkpoint = retained.deleted_segments < to_delete.len();
         Ok(retained)
     }
 
     /// Advances the log start offset to `offset`, capped at the log end offset, with the next
     /// checkpoint, as retention does.
-    pub fn want_start(&self, offset: i64) {
+    pub fn request_log_start(&self, offset: i64) {
         let mut inner = self.inner.borrow_mut();
         inner.wanted_start = inner.wanted_start.max(offset.min(inner.state.end_offset));
     }
 
     /// The log start offset that the next checkpoint will record.
     pub fn next_start_offset(&self) -> i64 {
-        self.inner.borrow().state_to_keep().log_start_offset
+        self.inner.borrow().state_to_checkpoint().log_start_offset
     }
 
     async fn delete_segment(&self, segment: &Candidate) -> Result<(), LogError> {
         let base = segment.base_offset;
         // Delete the `.log` first: recovery recognises an index without a `.log` as a leftover.
         for kind in FileKind::ALL {
-            self.doom(base, kind).await?;
+            self.schedule_deletion(base, kind).await?;
         }
         // Renames may become durable in any order. Without this sync, a power loss could restore
         // this segment but not the next one, leaving a gap.
@@ -148,7 +149,7 @@ impl Inner {
 
     /// False if no file can be due for deletion. Does not need the directory.
     fn may_have_deletable(&self) -> bool {
-        let state = self.state_to_keep();
+        let state = self.state_to_checkpoint();
         let has_closed = state.closed_bytes > 0;
         let has_active = state.active.log_bytes > 0;
         // The first listing after startup finds files that were renamed for deletion, and lets an
@@ -198,7 +199,7 @@ impl Inner {
 
     /// How many of the oldest candidates lie wholly before the log start offset.
     fn count_before_start(&self, candidates: &[Candidate]) -> usize {
-        let start = self.state_to_keep().log_start_offset;
+        let start = self.state_to_checkpoint().log_start_offset;
         count_while(candidates, |segment| segment.end_offset <= start)
     }
 
@@ -213,9 +214,9 @@ impl Inner {
             let total: u64 = rest.iter().map(|segment| segment.bytes).sum();
             let mut surplus = total as i64 - config.retention_bytes;
             by_size = count_while(rest, |segment| {
-                let goes = surplus >= segment.bytes as i64;
+                let is_deletable = surplus >= segment.bytes as i64;
                 surplus -= segment.bytes as i64;
-                goes
+                is_deletable
             });
         }
         let rest = &rest[by_size..];
@@ -230,7 +231,10 @@ impl Inner {
 }
 
 /// Counts the oldest candidates that match the predicate. An empty active segment never counts.
-fn count_while(candidates: &[Candidate], mut goes: impl FnMut(&Candidate) -> bool) -> usize {
+fn count_while(
+    candidates: &[Candidate],
+    mut is_deletable: impl FnMut(&Candidate) -> bool,
+) -> usize {
     let empty = |segment: &&Candidate| segment.is_active && segment.bytes == 0;
-    candidates.iter().take_while(|segment| !empty(segment) && goes(segment)).count()
+    candidates.iter().take_while(|segment| !empty(segment) && is_deletable(segment)).count()
 }

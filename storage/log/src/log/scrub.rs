@@ -12,7 +12,7 @@ use bytes::Bytes;
 use runtime::fs::{self, File, OpenOptions};
 
 use super::active_segment::PendingIndexes;
-use super::damage::read_small;
+use super::corruption::read_small;
 use super::error::LogError;
 use super::file_names::FileKind;
 use super::index_check::IndexCheck;
@@ -90,7 +90,7 @@ impl SegmentScrub<'_> {
     /// Verifies the next batches. No step may follow an error or the last step.
     ///
     /// # Errors
-    /// Corruption ([`LogError::damaged_segment`]), and other failures to read the files.
+    /// Corruption ([`LogError::corrupt_segment`]), and other failures to read the files.
     pub async fn step(&mut self) -> Result<ScrubStep, LogError> {
         let step = self.verify_next().await;
         self.log.check()?;

@@ -64,7 +64,7 @@ impl SegmentScan {
         let read = self.file.read_at(position, layout::BATCH_OVERHEAD).await;
         match read.map_err(LogError::read(&self.path, position)) {
             Ok(bytes) => Ok(BatchHeader::parse_prefix(&bytes).ok()),
-            Err(error) if error.is_damage() => Ok(None),
+            Err(error) if error.is_corruption() => Ok(None),
             Err(error) => Err(error),
         }
     }
@@ -92,7 +92,7 @@ impl SegmentScan {
     }
 
     /// Like [`SegmentScan::next`], but also verifies the batch's checksum.
-    pub async fn next_sound(&mut self) -> Result<Option<(BatchHeader, Bytes)>, LogError> {
+    pub async fn next_verified(&mut self) -> Result<Option<(BatchHeader, Bytes)>, LogError> {
         let at = self.position;
         let Some((header, bytes)) = self.next().await? else { return Ok(None) };
         let verified = BatchView::parse(&bytes).and_then(|batch| batch.verify_crc());
@@ -106,7 +106,7 @@ impl SegmentScan {
 
     /// Verifies the checksum of the batch at the cursor and advances past it.
     pub async fn verify(&mut self) -> Result<(), LogError> {
-        self.next_sound().await.map(drop)
+        self.next_verified().await.map(drop)
     }
 
     /// The number of bytes after the cursor.

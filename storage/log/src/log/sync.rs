@@ -25,10 +25,10 @@ pub(super) struct Unsynced<'a> {
     /// Whether the directory's entries need a sync.
     names: bool,
     /// Leader epochs in a temporary file that is still to be renamed.
-    epochs: Option<EpochsBeside>,
+    epochs: Option<PendingEpochs>,
 }
 
-struct EpochsBeside {
+struct PendingEpochs {
     text: String,
     path: PathBuf,
 }
@@ -65,10 +65,10 @@ impl Log {
         let _permit = self.lock().await?;
         self.verify_active_segment().await?;
         if closes {
-            self.write_last_files().await?;
+            self.write_shutdown_files().await?;
         }
         self.flush_indexes().await?;
-        let epochs = self.write_epochs_beside().await?;
+        let epochs = self.write_pending_epochs().await?;
         let mut unsynced = Unsynced::of(self);
         unsynced.epochs = epochs;
         Ok(unsynced)
@@ -105,12 +105,12 @@ impl Log {
     }
 
     /// Writes the leader epochs to a temporary file. They stay dirty until it is renamed.
-    async fn write_epochs_beside(&self) -> Result<Option<EpochsBeside>, LogError> {
+    async fn write_pending_epochs(&self) -> Result<Option<PendingEpochs>, LogError> {
         let Some(text) = self.unsaved_epochs() else { return Ok(None) };
         let path = self.dir().join(LEADER_EPOCH_CHECKPOINT);
-        let written = fs::write_beside(&path, text.as_bytes()).await;
+        let written = fs::write_temp_file(&path, text.as_bytes()).await;
         let path = written.map_err(LogError::io("write", &path))?;
-        Ok(Some(EpochsBeside { text, path }))
+        Ok(Some(PendingEpochs { text, path }))
     }
 
     fn unsaved_epochs(&self) -> Option<String> {
@@ -124,7 +124,7 @@ impl Log {
     pub async fn close(&self) -> Result<LogState, LogError> {
         {
             let _permit = self.lock().await?;
-            self.write_last_files().await?;
+            self.write_shutdown_files().await?;
         }
         let state = self.sync().await?;
         self.forget_files();
@@ -132,7 +132,7 @@ impl Log {
     }
 
     /// Whether closing the log writes files.
-    pub(super) fn has_last_files(&self) -> bool {
+    pub(super) fn needs_shutdown_files(&self) -> bool {
         let inner = self.inner.borrow();
         let active = &inner.state.active;
         let lacks_time = active.max_timestamp.timestamp > active.last_time_entry.timestamp;
@@ -141,8 +141,8 @@ impl Log {
 
     /// Writes the files of a clean shutdown, unless the log is untouched. The caller holds the
     /// lock.
-    async fn write_last_files(&self) -> Result<(), LogError> {
-        if !self.has_last_files() {
+    async fn write_shutdown_files(&self) -> Result<(), LogError> {
+        if !self.needs_shutdown_files() {
             return Ok(());
         }
         // The log may have hibernated since it was last prepared.
@@ -174,7 +174,7 @@ impl<'a> Unsynced<'a> {
     fn of(log: &'a Log) -> Unsynced<'a> {
         let mut inner = log.inner.borrow_mut();
         let names = std::mem::take(&mut inner.dir_dirty);
-        let state = inner.state_to_keep();
+        let state = inner.state_to_checkpoint();
         Unsynced { log, state, files: inner.dirty.clone(), names, epochs: None }
     }
 
@@ -182,7 +182,7 @@ impl<'a> Unsynced<'a> {
     /// rename durable. The content must already be durable, or a power loss could leave an empty
     /// file.
     pub async fn place_epochs(&mut self) -> Result<bool, LogError> {
-        let Some(EpochsBeside { text, path }) = self.epochs.take() else { return Ok(false) };
+        let Some(PendingEpochs { text, path }) = self.epochs.take() else { return Ok(false) };
         let _permit = self.log.lock().await?;
         let unsaved = self.log.unsaved_epochs();
         if unsaved.is_none() {

@@ -32,9 +32,9 @@ use super::sync::Unsynced;
 
 /// The number of dirty logs from which `syncfs` is used. Syncing fewer logs individually takes
 /// under a second, and does not wait for other programs' writes to the same file system.
-pub const TOGETHER_FROM: usize = 256;
+pub const SYNCFS_LOGS_MIN: usize = 256;
 /// The number of logs processed concurrently. They wait for the device, not for this shard.
-pub(super) const SIDE_BY_SIDE: usize = 32;
+pub(super) const CONCURRENT_LOGS_MAX: usize = 32;
 
 /// The state in which a sync leaves the logs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,7 +60,7 @@ impl LogStore {
         logs: &[Rc<Log>],
         leave: Leave,
     ) -> Result<Vec<Option<LogState>>, LogError> {
-        self.sync_each(logs, leave).await?.into_iter().map(if_there).collect()
+        self.sync_each(logs, leave).await?.into_iter().map(unless_deleted).collect()
     }
 
     /// Like [`LogStore::sync_all`], with one result per log: a log that fails does not keep the
@@ -72,13 +72,14 @@ impl LogStore {
     ) -> Result<Vec<Result<LogState, LogError>>, LogError> {
         self.check()?;
         let closes = leave == Leave::Closed;
-        let owing = |log: &&Rc<Log>| log.owes_sync() || (closes && log.has_last_files());
-        if self.are_many(logs.iter().filter(owing).count()) {
+        let needs_work =
+            |log: &&Rc<Log>| log.needs_sync() || (closes && log.needs_shutdown_files());
+        if self.should_use_syncfs(logs.iter().filter(needs_work).count()) {
             return self.sync_together(logs, closes).await;
         }
         Ok(match leave {
-            Leave::Open => side_by_side(logs, Log::sync).await,
-            Leave::Closed => side_by_side(logs, Log::close).await,
+            Leave::Open => run_concurrently(logs, Log::sync).await,
+            Leave::Closed => run_concurrently(logs, Log::close).await,
         })
     }
 
@@ -87,7 +88,7 @@ impl LogStore {
         logs: &[Rc<Log>],
         closes: bool,
     ) -> Result<Vec<Result<LogState, LogError>>, LogError> {
-        let mut written = side_by_side(logs, |log| log.write_out(closes)).await;
+        let mut written = run_concurrently(logs, |log| log.write_out(closes)).await;
         if !runtime::mutant::is("written-out-not-synced") {
             self.sync_file_system().await?;
         }
@@ -112,18 +113,18 @@ impl LogStore {
     /// created is skipped: the log's first append reports the error.
     pub async fn make_dirs(&self, logs: &[Rc<Log>]) -> Result<(), LogError> {
         let new: Vec<Rc<Log>> = logs.iter().filter(|log| log.is_new()).cloned().collect();
-        if !self.are_many(new.len()) {
+        if !self.should_use_syncfs(new.len()) {
             return Ok(());
         }
         self.check()?;
-        let begun = side_by_side(&new, Log::begin_dir).await;
+        let begun = run_concurrently(&new, Log::begin_dir).await;
         let made = begun.into_iter().zip(new).filter(|(begun, _)| matches!(begun, Ok(true)));
         let made: Vec<Rc<Log>> = made.map(|(_, log)| log).collect();
         if made.is_empty() {
             return Ok(());
         }
         self.sync_file_system().await?;
-        let finished = side_by_side(&made, Log::finish_dir).await;
+        let finished = run_concurrently(&made, Log::finish_dir).await;
         self.sync_file_system().await?;
         for (log, finished) in made.iter().zip(finished) {
             log.inner.borrow_mut().made_dir = finished.is_ok();
@@ -131,8 +132,8 @@ impl LogStore {
         Ok(())
     }
 
-    fn are_many(&self, logs: usize) -> bool {
-        logs >= self.together_from && self.file_system.get().is_some_and(Option::is_some)
+    fn should_use_syncfs(&self, logs: usize) -> bool {
+        logs >= self.syncfs_logs_min && self.file_system.get().is_some_and(Option::is_some)
     }
 
     async fn sync_file_system(&self) -> Result<(), LogError> {
@@ -155,7 +156,7 @@ impl LogStore {
 
 impl Log {
     /// Whether the log has unsynced writes.
-    fn owes_sync(&self) -> bool {
+    fn needs_sync(&self) -> bool {
         self.is_dirty() || self.inner.borrow().dir_dirty
     }
 
@@ -176,7 +177,7 @@ impl Log {
         self.inner.borrow_mut().began_dir = true;
         fs::create_dir_all(&**dir).await.map_err(LogError::io("create", &dir))?;
         let (path, text) = self.owner_file();
-        let written = fs::write_beside(&path, text.as_bytes()).await;
+        let written = fs::write_temp_file(&path, text.as_bytes()).await;
         written.map_err(LogError::io("write", &path))?;
         Ok(true)
     }
@@ -189,25 +190,25 @@ impl Log {
         if fs::exists(&path).await.map_err(LogError::io("stat", &path))? {
             return Ok(());
         }
-        let beside = fs::beside(&path);
-        fs::rename(&beside, &path).await.map_err(LogError::io("rename", &beside))
+        let temp_path = fs::temp_path(&path);
+        fs::rename(&temp_path, &path).await.map_err(LogError::io("rename", &temp_path))
     }
 }
 
 /// Runs `work` on all logs, with bounded concurrency.
-async fn side_by_side<'a, T, F: Future<Output = Result<T, LogError>>>(
+async fn run_concurrently<'a, T, F: Future<Output = Result<T, LogError>>>(
     logs: &'a [Rc<Log>],
     work: impl Fn(&'a Log) -> F,
 ) -> Vec<Result<T, LogError>> {
     let mut done = Vec::with_capacity(logs.len());
-    for together in logs.chunks(SIDE_BY_SIDE) {
+    for together in logs.chunks(CONCURRENT_LOGS_MAX) {
         done.extend(join_all(together.iter().map(|log| work(log))).await);
         runtime::task::yield_if_needed().await;
     }
     done
 }
 
-fn if_there<T>(outcome: Result<T, LogError>) -> Result<Option<T>, LogError> {
+fn unless_deleted<T>(outcome: Result<T, LogError>) -> Result<Option<T>, LogError> {
     match outcome {
         Err(LogError::Deleted { .. }) => Ok(None),
         other => other.map(Some),

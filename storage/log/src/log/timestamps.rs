@@ -54,7 +54,7 @@ impl Log {
             let generation = self.generation().await?;
             let found = search().await;
             if self.inner.borrow().generation == generation {
-                return self.refuse_if_incomplete().and(found);
+                return self.fail_if_incomplete().and(found);
             }
         }
     }

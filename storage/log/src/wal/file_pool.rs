@@ -46,7 +46,7 @@ pub(crate) struct FilePool {
     /// Planned files that exist.
     open: BTreeMap<u64, WalFile>,
     released: Vec<WalFile>,
-    doomed: Vec<WalFile>,
+    to_delete: Vec<WalFile>,
     /// Number and offset where the next frame goes.
     pub number: u64,
     pub offset: u64,
@@ -72,7 +72,7 @@ impl FilePool {
             planned,
             open: BTreeMap::new(),
             released: Vec::new(),
-            doomed: Vec::new(),
+            to_delete: Vec::new(),
             number,
             offset,
         }
@@ -86,7 +86,7 @@ impl FilePool {
             self.planned.insert(number, file.bytes);
             self.open.insert(number, file);
         } else {
-            self.doomed.push(file);
+            self.to_delete.push(file);
         }
     }
 
@@ -106,7 +106,7 @@ impl FilePool {
         if self.planned[&next] < bytes {
             // A leader with larger WAL files may send a frame that exceeds the local file size.
             self.planned.insert(next, self.options.file_bytes.max(bytes));
-            self.doomed.extend(self.open.remove(&next));
+            self.to_delete.extend(self.open.remove(&next));
         }
         self.number = next;
         self.offset = 0;
@@ -153,7 +153,7 @@ impl FilePool {
                 }
                 self.open.insert(number, file);
             }
-            _ => self.doomed.push(file),
+            _ => self.to_delete.push(file),
         }
     }
 
@@ -186,28 +186,28 @@ impl FilePool {
     }
 
     /// Queues all surplus files for immediate deletion.
-    pub fn doom_surplus(&mut self) {
+    pub fn delete_surplus(&mut self) {
         while let Some(file) = self.next_surplus() {
-            self.doomed.push(file);
+            self.to_delete.push(file);
         }
     }
 
     /// Queues all released files for deletion, except those needed to replace missing planned
     /// files.
-    pub fn doom_released(&mut self) {
-        self.doom_surplus();
+    pub fn delete_released(&mut self) {
+        self.delete_surplus();
         let spare = self.released.split_off(self.missing().min(self.released.len()));
-        self.doomed.extend(spare);
+        self.to_delete.extend(spare);
     }
 
     /// Queues a file that is not in the pool for deletion.
-    pub fn doom(&mut self, file: WalFile) {
-        self.doomed.push(file);
+    pub fn schedule_deletion(&mut self, file: WalFile) {
+        self.to_delete.push(file);
     }
 
     /// The next file to delete.
-    pub fn next_doomed(&mut self) -> Option<WalFile> {
-        self.doomed.pop()
+    pub fn next_to_delete(&mut self) -> Option<WalFile> {
+        self.to_delete.pop()
     }
 
     /// The remaining capacity of the current file, in bytes.

@@ -25,7 +25,7 @@ const PREPARE_RETRY: Duration = Duration::from_secs(1);
 const STEP_BYTES_MIN: u64 = 256 << 10;
 const STEP_PAUSE: Duration = Duration::from_millis(16);
 /// Bytes truncated from a surplus file in one step.
-const CUT_BYTES: u64 = 512 << 10;
+const TRUNCATE_STEP_BYTES: u64 = 512 << 10;
 
 /// Name of the file that is being zeroed; recovery ignores it.
 pub(super) const UNFINISHED_FILE: &str = "new.tmp";
@@ -50,7 +50,7 @@ pub(super) struct FileSupply {
     wanted: Rc<Notify>,
     /// Notified when a preparation ends.
     prepared: Notify,
-    tender: RefCell<Option<task::Task<()>>>,
+    supply_task: RefCell<Option<task::Task<()>>>,
 }
 
 impl FileSupply {
@@ -63,8 +63,8 @@ impl FileSupply {
 impl Wal {
     /// Starts the background task.
     pub(super) fn keep_files_ready(self: &Rc<Self>) {
-        let tender = tend(Rc::downgrade(self), Rc::clone(&self.supply.wanted));
-        self.supply.tender.replace(Some(task::spawn(task::Class::Latency, tender)));
+        let supply_task = run_file_supply_loop(Rc::downgrade(self), Rc::clone(&self.supply.wanted));
+        self.supply.supply_task.replace(Some(task::spawn(task::Class::Latency, supply_task)));
     }
 
     /// Releases the frames before `position`, once a checkpoint that replays from there is durable.
@@ -79,13 +79,13 @@ impl Wal {
 
     /// Deletes the files kept for recycling. On a full disk segments need the space first, because
     /// no checkpoint can release other files until they are written.
-    pub fn give_back_spares(&self) {
+    pub fn delete_spare_files(&self) {
         let pool = &mut self.state.borrow_mut().pool;
-        pool.doom_released();
+        pool.delete_released();
         if pool.missing() == 0
             && let Some(file) = self.supply.unfinished.take()
         {
-            pool.doom(WalFile::open(self.unfinished_path(), file));
+            pool.schedule_deletion(WalFile::open(self.unfinished_path(), file));
         }
         self.supply.wake();
     }
@@ -97,7 +97,7 @@ impl Wal {
                 self.supply.prepared.notified().await;
                 continue;
             }
-            self.state.borrow_mut().pool.doom_surplus();
+            self.state.borrow_mut().pool.delete_surplus();
             if !self.prepare_next(Zeroing::All).await? {
                 return Ok(());
             }
@@ -157,10 +157,10 @@ impl Wal {
 
     async fn prepare_one(&self, zeroing: Zeroing) -> Result<bool, WalError> {
         let _guard = PreparingGuard::new(self);
-        self.delete_doomed().await?;
+        self.delete_queued().await?;
         let preparation = self.state.borrow_mut().pool.next_preparation();
         let Some(preparation) = preparation else {
-            return Ok(self.cut_surplus().await);
+            return Ok(self.truncate_surplus().await);
         };
         let recycled = preparation.recycled.is_some();
         let file = match preparation.recycled {
@@ -184,10 +184,10 @@ impl Wal {
         Ok(true)
     }
 
-    async fn delete_doomed(&self) -> Result<(), WalError> {
+    async fn delete_queued(&self) -> Result<(), WalError> {
         loop {
-            let doomed = self.state.borrow_mut().pool.next_doomed();
-            let Some(file) = doomed else { return Ok(()) };
+            let to_delete = self.state.borrow_mut().pool.next_to_delete();
+            let Some(file) = to_delete else { return Ok(()) };
             drop(file.handle);
             fs::remove_file(&file.path).await.map_err(WalError::io("delete", &file.path))?;
         }
@@ -195,14 +195,14 @@ impl Wal {
 
     /// Truncates a surplus file by one step, if there is one. Queues it for deletion if that fails
     /// or empties it.
-    async fn cut_surplus(&self) -> bool {
+    async fn truncate_surplus(&self) -> bool {
         let Some(file) = self.state.borrow_mut().pool.next_surplus() else { return false };
-        let left = file.bytes.saturating_sub(CUT_BYTES);
+        let left = file.bytes.saturating_sub(TRUNCATE_STEP_BYTES);
         let options = OpenOptions { write: true, ..OpenOptions::default() };
-        let cut = async { File::open(&file.path, &options).await?.set_len(left).await };
-        match cut.await {
+        let truncate = async { File::open(&file.path, &options).await?.set_len(left).await };
+        match truncate.await {
             Ok(()) if left > 0 => self.state.borrow_mut().pool.keep_rest(file.path, left),
-            _ => self.state.borrow_mut().pool.doom(file),
+            _ => self.state.borrow_mut().pool.schedule_deletion(file),
         }
         true
     }
@@ -227,7 +227,7 @@ impl Wal {
         let grown = match unfinished {
             Some(mut file) => file.grow(size).await.map(|()| file),
             None => {
-                self.clear_the_way(&path, plan.bytes).await?;
+                self.prepare_new_file(&path, plan.bytes).await?;
                 DirectFile::open(&path, size, self.options.backend).await
             }
         };
@@ -240,7 +240,7 @@ impl Wal {
     }
 
     /// Removes any file at `path`, and checks that the disk has space for `bytes`.
-    async fn clear_the_way(&self, path: &Path, bytes: u64) -> Result<(), WalError> {
+    async fn prepare_new_file(&self, path: &Path, bytes: u64) -> Result<(), WalError> {
         if fs::exists(path).await.map_err(WalError::io("stat", path))? {
             fs::remove_file(path).await.map_err(WalError::io("delete", path))?;
         }
@@ -253,8 +253,8 @@ impl Wal {
         if !is_short().await? {
             return Ok(());
         }
-        self.state.borrow_mut().pool.doom_surplus();
-        self.delete_doomed().await?;
+        self.state.borrow_mut().pool.delete_surplus();
+        self.delete_queued().await?;
         // Fail early: a checkpoint may need the space that a futile attempt would briefly use.
         if is_short().await? {
             return Err(WalError::io("create", path)(io::ErrorKind::StorageFull.into()));
@@ -264,8 +264,8 @@ impl Wal {
 }
 
 /// Keeps files ready until the stream is dropped.
-async fn tend(wal: Weak<Wal>, wanted: Rc<Notify>) {
-    let mut refused = false;
+async fn run_file_supply_loop(wal: Weak<Wal>, wanted: Rc<Notify>) {
+    let mut has_failed = false;
     loop {
         let Some(strong) = wal.upgrade() else { return };
         // A writer that is out of files prepares one itself; both at once would race for a number.
@@ -277,15 +277,15 @@ async fn tend(wal: Weak<Wal>, wanted: Rc<Notify>) {
         drop(strong);
         match outcome {
             Ok(true) => {
-                refused = false;
+                has_failed = false;
                 let _ = runtime::time::timeout(STEP_PAUSE, wanted.notified()).await;
             }
             Ok(false) => wanted.notified().await,
             Err(error) => {
-                if !refused {
+                if !has_failed {
                     tracing::warn!(%error, "failed to prepare WAL file; will retry");
                 }
-                refused = true;
+                has_failed = true;
                 runtime::time::sleep(PREPARE_RETRY).await;
             }
         }

@@ -174,9 +174,9 @@ mod tests {
         let mut bytes = [0; HEADER_BYTES];
         header().write_to(&mut bytes);
         for bit in 0..HEADER_BYTES * 8 {
-            let mut damaged = bytes;
-            damaged[bit / 8] ^= 1 << (bit % 8);
-            assert!(FrameHeader::parse(&damaged).is_err(), "bit {bit}");
+            let mut corrupted = bytes;
+            corrupted[bit / 8] ^= 1 << (bit % 8);
+            assert!(FrameHeader::parse(&corrupted).is_err(), "bit {bit}");
         }
     }
 

@@ -13,7 +13,7 @@ use std::cell::RefCell;
 use std::ops::Range;
 
 use bytes::Bytes;
-use runtime::fs::{AlignedBuf, SLAB_BYTES, SlabRests};
+use runtime::fs::{AlignedBuf, SLAB_BYTES, SlabRemainders};
 
 use super::FRAME_ALIGNMENT;
 use super::frame::{FrameHeader, HEADER_BYTES, frame_bytes};
@@ -32,7 +32,7 @@ const RESTS_MAX: usize = 4;
 
 thread_local! {
     /// The unused remainders of this thread's slabs.
-    static RESTS: RefCell<SlabRests> = const { RefCell::new(SlabRests::new(RESTS_MAX)) };
+    static RESTS: RefCell<SlabRemainders> = const { RefCell::new(SlabRemainders::new(RESTS_MAX)) };
 }
 
 fn room_for(bytes: usize) -> AlignedBuf {
@@ -134,7 +134,7 @@ impl FrameBuilder {
         header.write_to(&mut self.buffer);
         let end = self.buffer.len();
         self.buffer.pad();
-        if let Some(rest) = self.buffer.take_rest() {
+        if let Some(rest) = self.buffer.split_remainder() {
             RESTS.with_borrow_mut(|rests| rests.keep(rest));
         }
         let frame = self.buffer.freeze();

@@ -309,7 +309,7 @@ impl WalReader {
         let size = self.files.get(&missing.file).copied().unwrap_or(0);
         let mut offset = missing.offset + unit;
         while offset + unit <= size {
-            if let Some(found) = self.testimony_at(missing.file, offset).await? {
+            if let Some(found) = self.witness_at(missing.file, offset).await? {
                 return Ok(Some(found));
             }
             offset += unit;
@@ -325,7 +325,7 @@ impl WalReader {
             if self.files[&later] < FRAME_ALIGNMENT as u64 {
                 continue;
             }
-            if let Some(found) = self.testimony_at(later, 0).await? {
+            if let Some(found) = self.witness_at(later, 0).await? {
                 return Ok(Some(found));
             }
             if later == number + 1 {
@@ -340,13 +340,13 @@ impl WalReader {
 
     /// Checks for a witness at this position. An unreadable block is skipped: no frame is expected
     /// in it, and the next write to it repairs the sector.
-    async fn testimony_at(
+    async fn witness_at(
         &mut self,
         file: u64,
         offset: u64,
     ) -> Result<Option<WalPosition>, WalError> {
         match self.read(file, offset, FRAME_ALIGNMENT as u64).await {
-            Ok(block) => Ok(self.testimony(&block, file, offset)),
+            Ok(block) => Ok(self.parse_witness(&block, file, offset)),
             Err(error @ WalError::Io { operation: "read", .. }) => {
                 tracing::warn!(%error, offset, "skipping unreadable block after the WAL's end");
                 Ok(None)
@@ -356,7 +356,7 @@ impl WalReader {
     }
 
     /// Returns the frame's position if `block` is the header of a witness.
-    fn testimony(&self, block: &[u8], file: u64, offset: u64) -> Option<WalPosition> {
+    fn parse_witness(&self, block: &[u8], file: u64, offset: u64) -> Option<WalPosition> {
         let header = self.parse_own(block, file, offset).ok()?;
         (header.write_first > self.next.sequence).then_some(header.position)
     }

@@ -26,9 +26,9 @@ use super::{FrameBuilder, FrameTag, ReplayPoint, SealedFrame, WalError, WalOptio
 
 /// Whether other tasks on the shard are waiting to run during a write.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Company {
-    Alone,
-    Others,
+enum ShardLoad {
+    Idle,
+    Busy,
 }
 
 /// A stream that can be written.
@@ -171,29 +171,29 @@ impl Wal {
     /// caller stops acknowledging and exits the process. Dropping the future during a write also
     /// closes the stream, since the durable position is then unknown.
     pub async fn write_queued(&self) -> Result<WalPosition, WalError> {
-        self.write_all_queued(Company::Others).await
+        self.write_all_queued(ShardLoad::Busy).await
     }
 
     /// Like [`Wal::write_queued`], for when the shard has no other work: the first poll may block
     /// the shard until the write completes ([`DirectFile::write_durable_alone`]).
     pub async fn write_queued_alone(&self) -> Result<WalPosition, WalError> {
-        self.write_all_queued(Company::Alone).await
+        self.write_all_queued(ShardLoad::Idle).await
     }
 
-    async fn write_all_queued(&self, company: Company) -> Result<WalPosition, WalError> {
+    async fn write_all_queued(&self, load: ShardLoad) -> Result<WalPosition, WalError> {
         assert!(!self.writing.get(), "two tasks write the WAL in {}", self.dir.display());
         let guard = WriteGuard::new(self);
         let chunks = self.state.borrow().queue.len();
         for _ in 0..chunks {
             self.check_open()?;
-            self.write_first_chunk(company).await?;
+            self.write_first_chunk(load).await?;
         }
         guard.done();
         self.check_open()?;
         Ok(self.durable_end())
     }
 
-    async fn write_first_chunk(&self, company: Company) -> Result<(), WalError> {
+    async fn write_first_chunk(&self, load: ShardLoad) -> Result<(), WalError> {
         let file_number = self.state.borrow().queue.front().map(|chunk| chunk.file);
         let Some(file_number) = file_number else {
             return Ok(());
@@ -207,14 +207,14 @@ impl Wal {
         };
         let handle = file.handle.expect("files that are written are open");
         let frames = chunk.frames.len() as u64;
-        let written = match company {
+        let written = match load {
             _ if mutant::is("wal-write-not-awaited") => {
                 let write = async move { handle.write_durable(chunk.offset, chunk.frames).await };
                 task::spawn(task::Class::Latency, write).detach();
                 Ok(())
             }
-            Company::Alone => handle.write_durable_alone(chunk.offset, chunk.frames).await,
-            Company::Others => handle.write_durable(chunk.offset, chunk.frames).await,
+            ShardLoad::Idle => handle.write_durable_alone(chunk.offset, chunk.frames).await,
+            ShardLoad::Busy => handle.write_durable(chunk.offset, chunk.frames).await,
         };
         if let Err(error) = written
             && !mutant::is("wal-error-ignored")

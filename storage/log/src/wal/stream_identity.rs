@@ -80,9 +80,9 @@ mod tests {
         assert_eq!(StreamIdentity::decode(&bytes, PathBuf::new()).unwrap(), identity);
         assert!(StreamIdentity::decode(&bytes[1..], PathBuf::new()).is_err());
         for bit in 0..bytes.len() * 8 {
-            let mut damaged = bytes;
-            damaged[bit / 8] ^= 1 << (bit % 8);
-            assert!(StreamIdentity::decode(&damaged, PathBuf::new()).is_err(), "bit {bit}");
+            let mut corrupted = bytes;
+            corrupted[bit / 8] ^= 1 << (bit % 8);
+            assert!(StreamIdentity::decode(&corrupted, PathBuf::new()).is_err(), "bit {bit}");
         }
     }
 }

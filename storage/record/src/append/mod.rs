@@ -18,12 +18,14 @@
 //! `header.size` bytes is not part of the batch: as in Kafka, stray bytes there are accepted and
 //! not stored.
 
-mod judge;
-mod refusal;
+mod rejection;
 mod rules;
 mod validated;
+mod validator;
 
-pub use judge::{validate_for_append, validate_form};
-pub use refusal::{BatchRefusal, RECORD_ERRORS_MAX, RecordError, RecordErrorFault, RefusalKind};
+pub use rejection::{
+    BatchRejection, RECORD_ERRORS_MAX, RecordError, RecordErrorFault, RejectionKind,
+};
 pub use rules::{AppendRules, CompressedCheck, Scratch};
 pub use validated::{Stored, Validated};
+pub use validator::{validate_for_append, validate_form};

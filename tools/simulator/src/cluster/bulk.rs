@@ -2,7 +2,7 @@
 
 use super::client::Client;
 use super::topic_kind::TopicKind;
-use super::{At, Cluster};
+use super::{Cluster, TopicPartition};
 use crate::producer::send_once;
 use crate::shared::RETRY_PAUSE;
 use bytes::Bytes;
@@ -14,14 +14,19 @@ use std::time::Duration;
 const VALUE_BYTES: usize = 200 << 10;
 
 /// The partitions of the bulk topic.
-pub fn partitions(cluster: &Cluster) -> Vec<At> {
+pub fn partitions(cluster: &Cluster) -> Vec<TopicPartition> {
     (0..cluster.nodes.len() as i32)
         .map(|index| (TopicKind::Bulk.name().to_owned(), index))
         .collect()
 }
 
 /// Writes at least `bytes`; false if no batch is accepted for `stall_timeout`.
-pub async fn write(cluster: &Rc<Cluster>, at: &At, bytes: usize, stall_timeout: Duration) -> bool {
+pub async fn write(
+    cluster: &Rc<Cluster>,
+    at: &TopicPartition,
+    bytes: usize,
+    stall_timeout: Duration,
+) -> bool {
     let mut batch = BatchBuilder::new();
     batch.push(wall_clock_ms(), None, Some(&vec![b'b'; VALUE_BYTES]), &[]).expect("one record");
     let batch = Bytes::copy_from_slice(batch.finish().expect("one record"));
@@ -34,7 +39,7 @@ pub async fn write(cluster: &Rc<Cluster>, at: &At, bytes: usize, stall_timeout: 
     true
 }
 
-async fn write_batch(client: &mut Client, at: &At, batch: &Bytes) {
+async fn write_batch(client: &mut Client, at: &TopicPartition, batch: &Bytes) {
     loop {
         let leader = client.leader(at).await;
         if let Ok(connection) = client.connection(leader).await
@@ -42,7 +47,7 @@ async fn write_batch(client: &mut Client, at: &At, batch: &Bytes) {
         {
             return;
         }
-        client.hang_up(leader);
+        client.disconnect(leader);
         client.forget_leaders();
         sleep(10 * RETRY_PAUSE).await;
     }

@@ -4,7 +4,7 @@ use super::client::Client;
 use super::plan::Topic;
 use super::produce::Producer;
 use super::topic_kind::TopicKind;
-use super::{At, Cluster};
+use super::{Cluster, TopicPartition};
 use crate::producer::{build, send_once};
 use crate::shared::topic_name;
 use protocol::ErrorCode;
@@ -19,9 +19,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 /// The number of topics that [`create_topics`] creates at most.
-const FOUNDED_MAX: u64 = 6;
+const CREATED_TOPICS_MAX: u64 = 6;
 /// How long one attempt to write may take.
-const PATIENCE: Duration = Duration::from_secs(3);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Creates topics, writes to them and deletes some.
 pub async fn churn(cluster: Rc<Cluster>) {
@@ -35,15 +35,15 @@ pub async fn churn(cluster: Rc<Cluster>) {
         let replication = 1 + cluster.below(cluster.nodes.len().min(3) as u64) as i16;
         let topic = Topic { partitions: 1 + cluster.below(3) as i32, replication };
         let unanswered = client.unanswered;
-        if let Err(refused) = client.create_topic(&name, topic).await {
-            return cluster.violation(refused);
+        if let Err(error) = client.create_topic(&name, topic).await {
+            return cluster.violation(error);
         }
         if client.unanswered > unanswered {
             doubtful.insert(name.clone());
         }
         let at = (name.clone(), 0);
         client.forget_leaders();
-        let leader = timeout(PATIENCE, client.leader(&at)).await;
+        let leader = timeout(REQUEST_TIMEOUT, client.leader(&at)).await;
         if leader.is_err() {
             // Responses may still be in flight on the old connections.
             client = Client::new(&cluster);
@@ -53,8 +53,11 @@ pub async fn churn(cluster: Rc<Cluster>) {
         {
             let fields = ProducerFields::default();
             let records = build(&[cluster.value()], fields, cluster.plan.value_bytes);
-            if !matches!(timeout(PATIENCE, send_once(connection, &at, records)).await, Ok(Ok(_))) {
-                client.hang_up(leader);
+            if !matches!(
+                timeout(REQUEST_TIMEOUT, send_once(connection, &at, records)).await,
+                Ok(Ok(_))
+            ) {
+                client.disconnect(leader);
             }
         }
         if cluster.below(3) > 0
@@ -77,7 +80,7 @@ pub async fn churn(cluster: Rc<Cluster>) {
 pub async fn create_topics(cluster: Rc<Cluster>) {
     let mut client = Client::new(&cluster);
     let mut producer = Producer::idempotent(&cluster).await;
-    for nth in 0..FOUNDED_MAX {
+    for nth in 0..CREATED_TOPICS_MAX {
         sleep(Duration::from_millis(cluster.below(3_000))).await;
         if cluster.quiet.get() {
             break;
@@ -86,8 +89,8 @@ pub async fn create_topics(cluster: Rc<Cluster>) {
         let most = cluster.nodes.len().min(3) as u64;
         let replication = most.saturating_sub(cluster.below(4) / 2).max(1) as i16;
         let topic = Topic { partitions: 1 + cluster.below(3) as i32, replication };
-        if let Err(refused) = client.create_topic(&name, topic).await {
-            return cluster.violation(refused);
+        if let Err(error) = client.create_topic(&name, topic).await {
+            return cluster.violation(error);
         }
         cluster.mark("a topic was created during faults");
         let partitions = (0..topic.partitions).map(|index| (name.clone(), index));
@@ -120,7 +123,7 @@ pub async fn delete(
         }
         _ => code,
     };
-    client.until(&request, |answer| code(answer.responses[0].error_code)).await?;
+    client.until(&request, |response| code(response.responses[0].error_code)).await?;
     if !unknown.get() {
         cluster.mark("a topic was deleted");
         cluster.expected.borrow_mut().insert(name.to_owned(), false);
@@ -140,8 +143,8 @@ pub async fn delete_records(cluster: Rc<Cluster>) {
         }
         let (at, end) = ends[cluster.below(ends.len() as u64) as usize].clone();
         let before = cluster.below(end.max(0) as u64 + 1) as i64;
-        let most = cluster.deletions.borrow().get(&at).map_or(0, |deletion| deletion.asked);
-        cluster.deletions.borrow_mut().entry(at.clone()).or_default().asked = most.max(before);
+        let most = cluster.deletions.borrow().get(&at).map_or(0, |deletion| deletion.requested);
+        cluster.deletions.borrow_mut().entry(at.clone()).or_default().requested = most.max(before);
         match delete_before(&mut client, &at, before).await {
             Ok(start) => {
                 cluster.mark("records were deleted");
@@ -165,20 +168,20 @@ pub async fn delete_records(cluster: Rc<Cluster>) {
 /// Retries DeleteRecords at the leader until it succeeds; returns the new log start offset.
 pub async fn delete_before(
     client: &mut Client,
-    at: &At,
+    at: &TopicPartition,
     before: i64,
 ) -> Result<i64, Option<ErrorCode>> {
     let part = DeleteRecordsPartition::default().with_partition_index(at.1).with_offset(before);
     let topic =
         DeleteRecordsTopic::default().with_name(topic_name(&at.0)).with_partitions(vec![part]);
     let request = DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(10_000);
-    let told = |answer: &DeleteRecordsResponse| {
-        let part = &answer.topics[0].partitions[0];
+    let reported = |response: &DeleteRecordsResponse| {
+        let part = &response.topics[0].partitions[0];
         (ErrorCode::from_code(part.error_code), part.low_watermark)
     };
     loop {
         let leader = client.leader(at).await;
-        match client.ask(leader, &request).await.as_ref().map(told) {
+        match client.send_request(leader, &request).await.as_ref().map(reported) {
             Ok((Some(ErrorCode::None), start)) => return Ok(start),
             Ok((Some(error), _))
                 if !error.is_retriable() || error == ErrorCode::OffsetOutOfRange =>

@@ -5,7 +5,7 @@
 
 use super::plan::{CLIENT_PORT, Topic};
 use super::topic_kind::TopicKind;
-use super::{At, Cluster};
+use super::{Cluster, TopicPartition};
 use crate::shared::{RETRY_PAUSE, text, topic_name};
 use crate::wire::{Connection, Lost};
 use protocol::ErrorCode;
@@ -20,7 +20,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 /// The client tries another node after this long without a response.
-const PATIENCE: Duration = Duration::from_secs(3);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Connections to all nodes, and a cache of partition leaders.
 pub struct Client {
@@ -28,9 +28,9 @@ pub struct Client {
     /// The nodes that take requests which any node can serve.
     bootstrap: Vec<usize>,
     connections: BTreeMap<usize, Connection>,
-    leaders: BTreeMap<At, usize>,
+    leaders: BTreeMap<TopicPartition, usize>,
     /// The newest leader epoch seen for each partition.
-    pub epochs: BTreeMap<At, i32>,
+    pub epochs: BTreeMap<TopicPartition, i32>,
     /// Requests with no response or an inconclusive one. They may still be executed much later.
     pub unanswered: u64,
 }
@@ -54,38 +54,40 @@ impl Client {
     pub async fn connection(&mut self, node: usize) -> Result<&mut Connection, Lost> {
         if !self.connections.contains_key(&node) {
             let address = SocketAddr::new(self.cluster.nodes[node].ip(), CLIENT_PORT);
-            let opened = timeout(PATIENCE, Connection::open(address)).await.map_err(|_| Lost)?;
+            let opened =
+                timeout(REQUEST_TIMEOUT, Connection::open(address)).await.map_err(|_| Lost)?;
             self.connections.insert(node, opened?);
         }
         self.connections.get_mut(&node).ok_or(Lost)
     }
 
     /// Drops a connection that is broken or has responses outstanding.
-    pub fn hang_up(&mut self, node: usize) {
+    pub fn disconnect(&mut self, node: usize) {
         self.connections.remove(&node);
     }
 
     /// Sends a request to a node, and drops the connection on failure.
-    pub async fn ask<R: protocol::ApiRequest>(
+    pub async fn send_request<R: protocol::ApiRequest>(
         &mut self,
         node: usize,
         request: &R,
     ) -> Result<R::Response, Lost> {
         let connection = self.connection(node).await?;
-        let answer = timeout(PATIENCE, connection.call(request)).await.unwrap_or(Err(Lost));
-        if answer.is_err() {
+        let response =
+            timeout(REQUEST_TIMEOUT, connection.call(request)).await.unwrap_or(Err(Lost));
+        if response.is_err() {
             self.unanswered += 1;
-            self.hang_up(node);
+            self.disconnect(node);
         }
-        answer
+        response
     }
 
     /// Tries random nodes until one responds.
-    pub async fn ask_any<R: protocol::ApiRequest>(&mut self, request: &R) -> R::Response {
+    pub async fn send_to_any<R: protocol::ApiRequest>(&mut self, request: &R) -> R::Response {
         loop {
             let node = *self.cluster.pick(&self.bootstrap).expect("at least one node");
-            match self.ask(node, request).await {
-                Ok(answer) => return answer,
+            match self.send_request(node, request).await {
+                Ok(response) => return response,
                 Err(Lost) => sleep(RETRY_PAUSE).await,
             }
         }
@@ -98,9 +100,9 @@ impl Client {
         code: impl Fn(&R::Response) -> i16,
     ) -> Result<R::Response, Option<ErrorCode>> {
         loop {
-            let answer = self.ask_any(request).await;
-            match ErrorCode::from_code(code(&answer)) {
-                Some(ErrorCode::None) => return Ok(answer),
+            let response = self.send_to_any(request).await;
+            match ErrorCode::from_code(code(&response)) {
+                Some(ErrorCode::None) => return Ok(response),
                 Some(error) if error.is_retriable() => {
                     self.unanswered += 1;
                     sleep(RETRY_PAUSE).await;
@@ -115,15 +117,15 @@ impl Client {
         let config = |(name, value): (&str, String)| {
             CreatableTopicConfig::default().with_name(text(name)).with_value(Some(text(&value)))
         };
-        let asked = CreatableTopic::default()
+        let requested = CreatableTopic::default()
             .with_name(topic_name(name))
             .with_num_partitions(topic.partitions)
             .with_replication_factor(topic.replication)
             .with_configs(configs.into_iter().map(config).collect());
         let request =
-            CreateTopicsRequest::default().with_topics(vec![asked]).with_timeout_ms(10_000);
+            CreateTopicsRequest::default().with_topics(vec![requested]).with_timeout_ms(10_000);
         loop {
-            match self.until(&request, |answer| answer.topics[0].error_code).await {
+            match self.until(&request, |response| response.topics[0].error_code).await {
                 Ok(_) => break,
                 // An earlier attempt created it, or the response came from a deposed controller.
                 Err(Some(ErrorCode::TopicAlreadyExists)) => return Ok(()),
@@ -138,7 +140,7 @@ impl Client {
 
     /// The metadata of all topics, from any node.
     pub async fn metadata(&mut self) -> MetadataResponse {
-        self.ask_any(&MetadataRequest::default().with_topics(None)).await
+        self.send_to_any(&MetadataRequest::default().with_topics(None)).await
     }
 
     /// Clears the leader cache, so that the next lookup fetches metadata.
@@ -147,21 +149,21 @@ impl Client {
     }
 
     /// The leader of a partition.
-    pub async fn leader(&mut self, at: &At) -> usize {
+    pub async fn leader(&mut self, at: &TopicPartition) -> usize {
         loop {
             if let Some(leader) = self.leaders.get(at) {
                 return *leader;
             }
-            let answer = self.metadata().await;
-            self.learn(answer);
+            let response = self.metadata().await;
+            self.learn(response);
             if !self.leaders.contains_key(at) {
                 sleep(RETRY_PAUSE).await;
             }
         }
     }
 
-    fn learn(&mut self, answer: MetadataResponse) {
-        for topic in answer.topics {
+    fn learn(&mut self, response: MetadataResponse) {
+        for topic in response.topics {
             let name = topic.name.map(|name| name.to_string()).unwrap_or_default();
             for partition in topic.partitions {
                 let at = (name.clone(), partition.partition_index);
@@ -183,9 +185,9 @@ impl Client {
             .with_producer_epoch(-1)
             .with_transaction_timeout_ms(60_000);
         loop {
-            let answer = self.ask_any(&request).await;
-            if answer.error_code == 0 {
-                return answer.producer_id.0;
+            let response = self.send_to_any(&request).await;
+            if response.error_code == 0 {
+                return response.producer_id.0;
             }
             sleep(RETRY_PAUSE).await;
         }

@@ -1,7 +1,7 @@
 //! A group without members that commits and fetches offsets while its coordinator changes.
 
 use super::Cluster;
-use super::coordinated::{Coordinated, Offsets, Refusal};
+use super::coordinated::{Coordinated, FatalError, Offsets};
 use protocol::StrBytes;
 use runtime::time::sleep;
 use std::rc::Rc;
@@ -14,7 +14,7 @@ pub async fn commit(cluster: Rc<Cluster>) {
     }
 }
 
-async fn commit_until_quiet(cluster: &Rc<Cluster>) -> Result<(), Refusal> {
+async fn commit_until_quiet(cluster: &Rc<Cluster>) -> Result<(), FatalError> {
     let mut group = Coordinated::new(cluster, &format!("g{}", cluster.process()));
     let (at, offsets) = (("t0".to_owned(), 0), Offsets::default());
     loop {

@@ -8,7 +8,7 @@ use super::features::Feature;
 use super::partition_view::{EARLIEST, PartitionView};
 use super::stored::Stored;
 use super::topic_kind::TopicKind;
-use super::{At, Cluster, faults, isr, retention};
+use super::{Cluster, TopicPartition, faults, isr, retention};
 use crate::shared::RETRY_PAUSE;
 use runtime::time::{sleep, timeout};
 use std::collections::BTreeMap;
@@ -28,7 +28,7 @@ enum Extent {
 }
 
 struct Partition {
-    at: At,
+    at: TopicPartition,
     replicas: Vec<usize>,
     log_start: i64,
 }

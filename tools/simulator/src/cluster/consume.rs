@@ -3,7 +3,7 @@
 use super::client::Client;
 use super::partition_view::EARLIEST;
 use super::topic_kind::TopicKind;
-use super::{At, Cluster, retention};
+use super::{Cluster, TopicPartition, retention};
 use crate::shared::{RETRY_PAUSE, payload, text, topic_name};
 use checker::{Assignment, Observation, OpId, OpKind, Outcome};
 use protocol::ErrorCode;
@@ -33,12 +33,12 @@ pub async fn consume(cluster: Rc<Cluster>) {
 pub struct Reader {
     client: Client,
     process: u32,
-    next: BTreeMap<At, i64>,
+    next: BTreeMap<TopicPartition, i64>,
     rack: String,
     /// The preferred read replicas that leaders have returned.
-    preferred: BTreeMap<At, usize>,
+    preferred: BTreeMap<TopicPartition, usize>,
     /// The log start offset last reported, by partition, node and incarnation of the node.
-    starts: BTreeMap<(At, usize, usize), i64>,
+    starts: BTreeMap<(TopicPartition, usize, usize), i64>,
 }
 
 impl Reader {
@@ -77,7 +77,7 @@ impl Reader {
     }
 
     /// Reads one partition from one of its replicas, until the end or the first failure.
-    pub async fn read_replica(&mut self, at: &At, node: usize) {
+    pub async fn read_replica(&mut self, at: &TopicPartition, node: usize) {
         loop {
             self.preferred.insert(at.clone(), node);
             if self.poll(at).await.is_none_or(|end| end <= self.next[at]) {
@@ -87,21 +87,21 @@ impl Reader {
     }
 
     /// Fetches once from the leader or preferred replica; returns the high watermark on success.
-    async fn poll(&mut self, at: &At) -> Option<i64> {
+    async fn poll(&mut self, at: &TopicPartition) -> Option<i64> {
         let cluster = self.client.cluster.clone();
         let leader = self.client.leader(at).await;
         let preferred = self.preferred.get(at).copied();
-        let asks = preferred.unwrap_or(leader);
+        let target = preferred.unwrap_or(leader);
         let offset = *self.next.entry(at.clone()).or_default();
         let epoch = self.client.epochs.get(at).copied().unwrap_or(-1);
-        let asked = FetchPartition::default()
+        let requested = FetchPartition::default()
             .with_partition(at.1)
             .with_current_leader_epoch(epoch)
             .with_fetch_offset(offset)
             .with_log_start_offset(-1)
             .with_partition_max_bytes(1 + cluster.below(100_000) as i32);
         let topic =
-            FetchTopic::default().with_topic(topic_name(&at.0)).with_partitions(vec![asked]);
+            FetchTopic::default().with_topic(topic_name(&at.0)).with_partitions(vec![requested]);
         let request = FetchRequest::default()
             .with_replica_id(BrokerId(-1))
             .with_max_wait_ms(100)
@@ -112,50 +112,51 @@ impl Reader {
             .with_topics(vec![topic]);
         let op = cluster.begin(self.process, OpKind::Poll);
         cluster.history.borrow_mut().polled_as(op, Assignment::Assigned, false);
-        let life = cluster.life(asks);
-        let answer = self.client.ask(asks, &request).await;
-        let Ok(answer) = answer.as_ref().map(|answer| &answer.responses[0].partitions[0]) else {
+        let incarnation = cluster.incarnation(target);
+        let response = self.client.send_request(target, &request).await;
+        let Ok(response) = response.as_ref().map(|response| &response.responses[0].partitions[0])
+        else {
             cluster.end(op, Outcome::Info);
             self.preferred.remove(at);
             self.client.forget_leaders();
             sleep(RETRY_PAUSE).await;
             return None;
         };
-        if answer.error_code != 0 {
+        if response.error_code != 0 {
             cluster.end(op, Outcome::Fail);
             match self.preferred.remove(at) {
                 // The follower may be lagging, so go back to the leader.
                 Some(_) => cluster.mark("a fetch from a follower was rejected"),
-                None => self.refused(at, offset, answer.error_code).await,
+                None => self.handle_error(at, offset, response.error_code).await,
             }
             sleep(RETRY_PAUSE).await;
             return None;
         }
-        if life == cluster.life(asks) {
-            self.goes_on(at, asks, life, answer.log_start_offset);
+        if incarnation == cluster.incarnation(target) {
+            self.check_log_start_monotonic(at, target, incarnation, response.log_start_offset);
         }
-        self.was_asked_for(at, answer.log_start_offset);
-        self.take(op, at, &answer.records.clone().unwrap_or_default());
+        self.check_log_start_allowed(at, response.log_start_offset);
+        self.take(op, at, &response.records.clone().unwrap_or_default());
         cluster.end(op, Outcome::Ok);
         if preferred.is_some() {
             cluster.mark("records were read from a follower");
         }
-        if let Ok(replica) = usize::try_from(answer.preferred_read_replica.0 - 1) {
+        if let Ok(replica) = usize::try_from(response.preferred_read_replica.0 - 1) {
             self.preferred.insert(at.clone(), replica);
         }
         let known = cluster.ends.borrow().get(at).copied().unwrap_or(0);
-        cluster.ends.borrow_mut().insert(at.clone(), known.max(answer.high_watermark));
-        Some(answer.high_watermark)
+        cluster.ends.borrow_mut().insert(at.clone(), known.max(response.high_watermark));
+        Some(response.high_watermark)
     }
 
-    async fn refused(&mut self, at: &At, offset: i64, code: i16) {
+    async fn handle_error(&mut self, at: &TopicPartition, offset: i64, code: i16) {
         let cluster = self.client.cluster.clone();
         self.client.forget_leaders();
         match ErrorCode::from_code(code) {
             Some(ErrorCode::OffsetOutOfRange) if cluster.may_be_trimmed(at) => {
-                self.begin_anew(at, offset).await;
+                self.reset_position(at, offset).await;
             }
-            Some(ErrorCode::CorruptMessage) if cluster.may_be_damaged() => {
+            Some(ErrorCode::CorruptMessage) if cluster.may_be_corrupt() => {
                 cluster.mark("a fetch of corrupt records was rejected");
             }
             Some(ErrorCode::FencedLeaderEpoch | ErrorCode::UnknownLeaderEpoch) => {
@@ -173,7 +174,7 @@ impl Reader {
     }
 
     /// `next` was out of range: resumes at the log start offset, which must be greater.
-    async fn begin_anew(&mut self, at: &At, next: i64) {
+    async fn reset_position(&mut self, at: &TopicPartition, next: i64) {
         let Some(start) = self.earliest(at).await else { return };
         let cluster = &self.client.cluster;
         if start <= next {
@@ -185,7 +186,7 @@ impl Reader {
 
     /// The log start offset, which only the leader reports. An acknowledged deletion must hold for
     /// all later leaders.
-    async fn earliest(&mut self, at: &At) -> Option<i64> {
+    async fn earliest(&mut self, at: &TopicPartition) -> Option<i64> {
         let cluster = self.client.cluster.clone();
         let leader = self.client.leader(at).await;
         let epoch = self.client.epochs.get(at).copied().unwrap_or(-1);
@@ -199,16 +200,16 @@ impl Reader {
         let request =
             ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(vec![topic]);
         let op = cluster.begin(self.process, OpKind::Observe);
-        let Ok(answer) = self.client.ask(leader, &request).await else {
+        let Ok(response) = self.client.send_request(leader, &request).await else {
             cluster.end(op, Outcome::Info);
             return None;
         };
-        let told = &answer.topics[0].partitions[0];
-        if told.error_code != 0 {
+        let reported = &response.topics[0].partitions[0];
+        if reported.error_code != 0 {
             cluster.end(op, Outcome::Fail);
             return None;
         }
-        let start = told.offset;
+        let start = reported.offset;
         let mut history = cluster.history.borrow_mut();
         let partition = history.partition(&format!("{}-{}", at.0, at.1));
         history.observe(op, Observation::LogStart { partition, offset: start });
@@ -217,26 +218,32 @@ impl Reader {
         if start < deleted {
             cluster.violation(format!("{at:?} begins at {start}, but was deleted up to {deleted}"));
         }
-        self.was_asked_for(at, start);
+        self.check_log_start_allowed(at, start);
         Some(start)
     }
 
     /// Checks that a node's log start offset never decreases within one incarnation. Followers and
     /// restarted former leaders also serve fetches and, as in Kafka, learn the log start offset
     /// late, so offsets are not compared across nodes or restarts.
-    fn goes_on(&mut self, at: &At, node: usize, life: usize, start: i64) {
-        let told = self.starts.entry((at.clone(), node, life)).or_insert(start);
-        if start < *told {
-            let text = format!("{at:?} began at {told} on node {node}, and now at {start}");
+    fn check_log_start_monotonic(
+        &mut self,
+        at: &TopicPartition,
+        node: usize,
+        incarnation: usize,
+        start: i64,
+    ) {
+        let reported = self.starts.entry((at.clone(), node, incarnation)).or_insert(start);
+        if start < *reported {
+            let text = format!("{at:?} began at {reported} on node {node}, and now at {start}");
             self.client.cluster.violation(text);
         }
-        *told = start.max(*told);
+        *reported = start.max(*reported);
     }
 
     /// Checks that the log start offset does not exceed what DeleteRecords or retention allows.
-    fn was_asked_for(&self, at: &At, start: i64) {
+    fn check_log_start_allowed(&self, at: &TopicPartition, start: i64) {
         let cluster = &self.client.cluster;
-        let most = cluster.deletions.borrow().get(at).map_or(0, |deletion| deletion.asked);
+        let most = cluster.deletions.borrow().get(at).map_or(0, |deletion| deletion.requested);
         let is_retained = TopicKind::of(&at.0) == TopicKind::Retained;
         if start > most && is_retained {
             cluster.mark("retention moved a log start offset");
@@ -251,7 +258,7 @@ impl Reader {
     }
 
     /// Adds the fetched records to the history.
-    fn take(&mut self, op: OpId, at: &At, bytes: &[u8]) {
+    fn take(&mut self, op: OpId, at: &TopicPartition, bytes: &[u8]) {
         let cluster = self.client.cluster.clone();
         let mut history = cluster.history.borrow_mut();
         let partition = history.partition(&format!("{}-{}", at.0, at.1));

@@ -2,7 +2,7 @@
 //! that offset fetches return what was committed.
 
 use super::client::Client;
-use super::{At, Cluster};
+use super::{Cluster, TopicPartition};
 use crate::requests;
 use crate::shared::{RETRY_PAUSE, text};
 use protocol::messages::{FindCoordinatorRequest, OffsetCommitResponse, OffsetFetchResponse};
@@ -14,13 +14,13 @@ use std::rc::Rc;
 use std::time::Duration;
 
 /// A non-retriable error from the coordinator; `None` if Kafka does not define the code.
-pub type Refusal = Option<ErrorCode>;
+pub type FatalError = Option<ErrorCode>;
 
 /// The client retries after this long without a response.
-pub const PATIENCE: Duration = Duration::from_secs(3);
+pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The offsets that a group's clients have committed, by partition.
-pub type Offsets = RefCell<BTreeMap<At, Committed>>;
+pub type Offsets = RefCell<BTreeMap<TopicPartition, Committed>>;
 
 /// The commits of one partition, whose offsets increase from 0; -1 stands for none.
 pub struct Committed {
@@ -38,8 +38,8 @@ impl Default for Committed {
 
 impl Committed {
     /// Whether a fetch may return this offset, given the offset acknowledged before it was sent.
-    fn may_be(&self, told: i64, acknowledged: i64) -> bool {
-        (acknowledged..=self.sent).contains(&told) || self.unanswered.contains(&told)
+    fn may_be(&self, reported: i64, acknowledged: i64) -> bool {
+        (acknowledged..=self.sent).contains(&reported) || self.unanswered.contains(&reported)
     }
 }
 
@@ -59,8 +59,8 @@ impl Coordinated {
             let request = FindCoordinatorRequest::default()
                 .with_key_type(0)
                 .with_coordinator_keys(vec![text(&self.group)]);
-            let answer = self.client.ask_any(&request).await;
-            let found = answer.coordinators.first()?;
+            let response = self.client.send_to_any(&request).await;
+            let found = response.coordinators.first()?;
             self.coordinator = usize::try_from(found.node_id.0 - 1).ok();
         }
         self.coordinator
@@ -68,19 +68,19 @@ impl Coordinated {
 
     /// Sends a request once. `Ok(None)` means that the caller should retry: the call has already
     /// paused, and the next one looks up the coordinator again.
-    pub async fn ask<R: ApiRequest>(
+    pub async fn send_request<R: ApiRequest>(
         &mut self,
         request: &R,
-        patience: Duration,
+        wait_max: Duration,
         code: impl Fn(&R::Response) -> i16,
-    ) -> Result<Option<R::Response>, Refusal> {
-        let answer = match self.coordinator().await {
-            Some(node) => self.ask_node(node, request, patience).await,
+    ) -> Result<Option<R::Response>, FatalError> {
+        let response = match self.coordinator().await {
+            Some(node) => self.send_to_node(node, request, wait_max).await,
             None => None,
         };
-        let error = answer.as_ref().map(|answer| ErrorCode::from_code(code(answer)));
+        let error = response.as_ref().map(|response| ErrorCode::from_code(code(response)));
         match error {
-            Some(Some(ErrorCode::None)) => Ok(answer),
+            Some(Some(ErrorCode::None)) => Ok(response),
             Some(error) if !error.is_some_and(|error| error.is_retriable()) => Err(error),
             _ => {
                 self.coordinator = None;
@@ -90,18 +90,18 @@ impl Coordinated {
         }
     }
 
-    async fn ask_node<R: ApiRequest>(
+    async fn send_to_node<R: ApiRequest>(
         &mut self,
         node: usize,
         request: &R,
-        patience: Duration,
+        wait_max: Duration,
     ) -> Option<R::Response> {
         let connection = self.client.connection(node).await.ok()?;
-        let answer = timeout(patience, connection.call(request)).await.ok().and_then(Result::ok);
-        if answer.is_none() {
-            self.client.hang_up(node);
+        let response = timeout(wait_max, connection.call(request)).await.ok().and_then(Result::ok);
+        if response.is_none() {
+            self.client.disconnect(node);
         }
-        answer
+        response
     }
 
     /// Commits a partition's next offset, as a member or standalone (generation -1). Returns
@@ -110,9 +110,9 @@ impl Coordinated {
         &mut self,
         generation: i32,
         member: &StrBytes,
-        at: &At,
+        at: &TopicPartition,
         offsets: &Offsets,
-    ) -> Result<bool, Refusal> {
+    ) -> Result<bool, FatalError> {
         let offset = {
             let mut offsets = offsets.borrow_mut();
             let committed = offsets.entry(at.clone()).or_default();
@@ -120,8 +120,8 @@ impl Coordinated {
             committed.sent
         };
         let request = requests::commit(&self.group, generation, member, at, offset);
-        let code = |answer: &OffsetCommitResponse| answer.topics[0].partitions[0].error_code;
-        let acknowledged = self.ask(&request, PATIENCE, code).await?.is_some();
+        let code = |response: &OffsetCommitResponse| response.topics[0].partitions[0].error_code;
+        let acknowledged = self.send_request(&request, REQUEST_TIMEOUT, code).await?.is_some();
         let mut offsets = offsets.borrow_mut();
         let committed = offsets.entry(at.clone()).or_default();
         match acknowledged {
@@ -133,17 +133,22 @@ impl Coordinated {
 
     /// Fetches the committed offsets, with retries, and checks that none is below the last
     /// acknowledged commit.
-    pub async fn check(&mut self, of: &[At], offsets: &Offsets) -> Result<(), Refusal> {
+    pub async fn check(
+        &mut self,
+        of: &[TopicPartition],
+        offsets: &Offsets,
+    ) -> Result<(), FatalError> {
         loop {
             let acknowledged: Vec<i64> = {
                 let mut offsets = offsets.borrow_mut();
                 of.iter().map(|at| offsets.entry(at.clone()).or_default().acknowledged).collect()
             };
-            let Some(told) = self.committed(of).await? else { continue };
+            let Some(reported) = self.committed(of).await? else { continue };
             let offsets = offsets.borrow();
-            for ((at, told), known) in of.iter().zip(told).zip(acknowledged) {
-                if !offsets[at].may_be(told, known) {
-                    let what = format!("fetched offset {told} of {at:?}; {known} was committed");
+            for ((at, reported), known) in of.iter().zip(reported).zip(acknowledged) {
+                if !offsets[at].may_be(reported, known) {
+                    let what =
+                        format!("fetched offset {reported} of {at:?}; {known} was committed");
                     self.client.cluster.violation(format!("group {}: {what}", self.group));
                 }
             }
@@ -152,21 +157,24 @@ impl Coordinated {
     }
 
     /// The committed offsets of partitions, -1 where there is none; `None` on a retriable error.
-    async fn committed(&mut self, of: &[At]) -> Result<Option<Vec<i64>>, Refusal> {
+    async fn committed(&mut self, of: &[TopicPartition]) -> Result<Option<Vec<i64>>, FatalError> {
         let request = requests::committed(&self.group, of);
-        let code = |answer: &OffsetFetchResponse| {
-            let group = &answer.groups[0];
+        let code = |response: &OffsetFetchResponse| {
+            let group = &response.groups[0];
             let partitions = group.topics.iter().flat_map(|topic| &topic.partitions);
             let mut codes = partitions.map(|at| at.error_code).chain([group.error_code]);
             codes.find(|code| *code != 0).unwrap_or_default()
         };
-        let Some(answer) = self.ask(&request, PATIENCE, code).await? else { return Ok(None) };
-        let topics = &answer.groups[0].topics;
-        let told = |(topic, index): &At| {
-            let topics = topics.iter().filter(|told| told.name.0.as_str() == topic.as_str());
-            let mut partitions = topics.flat_map(|told| &told.partitions);
+        let Some(response) = self.send_request(&request, REQUEST_TIMEOUT, code).await? else {
+            return Ok(None);
+        };
+        let topics = &response.groups[0].topics;
+        let reported = |(topic, index): &TopicPartition| {
+            let topics =
+                topics.iter().filter(|reported| reported.name.0.as_str() == topic.as_str());
+            let mut partitions = topics.flat_map(|reported| &reported.partitions);
             partitions.find(|at| at.partition_index == *index).map_or(-1, |at| at.committed_offset)
         };
-        Ok(Some(of.iter().map(told).collect()))
+        Ok(Some(of.iter().map(reported).collect()))
     }
 }

@@ -1,19 +1,19 @@
 //! Check: `min.insync.replicas` replicas have a record on disk when it is acknowledged.
 
-use super::{At, Cluster};
+use super::{Cluster, TopicPartition};
 use crate::shared::payload;
 use checker::{Observation, OpId};
 
 /// One in this many batches is checked.
-const LOOKED_FOR: u64 = 8;
+const SAMPLE_INTERVAL: u64 = 8;
 /// The length of the record prefix to search for; a shorter one could match other data.
 const BYTES: std::ops::RangeInclusive<usize> = 16..=64;
 
 /// Records in the history how many disks hold one of the values that `op` sent to a partition. Only
 /// bytes that would survive a power cut at this moment count.
-pub fn count(cluster: &Cluster, at: &At, op: OpId, values: &[u64]) {
+pub fn count(cluster: &Cluster, at: &TopicPartition, op: OpId, values: &[u64]) {
     let plan = &cluster.plan;
-    if !plan.all_in_sync() || !plan.keeps_copies() || cluster.below(LOOKED_FOR) > 0 {
+    if !plan.all_in_sync() || !plan.keeps_copies() || cluster.below(SAMPLE_INTERVAL) > 0 {
         return;
     }
     let topic = plan.topics.iter().enumerate().find(|(nth, _)| format!("t{nth}") == at.0);

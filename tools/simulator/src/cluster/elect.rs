@@ -20,18 +20,19 @@ pub async fn elect(cluster: Rc<Cluster>) {
         sleep(Duration::from_millis(cluster.below(4_000))).await;
         let count = cluster.partitions.borrow().len() as u64;
         let nth = cluster.below(2 * count) as usize;
-        let asked = cluster.partitions.borrow().get(nth).map(|(name, index)| {
+        let requested = cluster.partitions.borrow().get(nth).map(|(name, index)| {
             let topic = TopicPartitions::default().with_topic(topic_name(name));
             vec![topic.with_partitions(vec![*index])]
         });
         let kind = if cluster.below(4) == 0 { UNCLEAN } else { PREFERRED };
         let request = ElectLeadersRequest::default()
             .with_election_type(kind)
-            .with_topic_partitions(asked)
+            .with_topic_partitions(requested)
             .with_timeout_ms(2_000);
-        let answer = client.ask_any(&request).await;
-        let topics = answer.replica_election_results.into_iter();
-        let codes = topics.flat_map(|topic| topic.partition_result).map(|told| told.error_code);
+        let response = client.send_to_any(&request).await;
+        let topics = response.replica_election_results.into_iter();
+        let codes =
+            topics.flat_map(|topic| topic.partition_result).map(|reported| reported.error_code);
         for code in codes {
             match ErrorCode::from_code(code) {
                 Some(ErrorCode::None) => cluster.mark("a requested election succeeded"),
@@ -47,8 +48,8 @@ pub async fn elect(cluster: Rc<Cluster>) {
                 error => return cluster.violation(format!("an election failed with {error:?}")),
             }
         }
-        if answer.error_code != 0 {
-            return cluster.violation(format!("an election failed with {}", answer.error_code));
+        if response.error_code != 0 {
+            return cluster.violation(format!("an election failed with {}", response.error_code));
         }
     }
 }

@@ -3,10 +3,10 @@
 use super::plan::{Client as Kind, Fault, RESERVE_BYTES};
 use super::progress::{self, Trouble};
 use super::run::SHARDS_MAX;
-use super::run::VoterDoom;
+use super::run::VoterCrash;
 use super::stored::{self, Stored};
 use super::{Cluster, lasting};
-use crate::damage;
+use crate::corruption;
 use runtime::sim::{
     BitFlip, Crash, DiskFaults, DiskOperation, FaultRule, NetworkFaults, NodeHandle,
 };
@@ -16,9 +16,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 /// A node that has failed or was asked to stop must exit within this time.
-const ENDED: Duration = Duration::from_secs(60);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(60);
 /// A node that refuses to start exits within this time.
-const REFUSED: Duration = Duration::from_secs(5);
+const STARTUP_FAILURE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The timeout multiplier while the disk stalls: a shutdown takes two consecutive checkpoints,
 /// which sync dozens of files.
 const STALLING: u32 = 10;
@@ -50,8 +50,8 @@ impl After {
 }
 
 /// Runs rounds of faults, each preceded by a fault-free period.
-pub async fn break_things(cluster: &Rc<Cluster>) {
-    cluster.tails_fall.set(cluster.plan.tails_fall());
+pub async fn inject_faults(cluster: &Rc<Cluster>) {
+    cluster.crashes_after_tail_replaced.set(cluster.plan.crashes_after_tail_replaced());
     for _ in 0..cluster.plan.rounds {
         sleep(Duration::from_millis(cluster.below(3_000))).await;
         let (mut after, mut trouble) = (Vec::new(), Trouble::default());
@@ -71,8 +71,8 @@ pub async fn break_things(cluster: &Rc<Cluster>) {
         for after in after {
             end(cluster, after).await;
         }
-        calm(cluster);
-        run_again(cluster).await;
+        clear_faults(cluster);
+        restart_stopped(cluster).await;
     }
 }
 
@@ -110,14 +110,14 @@ fn widen(trouble: &mut Trouble, cluster: &Cluster, kind: Fault, index: usize) {
 
 /// Ends all faults and starts every node that is down.
 pub async fn heal(cluster: &Cluster) {
-    cluster.tails_fall.set(false);
+    cluster.crashes_after_tail_replaced.set(false);
     lasting::heal(cluster);
-    calm(cluster);
+    clear_faults(cluster);
     for node in &cluster.nodes {
         node.set_clock(0, 0);
-        node.set_pace(1_000);
+        node.set_clock_rate(1_000);
     }
-    run_again(cluster).await;
+    restart_stopped(cluster).await;
 }
 
 /// Stops or crashes a node, and restarts it once other nodes have taken over its leaderships.
@@ -129,27 +129,27 @@ pub async fn end_for_a_while(cluster: &Cluster, index: usize) {
         _ => node.power_cut(),
     }
     sleep(Duration::from_millis(1_000 + cluster.below(2_000))).await;
-    run_again(cluster).await;
+    restart_stopped(cluster).await;
 }
 
 /// Restores the network and the disks.
-pub fn calm(cluster: &Cluster) {
-    if cluster.voter_doom.take() == VoterDoom::Fell {
+pub fn clear_faults(cluster: &Cluster) {
+    if cluster.voter_crash.take() == VoterCrash::Crashed {
         cluster.mark("a node lost power when it voted");
     }
-    cluster.world.mend_all();
+    cluster.world.heal_all();
     cluster.world.set_network(cluster.plan.network());
     for node in &cluster.nodes {
         node.with_disk(|disk| {
             disk.faults_mut().stall = 0.0;
             disk.faults_mut().stall_time = DiskFaults::default().stall_time;
             disk.faults_mut().capacity = cluster.plan.disk().capacity;
-            disk.forget_rules();
+            disk.clear_rules();
         });
     }
 }
 
-async fn run_again(cluster: &Cluster) {
+async fn restart_stopped(cluster: &Cluster) {
     sleep(Duration::from_millis(1 + cluster.below(500))).await;
     for index in 0..cluster.nodes.len() {
         if !cluster.nodes[index].is_running() {
@@ -197,7 +197,7 @@ async fn begin(cluster: &Rc<Cluster>, kind: Fault, index: usize) -> Option<After
             cluster.mark("a disk was slow");
             node.with_disk(|disk| disk.faults_mut().stall = 0.03);
         }
-        Fault::SyncError => return refuse_sync(index, node),
+        Fault::SyncError => return fail_sync(index, node),
         Fault::FullDisk => {
             cluster.mark("a disk was full");
             let left = [RESERVE_BYTES / 2, 64 << 10][cluster.below(2) as usize];
@@ -216,7 +216,7 @@ async fn begin(cluster: &Rc<Cluster>, kind: Fault, index: usize) -> Option<After
             node.set_clock(offset, cluster.below(1_000) as i64 - 500);
             if cluster.below(2) == 0 {
                 cluster.mark("the timers of a node ran too fast or too slow");
-                node.set_pace(700 + cluster.below(700));
+                node.set_clock_rate(700 + cluster.below(700));
             }
         }
         Fault::Pause => {
@@ -254,8 +254,8 @@ async fn kill_after_acknowledgement(cluster: &Cluster, index: usize) -> Option<A
 /// its vote. Or delays votes until their candidates have started another election.
 fn trouble_voters(cluster: &Cluster) {
     const STALL: Duration = Duration::from_millis(1_500);
-    if cluster.plan.voters_fall() {
-        cluster.voter_doom.set(VoterDoom::Next);
+    if cluster.plan.voters_crash() {
+        cluster.voter_crash.set(VoterCrash::Next);
     }
     if cluster.plan.voters_are_slow() {
         cluster.mark("votes came late");
@@ -275,16 +275,16 @@ pub fn any_crash(cluster: &Cluster) -> Crash {
 pub async fn stop(cluster: &Cluster, node: &NodeHandle) {
     cluster.mark("a node was stopped");
     node.stop();
-    if !ends_within(node, ENDED).await {
+    if !ends_within(node, EXIT_TIMEOUT).await {
         cluster.violation("a node did not stop when requested".to_owned());
     }
 }
 
 /// Whether `node` exits in time. A stalling disk extends the timeout.
-async fn ends_within(node: &NodeHandle, patience: Duration) -> bool {
+async fn ends_within(node: &NodeHandle, wait_max: Duration) -> bool {
     let stalls = node.with_disk(|disk| disk.faults_mut().stall > 0.0);
-    let patience = if stalls { patience * STALLING } else { patience };
-    timeout(patience, node.ended()).await.is_ok()
+    let wait_max = if stalls { wait_max * STALLING } else { wait_max };
+    timeout(wait_max, node.ended()).await.is_ok()
 }
 
 /// Crashes a node during startup, up to three times in a row.
@@ -340,7 +340,7 @@ fn cut(cluster: &Cluster, index: usize, kind: Fault) {
     }
 }
 
-fn refuse_sync(index: usize, node: &NodeHandle) -> Option<After> {
+fn fail_sync(index: usize, node: &NodeHandle) -> Option<After> {
     let rule = FaultRule {
         path: "*.wal".to_owned(),
         operation: DiskOperation::Sync,
@@ -356,7 +356,7 @@ async fn flip_in_wal(cluster: &Cluster, index: usize) -> Option<After> {
     let node = &cluster.nodes[index];
     node.crash(Crash::Kill);
     node.ended().await;
-    let Some((flip, path)) = damage::flip_a_frame(node, &|bound| cluster.below(bound)) else {
+    let Some((flip, path)) = corruption::flip_a_frame(node, &|bound| cluster.below(bound)) else {
         cluster.mark("no WAL frame to corrupt");
         return None;
     };
@@ -367,7 +367,7 @@ async fn flip_in_wal(cluster: &Cluster, index: usize) -> Option<After> {
 
 fn flip_in_segments(cluster: &Cluster, node: &NodeHandle) -> Option<After> {
     let below = |bound| cluster.below(bound);
-    let flips = (0..1 + below(3)).filter_map(|_| damage::flip_a_batch(node, &below));
+    let flips = (0..1 + below(3)).filter_map(|_| corruption::flip_a_batch(node, &below));
     // A reassignment gives up records that are corrupt on all its sources, then deletes the
     // sources.
     let mut movable = cluster.partitions.borrow().clone();
@@ -389,17 +389,17 @@ fn flip_in_segments(cluster: &Cluster, node: &NodeHandle) -> Option<After> {
 
 async fn end(cluster: &Cluster, after: After) {
     match after {
-        After::Synced(index) => ended_for_its_sync(cluster, index).await,
+        After::Synced(index) => check_exit_after_failed_sync(cluster, index).await,
         After::Full(index) => {
             let node = &cluster.nodes[index];
             node.with_disk(|disk| disk.faults_mut().capacity = DiskFaults::default().capacity);
             if !node.is_running() {
                 cluster.mark("a full disk stopped a node");
-                cluster.forget_life(index);
+                cluster.take_exit_error(index);
             }
         }
         After::Flipped(index, flip, path) => {
-            refused_its_wal(cluster, index, &path).await;
+            check_wal_rejected(cluster, index, &path).await;
             flip.undo();
         }
         After::Segments(flips) => {
@@ -411,26 +411,26 @@ async fn end(cluster: &Cluster, after: After) {
 }
 
 /// A node must exit at the first failed WAL sync; its unsynced data is then lost.
-async fn ended_for_its_sync(cluster: &Cluster, index: usize) {
+async fn check_exit_after_failed_sync(cluster: &Cluster, index: usize) {
     let node = &cluster.nodes[index];
     if node.with_disk(|disk| disk.rules()) > 0 {
         return cluster.mark("the sync fault never triggered");
     }
-    match ends_within(node, ENDED).await {
+    match ends_within(node, EXIT_TIMEOUT).await {
         true => cluster.mark("a failed sync stopped a node"),
         false => cluster.violation("a node continued after a failed WAL sync".to_owned()),
     }
-    cluster.forget_life(index);
+    cluster.take_exit_error(index);
     node.power_cut();
 }
 
 /// A node with a corrupt WAL must report the corruption, unless it never read the frame.
-async fn refused_its_wal(cluster: &Cluster, index: usize, path: &std::path::Path) {
+async fn check_wal_rejected(cluster: &Cluster, index: usize, path: &std::path::Path) {
     let node = &cluster.nodes[index];
-    if !ends_within(node, REFUSED).await {
+    if !ends_within(node, STARTUP_FAILURE_TIMEOUT).await {
         return cluster.mark("a bit flipped in an unread WAL frame");
     }
-    let reason = cluster.forget_life(index);
+    let reason = cluster.take_exit_error(index);
     let named = format!("WAL {} is corrupt at ", path.display());
     match reason {
         Some(reason) if reason.contains(&named) => cluster.mark("a node rejected a corrupt WAL"),

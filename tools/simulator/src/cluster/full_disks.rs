@@ -1,13 +1,13 @@
 //! Scenarios in which every node runs out of disk space.
 
 use super::client::Client;
-use super::coordinated::{Coordinated, PATIENCE};
+use super::coordinated::{Coordinated, REQUEST_TIMEOUT};
 use super::features::Feature;
 use super::partition_view::PartitionView;
 use super::plan::{Client as Kind, RESERVE_BYTES, SMALL_VOLUME_BYTES};
 use super::progress::{self, Trouble};
 use super::topic_kind::TopicKind;
-use super::{Cluster, bulk, churn, faults, isr, judge};
+use super::{Cluster, bulk, churn, faults, isr, liveness};
 use crate::requests;
 use crate::shared::text;
 use protocol::StrBytes;
@@ -59,7 +59,7 @@ pub async fn fill_from_outside(cluster: &Rc<Cluster>) -> Result<(), String> {
     }
     cluster.mark("records were deleted and offsets committed on full disks");
     faults::heal(cluster).await;
-    judge::leaders_are_there(cluster).await?;
+    liveness::wait_for_leaders(cluster).await?;
     progress::check(cluster, &Trouble::default()).await;
     Ok(())
 }
@@ -73,7 +73,9 @@ async fn commit(cluster: &Rc<Cluster>) -> Result<(), String> {
     let code = |response: &OffsetCommitResponse| response.topics[0].partitions[0].error_code;
     let committed = async {
         loop {
-            if let Some(result) = group.ask(&request, PATIENCE, code).await.transpose() {
+            if let Some(result) =
+                group.send_request(&request, REQUEST_TIMEOUT, code).await.transpose()
+            {
                 return result.map(drop);
             }
         }

@@ -7,7 +7,7 @@
 use super::client::Client;
 use super::partition_view::{LATEST, PartitionView};
 use super::plan::REPLICA_LAG_MAX;
-use super::{At, Cluster, stored};
+use super::{Cluster, TopicPartition, stored};
 use runtime::time::{Instant, sleep, timeout};
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -35,18 +35,18 @@ struct Replica {
 
 struct Monitor {
     cluster: Rc<Cluster>,
-    at: At,
+    at: TopicPartition,
     replicas: BTreeMap<usize, Replica>,
 }
 
 /// Polls the partition's leaders until the task is dropped.
-pub async fn monitor(cluster: Rc<Cluster>, at: At) {
+pub async fn monitor(cluster: Rc<Cluster>, at: TopicPartition) {
     let mut client = Client::new(&cluster);
     let mut monitor = Monitor { cluster, at, replicas: BTreeMap::new() };
     let mut epoch = -1;
     loop {
         sleep(POLL_INTERVAL).await;
-        let asked = Instant::now();
+        let requested = Instant::now();
         let view = PartitionView::from_leader(&mut client, &monitor.at).await;
         // An isolated node still names itself in Metadata, but rejects ListOffsets.
         let leads = view.offset(&mut client, &monitor.at, LATEST).await.is_some();
@@ -55,21 +55,21 @@ pub async fn monitor(cluster: Rc<Cluster>, at: At) {
             continue;
         }
         epoch = view.leader_epoch;
-        if let Err(violation) = monitor.check(&view, asked) {
+        if let Err(violation) = monitor.check(&view, requested) {
             return monitor.cluster.violation(violation);
         }
     }
 }
 
 impl Monitor {
-    fn check(&mut self, view: &PartitionView, asked: Instant) -> Result<(), String> {
+    fn check(&mut self, view: &PartitionView, requested: Instant) -> Result<(), String> {
         self.replicas.retain(|node, _| view.replicas.contains(node));
         for &node in &view.replicas {
             let mut replica = self.replicas.remove(&node).unwrap_or_default();
             if view.isr.contains(&node) {
-                self.check_member(node, &mut replica, asked)?;
+                self.check_member(node, &mut replica, requested)?;
             } else {
-                replica = Replica { out_at: Some(asked), ..Replica::default() };
+                replica = Replica { out_at: Some(requested), ..Replica::default() };
             }
             self.replicas.insert(node, replica);
         }
@@ -109,9 +109,9 @@ impl Monitor {
         let since_start = (time - Instant::from_nanos(0)).checked_sub(age)?;
         let ledger = cluster.ledger.borrow();
         let batch = ledger.get(at)?.newest_at(Instant::from_nanos(0) + since_start)?;
-        let deleted = cluster.deletions.borrow().get(at).map_or(0, |deletion| deletion.asked);
+        let deleted = cluster.deletions.borrow().get(at).map_or(0, |deletion| deletion.requested);
         // A node cannot know of corruption before it reads the batch.
-        let may_be_corrupt = cluster.may_be_damaged() || cluster.lasting.is_corrupt(at, node);
+        let may_be_corrupt = cluster.may_be_corrupt() || cluster.lasting.is_corrupt(at, node);
         if batch.next_offset() <= replica.verified_offset.max(deleted) || may_be_corrupt {
             return None;
         }

@@ -9,7 +9,7 @@ use super::features::Feature;
 use super::partition_view::PartitionView;
 use super::produce::Producer;
 use super::progress::{self, Trouble};
-use super::{At, Cluster, bulk, faults, isr, judge, lasting};
+use super::{Cluster, TopicPartition, bulk, faults, isr, lasting, liveness};
 use runtime::time::{sleep, timeout};
 use std::rc::Rc;
 use std::time::Duration;
@@ -49,17 +49,17 @@ pub async fn run(cluster: &Rc<Cluster>) -> Result<(), String> {
         let _ = timeout(DOWNTIME, registered).await;
         cluster.nodes[lagging].with_disk(|disk| disk.faults_mut().stall = 1.0);
         sleep(Duration::from_millis(cluster.below(6_000))).await;
-        faults::calm(cluster);
+        faults::clear_faults(cluster);
     }
     cluster.nodes[second].kill();
     cluster.mark("a majority depended on a lagging replica");
     progress::check(cluster, &Trouble::on(second)).await;
     faults::heal(cluster).await;
-    judge::leaders_are_there(cluster).await
+    liveness::wait_for_leaders(cluster).await
 }
 
 /// A partition with three replicas, one of them on `node`, and its other two nodes.
-async fn partition_on(cluster: &Rc<Cluster>, node: usize) -> Option<(At, [usize; 2])> {
+async fn partition_on(cluster: &Rc<Cluster>, node: usize) -> Option<(TopicPartition, [usize; 2])> {
     let mut client = Client::new(cluster);
     let mut candidates = Vec::new();
     let partitions = cluster.partitions.borrow().clone();
@@ -75,7 +75,7 @@ async fn partition_on(cluster: &Rc<Cluster>, node: usize) -> Option<(At, [usize;
 }
 
 /// Writes until the future is dropped.
-async fn build_backlog(cluster: &Rc<Cluster>, at: &At) {
+async fn build_backlog(cluster: &Rc<Cluster>, at: &TopicPartition) {
     let mut producer = Producer::plain(Client::new(cluster));
     for at in bulk::partitions(cluster).iter().take(3) {
         bulk::write(cluster, at, BACKLOG_BYTES, Duration::from_secs(1)).await;

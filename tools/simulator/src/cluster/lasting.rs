@@ -6,8 +6,8 @@
 use super::client::Client;
 use super::partition_view::PartitionView;
 use super::topic_kind::TopicKind;
-use super::{At, Cluster, bulk, stored};
-use crate::damage;
+use super::{Cluster, TopicPartition, bulk, stored};
+use crate::corruption;
 use runtime::sim::{DiskOperation, FaultRule};
 use runtime::time::timeout;
 use std::cell::RefCell;
@@ -18,7 +18,7 @@ use std::time::Duration;
 
 const STALL_TIMEOUT: Duration = Duration::from_secs(4);
 
-type Replicas = RefCell<BTreeSet<(At, usize)>>;
+type Replicas = RefCell<BTreeSet<(TopicPartition, usize)>>;
 
 /// The replicas that lasting faults have hit.
 #[derive(Default)]
@@ -28,17 +28,17 @@ pub struct Lasting {
 }
 
 impl Lasting {
-    pub fn note_corrupt(&self, at: &At, node: usize) {
+    pub fn note_corrupt(&self, at: &TopicPartition, node: usize) {
         self.corrupt.borrow_mut().insert((at.clone(), node));
     }
 
     /// Whether the replica was ever corrupted.
-    pub fn is_corrupt(&self, at: &At, node: usize) -> bool {
+    pub fn is_corrupt(&self, at: &TopicPartition, node: usize) -> bool {
         self.corrupt.borrow().contains(&(at.clone(), node))
     }
 
     /// Whether the replica cannot be counted towards its partition's majority.
-    pub fn is_impaired(&self, at: &At, node: usize) -> bool {
+    pub fn is_impaired(&self, at: &TopicPartition, node: usize) -> bool {
         self.is_corrupt(at, node) || self.failing.borrow().contains(&(at.clone(), node))
     }
 }
@@ -49,7 +49,7 @@ pub fn corrupt_any(cluster: &Cluster) {
     let mut candidates = cluster.partitions.borrow().clone();
     candidates
         .retain(|at| cluster.plan.is_replicated(at) && !stored::segments(node, at).is_empty());
-    let is_compacted = |at: &At| TopicKind::of(&at.0) == TopicKind::Compacted;
+    let is_compacted = |at: &TopicPartition| TopicKind::of(&at.0) == TopicKind::Compacted;
     if candidates.iter().any(is_compacted) && cluster.below(2) == 0 {
         candidates.retain(is_compacted);
     }
@@ -59,7 +59,7 @@ pub fn corrupt_any(cluster: &Cluster) {
 }
 
 /// Flips a bit in the weak node's replica, or removes a segment between its first and its last.
-pub fn corrupt(cluster: &Cluster, at: &At) {
+pub fn corrupt(cluster: &Cluster, at: &TopicPartition) {
     let index = cluster.plan.weak_node();
     let node = &cluster.nodes[index];
     let files = stored::segments(node, at);
@@ -69,7 +69,7 @@ pub fn corrupt(cluster: &Cluster, at: &At) {
             node.with_disk(|disk| disk.delete(path)).expect("the segment was just listed");
             cluster.mark("a middle segment vanished");
         }
-        None => match damage::flip_a_batch_of(node, &files, &|bound| cluster.below(bound)) {
+        None => match corruption::flip_a_batch_of(node, &files, &|bound| cluster.below(bound)) {
             Some(_) => cluster.mark("a bit flipped in a segment and stayed"),
             None => return,
         },
@@ -107,7 +107,7 @@ pub async fn fail_partition(cluster: &Rc<Cluster>) {
     }
 }
 
-async fn bulk_partition_led_by(cluster: &Rc<Cluster>, node: usize) -> Option<At> {
+async fn bulk_partition_led_by(cluster: &Rc<Cluster>, node: usize) -> Option<TopicPartition> {
     let mut client = Client::new(cluster);
     let mut followed = None;
     for at in bulk::partitions(cluster) {

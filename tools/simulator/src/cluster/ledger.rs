@@ -1,6 +1,6 @@
 //! The acknowledged batches of each partition, for checks that run while the history is still open.
 
-use super::At;
+use super::TopicPartition;
 use bytes::Bytes;
 use runtime::time::Instant;
 use std::collections::BTreeMap;
@@ -47,4 +47,4 @@ impl Written {
     }
 }
 
-pub type Ledger = BTreeMap<At, Written>;
+pub type Ledger = BTreeMap<TopicPartition, Written>;

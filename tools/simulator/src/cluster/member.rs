@@ -4,8 +4,8 @@
 //! the next owner fetches the offsets that a member committed; and that after healing all remaining
 //! members settle in one generation that assigns every partition.
 
-use super::coordinated::{Coordinated, Offsets, PATIENCE, Refusal};
-use super::{At, Cluster};
+use super::coordinated::{Coordinated, FatalError, Offsets, REQUEST_TIMEOUT};
+use super::{Cluster, TopicPartition};
 use crate::requests;
 use protocol::messages::{HeartbeatResponse, JoinGroupResponse, SyncGroupResponse};
 use protocol::{ErrorCode, StrBytes};
@@ -20,25 +20,25 @@ use std::time::Duration;
 const REBALANCE: Duration = Duration::from_secs(15);
 /// After healing, all members must be in one generation within this time. It allows for waiting on
 /// dead members and for lost responses.
-const SETTLED: Duration = Duration::from_secs(60);
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The longest pause between heartbeats.
 const PAUSE_MS: u64 = 500;
 
 /// The state that the members of one group share.
 struct Group {
     name: String,
-    partitions: Vec<At>,
+    partitions: Vec<TopicPartition>,
     /// The owner of each partition in each generation.
-    owners: RefCell<BTreeMap<(i32, At), StrBytes>>,
+    owners: RefCell<BTreeMap<(i32, TopicPartition), StrBytes>>,
     offsets: Offsets,
     /// The current generation of each member, after healing.
-    standing: RefCell<Vec<Option<i32>>>,
+    generations: RefCell<Vec<Option<i32>>>,
     settled: Cell<bool>,
 }
 
 struct Joined {
     generation: i32,
-    owned: Vec<At>,
+    owned: Vec<TopicPartition>,
 }
 
 struct Member {
@@ -58,7 +58,7 @@ pub async fn members(cluster: Rc<Cluster>) {
         partitions: partitions.collect(),
         owners: RefCell::default(),
         offsets: Offsets::default(),
-        standing: RefCell::new(vec![None; count]),
+        generations: RefCell::new(vec![None; count]),
         settled: Cell::default(),
     });
     let live = |nth| {
@@ -89,7 +89,7 @@ impl Member {
     }
 
     /// Joins, works for a while, then leaves, dies or continues as the same member.
-    async fn membership(&mut self) -> Result<(), Refusal> {
+    async fn membership(&mut self) -> Result<(), FatalError> {
         let Some(joined) = self.join().await? else { return Ok(()) };
         self.coordinated.check(&joined.owned, &self.group.offsets).await?;
         let mut is_member = true;
@@ -103,7 +103,10 @@ impl Member {
         match self.cluster.below(3) {
             0 => {
                 let leave = requests::leave(&self.group.name, &self.id);
-                let left = self.coordinated.ask(&leave, PATIENCE, |answer| answer.error_code).await;
+                let left = self
+                    .coordinated
+                    .send_request(&leave, REQUEST_TIMEOUT, |response| response.error_code)
+                    .await;
                 self.allowed(left)?;
                 self.id = StrBytes::default();
             }
@@ -117,26 +120,26 @@ impl Member {
     }
 
     /// Joins the group and gets an assignment; `None` if the member must retry.
-    async fn join(&mut self) -> Result<Option<Joined>, Refusal> {
+    async fn join(&mut self) -> Result<Option<Joined>, FatalError> {
         let request = requests::join(&self.group.name, &self.id);
         // The coordinator assigns the member id together with this error.
-        let code = |answer: &JoinGroupResponse| match ErrorCode::from_code(answer.error_code) {
+        let code = |response: &JoinGroupResponse| match ErrorCode::from_code(response.error_code) {
             Some(ErrorCode::MemberIdRequired) => ErrorCode::None.code(),
-            _ => answer.error_code,
+            _ => response.error_code,
         };
-        let answer = self.coordinated.ask(&request, REBALANCE, code).await;
-        let Some(answer) = self.allowed(answer)? else { return Ok(None) };
-        self.id = answer.member_id.clone();
-        if answer.error_code != ErrorCode::None.code() {
+        let response = self.coordinated.send_request(&request, REBALANCE, code).await;
+        let Some(response) = self.allowed(response)? else { return Ok(None) };
+        self.id = response.member_id.clone();
+        if response.error_code != ErrorCode::None.code() {
             return Ok(None);
         }
-        let sync = requests::sync(&self.group.name, &answer, &self.group.partitions);
-        let code = |answer: &SyncGroupResponse| answer.error_code;
-        let synced = self.coordinated.ask(&sync, REBALANCE, code).await;
+        let sync = requests::sync(&self.group.name, &response, &self.group.partitions);
+        let code = |response: &SyncGroupResponse| response.error_code;
+        let synced = self.coordinated.send_request(&sync, REBALANCE, code).await;
         let Some(synced) = self.allowed(synced)? else { return Ok(None) };
         self.cluster.mark("a member joined a group");
         let joined =
-            Joined { generation: answer.generation_id, owned: requests::assigned(&synced) };
+            Joined { generation: response.generation_id, owned: requests::assigned(&synced) };
         for at in &joined.owned {
             let key = (joined.generation, at.clone());
             let other = self.group.owners.borrow_mut().insert(key, self.id.clone());
@@ -151,15 +154,15 @@ impl Member {
     }
 
     /// Sends a heartbeat; returns whether this is still a member of the generation.
-    async fn beat(&mut self, generation: i32) -> Result<bool, Refusal> {
+    async fn beat(&mut self, generation: i32) -> Result<bool, FatalError> {
         let beat = requests::heartbeat(&self.group.name, generation, &self.id);
-        let code = |answer: &HeartbeatResponse| answer.error_code;
-        let answer = self.coordinated.ask(&beat, PATIENCE, code).await;
-        Ok(self.allowed(answer)?.is_some())
+        let code = |response: &HeartbeatResponse| response.error_code;
+        let response = self.coordinated.send_request(&beat, REQUEST_TIMEOUT, code).await;
+        Ok(self.allowed(response)?.is_some())
     }
 
     /// Commits the next offset of an owned partition; returns false if the member must rejoin.
-    async fn commit(&mut self, joined: &Joined) -> Result<bool, Refusal> {
+    async fn commit(&mut self, joined: &Joined) -> Result<bool, FatalError> {
         let nth = self.cluster.below(joined.owned.len().max(1) as u64) as usize;
         let Some(at) = joined.owned.get(nth) else { return Ok(true) };
         let offsets = &self.group.offsets;
@@ -172,29 +175,29 @@ impl Member {
     }
 
     /// After healing: joins and stays until all members are in one generation.
-    async fn settle(&mut self) -> Result<(), Refusal> {
+    async fn settle(&mut self) -> Result<(), FatalError> {
         let began = Instant::now();
         let mut joined = None;
         while !self.group.settled.get() {
-            if began.elapsed() > SETTLED {
-                let (name, standing) = (&self.group.name, self.group.standing.borrow());
-                let what = format!("group {name} has not settled {SETTLED:?} after healing");
-                self.cluster.violation(format!("{what}: member generations are {standing:?}"));
+            if began.elapsed() > SETTLE_TIMEOUT {
+                let (name, generations) = (&self.group.name, self.group.generations.borrow());
+                let what = format!("group {name} has not settled {SETTLE_TIMEOUT:?} after healing");
+                self.cluster.violation(format!("{what}: member generations are {generations:?}"));
                 self.group.settled.set(true);
                 return Ok(());
             }
-            let stands = match &joined {
+            let is_current = match &joined {
                 Some(Joined { generation, .. }) => self.beat(*generation).await?,
                 None => false,
             };
-            if !stands {
-                self.group.standing.borrow_mut()[self.nth] = None;
+            if !is_current {
+                self.group.generations.borrow_mut()[self.nth] = None;
                 joined = self.join().await?;
                 continue;
             }
             let generation = joined.as_ref().map(|joined| joined.generation);
-            self.group.standing.borrow_mut()[self.nth] = generation;
-            if self.group.standing.borrow().iter().all(|other| *other == generation) {
+            self.group.generations.borrow_mut()[self.nth] = generation;
+            if self.group.generations.borrow().iter().all(|other| *other == generation) {
                 self.group.settled.set(true);
                 self.cluster.mark("a group settled after healing");
                 self.check_shares(generation);
@@ -217,14 +220,17 @@ impl Member {
     }
 
     /// Turns the errors that a member must expect into a retry.
-    fn allowed<T>(&mut self, answer: Result<Option<T>, Refusal>) -> Result<Option<T>, Refusal> {
-        match answer {
+    fn allowed<T>(
+        &mut self,
+        response: Result<Option<T>, FatalError>,
+    ) -> Result<Option<T>, FatalError> {
+        match response {
             Err(Some(ErrorCode::RebalanceInProgress | ErrorCode::IllegalGeneration)) => Ok(None),
             Err(Some(ErrorCode::UnknownMemberId | ErrorCode::FencedInstanceId)) => {
                 self.id = StrBytes::default();
                 Ok(None)
             }
-            answer => answer,
+            response => response,
         }
     }
 }

@@ -1,6 +1,6 @@
 //! One partition as a node describes it in Metadata and ListOffsets responses.
 
-use super::At;
+use super::TopicPartition;
 use super::client::Client;
 use crate::shared::{RETRY_PAUSE, topic_name};
 use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
@@ -25,10 +25,14 @@ pub struct PartitionView {
 
 impl PartitionView {
     /// `None` if the node does not respond or does not know the partition.
-    pub async fn from_node(client: &mut Client, node: usize, at: &At) -> Option<PartitionView> {
+    pub async fn from_node(
+        client: &mut Client,
+        node: usize,
+        at: &TopicPartition,
+    ) -> Option<PartitionView> {
         let topic = MetadataRequestTopic::default().with_name(Some(topic_name(&at.0)));
         let request = MetadataRequest::default().with_topics(Some(vec![topic]));
-        let response = client.ask(node, &request).await.ok()?;
+        let response = client.send_request(node, &request).await.ok()?;
         let partitions = &response.topics.first()?.partitions;
         let partition = partitions.iter().find(|partition| partition.partition_index == at.1)?;
         let index = |id: &BrokerId| usize::try_from(id.0 - 1).ok();
@@ -43,7 +47,7 @@ impl PartitionView {
     }
 
     /// Retries until the leader describes the partition.
-    pub async fn from_leader(client: &mut Client, at: &At) -> PartitionView {
+    pub async fn from_leader(client: &mut Client, at: &TopicPartition) -> PartitionView {
         loop {
             let leader = client.leader(at).await;
             match PartitionView::from_node(client, leader, at).await {
@@ -55,7 +59,12 @@ impl PartitionView {
     }
 
     /// Asks the leader for an offset; `None` unless it still leads in this epoch.
-    pub async fn offset(&self, client: &mut Client, at: &At, timestamp: i64) -> Option<i64> {
+    pub async fn offset(
+        &self,
+        client: &mut Client,
+        at: &TopicPartition,
+        timestamp: i64,
+    ) -> Option<i64> {
         let partition = ListOffsetsPartition::default()
             .with_partition_index(at.1)
             .with_current_leader_epoch(self.leader_epoch)
@@ -65,7 +74,7 @@ impl PartitionView {
             .with_partitions(vec![partition]);
         let request =
             ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(vec![topic]);
-        let response = client.ask(self.leader?, &request).await.ok()?;
+        let response = client.send_request(self.leader?, &request).await.ok()?;
         let partition = &response.topics[0].partitions[0];
         (partition.error_code == 0).then_some(partition.offset)
     }

@@ -1,7 +1,7 @@
 //! Derives a cluster run from its seed: nodes, topics, clients, faults, network and disks. As in
 //! swarm testing, every seed leaves something out.
 
-use super::At;
+use super::TopicPartition;
 use super::features::{self, Feature, Features};
 use super::topic_kind::TopicKind;
 use runtime::sim::{Crash, DiskFaults, NetworkFaults, World};
@@ -40,7 +40,7 @@ pub struct Plan {
     pub rounds: u64,
     pub kinds: Vec<Fault>,
     /// All nodes lose power before everything is read a last time.
-    pub ends_dark: bool,
+    pub ends_with_power_cut: bool,
     /// Directory entries are durable only after a directory sync, as in POSIX. Otherwise they
     /// become durable in order, with any sync.
     pub strict_names: bool,
@@ -68,7 +68,7 @@ pub enum Client {
     /// Creates, writes to and deletes topics.
     Churn,
     /// Creates permanent topics during faults; all producers write to them as soon as they exist.
-    Founder,
+    TopicCreator,
     /// DeleteRecords.
     Deleter,
     /// A group without members that commits and fetches offsets.
@@ -139,9 +139,9 @@ impl Fault {
 
 /// Clients derived from `batches` rather than drawn, so that they do not shift the random draws.
 fn not_drawn(batches: u64) -> impl Iterator<Item = Client> {
-    let founder = batches.is_multiple_of(5).then_some(Client::Founder);
+    let creator = batches.is_multiple_of(5).then_some(Client::TopicCreator);
     let members = (batches % 8 < 3).then_some(Client::Members);
-    of_membership(batches).chain(founder).chain(members)
+    of_membership(batches).chain(creator).chain(members)
 }
 
 /// The clients that change replicas, leaders and voters.
@@ -186,7 +186,7 @@ impl Plan {
             plain: below(4) == 0,
             rounds: below(6),
             kinds,
-            ends_dark: below(4) == 0,
+            ends_with_power_cut: below(4) == 0,
             strict_names: below(3) == 0,
             latency: match below(4) {
                 0 => ms(1)..ms(10),
@@ -263,12 +263,12 @@ impl Plan {
     }
 
     /// Whether the partition starts with at least three replicas.
-    pub fn is_replicated(&self, at: &At) -> bool {
+    pub fn is_replicated(&self, at: &TopicPartition) -> bool {
         self.all_topics().iter().any(|(name, topic)| *name == at.0 && topic.replication >= 3)
     }
 
     /// Whether a power cut may take acknowledged records of this partition.
-    pub fn is_volatile(&self, at: &At) -> bool {
+    pub fn is_volatile(&self, at: &TopicPartition) -> bool {
         TopicKind::of(&at.0) == TopicKind::Memory && !self.has(Feature::ProcessCrashes)
     }
 
@@ -293,7 +293,7 @@ impl Plan {
     }
 
     /// Whether a second node crashes after the first, at the moment when it votes.
-    pub fn voters_fall(&self) -> bool {
+    pub fn voters_crash(&self) -> bool {
         self.batches.is_multiple_of(4)
     }
 
@@ -303,7 +303,7 @@ impl Plan {
     }
 
     /// Whether nodes crash soon after the tail of one of their Raft logs was replaced.
-    pub fn tails_fall(&self) -> bool {
+    pub fn crashes_after_tail_replaced(&self) -> bool {
         self.batches % 4 == 1
     }
 
@@ -314,8 +314,8 @@ impl Plan {
 
     /// Whether disks keep their data, nothing is deleted, and replicas are not reassigned.
     pub fn keeps_copies(&self) -> bool {
-        let harm = [Fault::WalFlip, Fault::SegmentFlip, Fault::Corruption];
-        !self.kinds.iter().any(|kind| harm.contains(kind))
+        let corrupting = [Fault::WalFlip, Fault::SegmentFlip, Fault::Corruption];
+        !self.kinds.iter().any(|kind| corrupting.contains(kind))
             && !self.clients.iter().any(|it| [Client::Reassigner, Client::Deleter].contains(it))
     }
 
@@ -330,12 +330,12 @@ impl Plan {
     }
 
     /// Whether a rolling restart follows healing, so that every leadership moves.
-    pub fn ends_in_turn(&self) -> bool {
+    pub fn has_rolling_restart(&self) -> bool {
         self.batches % 7 < 2
     }
 
     /// Whether a node is unregistered after healing and then restarts.
-    pub fn one_is_forgotten(&self) -> bool {
+    pub fn unregisters_a_node(&self) -> bool {
         (self.batches / 3).is_multiple_of(2)
     }
 

@@ -5,7 +5,7 @@ use super::client::Client;
 use super::features::Feature;
 use super::ledger::Acknowledged;
 use super::topic_kind::TopicKind;
-use super::{At, Cluster, copies};
+use super::{Cluster, TopicPartition, copies};
 use crate::producer::{build_keyed, read_one};
 use crate::shared::RETRY_PAUSE;
 use crate::wire::Lost;
@@ -24,7 +24,7 @@ const BATCHES_MAX: u64 = 5;
 /// The longest pause between pipelined batches.
 const PAUSE_US: u64 = 100_000;
 /// The producer tries another node after this long without a response.
-const PATIENCE: Duration = Duration::from_secs(3);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// Where producer state is bounded, a partition may reject a new producer for minutes. The producer
 /// continues there without its id after this time.
 const ADMISSION_TIMEOUT: Duration = Duration::from_secs(2);
@@ -40,13 +40,13 @@ struct Batch {
 }
 
 /// The leader's response for one batch.
-enum Answer {
-    Stands(i64),
+enum BatchResult {
+    Appended(i64),
     Error(Option<ErrorCode>),
 }
 
 /// A producer's process number, and its last batch and base offset for each partition.
-pub type LastBatches = (u32, BTreeMap<At, (Bytes, i64)>);
+pub type LastBatches = (u32, BTreeMap<TopicPartition, (Bytes, i64)>);
 
 /// An idempotent or plain producer.
 pub struct Producer {
@@ -56,13 +56,13 @@ pub struct Producer {
     /// `None` for a plain producer.
     id: Option<i64>,
     acks: i16,
-    sequences: BTreeMap<At, i32>,
+    sequences: BTreeMap<TopicPartition, i32>,
     /// Partitions that never accepted this producer's id.
-    unadmitted: BTreeSet<At>,
+    unadmitted: BTreeSet<TopicPartition>,
     /// The number of batches sent.
     sent: u64,
     /// The last batch of each partition, with its base offset.
-    last: BTreeMap<At, (Bytes, i64)>,
+    last: BTreeMap<TopicPartition, (Bytes, i64)>,
 }
 
 /// Writes until the run is quiet or all batches are sent. An idempotent producer completes every
@@ -89,7 +89,7 @@ pub async fn produce(cluster: Rc<Cluster>) {
 pub async fn repeat_last(cluster: &Rc<Cluster>) {
     let ended = cluster.last_batches.borrow().clone();
     for (process, last) in ended {
-        let partitions: Vec<At> = last.keys().cloned().collect();
+        let partitions: Vec<TopicPartition> = last.keys().cloned().collect();
         let client = Client::new(cluster);
         let mut producer = Producer { process, last, ..Producer::new(client, None) };
         for at in partitions {
@@ -114,7 +114,7 @@ impl Producer {
     }
 
     /// Sends one batch once; whether it was acknowledged. It needs no more than a majority.
-    pub async fn probe(&mut self, at: &At) -> bool {
+    pub async fn probe(&mut self, at: &TopicPartition) -> bool {
         if self.cluster.plan.all_in_sync() {
             self.acks = 1;
         }
@@ -124,7 +124,7 @@ impl Producer {
 
     /// The id under which this producer writes to a partition. A volatile partition may forget
     /// acknowledged sequence numbers.
-    fn id_for(&self, at: &At) -> Option<i64> {
+    fn id_for(&self, at: &TopicPartition) -> Option<i64> {
         self.id.filter(|_| !self.unadmitted.contains(at) && !self.cluster.plan.is_volatile(at))
     }
 
@@ -141,18 +141,18 @@ impl Producer {
 
     /// Writes one batch, or several pipelined ones. An idempotent producer waits until they are
     /// appended. Returns false after a violation.
-    pub async fn write(&mut self, at: &At) -> bool {
+    pub async fn write(&mut self, at: &TopicPartition) -> bool {
         let pipelines = self.cluster.plan.pipelining;
         let count = if pipelines { 1 + self.cluster.below(BATCHES_MAX) } else { 1 };
         let batches: Vec<Batch> = (0..count).map(|_| self.next_batch(at)).collect();
         self.sent += count;
         match self.id_for(at) {
-            Some(_) => self.bring_in(at, batches).await,
+            Some(_) => self.send_until_appended(at, batches).await,
             None => self.try_once(at, batches).await.is_some(),
         }
     }
 
-    fn next_batch(&mut self, at: &At) -> Batch {
+    fn next_batch(&mut self, at: &TopicPartition) -> Batch {
         let cluster = &self.cluster;
         let values: Vec<u64> = (0..1 + cluster.below(5)).map(|_| cluster.value()).collect();
         let mut fields = ProducerFields::default();
@@ -182,26 +182,26 @@ impl Producer {
 
     /// Retries until every batch is appended. Returns false if one is rejected, which is a
     /// violation.
-    async fn bring_in(&mut self, at: &At, mut left: Vec<Batch>) -> bool {
+    async fn send_until_appended(&mut self, at: &TopicPartition, mut left: Vec<Batch>) -> bool {
         while !left.is_empty() {
             let is_new = self.cluster.has(Feature::ProducerBound) && !self.last.contains_key(at);
             if is_new && left[0].created.elapsed() > ADMISSION_TIMEOUT {
                 self.give_up_id(at, left);
                 return true;
             }
-            let (answers, lost) = self.exchange(at, &left).await;
+            let (responses, lost) = self.exchange(at, &left).await;
             let mut again = Vec::new();
-            let mut answers = answers.into_iter();
+            let mut responses = responses.into_iter();
             for batch in left {
-                match answers.next() {
-                    Some(Answer::Stands(base)) => self.stands(at, batch, base),
-                    Some(Answer::Error(error)) if !may_retry(error) => {
+                match responses.next() {
+                    Some(BatchResult::Appended(base)) => self.record_appended(at, batch, base),
+                    Some(BatchResult::Error(error)) if !may_retry(error) => {
                         let what = format!("produce to {at:?} failed with {error:?}");
                         self.cluster.violation(what);
                         self.cluster.end(batch.op, Outcome::Info);
                         return false;
                     }
-                    Some(Answer::Error(_)) => {
+                    Some(BatchResult::Error(_)) => {
                         self.cluster.mark("produce failed with a retriable error");
                         again.push(batch);
                     }
@@ -220,7 +220,7 @@ impl Producer {
         true
     }
 
-    fn give_up_id(&mut self, at: &At, batches: Vec<Batch>) {
+    fn give_up_id(&mut self, at: &TopicPartition, batches: Vec<Batch>) {
         self.cluster.mark("a partition did not admit a new producer");
         batches.into_iter().for_each(|batch| self.cluster.end(batch.op, Outcome::Info));
         self.unadmitted.insert(at.clone());
@@ -230,17 +230,17 @@ impl Producer {
 
     /// Sends once; a batch without a response may or may not be appended. Returns the number of
     /// acknowledged batches, or `None` after a violation.
-    async fn try_once(&mut self, at: &At, batches: Vec<Batch>) -> Option<usize> {
+    async fn try_once(&mut self, at: &TopicPartition, batches: Vec<Batch>) -> Option<usize> {
         let mut acknowledged = 0;
-        let (answers, lost) = self.exchange(at, &batches).await;
-        let mut answers = answers.into_iter();
+        let (responses, lost) = self.exchange(at, &batches).await;
+        let mut responses = responses.into_iter();
         for batch in batches {
-            match answers.next() {
-                Some(Answer::Stands(base)) => {
+            match responses.next() {
+                Some(BatchResult::Appended(base)) => {
                     acknowledged += 1;
-                    self.stands(at, batch, base);
+                    self.record_appended(at, batch, base);
                 }
-                Some(Answer::Error(error)) if !may_retry(error) => {
+                Some(BatchResult::Error(error)) if !may_retry(error) => {
                     self.cluster.violation(format!("produce to {at:?} failed with {error:?}"));
                     self.cluster.end(batch.op, Outcome::Info);
                     return None;
@@ -260,7 +260,7 @@ impl Producer {
         Some(acknowledged)
     }
 
-    fn stands(&mut self, at: &At, batch: Batch, base: i64) {
+    fn record_appended(&mut self, at: &TopicPartition, batch: Batch, base: i64) {
         if self.cluster.plan.is_volatile(at) {
             // The record may be lost until a consumer has read it, and must stay from then on.
             return self.cluster.end(batch.op, Outcome::Info);
@@ -297,14 +297,14 @@ impl Producer {
 
     /// Resends an appended batch, like a client that missed the response. The leader must return
     /// the original offset. Returns false if no leader did.
-    async fn repeat(&mut self, at: &At) -> bool {
+    async fn repeat(&mut self, at: &TopicPartition) -> bool {
         let (records, base) = self.last[at].clone();
         let op = self.cluster.begin(self.process, OpKind::Observe);
         let batch =
             Batch { op, values: Vec::new(), records, created: Instant::now(), is_idempotent: true };
-        let (answers, _) = self.exchange(at, &[batch]).await;
-        let answered = match answers.first() {
-            Some(Answer::Stands(found)) => {
+        let (responses, _) = self.exchange(at, &[batch]).await;
+        let responded = match responses.first() {
+            Some(BatchResult::Appended(found)) => {
                 self.cluster.mark("a batch was resent");
                 if *found != base {
                     let what = format!("a resent batch of {at:?} at {base} got offset {found}");
@@ -312,7 +312,7 @@ impl Producer {
                 }
                 true
             }
-            Some(Answer::Error(error)) if !may_retry(*error) => {
+            Some(BatchResult::Error(error)) if !may_retry(*error) => {
                 let what = format!("a resent batch of {at:?} failed with {error:?}");
                 self.cluster.violation(what);
                 true
@@ -323,14 +323,18 @@ impl Producer {
             }
         };
         self.cluster.end(op, Outcome::Info);
-        answered
+        responded
     }
 
     /// Sends all batches to the leader, then reads the responses. Returns those that arrived, and
     /// whether the connection broke.
-    async fn exchange(&mut self, at: &At, batches: &[Batch]) -> (Vec<Answer>, bool) {
+    async fn exchange(
+        &mut self,
+        at: &TopicPartition,
+        batches: &[Batch],
+    ) -> (Vec<BatchResult>, bool) {
         let leader = self.client.leader(at).await;
-        let mut answers = Vec::new();
+        let mut responses = Vec::new();
         let talked = match self.client.connection(leader).await {
             Ok(connection) => {
                 let talk = async {
@@ -353,24 +357,24 @@ impl Producer {
                         }
                     }
                     for header in headers {
-                        let answer = connection.receive(&header).await?;
-                        let (code, base) = read_one(answer, &header);
-                        answers.push(match ErrorCode::from_code(code) {
-                            Some(ErrorCode::None) if base >= 0 => Answer::Stands(base),
-                            error => Answer::Error(error),
+                        let response = connection.receive(&header).await?;
+                        let (code, base) = read_one(response, &header);
+                        responses.push(match ErrorCode::from_code(code) {
+                            Some(ErrorCode::None) if base >= 0 => BatchResult::Appended(base),
+                            error => BatchResult::Error(error),
                         });
                     }
                     Ok::<(), Lost>(())
                 };
-                timeout(PATIENCE, talk).await.unwrap_or(Err(Lost))
+                timeout(REQUEST_TIMEOUT, talk).await.unwrap_or(Err(Lost))
             }
             Err(Lost) => Err(Lost),
         };
         if talked.is_err() {
-            self.client.hang_up(leader);
+            self.client.disconnect(leader);
         }
         self.cluster.acknowledged_by.set(leader);
-        (answers, talked.is_err())
+        (responses, talked.is_err())
     }
 }
 

@@ -8,7 +8,7 @@ use super::features::Feature;
 use super::partition_view::PartitionView;
 use super::plan::Client as Kind;
 use super::produce::Producer;
-use super::{At, Cluster, reassign, voters};
+use super::{Cluster, TopicPartition, reassign, voters};
 use crate::shared::RETRY_PAUSE;
 use runtime::task::{Class, spawn};
 use runtime::time::{Instant, sleep, timeout};
@@ -51,7 +51,7 @@ pub async fn check(cluster: &Rc<Cluster>, trouble: &Trouble) {
     }
 }
 
-async fn check_partition(cluster: Rc<Cluster>, trouble: Trouble, at: At) {
+async fn check_partition(cluster: Rc<Cluster>, trouble: Trouble, at: TopicPartition) {
     let began = Instant::now();
     loop {
         let nodes = 0..cluster.nodes.len();
@@ -84,7 +84,7 @@ async fn is_exempt(
     client: &mut Client,
     node: usize,
     trouble: &Trouble,
-    at: &At,
+    at: &TopicPartition,
     view: Option<&PartitionView>,
 ) -> bool {
     let cluster = client.cluster.clone();

@@ -43,11 +43,11 @@ pub struct Rules {
     last: BTreeMap<Place, u64>,
     found: Found,
     elections: Rc<RefCell<u64>>,
-    told: Told,
+    hooks: Hooks,
 }
 
 /// Callbacks into the run, for injecting faults at specific Raft events.
-pub struct Told {
+pub struct Hooks {
     /// Called for every vote that is sent.
     pub vote: Box<dyn Fn(ReplicaId)>,
     /// Called when an entry overwrites another one.
@@ -57,9 +57,9 @@ pub struct Told {
 }
 
 impl Rules {
-    pub fn new(found: Found, elections: Rc<RefCell<u64>>, told: Told) -> Rules {
+    pub fn new(found: Found, elections: Rc<RefCell<u64>>, hooks: Hooks) -> Rules {
         let (groups, votes, last) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
-        Rules { groups, votes, last, found, elections, told }
+        Rules { groups, votes, last, found, elections, hooks }
     }
 
     fn violated(&self, (group, replica): Place, what: &str) {
@@ -81,7 +81,7 @@ impl Observer for Rules {
         let known = *self.seen(at.0).entries.entry(entry).or_insert((hash, previous));
         let (index, term) = entry;
         if self.last.insert(at, index).is_some_and(|last| last >= index) {
-            (self.told.replaced)(at.1);
+            (self.hooks.replaced)(at.1);
         }
         if known.0 != hash {
             self.violated(at, &format!("entry {index} of term {term} differs between replicas"));
@@ -149,10 +149,10 @@ impl Observer for Rules {
             _ => {}
         }
         self.seen(at.0).voters.entry((term, candidate)).or_default().insert(at.1);
-        (self.told.vote)(at.1);
+        (self.hooks.vote)(at.1);
     }
 
-    fn began(&mut self, at: Place, term: Term, vote: Option<ReplicaId>) {
+    fn started(&mut self, at: Place, term: Term, vote: Option<ReplicaId>) {
         self.last.remove(&at);
         let Some(&(before, candidate)) = self.votes.get(&at) else { return };
         if term < before || (term == before && vote != Some(candidate)) {
@@ -164,12 +164,12 @@ impl Observer for Rules {
     }
 
     fn lost_entries(&mut self, at: Place, index: u64) {
-        if !(self.told.may_lose_entries)(at.1) {
+        if !(self.hooks.may_lose_entries)(at.1) {
             self.violated(at, &format!("lost entries up to {index} that it had acknowledged"));
         }
     }
 
-    fn refused(&mut self, at: Place, reason: &'static str) {
+    fn rejected(&mut self, at: Place, reason: &'static str) {
         self.violated(at, &format!("a message was rejected: {reason}"));
     }
 }
@@ -190,8 +190,8 @@ mod tests {
     use super::*;
     use raft_group::Membership;
 
-    fn nobody() -> Told {
-        Told {
+    fn no_hooks() -> Hooks {
+        Hooks {
             vote: Box::new(|_| ()),
             replaced: Box::new(|_| ()),
             may_lose_entries: Box::new(|_| false),
@@ -201,7 +201,7 @@ mod tests {
     #[test]
     fn a_leader_without_a_majority_in_its_term_is_detected() {
         let found = Found::default();
-        let mut rules = Rules::new(found.clone(), Rc::default(), nobody());
+        let mut rules = Rules::new(found.clone(), Rc::default(), no_hooks());
         let membership = Membership::of_voters([2, 3, 4].map(ReplicaId));
         let with = Elected { log: (0, 0), term_at: &|_| None, membership: &membership };
         let at = |replica| (RaftGroupId(1), ReplicaId(replica));
@@ -216,7 +216,7 @@ mod tests {
     #[test]
     fn an_entry_with_a_different_predecessor_is_detected() {
         let found = Found::default();
-        let mut rules = Rules::new(found.clone(), Rc::default(), nobody());
+        let mut rules = Rules::new(found.clone(), Rc::default(), no_hooks());
         let at = |replica| (RaftGroupId(1), ReplicaId(replica));
         rules.appended(at(2), (5, Term(1)), Some(Term(1)), b"old");
         rules.appended(at(2), (6, Term(1)), Some(Term(1)), b"tail");
@@ -229,15 +229,15 @@ mod tests {
     #[test]
     fn a_vote_that_was_forgotten_or_cast_twice_is_detected() {
         let found = Found::default();
-        let mut rules = Rules::new(found.clone(), Rc::default(), nobody());
+        let mut rules = Rules::new(found.clone(), Rc::default(), no_hooks());
         let (at, candidate) = ((RaftGroupId(1), ReplicaId(2)), ReplicaId(4));
         rules.voted(at, Term(3), candidate);
         rules.voted(at, Term(3), candidate);
-        rules.began(at, Term(3), Some(candidate));
-        rules.began(at, Term(5), None);
+        rules.started(at, Term(3), Some(candidate));
+        rules.started(at, Term(5), None);
         assert_eq!(*found.borrow(), [""; 0]);
-        rules.began(at, Term(3), None);
-        rules.began(at, Term(2), Some(candidate));
+        rules.started(at, Term(3), None);
+        rules.started(at, Term(2), Some(candidate));
         rules.voted(at, Term(3), at.1);
         rules.voted(at, Term(2), candidate);
         assert_eq!(found.borrow().len(), 4);

@@ -5,7 +5,7 @@
 //! end after healing.
 
 use super::client::Client;
-use super::{At, Cluster};
+use super::{Cluster, TopicPartition};
 use crate::shared::topic_name;
 use protocol::ErrorCode;
 use protocol::messages::alter_partition_reassignments_request::{
@@ -28,11 +28,11 @@ pub async fn reassign(cluster: Rc<Cluster>) {
             _ => cluster.any_partition(),
         };
         let list = (cluster.below(5) > 0).then(|| draw(&cluster));
-        let takes_back = list.is_none();
-        match ask(&mut client, &at, list).await {
-            Some(ErrorCode::None) if takes_back => cluster.mark("a reassignment was cancelled"),
+        let cancels = list.is_none();
+        match send_request(&mut client, &at, list).await {
+            Some(ErrorCode::None) if cancels => cluster.mark("a reassignment was cancelled"),
             Some(ErrorCode::None) => cluster.mark("a reassignment began"),
-            Some(ErrorCode::NoReassignmentInProgress) if takes_back => {}
+            Some(ErrorCode::NoReassignmentInProgress) if cancels => {}
             // The topic is deleted, not all nodes are registered yet, or the response came from a
             // deposed controller.
             Some(ErrorCode::UnknownTopicOrPartition | ErrorCode::InvalidReplicaAssignment) => {
@@ -54,7 +54,11 @@ fn draw(cluster: &Cluster) -> Vec<BrokerId> {
 }
 
 /// Reassigns a partition, or cancels its reassignment if `list` is `None`.
-pub async fn ask(client: &mut Client, at: &At, list: Option<Vec<BrokerId>>) -> Option<ErrorCode> {
+pub async fn send_request(
+    client: &mut Client,
+    at: &TopicPartition,
+    list: Option<Vec<BrokerId>>,
+) -> Option<ErrorCode> {
     let part = ReassignablePartition::default().with_partition_index(at.1).with_replicas(list);
     let topic =
         ReassignableTopic::default().with_name(topic_name(&at.0)).with_partitions(vec![part]);
@@ -62,27 +66,27 @@ pub async fn ask(client: &mut Client, at: &At, list: Option<Vec<BrokerId>>) -> O
         .with_timeout_ms(10_000)
         .with_allow_replication_factor_change(true)
         .with_topics(vec![topic]);
-    let answer = client.ask_any(&request).await;
-    let of_partition = answer.responses.first().map(|topic| topic.partitions[0].error_code);
-    ErrorCode::from_code(match answer.error_code {
+    let response = client.send_to_any(&request).await;
+    let of_partition = response.responses.first().map(|topic| topic.partitions[0].error_code);
+    ErrorCode::from_code(match response.error_code {
         0 => of_partition.unwrap_or(0),
         whole => whole,
     })
 }
 
 /// Whether a node lists the partition as being reassigned.
-pub async fn is_in_progress(client: &mut Client, node: usize, at: &At) -> bool {
+pub async fn is_in_progress(client: &mut Client, node: usize, at: &TopicPartition) -> bool {
     let request = ListPartitionReassignmentsRequest::default().with_topics(None);
-    let Ok(response) = client.ask(node, &request).await else { return false };
+    let Ok(response) = client.send_request(node, &request).await else { return false };
     let topics = response.topics.iter().filter(|topic| topic.name.0.as_str() == at.0);
     topics.flat_map(|topic| &topic.partitions).any(|partition| partition.partition_index == at.1)
 }
 
 /// Describes an ongoing reassignment that the node lists; `None` also if it does not respond.
-pub async fn on_its_way(client: &mut Client, node: usize) -> Option<String> {
+pub async fn first_in_progress(client: &mut Client, node: usize) -> Option<String> {
     let request = ListPartitionReassignmentsRequest::default().with_topics(None);
-    let answer = client.ask(node, &request).await.ok()?;
-    let topic = answer.topics.first()?;
+    let response = client.send_request(node, &request).await.ok()?;
+    let topic = response.topics.first()?;
     let at = topic.partitions.first()?;
     let (name, index) = (&topic.name, at.partition_index);
     let (adding, removing) = (&at.adding_replicas, &at.removing_replicas);

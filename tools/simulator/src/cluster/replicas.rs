@@ -5,15 +5,15 @@ use std::rc::Rc;
 
 use record::BatchView;
 
-use super::judge::partition_of;
+use super::liveness::partition_of;
 use super::topic_kind::TopicKind;
-use super::{At, Cluster};
+use super::{Cluster, TopicPartition};
 
 /// Compares the batches in the segments of all nodes, by partition and base offset. A file counts
 /// up to the point where a crash or fault truncated or corrupted it. Compacted topics are skipped,
 /// because each node compacts independently.
 pub fn are_the_same(cluster: &Rc<Cluster>) {
-    let mut seen: BTreeMap<(At, i64), (usize, Vec<u8>)> = BTreeMap::new();
+    let mut seen: BTreeMap<(TopicPartition, i64), (usize, Vec<u8>)> = BTreeMap::new();
     let mut compared = 0;
     for (index, node) in cluster.nodes.iter().enumerate() {
         for path in node.with_disk(|disk| disk.files(".log")) {

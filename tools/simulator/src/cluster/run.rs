@@ -6,12 +6,12 @@ use super::ledger::Ledger;
 use super::plan::{Client as Kind, Plan};
 use super::topic_kind::TopicKind;
 use super::{
-    churn, client, committer, consume, elect, faults, forgotten, judge, member, produce,
-    raft_rules, reassign, replicas, rot, voters,
+    churn, client, committer, consume, elect, faults, liveness, member, produce, raft_rules,
+    reassign, replicas, rot, unregistered, voters,
 };
 use super::{complete, full_disks, lagging, wal_tail, workloads};
 use crate::scenario::Verdict;
-use crate::shared::At;
+use crate::shared::TopicPartition;
 use broker::node::{NodeContext, shard_main};
 use checker::{AnomalyKind, HistoryBuilder, OpId, OpKind, Outcome};
 use client::Client;
@@ -32,25 +32,25 @@ pub(super) const SHARDS_MAX: u64 = 3;
 /// Later violations of a run usually follow from the first ones.
 const VIOLATIONS_MAX: usize = 10;
 /// After healing, clients must finish within this much virtual time.
-const HEALED: Duration = Duration::from_secs(120);
+const FINISH_TIMEOUT: Duration = Duration::from_secs(120);
 /// A power cut may take records of `memory` topics only if they are younger than this.
 const MEMORY_SYNCED: Duration = Duration::from_millis(200);
 
 /// The highest offset requested by DeleteRecords in a partition, and the highest one confirmed.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Deletion {
-    pub asked: i64,
+    pub requested: i64,
     pub done: i64,
 }
 
 /// Whether the node that votes next loses power at that moment.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum VoterDoom {
+pub enum VoterCrash {
     #[default]
     None,
     Next,
     /// A voter has crashed.
-    Fell,
+    Crashed,
 }
 
 /// The state that the tasks of one run share.
@@ -58,11 +58,11 @@ pub struct Cluster {
     pub world: World,
     pub plan: Plan,
     pub nodes: Vec<NodeHandle>,
-    pub(super) lives: RefCell<Vec<Option<Arc<NodeContext>>>>,
+    pub(super) incarnations: RefCell<Vec<Option<Arc<NodeContext>>>>,
     /// How often each node was started.
     pub(super) starts: RefCell<Vec<usize>>,
     /// The partitions that producers write to and consumers read.
-    pub partitions: RefCell<Vec<At>>,
+    pub partitions: RefCell<Vec<TopicPartition>>,
     /// The last batches of producers that have finished.
     pub last_batches: RefCell<Vec<produce::LastBatches>>,
     pub history: RefCell<HistoryBuilder>,
@@ -73,19 +73,19 @@ pub struct Cluster {
     pub(super) acknowledged_by: Cell<usize>,
     pub(super) violations: raft_rules::Found,
     pub(super) marks: RefCell<BTreeMap<&'static str, u64>>,
-    pub(super) voter_doom: Rc<Cell<VoterDoom>>,
+    pub(super) voter_crash: Rc<Cell<VoterCrash>>,
     /// Whether a node that replaces a log tail crashes soon afterwards.
-    pub(super) tails_fall: Rc<Cell<bool>>,
+    pub(super) crashes_after_tail_replaced: Rc<Cell<bool>>,
     /// The node whose last WAL write was corrupted.
     pub(super) corrupt_wal_tail: Rc<Cell<Option<usize>>>,
     /// For each topic, whether it must exist at the end.
     pub expected: RefCell<BTreeMap<String, bool>>,
-    pub deletions: RefCell<BTreeMap<At, Deletion>>,
+    pub deletions: RefCell<BTreeMap<TopicPartition, Deletion>>,
     /// The high watermarks that consumers have seen.
-    pub ends: RefCell<BTreeMap<At, i64>>,
+    pub ends: RefCell<BTreeMap<TopicPartition, i64>>,
     /// Whether bits in segments are currently flipped, and when that last changed.
-    pub(super) damaged: Cell<bool>,
-    pub(super) damage_changed: Cell<u64>,
+    pub(super) corrupted: Cell<bool>,
+    pub(super) corruption_changed: Cell<u64>,
     /// The condition that a check after healing last found unmet.
     pub(super) last_missing: RefCell<String>,
     /// Once set, clients start no new work.
@@ -105,11 +105,11 @@ pub fn run(seed: u64) -> Verdict {
 pub fn run_with(seed: u64, features: Features) -> Verdict {
     let (cluster, elections) = form(seed, features);
     let finished = {
-        let _tell = TellPlan(&cluster);
+        let _print_plan = PrintPlanOnPanic(&cluster);
         cluster.world.run(live(cluster.clone()))
     };
     raft_group::observer::observe(None);
-    (0..cluster.nodes.len()).for_each(|index| cluster.check_last_life(index));
+    (0..cluster.nodes.len()).for_each(|index| cluster.check_last_exit(index));
     cluster.marks.borrow_mut().insert("a replica was elected", *elections.borrow());
     cluster.verdict(finished)
 }
@@ -129,16 +129,16 @@ fn form(seed: u64, features: Features) -> (Rc<Cluster>, Rc<RefCell<u64>>) {
     let worst_crash = plan.worst_crash();
     let violations = raft_rules::Found::default();
     let elections = Rc::new(RefCell::new(0));
-    let voter_doom = Rc::new(Cell::new(VoterDoom::None));
-    let (doom, voters) = (voter_doom.clone(), nodes.clone());
+    let voter_crash = Rc::new(Cell::new(VoterCrash::None));
+    let (pending_crash, voters) = (voter_crash.clone(), nodes.clone());
     let vote = move |voter: ReplicaId| {
-        if doom.get() == VoterDoom::Next {
-            doom.set(VoterDoom::Fell);
+        if pending_crash.get() == VoterCrash::Next {
+            pending_crash.set(VoterCrash::Crashed);
             voters[index_of(voter)].crash(worst_crash);
         }
     };
-    let tails_fall = Rc::new(Cell::new(false));
-    let (falls, owners, dice) = (tails_fall.clone(), nodes.clone(), world.clone());
+    let crashes_after_tail_replaced = Rc::new(Cell::new(false));
+    let (falls, owners, dice) = (crashes_after_tail_replaced.clone(), nodes.clone(), world.clone());
     let replaced = move |replica: ReplicaId| {
         if falls.get() {
             let crash = [Crash::Kill, worst_crash][dice.random_below(2) as usize];
@@ -149,13 +149,13 @@ fn form(seed: u64, features: Features) -> (Rc<Cluster>, Rc<RefCell<u64>>) {
     let corrupt_wal_tail = Rc::new(Cell::new(None));
     let corrupt = corrupt_wal_tail.clone();
     let may_lose_entries = Box::new(move |replica| corrupt.get() == Some(index_of(replica)));
-    let told =
-        raft_rules::Told { vote: Box::new(vote), replaced: Box::new(replaced), may_lose_entries };
-    let rules = raft_rules::Rules::new(violations.clone(), elections.clone(), told);
+    let hooks =
+        raft_rules::Hooks { vote: Box::new(vote), replaced: Box::new(replaced), may_lose_entries };
+    let rules = raft_rules::Rules::new(violations.clone(), elections.clone(), hooks);
     raft_group::observer::observe(Some(Box::new(rules)));
     let cluster = Rc::new(Cluster {
         nodes,
-        lives: RefCell::new(vec![None; plan.nodes]),
+        incarnations: RefCell::new(vec![None; plan.nodes]),
         starts: RefCell::new(vec![0; plan.nodes]),
         partitions: RefCell::new(partitions.collect()),
         last_batches: RefCell::default(),
@@ -166,14 +166,14 @@ fn form(seed: u64, features: Features) -> (Rc<Cluster>, Rc<RefCell<u64>>) {
         acknowledged_by: Cell::default(),
         violations,
         marks: RefCell::default(),
-        voter_doom,
-        tails_fall,
+        voter_crash,
+        crashes_after_tail_replaced,
         corrupt_wal_tail,
         expected: RefCell::default(),
         deletions: RefCell::default(),
         ends: RefCell::default(),
-        damaged: Cell::default(),
-        damage_changed: Cell::default(),
+        corrupted: Cell::default(),
+        corruption_changed: Cell::default(),
         last_missing: RefCell::default(),
         quiet: Cell::default(),
         next_value: Cell::new(1),
@@ -192,9 +192,9 @@ fn index_of(replica: ReplicaId) -> usize {
 }
 
 /// Prints the plan of a run that panics.
-struct TellPlan<'a>(&'a Cluster);
+struct PrintPlanOnPanic<'a>(&'a Cluster);
 
-impl Drop for TellPlan<'_> {
+impl Drop for PrintPlanOnPanic<'_> {
     fn drop(&mut self) {
         if std::thread::panicking() {
             eprintln!("{:?}", self.0.plan);
@@ -206,16 +206,16 @@ async fn live(cluster: Rc<Cluster>) -> Result<(), String> {
     (0..cluster.nodes.len()).for_each(|index| cluster.start(index));
     for (name, topic) in cluster.plan.all_topics() {
         let mut client = Client::new(&cluster);
-        let created = timeout(HEALED, client.create_topic(&name, topic)).await;
-        created.map_err(|_| format!("topic {name} was not created in {HEALED:?}"))??;
+        let created = timeout(FINISH_TIMEOUT, client.create_topic(&name, topic)).await;
+        created.map_err(|_| format!("topic {name} was not created in {FINISH_TIMEOUT:?}"))??;
     }
     let clients = start_clients(&cluster);
     let watermark_monitors = workloads::monitor_watermarks(&cluster);
     let isr_monitors = workloads::monitor_isr(&cluster);
-    faults::break_things(&cluster).await;
+    faults::inject_faults(&cluster).await;
     sleep(Duration::from_millis(cluster.below(3_000))).await;
     faults::heal(&cluster).await;
-    judge::leaders_are_there(&cluster).await?;
+    liveness::wait_for_leaders(&cluster).await?;
     lagging::run(&cluster).await?;
     cluster.quiet.set(true);
     let ended = async {
@@ -223,26 +223,26 @@ async fn live(cluster: Rc<Cluster>) -> Result<(), String> {
             client.await;
         }
     };
-    let stuck = || format!("clients did not finish in {HEALED:?} after healing");
-    timeout(HEALED, ended).await.map_err(|_| stuck())?;
-    if cluster.plan.ends_dark {
+    let stuck = || format!("clients did not finish in {FINISH_TIMEOUT:?} after healing");
+    timeout(FINISH_TIMEOUT, ended).await.map_err(|_| stuck())?;
+    if cluster.plan.ends_with_power_cut {
         if cluster.has(Feature::Memory) {
             sleep(MEMORY_SYNCED).await;
         }
         cluster.world.power_cut_all();
         faults::heal(&cluster).await;
-        judge::leaders_are_there(&cluster).await?;
+        liveness::wait_for_leaders(&cluster).await?;
     }
-    judge::everything_is_read(&cluster).await?;
-    judge::last_batches_stand(&cluster).await?;
-    judge::nothing_is_on_its_way(&cluster).await?;
+    liveness::read_everything(&cluster).await?;
+    liveness::check_last_batches(&cluster).await?;
+    liveness::wait_for_reassignments(&cluster).await?;
     run_idle_scenarios(&cluster).await?;
     drop(isr_monitors);
     complete::wait_for_repairs(&cluster).await?;
     rot::one_replica_rots(&cluster).await?;
-    forgotten::one_is_forgotten(&cluster).await?;
-    judge::others_lead(&cluster).await?;
-    judge::nodes_agree(&cluster).await?;
+    unregistered::unregisters_a_node(&cluster).await?;
+    liveness::rolling_restart(&cluster).await?;
+    liveness::nodes_agree(&cluster).await?;
     drop(watermark_monitors);
     complete::check(&cluster).await?;
     replicas::are_the_same(&cluster);
@@ -256,7 +256,7 @@ async fn run_idle_scenarios(cluster: &Rc<Cluster>) -> Result<(), String> {
     full_disks::fill_from_outside(cluster).await?;
     full_disks::fill_by_producing(cluster).await?;
     if cluster.next_value.get() > next_value {
-        judge::everything_is_read(cluster).await?;
+        liveness::read_everything(cluster).await?;
     }
     Ok(())
 }
@@ -272,7 +272,7 @@ fn start_clients(cluster: &Rc<Cluster>) -> Vec<Task<()>> {
     for kind in &cluster.plan.clients {
         clients.push(match kind {
             Kind::Churn => spawn(Class::Latency, churn::churn(cluster.clone())),
-            Kind::Founder => spawn(Class::Latency, churn::create_topics(cluster.clone())),
+            Kind::TopicCreator => spawn(Class::Latency, churn::create_topics(cluster.clone())),
             Kind::Deleter => spawn(Class::Latency, churn::delete_records(cluster.clone())),
             Kind::Committer => spawn(Class::Latency, committer::commit(cluster.clone())),
             Kind::Members => spawn(Class::Latency, member::members(cluster.clone())),
@@ -315,12 +315,12 @@ impl Cluster {
     }
 
     /// Whether DeleteRecords or retention may move the partition's log start offset.
-    pub fn may_be_trimmed(&self, at: &At) -> bool {
+    pub fn may_be_trimmed(&self, at: &TopicPartition) -> bool {
         self.with(Kind::Deleter) || TopicKind::of(&at.0) == TopicKind::Retained
     }
 
     /// A partition that is written to.
-    pub fn any_partition(&self) -> At {
+    pub fn any_partition(&self) -> TopicPartition {
         let count = self.partitions.borrow().len() as u64;
         let nth = self.below(count) as usize;
         self.partitions.borrow()[nth].clone()
@@ -354,15 +354,15 @@ impl Cluster {
 
     /// Records that bits in segments were flipped or restored.
     pub(super) fn set_corrupted(&self, there: bool) {
-        self.damaged.set(there);
-        self.damage_changed.set(self.now().max(1));
+        self.corrupted.set(there);
+        self.corruption_changed.set(self.now().max(1));
     }
 
     /// Whether a response that arrives now may concern corrupt records.
-    pub fn may_be_damaged(&self) -> bool {
-        const ANSWER: u64 = 60_000_000_000;
-        let changed = self.damage_changed.get();
-        self.damaged.get() || (changed > 0 && self.now() < changed + ANSWER)
+    pub fn may_be_corrupt(&self) -> bool {
+        const RESPONSE_DELAY_NS_MAX: u64 = 60_000_000_000;
+        let changed = self.corruption_changed.get();
+        self.corrupted.get() || (changed > 0 && self.now() < changed + RESPONSE_DELAY_NS_MAX)
     }
 
     /// Starts a node with a random number of shards.
@@ -371,33 +371,33 @@ impl Cluster {
         let ips: Vec<_> = self.nodes.iter().map(NodeHandle::ip).collect();
         let text = self.plan.properties(index, &ips, shards);
         let (config, _) = NodeConfig::from_properties(&text).expect("the plan's configuration");
-        self.check_last_life(index);
+        self.check_last_exit(index);
         let context = NodeContext::new(config, shards, |_| ());
-        self.lives.borrow_mut()[index] = Some(context.clone());
+        self.incarnations.borrow_mut()[index] = Some(context.clone());
         self.starts.borrow_mut()[index] += 1;
         self.nodes[index].start(shards, move |shard| shard_main(shard, context.clone()));
     }
 
     /// Reports a violation if the node's last incarnation exited with an error.
-    pub(super) fn check_last_life(&self, index: usize) {
-        if let Some(reason) = self.forget_life(index) {
+    pub(super) fn check_last_exit(&self, index: usize) {
+        if let Some(reason) = self.take_exit_error(index) {
             self.violation(format!("node {index} exited unexpectedly: {reason}"));
         }
     }
 
     /// The number of the node's current or last incarnation.
-    pub(super) fn life(&self, index: usize) -> usize {
+    pub(super) fn incarnation(&self, index: usize) -> usize {
         self.starts.borrow()[index]
     }
 
     /// Takes the error with which the node's last incarnation exited, if any.
-    pub(super) fn forget_life(&self, index: usize) -> Option<String> {
-        let life = self.lives.borrow_mut()[index].take();
-        life.and_then(|life| life.failure.get().cloned())
+    pub(super) fn take_exit_error(&self, index: usize) -> Option<String> {
+        let incarnation = self.incarnations.borrow_mut()[index].take();
+        incarnation.and_then(|incarnation| incarnation.failure.get().cloned())
     }
 
     pub(super) fn is_ready(&self, index: usize) -> bool {
-        self.lives.borrow()[index].as_ref().is_some_and(|life| life.is_ready())
+        self.incarnations.borrow()[index].as_ref().is_some_and(|incarnation| incarnation.is_ready())
     }
 
     pub(super) fn verdict(&self, finished: Result<(), String>) -> Verdict {

@@ -1,7 +1,7 @@
 //! Reads a replica's files directly, so that checks do not depend on what its node reports.
 
-use super::At;
-use super::judge::partition_of;
+use super::TopicPartition;
+use super::liveness::partition_of;
 use record::{BatchView, Records};
 use runtime::sim::NodeHandle;
 use std::collections::BTreeMap;
@@ -17,7 +17,7 @@ pub struct Stored {
 }
 
 impl Stored {
-    pub fn read(node: &NodeHandle, at: &At) -> Stored {
+    pub fn read(node: &NodeHandle, at: &TopicPartition) -> Stored {
         let mut stored = Stored::default();
         for path in segments(node, at) {
             let is_valid = node.with_disk(|disk| disk.inspect(&path, |bytes| stored.add(bytes)));
@@ -50,20 +50,20 @@ impl Stored {
 }
 
 /// The segment files of a partition on a node, in offset order.
-pub fn segments(node: &NodeHandle, at: &At) -> Vec<PathBuf> {
+pub fn segments(node: &NodeHandle, at: &TopicPartition) -> Vec<PathBuf> {
     let mut files = node.with_disk(|disk| disk.files("*.log"));
     files.retain(|path| partition_of(path) == Some((&at.0, at.1)));
     files
 }
 
 /// Whether each of these records is still valid in the segments of some node.
-pub fn survives(nodes: &[NodeHandle], at: &At, records: &Stored) -> bool {
+pub fn survives(nodes: &[NodeHandle], at: &TopicPartition, records: &Stored) -> bool {
     let now: Vec<Stored> = nodes.iter().map(|node| Stored::read(node, at)).collect();
     records.values.keys().all(|offset| now.iter().any(|it| it.values.contains_key(offset)))
 }
 
 /// Whether the partition's segments or the node's WAL contain these bytes.
-pub fn contains(node: &NodeHandle, at: &At, wanted: &[u8]) -> bool {
+pub fn contains(node: &NodeHandle, at: &TopicPartition, wanted: &[u8]) -> bool {
     let files = segments(node, at).into_iter().chain(node.with_disk(|disk| disk.files("*.wal")));
     let holds = |content: &[u8]| memchr::memmem::find(content, wanted).is_some();
     node.with_disk(|disk| files.into_iter().any(|path| disk.inspect(path, holds) == Some(true)))

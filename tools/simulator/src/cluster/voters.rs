@@ -39,14 +39,14 @@ pub async fn change_voters(cluster: Rc<Cluster>) {
                     .with_timeout_ms(2_000)
                     .with_voter_id(id)
                     .with_voter_directory_id(directory);
-                client.ask_any(&request).await.error_code
+                client.send_to_any(&request).await.error_code
             }
             false => {
                 let request = RemoveRaftVoterRequest::default()
                     .with_cluster_id(None)
                     .with_voter_id(id)
                     .with_voter_directory_id(directory);
-                client.ask_any(&request).await.error_code
+                client.send_to_any(&request).await.error_code
             }
         };
         match ErrorCode::from_code(code) {
@@ -75,7 +75,7 @@ pub async fn describe(client: &mut Client, node: usize) -> Result<PartitionData,
         .with_topic_name(topic_name("__cluster_metadata"))
         .with_partitions(vec![AskedPartition::default()]);
     let request = DescribeQuorumRequest::default().with_topics(vec![topic]);
-    let mut answer = client.ask(node, &request).await?;
-    let partition = answer.topics.pop().and_then(|mut topic| topic.partitions.pop());
-    partition.filter(|told| told.error_code == 0).ok_or(Lost)
+    let mut response = client.send_request(node, &request).await?;
+    let partition = response.topics.pop().and_then(|mut topic| topic.partitions.pop());
+    partition.filter(|reported| reported.error_code == 0).ok_or(Lost)
 }

@@ -7,8 +7,8 @@ use super::client::Client;
 use super::features::Feature;
 use super::partition_view::PartitionView;
 use super::produce::Producer;
-use super::{At, Cluster, isr, judge};
-use crate::damage;
+use super::{Cluster, TopicPartition, isr, liveness};
+use crate::corruption;
 use crate::shared::topic_name;
 use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use protocol::messages::{BrokerId, FetchRequest};
@@ -43,13 +43,13 @@ pub async fn run(cluster: &Rc<Cluster>) -> Result<(), String> {
             node.with_disk(|disk| disk.delete(&path)).expect("the file was just listed");
         }
     }
-    if damage::flip_in_last_write(node, batch.fingerprint(), &|bound| cluster.below(bound)) {
+    if corruption::flip_in_last_write(node, batch.fingerprint(), &|bound| cluster.below(bound)) {
         cluster.corrupt_wal_tail.set(Some(index));
         cluster.mark("the last WAL write of a replica was corrupted");
     }
     sleep(Duration::from_millis(cluster.below(2_000))).await;
     cluster.start(index);
-    judge::leaders_are_there(cluster).await?;
+    liveness::wait_for_leaders(cluster).await?;
     let recovered = async {
         while high_watermark(&mut client, index, &at, batch.next_offset()).await.is_none() {
             sleep(Duration::from_millis(100)).await;
@@ -61,7 +61,12 @@ pub async fn run(cluster: &Rc<Cluster>) -> Result<(), String> {
 }
 
 /// The replica's high watermark, if it has reached `offset`.
-async fn high_watermark(client: &mut Client, node: usize, at: &At, offset: i64) -> Option<i64> {
+async fn high_watermark(
+    client: &mut Client,
+    node: usize,
+    at: &TopicPartition,
+    offset: i64,
+) -> Option<i64> {
     let partition = FetchPartition::default()
         .with_partition(at.1)
         .with_current_leader_epoch(-1)
@@ -73,7 +78,7 @@ async fn high_watermark(client: &mut Client, node: usize, at: &At, offset: i64) 
         .with_replica_id(BrokerId(-1))
         .with_session_epoch(-1)
         .with_topics(vec![topic]);
-    let response = client.ask(node, &request).await.ok()?;
+    let response = client.send_request(node, &request).await.ok()?;
     let partition = response.responses.first()?.partitions.first()?;
     Some(partition.high_watermark).filter(|found| partition.error_code == 0 && *found >= offset)
 }

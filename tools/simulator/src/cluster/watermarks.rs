@@ -5,7 +5,7 @@
 
 use super::client::Client;
 use super::partition_view::{EARLIEST, LATEST, PartitionView};
-use super::{At, Cluster};
+use super::{Cluster, TopicPartition};
 use runtime::time::sleep;
 use std::rc::Rc;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use std::time::Duration;
 const POLL_INTERVAL_MS_MAX: u64 = 600;
 
 /// Polls the partition's leaders until the task is dropped.
-pub async fn monitor(cluster: Rc<Cluster>, at: At) {
+pub async fn monitor(cluster: Rc<Cluster>, at: TopicPartition) {
     let mut client = Client::new(&cluster);
     // Each with its highest value so far and the leader epoch that reported it.
     let mut offsets = [("log start offset", EARLIEST, 0, -1), ("high watermark", LATEST, 0, -1)];

@@ -3,7 +3,7 @@
 use super::features::Feature;
 use super::produce::Producer;
 use super::topic_kind::TopicKind;
-use super::{At, Cluster, isr, retention, watermarks};
+use super::{Cluster, TopicPartition, isr, retention, watermarks};
 use runtime::task::{Class, Task, spawn};
 use runtime::time::sleep;
 use std::rc::Rc;
@@ -55,7 +55,7 @@ pub fn monitor_isr(cluster: &Rc<Cluster>) -> Vec<Task<()>> {
     partitions.into_iter().map(start).collect()
 }
 
-fn partitions_of(cluster: &Cluster, kind: TopicKind) -> Vec<At> {
+fn partitions_of(cluster: &Cluster, kind: TopicKind) -> Vec<TopicPartition> {
     cluster.partitions.borrow().iter().filter(|at| TopicKind::of(&at.0) == kind).cloned().collect()
 }
 

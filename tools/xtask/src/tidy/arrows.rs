@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Each crate and the workspace crates that it may use. Omissions are deliberate: `server` knows no
 /// partitions, `storage` neither topics nor Raft, and `raft_group` and `protocol` no sockets.
-const ARROWS: [(&str, &[&str]); 19] = [
+const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 19] = [
     ("runtime", &[]),
     ("protocol", &[]),
     ("record", &[]),
@@ -102,7 +102,7 @@ fn normal(package: &Package) -> impl Iterator<Item = &str> {
 pub fn crates_point_down(tree: &Tree) -> Result<Findings> {
     let members = members(&tree.metadata);
     let ours: BTreeSet<&str> = members.iter().map(|package| package.name.as_str()).collect();
-    let table: BTreeMap<&str, &[&str]> = ARROWS.into_iter().collect();
+    let table: BTreeMap<&str, &[&str]> = ALLOWED_DEPENDENCIES.into_iter().collect();
     let mut findings = Findings::new();
     for package in members {
         let name = package.name.as_str();

@@ -9,14 +9,17 @@ const DOCUMENT: &str = "net/BEHAVIOURS.md";
 const NOT_BUILT: &str = "not built: ";
 
 pub fn behaviours_are_tested(tree: &Tree) -> Result<Findings> {
-    judge(&tree.text(DOCUMENT)?, |path| match tree.files.iter().any(|file| file == path) {
+    check_table(&tree.text(DOCUMENT)?, |path| match tree.files.iter().any(|file| file == path) {
         true => tree.text(path).map(Some),
         false => Ok(None),
     })
 }
 
 /// `source` returns the text of a file in the repository.
-fn judge(document: &str, source: impl Fn(&str) -> Result<Option<String>>) -> Result<Findings> {
+fn check_table(
+    document: &str,
+    source: impl Fn(&str) -> Result<Option<String>>,
+) -> Result<Findings> {
     let mut findings = Findings::new();
     let mut last = 0;
     for (place, line) in document.lines().enumerate() {
@@ -68,7 +71,7 @@ mod tests {
 
     fn found(document: &str) -> Findings {
         let source = |path: &str| Ok((path == "a.rs").then(|| "#[test]\nfn good() {\n".to_owned()));
-        judge(document, source).expect("nothing to read")
+        check_table(document, source).expect("nothing to read")
     }
 
     #[test]

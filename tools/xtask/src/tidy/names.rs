@@ -14,7 +14,7 @@ const LATER: [&str; 5] = [
 ];
 
 /// `runtime` calls the kernel; `record` has one use that measurements justify.
-const UNSAFE_HOMES: [&str; 2] = ["net/runtime/", "storage/record/"];
+const UNSAFE_ALLOWED: [&str; 2] = ["net/runtime/", "storage/record/"];
 
 const ERROR_MAP: &str = "broker/src/error_codes.rs";
 
@@ -27,7 +27,7 @@ pub fn nothing_is_left_for_later(tree: &Tree) -> Result<Findings> {
 
 pub fn unsafe_stays_in_its_place(tree: &Tree) -> Result<Findings> {
     find(tree, |source, line| {
-        if UNSAFE_HOMES.iter().any(|home| source.path.starts_with(home)) {
+        if UNSAFE_ALLOWED.iter().any(|home| source.path.starts_with(home)) {
             return None;
         }
         let code = line.split("//").next().unwrap_or(line);

@@ -15,11 +15,11 @@ use std::time::{Duration, Instant};
 
 const POLL: Duration = Duration::from_millis(100);
 const RECORDS_PER_POLL_MAX: usize = 500;
-const ASK: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// How often watermarks are queried and offsets are committed.
 const INTERVAL: Duration = Duration::from_millis(700);
 /// How long the final read waits for leaders.
-const READ_PATIENCE: Duration = Duration::from_secs(180);
+const READ_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// Records that the group has rebalanced.
 #[derive(Default)]
@@ -41,7 +41,7 @@ type Reader = BaseConsumer<Rebalances>;
 #[derive(Default)]
 struct Polled {
     reads: Vec<Value>,
-    told: Vec<Value>,
+    observations: Vec<Value>,
     next: BTreeMap<i32, i64>,
 }
 
@@ -89,7 +89,7 @@ fn poll(job: &Job, consumer: &Reader, process: u64, subscribed: bool) -> BTreeMa
         return polled.next;
     }
     let more = json!({
-        "reads": polled.reads, "told": polled.told, "subscribed": subscribed, "rebalanced": rebalanced,
+        "reads": polled.reads, "told": polled.observations, "subscribed": subscribed, "rebalanced": rebalanced,
     });
     history::begin(process, "poll", began, &json!({})).end("ok", &more);
     polled.next
@@ -104,7 +104,7 @@ fn take(job: &Job, polled: &mut Polled, message: &impl Message) {
         Some(value) if job.payload(value) == payload => {
             polled.reads.push(json!([name, message.offset(), value]));
         }
-        _ => polled.told.push(json!({"corrupt": [name, message.offset()]})),
+        _ => polled.observations.push(json!({"corrupt": [name, message.offset()]})),
     }
 }
 
@@ -174,12 +174,12 @@ fn commit(
         return Ok(());
     }
     let mut list = TopicPartitionList::new();
-    let mut told = Vec::new();
+    let mut observations = Vec::new();
     for (partition, offset) in offsets {
         list.add_partition_offset(&job.topic, partition, Offset::Offset(offset))?;
-        told.push(json!({"committed": [group, 0, job.partition_name(partition), offset]}));
+        observations.push(json!({"committed": [group, 0, job.partition_name(partition), offset]}));
     }
-    let more = json!({"told": told});
+    let more = json!({"told": observations});
     let op = history::begin(process, "commit", history::now(), &more);
     use RDKafkaErrorCode::{IllegalGeneration, RebalanceInProgress, UnknownMemberId};
     let outcome = match consumer.commit(&list, CommitMode::Sync) {
@@ -204,34 +204,34 @@ fn ask_committed(
         return;
     }
     let op = history::begin(process, "fetch_committed", history::now(), &json!({}));
-    let Ok(found) = consumer.committed_offsets(owned, ASK) else {
+    let Ok(found) = consumer.committed_offsets(owned, REQUEST_TIMEOUT) else {
         op.end("info", &json!({}));
         return;
     };
-    let mut told = Vec::new();
+    let mut observations = Vec::new();
     for element in found.elements() {
         let name = job.partition_name(element.partition());
         match (element.error(), element.offset()) {
             (Err(_), _) => return op.end("info", &json!({})),
             (_, Offset::Offset(offset)) => {
-                told.push(json!({"fetched_commit": [group, 0, name, offset]}));
+                observations.push(json!({"fetched_commit": [group, 0, name, offset]}));
             }
-            _ => told.push(json!({"fetched_commit": [group, 0, name, -1]})),
+            _ => observations.push(json!({"fetched_commit": [group, 0, name, -1]})),
         }
     }
-    op.end("ok", &json!({"told": told}));
+    op.end("ok", &json!({"told": observations}));
 }
 
 /// Reads every partition from its start to its end offset at the time of the call.
 pub fn read_all(job: &Job, process: u64) -> Done {
     let (consumer, _) = reader(job, "unused")?;
-    let patience = Instant::now() + READ_PATIENCE;
+    let deadline = Instant::now() + READ_TIMEOUT;
     let mut ends = BTreeMap::new();
     for partition in 0..job.partitions {
         let end = loop {
-            match consumer.fetch_watermarks(&job.topic, partition, ASK) {
+            match consumer.fetch_watermarks(&job.topic, partition, REQUEST_TIMEOUT) {
                 Ok((_, end)) => break end,
-                Err(error) if Instant::now() > patience => {
+                Err(error) if Instant::now() > deadline => {
                     return Err(format!(
                         "cannot get the end offset of partition {partition}: {error}"
                     )
@@ -252,7 +252,7 @@ pub fn read_all(job: &Job, process: u64) -> Done {
             moved = Instant::now();
         }
         ends.retain(|partition, end| next.get(partition).is_none_or(|next| next < end));
-        if moved.elapsed() > READ_PATIENCE {
+        if moved.elapsed() > READ_TIMEOUT {
             return Err(format!("timed out reading partitions to the end: {ends:?}").into());
         }
     }

@@ -24,16 +24,16 @@ pub struct Op {
 /// Begins an operation; `more` are its fields.
 pub fn begin(process: u64, op: &'static str, time: u64, more: &Value) -> Op {
     let op = Op { id: NEXT.fetch_add(1, Ordering::Relaxed), process, op };
-    op.say("invoke", time, more);
+    op.emit("invoke", time, more);
     op
 }
 
 impl Op {
     pub fn end(self, outcome: &str, more: &Value) {
-        self.say(outcome, now(), more);
+        self.emit(outcome, now(), more);
     }
 
-    fn say(self, event: &str, time: u64, more: &Value) {
+    fn emit(self, event: &str, time: u64, more: &Value) {
         let mut line = json!({
             "id": self.id, "process": self.process, "time": time, "type": event, "op": self.op,
         });

@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 pub type Done = Result<(), Box<dyn std::error::Error>>;
 
 /// Topic creation must outlast a node that is still starting.
-const CREATE_PATIENCE: Duration = Duration::from_secs(60);
+const CREATE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Settings shared by all roles of the run.
 #[derive(Clone)]
@@ -111,12 +111,12 @@ fn play(job: &Job, role: &Value) -> Done {
 
 fn create(job: &Job, replicas: i32) -> Done {
     let admin: AdminClient<_> = job.config().create()?;
-    let end = Instant::now() + CREATE_PATIENCE;
+    let end = Instant::now() + CREATE_TIMEOUT;
     loop {
         let topic = NewTopic::new(&job.topic, job.partitions, TopicReplication::Fixed(replicas));
         let options = AdminOptions::new().request_timeout(Some(Duration::from_secs(10)));
-        let told = futures_executor::block_on(admin.create_topics([&topic], &options));
-        let why = match told {
+        let response = futures_executor::block_on(admin.create_topics([&topic], &options));
+        let why = match response {
             Ok(results) => match results.into_iter().next() {
                 Some(Ok(_)) | Some(Err((_, RDKafkaErrorCode::TopicAlreadyExists))) => return Ok(()),
                 Some(Err((_, code))) => code.to_string(),

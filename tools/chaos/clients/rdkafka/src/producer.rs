@@ -11,7 +11,7 @@ use serde_json::json;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 const DELIVERY_TIMEOUT_MS: u64 = 60_000;
-const FLUSH_PATIENCE: Duration = Duration::from_millis(DELIVERY_TIMEOUT_MS + 5_000);
+const FLUSH_TIMEOUT: Duration = Duration::from_millis(DELIVERY_TIMEOUT_MS + 5_000);
 
 /// Records the delivery outcome of each record.
 struct Deliveries {
@@ -85,7 +85,7 @@ pub fn run(job: &Job, first_process: u64, rate: u64) -> Done {
             eprintln!("fatal: librdkafka producer {process}: {code}: {why}");
         }
         // Any record not delivered by then has reported its timeout.
-        let _ = producer.flush(FLUSH_PATIENCE);
+        let _ = producer.flush(FLUSH_TIMEOUT);
         if job.stopped() {
             return Ok(());
         }

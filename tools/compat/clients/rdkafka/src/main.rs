@@ -20,7 +20,7 @@ use std::time::Duration;
 
 type Done = Result<(), Box<dyn Error>>;
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 struct Request(Value);
 
@@ -49,7 +49,7 @@ fn main() -> Done {
         "consume" => consume(&request),
         "member" => member(&request),
         "codecs" => {
-            say(json!({
+            emit(json!({
                 "event": "codecs", "codecs": ["gzip", "snappy", "lz4", "zstd"],
                 "assignors": ["range", "roundrobin", "cooperative-sticky"], "idempotent": true,
             }));
@@ -59,7 +59,7 @@ fn main() -> Done {
     }
 }
 
-fn say(line: Value) {
+fn emit(line: Value) {
     println!("{line}");
 }
 
@@ -75,7 +75,7 @@ fn create(request: &Request) -> Done {
     for result in futures_executor::block_on(created)? {
         result.map_err(|(topic, code)| format!("{topic}: {code}"))?;
     }
-    say(json!({"event": "done"}));
+    emit(json!({"event": "done"}));
     Ok(())
 }
 
@@ -114,7 +114,7 @@ fn produce(request: &Request) -> Done {
         if chunk.is_some_and(|chunk| (i - first) % chunk == 0) {
             if i > first {
                 deliver(&producer, &failed)?;
-                say(json!({"event": "sent"}));
+                emit(json!({"event": "sent"}));
             }
             if std::io::stdin().read_line(&mut String::new())? == 0 {
                 break;
@@ -145,21 +145,21 @@ fn produce(request: &Request) -> Done {
     }
     deliver(&producer, &failed)?;
     if chunk.is_some() {
-        say(json!({"event": "sent"}));
+        emit(json!({"event": "sent"}));
     }
-    say(json!({"event": "done"}));
+    emit(json!({"event": "done"}));
     Ok(())
 }
 
 fn deliver(producer: &ThreadedProducer<Deliveries>, failed: &AtomicBool) -> Done {
-    producer.flush(PATIENCE)?;
+    producer.flush(TIMEOUT)?;
     match failed.load(Ordering::SeqCst) {
         true => Err("a record was not delivered".into()),
         false => Ok(()),
     }
 }
 
-fn say_message(message: &BorrowedMessage<'_>) {
+fn emit_message(message: &BorrowedMessage<'_>) {
     let value = String::from_utf8_lossy(message.payload().unwrap_or_default()).into_owned();
     let mut headers = Map::new();
     for header in message
@@ -171,7 +171,7 @@ fn say_message(message: &BorrowedMessage<'_>) {
         let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
         headers.insert(header.key.to_owned(), hex.into());
     }
-    say(json!({
+    emit(json!({
         "event": "record",
         "partition": message.partition(),
         "offset": message.offset(),
@@ -195,7 +195,7 @@ fn heals(error: &KafkaError) -> bool {
 fn consume(request: &Request) -> Done {
     let consumer: BaseConsumer = request.config().set("group.id", "unused").create()?;
     let topic = request.text("topic");
-    let metadata = consumer.fetch_metadata(Some(topic), PATIENCE)?;
+    let metadata = consumer.fetch_metadata(Some(topic), TIMEOUT)?;
     let found = metadata.topics().first().ok_or("no such topic")?;
     let mut partitions = TopicPartitionList::new();
     for partition in found.partitions() {
@@ -205,15 +205,15 @@ fn consume(request: &Request) -> Done {
         partitions.add_partition_offset(topic, partition.id(), start)?;
     }
     if request.0["from"].is_i64() {
-        partitions = consumer.offsets_for_times(partitions, PATIENCE)?;
+        partitions = consumer.offsets_for_times(partitions, TIMEOUT)?;
     }
     consumer.assign(&partitions)?;
     let mut left = request.number("count");
     while left > 0 {
-        match consumer.poll(PATIENCE) {
+        match consumer.poll(TIMEOUT) {
             Some(Err(error)) if heals(&error) => eprintln!("{error}"),
             Some(message) => {
-                say_message(&message?);
+                emit_message(&message?);
                 left -= 1;
             }
             None => {}
@@ -235,7 +235,7 @@ impl ConsumerContext for Assignments {
         {
             let mut partitions: Vec<i32> = list.elements().iter().map(|p| p.partition()).collect();
             partitions.sort_unstable();
-            say(json!({"event": "assigned", "partitions": partitions}));
+            emit(json!({"event": "assigned", "partitions": partitions}));
         }
     }
 }
@@ -259,11 +259,11 @@ fn member(request: &Request) -> Done {
     while !ended.load(Ordering::SeqCst) {
         match consumer.poll(Duration::from_millis(100)) {
             Some(Err(error)) if heals(&error) => eprintln!("{error}"),
-            Some(message) => say_message(&message?),
+            Some(message) => emit_message(&message?),
             None => {}
         }
     }
     drop(consumer);
-    say(json!({"event": "left"}));
+    emit(json!({"event": "left"}));
     Ok(())
 }

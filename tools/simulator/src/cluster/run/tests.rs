@@ -24,14 +24,15 @@ fn a_node_that_waits_for_a_majority_stops_on_request() {
             let ended = timeout(Duration::from_secs(10), alone.nodes[0].ended()).await;
             assert!(ended.is_ok(), "seed {seed}");
         });
-        assert_eq!(cluster.forget_life(0), None, "seed {seed}");
+        assert_eq!(cluster.take_exit_error(0), None, "seed {seed}");
         raft_group::observer::observe(None);
     }
 }
 /// The nodes that lead partitions, according to `node`; `None` if a partition has no leader.
 async fn leaders(client: &mut Client, node: usize) -> Option<BTreeSet<usize>> {
-    let answer = client.ask(node, &MetadataRequest::default().with_topics(None)).await.ok()?;
-    let partitions = answer.topics.into_iter().flat_map(|topic| topic.partitions);
+    let response =
+        client.send_request(node, &MetadataRequest::default().with_topics(None)).await.ok()?;
+    let partitions = response.topics.into_iter().flat_map(|topic| topic.partitions);
     partitions.map(|at| usize::try_from(at.leader_id.0 - 1).ok()).collect()
 }
 
@@ -83,13 +84,13 @@ async fn slow_down_a_leader(cluster: Rc<Cluster>) {
 }
 
 /// Asserts that a scenario ends within a minute for several seeds.
-fn assert_ends<F: Future<Output = ()> + 'static>(story: fn(Rc<Cluster>) -> F) {
+fn assert_ends<F: Future<Output = ()> + 'static>(scenario: fn(Rc<Cluster>) -> F) {
     for seed in 1..6 {
         let (cluster, _) = form(seed, Features::default());
         let run = cluster.clone();
         let ended = cluster
             .world
-            .run(async move { timeout(Duration::from_secs(60), story(run)).await.is_ok() });
+            .run(async move { timeout(Duration::from_secs(60), scenario(run)).await.is_ok() });
         assert!(ended, "seed {seed}");
         raft_group::observer::observe(None);
     }

@@ -1,0 +1,21 @@
+//! The error for one topic or partition of a request.
+
+use protocol::{ErrorCode, StrBytes};
+
+/// An error code and message, as carried in a response.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ApiError {
+    pub error: ErrorCode,
+    pub message: String,
+}
+
+impl ApiError {
+    pub fn new(error: ErrorCode, message: impl Into<String>) -> ApiError {
+        ApiError { error, message: message.into() }
+    }
+
+    /// Like Kafka, sends no message with UNKNOWN_SERVER_ERROR.
+    pub fn wire_message(self) -> Option<StrBytes> {
+        (self.error != ErrorCode::UnknownServerError).then(|| StrBytes::from_string(self.message))
+    }
+}
