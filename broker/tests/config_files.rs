@@ -155,7 +155,7 @@ fn the_directory_of_a_development_cluster_names_the_option_that_resumes_it() {
     let port = free_port().to_string();
     assert!(Node::run(dev(dir.path(), &["-n", "2", "--port", &port])).stop().success());
     let message = sentence(rejected(dev(dir.path(), &["--port", "0"])));
-    let (_, rest) = message.split_once("go on with ").expect(&message);
+    let (_, rest) = message.split_once("restart it with ").expect(&message);
     let option = rest.split(',').next().expect("an option").split(' ');
     let arguments: Vec<&str> = option.chain(["--port", &port]).collect();
     assert!(Node::run(dev(dir.path(), &arguments)).stop().success());

@@ -101,7 +101,7 @@ fn dedicated_controllers_vote_and_get_neither_clients_nor_replicas() {
         remove("2", "5").status.success().then_some(())
     });
     eventually("the removal of a running one waits for its stop", || {
-        sentence(remove("3", "0")).contains("but it runs; stop it").then_some(())
+        sentence(remove("3", "0")).contains("but still running; stop it").then_some(())
     });
 }
 

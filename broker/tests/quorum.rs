@@ -369,7 +369,7 @@ fn one_of_three_nodes_recovers_after_the_others_are_permanently_lost() {
     let survivor = left.start(&quorum);
     assert_eq!(read(left, "t"), (0..50).collect());
     let sentence = old[0].rejected(&servers(&[left]));
-    assert!(sentence.contains("given up"), "{sentence}");
+    assert!(sentence.contains("was expelled"), "{sentence}");
     let mut client = Client::connect(&left.address()).expect("the node accepts");
     client.delete_topic("elsewhere").expect("the topic is deleted");
     let new = places(dir.path(), &[1, 5]);

@@ -1,5 +1,6 @@
 //! Format versions: finalized automatically or on request, durable, and never lowered.
 
+use metadata::FormatVersion;
 use protocol::StrBytes;
 use protocol::messages::update_features_request::FeatureUpdateKey;
 use protocol::messages::{ApiVersionsRequest, UpdateFeaturesRequest};
@@ -9,6 +10,7 @@ use crate::node::{Node, eventually};
 
 const FEATURE: &str = "millrace.format.version";
 const MANUAL: &str = "millrace.format.auto.finalize=false";
+const LATEST: i16 = FormatVersion::LATEST.0 as i16;
 
 fn finalized(node: &Node) -> i16 {
     let request = ApiVersionsRequest::default()
@@ -33,7 +35,7 @@ fn update(node: &Node, level: i16, validate_only: bool) -> Option<String> {
 #[test]
 fn a_single_node_finalizes_the_latest_format_before_it_serves() {
     let data = tempfile::tempdir().unwrap();
-    assert_eq!(finalized(&Node::start(data.path(), 1, &[])), 2);
+    assert_eq!(finalized(&Node::start(data.path(), 1, &[])), LATEST);
 }
 
 #[test]
@@ -41,7 +43,7 @@ fn a_format_that_was_finalized_on_request_survives_restarts_and_cannot_be_lowere
     let data = tempfile::tempdir().unwrap();
     let node = Node::start(data.path(), 1, &[MANUAL]);
     assert_eq!((update(&node, 2, true), finalized(&node)), (None, 1));
-    assert!(update(&node, 3, false).unwrap().contains("versions 1 to 2"));
+    assert!(update(&node, LATEST + 1, false).unwrap().contains(&format!("versions 1 to {LATEST}")));
     assert_eq!((update(&node, 2, false), finalized(&node)), (None, 2));
     node.kill();
     for _ in ["from the WAL", "from the checkpoint"] {
@@ -64,6 +66,6 @@ fn a_cluster_finalizes_a_format_only_when_every_node_allows_it() {
     assert_eq!(finalized(&nodes[0]), 1);
     let last = all[2].start(&quorum);
     for node in nodes.iter().chain([&last]) {
-        eventually("version 2 is finalized", || (finalized(node) == 2).then_some(()));
+        eventually("the latest version is finalized", || (finalized(node) == LATEST).then_some(()));
     }
 }

@@ -22,24 +22,25 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use cluster::{StartError, configured_voters, predecessor, upgrade};
+use context::{DataDirError, Formation, Message, NodeContext, Router, Sharded, data_dir};
+use coordinator_runtime::run_offsets_replication_loop;
 use futures_util::future::{Either, join_all, select};
+use metadata::{METADATA_SHARD, PartitionId, RaftGroupId, hosting_shard};
 use raft_group::{GroupError, RecoveredGroup, newest_of};
+use replica::{
+    CheckpointFailure, ReassignedDirs, RecoveredLog, RecoveredStream, StreamError, keep_newer,
+    newest_logs, recovery, start_disk_monitor,
+};
+use runtime::Mutant;
 use runtime::shards::{Context, Mailbox, ShardId};
 use runtime::task::{self, Class};
 use storage::checkpoint::LogCheckpoint;
 use storage::wal::{Wal, WalError, WalReader};
 
-use super::data_dir::Formation;
 use super::foreign_data::{self, ForeignData};
-use super::recovery::{self, RecoveredStream, StreamError};
-use super::{DataDirError, NodeContext, data_dir, lost_majority, serving, stream_count, takeover};
-use crate::cluster::{configured_voters, predecessor, upgrade};
-use crate::ids::{PartitionId, RaftGroupId};
-use crate::metadata::hosting_shard;
-use crate::shard::{
-    CheckpointFailure, METADATA_SHARD, Message, ReassignedDirs, RecoveredLog, Shard, keep_newer,
-    newest_logs,
-};
+use super::{lost_majority, serving, stream_count, takeover};
+use crate::node::shard::Shard;
 
 /// Recovered Raft groups and partition logs, to be distributed to the shards that host them.
 #[derive(Default)]
@@ -95,6 +96,9 @@ pub enum BootError {
     /// The checkpoint after a change of the shard count failed.
     #[error(transparent)]
     Checkpoint(#[from] CheckpointFailure),
+    /// The node could not take its place in the cluster.
+    #[error(transparent)]
+    Cluster(#[from] StartError),
     /// A listener could not be opened.
     #[error("{0}")]
     Listen(String),
@@ -136,21 +140,21 @@ async fn run_shard(
     let wal_options = boot.node.space().fit_wal(recovery::wal_options(&boot.node.config));
     let wal = Wal::start(start.reader, wal_options).await?;
     wal.protect_last_write();
-    let shard = Shard::new(id, count, boot.node.clone(), boot.mailbox.clone(), wal);
-    shard.open_file_system().await;
-    shard.keep_recovered(hosted.groups);
-    shard.keep_recovered_logs(hosted.logs);
-    shard.carry(start.carried);
+    let shard = Shard::new(Router::new(id, count, boot.mailbox.clone()), boot.node.clone(), wal);
+    shard.replicas.logs().open_file_system().await;
+    shard.replicas.group_host().keep_recovered(hosted.groups);
+    shard.replicas.logs().keep_recovered_logs(hosted.logs);
+    shard.replicas.checkpointer().carry(start.carried);
     if let Some((records, index)) = start.metadata.filter(|_| id == METADATA_SHARD) {
-        shard.metadata_writer().restore(&records, index).map_err(BootError::Metadata)?;
+        shard.cluster.metadata_writer().restore(&records, index).map_err(BootError::Metadata)?;
     }
-    shard.run_background();
+    shard.start_tasks();
     if id == METADATA_SHARD {
         let mut stop = Box::pin(serving::stop_requested());
         let boot = pin!(coordinate_boot(&shard, &streams, hosted.stale_copies));
         // A shard that failed to start responds to no call, and a majority may never form, so
         // startup must be interruptible.
-        match select(boot, select(pin!(shard.finished()), stop.as_mut())).await {
+        match select(boot, select(pin!(shard.router.finished()), stop.as_mut())).await {
             Either::Left((booted, _)) => booted?,
             Either::Right((Either::Left(_), _)) => return Err(BootError::Aborted),
             Either::Right((Either::Right(_), _)) => return Err(BootError::Stopped),
@@ -160,7 +164,7 @@ async fn run_shard(
         shard.node.set_ready(true);
         (shard.node.on_ready)(&shard.node);
     }
-    shard.finished().await;
+    shard.router.finished().await;
     Ok(())
 }
 
@@ -179,7 +183,9 @@ impl Boot {
 
     async fn receive(&self) -> Result<(ShardId, BootMessage), BootError> {
         match self.mailbox.recv().await {
-            (from, Message::Boot(message)) => Ok((from, *message)),
+            (from, Message::Boot(message)) => {
+                Ok((from, *message.downcast().expect("only this module sends boot messages")))
+            }
             (_, Message::Abort) => Err(BootError::Aborted),
             (from, _) => {
                 let text = format!("shard {from} sent a call before this shard had started");
@@ -308,42 +314,56 @@ async fn coordinate_boot(
 ) -> Result<(), BootError> {
     if shard.node.config.quorum.is_clustered() {
         let _claim = serving::claim_peer_port(&shard.node).await.map_err(BootError::Listen)?;
-        let started = shard.shards().map(|to| shard.on(to, Shard::start_cluster));
+        let started = shard.shards().map(|to| {
+            shard.on(to, |there| async move { there.cluster.link().start_cluster().await })
+        });
         for result in join_all(started).await {
             result.map_err(BootError::Listen)?;
         }
+        task::spawn(Class::Background, run_offsets_replication_loop(shard.groups.clone())).detach();
     }
-    let is_new = shard.bring_up_metadata().await?;
+    let is_new = shard.cluster.startup().bring_up_metadata().await?;
     let bound = shard.bind_first().await.map_err(BootError::Listen)?;
     let _ = shard
         .node
         .bound
         .set(bound.iter().map(|listener| (listener.name.clone(), listener.address)).collect());
-    shard.register_node(&bound).await?;
+    shard.cluster.startup().register_node(&bound).await?;
     // The image is current: a registered node has applied everything before its registration.
-    let image = shard.metadata_writer().latest();
-    let mut moved_away = match is_new || runtime::mutant::is("strays-stay") {
+    let image = shard.cluster.metadata_writer().latest();
+    let mut moved_away = match is_new || Mutant::StraysStay.is_on() {
         true => ReassignedDirs::default(),
-        false => shard.rename_strays(&image).await,
+        false => shard.replicas.strays().rename_strays(&image).await,
     };
-    shard.publish_metadata().await;
+    shard.cluster.controller().publish_metadata().await;
     let host = shard.shards().map(|to| {
         let image = image.clone();
-        shard.on(to, move |there| there.start_hosting(image))
+        shard.on(
+            to,
+            move |there| async move { there.replicas.group_host().start_hosting(image).await },
+        )
     });
     join_all(host).await;
-    join_all(shard.shards().map(|to| shard.on(to, Shard::open_recovered_adding_replicas))).await;
-    shard.collect_abandoned_replicas(&mut moved_away).await;
-    let ready = shard.shards().map(|to| shard.on(to, |there| there.groups_ready()));
+    join_all(shard.shards().map(|to| {
+        shard.on(to, |there| async move {
+            there.replicas.reassigned().open_recovered_adding_replicas().await
+        })
+    }))
+    .await;
+    shard.replicas.strays().collect_abandoned_replicas(&mut moved_away).await;
+    let ready = shard.shards().map(|to| {
+        shard.on(to, |there| async move { there.cluster.startup().groups_ready().await })
+    });
     for result in join_all(ready).await {
         result?;
     }
     // Clients must never see a leader epoch lower than one that they already know.
-    let known =
-        shard.shards().map(|to| shard.on(to, |there| async move { there.leaders_in_logs() }));
-    shard.clone().note_leaders(join_all(known).await.concat()).await;
+    let known = shard
+        .shards()
+        .map(|to| shard.on(to, |there| async move { there.cluster.leaders().leaders_in_logs() }));
+    shard.cluster.controller().note_leaders(join_all(known).await.concat()).await;
     // Deletions come first, because the next step may need the disk space.
-    shard.clone().resume_deletions().await;
+    shard.replicas.logs().resume_deletions().await;
     finish_resharding(shard, streams, stale_copies).await?;
     if shard.node.is_recovering_alone.load(Ordering::Relaxed) {
         lost_majority::complete(shard).await?;
@@ -355,13 +375,15 @@ async fn coordinate_boot(
     for result in join_all(opened).await {
         result.map_err(BootError::Listen)?;
     }
-    shard.delete_reassigned_dirs(moved_away);
-    if shard.cluster().is_some() {
-        task::spawn(Class::Background, upgrade::run_auto_finalize_loop(shard.clone())).detach();
-        task::spawn(Class::Background, configured_voters::reconcile(shard.clone())).detach();
-        task::spawn(Class::Background, predecessor::watch(shard.clone(), is_new)).detach();
+    shard.replicas.strays().delete_reassigned_dirs(moved_away);
+    if shard.node.config.quorum.is_clustered() {
+        task::spawn(Class::Background, upgrade::run_auto_finalize_loop(shard.cluster.clone()))
+            .detach();
+        task::spawn(Class::Background, configured_voters::reconcile(shard.cluster.clone()))
+            .detach();
+        task::spawn(Class::Background, predecessor::watch(shard.cluster.clone(), is_new)).detach();
     }
-    crate::shard::watch_disk(shard);
+    start_disk_monitor(&shard.replicas);
     Ok(())
 }
 
@@ -374,7 +396,8 @@ async fn finish_resharding(
 ) -> Result<(), BootError> {
     let gone: Vec<u16> = left_over_streams(streams, shard.count).collect();
     // An interrupted start may have relocated the groups but not yet their logs.
-    let carries = |there: Rc<Shard>| async move { there.carries_for_others() };
+    let carries =
+        |there: Rc<Shard>| async move { there.replicas.checkpointer().carries_for_others() };
     let carried = join_all(shard.shards().map(|to| shard.on(to, carries))).await;
     if !gone.is_empty() || !stale_copies.is_empty() || carried.contains(&true) {
         // A group becomes durable in its new stream, is then marked as removed in the old one, and
@@ -386,7 +409,8 @@ async fn finish_resharding(
             !gone.contains(stream) && hosting_shard(*group, shard.count).0 != *stream
         };
         for (stream, group) in stale_copies.into_iter().filter(elsewhere) {
-            let forget = move |there: Rc<Shard>| async move { there.raft.forget_copy(group) };
+            let forget =
+                move |there: Rc<Shard>| async move { there.replicas.raft.forget_copy(group) };
             shard.on(ShardId(stream), forget).await?;
         }
         wait_all_shards_durable(shard).await?;
@@ -397,8 +421,9 @@ async fn finish_resharding(
         }
     }
     stream_count::store(&shard.node.config.data_dir, shard.count).await?;
-    let dropped =
-        shard.shards().map(|to| shard.on(to, |there| async move { there.drop_carried() }));
+    let dropped = shard.shards().map(|to| {
+        shard.on(to, |there| async move { there.replicas.checkpointer().drop_carried() })
+    });
     join_all(dropped).await;
     Ok(())
 }
@@ -409,7 +434,10 @@ const DISK_FULL_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Writes a checkpoint on every shard. On a full disk, retries until there is space.
 async fn checkpoint_all_shards(shard: &Rc<Shard>) -> Result<(), BootError> {
     loop {
-        let stored = shard.shards().map(|to| shard.on(to, Shard::checkpoint_now));
+        let stored = shard.shards().map(|to| {
+            shard
+                .on(to, |there| async move { there.replicas.checkpointer().checkpoint_now().await })
+        });
         match join_all(stored).await.into_iter().find_map(Result::err) {
             None => return Ok(()),
             Some(error) if error.is_disk_full() => {
@@ -423,7 +451,7 @@ async fn checkpoint_all_shards(shard: &Rc<Shard>) -> Result<(), BootError> {
 
 /// Waits until every shard's writes so far are durable.
 async fn wait_all_shards_durable(shard: &Rc<Shard>) -> Result<(), BootError> {
-    let all_durable = |there: Rc<Shard>| async move { there.raft.all_durable().await };
+    let all_durable = |there: Rc<Shard>| async move { there.replicas.raft.all_durable().await };
     for result in join_all(shard.shards().map(|to| shard.on(to, all_durable))).await {
         result?;
     }

@@ -22,17 +22,20 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use cluster::{Change, MetadataWriter};
 use config::NodeConfig;
+use context::{DataDirError, Formation, Sharded, data_dir};
 use futures_util::future::join_all;
+use metadata::{
+    Image, METADATA_GROUP, MetadataRecord, NodeId, PartitionId, PartitionRecord, RaftGroupId,
+    ReassignmentState,
+};
 use raft_group::{EntryKind, EpochBase, RecoveredGroup, Term, newest_of};
+use replica::{RecoveredLog, newest_logs, node_of, recovery};
 use runtime::fs;
 
-use super::data_dir::{self, Formation};
-use super::recovery;
-use super::{BootError, DataDirError};
-use crate::ids::{METADATA_GROUP, NodeId, PartitionId, RaftGroupId};
-use crate::metadata::{Image, MetadataRecord, PartitionRecord, ReassignmentState};
-use crate::shard::{Change, MetadataWriter, RecoveredLog, Shard, newest_logs, node_of};
+use super::BootError;
+use crate::node::shard::Shard;
 
 /// The marker file, next to the WAL streams.
 const MARKER: &str = "goes-on-alone";
@@ -213,18 +216,27 @@ pub(super) async fn is_requested(dir: &Path) -> Result<bool, DataDirError> {
 /// Records in the metadata that this node is the only voter of its groups, checkpoints every shard
 /// and removes the marker. Afterwards the node is ordinary: new groups may have other members.
 pub(super) async fn complete(shard: &Rc<Shard>) -> Result<(), BootError> {
-    let copied =
-        join_all(shard.shards().map(|to| shard.on(to, Shard::started_adding_replicas))).await;
+    let copied = join_all(shard.shards().map(|to| {
+        shard.on(
+            to,
+            |there| async move { there.replicas.reassigned().started_adding_replicas().await },
+        )
+    }))
+    .await;
     let copied: BTreeMap<PartitionId, i32> = copied.into_iter().flatten().collect();
     let change = move |image: &Image| Change { records: records(image, &copied), response: () };
-    let changed = shard.change_metadata(change);
+    let changed = shard.cluster.controller().change_metadata(change);
     changed.await.map_err(|e| BootError::Metadata(e.to_string()))?;
     // Groups must apply all their entries first, or they would wait for lost metadata.
-    let ready = shard.shards().map(|to| shard.on(to, Shard::groups_ready));
+    let ready = shard.shards().map(|to| {
+        shard.on(to, |there| async move { there.cluster.startup().groups_ready().await })
+    });
     for result in join_all(ready).await {
         result?;
     }
-    let stored = shard.shards().map(|to| shard.on(to, Shard::checkpoint_now));
+    let stored = shard.shards().map(|to| {
+        shard.on(to, |there| async move { there.replicas.checkpointer().checkpoint_now().await })
+    });
     for result in join_all(stored).await {
         result?;
     }
@@ -291,7 +303,7 @@ fn taken_over(image: &Image, moving: &ReassignmentState, epoch: i32) -> Partitio
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::TopicId;
+    use metadata::TopicId;
 
     const TOPIC: TopicId = TopicId([7; 16]);
 

@@ -1,30 +1,17 @@
 //! A shard's listeners, and the graceful shutdown of a node.
 
 use std::rc::Rc;
-use std::time::Duration;
 
+use api::KafkaService;
 use config::NodeConfig;
+use context::{Addresses, NodeContext, Sharded, addresses};
 use futures_util::future::join_all;
 use runtime::net::PortClaim;
 use runtime::task::{self, Class};
 use server::{Listener, Options, Server};
 
-use super::addresses::{self, Addresses};
-use super::{NodeContext, takeover};
-use crate::handlers::KafkaService;
-use crate::shard::Shard;
-
-/// Timeout of the DNS lookup of this host's domain at startup.
-const DOMAIN_LOOKUP_MAX: Duration = Duration::from_secs(10);
-
-/// The name that the node advertises by default: the host name, with its domain if it has one.
-pub(crate) async fn host_name() -> String {
-    let Some(name) = runtime::net::host_name() else { return "localhost".to_owned() };
-    let lookup = runtime::time::timeout(DOMAIN_LOOKUP_MAX, runtime::net::canonical_name(&name));
-    // A hosts file may make the name an alias of `localhost`, which is useless to other hosts.
-    let qualifies = |full: &String| full.starts_with(&format!("{name}."));
-    lookup.await.ok().flatten().filter(qualifies).unwrap_or(name)
-}
+use super::takeover::{self, final_offsets};
+use crate::node::shard::Shard;
 
 async fn resolved(node: &NodeContext) -> Result<&Addresses, String> {
     if let Some(addresses) = node.addresses.get() {
@@ -64,7 +51,7 @@ fn options(config: &NodeConfig) -> Options {
 
 impl Shard {
     /// Opens the first sockets of the node, unless another process has the ports. Clients
-    /// wait until [`Shard::open_listeners`].
+    /// wait until `Shard::open_listeners`.
     pub(super) async fn bind_first(&self) -> Result<Vec<Listener>, String> {
         let listeners = &resolved(&self.node).await?.clients;
         let _claim = addresses::claim(listeners).await.map_err(|e| e.to_string())?;
@@ -73,7 +60,7 @@ impl Shard {
 
     fn bind(&self, listeners: &[Listener]) -> Result<Vec<Listener>, String> {
         let limits = self.node.connections.clone();
-        let server = Server::bind(options(&self.settings()), limits, listeners);
+        let server = Server::bind(options(&self.replicas.settings()), limits, listeners);
         let server = server.map_err(|e| {
             format!("{e}; stop the process that uses the address or change `listeners`")
         })?;
@@ -89,19 +76,19 @@ impl Shard {
         }
         let server = self.bound_server.take();
         if let Some(server) = server {
-            let running = server.start(KafkaService::new(self.clone()));
+            let running = server.start(KafkaService::new(self.api.clone()));
             let _ = self.metrics.network.set(running.counters());
-            self.running_server.replace(Some(running));
+            self.api.server.replace(Some(running));
         }
         Ok(())
     }
 
     async fn stop_serving(self: Rc<Self>) {
-        let running = self.running_server.take();
+        let running = self.api.server.take();
         if let Some(running) = running {
             let timeout = self.node.config.stop_timeout;
             // The coordinators' pending appends may be blocked by a full disk.
-            let groups = runtime::time::timeout(timeout, self.clone().close_groups());
+            let groups = runtime::time::timeout(timeout, self.groups.clone().close_groups());
             let _ = futures_util::future::join(running.stop(timeout), groups).await;
         }
     }
@@ -109,7 +96,10 @@ impl Shard {
 
 /// Writes the files that Kafka writes at a clean shutdown.
 async fn write_shutdown_files(shard: &Rc<Shard>) {
-    let left = join_all(shard.shards().map(|to| shard.on(to, Shard::final_offsets))).await;
+    let left = join_all(
+        shard.shards().map(|to| shard.on(to, |there| async move { final_offsets(&there).await })),
+    )
+    .await;
     if let Err(error) = takeover::write(&shard.node.config.data_dir, left.concat()).await {
         tracing::warn!(%error, "failed to write Kafka's clean shutdown files");
     }
@@ -136,16 +126,30 @@ pub fn shut_down_gracefully(shard: &Rc<Shard>, requested: impl Future<Output = (
     let stop = async move {
         requested.await;
         shard.node.set_ready(false);
-        join_all(shard.shards().map(|to| shard.on(to, Shard::transfer_all_leadership))).await;
-        join_all(shard.shards().map(|to| shard.on(to, Shard::stop_serving))).await;
-        let flushed = join_all(shard.shards().map(|to| shard.on(to, Shard::flush))).await;
+        join_all(shard.shards().map(|to| {
+            shard.on(
+                to,
+                |there| async move { there.cluster.leaders().transfer_all_leadership().await },
+            )
+        }))
+        .await;
+        join_all(
+            shard
+                .shards()
+                .map(|to| shard.on(to, |there| async move { there.stop_serving().await })),
+        )
+        .await;
+        let flushed = join_all(shard.shards().map(|to| {
+            shard.on(to, |there| async move { there.replicas.group_host().stop().await })
+        }))
+        .await;
         if flushed.iter().all(|durable| *durable) {
             write_shutdown_files(&shard).await;
         }
         for to in shard.shards().filter(|to| *to != shard.id) {
-            shard.send_to(to, |there| there.finish());
+            shard.send_to(to, |there| there.router.finish());
         }
-        shard.finish();
+        shard.router.finish();
     };
     task::spawn(Class::Latency, stop).detach();
 }

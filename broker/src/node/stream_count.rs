@@ -9,9 +9,8 @@
 use std::io::ErrorKind;
 use std::path::Path;
 
+use context::{DataDirError, stream_dir};
 use runtime::fs;
-
-use super::data_dir::{DataDirError, stream_dir};
 
 const COUNT_FILE: &str = "millrace-wal-streams";
 

@@ -9,24 +9,21 @@ use std::rc::Rc;
 use storage::checkpoint::CheckpointError;
 use storage::checkpoint::kafka_files::{self, PartitionOffset};
 
-use crate::shard::Shard;
+use crate::node::shard::Shard;
 
 /// A partition at shutdown: topic, index, log start offset and end offset.
 pub type FinalOffsets = (String, i32, i64, i64);
 
-impl Shard {
-    /// The offsets of this shard's partitions that have ever held records.
-    pub(super) async fn final_offsets(self: Rc<Self>) -> Vec<FinalOffsets> {
-        let image = self.image();
-        let left = |partition: Rc<crate::shard::Partition>| {
-            let state = partition.state.borrow();
-            let topic = image.topic_by_id(partition.id.topic)?;
-            let (start, end) = (state.log_start_offset(), state.high_watermark());
-            (!state.is_untouched())
-                .then(|| (topic.name.to_string(), partition.id.index, start, end))
-        };
-        self.owned().into_iter().filter_map(left).collect()
-    }
+/// The offsets of this shard's partitions that have ever held records.
+pub(super) async fn final_offsets(shard: &Rc<Shard>) -> Vec<FinalOffsets> {
+    let image = shard.image();
+    let left = |partition: Rc<replica::Partition>| {
+        let state = partition.state.borrow();
+        let topic = image.topic_by_id(partition.id.topic)?;
+        let (start, end) = (state.log_start_offset(), state.high_watermark());
+        (!state.is_untouched()).then(|| (topic.name.to_string(), partition.id.index, start, end))
+    };
+    shard.replicas.owned().into_iter().filter_map(left).collect()
 }
 
 /// Writes the offset checkpoint files and the clean shutdown marker.

@@ -23,7 +23,7 @@
 
 pub mod collections;
 pub mod fs;
-pub mod mutant;
+mod mutant;
 pub mod net;
 pub mod random;
 pub mod shards;
@@ -48,3 +48,5 @@ mod world;
 mod world;
 
 pub use shards::block_on;
+
+pub use mutant::Mutant;

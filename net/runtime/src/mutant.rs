@@ -1,31 +1,110 @@
 //! Injected bugs, to prove that the simulator detects them.
 //!
-//! A mutant is one wrong line in the node's code: `if runtime::mutant::is("name") { wrong }`. With
+//! A mutant is one wrong line in the node's code: `if Mutant::Name.is_on() { wrong }`. With
 //! `--cfg mutants`, which only the simulator is built with, one mutant can be enabled per thread.
-//! Without it [`is`] is `false` at compile time, and the mutants are compiled out. `cargo xtask sim
-//! --mutants` runs them all; `tools/simulator/src/mutants.rs` lists their names and the checks that
-//! must detect them.
+//! Without it [`Mutant::is_on`] is `false` at compile time, and the mutants are compiled out.
+//! `cargo xtask sim --mutants` runs them all; `tools/simulator/src/mutants.rs` describes each defect.
+
+macro_rules! mutants {
+    ($($variant:ident = $name:literal,)*) => {
+        /// An injected bug.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub enum Mutant {
+            $($variant,)*
+        }
+
+        impl Mutant {
+            /// Every mutant.
+            pub const ALL: &[Mutant] = &[$(Mutant::$variant,)*];
+
+            /// The name on the simulator's command line.
+            pub const fn name(self) -> &'static str {
+                match self {
+                    $(Mutant::$variant => $name,)*
+                }
+            }
+        }
+    };
+}
+
+mutants! {
+    AcknowledgedBeforeDurable = "acknowledged-before-durable",
+    AnswersOutOfOrder = "answers-out-of-order",
+    CheckpointClaimsTooMuch = "checkpoint-claims-too-much",
+    CheckpointWithoutSync = "checkpoint-without-sync",
+    CommitBeforeDurable = "commit-before-durable",
+    CommittedWithoutMajority = "committed-without-majority",
+    CopyForgetsProducers = "copy-forgets-producers",
+    CorruptionTakenForTheEnd = "corruption-taken-for-the-end",
+    DamageStays = "damage-stays",
+    DeletedTopicKeepsFiles = "deleted-topic-keeps-files",
+    DeletionForgotten = "deletion-forgotten",
+    FollowerAppliesTooMuch = "follower-applies-too-much",
+    FollowerSkipsItsDisk = "follower-skips-its-disk",
+    FullDiskDropsCommits = "full-disk-drops-commits",
+    GapBehindARefusal = "gap-behind-a-refusal",
+    HighWatermarkTooHigh = "high-watermark-too-high",
+    HighWatermarkTooLow = "high-watermark-too-low",
+    IndexPointsTooFar = "index-points-too-far",
+    IsrJoinedEarly = "isr-joined-early",
+    LogStartTooFar = "log-start-too-far",
+    LostEntriesNotFetched = "lost-entries-not-fetched",
+    LostLeadAcknowledges = "lost-lead-acknowledges",
+    LostLeadKeepsItsTail = "lost-lead-keeps-its-tail",
+    MemoryNotStaged = "memory-not-staged",
+    MetadataNotWaitedFor = "metadata-not-waited-for",
+    MinInSyncNotWaitedFor = "min-in-sync-not-waited-for",
+    MissingCountsAsDeleted = "missing-counts-as-deleted",
+    MovedBeforeItsEnd = "moved-before-its-end",
+    NeverOffline = "never-offline",
+    NewLeaderForgetsProducers = "new-leader-forgets-producers",
+    OldLeaderEpochServed = "old-leader-epoch-served",
+    OldProducerEpochTaken = "old-producer-epoch-taken",
+    OldVoteCounts = "old-vote-counts",
+    OlderLogWins = "older-log-wins",
+    OtherReplicasNotRead = "other-replicas-not-read",
+    ProducersForgotten = "producers-forgotten",
+    ReplacedTailComesBack = "replaced-tail-comes-back",
+    ReplaySkipsBatches = "replay-skips-batches",
+    ReplicasDiffer = "replicas-differ",
+    RetentionPerReplica = "retention-per-replica",
+    RetryWindowIgnored = "retry-window-ignored",
+    ScrubberIdle = "scrubber-idle",
+    SealedTakesBatches = "sealed-takes-batches",
+    SnapshotClaimsTooMuch = "snapshot-claims-too-much",
+    SnapshotWithoutData = "snapshot-without-data",
+    StraysStay = "strays-stay",
+    TwoMembersOnOnePartition = "two-members-on-one-partition",
+    VoteBeforeDurable = "vote-before-durable",
+    VoteForgotten = "vote-forgotten",
+    WalErrorIgnored = "wal-error-ignored",
+    WalWriteNotAwaited = "wal-write-not-awaited",
+    WalWriteNotSynced = "wal-write-not-synced",
+    WrittenOutNotSynced = "written-out-not-synced",
+}
 
 #[cfg(mutants)]
 thread_local! {
-    static CHOSEN: std::cell::Cell<&'static str> = const { std::cell::Cell::new("") };
+    static CHOSEN: std::cell::Cell<Option<Mutant>> = const { std::cell::Cell::new(None) };
 }
 
-/// Whether this mutant is enabled.
-#[cfg(mutants)]
-pub fn is(name: &str) -> bool {
-    CHOSEN.get() == name
-}
+impl Mutant {
+    /// Whether this mutant is enabled.
+    #[cfg(mutants)]
+    pub fn is_on(self) -> bool {
+        CHOSEN.get() == Some(self)
+    }
 
-/// Always false: mutants are compiled out.
-#[cfg(not(mutants))]
-#[inline(always)]
-pub const fn is(_name: &str) -> bool {
-    false
-}
+    /// Always false: mutants are compiled out.
+    #[cfg(not(mutants))]
+    #[inline(always)]
+    pub const fn is_on(self) -> bool {
+        false
+    }
 
-/// Enables a mutant on this thread; an empty name enables none.
-#[cfg(mutants)]
-pub fn choose(name: &'static str) {
-    CHOSEN.set(name);
+    /// Enables a mutant on this thread, or none.
+    #[cfg(mutants)]
+    pub fn choose(mutant: Option<Mutant>) {
+        CHOSEN.set(mutant);
+    }
 }

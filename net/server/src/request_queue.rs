@@ -5,6 +5,7 @@
 //! (`request_waker`), so all are polled when one is woken; they usually wait for the same commit.
 //! The connections of a shard share the slots (pinned boxes), so an idle connection holds none.
 
+use runtime::Mutant;
 use std::{
     cell::RefCell,
     collections::VecDeque,
@@ -115,7 +116,7 @@ impl<F: Future<Output = Reply>> RequestQueue<F> {
 
     /// The next response in request order, if it is ready.
     pub fn pop(&mut self) -> Option<Reply> {
-        if runtime::mutant::is("answers-out-of-order") {
+        if Mutant::AnswersOutOfOrder.is_on() {
             let ready =
                 |request: &PendingRequest<F>| matches!(request, PendingRequest::Completed(_));
             self.requests

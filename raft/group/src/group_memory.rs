@@ -18,6 +18,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use raft::eraftpb::{Message, MessageType};
+use runtime::Mutant;
 
 use crate::FrameLog;
 use crate::apply::{Event, Outbox};
@@ -90,7 +91,7 @@ impl Outbox {
         if !std::mem::take(&mut self.needs_staging) {
             return;
         }
-        if runtime::mutant::is("memory-not-staged") || wal.stage() {
+        if Mutant::MemoryNotStaged.is_on() || wal.stage() {
             self.last_staged = self.last_sealed;
         } else {
             self.events.retain(|event| !matches!(event, Event::Accepted(_)));

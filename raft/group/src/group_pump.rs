@@ -16,7 +16,7 @@
 use std::mem;
 
 use raft::eraftpb::{Message, MessageType};
-use runtime::mutant;
+use runtime::Mutant;
 use storage::wal::{SealedFrame, WalError, WalPosition};
 
 use crate::apply::{Committed, Event, Leadership, MembershipChange, Outbox};
@@ -79,7 +79,7 @@ impl Group {
             }
             if let Some((index, term)) = first.last_entry {
                 self.raft.on_persist_entries(index, term);
-                if mutant::is("committed-without-majority") && self.is_leader() {
+                if Mutant::CommittedWithoutMajority.is_on() && self.is_leader() {
                     self.raft.raft_log.commit_to(index);
                 }
             }
@@ -187,8 +187,8 @@ impl Group {
         let ahead_of_write = self.is_leader() && self.durable.term == self.term();
         let is_early = |message: &Message| match message.get_msg_type() {
             MessageType::MsgHeartbeatResponse => true,
-            MessageType::MsgAppendResponse => mutant::is("follower-skips-its-disk"),
-            MessageType::MsgRequestVoteResponse => mutant::is("vote-before-durable"),
+            MessageType::MsgAppendResponse => Mutant::FollowerSkipsItsDisk.is_on(),
+            MessageType::MsgRequestVoteResponse => Mutant::VoteBeforeDurable.is_on(),
             _ => false,
         };
         let early = messages.extract_if(.., |message| is_early(message));
@@ -241,7 +241,7 @@ impl Group {
     /// The last deliverable index. It may advance once a membership change has taken effect.
     fn deliverable(&self) -> u64 {
         let log = &self.raft.raft_log;
-        if mutant::is("follower-applies-too-much") && !self.is_leader() {
+        if Mutant::FollowerAppliesTooMuch.is_on() && !self.is_leader() {
             return log.last_index().min(log.committed + 1);
         }
         log.committed

@@ -1,6 +1,7 @@
 //! The path of a message from another replica: validation, this crate's extensions, then `raft`.
 
 use raft::eraftpb::{Message, MessageType};
+use runtime::Mutant;
 use storage::wal::WalError;
 
 use crate::apply::Outbox;
@@ -24,7 +25,7 @@ impl Group {
             return Ok(Err(error));
         }
         if message.get_msg_type() == MessageType::MsgRequestVoteResponse
-            && runtime::mutant::is("old-vote-counts")
+            && Mutant::OldVoteCounts.is_on()
         {
             message.term = message.term.max(self.raft.term);
         }

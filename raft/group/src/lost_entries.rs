@@ -14,6 +14,7 @@
 
 use bytes::Bytes;
 use raft::eraftpb::{Message, MessageType};
+use runtime::Mutant;
 
 use crate::Term;
 use crate::group::Group;
@@ -93,7 +94,7 @@ impl Group {
         let index = match compare(message, &log.store, log.committed) {
             Comparison::Intact => return None,
             Comparison::Unverified(index) => index,
-            Comparison::Lost(_) if runtime::mutant::is("lost-entries-not-fetched") => {
+            Comparison::Lost(_) if Mutant::LostEntriesNotFetched.is_on() => {
                 message.commit = 0;
                 return None;
             }

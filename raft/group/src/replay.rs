@@ -17,7 +17,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
-use runtime::mutant;
+use runtime::Mutant;
 use storage::wal::{FrameTag, WalPosition};
 
 use crate::conf_change::ConfChange;
@@ -199,7 +199,7 @@ impl StreamReplay {
                     group.hard_state = state;
                 }
             }
-            FrameKind::Entry(EntryKind::Inline) if mutant::is("replay-skips-batches") => {
+            FrameKind::Entry(EntryKind::Inline) if Mutant::ReplaySkipsBatches.is_on() => {
                 let entry = LogEntry {
                     term: tag.major,
                     kind: EntryKind::Empty,
@@ -341,7 +341,7 @@ impl Replayed {
             // Keep the originals: the copies that follow may have been lost in a torn write.
             return Ok(());
         }
-        if mutant::is("replaced-tail-comes-back") && keep < self.entries.len() {
+        if Mutant::ReplacedTailComesBack.is_on() && keep < self.entries.len() {
             self.entries[keep] = entry;
             return Ok(());
         }

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::mem;
 
+use runtime::Mutant;
 use slog::Logger;
 use storage::wal::{WalError, WalPosition};
 
@@ -104,7 +105,7 @@ impl ShardState {
             return Err(GroupError::Exists(id));
         }
         let RecoveredGroup { start, mut hard_state, entries, stream, generation, .. } = recovered;
-        if runtime::mutant::is("vote-forgotten") {
+        if Mutant::VoteForgotten.is_on() {
             hard_state.vote = None;
         }
         let mut group = Group::new(id, start, hard_state, entries, &self.options, &self.logger)?;

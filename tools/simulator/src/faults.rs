@@ -3,8 +3,8 @@
 use crate::corruption;
 use crate::plan::{Fault, RESERVE_BYTES};
 use crate::shared::Run;
-use broker::node::{NodeContext, shard_main};
 use config::NodeConfig;
+use millrace::node::{NodeContext, shard_main};
 use runtime::sim::{Crash, DiskFaults, DiskOperation, FaultRule, NetworkFaults};
 use runtime::time::{sleep, timeout};
 use std::time::Duration;

@@ -79,11 +79,11 @@ pub fn main() -> ExitCode {
         return run_regression_seeds();
     }
     if let Some(name) = &args.mutant {
-        let Some(mutant) = mutants::ALL.iter().find(|mutant| mutant.name == name) else {
+        let Some(mutant) = mutants::ALL.iter().find(|mutant| mutant.id.name() == name) else {
             println!("there is no mutant {name}");
             return ExitCode::FAILURE;
         };
-        mutants::choose(mutant.name);
+        mutants::choose(Some(mutant.id));
     }
     let (first, count) =
         args.seed.map_or((args.first, args.seeds.unwrap_or(SEEDS)), |seed| (seed, 1));

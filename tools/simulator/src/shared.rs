@@ -2,8 +2,8 @@
 
 use crate::plan::{Client, Plan, ProducerFeature};
 use crate::wire::{Connection, Lost};
-use broker::node::NodeContext;
 use checker::{HistoryBuilder, OpId, OpKind, Outcome};
+use millrace::node::NodeContext;
 use protocol::StrBytes;
 use protocol::messages::TopicName;
 use runtime::sim::{NodeHandle, World};

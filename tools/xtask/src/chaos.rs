@@ -8,7 +8,7 @@ pub fn run(args: &[String]) -> Result<bool> {
     let binary = match std::env::var_os("MILLRACE_BIN") {
         Some(binary) => binary.into(),
         None => {
-            step::must(step::cargo().args(["build", "--release", "--package", "broker"]))?;
+            step::must(step::cargo().args(["build", "--release", "--package", "millrace"]))?;
             step::target_dir().join("release/millrace")
         }
     };

@@ -30,7 +30,7 @@ pub fn run(args: &[String]) -> Result<bool> {
         step::must(build.args(["--workspace", "--bins", "--tests"]))?;
         compat = step::command(step::target_dir().join("debug/compat"));
     } else if !foreign {
-        step::must(build.args(["--release", "--package", "broker"]))?;
+        step::must(build.args(["--release", "--package", "millrace"]))?;
     }
     let binary = if debug { "debug/millrace" } else { "release/millrace" };
     step::succeeds(compat.args(passed).env("MILLRACE_BIN", step::target_dir().join(binary)))

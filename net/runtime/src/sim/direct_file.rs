@@ -8,6 +8,7 @@ use bytes::Bytes;
 use super::disk_faults::DiskOperation;
 use super::file::Handle;
 use super::kernel::Kernel;
+use crate::Mutant;
 use crate::fs::{ALIGNMENT, AlignedBuf, OpenOptions, WriteBackend};
 
 pub struct DirectFile {
@@ -38,7 +39,7 @@ impl DirectFile {
         self.handle.store(pos, &bufs)?;
         self.handle.operate(DiskOperation::Write, pos).await?;
         let len = bufs.iter().map(|b| b.len() as u64).sum();
-        if crate::mutant::is("wal-write-not-synced") {
+        if Mutant::WalWriteNotSynced.is_on() {
             return Ok(());
         }
         let snapshot = self.handle.data().borrow().snapshot_range(pos, len);

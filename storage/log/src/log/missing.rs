@@ -11,6 +11,7 @@
 use std::ops::Range;
 
 use record::layout;
+use runtime::Mutant;
 use runtime::fs;
 
 use super::error::LogError;
@@ -48,7 +49,7 @@ impl Log {
         first: i64,
     ) -> Result<Option<ClosedSegment>, LogError> {
         let start = self.log_start_offset();
-        if start >= first || runtime::mutant::is("missing-counts-as-deleted") {
+        if start >= first || Mutant::MissingCountsAsDeleted.is_on() {
             return Ok(None);
         }
         tracing::error!(

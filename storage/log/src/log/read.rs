@@ -10,6 +10,7 @@
 
 use bytes::Bytes;
 use record::{BatchHeader, BatchView, layout};
+use runtime::Mutant;
 
 use super::error::LogError;
 use super::file_names::FileKind;
@@ -222,7 +223,7 @@ impl Log {
             };
             fallback = match BatchHeader::parse_prefix(&bytes) {
                 Ok(header) if header.last_offset() == base + relative => return Ok(position),
-                _ if runtime::mutant::is("index-points-too-far") => return Ok(position),
+                _ if Mutant::IndexPointsTooFar.is_on() => return Ok(position),
                 // The segment is probably what is corrupt: fail there instead of walking all of it.
                 Err(_) if bytes.len() == layout::BATCH_OVERHEAD => position,
                 _ => 0,

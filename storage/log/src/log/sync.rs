@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::rc::Rc;
 
+use runtime::Mutant;
 use runtime::fs::{self, File, OpenOptions};
 
 use super::error::LogError;
@@ -83,7 +84,7 @@ impl Log {
             self.store.files.open((self.id, base, kind), &path, false).await
         };
         match file {
-            _ if runtime::mutant::is("checkpoint-without-sync") => Ok(()),
+            _ if Mutant::CheckpointWithoutSync.is_on() => Ok(()),
             // Retention has already deleted the file.
             Err(error) if error.is_not_found() => Ok(()),
             Err(error) => Err(error),

@@ -23,6 +23,7 @@ use std::path::Path;
 use std::rc::Rc;
 
 use futures_util::future::join_all;
+use runtime::Mutant;
 use runtime::fs::{self, FileSystem};
 
 use super::error::LogError;
@@ -89,7 +90,7 @@ impl LogStore {
         closes: bool,
     ) -> Result<Vec<Result<LogState, LogError>>, LogError> {
         let mut written = run_concurrently(logs, |log| log.write_out(closes)).await;
-        if !runtime::mutant::is("written-out-not-synced") {
+        if !Mutant::WrittenOutNotSynced.is_on() {
             self.sync_file_system().await?;
         }
         let placed = written.iter_mut().map(|written| async move {

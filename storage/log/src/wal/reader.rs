@@ -17,6 +17,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
+use runtime::Mutant;
 use runtime::fs::{self, DirectFile, WriteBackend};
 
 use super::error::Found;
@@ -228,7 +229,7 @@ impl WalReader {
             }
             Place::Nothing(found) => found,
         };
-        if runtime::mutant::is("corruption-taken-for-the-end") {
+        if Mutant::CorruptionTakenForTheEnd.is_on() {
             self.ended = true;
             return Ok(());
         }

@@ -11,8 +11,8 @@ use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
+use runtime::Mutant;
 use runtime::fs::{self, DirectFile};
-use runtime::mutant;
 use runtime::task;
 
 use super::file_pool::{FilePool, WalFile, file_path};
@@ -208,7 +208,7 @@ impl Wal {
         let handle = file.handle.expect("files that are written are open");
         let frames = chunk.frames.len() as u64;
         let written = match load {
-            _ if mutant::is("wal-write-not-awaited") => {
+            _ if Mutant::WalWriteNotAwaited.is_on() => {
                 let write = async move { handle.write_durable(chunk.offset, chunk.frames).await };
                 task::spawn(task::Class::Latency, write).detach();
                 Ok(())
@@ -217,7 +217,7 @@ impl Wal {
             ShardLoad::Busy => handle.write_durable(chunk.offset, chunk.frames).await,
         };
         if let Err(error) = written
-            && !mutant::is("wal-error-ignored")
+            && !Mutant::WalErrorIgnored.is_on()
         {
             let message = error.to_string();
             let offset = chunk.offset;

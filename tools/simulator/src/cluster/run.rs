@@ -12,10 +12,10 @@ use super::{
 use super::{complete, full_disks, lagging, wal_tail, workloads};
 use crate::scenario::Verdict;
 use crate::shared::TopicPartition;
-use broker::node::{NodeContext, shard_main};
 use checker::{AnomalyKind, HistoryBuilder, OpId, OpKind, Outcome};
 use client::Client;
 use config::NodeConfig;
+use millrace::node::{NodeContext, shard_main};
 use raft_group::ReplicaId;
 use runtime::sim::{Crash, NodeHandle, World};
 use runtime::sync::Notify;

@@ -11,13 +11,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Each crate and the workspace crates that it may use. Omissions are deliberate: `server` knows no
 /// partitions, `storage` neither topics nor Raft, and `raft_group` and `protocol` no sockets.
-const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 19] = [
+const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("runtime", &[]),
     ("protocol", &[]),
     ("record", &[]),
     ("config", &[]),
     ("coordinator", &[]),
-    ("http_server", &[]),
     ("checker", &[]),
     ("xtask", &[]),
     ("server", &["protocol", "runtime"]),
@@ -28,20 +27,76 @@ const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 19] = [
     ("cli", &["client"]),
     ("compat", &["client"]),
     ("chaos", &["checker", "client", "compat"]),
-    // The binary includes the CLI; the library does not call it.
+    ("metadata", &["config", "raft_group", "runtime"]),
+    ("context", &["metadata", "config", "raft_group", "storage", "server", "runtime"]),
     (
-        "broker",
+        "replica",
+        &["context", "metadata", "config", "raft_group", "storage", "record", "rpc", "runtime"],
+    ),
+    (
+        "cluster",
         &[
-            "runtime",
-            "protocol",
-            "server",
-            "rpc",
-            "record",
-            "storage",
-            "raft_group",
+            "replica",
+            "context",
+            "metadata",
             "config",
+            "raft_group",
+            "storage",
+            "record",
+            "rpc",
+            "server",
+            "runtime",
+        ],
+    ),
+    (
+        "coordinator_runtime",
+        &[
             "coordinator",
+            "cluster",
+            "replica",
+            "context",
+            "metadata",
+            "config",
+            "storage",
+            "record",
+            "rpc",
+            "server",
+            "runtime",
+        ],
+    ),
+    (
+        "api",
+        &[
+            "coordinator_runtime",
+            "coordinator",
+            "cluster",
+            "replica",
+            "context",
+            "metadata",
+            "config",
+            "record",
+            "server",
+            "protocol",
+            "runtime",
+        ],
+    ),
+    ("http_server", &["context", "metadata", "runtime"]),
+    // The binary carries the command-line client; the library does not call it.
+    (
+        "millrace",
+        &[
             "http_server",
+            "api",
+            "coordinator_runtime",
+            "cluster",
+            "replica",
+            "context",
+            "metadata",
+            "config",
+            "raft_group",
+            "storage",
+            "server",
+            "runtime",
             "cli",
         ],
     ),
@@ -56,13 +111,13 @@ const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 19] = [
             "storage",
             "raft_group",
             "config",
-            "broker",
+            "millrace",
             "checker",
         ],
     ),
     (
         "benches",
-        &["runtime", "protocol", "server", "record", "storage", "raft_group", "broker", "client"],
+        &["runtime", "protocol", "server", "record", "storage", "raft_group", "millrace", "client"],
     ),
 ];
 
@@ -70,7 +125,7 @@ const RING: [&str; 2] = ["glommio", "io-uring"];
 const RING_OWNER: &str = "runtime";
 
 /// Crates with code that runs on a shard.
-const SHARD_CRATES: [&str; 10] = [
+const SHARD_CRATES: &[&str] = &[
     "runtime",
     "protocol",
     "server",
@@ -80,10 +135,15 @@ const SHARD_CRATES: [&str; 10] = [
     "raft_group",
     "config",
     "coordinator",
-    "broker",
+    "metadata",
+    "context",
+    "replica",
+    "cluster",
+    "coordinator_runtime",
+    "api",
+    "millrace",
 ];
-/// The one crate that may use another executor: it runs on a side thread and depends on no shard
-/// crate.
+/// The one crate that may use another executor: it runs on a side thread.
 const SIDE_THREAD: &str = "http_server";
 const OTHER_EXECUTORS: [&str; 3] = ["tokio", "async-std", "smol"];
 
@@ -102,7 +162,7 @@ fn normal(package: &Package) -> impl Iterator<Item = &str> {
 pub fn crates_point_down(tree: &Tree) -> Result<Findings> {
     let members = members(&tree.metadata);
     let ours: BTreeSet<&str> = members.iter().map(|package| package.name.as_str()).collect();
-    let table: BTreeMap<&str, &[&str]> = ALLOWED_DEPENDENCIES.into_iter().collect();
+    let table: BTreeMap<&str, &[&str]> = ALLOWED_DEPENDENCIES.iter().copied().collect();
     let mut findings = Findings::new();
     for package in members {
         let name = package.name.as_str();

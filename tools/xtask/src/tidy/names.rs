@@ -16,7 +16,7 @@ const LATER: [&str; 5] = [
 /// `runtime` calls the kernel; `record` has one use that measurements justify.
 const UNSAFE_ALLOWED: [&str; 2] = ["net/runtime/", "storage/record/"];
 
-const ERROR_MAP: &str = "broker/src/error_codes.rs";
+const ERROR_MAP: &str = "broker/api/src/error_codes.rs";
 
 pub fn nothing_is_left_for_later(tree: &Tree) -> Result<Findings> {
     find(tree, |source, line| {
@@ -41,7 +41,7 @@ pub fn unsafe_stays_in_its_place(tree: &Tree) -> Result<Findings> {
 /// A second mapping from our errors to Kafka's error codes would eventually diverge from the first.
 pub fn one_map_to_kafka_codes(tree: &Tree) -> Result<Findings> {
     find(tree, |source, line| {
-        if source.path == ERROR_MAP || !source.path.starts_with("broker/src/") {
+        if source.path == ERROR_MAP || !source.path.starts_with("broker/api/src/") {
             return None;
         }
         let converts =

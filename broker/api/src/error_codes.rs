@@ -1,0 +1,160 @@
+//! The one map from the broker's errors to Kafka's error codes.
+//!
+//! Exhaustive matches only: a new variant does not compile until it has a code here.
+
+use cluster::{ChangeError, UnregisterError, VoterChangeError};
+use coordinator::GroupError;
+use protocol::ErrorCode;
+use record::RejectionKind;
+use replica::{AppendError, LookupError, ReadError, SequenceError};
+
+use crate::fetch::SessionError;
+
+/// An error that maps to a Kafka error code.
+pub trait KafkaCode {
+    /// The error code to send on the wire.
+    fn code(&self) -> ErrorCode;
+}
+
+impl KafkaCode for AppendError {
+    fn code(&self) -> ErrorCode {
+        match self {
+            AppendError::UnknownPartition => ErrorCode::UnknownTopicOrPartition,
+            AppendError::NotLeader | AppendError::TooEarly | AppendError::Stopping => {
+                ErrorCode::NotLeaderOrFollower
+            }
+            AppendError::NotEnoughReplicas => ErrorCode::NotEnoughReplicas,
+            AppendError::NotEnoughReplicasAfterAppend => ErrorCode::NotEnoughReplicasAfterAppend,
+            // Kafka has no code for this. Every client retries this one and knows that nothing was
+            // stored.
+            AppendError::TooManyProducers => ErrorCode::NotEnoughReplicas,
+            AppendError::DiskFull | AppendError::Offline => ErrorCode::KafkaStorageError,
+            AppendError::Batch(rejection) => rejection.kind().code(),
+            AppendError::Sequence(e) => e.code(),
+            AppendError::TooLarge { .. } => ErrorCode::RecordListTooLarge,
+            AppendError::TimedOut => ErrorCode::RequestTimedOut,
+        }
+    }
+}
+
+impl KafkaCode for GroupError {
+    fn code(&self) -> ErrorCode {
+        match self {
+            GroupError::UnknownServerError => ErrorCode::UnknownServerError,
+            GroupError::OffsetMetadataTooLarge => ErrorCode::OffsetMetadataTooLarge,
+            GroupError::CoordinatorLoadInProgress => ErrorCode::CoordinatorLoadInProgress,
+            GroupError::CoordinatorNotAvailable => ErrorCode::CoordinatorNotAvailable,
+            GroupError::NotCoordinator => ErrorCode::NotCoordinator,
+            GroupError::IllegalGeneration => ErrorCode::IllegalGeneration,
+            GroupError::InconsistentGroupProtocol => ErrorCode::InconsistentGroupProtocol,
+            GroupError::InvalidGroupId => ErrorCode::InvalidGroupId,
+            GroupError::UnknownMemberId => ErrorCode::UnknownMemberId,
+            GroupError::InvalidSessionTimeout => ErrorCode::InvalidSessionTimeout,
+            GroupError::RebalanceInProgress => ErrorCode::RebalanceInProgress,
+            GroupError::NonEmptyGroup => ErrorCode::NonEmptyGroup,
+            GroupError::GroupIdNotFound => ErrorCode::GroupIdNotFound,
+            GroupError::MemberIdRequired => ErrorCode::MemberIdRequired,
+            GroupError::GroupMaxSizeReached => ErrorCode::GroupMaxSizeReached,
+            GroupError::InvalidCommitOffsetSize => ErrorCode::InvalidCommitOffsetSize,
+            GroupError::FencedInstanceId => ErrorCode::FencedInstanceId,
+            GroupError::GroupSubscribedToTopic => ErrorCode::GroupSubscribedToTopic,
+        }
+    }
+}
+
+impl KafkaCode for RejectionKind {
+    fn code(&self) -> ErrorCode {
+        match self {
+            RejectionKind::CorruptMessage => ErrorCode::CorruptMessage,
+            RejectionKind::InvalidRecord => ErrorCode::InvalidRecord,
+            RejectionKind::InvalidTimestamp => ErrorCode::InvalidTimestamp,
+            RejectionKind::MessageTooLarge => ErrorCode::MessageTooLarge,
+            RejectionKind::UnsupportedCompressionType => ErrorCode::UnsupportedCompressionType,
+            RejectionKind::Unknown => ErrorCode::UnknownServerError,
+        }
+    }
+}
+
+impl KafkaCode for SequenceError {
+    fn code(&self) -> ErrorCode {
+        match self {
+            SequenceError::StaleEpoch { .. } => ErrorCode::InvalidProducerEpoch,
+            SequenceError::OutOfOrder { .. } => ErrorCode::OutOfOrderSequenceNumber,
+        }
+    }
+}
+
+impl KafkaCode for ReadError {
+    fn code(&self) -> ErrorCode {
+        match self {
+            ReadError::UnknownPartition => ErrorCode::UnknownTopicOrPartition,
+            ReadError::NotLeader => ErrorCode::NotLeaderOrFollower,
+            ReadError::OutOfRange => ErrorCode::OffsetOutOfRange,
+            ReadError::FencedEpoch => ErrorCode::FencedLeaderEpoch,
+            ReadError::UnknownEpoch => ErrorCode::UnknownLeaderEpoch,
+            ReadError::NotAvailable => ErrorCode::OffsetNotAvailable,
+            ReadError::Storage => ErrorCode::KafkaStorageError,
+            ReadError::Corrupt => ErrorCode::CorruptMessage,
+            ReadError::NegativeLimit => ErrorCode::UnknownServerError,
+        }
+    }
+}
+
+impl KafkaCode for SessionError {
+    fn code(&self) -> ErrorCode {
+        match self {
+            SessionError::NotFound => ErrorCode::FetchSessionIdNotFound,
+            SessionError::InvalidEpoch => ErrorCode::InvalidFetchSessionEpoch,
+            SessionError::TopicIds => ErrorCode::FetchSessionTopicIdError,
+        }
+    }
+}
+
+impl KafkaCode for ChangeError {
+    fn code(&self) -> ErrorCode {
+        match self {
+            ChangeError::NotController | ChangeError::Stopping => ErrorCode::NotController,
+        }
+    }
+}
+
+impl KafkaCode for VoterChangeError {
+    fn code(&self) -> ErrorCode {
+        match self {
+            VoterChangeError::NotLeader => ErrorCode::NotController,
+            VoterChangeError::Alone => ErrorCode::UnsupportedVersion,
+            VoterChangeError::Duplicate { .. } => ErrorCode::DuplicateVoter,
+            VoterChangeError::NotFound { .. } => ErrorCode::VoterNotFound,
+            VoterChangeError::OtherDirectory { .. } | VoterChangeError::NoMajority { .. } => {
+                ErrorCode::InvalidRequest
+            }
+            VoterChangeError::TimedOut(_) => ErrorCode::RequestTimedOut,
+        }
+    }
+}
+
+impl KafkaCode for UnregisterError {
+    fn code(&self) -> ErrorCode {
+        match self {
+            UnregisterError::Unknown { .. } => ErrorCode::BrokerIdNotRegistered,
+            UnregisterError::Alive { .. } | UnregisterError::Votes { .. } => {
+                ErrorCode::InvalidRequest
+            }
+        }
+    }
+}
+
+impl KafkaCode for LookupError {
+    fn code(&self) -> ErrorCode {
+        match self {
+            LookupError::UnknownPartition => ErrorCode::UnknownTopicOrPartition,
+            LookupError::FencedEpoch => ErrorCode::FencedLeaderEpoch,
+            LookupError::UnknownEpoch => ErrorCode::UnknownLeaderEpoch,
+            LookupError::OutOfRange => ErrorCode::OffsetOutOfRange,
+            LookupError::PolicyViolation => ErrorCode::PolicyViolation,
+            LookupError::NotLeader => ErrorCode::NotLeaderOrFollower,
+            LookupError::Storage => ErrorCode::KafkaStorageError,
+            LookupError::TimedOut => ErrorCode::RequestTimedOut,
+        }
+    }
+}

@@ -1,0 +1,245 @@
+//! A fetch across shards: read from all of them, then respond, or wait and read again.
+//!
+//! Runs on the shard that accepted the connection. A read costs one message per shard; a wait costs
+//! one per remote shard, and one more to end it. The fetch completes when Kafka's `DelayedFetch`
+//! would: on enough bytes, any error, a diverging epoch, a preferred read replica, or the deadline.
+//! It also completes when more data exists than one read can return (because of the limits or a
+//! segment boundary), since waiting would not add to the response.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+use context::Sharded;
+use futures_util::future::{Either, join_all, select, select_all};
+use metadata::{Offset, PartitionId};
+use replica::{ReadError, ReadLimits, ReadPart, ReadResult, ReplicaShard, WatchId};
+use runtime::shards::ShardId;
+use runtime::time::Instant;
+
+use super::response_budget::response_budget;
+use crate::shard::ApiShard;
+
+/// The parts of a fetch by owning shard.
+pub type Plan = BTreeMap<ShardId, Rc<[ReadPart]>>;
+
+/// The result of a fetch.
+pub struct Fetched {
+    /// In no particular order; each result carries its slot.
+    pub results: Vec<ReadResult>,
+    /// Maximum record bytes in the response: the requested limit, or less if the shard's budget is
+    /// short.
+    pub bytes_max: usize,
+}
+
+/// Reads the planned partitions, repeating until the fetch can complete.
+///
+/// `gone` resolves when the client disconnects, which ends the fetch early.
+pub async fn fetch(
+    shard: &Rc<ApiShard>,
+    plan: &Plan,
+    limits: ReadLimits,
+    gone: impl Future<Output = ()>,
+) -> Fetched {
+    let mut gone = std::pin::pin!(gone);
+    let parts = plan.values().flat_map(|parts| parts.iter());
+    let partition_limits_sum = parts.map(|part| part.bytes_max.unwrap_or(0)).sum();
+    loop {
+        let budget = response_budget(shard, limits.bytes_max, partition_limits_sum, plan.len());
+        let (bytes_max, shard_bytes_max) = (budget.bytes_max(), budget.shard_bytes_max());
+        let mut results =
+            read_all(&shard.replicas, plan, ReadLimits { bytes_max: shard_bytes_max, ..limits })
+                .await;
+        drop(budget);
+        let wait = limits.deadline.saturating_duration_since(Instant::now());
+        if wait.is_zero() || is_due(&results, limits.bytes_min) {
+            let results = results.into_iter().map(reject_if_ahead).collect();
+            return Fetched { results, bytes_max };
+        }
+        results.iter_mut().for_each(drop_records);
+        let client_is_gone = {
+            let changed = std::pin::pin!(wait_for_update(&shard.replicas, plan, &results, wait));
+            matches!(select(changed, gone.as_mut()).await, Either::Right(_))
+        };
+        if client_is_gone {
+            return Fetched { results, bytes_max };
+        }
+    }
+}
+
+/// A waiting fetch holds no records; it reads everything again when it wakes up.
+fn drop_records((_, result): &mut ReadResult) {
+    if let Ok(read) = result {
+        read.records = Vec::new();
+        read.bytes = 0;
+    }
+}
+
+/// If a follower has not reached the fetch offset in time, redirects the consumer to the leader.
+fn reject_if_ahead((slot, result): ReadResult) -> ReadResult {
+    match result {
+        Ok(read) if read.is_ahead => (slot, Err(ReadError::NotAvailable)),
+        result => (slot, result),
+    }
+}
+
+fn is_due(results: &[ReadResult], bytes_min: usize) -> bool {
+    let (mut bytes, mut has_more) = (0, false);
+    for (_, result) in results {
+        match result {
+            Ok(read) if read.diverging.is_none() && read.preferred.is_none() => {
+                bytes += read.bytes;
+                has_more |= read.has_more;
+            }
+            _ => return true,
+        }
+    }
+    results.is_empty() || bytes >= bytes_min || (has_more && bytes > 0)
+}
+
+async fn read_all(shard: &Rc<ReplicaShard>, plan: &Plan, limits: ReadLimits) -> Vec<ReadResult> {
+    let mut only = plan.iter();
+    if let (Some((to, parts)), None) = (only.next(), only.next()) {
+        return read_on(shard, *to, parts, limits).await;
+    }
+    let reads = plan.iter().map(|(to, parts)| read_on(shard, *to, parts, limits));
+    join_all(reads).await.concat()
+}
+
+async fn read_on(
+    shard: &Rc<ReplicaShard>,
+    to: ShardId,
+    parts: &Rc<[ReadPart]>,
+    limits: ReadLimits,
+) -> Vec<ReadResult> {
+    if to == shard.id {
+        return shard.reader().read_parts(parts, &limits).await;
+    }
+    let parts = parts.to_vec();
+    // The deadline is on this shard's clock, which is harmless: reads do not check it.
+    shard.on(to, move |there| async move { there.reader().read_parts(&parts, &limits).await }).await
+}
+
+/// Resolves at the first update from any shard of the plan, or after `wait`. Safe to cancel.
+async fn wait_for_update(
+    shard: &Rc<ReplicaShard>,
+    plan: &Plan,
+    results: &[ReadResult],
+    wait: Duration,
+) {
+    let slots = results.iter().map(|(slot, _)| *slot as usize + 1).max().unwrap_or(0);
+    let mut high_watermarks = vec![Offset::NONE; slots];
+    for (slot, result) in results {
+        high_watermarks[*slot as usize] =
+            result.as_ref().map_or(Offset::NONE, |read| read.high_watermark);
+    }
+    let seen = |parts: &[ReadPart]| -> Vec<(PartitionId, Offset)> {
+        parts.iter().map(|p| (p.partition, high_watermarks[p.slot as usize])).collect()
+    };
+    let watches = Watches { shard, plan, id: (shard.id, shard.watcher().next_watch()) };
+    let changed = plan.iter().map(|(to, parts)| {
+        let (id, parts) = (watches.id, seen(parts));
+        Box::pin(shard.on(*to, move |there| there.watcher().watch(id, parts)))
+    });
+    let _ = runtime::time::timeout(wait, select_all(changed)).await;
+}
+
+/// Guard that ends the watches of one wait, however the wait ends.
+struct Watches<'a> {
+    shard: &'a Rc<ReplicaShard>,
+    plan: &'a Plan,
+    id: WatchId,
+}
+
+impl Drop for Watches<'_> {
+    fn drop(&mut self) {
+        let id = self.id;
+        for to in self.plan.keys() {
+            self.shard.send_to(*to, move |there| there.watcher().end_watch(id));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::{pending, ready};
+
+    use cluster::ClusterShard;
+    use coordinator_runtime::GroupShard;
+    use metadata::LeaderEpoch;
+    use replica::fixture::{TOPIC, on_a_shard, on_two_shards};
+
+    use super::*;
+
+    /// Reads one partition on each of these shards, from offset 0.
+    fn plan(shards: &[u16]) -> Plan {
+        let part = |shard: &u16| {
+            let index = i32::from(*shard);
+            let part = ReadPart {
+                slot: u32::from(*shard),
+                partition: PartitionId { topic: TOPIC, index },
+                offset: Offset(0),
+                bytes_max: Some(1_000),
+                current_leader_epoch: LeaderEpoch::NONE,
+                last_fetched_epoch: LeaderEpoch::NONE,
+                preferred: None,
+            };
+            (ShardId(*shard), Rc::from([part]))
+        };
+        shards.iter().map(part).collect()
+    }
+
+    fn api(replicas: &Rc<ReplicaShard>) -> Rc<ApiShard> {
+        ApiShard::new(&GroupShard::new(&ClusterShard::new(replicas)))
+    }
+
+    fn limits(wait: Duration) -> ReadLimits {
+        ReadLimits {
+            bytes_max: 1_000,
+            bytes_min: 1,
+            read_committed: false,
+            from_any_replica: true,
+            deadline: Instant::now() + wait,
+        }
+    }
+
+    /// The number of active watches on a shard, and of polls registered with its partition.
+    async fn remembered(shard: &Rc<ApiShard>, on: u16) -> (usize, usize) {
+        let count = move |there: Rc<ReplicaShard>| async move {
+            let partition = PartitionId { topic: TOPIC, index: i32::from(on) };
+            let polls = there.partition(partition).unwrap().state.borrow().waiters.polls();
+            (there.watcher().count(), polls)
+        };
+        shard.replicas.on(ShardId(on), count).await
+    }
+
+    #[test]
+    fn finished_polls_leave_no_state_on_an_idle_partition() {
+        on_a_shard(|bench| async move {
+            let (shard, plan) = (&api(&bench.shard), plan(&[0]));
+            for _ in 0..3 {
+                fetch(shard, &plan, limits(Duration::from_millis(1)), pending()).await;
+                assert_eq!(remembered(shard, 0).await, (0, 0));
+            }
+            let leaves = async { assert_eq!(remembered(shard, 0).await, (1, 1)) };
+            fetch(shard, &plan, limits(Duration::MAX), leaves).await;
+            assert_eq!(remembered(shard, 0).await, (0, 0));
+        });
+    }
+
+    #[test]
+    fn a_disconnect_ends_a_remote_watch_even_if_it_has_just_started() {
+        on_two_shards(|shard| async move {
+            let (shard, plan) = (api(&shard), plan(&[0, 1]));
+            let leaves = async {
+                assert_eq!(remembered(&shard, 0).await, (1, 1));
+                assert_eq!(remembered(&shard, 1).await, (1, 1));
+            };
+            fetch(&shard, &plan, limits(Duration::MAX), leaves).await;
+            assert_eq!(remembered(&shard, 1).await, (0, 0));
+            fetch(&shard, &plan, limits(Duration::MAX), ready(())).await;
+            assert_eq!(remembered(&shard, 1).await, (0, 0));
+            assert_eq!(remembered(&shard, 0).await, (0, 0));
+        });
+    }
+}

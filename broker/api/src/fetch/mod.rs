@@ -1,0 +1,15 @@
+//! Fetch: sessions (KIP-227), planning by shard, long polling and reading.
+//!
+//! Runs on the shard that accepted the connection; partitions are read on the shards that own them.
+
+mod long_poll;
+mod rack;
+pub(crate) mod response_budget;
+mod session;
+pub(crate) mod session_migration;
+mod session_partitions;
+
+pub use long_poll::{Fetched, Plan, fetch};
+pub use rack::{Reader, preferred_replica};
+pub use session::{FetchContext, FetchSessions, SessionError};
+pub use session_partitions::{CachedPartition, PartitionKey, Partitions, SentState};

@@ -1,0 +1,33 @@
+//! Migrates fetch sessions between shards to follow their clients.
+//!
+//! A session id is valid on every connection of a node (KIP-227), but the kernel decides which
+//! shard accepts a connection. A request whose session is not on this shard therefore asks the
+//! others for it. That costs one message per shard, and only in the first request of a connection
+//! that resumes an older session. Ids are 31 random bits; if two shards draw the same id, each
+//! keeps its own session.
+
+use std::rc::Rc;
+
+use context::Sharded;
+use futures_util::future::join_all;
+
+use super::session::Session;
+use crate::shard::ApiShard;
+
+/// Migrates the session to this shard, if another shard has it.
+pub async fn migrate_session(shard: &Rc<ApiShard>, id: i32) {
+    if id == 0 || shard.count == 1 || shard.sessions.borrow().contains(id) {
+        return;
+    }
+    let others = shard.shards().filter(|to| *to != shard.id);
+    let lookups = others.map(|to| {
+        shard.on(to, move |there| async move {
+            there.sessions.borrow_mut().take(id).map(Session::into_parts)
+        })
+    });
+    let found = join_all(lookups).await.into_iter().flatten().next();
+    if let Some(parts) = found {
+        let now_ms = shard.replicas.clock_ms().max(0) as u64;
+        shard.sessions.borrow_mut().put(id, Session::from_parts(parts), now_ms);
+    }
+}

@@ -1,0 +1,36 @@
+//! ApiVersions (key 18): the first request of every connection (KIP-35, KIP-511, KIP-584).
+
+use metadata::FormatVersion;
+use protocol::ErrorCode;
+use protocol::api_versions::{Feature, is_software_name, response};
+use protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
+
+use super::RequestContext;
+
+/// First version in which a client sends its software name and version.
+const SOFTWARE_NAME_FROM: i16 = 3;
+
+/// The features of this node with their finalized levels. Clients act on `transaction.version`
+/// alone; Kafka's other features gate APIs that are not advertised.
+pub(super) fn features(format: FormatVersion) -> [Feature; 2] {
+    [
+        Feature { name: "metadata.version", min_level: 7, max_level: 30, finalized_level: 30 },
+        Feature {
+            name: FormatVersion::FEATURE,
+            min_level: FormatVersion::V1.0.into(),
+            max_level: FormatVersion::LATEST.0.into(),
+            finalized_level: format.0.into(),
+        },
+    ]
+}
+
+/// Handles an ApiVersions request of a supported version.
+pub async fn handle(ctx: RequestContext, request: ApiVersionsRequest) -> ApiVersionsResponse {
+    let names = [&request.client_software_name, &request.client_software_version];
+    if ctx.version() >= SOFTWARE_NAME_FROM && !names.iter().all(|name| is_software_name(name)) {
+        return ApiVersionsResponse::default().with_error_code(ErrorCode::InvalidRequest.code());
+    }
+    // The format version is the only level that changes, and it only grows: it serves as the epoch.
+    let format = ctx.shard.image().format_version();
+    response(ctx.version(), &features(format), i64::from(format.0) - 1)
+}

@@ -1,0 +1,209 @@
+//! DescribeConfigs (key 32): effective values with their sources and documentation (KIP-133,
+//! KIP-226, KIP-569).
+
+use std::collections::BTreeSet;
+
+use config::{ConfigEntry, ConfigSource, GroupOverrides};
+use metadata::{ConfigResource, Image};
+use protocol::messages::describe_configs_request::DescribeConfigsResource;
+use protocol::messages::describe_configs_response::{
+    DescribeConfigsResourceResult, DescribeConfigsResult, DescribeConfigsSynonym,
+};
+use protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
+use protocol::{ErrorCode, StrBytes};
+
+use super::api_error::ApiError;
+use super::{client_metrics, resource};
+use crate::handlers::RequestContext;
+
+/// Maximum values in one response. Each takes a few hundred bytes, and ten request bytes can ask
+/// for dozens of them. A long value counts as several.
+const VALUES_MAX: usize = 1_000_000;
+const VALUE_BYTES: usize = 256;
+
+/// Handles a DescribeConfigs request.
+pub async fn handle(
+    ctx: RequestContext,
+    request: DescribeConfigsRequest,
+) -> DescribeConfigsResponse {
+    describe(&ctx.shard.image(), &request, VALUES_MAX).await
+}
+
+/// Describes the requested resources in order, until `values_max` values have been looked up.
+/// Yields between resources, because tools request all topics at once.
+pub(super) async fn describe(
+    image: &Image,
+    request: &DescribeConfigsRequest,
+    values_max: usize,
+) -> DescribeConfigsResponse {
+    let show =
+        Show { synonyms: request.include_synonyms, documentation: request.include_documentation };
+    let types = check_types(request);
+    let (mut values, mut results) = (0, Vec::with_capacity(request.resources.len()));
+    for requested in &request.resources {
+        let entries = types.clone().and_then(|()| match values < values_max {
+            true => entries(image, requested),
+            false => Err(ApiError::invalid_request(format!(
+                "A response is limited to about {values_max} values; request fewer resources."
+            ))),
+        });
+        values += entries.as_ref().map_or(0, Vec::len);
+        let result = show.resource(image, requested, entries);
+        values += result.configs.iter().map(weight).sum::<usize>();
+        results.push(result);
+        runtime::task::yield_if_needed().await;
+    }
+    DescribeConfigsResponse::default().with_results(results)
+}
+
+/// How many additional values a long value counts as.
+fn weight(config: &DescribeConfigsResourceResult) -> usize {
+    let bytes = config.value.as_ref().map_or(0, |value| value.len());
+    bytes * (1 + config.synonyms.len()) / VALUE_BYTES
+}
+
+/// An unknown resource type fails the whole request.
+fn check_types(request: &DescribeConfigsRequest) -> Result<(), ApiError> {
+    let mut types = request.resources.iter().map(|requested| requested.resource_type);
+    match types.find(|kind| !resource::is_known(*kind)) {
+        Some(kind) => Err(ApiError::invalid_request(format!("Unexpected resource type {kind}"))),
+        None => Ok(()),
+    }
+}
+
+fn entries(
+    image: &Image,
+    requested: &DescribeConfigsResource,
+) -> Result<Vec<ConfigEntry>, ApiError> {
+    let name: &str = &requested.resource_name;
+    match requested.resource_type {
+        resource::TOPIC => {
+            let topic = resource::topic(image, name)?;
+            Ok(topic.overrides.describe(image.defaults()))
+        }
+        resource::BROKER => match resource::broker(name)? {
+            None => Ok(image.defaults().describe_cluster_default()),
+            Some(id) if id == image.node => Ok(image.defaults().describe()),
+            Some(id) => Err(ApiError::invalid_request(format!(
+                "Unexpected broker id, expected {} or empty string, but received {}",
+                image.node.0, id.0
+            ))),
+        },
+        resource::GROUP if name.is_empty() => {
+            Err(ApiError::invalid_request("Group name must not be empty"))
+        }
+        resource::GROUP => {
+            let stored = image.configs.get(&ConfigResource::Group(name.to_owned()));
+            let overrides = GroupOverrides::from_stored(stored.cloned().unwrap_or_default());
+            Ok(overrides.describe(image.defaults()))
+        }
+        resource::BROKER_LOGGER if name.is_empty() => {
+            Err(ApiError::invalid_request("Broker id must not be empty"))
+        }
+        // Kafka's loggers are Java classes; Millrace has none whose level a request could change.
+        resource::BROKER_LOGGER => match resource::broker(name)? {
+            Some(id) if id == image.node => Ok(Vec::new()),
+            _ => Err(ApiError::invalid_request(format!(
+                "Unexpected broker id, expected {} but received {name}",
+                image.node.0
+            ))),
+        },
+        resource::CLIENT_METRICS if name.is_empty() => {
+            Err(ApiError::invalid_request("Client metrics subscription name must not be empty"))
+        }
+        resource::CLIENT_METRICS => Ok(Vec::new()), // see `Show::client_metrics`
+        other => Err(ApiError::invalid_request(format!("Unsupported resource type: {other}"))),
+    }
+}
+
+struct Show {
+    synonyms: bool,
+    documentation: bool,
+}
+
+impl Show {
+    fn resource(
+        &self,
+        image: &Image,
+        requested: &DescribeConfigsResource,
+        entries: Result<Vec<ConfigEntry>, ApiError>,
+    ) -> DescribeConfigsResult {
+        let result = DescribeConfigsResult::default()
+            .with_resource_type(requested.resource_type)
+            .with_resource_name(requested.resource_name.clone());
+        match entries {
+            Err(api_error) => result
+                .with_error_code(api_error.error.code())
+                .with_error_message(Some(StrBytes::from_string(api_error.message))),
+            Ok(entries) => {
+                // An empty key list means all keys, as in Kafka.
+                let keys = requested.configuration_keys.as_deref().filter(|keys| !keys.is_empty());
+                let keys: Option<BTreeSet<&str>> =
+                    keys.map(|keys| keys.iter().map(|key| &**key).collect());
+                let is_wanted = |key: &str| keys.as_ref().is_none_or(|keys| keys.contains(key));
+                let configs = entries.into_iter().filter(|entry| is_wanted(&entry.name));
+                let configs = configs.map(|entry| self.entry(entry));
+                let mut configs: Vec<_> = configs.collect();
+                if requested.resource_type == resource::CLIENT_METRICS {
+                    let rows = self.client_metrics(image, &requested.resource_name);
+                    configs.extend(rows.into_iter().filter(|row| is_wanted(&row.name)));
+                }
+                result
+                    .with_error_code(ErrorCode::None.code())
+                    .with_error_message(Some(StrBytes::from_static_str("")))
+                    .with_configs(configs)
+            }
+        }
+    }
+
+    fn client_metrics(&self, image: &Image, name: &str) -> Vec<DescribeConfigsResourceResult> {
+        let stored = image.configs.get(&ConfigResource::ClientMetrics(name.to_owned()));
+        let row = |(key, default, config_type): (&'static str, &'static str, i8)| {
+            let key = StrBytes::from_static_str(key);
+            let row = DescribeConfigsResourceResult::default()
+                .with_name(key.clone())
+                .with_config_type(config_type)
+                .with_documentation(None);
+            let Some(value) = stored.and_then(|values| values.get(&*key)) else {
+                return row
+                    .with_value(Some(StrBytes::from_static_str(default)))
+                    .with_config_source(ConfigSource::Default.wire());
+            };
+            let value = Some(StrBytes::from_string(value.clone()));
+            let synonym = DescribeConfigsSynonym::default()
+                .with_name(key)
+                .with_value(value.clone())
+                .with_source(client_metrics::SOURCE);
+            row.with_value(value)
+                .with_config_source(client_metrics::SOURCE)
+                .with_synonyms(if self.synonyms { vec![synonym] } else { Vec::new() })
+        };
+        client_metrics::KEYS.into_iter().map(row).collect()
+    }
+
+    fn entry(&self, entry: ConfigEntry) -> DescribeConfigsResourceResult {
+        let config_type = entry.type_wire();
+        let synonym = |synonym: config::Synonym| {
+            DescribeConfigsSynonym::default()
+                .with_name(StrBytes::from_string(synonym.name))
+                .with_value(synonym.value.map(StrBytes::from_string))
+                .with_source(synonym.source.wire())
+        };
+        let synonyms = match self.synonyms {
+            true => entry.synonyms.into_iter().map(synonym).collect(),
+            false => Vec::new(),
+        };
+        let documentation = entry.documentation;
+        DescribeConfigsResourceResult::default()
+            .with_name(StrBytes::from_string(entry.name))
+            .with_value(entry.value.map(StrBytes::from_string))
+            .with_read_only(entry.read_only)
+            .with_config_source(entry.source.wire())
+            .with_is_sensitive(entry.sensitive)
+            .with_synonyms(synonyms)
+            .with_config_type(config_type)
+            .with_documentation(
+                self.documentation.then(|| StrBytes::from_static_str(documentation)),
+            )
+    }
+}

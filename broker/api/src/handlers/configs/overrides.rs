@@ -1,0 +1,46 @@
+//! Checks of topic and group overrides that need the metadata image; CreateTopics and the two
+//! AlterConfigs APIs share them.
+
+use std::collections::BTreeMap;
+
+use config::{InvalidConfig, Key, TopicOverrides, Warning};
+use metadata::{FormatVersion, Image};
+
+/// Whether a topic's overrides may change from `before` to `after`. A conflict that is already
+/// stored does not block other changes.
+pub(in crate::handlers) fn check_topic(
+    image: &Image,
+    before: &TopicOverrides,
+    after: &TopicOverrides,
+) -> Result<(), InvalidConfig> {
+    check_format(image, after.as_map(), config::topic_key)?;
+    let checked = after.check_inherited(image.defaults());
+    if checked == before.check_inherited(image.defaults()) { Ok(()) } else { checked }
+}
+
+/// Nodes of the first format abort on a topic key that they do not know, and cannot describe a
+/// group that has one.
+pub(super) fn check_format(
+    image: &Image,
+    overrides: &BTreeMap<String, String>,
+    find: fn(&str) -> Option<&'static Key>,
+) -> Result<(), InvalidConfig> {
+    let is_new = |name: &&String| find(name).is_some_and(|key| key.since_kafka_4_4);
+    match overrides.keys().find(is_new) {
+        Some(name) if image.format_version() < FormatVersion::V2 => {
+            Err(InvalidConfig::Rule(format!(
+                "{name} needs {} {}; finish the upgrade of all nodes first.",
+                FormatVersion::FEATURE,
+                FormatVersion::V2
+            )))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Logs the overrides of a topic or a group that are stored but not honored.
+pub(in crate::handlers) fn log_warnings(resource: &str, warnings: &[Warning]) {
+    for warning in warnings {
+        tracing::warn!(resource, "{warning}");
+    }
+}

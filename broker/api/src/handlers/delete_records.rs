@@ -1,0 +1,81 @@
+//! DeleteRecords (key 21): advances log start offsets (KIP-107). A successful response means that
+//! the new offset is durable.
+//!
+//! As in Kafka, duplicate topics are merged in the response, the last offset of a duplicate
+//! partition wins, and a topic without partitions is omitted.
+
+use metadata::Offset;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use protocol::ErrorCode;
+use protocol::messages::delete_records_response::{
+    DeleteRecordsPartitionResult, DeleteRecordsTopicResult,
+};
+use protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse, TopicName};
+
+use super::RequestContext;
+use super::scatter::scatter;
+use crate::error_codes::KafkaCode;
+
+/// Handles a DeleteRecords request.
+pub async fn handle(ctx: RequestContext, request: DeleteRecordsRequest) -> DeleteRecordsResponse {
+    let image = ctx.shard.image();
+    let timeout = Duration::from_millis(request.timeout_ms.max(0) as u64);
+    let mut wanted: BTreeMap<&TopicName, BTreeMap<i32, i64>> = BTreeMap::new();
+    for topic in request.topics.iter().filter(|topic| !topic.partitions.is_empty()) {
+        let offsets =
+            topic.partitions.iter().map(|requested| (requested.partition_index, requested.offset));
+        wanted.entry(&topic.name).or_default().extend(offsets);
+    }
+    let mut orders = Vec::new();
+    let mut topics = Vec::with_capacity(wanted.len());
+    for (t, (name, offsets)) in wanted.into_iter().enumerate() {
+        let known = image.topic(name);
+        let mut partitions = Vec::with_capacity(offsets.len());
+        for (p, (index, offset)) in offsets.into_iter().enumerate() {
+            let placement = known.and_then(|topic| image.placement(topic, index));
+            let error = match (&placement, known) {
+                (_, Some(topic)) if topic.internal => ErrorCode::InvalidTopicException,
+                (Some(placement), _) => {
+                    orders.push((placement.shard, ((t, p), (placement.id, offset))));
+                    ErrorCode::None
+                }
+                (None, _) => ErrorCode::UnknownTopicOrPartition,
+            };
+            partitions.push(partition_result(index, error, -1));
+        }
+        let result = DeleteRecordsTopicResult::default().with_name(name.clone());
+        topics.push(result.with_partitions(partitions));
+    }
+    let done = scatter(&ctx.shard, orders, move |shard, parts| async move {
+        // Run concurrently, so that they share commits.
+        let moves = parts.into_iter().map(|(place, (id, before))| {
+            let moved = shard.replicas.log_start().delete_records(id, Offset(before), timeout);
+            async move { (place, moved.await) }
+        });
+        join_all(moves).await
+    });
+    for ((t, p), moved) in done.await {
+        let slot = &mut topics[t].partitions[p];
+        *slot = match moved {
+            Ok(low_watermark) => {
+                partition_result(slot.partition_index, ErrorCode::None, low_watermark.0)
+            }
+            Err(e) => partition_result(slot.partition_index, e.cause.code(), e.low_watermark.0),
+        };
+    }
+    DeleteRecordsResponse::default().with_topics(topics)
+}
+
+fn partition_result(
+    index: i32,
+    error: ErrorCode,
+    low_watermark: i64,
+) -> DeleteRecordsPartitionResult {
+    DeleteRecordsPartitionResult::default()
+        .with_partition_index(index)
+        .with_error_code(error.code())
+        .with_low_watermark(low_watermark)
+}

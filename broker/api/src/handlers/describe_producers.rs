@@ -1,0 +1,87 @@
+//! DescribeProducers (key 61, KIP-664): a partition's active producers, with the last batch of
+//! each.
+//!
+//! A duplicate partition appears once in the response; otherwise a small request could cause an
+//! arbitrarily large response.
+//!
+//! No producer has an open transaction, so the transaction start offset and coordinator epoch are
+//! -1, as Kafka reports for idempotent producers.
+
+use std::collections::BTreeSet;
+
+use protocol::messages::describe_producers_response::{
+    PartitionResponse, ProducerState, TopicResponse,
+};
+use protocol::messages::{DescribeProducersRequest, DescribeProducersResponse, ProducerId};
+use protocol::{ErrorCode, StrBytes};
+use replica::ActiveProducer;
+
+use super::RequestContext;
+use super::scatter::scatter;
+use super::topics::is_valid_name;
+use crate::error_codes::KafkaCode;
+
+/// Handles a DescribeProducers request.
+pub async fn handle(
+    ctx: RequestContext,
+    request: DescribeProducersRequest,
+) -> DescribeProducersResponse {
+    let image = ctx.shard.image();
+    let (mut queries, mut seen) = (Vec::new(), BTreeSet::new());
+    let mut topics = Vec::with_capacity(request.topics.len());
+    for (t, topic) in request.topics.iter().enumerate() {
+        let known = image.topic(&topic.name);
+        let mut partitions = Vec::with_capacity(topic.partition_indexes.len());
+        for index in &topic.partition_indexes {
+            let located = known.and_then(|topic| image.locate(topic, *index));
+            let error = match located {
+                Some((id, _)) if !seen.insert(id) => continue,
+                Some((id, shard)) => {
+                    queries.push((shard, ((t, partitions.len()), id)));
+                    ErrorCode::None
+                }
+                None if !is_valid_name(&topic.name) => ErrorCode::InvalidTopicException,
+                None => ErrorCode::UnknownTopicOrPartition,
+            };
+            // Kafka sends a message with a topic error, but not with a partition error.
+            let error_message =
+                known.is_none().then(|| StrBytes::from_string(error.name().to_owned()));
+            partitions.push(partition(*index, error).with_error_message(error_message));
+        }
+        let entry = TopicResponse::default().with_name(topic.name.clone());
+        topics.push(entry.with_partitions(partitions));
+    }
+    let found = scatter(&ctx.shard, queries, |shard, parts| async move {
+        parts
+            .into_iter()
+            .map(|(place, id)| (place, shard.replicas.lookups().active_producers(id)))
+            .collect()
+    });
+    for ((t, p), found) in found.await {
+        let slot = &mut topics[t].partitions[p];
+        match found {
+            Ok(producers) => {
+                slot.active_producers = producers.into_iter().map(producer).collect();
+            }
+            Err(error) => *slot = partition(slot.partition_index, error.code()),
+        }
+    }
+    DescribeProducersResponse::default().with_topics(topics)
+}
+
+fn partition(index: i32, error: ErrorCode) -> PartitionResponse {
+    PartitionResponse::default()
+        .with_partition_index(index)
+        .with_error_code(error.code())
+        .with_error_message(None)
+}
+
+fn producer(active: ActiveProducer) -> ProducerState {
+    ProducerState::default()
+        .with_producer_id(ProducerId(active.producer_id))
+        .with_producer_epoch(i32::from(active.epoch))
+        .with_last_sequence(active.last_sequence)
+        .with_last_timestamp(active.last_timestamp)
+        .with_coordinator_epoch(-1)
+        .with_current_txn_start_offset(-1)
+}

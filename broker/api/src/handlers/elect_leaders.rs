@@ -1,0 +1,321 @@
+//! ElectLeaders (key 43): returns leadership to preferred replicas (KIP-183, KIP-460).
+//!
+//! The partitions of a Raft group share one replica list and one leader, so an election for one
+//! partition applies to its whole group. The preferred replica is the first in the list. If another
+//! replica leads, it is asked to transfer leadership, and the response waits until this node has
+//! seen the transfer. Unclean elections never happen. A group with a live majority elects a leader
+//! on its own, and the request waits for that. Without a majority only an operator can accept the
+//! possible data loss (`millrace recover`), so the error is ELIGIBLE_LEADERS_NOT_AVAILABLE.
+//!
+//! Source of the errors: `ReplicationControlManager.electLeaders`.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use metadata::{Image, NodeId, PartitionRecord, RaftGroupId, RaftGroupView, Topic};
+use protocol::messages::elect_leaders_request::TopicPartitions;
+use protocol::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
+use protocol::messages::{ElectLeadersRequest, ElectLeadersResponse, TopicName};
+use protocol::{ErrorCode, StrBytes};
+use runtime::time::{Instant, sleep};
+
+use super::RequestContext;
+use super::topics::echoed_name;
+
+const PREFERRED: i8 = 0;
+const UNCLEAN: i8 = 1;
+/// First version with a top-level error code.
+const ERROR_FROM: i16 = 1;
+/// Minimum wait for elections, whatever the request's timeout; Kafka's result does not depend on
+/// the timeout either.
+const WAIT_MIN: Duration = Duration::from_secs(2);
+/// Maximum wait for elections.
+const WAIT_MAX: Duration = Duration::from_secs(30);
+/// Interval between checks of the current leaders.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// Interval between retries of a leadership transfer; Raft aborts one after an election timeout.
+const TRANSFER_RETRY_INTERVAL: Duration = Duration::from_millis(1500);
+
+/// The action to take for a partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Action {
+    /// No action; respond with this code.
+    Done(ErrorCode),
+    /// Transfer the group's leadership to the preferred replica.
+    Transfer(RaftGroupId),
+    /// Wait for the group's ongoing election.
+    Await(RaftGroupId),
+}
+
+/// A requested topic, possibly without partitions.
+struct RequestedTopic {
+    name: TopicName,
+    partitions: Vec<RequestedPartition>,
+}
+
+/// A requested partition.
+struct RequestedPartition {
+    index: i32,
+    action: Action,
+    /// Replaces the error's default message.
+    message: Option<String>,
+}
+
+/// Handles an ElectLeaders request.
+pub async fn handle(ctx: RequestContext, request: ElectLeadersRequest) -> ElectLeadersResponse {
+    let kind = request.election_type;
+    if kind != PREFERRED && kind != UNCLEAN {
+        return reject(&request, ctx.version());
+    }
+    let image = ctx.shard.image();
+    let requested: Vec<RequestedTopic> = match &request.topic_partitions {
+        Some(topics) => topics.iter().map(|topic| named(&image, topic, kind)).collect(),
+        None => image.topics().map(|topic| whole(&image, topic, kind)).collect(),
+    };
+    let limit = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
+    elect(&ctx, &requested, limit.clamp(WAIT_MIN, WAIT_MAX)).await;
+    build_response(&ctx.shard.image(), requested, request.topic_partitions.is_none())
+}
+
+fn named(image: &Image, topic: &TopicPartitions, kind: i8) -> RequestedTopic {
+    let action_for = |index: &i32| {
+        let (action, message) = match group_of(image, &topic.topic, *index) {
+            Ok((id, group)) => (choose_action(image, id, group, kind), None),
+            Err(message) => (Action::Done(ErrorCode::UnknownTopicOrPartition), Some(message)),
+        };
+        RequestedPartition { index: *index, action, message }
+    };
+    let partitions = topic.partitions.iter().map(action_for).collect();
+    RequestedTopic { name: topic.topic.clone(), partitions }
+}
+
+fn whole(image: &Image, topic: &Topic, kind: i8) -> RequestedTopic {
+    let action_for = |(index, partition): (i32, &PartitionRecord)| {
+        let group = image.groups.get(&partition.group)?;
+        Some(RequestedPartition {
+            index,
+            action: choose_action(image, partition.group, group, kind),
+            message: None,
+        })
+    };
+    let partitions = (0..).zip(topic.partitions.iter()).filter_map(action_for).collect();
+    RequestedTopic { name: TopicName(StrBytes::from_string(topic.name.to_string())), partitions }
+}
+
+fn group_of<'a>(
+    image: &'a Image,
+    topic: &TopicName,
+    index: i32,
+) -> Result<(RaftGroupId, &'a RaftGroupView), String> {
+    let name: &str = topic;
+    let known = image.topic(name);
+    let known = known.ok_or_else(|| format!("No such topic as {}", echoed_name(name)))?;
+    let partition = usize::try_from(index).ok().and_then(|i| known.partitions.get(i));
+    let group = partition.map(|partition| partition.group);
+    let view = group.and_then(|id| Some((id, image.groups.get(&id)?)));
+    view.ok_or_else(|| format!("No such partition as {name}-{index}"))
+}
+
+fn choose_action(image: &Image, id: RaftGroupId, group: &RaftGroupView, kind: i8) -> Action {
+    let leader = group.leader.filter(|leader| image.is_live(*leader));
+    let preferred = group.voters[0];
+    let live = group.voters.iter().filter(|voter| image.is_live(**voter)).count();
+    let can_elect = 2 * live > group.voters.len();
+    match (kind, leader) {
+        (UNCLEAN, Some(_)) => Action::Done(ErrorCode::ElectionNotNeeded),
+        (UNCLEAN, None) if can_elect => Action::Await(id),
+        (UNCLEAN, None) => Action::Done(ErrorCode::EligibleLeadersNotAvailable),
+        (_, Some(leader)) if leader == preferred => Action::Done(ErrorCode::ElectionNotNeeded),
+        (_, Some(leader))
+            if image.offline.count(id, preferred) > image.offline.count(id, leader) =>
+        {
+            Action::Done(ErrorCode::PreferredLeaderNotAvailable)
+        }
+        (_, Some(_)) if image.is_live(preferred) && group.in_sync().contains(&preferred) => {
+            Action::Transfer(id)
+        }
+        _ => Action::Done(ErrorCode::PreferredLeaderNotAvailable),
+    }
+}
+
+/// Starts the leadership transfers and waits for them and for ongoing elections.
+async fn elect(ctx: &RequestContext, requested: &[RequestedTopic], limit: Duration) {
+    // Per group, the earliest time for the next transfer request; `None` to only wait.
+    let mut waiting: BTreeMap<RaftGroupId, Option<Instant>> = BTreeMap::new();
+    for one in requested.iter().flat_map(|topic| &topic.partitions) {
+        match one.action {
+            Action::Transfer(group) => waiting.insert(group, Some(Instant::now())),
+            Action::Await(group) => waiting.insert(group, None),
+            Action::Done(_) => None,
+        };
+    }
+    let deadline = Instant::now() + limit;
+    loop {
+        let image = ctx.shard.image();
+        waiting.retain(|group, transfer_at| {
+            image
+                .groups
+                .get(group)
+                .is_some_and(|view| !is_elected(&image, view, transfer_at.is_some()))
+        });
+        for (group, transfer_at) in &mut waiting {
+            let now = Instant::now();
+            let Some(view) =
+                image.groups.get(group).filter(|_| transfer_at.is_some_and(|at| at <= now))
+            else {
+                continue;
+            };
+            if let Some(leader) = view.leader {
+                ctx.shard
+                    .cluster
+                    .leaders()
+                    .request_leadership_transfer(leader, *group, view.voters[0])
+                    .await;
+            }
+            *transfer_at = Some(now + TRANSFER_RETRY_INTERVAL);
+        }
+        if waiting.is_empty() || Instant::now() >= deadline {
+            return;
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+fn is_elected(image: &Image, group: &RaftGroupView, by_preference: bool) -> bool {
+    match group.leader.filter(|leader: &NodeId| image.is_live(*leader)) {
+        Some(leader) => !by_preference || leader == group.voters[0],
+        None => false,
+    }
+}
+
+/// As in Kafka, a request for all partitions omits those that already have the desired leader.
+fn build_response(
+    image: &Image,
+    requested: Vec<RequestedTopic>,
+    asks_all: bool,
+) -> ElectLeadersResponse {
+    let result = |one: RequestedPartition| {
+        let error = outcome(image, one.action);
+        let message = one.message.or_else(|| text_of(error).map(str::to_owned));
+        let is_included = !asks_all || error != ErrorCode::ElectionNotNeeded;
+        is_included.then(|| {
+            PartitionResult::default()
+                .with_partition_id(one.index)
+                .with_error_code(error.code())
+                .with_error_message(message.map(StrBytes::from_string))
+        })
+    };
+    let topics = requested.into_iter().map(|topic| {
+        ReplicaElectionResult::default()
+            .with_topic(topic.name)
+            .with_partition_result(topic.partitions.into_iter().filter_map(result).collect())
+    });
+    ElectLeadersResponse::default().with_replica_election_results(topics.collect())
+}
+
+fn outcome(image: &Image, action: Action) -> ErrorCode {
+    let elected = |group, by_preference| {
+        image.groups.get(&group).is_some_and(|view| is_elected(image, view, by_preference))
+    };
+    match action {
+        Action::Done(error) => error,
+        Action::Transfer(group) if elected(group, true) => ErrorCode::None,
+        Action::Transfer(_) => ErrorCode::PreferredLeaderNotAvailable,
+        Action::Await(group) if elected(group, false) => ErrorCode::None,
+        Action::Await(_) => ErrorCode::EligibleLeadersNotAvailable,
+    }
+}
+
+/// Kafka's messages for these errors.
+fn text_of(error: ErrorCode) -> Option<&'static str> {
+    match error {
+        ErrorCode::ElectionNotNeeded => Some("Leader election not needed for topic partition."),
+        ErrorCode::PreferredLeaderNotAvailable => Some("The preferred leader was not available."),
+        ErrorCode::EligibleLeadersNotAvailable => {
+            Some("Eligible topic partition leaders are not available.")
+        }
+        _ => None,
+    }
+}
+
+fn reject(request: &ElectLeadersRequest, version: i16) -> ElectLeadersResponse {
+    let message = format!("Unknown election type {}", request.election_type);
+    let error = ErrorCode::InvalidRequest.code();
+    let partition = |index: &i32| {
+        PartitionResult::default()
+            .with_partition_id(*index)
+            .with_error_code(error)
+            .with_error_message(Some(StrBytes::from_string(message.clone())))
+    };
+    let topics = request.topic_partitions.iter().flatten().map(|topic| {
+        ReplicaElectionResult::default()
+            .with_topic(topic.topic.clone())
+            .with_partition_result(topic.partitions.iter().map(partition).collect())
+    });
+    let response = ElectLeadersResponse::default().with_replica_election_results(topics.collect());
+    match version >= ERROR_FROM {
+        true => response.with_error_code(error),
+        false => response,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use config::NodeConfig;
+    use metadata::TopicId;
+    use metadata::{BrokerRecord, LeaderAnnouncement, MetadataRecord};
+
+    const GROUP: RaftGroupId = RaftGroupId(4);
+
+    /// A group of nodes 2, 1 and 3 with this leader; the `fenced` nodes are also out of sync.
+    fn image(leader: Option<i32>, fenced: &[i32]) -> Image {
+        let (config, _) = NodeConfig::from_properties("node.id=1\nlog.dirs=/x").unwrap();
+        let mut image = Image::empty("c", NodeId(1), 1, Arc::new(config.values));
+        for id in 1..=3 {
+            let broker = BrokerRecord {
+                node: NodeId(id),
+                rack: None,
+                endpoints: Vec::new(),
+                directory: TopicId([id as u8; 16]),
+                peer: ("h".to_owned(), 1),
+                shards: 1,
+                epoch: 1,
+                fenced: fenced.contains(&id),
+            };
+            image.apply(&MetadataRecord::RegisterBroker(broker)).unwrap();
+        }
+        let voters = vec![NodeId(2), NodeId(1), NodeId(3)];
+        let isr = voters.iter().copied().filter(|node| image.is_live(*node)).collect();
+        image.apply(&MetadataRecord::CreateRaftGroup { group: GROUP, voters }).unwrap();
+        let leader = leader.map(NodeId);
+        image.note_leader(LeaderAnnouncement { group: GROUP.0, leader, term: 5, isr: Some(isr) });
+        image
+    }
+
+    fn action_for(leader: Option<i32>, fenced: &[i32], kind: i8) -> Action {
+        let image = image(leader, fenced);
+        choose_action(&image, GROUP, &image.groups[&GROUP], kind)
+    }
+
+    #[test]
+    fn leadership_is_transferred_to_a_live_in_sync_preferred_replica() {
+        let not_there = Action::Done(ErrorCode::PreferredLeaderNotAvailable);
+        assert_eq!(action_for(Some(1), &[], PREFERRED), Action::Transfer(GROUP));
+        assert_eq!(action_for(Some(1), &[2], PREFERRED), not_there);
+        assert_eq!(action_for(None, &[], PREFERRED), not_there);
+        let needless = Action::Done(ErrorCode::ElectionNotNeeded);
+        assert_eq!(action_for(Some(2), &[], PREFERRED), needless);
+    }
+
+    #[test]
+    fn an_unclean_election_requires_a_majority() {
+        let needless = Action::Done(ErrorCode::ElectionNotNeeded);
+        assert_eq!(action_for(Some(1), &[2], UNCLEAN), needless);
+        assert_eq!(action_for(Some(2), &[2], UNCLEAN), Action::Await(GROUP));
+        let none = Action::Done(ErrorCode::EligibleLeadersNotAvailable);
+        assert_eq!(action_for(Some(2), &[2, 3], UNCLEAN), none);
+    }
+}

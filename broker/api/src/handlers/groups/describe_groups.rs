@@ -1,0 +1,71 @@
+//! DescribeGroups (key 15).
+
+use std::sync::Arc;
+
+use coordinator::{DescribedGroup, GroupError, GroupState, Request, Response};
+use protocol::messages::describe_groups_response::{
+    DescribedGroup as WireGroup, DescribedGroupMember,
+};
+use protocol::messages::{DescribeGroupsRequest, DescribeGroupsResponse};
+
+use super::convert::{
+    code_of, distinct, group_id, nullable_wire, query_each, unexpected_response, wire,
+};
+use crate::handlers::RequestContext;
+
+/// First version in which an unknown group is an error; before, it is a dead group.
+const UNKNOWN_IS_ERROR_FROM: i16 = 6;
+/// READ, DELETE, DESCRIBE, DESCRIBE_CONFIGS and ALTER_CONFIGS as bits of their operation codes.
+const ALL_OPERATIONS: i32 = 1 << 3 | 1 << 6 | 1 << 8 | 1 << 10 | 1 << 11;
+
+/// Handles a DescribeGroups request. A duplicate group gets one result; otherwise a small request
+/// could cause an arbitrarily large response.
+pub async fn handle(ctx: RequestContext, request: DescribeGroupsRequest) -> DescribeGroupsResponse {
+    let operations = request.include_authorized_operations.then_some(ALL_OPERATIONS);
+    let described = async |id| response(&describe(&ctx, id).await, ctx.version(), operations);
+    DescribeGroupsResponse::default()
+        .with_groups(query_each(distinct(&request.groups), described).await)
+}
+
+async fn describe(ctx: &RequestContext, id: Arc<str>) -> DescribedGroup {
+    let query = Request::DescribeGroups(vec![id.clone()]);
+    match ctx.shard.groups.call_coordinator(&id, query).await {
+        Ok(Response::DescribeGroups(mut groups)) => groups.swap_remove(0),
+        Ok(other) => unexpected_response(&other),
+        Err(error) => DescribedGroup::failed(id, GroupState::Unknown, error),
+    }
+}
+
+fn response(group: &DescribedGroup, version: i16, operations: Option<i32>) -> WireGroup {
+    let member = |member: &coordinator::DescribedMember| {
+        DescribedGroupMember::default()
+            .with_member_id(wire(&member.member_id))
+            .with_group_instance_id(nullable_wire(&member.instance_id))
+            .with_client_id(wire(&member.client_id))
+            .with_client_host(wire(&member.client_host))
+            .with_member_metadata(member.metadata.clone())
+            .with_member_assignment(member.assignment.clone())
+    };
+    let mut response = WireGroup::default()
+        .with_group_id(group_id(&group.group_id))
+        .with_group_state(wire(group.state.name()))
+        .with_protocol_type(wire(&group.protocol_type))
+        .with_protocol_data(wire(&group.protocol_name))
+        .with_members(group.members.iter().map(member).collect());
+    match group.error {
+        Some(GroupError::GroupIdNotFound) if version < UNKNOWN_IS_ERROR_FROM => {}
+        Some(error) => {
+            response.error_code = code_of(Some(error));
+            if error == GroupError::GroupIdNotFound {
+                let message = format!("Group {} not found.", group.group_id);
+                response.error_message = Some(wire(&message));
+            }
+            return response;
+        }
+        None => {}
+    }
+    if let Some(operations) = operations {
+        response.authorized_operations = operations;
+    }
+    response
+}

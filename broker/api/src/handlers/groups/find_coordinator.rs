@@ -1,0 +1,83 @@
+//! FindCoordinator (key 10): which node coordinates a group.
+//!
+//! The first request creates `__consumer_offsets` and responds once every shard knows the topic, so
+//! clients need not retry. Transactions are not supported yet, so a lookup of a transaction
+//! coordinator gets a non-retriable error.
+
+use std::sync::Arc;
+
+use metadata::NodeId;
+use protocol::ErrorCode;
+use protocol::messages::find_coordinator_response::Coordinator;
+use protocol::messages::{BrokerId, FindCoordinatorRequest, FindCoordinatorResponse};
+
+use super::convert::wire;
+use crate::handlers::RequestContext;
+
+const KEY_TYPE_GROUP: i8 = 0;
+/// First version that asks for several keys.
+const BATCHED_FROM: i16 = 4;
+
+/// The coordinator's node, host and port, or an error code and message.
+type Found = Result<(NodeId, String, u16), (ErrorCode, &'static str)>;
+
+/// Handles a FindCoordinator request.
+pub async fn handle(
+    ctx: RequestContext,
+    request: FindCoordinatorRequest,
+) -> FindCoordinatorResponse {
+    if request.key_type == KEY_TYPE_GROUP
+        && let Err(error) = ctx.shard.groups.ensure_offsets_topic().await
+    {
+        tracing::warn!(%error, "failed to create the offsets topic");
+    }
+    ctx.shard.replicas.wait_leaders_confirmed().await;
+    if ctx.version() >= BATCHED_FROM {
+        let find = |key: &protocol::StrBytes| coordinator(key, find(&ctx, request.key_type, key));
+        let coordinators = request.coordinator_keys.iter().map(find).collect();
+        return FindCoordinatorResponse::default().with_coordinators(coordinators);
+    }
+    let response = FindCoordinatorResponse::default();
+    match find(&ctx, request.key_type, &request.key) {
+        Ok((node, host, port)) => response
+            .with_error_message(Some(wire("NONE")))
+            .with_node_id(BrokerId(node.0))
+            .with_host(wire(&host))
+            .with_port(i32::from(port)),
+        Err((code, message)) => response
+            .with_error_code(code.code())
+            .with_error_message(Some(wire(message)))
+            .with_node_id(BrokerId(-1))
+            .with_port(-1),
+    }
+}
+
+fn coordinator(key: &str, found: Found) -> Coordinator {
+    let entry = Coordinator::default().with_key(wire(key));
+    match found {
+        Ok((node, host, port)) => entry
+            .with_error_message(Some(wire("")))
+            .with_node_id(BrokerId(node.0))
+            .with_host(wire(&host))
+            .with_port(i32::from(port)),
+        Err((code, message)) => entry
+            .with_error_code(code.code())
+            .with_error_message(Some(wire(message)))
+            .with_node_id(BrokerId(-1))
+            .with_port(-1),
+    }
+}
+
+fn find(ctx: &RequestContext, key_type: i8, key: &str) -> Found {
+    if key_type != KEY_TYPE_GROUP {
+        return Err((ErrorCode::InvalidRequest, "only group coordinators are supported"));
+    }
+    let unavailable = (ErrorCode::CoordinatorNotAvailable, "the coordinator is not available");
+    let image = ctx.shard.image();
+    let leader = ctx.shard.groups.coordinator_leader(key).ok_or(unavailable)?;
+    let node = image.nodes.get(&leader).filter(|node| !node.fenced).ok_or(unavailable)?;
+    let endpoints: Arc<_> = node.endpoints.clone();
+    let endpoint = endpoints.iter().find(|(name, ..)| **name == *ctx.connection.listener);
+    let (_, _, host, port) = endpoint.ok_or(unavailable)?;
+    Ok((leader, host.clone(), *port))
+}

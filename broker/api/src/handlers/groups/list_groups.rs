@@ -1,0 +1,52 @@
+//! ListGroups (key 16): queries every coordinator on this node.
+
+use context::Sharded;
+use coordinator::{GroupError, Request, Response};
+use futures_util::future::join_all;
+use protocol::messages::list_groups_response::ListedGroup;
+use protocol::messages::{ListGroupsRequest, ListGroupsResponse};
+
+use super::convert::{code_of, group_id, text, unexpected_response, wire};
+use crate::handlers::RequestContext;
+
+/// The only supported group type.
+const CLASSIC: &str = "classic";
+
+/// Handles a ListGroups request.
+pub async fn handle(ctx: RequestContext, request: ListGroupsRequest) -> ListGroupsResponse {
+    let types = &request.types_filter;
+    if !types.is_empty() && !types.iter().any(|name| name.trim().eq_ignore_ascii_case(CLASSIC)) {
+        return ListGroupsResponse::default();
+    }
+    let states = request.states_filter.iter().map(|state| text(state)).collect();
+    let query = Request::ListGroups(coordinator::ListGroupsRequest { states });
+    let asks = ctx.shard.shards().map(|to| {
+        let query = query.clone();
+        let ask = move |there: std::rc::Rc<crate::shard::ApiShard>| async move {
+            there.groups.call_local_coordinators(query).await
+        };
+        ctx.shard.on(to, ask)
+    });
+    let mut groups = Vec::new();
+    for reply in join_all(asks).await.into_iter().flatten() {
+        let listed = match reply {
+            Ok(Response::ListGroups(listed)) => listed,
+            Ok(other) => unexpected_response(&other),
+            Err(GroupError::NotCoordinator) => continue,
+            Err(error) => {
+                return ListGroupsResponse::default().with_error_code(code_of(Some(error)));
+            }
+        };
+        if listed.error.is_some() {
+            return ListGroupsResponse::default().with_error_code(code_of(listed.error));
+        }
+        groups.extend(listed.groups.iter().map(|group| {
+            ListedGroup::default()
+                .with_group_id(group_id(&group.group_id))
+                .with_protocol_type(wire(&group.protocol_type))
+                .with_group_state(wire(group.state.name()))
+                .with_group_type(wire(CLASSIC))
+        }));
+    }
+    ListGroupsResponse::default().with_groups(groups)
+}

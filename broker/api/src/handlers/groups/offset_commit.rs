@@ -1,0 +1,177 @@
+//! OffsetCommit (key 8).
+//!
+//! Unknown topics and partitions are rejected here; the rest goes to the coordinator in one
+//! request. As in Kafka, duplicate topics are merged in the response if anything was rejected, and
+//! otherwise keep the request's layout. Offsets are stored with their topic id, so that they are
+//! deleted with the topic (KIP-848's topic ids, written for all versions as in Kafka 4.3).
+
+use std::collections::BTreeMap;
+
+use coordinator::{Request, Response, TopicResult};
+use metadata::{Image, TopicId};
+use protocol::messages::offset_commit_request::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
+use protocol::messages::offset_commit_response::{
+    OffsetCommitResponsePartition, OffsetCommitResponseTopic,
+};
+use protocol::messages::{OffsetCommitRequest, OffsetCommitResponse, TopicName};
+use protocol::{ErrorCode, Uuid};
+
+use super::convert::{nullable_text, text, topic_name, unexpected_response};
+use crate::error_codes::KafkaCode;
+use crate::handlers::RequestContext;
+
+/// First version in which topics are named by id.
+const TOPIC_IDS_FROM: i16 = 10;
+/// First version that reports a missing group as GROUP_ID_NOT_FOUND.
+const GROUP_ID_NOT_FOUND_FROM: i16 = 9;
+/// Versions that can carry a retention time; -1 means the broker's default.
+const RETENTION_VERSIONS: std::ops::RangeInclusive<i16> = 2..=4;
+
+/// Handles an OffsetCommit request.
+pub async fn handle(ctx: RequestContext, request: OffsetCommitRequest) -> OffsetCommitResponse {
+    let version = ctx.version();
+    let image = ctx.shard.image();
+    let by_id = version >= TOPIC_IDS_FROM;
+    let mut rejected = Merged::new(by_id);
+    let queries: Vec<_> = request
+        .topics
+        .iter()
+        .filter_map(|topic| query(&image, topic, by_id, &mut rejected))
+        .collect();
+    if queries.is_empty() {
+        return OffsetCommitResponse::default().with_topics(rejected.topics);
+    }
+    let mut accepted: Vec<_> = queries.iter().map(to_response).collect();
+    let retention_ms = request.retention_time_ms;
+    let query = coordinator::OffsetCommitRequest {
+        group_id: text(&request.group_id),
+        generation: request.generation_id_or_member_epoch,
+        member_id: text(&request.member_id),
+        instance_id: nullable_text(&request.group_instance_id),
+        retention_time_ms: Some(retention_ms)
+            .filter(|ms| RETENTION_VERSIONS.contains(&version) && *ms != -1),
+        supports_group_id_not_found: version >= GROUP_ID_NOT_FOUND_FROM,
+        topics: queries,
+    };
+    let submitted =
+        ctx.shard.groups.call_coordinator(&request.group_id, Request::OffsetCommit(query)).await;
+    let results: Result<Vec<TopicResult>, ErrorCode> = match submitted {
+        Ok(Response::OffsetCommit(results)) => Ok(results),
+        Ok(other) => unexpected_response(&other),
+        Err(error) => Err(error.code()),
+    };
+    for (t, topic) in accepted.iter_mut().enumerate() {
+        for (p, partition) in topic.partitions.iter_mut().enumerate() {
+            let code = match &results {
+                Ok(results) => results[t].partitions[p].1.map_or(ErrorCode::None, |e| e.code()),
+                Err(code) => *code,
+            };
+            partition.error_code = code.code();
+        }
+    }
+    OffsetCommitResponse::default().with_topics(rejected.with(accepted))
+}
+
+/// Builds the coordinator request for a topic's existing partitions and rejects the others.
+fn query(
+    image: &Image,
+    topic: &OffsetCommitRequestTopic,
+    by_id: bool,
+    rejected: &mut Merged,
+) -> Option<coordinator::OffsetCommitTopic> {
+    let known = match by_id {
+        true => image.topic_by_id(TopicId(*topic.topic_id.as_bytes())),
+        false => image.topic(&topic.name),
+    };
+    let error = match by_id && known.is_none() {
+        true => ErrorCode::UnknownTopicId,
+        false => ErrorCode::UnknownTopicOrPartition,
+    };
+    let Some(known) = known else {
+        let partitions = topic.partitions.iter().map(|p| partition(p.partition_index, error));
+        rejected.add(at(&topic.name, topic.topic_id, partitions.collect()));
+        return None;
+    };
+    let exists = |index: i32| usize::try_from(index).is_ok_and(|i| i < known.partitions.len());
+    let (good, bad): (Vec<_>, Vec<_>) =
+        topic.partitions.iter().partition(|p| exists(p.partition_index));
+    if !bad.is_empty() {
+        let partitions = bad.into_iter().map(|p| partition(p.partition_index, error));
+        rejected.add(at(&topic.name, topic.topic_id, partitions.collect()));
+    }
+    let submitted = |p: &OffsetCommitRequestPartition| coordinator::OffsetCommitPartition {
+        partition: p.partition_index,
+        offset: p.committed_offset,
+        leader_epoch: p.committed_leader_epoch,
+        metadata: nullable_text(&p.committed_metadata),
+    };
+    let partitions: Vec<_> = good.into_iter().map(submitted).collect();
+    (!partitions.is_empty()).then(|| coordinator::OffsetCommitTopic {
+        name: known.name.clone(),
+        topic_id: known.id.0,
+        partitions,
+    })
+}
+
+fn partition(index: i32, error: ErrorCode) -> OffsetCommitResponsePartition {
+    OffsetCommitResponsePartition::default()
+        .with_partition_index(index)
+        .with_error_code(error.code())
+}
+
+fn at(
+    name: &TopicName,
+    topic_id: Uuid,
+    partitions: Vec<OffsetCommitResponsePartition>,
+) -> OffsetCommitResponseTopic {
+    OffsetCommitResponseTopic::default()
+        .with_name(name.clone())
+        .with_topic_id(topic_id)
+        .with_partitions(partitions)
+}
+
+fn to_response(query: &coordinator::OffsetCommitTopic) -> OffsetCommitResponseTopic {
+    let partitions = query.partitions.iter().map(|p| partition(p.partition, ErrorCode::None));
+    let id = Uuid::from_bytes(query.topic_id);
+    at(&topic_name(&query.name), id, partitions.collect())
+}
+
+/// Response topics with duplicates merged (Kafka's `OffsetCommitResponse.Builder`).
+struct Merged {
+    topics: Vec<OffsetCommitResponseTopic>,
+    /// Index into `topics`, by topic id if the request has ids, else by name.
+    places: BTreeMap<([u8; 16], TopicName), usize>,
+    by_id: bool,
+}
+
+impl Merged {
+    fn new(by_id: bool) -> Merged {
+        Merged { topics: Vec::new(), places: BTreeMap::new(), by_id }
+    }
+
+    fn add(&mut self, topic: OffsetCommitResponseTopic) {
+        let key = match self.by_id {
+            true => (*topic.topic_id.as_bytes(), TopicName::default()),
+            false => ([0; 16], topic.name.clone()),
+        };
+        let place = *self.places.entry(key).or_insert(self.topics.len());
+        match self.topics.get_mut(place) {
+            Some(known) => known.partitions.extend(topic.partitions),
+            None => self.topics.push(topic),
+        }
+    }
+
+    /// Adds the coordinator's results. They keep the request's layout unless something was
+    /// rejected.
+    fn with(mut self, accepted: Vec<OffsetCommitResponseTopic>) -> Vec<OffsetCommitResponseTopic> {
+        if self.topics.is_empty() {
+            return accepted;
+        }
+        for topic in accepted {
+            self.add(topic);
+        }
+        self.topics
+    }
+}

@@ -1,0 +1,213 @@
+//! OffsetFetch (key 9). Versions up to 7 query one group; later versions query several, each on its
+//! own shard. A duplicate group gets one result; otherwise a small request could cause an
+//! arbitrarily large response.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use coordinator::{CommittedOffset, GroupError, OffsetFetchTopic, Request, Response};
+use metadata::{Image, TopicId};
+use protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
+use protocol::messages::offset_fetch_response::{
+    OffsetFetchResponseGroup, OffsetFetchResponsePartition, OffsetFetchResponsePartitions,
+    OffsetFetchResponseTopic, OffsetFetchResponseTopics,
+};
+use protocol::messages::{OffsetFetchRequest, OffsetFetchResponse};
+use protocol::{ErrorCode, StrBytes, Uuid};
+
+use super::convert::{query_each, text, topic_name, unexpected_response, wire};
+use crate::error_codes::KafkaCode;
+use crate::handlers::RequestContext;
+
+/// First version that asks about several groups.
+const BATCHED_FROM: i16 = 8;
+/// First version in which topics are named by id.
+const TOPIC_IDS_FROM: i16 = 10;
+/// First version with an error code for the whole group.
+const GROUP_ERROR_FROM: i16 = 2;
+
+/// Handles an OffsetFetch request.
+pub async fn handle(ctx: RequestContext, request: OffsetFetchRequest) -> OffsetFetchResponse {
+    if ctx.version() >= BATCHED_FROM {
+        let mut seen = BTreeSet::new();
+        let mut groups = request.groups;
+        groups.retain(|group| seen.insert(group.group_id.clone()));
+        let groups = query_each(groups, |group| fetch_group(&ctx, group)).await;
+        return OffsetFetchResponse::default().with_groups(groups);
+    }
+    let topics = request.topics.map(|topics| {
+        let same = |topic: protocol::messages::offset_fetch_request::OffsetFetchRequestTopic| {
+            OffsetFetchRequestTopics::default()
+                .with_name(topic.name)
+                .with_partition_indexes(topic.partition_indexes)
+        };
+        topics.into_iter().map(same).collect::<Vec<_>>()
+    });
+    let requested = topics.clone();
+    let group =
+        OffsetFetchRequestGroup::default().with_group_id(request.group_id).with_topics(topics);
+    let fetched = fetch_group(&ctx, group).await;
+    as_single(ctx.version(), fetched, requested)
+}
+
+/// Converts a per-group result into the single-group response of older versions.
+fn as_single(
+    version: i16,
+    fetched: OffsetFetchResponseGroup,
+    requested: Option<Vec<OffsetFetchRequestTopics>>,
+) -> OffsetFetchResponse {
+    if fetched.error_code != 0 && version < GROUP_ERROR_FROM {
+        let partition = |index: &i32| {
+            OffsetFetchResponsePartition::default()
+                .with_partition_index(*index)
+                .with_committed_offset(-1)
+                .with_metadata(Some(StrBytes::default()))
+                .with_error_code(fetched.error_code)
+        };
+        let topic = |topic: &OffsetFetchRequestTopics| {
+            OffsetFetchResponseTopic::default()
+                .with_name(topic.name.clone())
+                .with_partitions(topic.partition_indexes.iter().map(partition).collect())
+        };
+        let topics = requested.iter().flatten().map(topic).collect();
+        return OffsetFetchResponse::default().with_topics(topics);
+    }
+    let partition = |p: OffsetFetchResponsePartitions| {
+        OffsetFetchResponsePartition::default()
+            .with_partition_index(p.partition_index)
+            .with_committed_offset(p.committed_offset)
+            .with_committed_leader_epoch(p.committed_leader_epoch)
+            .with_metadata(p.metadata)
+            .with_error_code(p.error_code)
+    };
+    let topic = |topic: OffsetFetchResponseTopics| {
+        OffsetFetchResponseTopic::default()
+            .with_name(topic.name)
+            .with_partitions(topic.partitions.into_iter().map(partition).collect())
+    };
+    OffsetFetchResponse::default()
+        .with_error_code(fetched.error_code)
+        .with_topics(fetched.topics.into_iter().map(topic).collect())
+}
+
+async fn fetch_group(
+    ctx: &RequestContext,
+    group: OffsetFetchRequestGroup,
+) -> OffsetFetchResponseGroup {
+    let by_id = ctx.version() >= TOPIC_IDS_FROM;
+    let image = ctx.shard.image();
+    let requested = group.topics.map(|topics| {
+        let resolve = |topic| resolve(&image, topic, by_id);
+        topics.into_iter().map(resolve).collect::<Vec<_>>()
+    });
+    let known =
+        requested.as_ref().map(|topics| topics.iter().filter_map(RequestedTopic::query).collect());
+    let query = coordinator::OffsetFetchRequest { group_id: text(&group.group_id), topics: known };
+    let response = OffsetFetchResponseGroup::default().with_group_id(group.group_id.clone());
+    let fetched =
+        match ctx.shard.groups.call_coordinator(&group.group_id, Request::OffsetFetch(query)).await
+        {
+            Ok(Response::OffsetFetch(fetched)) => fetched,
+            Ok(other) => unexpected_response(&other),
+            Err(error) => return response.with_error_code(client_error(error).code().code()),
+        };
+    if let Some(error) = fetched.error {
+        return response.with_error_code(client_error(error).code().code());
+    }
+    let mut fetched = fetched.topics.into_iter();
+    let topics = match requested {
+        Some(requested) => {
+            requested.into_iter().map(|topic| topic.response(&mut fetched)).collect()
+        }
+        None => fetched.filter_map(|topic| listed_topic(&image, topic, by_id)).collect(),
+    };
+    response.with_topics(topics)
+}
+
+/// Java consumers up to 3.8 treat COORDINATOR_NOT_AVAILABLE as fatal here, so Kafka sends
+/// NOT_COORDINATOR instead.
+fn client_error(error: GroupError) -> GroupError {
+    match error {
+        GroupError::CoordinatorNotAvailable => GroupError::NotCoordinator,
+        other => other,
+    }
+}
+
+/// A requested topic.
+struct RequestedTopic {
+    topic: OffsetFetchRequestTopics,
+    /// The topic's name and id; `None` for an unknown id.
+    known: Option<(Arc<str>, [u8; 16])>,
+}
+
+/// An unknown topic name simply has no committed offsets; an unknown topic id is an error.
+fn resolve(image: &Image, topic: OffsetFetchRequestTopics, by_id: bool) -> RequestedTopic {
+    let known = if by_id {
+        let id = TopicId(*topic.topic_id.as_bytes());
+        image.topic_by_id(id).map(|known| (known.name.clone(), known.id.0))
+    } else {
+        let id = image.topic(&topic.name).map_or(TopicId::ZERO, |known| known.id);
+        Some((text(&topic.name), id.0))
+    };
+    RequestedTopic { topic, known }
+}
+
+impl RequestedTopic {
+    fn query(&self) -> Option<OffsetFetchTopic> {
+        let (name, topic_id) = self.known.clone()?;
+        Some(OffsetFetchTopic { name, topic_id, partitions: self.topic.partition_indexes.clone() })
+    }
+
+    /// Consumes the next item of `fetched` if this topic was sent to the coordinator.
+    fn response(
+        self,
+        fetched: &mut impl Iterator<Item = coordinator::FetchedTopic>,
+    ) -> OffsetFetchResponseTopics {
+        let response = OffsetFetchResponseTopics::default()
+            .with_name(self.topic.name)
+            .with_topic_id(self.topic.topic_id);
+        let partitions = match self.known.and_then(|_| fetched.next()) {
+            Some(fetched) => fetched.partitions.iter().map(partition_response).collect(),
+            None => {
+                let unknown = |index: &i32| {
+                    partition_response(&(*index, None))
+                        .with_error_code(ErrorCode::UnknownTopicId.code())
+                };
+                self.topic.partition_indexes.iter().map(unknown).collect()
+            }
+        };
+        response.with_partitions(partitions)
+    }
+}
+
+/// One topic of a response for all topics. With topic ids, deleted topics have no id and are
+/// omitted.
+fn listed_topic(
+    image: &Image,
+    topic: coordinator::FetchedTopic,
+    by_id: bool,
+) -> Option<OffsetFetchResponseTopics> {
+    let response = OffsetFetchResponseTopics::default()
+        .with_partitions(topic.partitions.iter().map(partition_response).collect());
+    if by_id {
+        let known = image.topic(&topic.name)?;
+        return Some(response.with_topic_id(Uuid::from_bytes(known.id.0)));
+    }
+    Some(response.with_name(topic_name(&topic.name)))
+}
+
+fn partition_response(
+    (index, offset): &(i32, Option<CommittedOffset>),
+) -> OffsetFetchResponsePartitions {
+    let response = OffsetFetchResponsePartitions::default().with_partition_index(*index);
+    match offset {
+        Some(offset) => response
+            .with_committed_offset(offset.offset)
+            .with_committed_leader_epoch(offset.leader_epoch)
+            .with_metadata(Some(wire(offset.metadata.as_deref().unwrap_or_default()))),
+        None => response
+            .with_committed_offset(-1)
+            .with_committed_leader_epoch(-1)
+            .with_metadata(Some(StrBytes::default())),
+    }
+}

@@ -1,0 +1,308 @@
+//! Produce (key 0): the producer hot path.
+//!
+//! Steps: parse a view (records untouched), resolve partitions, send one message per owning shard
+//! (none for the local shard), wait for the commit, and write the response. Source: Kafka's
+//! `KafkaApis.handleProduceRequest`, `ReplicaManager`.
+//!
+//! Two deliberate differences from Kafka: a partition listed twice in one request is rejected
+//! (Kafka silently drops one of the batches), and null records get a response (Kafka never
+//! responds).
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use context::Sharded;
+use futures_util::future::join_all;
+use metadata::{Image, PartitionId, Topic, TopicId};
+use protocol::produce::{
+    CurrentLeader, PartitionOutcome, ProduceRequestView, ProduceResponseWriter, RecordErrorEntry,
+};
+use protocol::{ErrorCode, Uuid};
+use record::BatchHeader;
+use replica::{AppendError, AppendPart, AppendResponse, Appended, Origin, Rejected};
+use runtime::shards::ShardId;
+use server::Reply;
+
+use super::RequestContext;
+use super::leader_hints::LeaderHints;
+use crate::error_codes::KafkaCode;
+
+/// From this version on topics are named by their ids.
+const IDS_FROM: i16 = 13;
+/// The client id that may write internal topics.
+const ADMIN_CLIENT_ID: &str = "__admin_client";
+
+/// The outcome for one partition of the request.
+enum Outcome {
+    /// Rejected before it reached its shard.
+    Rejected(ErrorCode),
+    /// Sent to its shard; the result is pending.
+    Sent,
+    /// The shard's result.
+    Done(Result<Appended, Rejected>),
+}
+
+/// Handles a Produce request.
+pub async fn handle(ctx: RequestContext, body: Bytes) -> Reply {
+    let partitions_max = ctx.shard.node.config.limits.request_partitions_max;
+    let request = match ProduceRequestView::parse(body, ctx.version(), partitions_max) {
+        Ok(request) => request,
+        Err(e) => return Reply::close(e.to_string()),
+    };
+    let (mut outcomes, parts) = plan(&ctx, &request);
+    let wait = request.acks != 0;
+    let timeout = wait.then(|| Duration::from_millis(request.timeout_ms.max(0) as u64));
+    let origin = Origin::Client { api_version: ctx.version(), all: request.acks == -1 };
+    for (slot, result) in append(&ctx, parts, origin, timeout).await {
+        outcomes[slot as usize] = Outcome::Done(result);
+    }
+    let metrics = &ctx.shard.metrics;
+    metrics.produce_requests.add(1);
+    metrics.produce_refused.add(outcomes.iter().filter_map(failure).count() as u64);
+    metrics.produce_latency.record(ctx.received.elapsed());
+    if wait {
+        return Reply::frame(write_response(&ctx, &request, &outcomes));
+    }
+    match outcomes.iter().find_map(failure) {
+        Some(code) => Reply::close(format!("a produce without acknowledgement failed: {code}")),
+        None => Reply::nothing(),
+    }
+}
+
+fn failure(outcome: &Outcome) -> Option<ErrorCode> {
+    match outcome {
+        Outcome::Rejected(code) => Some(*code),
+        Outcome::Done(Err(e)) => Some(e.error.code()),
+        Outcome::Sent | Outcome::Done(Ok(_)) => None,
+    }
+}
+
+/// The error for an invalid `acks` value. Kafka checks the topic and the batch format first.
+fn invalid_acks_error(records: &[u8], api_version: i16) -> ErrorCode {
+    match record::validate_form(records, api_version) {
+        Ok(_) => ErrorCode::InvalidRequiredAcks,
+        Err(rejection) => AppendError::from(rejection).code(),
+    }
+}
+
+/// Whether a batch belongs to a transaction.
+fn is_transactional_batch(batch: &[u8]) -> bool {
+    BatchHeader::parse_prefix(batch).is_ok_and(|header| header.is_transactional())
+}
+
+/// Parts by owning shard; almost always one shard, so a list instead of a map.
+type PartsByShard = Vec<(ShardId, Vec<AppendPart>)>;
+
+fn plan(ctx: &RequestContext, request: &ProduceRequestView) -> (Vec<Outcome>, PartsByShard) {
+    let image = ctx.shard.image();
+    let mut outcomes = Vec::with_capacity(request.partition_count());
+    let mut parts: PartsByShard = Vec::new();
+    let rejected = reject_request(request);
+    let mut named = Named::default();
+    for topic in request.topics() {
+        let found = find_topic(&image, ctx, request, topic.name, topic.topic_id);
+        for partition in topic.partitions() {
+            let slot = outcomes.len() as u32;
+            let located = match (&rejected, &found) {
+                (Some(code), _) => Err(*code),
+                (None, Err(code)) => Err(*code),
+                (None, Ok(topic)) => locate(&image, topic, partition.index),
+            };
+            let records = partition.records.unwrap_or_default();
+            let at = || match request.version() >= IDS_FROM {
+                true => ctx
+                    .shard
+                    .replicas
+                    .retries()
+                    .unplaced(topic.topic_id.as_bytes(), partition.index),
+                false => ctx.shard.replicas.retries().unplaced(topic.name, partition.index),
+            };
+            let outcome = match located {
+                Err(code) => {
+                    if code.is_retriable() {
+                        ctx.shard.replicas.retries().record_unplaced(at(), &records);
+                    }
+                    Outcome::Rejected(code)
+                }
+                Ok(_) if !(-1..=1).contains(&request.acks) => {
+                    Outcome::Rejected(invalid_acks_error(&records, ctx.version()))
+                }
+                Ok((id, _)) if named.again(id) => Outcome::Rejected(ErrorCode::InvalidRequest),
+                Ok((id, shard)) => {
+                    let missing = ctx.shard.replicas.retries().take_unplaced(at, &records);
+                    let part = AppendPart { slot, partition: id, records, missing };
+                    match parts.iter_mut().find(|(to, _)| *to == shard) {
+                        Some((_, of_shard)) => of_shard.push(part),
+                        None => parts.push((shard, vec![part])),
+                    }
+                    Outcome::Sent
+                }
+            };
+            outcomes.push(outcome);
+        }
+    }
+    (outcomes, parts)
+}
+
+/// The partitions seen so far in the request; allocates only from the second one on.
+#[derive(Default)]
+struct Named {
+    first: Option<PartitionId>,
+    more: BTreeMap<PartitionId, ()>,
+}
+
+impl Named {
+    fn again(&mut self, id: PartitionId) -> bool {
+        match self.first {
+            None => {
+                self.first = Some(id);
+                false
+            }
+            Some(first) if first == id => true,
+            Some(_) => self.more.insert(id, ()).is_some(),
+        }
+    }
+}
+
+/// Errors that apply to every partition of the request.
+fn reject_request(request: &ProduceRequestView) -> Option<ErrorCode> {
+    if request.transactional_id().is_some() {
+        return Some(ErrorCode::InvalidTxnState);
+    }
+    // As in `KafkaApis.handleProduceRequest`: transactional records need a transactional id.
+    let mut records = request.topics().flat_map(|topic| topic.partitions());
+    let is_transactional =
+        records.any(|of| of.records.is_some_and(|records| is_transactional_batch(&records)));
+    is_transactional.then_some(ErrorCode::TransactionalIdAuthorizationFailed)
+}
+
+fn find_topic<'a>(
+    image: &'a Image,
+    ctx: &RequestContext,
+    request: &ProduceRequestView,
+    name: &str,
+    id: Uuid,
+) -> Result<&'a Topic, ErrorCode> {
+    let by_id = request.version() >= IDS_FROM;
+    let topic = match by_id {
+        true => image.topic_by_id(TopicId(*id.as_bytes())).ok_or(ErrorCode::UnknownTopicId)?,
+        false => image.topic(name).ok_or(ErrorCode::UnknownTopicOrPartition)?,
+    };
+    if topic.internal && ctx.header.client_id() != ADMIN_CLIENT_ID {
+        return Err(ErrorCode::InvalidTopicException);
+    }
+    Ok(topic)
+}
+
+fn locate(image: &Image, topic: &Topic, index: i32) -> Result<(PartitionId, ShardId), ErrorCode> {
+    image.locate(topic, index).ok_or(ErrorCode::UnknownTopicOrPartition)
+}
+
+async fn append(
+    ctx: &RequestContext,
+    mut parts: PartsByShard,
+    origin: Origin,
+    timeout: Option<Duration>,
+) -> Vec<AppendResponse> {
+    if parts.len() <= 1 {
+        return match parts.pop() {
+            Some((to, parts)) => append_on(ctx, to, parts, origin, timeout).await,
+            None => Vec::new(),
+        };
+    }
+    let calls = parts.into_iter().map(|(to, parts)| append_on(ctx, to, parts, origin, timeout));
+    join_all(calls).await.concat()
+}
+
+async fn append_on(
+    ctx: &RequestContext,
+    to: ShardId,
+    parts: Vec<AppendPart>,
+    origin: Origin,
+    timeout: Option<Duration>,
+) -> Vec<AppendResponse> {
+    let shard: &Rc<_> = &ctx.shard;
+    if to == shard.id {
+        return shard.replicas.appender().append(parts, origin, timeout).await;
+    }
+    shard
+        .on(to, move |there| async move {
+            there.replicas.appender().append(parts, origin, timeout).await
+        })
+        .await
+}
+
+fn write_response(
+    ctx: &RequestContext,
+    request: &ProduceRequestView,
+    outcomes: &[Outcome],
+) -> Bytes {
+    let correlation_id = ctx.header.correlation_id;
+    let topics = request.topic_count();
+    let mut writer = ProduceResponseWriter::new(ctx.version(), correlation_id, topics);
+    let mut outcomes = outcomes.iter();
+    let image = ctx.shard.image();
+    let mut hints = LeaderHints::new(&image, &ctx.connection.listener);
+    let mut record_errors_left = record::RECORD_ERRORS_MAX;
+    for topic in request.topics() {
+        writer.topic(topic.name, topic.topic_id, topic.partition_count());
+        for partition in topic.partitions() {
+            let outcome = outcomes.next().expect("one outcome per partition");
+            let leader = failure(outcome).and_then(|code| {
+                let id = TopicId(*topic.topic_id.as_bytes());
+                let known = image.topic_by_id(id).or_else(|| image.topic(topic.name));
+                hints.hint(known.map(|topic| &**topic), partition.index, code)
+            });
+            write_partition(&mut writer, partition.index, outcome, leader, &mut record_errors_left);
+        }
+    }
+    writer.finish(0, &hints.endpoints())
+}
+
+fn write_partition(
+    writer: &mut ProduceResponseWriter,
+    index: i32,
+    outcome: &Outcome,
+    current_leader: Option<CurrentLeader>,
+    record_errors_left: &mut usize,
+) {
+    let Rejected { error, log_start_offset } = match outcome {
+        Outcome::Done(Ok(done)) => {
+            let success =
+                PartitionOutcome::success(index, done.base_offset.0, done.log_start_offset.0);
+            let log_append_time_ms = done.log_append_time_ms;
+            return writer.partition(&PartitionOutcome { log_append_time_ms, ..success });
+        }
+        Outcome::Done(Err(rejected)) => rejected,
+        Outcome::Rejected(code) => {
+            return writer.partition(&PartitionOutcome::failure(index, *code));
+        }
+        Outcome::Sent => unreachable!("a shard returns a result for every part"),
+    };
+    let log_start_offset = log_start_offset.0;
+    let failure = PartitionOutcome::failure(index, error.code());
+    let failure = PartitionOutcome { log_start_offset, current_leader, ..failure };
+    if matches!(error, AppendError::TooManyProducers) {
+        // The error code alone would suggest a replication problem.
+        let message = error.to_string();
+        return writer.partition(&PartitionOutcome { error_message: Some(&message), ..failure });
+    }
+    let AppendError::Batch(rejection) = error else {
+        return writer.partition(&failure);
+    };
+    let entry = |e: &record::RecordError| RecordErrorEntry {
+        batch_index: e.batch_index,
+        message: Some(e.to_string()),
+    };
+    let reported = rejection.record_errors().iter().take(*record_errors_left);
+    let record_errors: Vec<_> = reported.map(entry).collect();
+    *record_errors_left -= record_errors.len();
+    let message = rejection.error_message();
+    writer.partition(&PartitionOutcome {
+        record_errors: &record_errors,
+        error_message: message.as_deref(),
+        ..failure
+    });
+}

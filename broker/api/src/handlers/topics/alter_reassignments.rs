@@ -1,0 +1,183 @@
+//! AlterPartitionReassignments (key 45): changes the replicas of partitions (KIP-455; KIP-860 for
+//! the replication factor).
+//!
+//! Responds once the reassignments are in the metadata log; `cluster/moves` executes them. A target
+//! equal to the partition's current replicas cancels an ongoing reassignment. Source: Kafka's
+//! `ReplicationControlManager.alterPartitionReassignments`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cluster::Change;
+use metadata::{Image, MetadataRecord, NodeId, PartitionId, Placer, RaftGroupId};
+use protocol::messages::alter_partition_reassignments_request::ReassignablePartition;
+use protocol::messages::alter_partition_reassignments_response::{
+    ReassignablePartitionResponse, ReassignableTopicResponse,
+};
+use protocol::messages::{
+    AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse, BrokerId,
+};
+use protocol::{ErrorCode, StrBytes};
+
+use super::ApiError;
+use super::assignment::check_replicas;
+use crate::error_codes::KafkaCode;
+use crate::handlers::RequestContext;
+
+/// Handles an AlterPartitionReassignments request.
+pub async fn handle(
+    ctx: RequestContext,
+    request: AlterPartitionReassignmentsRequest,
+) -> AlterPartitionReassignmentsResponse {
+    let alter = move |image: &Image| decide(image, &request);
+    ctx.shard.cluster.controller().change_metadata(alter).await.unwrap_or_else(|error| {
+        let message = StrBytes::from_string(error.to_string());
+        AlterPartitionReassignmentsResponse::default()
+            .with_error_code(error.code().code())
+            .with_error_message(Some(message))
+    })
+}
+
+/// The change to a partition's reassignment.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Plan {
+    /// Keep the ongoing reassignment.
+    Keep,
+    /// Cancel the ongoing reassignment, if any.
+    Cancel,
+    /// Reassign the partition to this Raft group.
+    To(RaftGroupId),
+}
+
+/// Validates a request and returns its metadata records and response. For a duplicate partition the
+/// last entry wins.
+pub(super) fn decide(
+    image: &Image,
+    request: &AlterPartitionReassignmentsRequest,
+) -> Change<AlterPartitionReassignmentsResponse> {
+    let allow = request.allow_replication_factor_change;
+    let mut placer = Placer::new(image);
+    let mut plans: BTreeMap<PartitionId, Plan> = BTreeMap::new();
+    let mut responses = Vec::with_capacity(request.topics.len());
+    for topic in &request.topics {
+        let mut partitions = Vec::with_capacity(topic.partitions.len());
+        for requested in &topic.partitions {
+            let outcome = plan(image, &mut placer, &topic.name, requested, allow);
+            let response = ReassignablePartitionResponse::default()
+                .with_partition_index(requested.partition_index)
+                .with_error_message(None);
+            partitions.push(match outcome {
+                Ok((id, plan)) => {
+                    plans.insert(id, plan);
+                    response
+                }
+                Err(api_error) => response
+                    .with_error_code(api_error.error.code())
+                    .with_error_message(error_message(api_error)),
+            });
+        }
+        let response = ReassignableTopicResponse::default().with_name(topic.name.clone());
+        responses.push(response.with_partitions(partitions));
+    }
+    // `QuorumController` returns a default response to an empty request, without echoing
+    // `allow_replication_factor_change`.
+    let response = match request.topics.is_empty() {
+        true => AlterPartitionReassignmentsResponse::default()
+            .with_error_message(Some(StrBytes::from_static_str(""))),
+        false => AlterPartitionReassignmentsResponse::default()
+            .with_allow_replication_factor_change(allow)
+            .with_error_message(None)
+            .with_responses(responses),
+    };
+    Change { records: records(image, &mut placer, &plans), response }
+}
+
+/// The error message to send. Kafka sends none with NO_REASSIGNMENT_IN_PROGRESS.
+fn error_message(api_error: ApiError) -> Option<StrBytes> {
+    let has_none = api_error.error == ErrorCode::NoReassignmentInProgress;
+    api_error.wire_message().filter(|_| !has_none)
+}
+
+fn records(
+    image: &Image,
+    placer: &mut Placer<'_>,
+    plans: &BTreeMap<PartitionId, Plan>,
+) -> Vec<MetadataRecord> {
+    let wanted = plans.values().filter_map(|plan| match plan {
+        Plan::To(group) => Some(*group),
+        Plan::Keep | Plan::Cancel => None,
+    });
+    let wanted: BTreeSet<RaftGroupId> = wanted.collect();
+    let mut records = placer.take_created();
+    records.retain(|record| match record {
+        MetadataRecord::CreateRaftGroup { group, .. } => wanted.contains(group),
+        _ => true,
+    });
+    for (&PartitionId { topic, index }, plan) in plans {
+        let reassignments = image.reassignment_of(PartitionId { topic, index }).is_some();
+        if reassignments && *plan != Plan::Keep {
+            records.push(MetadataRecord::CancelReassignment { topic, index });
+        }
+        if let Plan::To(to) = *plan {
+            records.push(MetadataRecord::BeginReassignment { topic, index, to, id: 0 });
+        }
+    }
+    records
+}
+
+fn plan(
+    image: &Image,
+    placer: &mut Placer<'_>,
+    name: &str,
+    requested: &ReassignablePartition,
+    allow_other_factor: bool,
+) -> Result<(PartitionId, Plan), ApiError> {
+    let unknown = |message| ApiError::new(ErrorCode::UnknownTopicOrPartition, message);
+    let topic = image.topic(name);
+    let topic = topic.ok_or_else(|| {
+        unknown(format!("Unable to find a topic named {}.", super::echoed_name(name)))
+    })?;
+    let index = requested.partition_index;
+    let id = PartitionId { topic: topic.id, index };
+    let from = image
+        .group_of(id)
+        .ok_or_else(|| unknown(format!("Unable to find partition {name}:{index}.")))?;
+    let Some(list) = &requested.replicas else {
+        let shown = image.reassignment(id).filter(|r| r.is_reported());
+        return shown.map(|_| (id, Plan::Cancel)).ok_or_else(|| {
+            let message = "No partition reassignment is in progress.";
+            ApiError::new(ErrorCode::NoReassignmentInProgress, message)
+        });
+    };
+    check_replicas(image, list, None)?;
+    if !allow_other_factor {
+        check_factor(image, id, from, list)?;
+    }
+    let target: Vec<NodeId> = list.iter().map(|node| NodeId(node.0)).collect();
+    if image.voters(from) == target {
+        return Ok((id, Plan::Cancel));
+    }
+    if image.reassignment_of(id).is_some_and(|moving| image.voters(moving.to) == target) {
+        return Ok((id, Plan::Keep));
+    }
+    let to = placer.place_reassignment(from, &target).ok_or_else(|| {
+        let message = format!("No raft group can have the voters {list:?}.");
+        ApiError::new(ErrorCode::InvalidReplicaAssignment, message)
+    })?;
+    Ok((id, Plan::To(to)))
+}
+
+/// Source: `ReplicationControlManager.validatePartitionReplicationFactorUnchanged`.
+fn check_factor(
+    image: &Image,
+    id: PartitionId,
+    from: RaftGroupId,
+    list: &[BrokerId],
+) -> Result<(), ApiError> {
+    let group = image.reassignment_of(id).map_or(from, |moving| moving.to);
+    let now = image.voters(group).len();
+    if now == list.len() {
+        return Ok(());
+    }
+    let message = format!("The replication factor is changed from {now} to {}", list.len());
+    Err(ApiError::new(ErrorCode::InvalidReplicationFactor, message))
+}

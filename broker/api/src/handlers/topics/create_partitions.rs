@@ -1,0 +1,164 @@
+//! CreatePartitions (key 37): topics only ever grow (KIP-195).
+
+use std::collections::BTreeMap;
+
+use cluster::Change;
+use coordinator_runtime::OFFSETS_TOPIC;
+use metadata::{Image, MetadataRecord, PartitionRecord, Placer, Topic};
+use protocol::ErrorCode;
+use protocol::messages::create_partitions_request::CreatePartitionsTopic;
+use protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
+use protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse};
+
+use super::assignment::{check_replicas, place, place_on};
+use super::name::partitions_max;
+use super::{ApiError, NEW_PARTITIONS_MAX, leader_wait_timeout};
+use crate::error_codes::KafkaCode;
+use crate::handlers::RequestContext;
+
+/// Handles a CreatePartitions request.
+pub async fn handle(
+    ctx: RequestContext,
+    request: CreatePartitionsRequest,
+) -> CreatePartitionsResponse {
+    let names: Vec<_> = request.topics.iter().map(|t| t.name.clone()).collect();
+    let timeout = leader_wait_timeout(request.timeout_ms);
+    let grow = move |image: &Image| decide(image, &request);
+    let results = match ctx.shard.cluster.controller().change_metadata(grow).await {
+        Ok(results) => {
+            let image = ctx.shard.image();
+            let grown = results.iter().filter(|topic| topic.error_code == 0);
+            let grown = grown.filter_map(|topic| image.topic(&topic.name));
+            let grown: Vec<_> = grown.map(|topic| topic.id).collect();
+            ctx.shard.replicas.leaders_known(&grown, timeout).await;
+            results
+        }
+        Err(error) => {
+            let rejected = names.into_iter().map(|name| {
+                let api_error = ApiError::new(error.code(), error.to_string());
+                with_outcome(CreatePartitionsTopicResult::default().with_name(name), Err(api_error))
+            });
+            rejected.collect()
+        }
+    };
+    CreatePartitionsResponse::default().with_results(results)
+}
+
+/// Validates a request and returns its metadata records and results.
+pub(super) fn decide(
+    image: &Image,
+    request: &CreatePartitionsRequest,
+) -> Change<Vec<CreatePartitionsTopicResult>> {
+    let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
+    for topic in &request.topics {
+        *counts.entry(&topic.name).or_default() += 1;
+    }
+    let mut placer = Placer::new(image);
+    let (mut records, mut results, mut room) = (Vec::new(), Vec::new(), NEW_PARTITIONS_MAX);
+    for requested in &request.topics {
+        let plan = match counts.get_mut(&**requested.name) {
+            Some(1) => plan(image, &mut placer, requested, &mut room),
+            Some(0) | None => continue,
+            Some(count) => {
+                *count = 0; // A duplicate topic gets one result.
+                Err(ApiError::new(ErrorCode::InvalidRequest, "Duplicate topic name."))
+            }
+        };
+        let result = CreatePartitionsTopicResult::default().with_name(requested.name.clone());
+        results.push(with_outcome(
+            result,
+            plan.map(|(topic, partitions)| {
+                if !request.validate_only {
+                    let topic = topic.id;
+                    records.push(MetadataRecord::AddPartitions { topic, partitions });
+                }
+            }),
+        ));
+    }
+    if !records.is_empty() {
+        records.splice(0..0, placer.take_created());
+    }
+    Change { records, response: results }
+}
+
+fn with_outcome(
+    result: CreatePartitionsTopicResult,
+    outcome: Result<(), ApiError>,
+) -> CreatePartitionsTopicResult {
+    match outcome {
+        Ok(()) => result.with_error_message(None),
+        Err(api_error) => result
+            .with_error_code(api_error.error.code())
+            .with_error_message(api_error.wire_message()),
+    }
+}
+
+fn plan<'a>(
+    image: &'a Image,
+    placer: &mut Placer<'_>,
+    requested: &CreatePartitionsTopic,
+    room: &mut usize,
+) -> Result<(&'a Topic, Vec<PartitionRecord>), ApiError> {
+    let topic = image.topic(&requested.name).ok_or_else(|| {
+        ApiError::new(
+            ErrorCode::UnknownTopicOrPartition,
+            "This server does not host this topic-partition.",
+        )
+    })?;
+    let added = check_count(topic, requested.count)?;
+    if let Some(lists) = &requested.assignments
+        && lists.len() != added
+    {
+        return Err(ApiError::new(
+            ErrorCode::InvalidReplicaAssignment,
+            format!(
+                "Attempted to add {added} additional partition(s), but only {} assignment(s) were \
+                 specified.",
+                lists.len()
+            ),
+        ));
+    }
+    placer.begin_topic(Some(topic));
+    let replicas = image.placement(topic, 0).map_or(1, |placement| placement.replicas.len());
+    *room = room.checked_sub(added).ok_or_else(|| {
+        ApiError::new(
+            ErrorCode::UnknownServerError,
+            "Excessively large number of partitions per request.",
+        )
+    })?;
+    let partitions: Result<Vec<_>, _> = match &requested.assignments {
+        None => (0..added).map(|_| place(image, placer, replicas)).collect(),
+        Some(lists) => {
+            let place = lists.iter().map(|list| {
+                check_replicas(image, &list.broker_ids, Some(replicas))?;
+                place_on(placer, &list.broker_ids)
+            });
+            place.collect()
+        }
+    };
+    Ok((topic, partitions?))
+}
+
+/// Validates the new partition count and returns the number of partitions to add.
+fn check_count(topic: &Topic, count: i32) -> Result<usize, ApiError> {
+    let now = topic.partitions.len();
+    let message = match usize::try_from(count) {
+        Ok(count) if count > now && *topic.name == *OFFSETS_TOPIC => format!(
+            "The topic {OFFSETS_TOPIC} must keep its {now} partition(s): groups are assigned by \
+             partition count, so committed offsets would no longer be found."
+        ),
+        Ok(count) if count > now && count > partitions_max(&topic.name) => format!(
+            "The name of topic {} is too long for more than {} partition(s): the name of a \
+             partition's directory is limited to 255 characters.",
+            topic.name,
+            partitions_max(&topic.name)
+        ),
+        Ok(count) if count > now => return Ok(count - now),
+        Ok(count) if count == now => format!("Topic already has {now} partition(s)."),
+        _ => format!(
+            "The topic {} currently has {now} partition(s); {count} would not be an increase.",
+            topic.name
+        ),
+    };
+    Err(ApiError::new(ErrorCode::InvalidPartitions, message))
+}

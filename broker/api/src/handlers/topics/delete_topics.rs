@@ -1,0 +1,141 @@
+//! DeleteTopics (key 20): by name, or by id from version 6 on (KIP-516).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cluster::Change;
+use metadata::{Image, MetadataRecord, Topic, TopicId};
+use protocol::messages::delete_topics_request::DeleteTopicState;
+use protocol::messages::delete_topics_response::DeletableTopicResult;
+use protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse, TopicName};
+use protocol::{ErrorCode, StrBytes, Uuid};
+
+use super::ApiError;
+use crate::error_codes::KafkaCode;
+use crate::handlers::RequestContext;
+
+/// First version that lists topics as `DeleteTopicState` entries.
+const STATES_FROM: i16 = 6;
+/// TOPIC_DELETION_DISABLED is known from this version on.
+const DISABLED_FROM: i16 = 3;
+
+/// Handles a DeleteTopics request.
+pub async fn handle(ctx: RequestContext, request: DeleteTopicsRequest) -> DeleteTopicsResponse {
+    let version = ctx.version();
+    let requested = match version >= STATES_FROM {
+        true => request.topics,
+        false => {
+            let names = request.topic_names.into_iter();
+            let state = |name| DeleteTopicState::default().with_name(Some(name));
+            names.map(state).collect()
+        }
+    };
+    if !ctx.shard.node.config.delete_topics {
+        let api_error = match version >= DISABLED_FROM {
+            true => ErrorCode::TopicDeletionDisabled,
+            false => ErrorCode::InvalidRequest,
+        };
+        return reject_all(&requested, &ApiError::new(api_error, "Topic deletion is disabled."));
+    }
+    let shared = requested.clone();
+    let delete = move |image: &Image| decide(image, &shared);
+    match ctx.shard.cluster.controller().change_metadata(delete).await {
+        Ok(responses) => DeleteTopicsResponse::default().with_responses(responses),
+        Err(error) => reject_all(&requested, &ApiError::new(error.code(), error.to_string())),
+    }
+}
+
+fn reject_all(requested: &[DeleteTopicState], api_error: &ApiError) -> DeleteTopicsResponse {
+    let responses = requested.iter().map(|state| rejected(state, api_error.clone()));
+    DeleteTopicsResponse::default().with_responses(responses.collect())
+}
+
+/// A duplicate topic gets one error. If a topic is given by both name and id, the later entry is
+/// rejected.
+pub(super) fn decide(
+    image: &Image,
+    requested: &[DeleteTopicState],
+) -> Change<Vec<DeletableTopicResult>> {
+    let (mut records, mut response) = (Vec::new(), Vec::new());
+    let mut deleted = BTreeSet::new();
+    let mut repeated = BTreeSet::new();
+    let mut times: BTreeMap<_, usize> = BTreeMap::new();
+    for state in requested {
+        *times.entry(key(state)).or_default() += 1;
+    }
+    for state in requested {
+        // An entry with both a name and an id, or with neither, gets its own error each time.
+        let is_named = state.name.is_some() == state.topic_id.is_nil();
+        let is_repeated = is_named && times[&key(state)] > 1;
+        if is_repeated && !repeated.insert(key(state)) {
+            continue;
+        }
+        let found = match is_repeated {
+            true => Err(duplicate(state)),
+            false => find(image, state),
+        };
+        let found = found.and_then(|topic| match deleted.insert(topic.id) {
+            true => Ok(topic),
+            false => Err(ApiError::new(
+                ErrorCode::InvalidRequest,
+                "The provided topic name maps to an ID that was already supplied.",
+            )),
+        });
+        match found {
+            Ok(topic) => {
+                records.push(MetadataRecord::DeleteTopic { topic: topic.id });
+                response.push(
+                    DeletableTopicResult::default()
+                        .with_name(Some(name_of(topic)))
+                        .with_topic_id(Uuid::from_bytes(topic.id.0)),
+                );
+            }
+            Err(api_error) => response.push(rejected(state, api_error)),
+        }
+    }
+    Change { records, response }
+}
+
+fn key(state: &DeleteTopicState) -> (Option<&str>, Uuid) {
+    let name = state.name.as_deref().map(|name| &**name);
+    (name, state.topic_id)
+}
+
+fn duplicate(state: &DeleteTopicState) -> ApiError {
+    let what = match &state.name {
+        Some(_) => "Duplicate topic name.",
+        None => "Duplicate topic id.",
+    };
+    ApiError::new(ErrorCode::InvalidRequest, what)
+}
+
+fn find<'a>(image: &'a Image, state: &DeleteTopicState) -> Result<&'a Topic, ApiError> {
+    let invalid = |message: &str| Err(ApiError::new(ErrorCode::InvalidRequest, message));
+    match (&state.name, state.topic_id.is_nil()) {
+        (Some(_), false) => invalid("You may not specify both topic name and topic id."),
+        (None, true) => invalid("Neither topic name nor id were specified."),
+        (Some(name), true) => image.topic(name).map(|topic| &**topic).ok_or_else(|| {
+            ApiError::new(
+                ErrorCode::UnknownTopicOrPartition,
+                "This server does not host this topic-partition.",
+            )
+        }),
+        (None, false) => {
+            let topic = image.topic_by_id(TopicId(state.topic_id.into_bytes()));
+            topic.map(|topic| &**topic).ok_or_else(|| {
+                ApiError::new(ErrorCode::UnknownTopicId, "This server does not host this topic ID.")
+            })
+        }
+    }
+}
+
+fn name_of(topic: &Topic) -> TopicName {
+    TopicName(StrBytes::from_string(topic.name.to_string()))
+}
+
+fn rejected(state: &DeleteTopicState, api_error: ApiError) -> DeletableTopicResult {
+    DeletableTopicResult::default()
+        .with_name(state.name.clone())
+        .with_topic_id(state.topic_id)
+        .with_error_code(api_error.error.code())
+        .with_error_message(api_error.wire_message())
+}

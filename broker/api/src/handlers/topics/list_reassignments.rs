@@ -1,0 +1,74 @@
+//! ListPartitionReassignments (key 46): ongoing reassignments (KIP-455).
+//!
+//! Served from this shard's metadata image. Unknown topics and partitions, and those that are not
+//! being reassigned, are omitted. Source: Kafka's
+//! `ReplicationControlManager.listPartitionReassignments`.
+
+use metadata::{Image, NodeId, PartitionId, Topic};
+use protocol::StrBytes;
+use protocol::messages::list_partition_reassignments_response::{
+    OngoingPartitionReassignment, OngoingTopicReassignment,
+};
+use protocol::messages::{
+    BrokerId, ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse, TopicName,
+};
+
+use crate::handlers::RequestContext;
+
+/// Handles a ListPartitionReassignments request.
+pub async fn handle(
+    ctx: RequestContext,
+    request: ListPartitionReassignmentsRequest,
+) -> ListPartitionReassignmentsResponse {
+    list(&ctx.shard.image(), &request)
+}
+
+pub(super) fn list(
+    image: &Image,
+    request: &ListPartitionReassignmentsRequest,
+) -> ListPartitionReassignmentsResponse {
+    let topics = match &request.topics {
+        None => {
+            let mut ids: Vec<_> = image.reassignments.keys().map(|id| id.topic).collect();
+            ids.dedup();
+            let topics = ids.into_iter().filter_map(|id| image.topic_by_id(id));
+            topics
+                .filter_map(|topic| ongoing(image, topic, 0..topic.partitions.len() as i32))
+                .collect()
+        }
+        Some(requested) => {
+            let found = requested.iter().filter_map(|requested| {
+                let topic = image.topic(&requested.name)?;
+                ongoing(image, topic, requested.partition_indexes.iter().copied())
+            });
+            found.collect()
+        }
+    };
+    ListPartitionReassignmentsResponse::default().with_error_message(None).with_topics(topics)
+}
+
+/// The ongoing reassignments of a topic, if any.
+fn ongoing(
+    image: &Image,
+    topic: &Topic,
+    indexes: impl Iterator<Item = i32>,
+) -> Option<OngoingTopicReassignment> {
+    let ids = |nodes: Vec<NodeId>| -> Vec<BrokerId> {
+        nodes.into_iter().map(|node| BrokerId(node.0)).collect()
+    };
+    let partitions: Vec<OngoingPartitionReassignment> = indexes
+        .filter_map(|index| {
+            let id = PartitionId { topic: topic.id, index };
+            let shown = image.reassignment(id).filter(|r| r.is_reported())?;
+            let ongoing = OngoingPartitionReassignment::default()
+                .with_partition_index(index)
+                .with_replicas(ids(shown.replicas))
+                .with_adding_replicas(ids(shown.adding))
+                .with_removing_replicas(ids(shown.removing));
+            Some(ongoing)
+        })
+        .collect();
+    let name = TopicName(StrBytes::from_string(topic.name.to_string()));
+    (!partitions.is_empty())
+        .then(|| OngoingTopicReassignment::default().with_name(name).with_partitions(partitions))
+}

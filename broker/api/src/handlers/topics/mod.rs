@@ -1,0 +1,27 @@
+//! Topic names, replica placement, and the requests that create, grow and delete topics.
+//!
+//! Validation runs on the metadata shard against the latest image, with all topics of a request in
+//! one change: the valid ones take effect together, and each invalid one gets its own error.
+//! Source: Kafka's `ControllerApis` and `ReplicationControlManager`.
+
+pub mod alter_reassignments;
+mod api_error;
+mod assignment;
+mod auto_create;
+pub(crate) mod auto_creations;
+pub mod create_partitions;
+pub mod create_topics;
+pub mod delete_topics;
+mod limits;
+pub mod list_reassignments;
+mod name;
+#[cfg(test)]
+mod reassignment_tests;
+#[cfg(test)]
+mod tests;
+
+pub use auto_create::auto_create;
+pub use name::{echoed_name, is_valid_name};
+
+use api_error::ApiError;
+use limits::{NEW_PARTITIONS_MAX, leader_wait_timeout};

@@ -1,0 +1,39 @@
+//! UnregisterBroker (key 64): removes a node that will not return (KIP-631).
+//!
+//! The node's id can then be reused with a new data directory. Unlike Kafka, Millrace rejects two
+//! cases: a live node, which would keep serving its data, and a metadata voter, whose vote a new
+//! directory with the same id must not inherit (RemoveRaftVoter must come first).
+
+use cluster::unregister;
+use context::Sharded;
+use metadata::{METADATA_SHARD, NodeId};
+use protocol::messages::{UnregisterBrokerRequest, UnregisterBrokerResponse};
+use protocol::{ErrorCode, StrBytes};
+
+use super::RequestContext;
+use crate::error_codes::KafkaCode;
+
+/// Handles an UnregisterBroker request.
+pub async fn handle(
+    ctx: RequestContext,
+    request: UnregisterBrokerRequest,
+) -> UnregisterBrokerResponse {
+    let node = NodeId(request.broker_id.0);
+    let outcome = ctx
+        .shard
+        .cluster
+        .on(METADATA_SHARD, move |there| async move { unregister(&there, node).await })
+        .await;
+    let rejected = match outcome {
+        Ok(Ok(())) => None,
+        Ok(Err(rejection)) => Some((rejection.code(), rejection.to_string())),
+        Err(error) => Some((error.code(), error.to_string())),
+    };
+    let response = UnregisterBrokerResponse::default();
+    match rejected {
+        None => response.with_error_code(ErrorCode::None.code()).with_error_message(None),
+        Some((code, message)) => response
+            .with_error_code(code.code())
+            .with_error_message(Some(StrBytes::from_string(message))),
+    }
+}

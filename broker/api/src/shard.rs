@@ -1,0 +1,76 @@
+//! The API layer of one shard.
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+use std::sync::Arc;
+
+use cluster::ClusterShard;
+use context::{NodeContext, Router, ShardMetrics, Sharded};
+use coordinator_runtime::GroupShard;
+use metadata::Image;
+use replica::ReplicaShard;
+use runtime::shards::ShardId;
+use server::RunningServer;
+
+use crate::fetch::FetchSessions;
+use crate::handlers::{AutoCreations, UnsupportedLog};
+
+/// The state that the handlers of a shard share between requests.
+pub struct ApiShard {
+    /// This shard's number.
+    pub id: ShardId,
+    /// The number of shards of the node.
+    pub count: usize,
+    /// Read-only state shared by all shards of the node.
+    pub node: Arc<NodeContext>,
+    /// This shard's metrics.
+    pub metrics: Arc<ShardMetrics>,
+    /// The partitions of this shard.
+    pub replicas: Rc<ReplicaShard>,
+    /// The metadata log and the other nodes.
+    pub cluster: Rc<ClusterShard>,
+    /// The group coordinators.
+    pub groups: Rc<GroupShard>,
+    /// The listeners, while they accept connections.
+    pub server: RefCell<Option<RunningServer>>,
+    /// Fetch sessions of connections accepted here.
+    pub(crate) sessions: RefCell<FetchSessions>,
+    /// Bytes reserved for the responses that fetches are currently reading.
+    pub(crate) response_bytes_reserved: Cell<usize>,
+    pub(crate) auto_creations: AutoCreations,
+    /// On shard 0: rate-limits the log of unsupported requests.
+    pub(crate) unsupported: RefCell<UnsupportedLog>,
+}
+
+impl ApiShard {
+    /// The layer above `groups`.
+    pub fn new(groups: &Rc<GroupShard>) -> Rc<ApiShard> {
+        let replicas = &groups.replicas;
+        let sessions_max = (replicas.node.config.limits.fetch_sessions_max / replicas.count).max(1);
+        replicas.router().register(ApiShard {
+            id: replicas.id,
+            count: replicas.count,
+            node: replicas.node.clone(),
+            metrics: replicas.metrics.clone(),
+            replicas: replicas.clone(),
+            cluster: groups.cluster.clone(),
+            groups: groups.clone(),
+            server: RefCell::new(None),
+            sessions: RefCell::new(FetchSessions::new(sessions_max)),
+            response_bytes_reserved: Cell::new(0),
+            auto_creations: AutoCreations::default(),
+            unsupported: RefCell::default(),
+        })
+    }
+
+    /// The image currently installed on this shard.
+    pub fn image(&self) -> Arc<Image> {
+        self.replicas.image()
+    }
+}
+
+impl Sharded for ApiShard {
+    fn router(&self) -> &Router {
+        self.replicas.router()
+    }
+}

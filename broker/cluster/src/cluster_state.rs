@@ -1,0 +1,133 @@
+//! A shard's cluster state: connections, leases, snapshot offers, and replica and node progress.
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+
+use metadata::{
+    LeaderAnnouncement, METADATA_GROUP, MetadataRecord, NodeId, PartitionId, RaftGroupId, TopicId,
+};
+use raft_group::{ReplicaId, SnapshotOffer};
+use replica::ClusterMember;
+use runtime::sync::{Notify, Semaphore, oneshot};
+use runtime::time::Instant;
+
+use crate::corrupt_source::SkipDelay;
+use crate::isr_monitor::IsrMonitor;
+use crate::leader_silence::LeaderSilence;
+use crate::metadata_writer::ChangeError;
+use crate::quorum::LastResponse;
+use crate::reassignment::{CopyProgress, Side, TokenBucket};
+
+/// Completes a leased change: carries its records and the channel for the outcome.
+pub(crate) type LeaseSender =
+    oneshot::Sender<(Vec<MetadataRecord>, oneshot::Sender<Result<u64, ChangeError>>)>;
+
+/// How well the replicas of a group keep up with its commits; used to choose a leader.
+pub(crate) struct GroupPace {
+    pub(crate) term: u64,
+    /// The commit index at the last check.
+    pub(crate) committed: u64,
+    pub(crate) replicas: BTreeMap<ReplicaId, Pace>,
+}
+
+/// How well one replica keeps up with the commit index.
+#[derive(Default)]
+pub(crate) struct Pace {
+    /// Consecutive checks at which the replica had not reached the previous check's commit index.
+    pub(crate) rounds_lagging: u32,
+}
+
+/// A shard's cluster state.
+pub struct Cluster {
+    /// The part that the replica layer reads.
+    pub(crate) member: Rc<ClusterMember>,
+    /// Connections to the shards of other nodes.
+    pub(crate) peers: Rc<rpc::Peers>,
+    /// Notified when there is an image that not every shard has.
+    pub(crate) unpublished: Notify,
+    /// Leases granted to other nodes, by number; on the metadata shard.
+    pub(crate) leases: RefCell<BTreeMap<u64, LeaseSender>>,
+    pub(crate) next_lease: Cell<u64>,
+    /// The newest snapshot offer of each group that cannot catch up from its leader's log.
+    pub(crate) offers: RefCell<BTreeMap<RaftGroupId, SnapshotOffer>>,
+    /// One group is copied at a time.
+    pub(crate) copying: Semaphore,
+    /// Segments awaiting repair, by base offset. A repair task runs while the set is not empty.
+    pub(crate) corrupt: RefCell<BTreeSet<(PartitionId, i64)>>,
+    /// Notified when another corrupt segment is found.
+    pub(crate) corruption_found: Notify,
+    /// Incoming partitions whose reassignment has run into corruption.
+    pub(crate) skip_delays: RefCell<BTreeMap<PartitionId, SkipDelay>>,
+    /// Recent reports on the disks of other nodes.
+    pub(crate) peer_disks: RefCell<super::peer_disks::PeerDisks>,
+    /// Follower progress of each group that this shard leads.
+    pub(crate) caught_up: RefCell<BTreeMap<RaftGroupId, GroupPace>>,
+    /// The ISRs of the groups that this shard leads.
+    pub(crate) isr: RefCell<IsrMonitor>,
+    /// How long ago other nodes announced their groups; on the metadata shard.
+    pub(crate) leader_silence: RefCell<LeaderSilence>,
+    /// The groups that this node's shards lead, until the next announcement; on the metadata shard.
+    pub(crate) led_here: RefCell<BTreeMap<RaftGroupId, LeaderAnnouncement>>,
+    /// For how many rounds the preferred leader of a group that this shard leads has been in sync.
+    pub(crate) rounds_in_sync: RefCell<BTreeMap<RaftGroupId, u32>>,
+    /// For how many rounds the leader of a group that this shard follows has been fenced.
+    pub(crate) rounds_fenced: RefCell<BTreeMap<RaftGroupId, u32>>,
+    /// Copy progress of the replicas that reassignments are adding to this shard.
+    pub(crate) copy_progress: RefCell<BTreeMap<PartitionId, CopyProgress>>,
+    /// The replication throttles of the leader side and the follower side.
+    buckets: [TokenBucket; 2],
+    /// The last heartbeat of each node; used while this node leads the metadata group.
+    pub(crate) heard: RefCell<BTreeMap<NodeId, Instant>>,
+    /// The last response of each replica of the metadata group; used while this node leads it.
+    pub(crate) quorum_responses: RefCell<BTreeMap<ReplicaId, LastResponse>>,
+    /// One change of voters at a time.
+    pub(crate) changing_voters: Semaphore,
+    /// Nodes that have joined and may not be registered yet, with join time and directory id.
+    pub(crate) joining: RefCell<BTreeMap<NodeId, (Instant, TopicId)>>,
+}
+
+impl Cluster {
+    pub fn new(peers: Rc<rpc::Peers>, member: Rc<ClusterMember>) -> Rc<Cluster> {
+        Rc::new(Cluster {
+            member,
+            peers,
+            unpublished: Notify::new(),
+            leases: RefCell::default(),
+            // Random, because a message meant for an earlier run of this node may still arrive.
+            next_lease: Cell::new(runtime::random::u64() >> 1),
+            offers: RefCell::default(),
+            copying: Semaphore::new(1),
+            corrupt: RefCell::default(),
+            peer_disks: RefCell::default(),
+            corruption_found: Notify::new(),
+            skip_delays: RefCell::default(),
+            caught_up: RefCell::default(),
+            isr: RefCell::default(),
+            leader_silence: RefCell::default(),
+            led_here: RefCell::default(),
+            rounds_in_sync: RefCell::default(),
+            rounds_fenced: RefCell::default(),
+            copy_progress: RefCell::default(),
+            buckets: Default::default(),
+            heard: RefCell::default(),
+            quorum_responses: RefCell::default(),
+            changing_voters: Semaphore::new(1),
+            joining: RefCell::default(),
+        })
+    }
+
+    pub(crate) fn bucket(&self, side: Side) -> &TokenBucket {
+        &self.buckets[side as usize]
+    }
+
+    /// Whether a group is catching up from a snapshot.
+    pub(crate) fn is_catching_up(&self, group: RaftGroupId) -> bool {
+        self.offers.borrow().contains_key(&group)
+    }
+
+    /// Whether any data group on this shard needs catch-up.
+    pub(crate) fn needs_catch_up(&self) -> bool {
+        self.offers.borrow().keys().any(|group| *group != METADATA_GROUP)
+    }
+}

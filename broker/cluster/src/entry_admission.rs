@@ -1,0 +1,128 @@
+//! Which entries a follower accepts while it is short of disk space or has a large flush backlog.
+//!
+//! Lives on: every shard. The follower drops entries that carry produced batches; the leader sends
+//! them again. It accepts everything else whatever its size: offset commits and log start offsets.
+//!
+//! A Raft log has no gaps, so one dropped entry blocks all later ones, including the first entry of
+//! a new leader. A follower that is short of space therefore also accepts produced batches when the
+//! group cannot commit without it. Their number is bounded, because the leader rejects produce in
+//! that state (`DiskReports::majority_lacks_space`).
+
+use std::rc::Rc;
+
+use bytes::Bytes;
+use metadata::{METADATA_GROUP, NodeId, RaftGroupId, TopicId};
+use raft_group::Message;
+use replica::{DiskReport, Item, ItemKind, entry};
+use runtime::Mutant;
+
+use crate::shard::ClusterShard;
+
+/// Entries up to this size are accepted unread. This covers all kinds that are not lists of items.
+const SMALL_BYTES_MAX: usize = 1 << 10;
+
+/// How many produced batches a follower accepts from one message.
+#[derive(Clone, Copy, Debug)]
+struct Allowance {
+    /// Lowest index of an entry that the group needs from this follower.
+    from_index: u64,
+    bytes: u64,
+}
+
+impl Allowance {
+    const NONE: Allowance = Allowance { from_index: u64::MAX, bytes: 0 };
+
+    fn admit(
+        &mut self,
+        index: u64,
+        payload: &Bytes,
+        is_internal: impl Fn(TopicId) -> bool,
+    ) -> bool {
+        let is_produced =
+            |item: Item| item.kind == ItemKind::Batch && !is_internal(item.partition.topic);
+        if Mutant::FullDiskDropsCommits.is_on() {
+            return payload.len() <= SMALL_BYTES_MAX;
+        }
+        if payload.len() <= SMALL_BYTES_MAX || !entry::items(payload).flatten().any(is_produced) {
+            return true;
+        }
+        match self.bytes.checked_sub(payload.len() as u64) {
+            Some(left) if index >= self.from_index => {
+                self.bytes = left;
+                true
+            }
+            _ => false,
+        }
+    }
+}
+
+/// Truncates the entries of `message` at the first one that this follower cannot afford.
+pub(crate) fn admit_entries(shard: &Rc<ClusterShard>, group: RaftGroupId, message: &mut Message) {
+    if message.entries.is_empty() || group == METADATA_GROUP {
+        return;
+    }
+    let mut allowance = match shard.replicas.disk().lacks_space() {
+        true => allowance(shard, group, message.commit),
+        false if shard.replicas.flusher().is_far_backlogged() => Allowance::NONE,
+        false => return,
+    };
+    let image = shard.image();
+    let is_internal = |topic| image.topic_by_id(topic).is_some_and(|topic| topic.internal);
+    let entries = message.entries.iter();
+    let admitted =
+        entries.take_while(|entry| allowance.admit(entry.index, &entry.data, is_internal));
+    message.entries.truncate(admitted.count());
+}
+
+fn allowance(shard: &Rc<ClusterShard>, group: RaftGroupId, committed: u64) -> Allowance {
+    let image = shard.image();
+    let Some(view) = image.groups.get(&group) else { return Allowance::NONE };
+    let majority = view.voters.len() / 2 + 1;
+    let is_live_peer = |node: &&NodeId| **node != image.node && image.is_live(**node);
+    let has_space = |node: &&NodeId| shard.disks().disk_of(**node) != Some(DiskReport::Full);
+    if view.voters.iter().filter(is_live_peer).filter(has_space).count() >= majority {
+        return Allowance::NONE;
+    }
+    // If a majority without this follower has the committed entries, those peers take the rest.
+    let others_are_current = view.in_sync().iter().filter(is_live_peer).count() >= majority;
+    let from_index = if others_are_current { committed + 1 } else { 0 };
+    Allowance { from_index, bytes: shard.replicas.disk().wal_bytes_to_spare() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use metadata::PartitionId;
+
+    const INTERNAL: TopicId = TopicId([1; 16]);
+    const USERS: TopicId = TopicId([2; 16]);
+
+    fn items(kind: ItemKind, topic: TopicId, count: i32) -> Vec<u8> {
+        let item = |index| {
+            let header = entry::item_header(kind, false, PartitionId { topic, index }, 8);
+            [&header[..], &[0; 8]].concat()
+        };
+        (0..count).flat_map(item).collect()
+    }
+
+    fn admits(allowance: &mut Allowance, index: u64, payload: &[u8]) -> bool {
+        allowance.admit(index, &Bytes::copy_from_slice(payload), |topic| topic == INTERNAL)
+    }
+
+    #[test]
+    fn only_produced_batches_are_dropped() {
+        let deletions = items(ItemKind::LogStart, USERS, 120);
+        let commits = items(ItemKind::Batch, INTERNAL, 120);
+        let mut none = Allowance::NONE;
+        assert!(admits(&mut none, 5, &[&deletions[..], &commits].concat()));
+        assert!(!admits(&mut none, 5, &[commits, items(ItemKind::Batch, USERS, 1)].concat()));
+    }
+
+    #[test]
+    fn produced_batches_that_the_group_needs_are_accepted_while_they_fit() {
+        let produced = items(ItemKind::Batch, USERS, 100);
+        let mut allowance = Allowance { from_index: 5, bytes: 2 * produced.len() as u64 };
+        let admitted = [4, 5, 6, 7].map(|index| admits(&mut allowance, index, &produced));
+        assert_eq!(admitted, [false, true, true, false]);
+    }
+}

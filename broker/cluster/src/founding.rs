@@ -1,0 +1,158 @@
+//! The first start of a node whose file has `controller.quorum.voters`.
+//!
+//! An empty directory cannot tell a new cluster from an existing one whose file now names more
+//! voters. A majority of empty voters must therefore not begin the metadata log: the voter that is
+//! missing may hold a cluster. The log begins only once every voter has confirmed that it has no
+//! log, or one that began with the same voters. Afterwards a majority is enough, as always.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use config::Voter;
+use futures_util::future::join_all;
+use metadata::{METADATA_GROUP, NodeId};
+use replica::node_of;
+use rpc::{CallError, Rejection};
+use runtime::time::{Instant, sleep};
+use serde::{Deserialize, Serialize};
+
+use crate::messages::{ClusterView, FIND_LEADER, decode_extended};
+use crate::shard::ClusterShard;
+use crate::startup::StartError;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+const POLL_TIMEOUT: Duration = Duration::from_secs(2);
+const FIRST_WARNING_AFTER: Duration = Duration::from_secs(3);
+const WARNING_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The state of a node's metadata log; extends the response to [`FIND_LEADER`].
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum MetadataLog {
+    Absent,
+    /// Found in the WAL and not running yet.
+    Recovering,
+    /// Running with these voters, in ascending order.
+    Voters(Vec<NodeId>),
+}
+
+impl MetadataLog {
+    pub fn of(shard: &Rc<ClusterShard>) -> MetadataLog {
+        match shard.raft.status(METADATA_GROUP) {
+            Some(status) => {
+                let mut voters: Vec<_> =
+                    status.membership.voters.into_iter().filter_map(node_of).collect();
+                voters.sort_unstable();
+                MetadataLog::Voters(voters)
+            }
+            None if shard.replicas.group_host().has_recovered(METADATA_GROUP) => {
+                MetadataLog::Recovering
+            }
+            None => MetadataLog::Absent,
+        }
+    }
+}
+
+/// How an empty node begins its metadata log.
+pub(crate) enum Beginning {
+    /// The cluster exists, and its log began with these voters.
+    Join(Vec<NodeId>),
+    /// The voters of the file begin a cluster.
+    Found(Vec<NodeId>),
+}
+
+#[derive(PartialEq, Eq)]
+enum Poll {
+    Agrees,
+    /// No response, or it holds a cluster that it cannot describe yet.
+    Pending,
+    OtherCluster,
+}
+
+/// Waits until the cluster is found or may be founded.
+pub(crate) async fn find_or_found(shard: &Rc<ClusterShard>) -> Result<Beginning, StartError> {
+    let config = &shard.node.config;
+    let voters: Vec<NodeId> = config.quorum.voters.iter().map(|it| NodeId(it.node_id)).collect();
+    let others: Vec<&Voter> =
+        config.quorum.voters.iter().filter(|voter| voter.node_id != config.node_id).collect();
+    let mut warn_at = Instant::now() + FIRST_WARNING_AFTER;
+    loop {
+        if let Some(first_voters) = shard.registration().find_formed_cluster().await? {
+            return Ok(Beginning::Join(first_voters));
+        }
+        let polls = join_all(others.iter().map(|voter| poll(shard, voter, &voters))).await;
+        let with = |outcome: Poll| -> Vec<String> {
+            let matching = others.iter().zip(&polls).filter(|(_, poll)| **poll == outcome);
+            matching.map(|(voter, _)| format!("{}@{}", voter.node_id, voter.address)).collect()
+        };
+        let (pending, foreign) = (with(Poll::Pending), with(Poll::OtherCluster));
+        if 2 * foreign.len() > others.len() {
+            return Err(StartError::Metadata(format!(
+                "{} belongs to another cluster than {}; name the voters of its own cluster or use \
+                 an empty directory",
+                config.data_dir.display(),
+                foreign.join(",")
+            )));
+        }
+        // A node that is not a voter begins nothing, so it needs no confirmation.
+        let is_voter = others.len() < voters.len();
+        if !is_voter || config.quorum.bootstraps_with_majority || pending.len() + foreign.len() == 0
+        {
+            return Ok(Beginning::Found(voters));
+        }
+        if Instant::now() >= warn_at {
+            warn_at = Instant::now() + WARNING_INTERVAL;
+            tracing::warn!(
+                voters = [pending, foreign].concat().join(","),
+                "waiting for these voters: a new cluster needs all of controller.quorum.voters at \
+                 its first start, because a missing one may hold an existing cluster; start them, \
+                 or, if none of them has ever run, set millrace.quorum.found.with.majority=true"
+            );
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+async fn poll(shard: &Rc<ClusterShard>, voter: &Voter, voters: &[NodeId]) -> Poll {
+    let Some(cluster) = shard.cluster() else { return Poll::Pending };
+    let (host, port) = (voter.address.host.as_str(), voter.address.port);
+    match cluster.peers.call_address(host, port, FIND_LEADER, Vec::new(), POLL_TIMEOUT).await {
+        Ok((peer, response)) if peer.node == voter.node_id => match decode_extended(&response) {
+            Ok((known, log)) if agrees(&known, log.as_ref(), voters) => Poll::Agrees,
+            _ => Poll::Pending,
+        },
+        Err(CallError::Rejected(Rejection::ForeignCluster)) => Poll::OtherCluster,
+        _ => Poll::Pending,
+    }
+}
+
+/// Whether a voter that responds so may found a cluster of `voters`. Nodes of format version 1 do
+/// not report their log.
+fn agrees(known: &ClusterView, log: Option<&MetadataLog>, voters: &[NodeId]) -> bool {
+    known.first_voters.is_empty()
+        && match log {
+            None | Some(MetadataLog::Absent) => true,
+            Some(MetadataLog::Recovering) => false,
+            Some(MetadataLog::Voters(its)) => its == voters,
+        }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_voter_with_a_log_of_its_own_prevents_a_new_cluster_even_before_it_has_applied_the_log() {
+        let voters = [1, 2, 3].map(NodeId);
+        let mut known = ClusterView { leader: None, first_voters: Vec::new(), nodes: Vec::new() };
+        for (log, expected) in [
+            (MetadataLog::Absent, true),
+            (MetadataLog::Voters(voters.to_vec()), true),
+            (MetadataLog::Voters(vec![NodeId(1)]), false),
+            (MetadataLog::Recovering, false),
+        ] {
+            assert_eq!(agrees(&known, Some(&log), &voters), expected, "{log:?}");
+        }
+        known.first_voters = vec![NodeId(1)];
+        assert!(!agrees(&known, None, &voters));
+    }
+}

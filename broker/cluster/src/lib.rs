@@ -1,0 +1,90 @@
+//! Clustering: formation, registration, liveness and the peer protocol.
+//!
+//! Lives on: every shard, in [`ClusterShard`]. A standalone node has only the metadata writer
+//! (`metadata_writer.rs`). The leader of the metadata group makes the decisions, and each node's
+//! metadata shard represents its node.
+//!
+//! - `formation.rs`: the voters create the metadata group; its first leader assigns the cluster id,
+//!   each node stores it, and a node of another cluster exits;
+//! - `founding.rs`, `configured_voters.rs`: what `controller.quorum.voters` means at the first
+//!   start, and later;
+//! - `predecessor.rs`: a node that has founded a cluster in place of a running one stops;
+//! - `registration.rs`, `unregistration.rs`: a node registers its identity and addresses, and is
+//!   rejected if its id belongs to another directory;
+//! - `voters.rs`: adding and removing metadata voters at run time; `quorum.rs`: their progress;
+//! - `upgrade.rs`: a format version is finalized once every node supports it;
+//! - `liveness.rs`: heartbeats; a node that is silent for `broker.session.timeout.ms` is fenced,
+//!   and unfenced when it returns;
+//! - `change.rs`: how a node that does not lead the metadata group changes metadata;
+//! - `leaders.rs`: periodic leadership announcements, and leadership transfers;
+//! - `isr.rs`, `isr_monitor.rs`: which replicas are in sync; `leader_silence.rs`: leaders that
+//!   stopped announcing;
+//! - `catch_up.rs`: a replica that cannot catch up from the Raft log copies its
+//!   missing data, durably and out of band;
+//! - `repair.rs`: rewriting corrupt segments; `replica_reads.rs`: reading from another replica;
+//! - `corrupt_source.rs`: a copy continues past records that no replica can supply;
+//! - `offline_announcer.rs`, `offline_peers.rs`: announcing offline replicas, and what they need
+//!   from their peers;
+//! - `reassignment`: a partition changes its Raft group, and with it its replicas;
+//! - `peer_disks.rs`, `entry_admission.rs`, `leader_log_start.rs`: how replicas cope with full
+//!   disks;
+//! - `left_over_groups.rs`: retiring groups without partitions;
+//! - `link.rs`: the Raft transport between shards, and the peer listener;
+//! - `messages.rs`: the peer protocol's messages.
+#![forbid(unsafe_code)]
+
+mod catch_up;
+mod change;
+mod cluster_state;
+pub mod configured_voters;
+mod corrupt_source;
+mod entry_admission;
+mod formation;
+mod founding;
+mod isr;
+mod isr_monitor;
+mod leader_log_start;
+mod leader_silence;
+mod leaders;
+mod left_over_groups;
+mod link;
+mod liveness;
+mod messages;
+mod metadata_writer;
+mod offline_announcer;
+mod offline_peers;
+mod peer_disks;
+pub mod predecessor;
+mod producer_ids;
+mod quorum;
+mod reassignment;
+mod registration;
+mod repair;
+mod replica_events;
+mod replica_reads;
+mod services;
+mod shard;
+mod startup;
+mod unregistration;
+pub mod upgrade;
+mod voters;
+
+pub use catch_up::ReplicaCopier;
+pub use change::ChangeLeases;
+pub use formation::ClusterFormation;
+pub use isr_monitor::IsrTracker;
+pub use leaders::GroupLeaders;
+pub use link::{PeerLink, PeerTransport};
+pub use metadata_writer::{Change, ChangeError, Controller, MetadataWriter};
+pub use peer_disks::DiskReports;
+pub use producer_ids::next_producer_id;
+pub use quorum::{QuorumMonitor, QuorumReport, ReplicaReport};
+pub use reassignment::{ReassignmentCalls, ReassignmentCopier, ReassignmentDriver};
+pub use registration::Registration;
+pub use repair::Repairer;
+pub use replica_reads::ReplicaReader;
+pub use shard::ClusterShard;
+pub use startup::{StartError, Startup};
+pub use unregistration::{UnregisterError, unregister};
+pub use upgrade::{Trigger, UpgradeError};
+pub use voters::{VoterChange, VoterChangeError, Voters};

@@ -1,0 +1,402 @@
+//! A shard's connections to the shards of other nodes, for Raft and the messages in `messages.rs`.
+//!
+//! Lives on: every shard of a cluster node. A Raft message goes straight to the shard that hosts
+//! the group on the other node, so two replicas use one connection between the two cores that own
+//! them. Messages may be lost: Raft, heartbeats and announcements all retransmit.
+
+use std::collections::BTreeMap;
+use std::rc::{Rc, Weak};
+use std::time::Duration;
+
+use bytes::Bytes;
+use context::Sharded;
+use metadata::{
+    Image, LeaderAnnouncement, METADATA_GROUP, METADATA_SHARD, MetadataRecord, NodeId, NodeLink,
+    RaftGroupId, hosting_shard,
+};
+use raft_group::{
+    Message, MessageBatch, ReplicaId, StepError, Transport, decode_messages, is_progress,
+};
+use replica::{node_of, replica_of};
+use rpc::{BadMessage, Body, CallFailure, Handler, HandlerFuture, NodeAddress, PeerId, Peers};
+use runtime::net::TcpListener;
+use runtime::shards::ShardId;
+use runtime::task::{self, Class};
+use runtime::time::{Instant, sleep};
+
+use crate::cluster_state::Cluster;
+use crate::corrupt_source::find_resume_point;
+use crate::entry_admission::admit_entries;
+use crate::formation::cluster_bytes;
+use crate::founding::MetadataLog;
+use crate::left_over_groups::run_group_retirement_loop;
+use crate::liveness::run_heartbeat_loop;
+use crate::messages::{
+    BEGIN_CHANGE, CHANGE_VOTERS, CHECKPOINTED_ENDS, COMMIT_CHANGE, COMPLETE_COPIES, DESCRIBE_GROUP,
+    DESCRIBE_PARTITION, DISK_REPORT, FIND_LEADER, FORMAT_SUPPORT, HEARTBEAT, Heartbeat, JOIN,
+    LEADERS, LOG_START, METADATA_SNAPSHOT, OFFLINE_REPLICAS, QUORUM, RAFT, READ_BATCHES,
+    REASSIGNMENT_PROGRESS, RESUME_POINT, SEAL_PARTITIONS, TRANSFER_LEADERSHIP, decode, encode,
+};
+use crate::shard::ClusterShard;
+use crate::upgrade::FormatSupport;
+use crate::{offline_announcer, offline_peers};
+
+/// One tick of Raft's clock; an election begins after 10 to 20 without a leader.
+const TICK: Duration = Duration::from_millis(50);
+
+/// Shortest time between two log lines about invalid Raft messages.
+const REJECTION_LOG_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Sends Raft messages, one frame per peer shard and iteration of the commit loop.
+pub struct PeerTransport {
+    shard: Weak<ClusterShard>,
+    batches: BTreeMap<PeerId, MessageBatch>,
+}
+
+impl PeerTransport {
+    pub fn new(shard: &Rc<ClusterShard>) -> PeerTransport {
+        PeerTransport { shard: Rc::downgrade(shard), batches: BTreeMap::new() }
+    }
+}
+
+impl Transport for PeerTransport {
+    fn send(&mut self, group: RaftGroupId, message: Message) {
+        let Some(shard) = self.shard.upgrade() else { return };
+        let Some(cluster) = shard.cluster() else { return };
+        let Some(to) = node_of(ReplicaId(message.to)) else { return };
+        let Some(host) = shard.link().host_on(to, group) else { return };
+        let peer = PeerId { node: to.0, shard: host };
+        let batch = self.batches.entry(peer).or_default();
+        batch.push(group, &message);
+        if batch.is_full() {
+            send_batch(cluster, peer, batch);
+        }
+    }
+
+    fn flush(&mut self) {
+        let Some(shard) = self.shard.upgrade() else { return };
+        let Some(cluster) = shard.cluster() else { return };
+        for (peer, batch) in &mut self.batches {
+            if !batch.is_empty() {
+                send_batch(cluster, *peer, batch);
+            }
+        }
+    }
+}
+
+fn send_batch(cluster: &Cluster, peer: PeerId, batch: &mut MessageBatch) {
+    let (pieces, sum) = batch.take_body();
+    if let Err(error) = cluster.peers.send(peer, RAFT, Body::with_sum(pieces, sum)) {
+        tracing::trace!(%peer, %error, "failed to send Raft messages");
+    }
+}
+
+/// Dispatches the messages and calls that this shard receives from peers.
+struct Receiver {
+    shard: Weak<ClusterShard>,
+}
+
+impl Handler for Receiver {
+    fn message(&self, from: PeerId, kind: u16, body: Bytes, sum: u32) -> Result<(), BadMessage> {
+        let Some(shard) = self.shard.upgrade() else { return Ok(()) };
+        match kind {
+            RAFT => shard.link().handle_raft_messages(from, body, sum),
+            HEARTBEAT if shard.id == METADATA_SHARD => {
+                let beat: Heartbeat = decode(&body)?;
+                if beat.node.0 == from.node
+                    && let Some(cluster) = shard.cluster()
+                {
+                    cluster.record_heartbeat(beat.node);
+                }
+                Ok(())
+            }
+            LEADERS if shard.id == METADATA_SHARD => {
+                let mut announced: Vec<LeaderAnnouncement> = decode(&body)?;
+                announced.retain(|led| led.leader == Some(NodeId(from.node)));
+                if let Some(cluster) = shard.cluster() {
+                    cluster.leader_silence.borrow_mut().note_announced(&announced);
+                }
+                shard.spawn(Class::Latency, |shard| async move {
+                    shard.controller().note_leaders(announced).await
+                });
+                Ok(())
+            }
+            other => Err(BadMessage(format!("unexpected message kind {other}"))),
+        }
+    }
+
+    fn call(
+        &self,
+        from: PeerId,
+        method: u16,
+        body: Bytes,
+    ) -> HandlerFuture<Result<Vec<Bytes>, CallFailure>> {
+        let Some(shard) = self.shard.upgrade() else {
+            return Box::pin(async move { Err(CallFailure::unknown_method(method)) });
+        };
+        Box::pin(async move {
+            match method {
+                DESCRIBE_GROUP => shard.copier().describe_group(&body),
+                LOG_START => shard.replica_reader().handle_log_start(&body),
+                READ_BATCHES => shard.replica_reader().read_for_copy(body).await,
+                RESUME_POINT => find_resume_point(&shard, body).await,
+                REASSIGNMENT_PROGRESS | SEAL_PARTITIONS | COMPLETE_COPIES | DESCRIBE_PARTITION => {
+                    shard.reassignment_calls().handle_reassignment_call(method, body).await
+                }
+                CHECKPOINTED_ENDS => offline_peers::checkpointed_ends(&shard, &body),
+                TRANSFER_LEADERSHIP => shard.leaders().handle_transfer_leadership(&body),
+                other if shard.id != METADATA_SHARD => Err(CallFailure::unknown_method(other)),
+                METADATA_SNAPSHOT => Ok(shard.copier().snapshot_metadata()),
+                OFFLINE_REPLICAS => offline_announcer::receive(&shard, from, &body),
+                FIND_LEADER => {
+                    Ok(vec![encode(&(shard.formation().cluster_view(), MetadataLog::of(&shard)))])
+                }
+                FORMAT_SUPPORT => Ok(vec![encode(&FormatSupport::of(&shard))]),
+                QUORUM => Ok(vec![encode(&shard.quorum().confirmed_quorum().await)]),
+                CHANGE_VOTERS => shard.voters().handle_voter_change(body).await,
+                DISK_REPORT => shard.disks().handle_disk_report(NodeId(from.node), body).await,
+                JOIN => shard.formation().handle_join(&body),
+                BEGIN_CHANGE => shard.leases().grant_lease().await,
+                COMMIT_CHANGE => shard.leases().handle_commit_change(body).await,
+                other => Err(CallFailure::unknown_method(other)),
+            }
+        })
+    }
+
+    fn unreachable(&self, to: PeerId) {
+        if let Some(shard) = self.shard.upgrade() {
+            shard.raft.report_unreachable(replica_of(NodeId(to.node)));
+            if let Some(cluster) = shard.cluster() {
+                cluster.isr.borrow_mut().note_disconnected(to);
+            }
+            shard.link().suspect(to);
+        }
+    }
+}
+
+/// Connects this shard to other nodes.
+#[derive(Clone, Copy)]
+pub struct PeerLink<'a> {
+    pub(crate) shard: &'a Rc<ClusterShard>,
+}
+
+impl PeerLink<'_> {
+    /// Makes this a shard of a registered cluster node that reaches no other node.
+    #[cfg(test)]
+    pub(crate) fn enter_cluster(self) {
+        let directory =
+            self.shard.node.identity.get().expect("the data directory is open").directory.0;
+        let options = rpc::Options::new(
+            self.shard.node.node_id().0,
+            directory,
+            self.shard.id,
+            self.shard.count as u16,
+        );
+        let receiver = Rc::new(Receiver { shard: Rc::downgrade(self.shard) });
+        let member = self.shard.replicas.become_member();
+        member.set_registered();
+        self.shard.set_cluster(Cluster::new(Rc::new(Peers::new(options, receiver)), member));
+    }
+
+    /// The shard of `node` that hosts `group`.
+    pub(crate) fn host_on(self, node: NodeId, group: RaftGroupId) -> Option<ShardId> {
+        if group == METADATA_GROUP {
+            return Some(METADATA_SHARD);
+        }
+        let image = self.shard.image();
+        let link = image.nodes.get(&node)?.link.as_ref()?;
+        Some(hosting_shard(group, usize::from(link.shards)))
+    }
+
+    /// The connection to a peer shard broke: the groups that it leads may need a new leader.
+    fn suspect(self, peer: PeerId) {
+        let node = NodeId(peer.node);
+        self.shard.send_to(METADATA_SHARD, move |there| {
+            let suspect_leaders =
+                |image: &mut Image| image.suspect_leaders(node, peer.shard, Instant::now());
+            if there.metadata_writer().annotate(suspect_leaders) {
+                there.formation().publish_soon();
+            }
+        });
+        for status in self.shard.raft.statuses() {
+            let group = status.raft_group;
+            if self.host_on(node, group) == Some(peer.shard) {
+                self.shard.raft.suspect(group, replica_of(node));
+            }
+        }
+    }
+
+    fn handle_raft_messages(self, from: PeerId, body: Bytes, sum: u32) -> Result<(), BadMessage> {
+        let messages = decode_messages(body, sum).map_err(|e| BadMessage(e.to_string()))?;
+        let is_removed = self.shard.image().removed.contains_key(&NodeId(from.node));
+        for (group, mut message) in messages {
+            if node_of(ReplicaId(message.from)) != Some(NodeId(from.node)) {
+                self.reject_raft_message(from, group, "the sender id is that of another node");
+                continue;
+            }
+            // A removed node may replicate the metadata to register again, but cannot lead or vote.
+            if is_removed && (group != METADATA_GROUP || !is_progress(&message)) {
+                continue;
+            }
+            if !message.entries.is_empty()
+                && self.shard.replicas.leadership().is_hold_limit_reached(group)
+            {
+                continue;
+            }
+            admit_entries(self.shard, group, &mut message);
+            match self.shard.raft.step(group, message) {
+                Ok(()) | Err(StepError::NotMember { .. } | StepError::Stopped) => {}
+                // The group is not hosted here yet, or no longer.
+                Err(StepError::UnknownGroup(_)) => {}
+                Err(StepError::Malformed { reason, .. }) => {
+                    self.reject_raft_message(from, group, reason);
+                    continue;
+                }
+            }
+            if group == METADATA_GROUP {
+                self.shard.quorum().note_quorum(NodeId(from.node));
+            }
+        }
+        Ok(())
+    }
+
+    /// Drops one invalid message. The connection stays open, because other groups share it.
+    fn reject_raft_message(self, from: PeerId, group: RaftGroupId, reason: &str) {
+        self.shard.metrics.raft_messages_rejected.add(1);
+        if self.shard.rejected_message_log.is_due(REJECTION_LOG_INTERVAL) {
+            tracing::warn!(%from, %group, reason, "dropped an invalid Raft message");
+        }
+    }
+
+    /// Starts peer communication; on every shard, before the metadata group starts.
+    pub async fn start_cluster(self) -> Result<(), String> {
+        let node = &self.shard.node;
+        let identity = node.identity.get().expect("the data directory is open");
+        let (me, directory) = (node.node_id(), identity.directory.0);
+        let options = rpc::Options::new(me.0, directory, self.shard.id, self.shard.count as u16);
+        let receiver = Rc::new(Receiver { shard: Rc::downgrade(self.shard) });
+        let peers = Rc::new(Peers::new(options, receiver));
+        if let Some(id) = cluster_bytes(&identity.cluster_id) {
+            peers.set_cluster_id(id);
+        }
+        let mut known = self.nodes_in_log();
+        for voter in &node.config.quorum.voters {
+            let (host, port) = (voter.address.host.clone(), voter.address.port);
+            let directory = known.get(&NodeId(voter.node_id)).and_then(|node| node.directory);
+            peers.prefer_address(voter.node_id, &host, port);
+            known.insert(NodeId(voter.node_id), NodeAddress { host, port, directory });
+        }
+        for (id, address) in known.into_iter().filter(|(id, _)| *id != me) {
+            peers.set_node(id.0, address);
+        }
+        let listener = self.peer_listener()?;
+        self.shard.set_cluster(Cluster::new(peers.clone(), self.shard.replicas.become_member()));
+        let weak = Rc::downgrade(self.shard);
+        let hand_over = move |to: ShardId, handed: rpc::TransferredConnection| {
+            if let Some(shard) = weak.upgrade() {
+                shard.send_to(to, move |there| {
+                    if let Some(cluster) = there.cluster() {
+                        cluster.peers.adopt(handed);
+                    }
+                });
+            }
+        };
+        let accept = async move { peers.accept(listener, hand_over).await };
+        task::spawn(Class::Latency, accept).detach();
+        self.shard.spawn(Class::Latency, |shard| async move { shard.link().run_tick_loop().await });
+        self.shard.spawn(Class::Latency, |shard| async move {
+            shard.leaders().run_leader_announcement_loop().await
+        });
+        self.shard.spawn(Class::Latency, |shard| async move { shard.isr().run_isr_loop().await });
+        self.shard.spawn(Class::Background, |shard| async move {
+            shard.reassignment_copier().run_reassignment_copy_loop().await
+        });
+        if self.shard.id == METADATA_SHARD {
+            self.shard.spawn(Class::Latency, |shard| async move {
+                shard.formation().run_publish_loop().await
+            });
+            self.shard
+                .spawn(Class::Latency, |shard| async move { run_heartbeat_loop(&shard).await });
+            let announce = offline_announcer::run_announcer_loop(self.shard.clone());
+            task::spawn(Class::Latency, announce).detach();
+            self.shard.spawn(Class::Latency, |shard| async move {
+                shard.reassignment_driver().run_reassignment_driver_loop().await
+            });
+            self.shard.spawn(Class::Background, |shard| async move {
+                run_group_retirement_loop(&shard).await
+            });
+        }
+        Ok(())
+    }
+
+    /// The addresses and directory ids of the nodes, according to the local metadata log; on the
+    /// metadata shard, before the metadata group starts. A voter that lost its directory has
+    /// forgotten its vote and its acknowledged entries, so it must be rejected from its first
+    /// message on. Entries count whether or not they are known to be committed.
+    fn nodes_in_log(self) -> BTreeMap<NodeId, NodeAddress> {
+        if self.shard.id != METADATA_SHARD {
+            return BTreeMap::new(); // Other shards host nothing until they have an image.
+        }
+        let writer = self.shard.metadata_writer();
+        let image = writer.latest();
+        let mut nodes: BTreeMap<NodeId, NodeAddress> = BTreeMap::new();
+        for (id, node) in &image.nodes {
+            nodes.extend(node.link.as_ref().map(|link| (*id, address_of(link))));
+        }
+        for record in self.shard.replicas.group_host().recovered_metadata(writer.applied_index()) {
+            match record {
+                MetadataRecord::RegisterBroker(broker)
+                | MetadataRecord::RegisterController(broker) => {
+                    let ((host, port), directory) = (broker.peer, Some(broker.directory.0));
+                    nodes.insert(broker.node, NodeAddress { host, port, directory });
+                }
+                MetadataRecord::RemoveNode { node } | MetadataRecord::ExpelNode { node } => {
+                    nodes.remove(&node);
+                }
+                _ => {}
+            }
+        }
+        nodes
+    }
+
+    fn peer_listener(self) -> Result<TcpListener, String> {
+        let listener =
+            self.shard.node.addresses.get().and_then(|addresses| addresses.peers.as_ref());
+        let address = listener.ok_or("a node of a cluster needs a listener for its peers")?.address;
+        TcpListener::bind(address, rpc::BACKLOG)
+            .map_err(|error| format!("cannot listen on {address} for other nodes: {error}"))
+    }
+
+    async fn run_tick_loop(self) {
+        loop {
+            sleep(TICK).await;
+            self.shard.raft.tick();
+        }
+    }
+}
+
+impl Cluster {
+    /// Updates the peer addresses from a newer image.
+    pub(crate) fn update_peer_addresses(&self, before: &Image, image: &Image) {
+        for (id, node) in image.nodes.iter().filter(|(id, _)| **id != image.node) {
+            let Some(link) = &node.link else { continue };
+            let known = before.nodes.get(id).and_then(|node| node.link.as_ref());
+            if known
+                .is_none_or(|known| known.peer != link.peer || known.directory != link.directory)
+            {
+                self.peers.set_node(id.0, address_of(link));
+            }
+        }
+        for id in before.nodes.keys().filter(|id| !image.nodes.contains_key(id)) {
+            self.peers.remove_node(id.0);
+        }
+    }
+}
+
+pub(crate) fn address_of(link: &NodeLink) -> NodeAddress {
+    let (host, port) = (link.peer.0.to_string(), link.peer.1);
+    NodeAddress { host, port, directory: Some(link.directory.0) }
+}
+
+#[cfg(test)]
+mod isolation_tests;

@@ -1,0 +1,196 @@
+//! The metadata group's voters and observers, and their progress (Kafka's DescribeQuorum).
+//!
+//! Lives on: the metadata shard. The leader has the state; other nodes ask it. Offsets are Raft
+//! indexes in Kafka's convention: the log end offset is the offset after the last entry. As in
+//! Kafka's `LeaderState`, a replica that has reached the log end of the time of its previous
+//! response counts as caught up at that time.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use metadata::{METADATA_GROUP, NodeId, TopicId};
+use raft_group::{GroupProgress, MemberProgress, ReplicaId};
+use replica::{node_of, replica_of};
+use runtime::time::{Instant, sleep};
+use serde::{Deserialize, Serialize};
+
+use crate::cluster_state::Cluster;
+use crate::messages::{QUORUM, decode_call};
+use crate::shard::ClusterShard;
+
+/// How long to wait for a leader that can respond.
+const TIMEOUT: Duration = Duration::from_secs(5);
+/// Delay between two attempts.
+const RETRY_AFTER: Duration = Duration::from_millis(50);
+
+/// The leader's record of the last response from a replica of the metadata group.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct LastResponse {
+    /// Wall clock time of the last response, in ms.
+    at: i64,
+    /// The end of the leader's log at that time.
+    end: u64,
+    /// Wall clock time at which the replica was last caught up, in ms.
+    caught_up: i64,
+}
+
+/// The metadata group, as its leader sees it.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct QuorumReport {
+    pub leader: NodeId,
+    pub epoch: u64,
+    pub high_watermark: i64,
+    pub voters: Vec<ReplicaReport>,
+    pub observers: Vec<ReplicaReport>,
+}
+
+/// One member of the metadata group.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ReplicaReport {
+    pub node: NodeId,
+    /// Zero if it is not registered.
+    pub directory: TopicId,
+    /// Its peer address, if known.
+    pub peer: Option<(String, u16)>,
+    pub log_end: i64,
+    /// Wall clock time of its last response, in ms; -1 for never.
+    pub heard: i64,
+    /// Wall clock time at which it was last caught up, in ms; -1 for never.
+    pub caught_up: i64,
+}
+
+/// Reports the progress of the metadata group.
+#[derive(Clone, Copy)]
+pub struct QuorumMonitor<'a> {
+    pub(crate) shard: &'a Rc<ClusterShard>,
+}
+
+impl QuorumMonitor<'_> {
+    /// The metadata group as its leader sees it; `None` if no leader responds in time.
+    pub async fn describe_quorum(self) -> Option<QuorumReport> {
+        let deadline = Instant::now() + TIMEOUT;
+        loop {
+            if let Some(report) = self.confirmed_quorum().await {
+                return Some(report);
+            }
+            if let Some(leader) = self.shard.leases().metadata_leader()
+                && leader != self.shard.node.node_id()
+                && let Ok(response) =
+                    self.shard.leases().call_leader(leader, QUORUM, Bytes::new()).await
+                && let Ok(Some(report)) = decode_call::<Option<QuorumReport>>(&response)
+            {
+                return Some(report);
+            }
+            if Instant::now() >= deadline {
+                return None;
+            }
+            sleep(RETRY_AFTER).await;
+        }
+    }
+
+    /// The local report, if a majority confirms that this node leads: a leader that has lost its
+    /// majority takes up to a second to step down.
+    pub(crate) async fn confirmed_quorum(self) -> Option<QuorumReport> {
+        self.shard
+            .raft
+            .confirm_leadership(METADATA_GROUP)
+            .await
+            .then(|| self.report_quorum())
+            .flatten()
+    }
+
+    fn report_quorum(self) -> Option<QuorumReport> {
+        if !self.shard.controller().leads_metadata() {
+            return None;
+        }
+        let progress = self.shard.raft.progress(METADATA_GROUP)?;
+        let report = |member: &MemberProgress| self.report_replica(&progress, member);
+        let (voters, observers): (Vec<_>, Vec<_>) =
+            progress.members.iter().partition(|member| member.voter);
+        Some(QuorumReport {
+            leader: self.shard.node.node_id(),
+            epoch: progress.term.0,
+            high_watermark: offset(progress.committed.0),
+            voters: voters.into_iter().filter_map(report).collect(),
+            observers: observers.into_iter().filter_map(report).collect(),
+        })
+    }
+
+    fn report_replica(
+        self,
+        progress: &GroupProgress,
+        member: &MemberProgress,
+    ) -> Option<ReplicaReport> {
+        let node = node_of(member.replica)?;
+        let image = self.shard.metadata_writer().latest();
+        let link = image.nodes.get(&node).and_then(|node| node.link.as_ref());
+        let is_leader = node == self.shard.node.node_id();
+        let heard = match is_leader {
+            true => {
+                let now = self.shard.replicas.clock_ms();
+                LastResponse { at: now, end: progress.last_index.0, caught_up: now }
+            }
+            false => {
+                self.shard.cluster().map(|c| c.last_response(member.replica)).unwrap_or_default()
+            }
+        };
+        let quorum = &self.shard.node.config.quorum;
+        let named = quorum.voters.iter().find(|voter| voter.node_id == node.0);
+        let named = match is_leader {
+            true => quorum.peer_advertised.as_ref(),
+            false => named.map(|voter| &voter.address),
+        };
+        let peer = match link {
+            Some(link) => Some((link.peer.0.to_string(), link.peer.1)),
+            None => named.map(|address| (address.host.clone(), address.port)),
+        };
+        let matched = if is_leader { progress.last_index } else { member.matched };
+        let to_kafka_ms = |ms: i64| if ms == 0 { -1 } else { ms };
+        Some(ReplicaReport {
+            node,
+            directory: link.map_or(TopicId::ZERO, |link| link.directory),
+            peer,
+            log_end: offset(matched.0),
+            heard: to_kafka_ms(heard.at),
+            caught_up: to_kafka_ms(heard.caught_up),
+        })
+    }
+
+    /// Records a node's progress after a Raft message of the metadata group, if this node leads it.
+    pub(crate) fn note_quorum(self, from: NodeId) {
+        let Some(cluster) = self.shard.cluster() else { return };
+        let Some(progress) = self.shard.raft.progress(METADATA_GROUP) else { return };
+        let replica = replica_of(from);
+        if let Some(member) = progress.members.iter().find(|member| member.replica == replica) {
+            cluster.record_response(
+                replica,
+                member.matched.0,
+                progress.last_index.0,
+                self.shard.replicas.clock_ms(),
+            );
+        }
+    }
+}
+
+impl Cluster {
+    fn last_response(&self, replica: ReplicaId) -> LastResponse {
+        self.quorum_responses.borrow().get(&replica).copied().unwrap_or_default()
+    }
+
+    fn record_response(&self, replica: ReplicaId, matched: u64, end: u64, now: i64) {
+        let mut heard = self.quorum_responses.borrow_mut();
+        let heard = heard.entry(replica).or_default();
+        if matched >= end {
+            heard.caught_up = now;
+        } else if heard.at != 0 && matched >= heard.end {
+            heard.caught_up = heard.at;
+        }
+        (heard.at, heard.end) = (now, end);
+    }
+}
+
+/// The Kafka offset after the entry at `index`.
+fn offset(index: u64) -> i64 {
+    i64::try_from(index).unwrap_or(i64::MAX - 1) + 1
+}

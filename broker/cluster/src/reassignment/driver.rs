@@ -1,0 +1,308 @@
+//! The metadata leader drives all reassignments: it polls their progress and commits the next
+//! steps.
+//!
+//! Lives on: the metadata shard of every node; acts where that node leads the metadata group. Its
+//! only state is the seal timers and a round-robin position; a new leader rediscovers the rest.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use metadata::{Image, NodeId, PartitionId, Placer, RaftGroupId, ReassignmentState};
+use runtime::shards::ShardId;
+use runtime::time::{Instant, sleep, timeout};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::calls::{ReassignmentRef, SealedAt};
+use super::seals::Seals;
+use super::steps::{self, End, Seen, Step};
+use crate::messages::{
+    COMPLETE_COPIES, REASSIGNMENT_PROGRESS, SEAL_PARTITIONS, decode_call, encode,
+};
+use crate::metadata_writer::Change;
+use crate::shard::ClusterShard;
+
+/// The time between two rounds.
+const ROUND_INTERVAL: Duration = Duration::from_millis(100);
+/// Reassignments polled in one round; the others wait for a later round.
+const REASSIGNMENTS_MAX: usize = 256;
+/// Timeout of the poll for copy progress.
+const PROGRESS_TIMEOUT: Duration = Duration::from_secs(2);
+/// Maximum number of partitions that are sealed at the same time.
+const SEALED_AT_ONCE: usize = 16;
+
+/// A shard of a node.
+type Host = (NodeId, ShardId);
+/// State that is kept between rounds.
+#[derive(Default)]
+struct Rounds {
+    seals: Seals,
+    /// The round-robin position, so that stalled reassignments do not starve the others.
+    cursor: usize,
+}
+
+fn reassignment(id: PartitionId, of: &ReassignmentState) -> ReassignmentRef {
+    ReassignmentRef {
+        topic: id.topic,
+        index: id.index,
+        id: of.id,
+        sealed: of.sealed.unwrap_or_default(),
+    }
+}
+
+/// Advances reassignments; on the leader of the metadata group.
+#[derive(Clone, Copy)]
+pub struct ReassignmentDriver<'a> {
+    pub(crate) shard: &'a Rc<ClusterShard>,
+}
+
+impl ReassignmentDriver<'_> {
+    /// Drives all reassignments while this node leads the metadata group; runs as long as the
+    /// metadata shard.
+    pub(crate) async fn run_reassignment_driver_loop(self) {
+        let mut rounds = Rounds::default();
+        loop {
+            sleep(ROUND_INTERVAL).await;
+            let image = self.shard.metadata_writer().latest();
+            if image.reassignments.is_empty() || !self.shard.controller().leads_metadata() {
+                rounds.seals.clear();
+                continue;
+            }
+            self.drive_reassignments(&image, &mut rounds).await;
+        }
+    }
+
+    async fn drive_reassignments(self, image: &Image, rounds: &mut Rounds) {
+        let (sealed, mut copying): (Vec<_>, Vec<_>) = image
+            .reassignments
+            .iter()
+            .map(|(id, of)| (*id, *of))
+            .partition(|(_, of)| of.sealed.is_some());
+        rounds.seals.follow(image, Instant::now());
+        let time_limit = rounds.seals.time_limit(&sealed, Instant::now());
+        let complete = self.ask_complete(image, &sealed, time_limit).await;
+        let now = Instant::now();
+        let mut steps = Vec::new();
+        for (id, of) in &sealed {
+            let is_overdue = rounds.seals.is_overdue(*id, of, now);
+            let seen = Seen { near: true, complete: complete.get(id).copied(), is_overdue };
+            let step = steps::next(image, *id, of, &seen);
+            if step == Step::Unseal {
+                rounds.seals.record_timeout(*id, of, now);
+            }
+            steps.push((*id, *of, step));
+        }
+        if copying.len() > REASSIGNMENTS_MAX {
+            rounds.cursor = (rounds.cursor + REASSIGNMENTS_MAX) % copying.len();
+            copying.rotate_left(rounds.cursor);
+        }
+        let asked = &copying[..copying.len().min(REASSIGNMENTS_MAX)];
+        let near = self.ask_near(image, asked).await;
+        let mut room = SEALED_AT_ONCE.saturating_sub(sealed.len());
+        for (id, of) in asked {
+            let near = near.contains(id) && room > 0 && !rounds.seals.is_backing_off(*id, of, now);
+            let seen = Seen { near, complete: None, is_overdue: false };
+            let step = steps::next(image, *id, of, &seen);
+            room -= usize::from(step == Step::Seal);
+            steps.push((*id, *of, step));
+        }
+        steps.retain(|(.., step)| *step != Step::Wait);
+        if !steps.is_empty() {
+            self.commit_steps(steps).await;
+        }
+    }
+
+    async fn commit_steps(self, steps: Vec<(PartitionId, ReassignmentState, Step)>) {
+        for (id, of, step) in &steps {
+            match step {
+                Step::Redirect => tracing::info!(
+                    partition = ?id, to = %of.to,
+                    "restarting reassignment with another group: a node's shard count changed"
+                ),
+                Step::Unseal => {
+                    tracing::info!(partition = ?id, "reassignment seal timed out; will retry")
+                }
+                step => tracing::debug!(partition = ?id, ?step, "reassignment advances"),
+            }
+        }
+        let change = move |image: &Image| {
+            let mut placer = Placer::new(image);
+            let records = steps
+                .iter()
+                .flat_map(|(id, of, step)| steps::records(image, &mut placer, *id, of, *step));
+            Change { records: records.collect(), response: () }
+        };
+        if let Err(error) = self.shard.controller().change_metadata(change).await {
+            tracing::debug!(%error, "failed to commit reassignment steps");
+        }
+    }
+
+    /// The partitions that have nearly caught up on every replica of their new group.
+    async fn ask_near(
+        self,
+        image: &Image,
+        copying: &[(PartitionId, ReassignmentState)],
+    ) -> BTreeSet<PartitionId> {
+        let asked = copying.iter().map(|(id, of)| (reassignment(*id, of), ())).collect::<Vec<_>>();
+        let by_host = self.by_target(image, &asked);
+        let bodies = by_host.iter().map(|(host, asked)| {
+            let reassignments: Vec<ReassignmentRef> =
+                asked.iter().map(|(reassignment, ())| *reassignment).collect();
+            (*host, reassignments)
+        });
+        let responses =
+            self.ask_all(REASSIGNMENT_PROGRESS, bodies.collect(), PROGRESS_TIMEOUT).await;
+        confirmed_by_all(image, by_host.into_values().zip(responses))
+    }
+
+    /// The ends of the sealed partitions that are complete and durable on every replica of the new
+    /// group.
+    async fn ask_complete(
+        self,
+        image: &Image,
+        sealed: &[(PartitionId, ReassignmentState)],
+        time_limit: Duration,
+    ) -> BTreeMap<PartitionId, End> {
+        let deadline = Instant::now() + time_limit;
+        let mut by_leader: BTreeMap<Host, Vec<ReassignmentRef>> = BTreeMap::new();
+        for (id, of) in sealed {
+            let leader = image.placement_by_id(*id).and_then(|placement| placement.leader);
+            if let (Some(leader), Some(group)) = (leader, image.group_of(*id))
+                && let Some(shard) = self.host_of(image, leader, group)
+            {
+                by_leader.entry((leader, shard)).or_default().push(reassignment(*id, of));
+            }
+        }
+        // Use half of the timeout, or one silent node would leave no time for the second call, for
+        // any partition.
+        let asked = by_leader.clone().into_iter().collect();
+        let responses: Vec<Option<Vec<Option<SealedAt>>>> =
+            self.ask_all(SEAL_PARTITIONS, asked, time_limit / 2).await;
+        let ended = by_leader
+            .into_values()
+            .zip(responses)
+            .flat_map(|(asked, response)| asked.into_iter().zip(response.unwrap_or_default()));
+        let ended: Vec<(ReassignmentRef, SealedAt)> =
+            ended.filter_map(|(reassignment, end)| Some((reassignment, end?))).collect();
+        let by_host = self.by_target(image, &ended);
+        let bodies = by_host.iter().map(|(host, asked)| (*host, asked.clone())).collect();
+        let responses = self.ask_all(COMPLETE_COPIES, bodies, deadline - Instant::now()).await;
+        let complete = confirmed_by_all(image, by_host.into_values().zip(responses));
+        let end = |(reassignment, at): &(ReassignmentRef, SealedAt)| {
+            let end = End { offset: at.end, leader_epoch: at.leader_epoch };
+            (reassignment.partition(), end)
+        };
+        ended.iter().map(end).filter(|(id, _)| complete.contains(id)).collect()
+    }
+
+    /// Groups the requests by the shards that host the replicas of the new groups.
+    fn by_target<T: Clone>(
+        self,
+        image: &Image,
+        asked: &[(ReassignmentRef, T)],
+    ) -> BTreeMap<Host, Vec<(ReassignmentRef, T)>> {
+        let mut by_host: BTreeMap<Host, Vec<(ReassignmentRef, T)>> = BTreeMap::new();
+        for (reassignment, what) in asked {
+            let Some(of) = image.reassignment_of(reassignment.partition()) else { continue };
+            for node in image.voters(of.to) {
+                if let Some(shard) = self.host_of(image, *node, of.to) {
+                    let of_host = by_host.entry((*node, shard)).or_default();
+                    of_host.push((*reassignment, what.clone()));
+                }
+            }
+        }
+        by_host
+    }
+
+    fn host_of(self, image: &Image, node: NodeId, group: RaftGroupId) -> Option<ShardId> {
+        image
+            .nodes
+            .contains_key(&node)
+            .then(|| metadata::hosting_shard(group, image.shards_of(node)))
+    }
+
+    /// Sends the calls concurrently; `None` for each that fails or times out.
+    async fn ask_all<Q: Serialize, A: DeserializeOwned>(
+        self,
+        method: u16,
+        asked: Vec<(Host, Q)>,
+        time_limit: Duration,
+    ) -> Vec<Option<A>> {
+        let asks = asked.into_iter().map(|((node, shard), body)| async move {
+            let response = timeout(
+                time_limit,
+                self.shard.reassignment_calls().ask_shard(node, shard, method, encode(&body)),
+            );
+            let response = response.await.inspect_err(|_| {
+                tracing::debug!(node = node.0, "reassignment call timed out");
+            });
+            let response = response.ok()?.inspect_err(|error| {
+                tracing::debug!(node = node.0, %error, "reassignment call failed");
+            });
+            decode_call(&response.ok()?).ok()
+        });
+        join_all(asks).await
+    }
+}
+
+/// The partitions that every voter of the new group confirmed. A voter that was not asked because
+/// it is no longer registered has not confirmed.
+fn confirmed_by_all<T>(
+    image: &Image,
+    responses: impl Iterator<Item = (Vec<(ReassignmentRef, T)>, Option<Vec<bool>>)>,
+) -> BTreeSet<PartitionId> {
+    let mut yes: BTreeMap<PartitionId, usize> = BTreeMap::new();
+    for (asked, response) in responses {
+        let response =
+            response.filter(|response| response.len() == asked.len()).unwrap_or_default();
+        for ((reassignment, _), _) in asked.iter().zip(response).filter(|(_, confirmed)| *confirmed)
+        {
+            *yes.entry(reassignment.partition()).or_default() += 1;
+        }
+    }
+    let voters = |id: &PartitionId| image.reassignment_of(*id).map(|of| image.voters(of.to).len());
+    yes.into_iter().filter(|(id, count)| voters(id) == Some(*count)).map(|(id, _)| id).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use metadata::TopicId;
+    use metadata::{MetadataRecord, PartitionRecord};
+
+    #[test]
+    fn a_partition_is_complete_only_if_every_voter_of_its_new_group_confirms() {
+        let (config, _) = config::NodeConfig::from_properties("node.id=1\nlog.dirs=/x").unwrap();
+        let mut image = Image::empty("c", NodeId(1), 1, Arc::new(config.values));
+        let (topic, from, to) = (TopicId([7; 16]), RaftGroupId(1), RaftGroupId(2));
+        let nodes = |ids: &[i32]| ids.iter().copied().map(NodeId).collect();
+        let records = [
+            MetadataRecord::CreateRaftGroup { group: from, voters: nodes(&[1]) },
+            MetadataRecord::CreateRaftGroup { group: to, voters: nodes(&[2, 3]) },
+            MetadataRecord::CreateTopic {
+                topic,
+                name: "t".to_owned(),
+                partitions: vec![PartitionRecord { group: from, epoch_base: 0 }],
+                configs: Vec::new(),
+            },
+            MetadataRecord::BeginReassignment { topic, index: 0, to, id: 5 },
+        ];
+        records.iter().for_each(|record| image.apply(record).unwrap());
+        let asked = vec![(ReassignmentRef { topic, index: 0, id: 5, sealed: 0 }, ())];
+        let responded = |responses: &[Option<bool>]| {
+            let responses = responses
+                .iter()
+                .map(|confirmed| (asked.clone(), confirmed.map(|confirmed| vec![confirmed])));
+            !confirmed_by_all(&image, responses).is_empty()
+        };
+        assert!(responded(&[Some(true), Some(true)]));
+        assert!(!responded(&[Some(true), Some(false)]));
+        assert!(!responded(&[Some(true), None]));
+        assert!(!responded(&[Some(true)]), "the other voter is no longer registered");
+        assert!(!responded(&[]));
+    }
+}

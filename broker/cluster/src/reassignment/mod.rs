@@ -1,0 +1,45 @@
+//! Partition reassignment: a partition changes its Raft group, and with it its replicas.
+//!
+//! The metadata log records each reassignment and its state (`broker/metadata/src/reassignment.rs` has the
+//! state diagram). Every step here can be repeated, so after a crash of any node at any point the
+//! reassignment continues or can be cancelled.
+//!
+//! 1. **Copy** (`copying.rs`): each adding replica repeatedly copies the leader's committed
+//!    batches, as a lagging replica does (`catch_up.rs`). The copy is paced, handles one partition
+//!    at a time per shard, and obeys the replication throttle (`throttle.rs`). The partition
+//!    accepts writes meanwhile.
+//! 2. **Seal**: when all replicas of the new group have nearly caught up, the metadata leader
+//!    (`driver.rs`) commits `SealReassignment`. The old group's leader stops accepting batches and commits
+//!    a barrier entry, which no replica passes until its image has the seal. Any later leader of
+//!    the group therefore rejects batches, too. The batches committed before the barrier are final
+//!    and define the partition's end offset.
+//! 3. **Complete**: every replica of the new group copies the partition up to exactly that offset,
+//!    with its producer state and log start offset, and makes it durable with a checkpoint. As in
+//!    Kafka, all replicas are required: an offline one blocks the reassignment. If this step takes
+//!    too long (`seals.rs`), the partition is unsealed and accepts writes in its old group.
+//! 4. **Adopt**: `FinishReassignment` names the new group and a leader epoch base above every epoch that
+//!    the old group can have published. From this entry on, the partition belongs to the new group.
+//!    Its leader writes the entry's index to the group's log before the first batch
+//!    (`broker/replica/src/leadership.rs`), so a replica that has not seen the entry waits for it. Nodes that
+//!    are only in the old group drop the partition.
+//!
+//! A seal is identified by its entry, so an end offset found under one seal is never used under
+//! another. Nodes that are in both groups copy nothing: the partition stays in place.
+//!
+//! Source: KIP-455 for the client-visible behaviour; the protocol is our own.
+
+mod calls;
+mod copying;
+mod driver;
+#[cfg(test)]
+mod model;
+mod progress;
+mod seals;
+mod steps;
+pub(crate) mod throttle;
+
+pub use calls::ReassignmentCalls;
+pub use copying::ReassignmentCopier;
+pub use driver::ReassignmentDriver;
+pub(crate) use progress::CopyProgress;
+pub(crate) use throttle::{Side, TokenBucket};

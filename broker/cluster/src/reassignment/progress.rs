@@ -1,0 +1,10 @@
+//! The copy progress of a replica that a reassignment is adding to this shard.
+
+/// The result of the last copy round.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct CopyProgress {
+    /// The id of the reassignment.
+    pub(crate) id: u64,
+    /// The last round of copying reached the end of the leader's log quickly.
+    pub(crate) near: bool,
+}

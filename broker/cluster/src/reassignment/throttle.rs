@@ -1,0 +1,135 @@
+//! The replication throttle for reassignments (KIP-73), set by
+//! `kafka-reassign-partitions --throttle`.
+//!
+//! Lives on: every shard, with its share of the node's rate. The throttle is a token bucket that
+//! can go into debt: copied bytes add debt, the rate pays it off, and copying stops while the debt
+//! exceeds what is paid before the next round. A chunk may therefore exceed one second's quota, and
+//! a rate change takes effect at once. The last round under the seal and replica catch-up are not
+//! throttled.
+
+use std::cell::Cell;
+use std::rc::Rc;
+
+use config::ThrottledReplicas;
+use metadata::PartitionId;
+use runtime::time::Instant;
+
+use crate::shard::ClusterShard;
+
+/// Which side of a copy this node is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Side {
+    /// Other nodes copy from this one.
+    Leader,
+    /// This node copies from another.
+    Follower,
+}
+
+/// In seconds. A throttled round ends, and the next one begins about this much later. Allowing less
+/// debt would leave part of the rate unused.
+const UNTIL_NEXT_ROUND: f64 = 0.1;
+
+/// A token bucket that counts the copied bytes which the rate has not paid off yet.
+#[derive(Debug, Default)]
+pub(crate) struct TokenBucket {
+    bytes: Cell<f64>,
+    since: Cell<Option<Instant>>,
+}
+
+impl TokenBucket {
+    /// Whether more bytes may be copied now.
+    fn has_tokens(&self, rate: f64, now: Instant) -> bool {
+        if let Some(since) = self.since.replace(Some(now)) {
+            let paid = now.saturating_duration_since(since).as_secs_f64() * rate;
+            self.bytes.set((self.bytes.get() - paid).max(0.0));
+        }
+        self.bytes.get() <= rate * UNTIL_NEXT_ROUND
+    }
+
+    fn add(&self, bytes: usize) {
+        self.bytes.set(self.bytes.get() + bytes as f64);
+    }
+}
+
+/// Bytes per second for this shard, if copies of this partition are throttled here.
+fn copy_rate(shard: &Rc<ClusterShard>, id: PartitionId, side: Side) -> Option<f64> {
+    let settings = shard.replicas.settings();
+    let rate = match side {
+        Side::Leader => settings.leader_copy_rate,
+        Side::Follower => settings.follower_copy_rate,
+    };
+    let image = shard.image();
+    let config = &image.topic_by_id(id.topic)?.config;
+    let replicas: &ThrottledReplicas = match side {
+        Side::Leader => &config.leader_throttled,
+        Side::Follower => &config.follower_throttled,
+    };
+    let is_throttled = replicas.contains(id.index, shard.node.node_id().0);
+    is_throttled.then(|| rate as f64 / shard.count as f64)
+}
+
+/// The maximum chunk size for this partition; a batch is always copied whole.
+pub(crate) fn chunk_bytes_max(shard: &Rc<ClusterShard>, id: PartitionId, side: Side) -> usize {
+    copy_rate(shard, id, side).map_or(usize::MAX, |rate| (rate as usize).max(1))
+}
+
+/// Whether a chunk of this partition may be copied now.
+pub(crate) fn may_copy(shard: &Rc<ClusterShard>, id: PartitionId, side: Side) -> bool {
+    let (Some(rate), Some(cluster)) = (copy_rate(shard, id, side), shard.cluster()) else {
+        return true;
+    };
+    cluster.bucket(side).has_tokens(rate, Instant::now())
+}
+
+/// Charges a copied chunk of this partition to the throttle.
+pub(crate) fn charge_throttle(shard: &Rc<ClusterShard>, id: PartitionId, side: Side, bytes: usize) {
+    if let (Some(_), Some(cluster)) = (copy_rate(shard, id, side), shard.cluster()) {
+        cluster.bucket(side).add(bytes);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::TokenBucket;
+    use runtime::time::Instant;
+
+    #[test]
+    fn the_bucket_refills_at_the_rate_and_a_new_rate_applies_at_once() {
+        let (bucket, start) = (TokenBucket::default(), Instant::now());
+        assert!(bucket.has_tokens(1000.0, start));
+        bucket.add(5000);
+        assert!(!bucket.has_tokens(1000.0, start + Duration::from_secs(4)));
+        assert!(bucket.has_tokens(1000.0, start + Duration::from_secs(5)));
+        bucket.add(5000);
+        assert!(
+            !bucket.has_tokens(0.0, start + Duration::from_secs(1000)),
+            "nothing may be copied"
+        );
+        assert!(bucket.has_tokens(5000.0, start + Duration::from_secs(1001)));
+    }
+
+    #[test]
+    fn rounds_with_pauses_between_them_use_the_whole_rate() {
+        const PIECE: usize = 128 << 10;
+        let (rate, bucket, start) = (50e6, TokenBucket::default(), Instant::now());
+        let mut copied = 0;
+        for round in 0..100 {
+            while bucket.has_tokens(rate, start + Duration::from_millis(100 * round)) {
+                bucket.add(PIECE);
+                copied += PIECE;
+            }
+        }
+        assert!((480e6..520e6).contains(&(copied as f64)), "{copied} bytes in ten seconds");
+    }
+
+    #[test]
+    fn idle_time_is_not_saved_up() {
+        let (bucket, start) = (TokenBucket::default(), Instant::now());
+        assert!(bucket.has_tokens(1000.0, start));
+        assert!(bucket.has_tokens(1000.0, start + Duration::from_secs(60)));
+        bucket.add(1000);
+        assert!(!bucket.has_tokens(1000.0, start + Duration::from_millis(60_500)));
+    }
+}

@@ -1,0 +1,456 @@
+//! Node registration: a node publishes its identity and addresses, and catches up on metadata.
+//!
+//! Before it serves anything, a node finds the leader of the metadata group, joins as a learner
+//! unless it is a voter, and registers. It contacts the configured voters, the nodes known from its
+//! previous run, and `controller.quorum.bootstrap.servers`. Once its registration is applied
+//! locally, it has all earlier metadata. A node id belongs to the first data directory that used
+//! it; any other directory is rejected.
+
+use std::collections::BTreeSet;
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use context::{Sharded, host_name};
+use futures_util::future::join_all;
+use metadata::{
+    BrokerRecord, FormatVersion, Image, METADATA_GROUP, METADATA_SHARD, MetadataRecord, NodeId,
+};
+use replica::node_of;
+use rpc::{CallError, CallFailure, NodeAddress, PeerId, Rejection};
+use runtime::task::Class;
+use runtime::time::{Instant, sleep};
+
+use crate::messages::{ClusterView, FIND_LEADER, JOIN, JOIN_REJECTED, Join, decode_call, encode};
+use crate::metadata_writer::Change;
+use crate::shard::ClusterShard;
+use crate::startup::StartError;
+use crate::upgrade::{self, Trigger};
+
+/// Delay between attempts to find the cluster.
+const RETRY_AFTER: Duration = Duration::from_millis(100);
+/// Interval between the warnings that the node is still waiting.
+const WARNING_INTERVAL: Duration = Duration::from_secs(10);
+/// Timeout of a call to another node.
+const CALL_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Why another node rejects this one, with a message for the operator.
+enum JoinRejection {
+    /// The two nodes belong to different clusters.
+    Foreign(String),
+    /// This node cannot be part of the cluster.
+    Permanent(String),
+}
+
+impl JoinRejection {
+    fn into_message(self) -> String {
+        match self {
+            JoinRejection::Foreign(message) | JoinRejection::Permanent(message) => message,
+        }
+    }
+}
+
+/// Finds the cluster and registers this node.
+#[derive(Clone, Copy)]
+pub struct Registration<'a> {
+    pub(crate) shard: &'a Rc<ClusterShard>,
+}
+
+impl Registration<'_> {
+    /// Joins the cluster; returns when the node is registered and has applied all earlier metadata.
+    pub(crate) async fn join_cluster(
+        self,
+        endpoints: Vec<(String, String, String, u16)>,
+    ) -> Result<(), StartError> {
+        let record = self.broker_record(endpoints).await;
+        self.check_for_foreign_servers().await?;
+        self.shard.spawn(Class::Latency, |shard| async move {
+            shard.registration().announce_address().await
+        });
+        let is_broker = self.shard.node.config.is_broker;
+        let (mut warned_at, mut blocked_by) = (Instant::now(), None);
+        loop {
+            if self.shard.leases().metadata_leader().is_none() {
+                self.discover_leader().await?;
+            } else if !is_broker
+                && let Err(error) =
+                    upgrade::finalize(self.shard.clone(), FormatVersion::V2, Trigger::Registration)
+                        .await
+            {
+                if blocked_by.replace(error.clone()).as_ref() != Some(&error) {
+                    tracing::warn!(%error, "process.roles=controller needs format version 2; waiting");
+                }
+                self.discover_leader().await?;
+            } else {
+                let record = record.clone();
+                let register = move |image: &Image| decide(image, record, is_broker);
+                match self.shard.controller().change_metadata(register).await {
+                    Ok(Ok(())) => return Ok(()),
+                    Ok(Err(rejected)) => return Err(StartError::Metadata(rejected)),
+                    Err(error) => {
+                        tracing::debug!(%error, "not registered yet");
+                        // The leader may have removed this node's learner because it was not
+                        // registered.
+                        self.discover_leader().await?;
+                    }
+                }
+            }
+            if warned_at.elapsed() >= WARNING_INTERVAL {
+                warned_at = Instant::now();
+                let voters = self.shard.node.config.quorum.voters.iter();
+                let mut voters: Vec<String> =
+                    voters.map(|voter| format!("{}@{}", voter.node_id, voter.address)).collect();
+                if voters.is_empty() {
+                    let status = self.shard.raft.status(METADATA_GROUP);
+                    let known = status.into_iter().flat_map(|status| status.membership.voters);
+                    voters.extend(known.filter_map(node_of).map(|node| format!("node {}", node.0)));
+                }
+                tracing::warn!(
+                    voters = voters.join(","),
+                    "waiting for a majority of the metadata voters; check that they are running \
+                     and that these are the addresses of their controller listeners"
+                );
+            }
+            sleep(RETRY_AFTER).await;
+        }
+    }
+
+    async fn broker_record(self, endpoints: Vec<(String, String, String, u16)>) -> BrokerRecord {
+        let config = &self.shard.node.config;
+        let identity = self.shard.node.identity.get().expect("the data directory is open");
+        BrokerRecord {
+            node: self.shard.node.node_id(),
+            rack: config.rack.clone(),
+            endpoints,
+            directory: identity.directory,
+            peer: self.peer_address().await,
+            shards: self.shard.count as u16,
+            epoch: 0,
+            fenced: false,
+        }
+    }
+
+    /// The advertised peer address; for a wildcard address, the host name, as for clients.
+    async fn peer_address(self) -> (String, u16) {
+        match &self.shard.node.config.quorum.peer_advertised {
+            Some(address) if address.is_wildcard() => (host_name().await, address.port),
+            Some(address) => (address.host.clone(), address.port),
+            None => Default::default(),
+        }
+    }
+
+    /// Sends this node's address to the others: it may have changed, and a node that becomes leader
+    /// at once sends no other join request.
+    async fn announce_address(self) {
+        let join = self.join_request().await;
+        let sent = self.contacts().into_iter().map(|contact| self.ask(contact, JOIN, join.clone()));
+        join_all(sent).await;
+    }
+
+    async fn join_request(self) -> Bytes {
+        let directory =
+            self.shard.node.identity.get().expect("the data directory is open").directory;
+        let (peer, shards) = (self.peer_address().await, self.shard.count as u16);
+        encode(&(
+            Join { node: self.shard.node.node_id(), directory, peer, shards },
+            FormatVersion::LATEST,
+        ))
+    }
+
+    /// Asks the other nodes for the leader, and asks the leader to replicate the metadata here.
+    /// Fails if the others belong to another cluster or know this node id with another directory.
+    async fn discover_leader(self) -> Result<(), StartError> {
+        let contacts = self.contacts();
+        let (mut responded, mut foreign, mut permanent, mut last) = (0, 0, 0, None);
+        for contact in &contacts {
+            match self.ask(*contact, FIND_LEADER, Bytes::new()).await {
+                Ok(Some(response)) => {
+                    responded += 1;
+                    if self.follow_hint(&response).await? {
+                        return Ok(());
+                    }
+                    // There is no leader: the peer needs this node's address to send its votes.
+                    let _ = self.ask(*contact, JOIN, self.join_request().await).await;
+                }
+                Ok(None) => {}
+                Err(rejection) => {
+                    match &rejection {
+                        JoinRejection::Foreign(_) => foreign += 1,
+                        JoinRejection::Permanent(_) => permanent += 1,
+                    }
+                    last = Some(rejection);
+                }
+            }
+        }
+        // A single rejection is not conclusive: that peer may be misconfigured, or may have been
+        // offline when this node was replaced.
+        let is_permanent = match self.knows_its_directory() {
+            true => 2 * permanent > contacts.len(),
+            false => permanent > responded,
+        };
+        let is_sure = 2 * foreign > contacts.len() || is_permanent;
+        if let Some(rejection) = last.filter(|_| is_sure) {
+            return Err(StartError::Metadata(rejection.into_message()));
+        }
+        if let Some(known) = self.ask_bootstrap_servers().await? {
+            self.join_leader(&known).await?;
+        }
+        Ok(())
+    }
+
+    /// Whether the local metadata has this node registered with its current data directory.
+    fn knows_its_directory(self) -> bool {
+        let image = self.shard.metadata_writer().latest();
+        let link = image.nodes.get(&image.node).and_then(|node| node.link.as_ref());
+        let identity = self.shard.node.identity.get().expect("the data directory is open");
+        link.is_some_and(|link| link.directory == identity.directory)
+    }
+
+    async fn follow_hint(self, response: &Bytes) -> Result<bool, StartError> {
+        match decode_call::<ClusterView>(response) {
+            Ok(known) => self.join_leader(&known).await,
+            Err(_) => Ok(false),
+        }
+    }
+
+    /// Asks the leader, if known, to replicate the metadata here. Voters receive it in any case.
+    async fn join_leader(self, known: &ClusterView) -> Result<bool, StartError> {
+        self.record_addresses(known);
+        let me = self.shard.node.node_id();
+        let Some(leader) = known.leader.filter(|leader| *leader != me) else { return Ok(false) };
+        match self.ask(leader, JOIN, self.join_request().await).await {
+            Ok(joined) => Ok(joined.is_some()),
+            Err(rejection) => Err(StartError::Metadata(rejection.into_message())),
+        }
+    }
+
+    /// Asks every configured voter and bootstrap server for its view of the metadata group.
+    async fn ask_all_servers(self) -> Vec<Result<Option<ClusterView>, JoinRejection>> {
+        let Some(cluster) = self.shard.cluster() else { return Vec::new() };
+        let quorum = &self.shard.node.config.quorum;
+        let voters = quorum.voters.iter().map(|voter| &voter.address);
+        let own = quorum.peer_advertised.as_ref();
+        let servers = voters.chain(&quorum.bootstrap).filter(|server| Some(*server) != own);
+        let asked = servers.map(|server| async move {
+            let (host, port) = (server.host.as_str(), server.port);
+            let asked =
+                cluster.peers.call_address(host, port, FIND_LEADER, Vec::new(), CALL_TIMEOUT);
+            let response = asked.await.map(|(_, response)| response);
+            let response = self.check_response(&format!("the node at {server}"), response)?;
+            Ok(response.and_then(|response| decode_call::<ClusterView>(&response).ok()))
+        });
+        join_all(asked).await
+    }
+
+    /// Fails if the configured servers belong to another cluster. A node that leads the metadata
+    /// group on its own would otherwise never contact them.
+    async fn check_for_foreign_servers(self) -> Result<(), StartError> {
+        if self.shard.cluster().is_none() || !self.shard.controller().leads_metadata() {
+            return Ok(()); // Any other node contacts them while it looks for the leader.
+        }
+        let mut foreign = None;
+        for response in self.ask_all_servers().await {
+            match response {
+                Ok(Some(_)) => return Ok(()),
+                Err(JoinRejection::Foreign(message)) => foreign = Some(message),
+                Ok(None) | Err(JoinRejection::Permanent(_)) => {}
+            }
+        }
+        foreign.map_or(Ok(()), |message| Err(StartError::Metadata(message)))
+    }
+
+    /// The initial voters of an existing cluster, for a voter with an empty directory.
+    pub(crate) async fn find_formed_cluster(self) -> Result<Option<Vec<NodeId>>, StartError> {
+        let mut permanent = None;
+        for response in self.ask_all_servers().await {
+            match response {
+                Ok(Some(known)) if !known.first_voters.is_empty() => {
+                    self.record_addresses(&known);
+                    return Ok(Some(known.first_voters));
+                }
+                Err(JoinRejection::Permanent(message)) => permanent = Some(message),
+                Ok(_) | Err(JoinRejection::Foreign(_)) => {}
+            }
+        }
+        permanent.map_or(Ok(None), |message| Err(StartError::Metadata(message)))
+    }
+
+    /// The other nodes that this node knows. Also sets their peer addresses where missing.
+    fn contacts(self) -> BTreeSet<NodeId> {
+        let Some(cluster) = self.shard.cluster() else { return BTreeSet::new() };
+        let image = self.shard.metadata_writer().latest();
+        for (id, node) in &image.nodes {
+            if let Some(link) = &node.link
+                && cluster.peers.node_state(id.0).is_none()
+                && *id != image.node
+            {
+                cluster.peers.set_node(id.0, super::link::address_of(link));
+            }
+        }
+        let voters = self.shard.node.config.quorum.voters.iter().map(|voter| NodeId(voter.node_id));
+        let linked = image.nodes.iter().filter(|(_, node)| node.link.is_some()).map(|(id, _)| *id);
+        voters.chain(linked).filter(|id| *id != image.node).collect()
+    }
+
+    /// Records the node addresses that a peer reported.
+    fn record_addresses(self, known: &ClusterView) {
+        let Some(cluster) = self.shard.cluster() else { return };
+        let voters = &self.shard.node.config.quorum.voters;
+        for (id, host, port) in &known.nodes {
+            let state = cluster.peers.node_state(id.0);
+            // An unreachable node may have a new address, but voters keep their configured ones.
+            let may_have_moved = |state: &rpc::NodeState| {
+                state.connected.is_empty() && voters.iter().all(|voter| voter.node_id != id.0)
+            };
+            if *id != self.shard.node.node_id() && state.as_ref().is_none_or(may_have_moved) {
+                let directory = state.and_then(|state| state.address.directory);
+                let address = NodeAddress { host: host.clone(), port: *port, directory };
+                cluster.peers.set_node(id.0, address);
+            }
+        }
+    }
+
+    /// The view of the first of `controller.quorum.bootstrap.servers` that responds. A server that
+    /// rejects this node may itself be wrong, so a rejection counts only if no server responds and
+    /// the local metadata does not confirm this node's directory.
+    async fn ask_bootstrap_servers(self) -> Result<Option<ClusterView>, StartError> {
+        let Some(cluster) = self.shard.cluster() else { return Ok(None) };
+        let mut rejection = None;
+        for server in &self.shard.node.config.quorum.bootstrap {
+            let (host, port) = (server.host.as_str(), server.port);
+            let asked =
+                cluster.peers.call_address(host, port, FIND_LEADER, Vec::new(), CALL_TIMEOUT);
+            let response = asked.await.map(|(peer, response)| {
+                cluster.peers.prefer_address(peer.node, host, port);
+                response
+            });
+            match self.check_response(&server.to_string(), response) {
+                Ok(Some(response)) => {
+                    if let Ok(known) = decode_call::<ClusterView>(&response) {
+                        self.record_addresses(&known);
+                        if known.leader.is_none() {
+                            // Both addresses may have changed: the peer needs this node's to send
+                            // its votes.
+                            let join = vec![self.join_request().await];
+                            let sent =
+                                cluster.peers.call_address(host, port, JOIN, join, CALL_TIMEOUT);
+                            let _ = sent.await;
+                        }
+                        return Ok(Some(known));
+                    }
+                }
+                Ok(None) => {}
+                Err(reason) => rejection = Some(reason),
+            }
+        }
+        match rejection.filter(|_| !self.knows_its_directory()) {
+            Some(rejection) => Err(StartError::Metadata(rejection.into_message())),
+            None => Ok(None),
+        }
+    }
+
+    /// Finds the cluster by its bootstrap servers; returns the voters with which its log begins.
+    pub(crate) async fn find_first_voters(self) -> Result<Vec<NodeId>, StartError> {
+        let mut warned_at = Instant::now();
+        loop {
+            if let Some(known) = self.ask_bootstrap_servers().await?
+                && !known.first_voters.is_empty()
+            {
+                return Ok(known.first_voters);
+            }
+            if warned_at.elapsed() >= WARNING_INTERVAL {
+                warned_at = Instant::now();
+                let servers = self.shard.node.config.quorum.bootstrap.iter();
+                let servers: Vec<String> = servers.map(ToString::to_string).collect();
+                tracing::warn!(
+                    servers = servers.join(","),
+                    "waiting for a cluster: no cluster node responds at \
+                     controller.quorum.bootstrap.servers, which names controller listeners; to \
+                     create a new cluster, start its first node with --standalone"
+                );
+            }
+            sleep(RETRY_AFTER).await;
+        }
+    }
+
+    /// Calls a node. Returns `None` for a transient failure and an error for a permanent rejection.
+    async fn ask(
+        self,
+        node: NodeId,
+        method: u16,
+        body: Bytes,
+    ) -> Result<Option<Bytes>, JoinRejection> {
+        let Some(cluster) = self.shard.cluster() else { return Ok(None) };
+        let peer = PeerId { node: node.0, shard: METADATA_SHARD };
+        let response = cluster.peers.call(peer, method, vec![body], CALL_TIMEOUT).await;
+        self.check_response(&format!("node {}", node.0), response)
+    }
+
+    fn check_response(
+        self,
+        who: &str,
+        response: Result<Bytes, CallError>,
+    ) -> Result<Option<Bytes>, JoinRejection> {
+        let rejected = match response {
+            Ok(response) => return Ok(Some(response)),
+            Err(CallError::Rejected(rejected)) => rejected,
+            Err(CallError::Failed(CallFailure { code: JOIN_REJECTED, reason })) => {
+                return Err(JoinRejection::Permanent(reason));
+            }
+            Err(error) => {
+                tracing::debug!(peer = who, %error, "no response from peer");
+                return Ok(None);
+            }
+        };
+        let (dir, me) = (self.shard.node.config.data_dir.display(), self.shard.node.node_id().0);
+        match rejected {
+            Rejection::ForeignCluster => Err(JoinRejection::Foreign(format!(
+                "{dir} belongs to another cluster than {who}; name the voters of its own cluster \
+                 or use an empty directory"
+            ))),
+            Rejection::UsedNodeId => Err(JoinRejection::Permanent(format!(
+                "node.id={me} is used by a node with another data directory than {dir}; choose \
+                 another id, or remove that node first"
+            ))),
+            // The server list includes this node.
+            Rejection::OwnNodeId => Ok(None),
+            other => {
+                tracing::warn!(peer = who, "peer rejected the connection: {other}");
+                Ok(None)
+            }
+        }
+    }
+}
+
+/// Validates a registration and returns its records.
+fn decide(image: &Image, record: BrokerRecord, is_broker: bool) -> Change<Result<(), String>> {
+    let reject = |reason| Change { records: Vec::new(), response: Err(reason) };
+    if let Err(reason) = image.check_directory(record.node, record.directory) {
+        return reject(reason);
+    }
+    // Retire the unused groups in which an earlier directory of this node id had a replica: an
+    // empty replica must not vote in them.
+    let is_new = image.removed.get(&record.node).is_some_and(|removed| {
+        removed.node.link.as_ref().is_some_and(|link| link.directory != record.directory)
+    });
+    let unused =
+        if is_new || !is_broker { image.unused_groups_of(record.node) } else { Vec::new() };
+    let mut data_groups = image.groups.iter().filter(|(id, _)| **id != METADATA_GROUP);
+    if !is_broker
+        && data_groups.any(|(id, it)| it.voters.contains(&record.node) && !unused.contains(id))
+    {
+        return reject(format!(
+            "node {node} hosts replicas and cannot be a controller only; start it with \
+             process.roles=broker,controller and its client listeners, run `millrace cluster drain \
+             {node}`, then change its role",
+            node = record.node.0
+        ));
+    }
+    let end = |group| MetadataRecord::ChangeRaftGroup { group, voters: Vec::new() };
+    let mut records: Vec<MetadataRecord> = unused.into_iter().map(end).collect();
+    records.push(match is_broker {
+        true => MetadataRecord::RegisterBroker(record),
+        false => MetadataRecord::RegisterController(record),
+    });
+    Change { records, response: Ok(()) }
+}

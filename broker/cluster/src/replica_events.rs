@@ -1,0 +1,179 @@
+//! Handles the events of this shard's replicas, and their requests to other nodes.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use context::Sharded;
+use futures_util::FutureExt;
+use futures_util::future::LocalBoxFuture;
+use metadata::{
+    Image, LeaderAnnouncement, METADATA_SHARD, NodeId, OfflineSet, PartitionId, RaftGroupId,
+    encode_records,
+};
+use raft_group::{Committed, EntryKind, Leadership, LeadershipChange, SnapshotOffer};
+use replica::{
+    ClusterEvents, CopyBuffer, CopyError, ImageSubscriber, OtherReplicas, Partition, ReadError,
+    node_of,
+};
+use runtime::task::Class;
+use storage::log::{ReadBatches, ReadRequest};
+
+use crate::leader_log_start::adopt_leaders_log_starts;
+use crate::offline_announcer::report_offline;
+use crate::offline_peers;
+use crate::shard::ClusterShard;
+
+impl ImageSubscriber for ClusterShard {
+    fn image_installed(self: Rc<Self>, before: &Image, image: &Image) {
+        if let Some(cluster) = self.cluster() {
+            cluster.update_peer_addresses(before, image);
+        }
+    }
+}
+
+impl ClusterEvents for ClusterShard {
+    fn metadata_committed(self: Rc<Self>, entry: &Committed) {
+        let (index, term) = (entry.index.0, entry.term.0);
+        match entry.kind {
+            EntryKind::Control => self.metadata_writer().apply(index, term, &entry.payload),
+            _ => self.metadata_writer().advance(index, term),
+        }
+        self.formation().publish_soon();
+    }
+
+    fn metadata_snapshot(&self) -> (u64, Vec<u8>) {
+        let writer = self.metadata_writer();
+        (writer.applied_index(), encode_records(&writer.latest().to_records()))
+    }
+
+    fn metadata_leadership_changed(self: Rc<Self>, change: LeadershipChange) {
+        let controller = match change.leadership {
+            Leadership::Ready => Some(self.node.node_id()),
+            Leadership::Elected => None,
+            Leadership::Following(leader) => {
+                self.metadata_writer().lost_leadership();
+                leader.and_then(node_of)
+            }
+        };
+        let Some(cluster) = self.cluster() else {
+            return;
+        };
+        let note = |image: &mut Image| {
+            let changed = image.controller != controller;
+            image.controller = controller;
+            changed
+        };
+        if self.metadata_writer().annotate(note) {
+            self.formation().publish_soon();
+        }
+        if change.leadership == Leadership::Ready {
+            cluster.on_metadata_leadership(&self);
+        }
+    }
+
+    fn became_leader(self: Rc<Self>, group: RaftGroupId, term: u64) {
+        self.isr().begin_isr(group);
+        self.spawn(Class::Latency, |shard| async move {
+            // Locally first: a client that learns of it from another node may connect at once.
+            shard
+                .controller()
+                .announce_leader(shard.isr().leader_announcement(&shard.image(), group, term))
+                .await;
+            if shard.replicas.leadership().leads_in(group, term) {
+                shard.leaders().broadcast_leader(shard.isr().leader_announcement(
+                    &shard.image(),
+                    group,
+                    term,
+                ));
+            }
+        });
+    }
+
+    fn became_follower(self: Rc<Self>, group: RaftGroupId, term: u64) {
+        let announced = LeaderAnnouncement { group: group.0, leader: None, term, isr: None };
+        self.send_to(METADATA_SHARD, move |there| {
+            if there.metadata_writer().annotate(|image| image.note_step_down(group, term)) {
+                there.formation().publish_soon();
+            }
+            there.spawn(Class::Latency, |shard| async move {
+                shard.controller().note_leaders(vec![announced]).await
+            });
+        });
+    }
+
+    fn snapshot_offered(self: Rc<Self>, offer: SnapshotOffer) {
+        self.copier().snapshot_offered(offer);
+    }
+
+    fn corruption_found(self: Rc<Self>, id: PartitionId, base_offset: i64) {
+        self.repairer().schedule_repair(id, base_offset);
+    }
+
+    fn offline_replicas_changed(self: Rc<Self>, offline: OfflineSet) {
+        report_offline(&self, offline);
+    }
+
+    fn disk_state_changed(self: Rc<Self>) {
+        if self.cluster().is_some() {
+            self.spawn(Class::Latency, |shard| async move {
+                let report = shard.replicas.disk().disk_report().await;
+                shard.disks().exchange_disk_reports(report).await;
+            });
+        }
+    }
+
+    fn has_space_to_lead(self: Rc<Self>, node: NodeId) -> bool {
+        self.disks().has_space_to_lead(node)
+    }
+
+    fn majority_lacks_space(self: Rc<Self>, group: RaftGroupId) -> bool {
+        self.disks().majority_lacks_space(group)
+    }
+}
+
+impl OtherReplicas for ClusterShard {
+    fn read_elsewhere(
+        self: Rc<Self>,
+        id: PartitionId,
+        request: ReadRequest,
+        failed: ReadError,
+    ) -> LocalBoxFuture<'static, Result<ReadBatches, ReadError>> {
+        async move { self.replica_reader().read_from_other_replicas(id, request, failed).await }
+            .boxed_local()
+    }
+
+    fn adopt_leaders_log_starts(
+        self: Rc<Self>,
+        partitions: Vec<Rc<Partition>>,
+    ) -> LocalBoxFuture<'static, ()> {
+        async move { adopt_leaders_log_starts(&self, partitions).await }.boxed_local()
+    }
+
+    fn log_start_of_peers(self: Rc<Self>, id: PartitionId) -> LocalBoxFuture<'static, Option<i64>> {
+        async move { self.replica_reader().log_start_of_peers(id).await }.boxed_local()
+    }
+
+    fn checkpointed_by_peers(
+        self: Rc<Self>,
+        ids: &[PartitionId],
+    ) -> LocalBoxFuture<'_, BTreeMap<PartitionId, i64>> {
+        async move { offline_peers::checkpointed_by_peers(&self, ids).await }.boxed_local()
+    }
+
+    fn batch_start(
+        self: Rc<Self>,
+        id: PartitionId,
+        offset: i64,
+    ) -> LocalBoxFuture<'static, Result<i64, CopyError>> {
+        async move { offline_peers::batch_start(&self, id, offset).await }.boxed_local()
+    }
+
+    fn fetch_from_peers(
+        self: Rc<Self>,
+        id: PartitionId,
+        copied: &mut CopyBuffer,
+        limit: i64,
+    ) -> LocalBoxFuture<'_, Result<Option<i64>, CopyError>> {
+        async move { offline_peers::fetch_from_peers(&self, id, copied, limit).await }.boxed_local()
+    }
+}

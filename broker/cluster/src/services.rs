@@ -1,0 +1,96 @@
+//! The services of the layer. Each borrows the shard, and keeps its own state private to its module.
+
+use std::rc::Rc;
+
+use crate::{
+    ChangeLeases, ClusterFormation, ClusterShard, Controller, DiskReports, GroupLeaders,
+    IsrTracker, PeerLink, QuorumMonitor, ReassignmentCalls, ReassignmentCopier, ReassignmentDriver,
+    Registration, Repairer, ReplicaCopier, ReplicaReader, Startup, Voters,
+};
+
+impl ClusterShard {
+    /// Changes the metadata and publishes its images.
+    pub fn controller(self: &Rc<Self>) -> Controller<'_> {
+        Controller { shard: self }
+    }
+
+    /// Copies what a lagging replica cannot get from the Raft log.
+    pub fn copier(self: &Rc<Self>) -> ReplicaCopier<'_> {
+        ReplicaCopier { shard: self }
+    }
+
+    /// Exchanges reports on full disks.
+    pub fn disks(self: &Rc<Self>) -> DiskReports<'_> {
+        DiskReports { shard: self }
+    }
+
+    /// Forms the cluster and admits nodes to it.
+    pub fn formation(self: &Rc<Self>) -> ClusterFormation<'_> {
+        ClusterFormation { shard: self }
+    }
+
+    /// Maintains the ISRs of the groups that this shard leads.
+    pub fn isr(self: &Rc<Self>) -> IsrTracker<'_> {
+        IsrTracker { shard: self }
+    }
+
+    /// Announces and transfers the leadership of groups.
+    pub fn leaders(self: &Rc<Self>) -> GroupLeaders<'_> {
+        GroupLeaders { shard: self }
+    }
+
+    /// Changes metadata from a node that does not lead the metadata group.
+    pub fn leases(self: &Rc<Self>) -> ChangeLeases<'_> {
+        ChangeLeases { shard: self }
+    }
+
+    /// Connects this shard to other nodes.
+    pub fn link(self: &Rc<Self>) -> PeerLink<'_> {
+        PeerLink { shard: self }
+    }
+
+    /// Reports the progress of the metadata group.
+    pub fn quorum(self: &Rc<Self>) -> QuorumMonitor<'_> {
+        QuorumMonitor { shard: self }
+    }
+
+    /// Sends and handles the peer calls of reassignments.
+    pub fn reassignment_calls(self: &Rc<Self>) -> ReassignmentCalls<'_> {
+        ReassignmentCalls { shard: self }
+    }
+
+    /// Fills the replicas that reassignments add to this shard.
+    pub fn reassignment_copier(self: &Rc<Self>) -> ReassignmentCopier<'_> {
+        ReassignmentCopier { shard: self }
+    }
+
+    /// Advances reassignments; on the leader of the metadata group.
+    pub fn reassignment_driver(self: &Rc<Self>) -> ReassignmentDriver<'_> {
+        ReassignmentDriver { shard: self }
+    }
+
+    /// Finds the cluster and registers this node.
+    pub fn registration(self: &Rc<Self>) -> Registration<'_> {
+        Registration { shard: self }
+    }
+
+    /// Rewrites corrupt segments from other replicas.
+    pub fn repairer(self: &Rc<Self>) -> Repairer<'_> {
+        Repairer { shard: self }
+    }
+
+    /// Reads batches from and for other replicas.
+    pub fn replica_reader(self: &Rc<Self>) -> ReplicaReader<'_> {
+        ReplicaReader { shard: self }
+    }
+
+    /// Starts the metadata group and registers this node.
+    pub fn startup(self: &Rc<Self>) -> Startup<'_> {
+        Startup { shard: self }
+    }
+
+    /// Adds and removes the voters of the metadata group.
+    pub fn voters(self: &Rc<Self>) -> Voters<'_> {
+        Voters { shard: self }
+    }
+}

@@ -1,0 +1,24 @@
+//! What every layer of a node shares: its configuration and identity, the layout of its data
+//! directory, its metrics, and the mailbox between its shards.
+#![forbid(unsafe_code)]
+
+pub mod addresses;
+pub mod data_dir;
+mod descriptors;
+mod log_rate_limiter;
+mod metrics;
+mod node_context;
+mod router;
+mod space_plan;
+
+pub use addresses::{Addresses, ListenError, host_name};
+pub use data_dir::{
+    DataDirError, Formation, Identity, checkpoint_path, private_dir, set_cluster_id, stream_dir,
+    voter_marker_path,
+};
+pub use descriptors::Descriptors;
+pub use log_rate_limiter::LogRateLimiter;
+pub use metrics::{Counter, Latency, Metric, NodeMetrics, ShardMetrics};
+pub use node_context::NodeContext;
+pub use router::{Message, Router, ShardIds, Sharded, run_to_completion};
+pub use space_plan::SpacePlan;

@@ -1,0 +1,283 @@
+//! Per-shard counters and latencies, and the newest image, for the thread that serves `/metrics`.
+//!
+//! Only the owning shard writes its metrics (relaxed stores, no contention); any thread may read.
+//! Latencies are HDR histograms (1 us to 60 s, two significant digits) under a lock, which the
+//! owner holds for nanoseconds and a reader holds while it copies. The histograms of all shards are
+//! merged; percentiles are never averaged.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, OnceLock};
+use std::time::Duration;
+
+use hdrhistogram::Histogram;
+use metadata::Image;
+
+/// A counter or gauge with a single writer, its shard.
+#[derive(Debug, Default)]
+pub struct Counter(AtomicU64);
+
+impl Counter {
+    /// Adds `n`; only the owning shard calls it.
+    pub fn add(&self, n: u64) {
+        self.0.store(self.get().wrapping_add(n), Ordering::Relaxed);
+    }
+
+    /// Sets a gauge; only the owning shard calls it.
+    pub fn set(&self, n: u64) {
+        self.0.store(n, Ordering::Relaxed);
+    }
+
+    /// The value.
+    pub fn get(&self) -> u64 {
+        self.0.load(Ordering::Relaxed)
+    }
+}
+
+/// A latency distribution in microseconds.
+#[derive(Debug)]
+pub struct Latency(Mutex<Histogram<u32>>);
+
+impl Default for Latency {
+    fn default() -> Latency {
+        let bounds = Histogram::new_with_bounds(1, 60_000_000, 2);
+        Latency(Mutex::new(bounds.expect("constant bounds are valid")))
+    }
+}
+
+impl Latency {
+    /// Adds one observation.
+    pub fn record(&self, took: Duration) {
+        let us = u64::try_from(took.as_micros()).unwrap_or(u64::MAX).max(1);
+        if let Ok(mut h) = self.0.lock() {
+            h.saturating_record(us);
+        }
+    }
+
+    /// Adds this histogram's observations to `all`.
+    pub fn merge_into(&self, all: &mut Histogram<u32>) {
+        if let Ok(h) = self.0.lock() {
+            let _ = all.add(&*h);
+        }
+    }
+}
+
+/// A value with its exported name and help text.
+#[derive(Clone, Debug)]
+pub struct Metric<T> {
+    /// The name, without the prefix `millrace_`.
+    pub name: &'static str,
+    /// The help text.
+    pub help: String,
+    /// The value on one shard.
+    pub value: T,
+}
+
+impl<T> Metric<T> {
+    fn new(name: &'static str, help: &str, value: T) -> Metric<T> {
+        Metric { name, help: help.trim().trim_end_matches('.').to_owned(), value }
+    }
+
+    /// The server's metric names are descriptive enough to serve as help texts.
+    fn of_network((name, value): (&'static str, T)) -> Metric<T> {
+        Metric::new(name, &name.replace('_', " "), value)
+    }
+}
+
+macro_rules! shard_metrics {
+    (counters: $(#[doc = $cdoc:literal] $counter:ident),* ;
+     gauges: $(#[doc = $gdoc:literal] $gauge:ident),* ;
+     latencies: $(#[doc = $ldoc:literal] $latency:ident),* $(,)?) => {
+        /// All metrics of one shard.
+        #[derive(Debug, Default)]
+        pub struct ShardMetrics {
+            $(#[doc = $cdoc] pub $counter: Counter,)*
+            $(#[doc = $gdoc] pub $gauge: Counter,)*
+            $(#[doc = $ldoc] pub $latency: Latency,)*
+            /// The counters of the shard's server. Set once it listens.
+            pub network: OnceLock<Arc<server::Counters>>,
+        }
+
+        impl ShardMetrics {
+            /// All counters.
+            pub fn counters(&self) -> Vec<Metric<u64>> {
+                let own = [$(Metric::new(stringify!($counter), $cdoc, self.$counter.get())),*];
+                let network = self.network.get().cloned().unwrap_or_default().counters();
+                own.into_iter().chain(network.into_iter().map(Metric::of_network)).collect()
+            }
+
+            /// All gauges.
+            pub fn gauges(&self) -> Vec<Metric<u64>> {
+                let own = [$(Metric::new(stringify!($gauge), $gdoc, self.$gauge.get())),*];
+                let network = self.network.get().cloned().unwrap_or_default().gauges();
+                own.into_iter().chain(network.into_iter().map(Metric::of_network)).collect()
+            }
+
+            /// All latency histograms.
+            pub fn latencies(&self) -> Vec<Metric<&Latency>> {
+                vec![$(Metric::new(stringify!($latency), $ldoc, &self.$latency)),*]
+            }
+        }
+    };
+}
+
+shard_metrics! {
+    counters:
+        /// Requests handled.
+        requests,
+        /// Produce requests.
+        produce_requests,
+        /// Bytes of record batches appended.
+        produce_bytes,
+        /// Record batches appended.
+        produce_batches,
+        /// Partitions of produce requests that were rejected.
+        produce_refused,
+        /// Batches recognised as duplicates.
+        produce_duplicates,
+        /// Idle producer states evicted to stay within millrace.producer.ids.max.
+        producer_state_evictions,
+        /// Batches of new producers rejected at millrace.producer.ids.max.
+        producer_state_rejections,
+        /// Fetch requests.
+        fetch_requests,
+        /// Bytes of records returned to fetches.
+        fetch_bytes,
+        /// Partition reads served from the tail cache.
+        tail_cache_hits,
+        /// Partition reads served from segments.
+        segment_reads,
+        /// Entries committed.
+        entries_committed,
+        /// Invalid Raft messages that were dropped.
+        raft_messages_rejected,
+        /// Bytes flushed from the WAL to segments.
+        destaged_bytes,
+        /// Followers removed from the ISR of a Raft group led here.
+        isr_shrinks,
+        /// Followers added to the ISR of a Raft group led here.
+        isr_expands,
+        /// Times that producers had to wait for a lagging in-sync replica.
+        replica_backpressure_waits,
+        /// Checkpoints written.
+        checkpoints,
+        /// Segments removed by retention.
+        segments_deleted,
+        /// Reads of segments that failed.
+        segment_read_errors,
+        /// Corrupt segments rewritten from another replica.
+        segments_repaired,
+        /// Bytes of segments that the scrubber verified.
+        scrubbed_bytes,
+        /// Completed scrubber passes over the partitions of a shard.
+        scrub_passes,
+        /// Segments that the scrubber found corrupt or could not read.
+        scrub_errors,
+        /// Segments whose invalid indexes the scrubber rebuilt.
+        indexes_rebuilt,
+        /// Offsets that catch-up or reassignment skipped because no replica could supply them.
+        copy_skipped_offsets,
+        /// Bytes that catch-up copied unpaced because a Raft group needed it for a majority.
+        catch_up_urgent_bytes,
+        /// Times that a replica went offline.
+        replica_failures,
+        /// Offline replicas that were rebuilt.
+        replicas_rebuilt,
+        /// Bytes that compaction freed.
+        compacted_bytes ;
+    gauges:
+        /// Partitions owned.
+        partitions,
+        /// Bytes held by tail caches.
+        tail_cache_bytes,
+        /// Bytes not yet in segments.
+        undestaged_bytes,
+        /// Corrupt segments awaiting repair.
+        segments_to_repair,
+        /// Corrupt segments found in the last scrubber pass, or in the current one if more.
+        scrub_corrupt_segments,
+        /// Committed bytes that the slowest in-sync follower lacks, summed over groups led here.
+        isr_lag_bytes,
+        /// Raft groups that copy data which is no longer in their leader's log.
+        raft_groups_catching_up,
+        /// Replicas on this node that are offline.
+        replicas_offline,
+        /// Bytes in the spill logs of offline replicas.
+        spill_bytes,
+        /// Fetch sessions open.
+        fetch_sessions,
+        /// Idempotent producer states held, one per producer and partition.
+        producer_states,
+        /// Consumer groups known.
+        consumer_groups,
+        /// Bytes free on the data directory's file system.
+        disk_available_bytes,
+        /// 1 while produce is rejected because the disk is nearly full.
+        disk_full ;
+    latencies:
+        /// Time from parsing a produce request until its response is ready.
+        produce_latency,
+        /// Time from parsing a fetch request until its response is ready, including long polls.
+        fetch_latency,
+}
+
+/// The metrics of all shards of a node.
+#[derive(Clone, Debug, Default)]
+pub struct NodeMetrics {
+    /// In shard order.
+    pub shards: Arc<Vec<Arc<ShardMetrics>>>,
+    /// The image that shard 0 installed last, from which replica health is computed.
+    image: Arc<Mutex<Option<Arc<Image>>>>,
+}
+
+impl NodeMetrics {
+    /// Metrics for `count` shards.
+    pub fn new(count: usize) -> NodeMetrics {
+        let shards = (0..count).map(|_| Arc::new(ShardMetrics::default())).collect();
+        NodeMetrics { shards: Arc::new(shards), image: Arc::default() }
+    }
+
+    /// Records the image that shard 0 has installed.
+    pub fn installed(&self, image: Arc<Image>) {
+        if let Ok(mut newest) = self.image.lock() {
+            *newest = Some(image);
+        }
+    }
+
+    /// The newest image, once there is one.
+    pub fn image(&self) -> Option<Arc<Image>> {
+        self.image.lock().ok()?.clone()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn shards_merge_into_one_distribution() {
+        let metrics = NodeMetrics::new(2);
+        metrics.shards[0].produce_latency.record(Duration::from_micros(100));
+        metrics.shards[1].produce_latency.record(Duration::from_micros(300));
+        metrics.shards[1].produce_latency.record(Duration::ZERO);
+        let mut all = Histogram::<u32>::new_with_bounds(1, 60_000_000, 2).unwrap();
+        for shard in metrics.shards.iter() {
+            shard.produce_latency.merge_into(&mut all);
+        }
+        assert_eq!(all.len(), 3);
+        assert!(all.max() >= 300);
+    }
+
+    #[test]
+    fn every_metric_has_a_unique_name() {
+        let m = ShardMetrics::default();
+        m.requests.add(2);
+        let mut names: Vec<_> = m.counters().iter().chain(&m.gauges()).map(|c| c.name).collect();
+        names.extend(m.latencies().iter().map(|l| l.name));
+        let all = names.len();
+        names.sort_unstable();
+        names.dedup();
+        assert_eq!(names.len(), all);
+        let first = &m.counters()[0];
+        assert_eq!((first.name, &*first.help, first.value), ("requests", "Requests handled", 2));
+    }
+}

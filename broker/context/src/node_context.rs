@@ -1,0 +1,112 @@
+//! State shared by all shards of a node.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+
+use config::NodeConfig;
+use metadata::NodeId;
+use server::ConnectionLimits;
+
+use crate::addresses::Addresses;
+use crate::data_dir::Identity;
+use crate::descriptors::Descriptors;
+use crate::metrics::NodeMetrics;
+use crate::space_plan::SpacePlan;
+
+/// The node's shared state. Read-only, except for a few flags and values that are set once.
+#[derive(Debug)]
+pub struct NodeContext {
+    /// The configuration at startup.
+    pub config: NodeConfig,
+    /// Counters of all shards.
+    pub metrics: NodeMetrics,
+    /// Set when every shard serves, cleared when the node stops.
+    pub ready: Arc<AtomicBool>,
+    /// The identity in the data directory. Set once shard 0 has opened it.
+    pub identity: OnceLock<Identity>,
+    /// The id that the nodes of a new cluster agreed on during this run.
+    pub cluster_id: OnceLock<String>,
+    /// The listener addresses, resolved once before any socket is opened.
+    pub addresses: OnceLock<Addresses>,
+    /// Name and bound address of each listener, in configuration order. Set once shard 0 listens.
+    pub bound: OnceLock<Vec<(String, std::net::SocketAddr)>>,
+    /// The node is recovering from a lost majority (`broker/src/node/lost_majority.rs`). Valid once shard 0
+    /// has opened the data directory.
+    pub is_recovering_alone: AtomicBool,
+    /// The error that terminated the node.
+    pub failure: OnceLock<String>,
+    /// Connection limits, counted over all shards.
+    pub connections: Arc<ConnectionLimits>,
+    /// The file descriptor budget. Set before the shards start; if unset, generous defaults apply.
+    pub descriptors: OnceLock<Descriptors>,
+    /// Set once shard 0 has opened the data directory.
+    space: OnceLock<SpacePlan>,
+    /// Called once, on shard 0, when the node is ready.
+    pub on_ready: fn(&NodeContext),
+}
+
+impl NodeContext {
+    /// Creates the context of a node with `shards` shards.
+    pub fn new(config: NodeConfig, shards: usize, on_ready: fn(&NodeContext)) -> Arc<NodeContext> {
+        let limits = &config.limits;
+        let connections = ConnectionLimits::new(
+            limits.connections_max,
+            limits.connections_per_ip_max,
+            limits.address_overrides(),
+        );
+        Arc::new(NodeContext {
+            connections,
+            config,
+            metrics: NodeMetrics::new(shards),
+            ready: Arc::default(),
+            identity: OnceLock::new(),
+            cluster_id: OnceLock::new(),
+            addresses: OnceLock::new(),
+            bound: OnceLock::new(),
+            is_recovering_alone: AtomicBool::new(false),
+            failure: OnceLock::new(),
+            descriptors: OnceLock::new(),
+            space: OnceLock::new(),
+            on_ready,
+        })
+    }
+
+    /// Applies the file descriptor budget.
+    pub fn limit_descriptors(&self, descriptors: Descriptors) {
+        self.connections.set_descriptor_capacity(descriptors.connections);
+        let _ = self.descriptors.set(descriptors);
+    }
+
+    /// Sizes the WAL and the reserve for a data volume of `volume_bytes`. The first call decides.
+    pub fn plan_space(&self, volume_bytes: u64) -> &SpacePlan {
+        let shards = self.metrics.shards.len();
+        self.space.get_or_init(|| SpacePlan::new(&self.config, shards, volume_bytes))
+    }
+
+    /// The sizes of the WAL and the reserve.
+    pub fn space(&self) -> &SpacePlan {
+        self.plan_space(0)
+    }
+
+    /// `node.id`.
+    pub fn node_id(&self) -> NodeId {
+        NodeId(self.config.node_id)
+    }
+
+    /// Logs a fatal error, and records it if it is the first.
+    pub fn fail(&self, reason: impl Into<String>) {
+        let reason = reason.into();
+        tracing::error!("{reason}");
+        let _ = self.failure.set(reason);
+    }
+
+    /// Sets whether the node is serving.
+    pub fn set_ready(&self, ready: bool) {
+        self.ready.store(ready, Ordering::Relaxed);
+    }
+
+    /// True while the node serves.
+    pub fn is_ready(&self) -> bool {
+        self.ready.load(Ordering::Relaxed)
+    }
+}

@@ -1,0 +1,156 @@
+//! Raises `__consumer_offsets` to `offsets.topic.replication.factor` once enough nodes have joined.
+//!
+//! Runs on the metadata shard of every node of a cluster; the metadata leader acts. It begins
+//! ordinary reassignments, so nothing new is stored. An operator who later cancels them or lowers
+//! the factor by hand is not overruled while the node runs, only warned.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use cluster::Change;
+use context::LogRateLimiter;
+use metadata::{Image, MetadataRecord, PartitionId, Placer, place_partitions};
+use runtime::time::sleep;
+
+use crate::offsets_topic::OFFSETS_TOPIC;
+use crate::shard::GroupShard;
+
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+const WARNING_INTERVAL: Duration = Duration::from_secs(10 * 60);
+
+/// The result of one check of the topic.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Finding {
+    Complete,
+    TooFewNodes,
+    CanRaise,
+    LoweredByHand,
+}
+
+/// Distinguishes a topic that never had all its replicas from one that an operator has reduced.
+#[derive(Default)]
+struct Watch {
+    was_complete: bool,
+}
+
+impl Watch {
+    fn observe(&mut self, is_short: bool, has_enough_nodes: bool) -> Finding {
+        if !is_short || !has_enough_nodes {
+            self.was_complete = !is_short;
+        }
+        match (is_short, has_enough_nodes) {
+            (false, _) => Finding::Complete,
+            (true, false) => Finding::TooFewNodes,
+            (true, true) if self.was_complete => Finding::LoweredByHand,
+            (true, true) => Finding::CanRaise,
+        }
+    }
+}
+
+/// Runs as long as the metadata shard.
+pub async fn run_offsets_replication_loop(shard: Rc<GroupShard>) {
+    let wanted = usize::try_from(shard.node.config.offsets_topic_replication_factor).unwrap_or(1);
+    let (mut watch, warned) = (Watch::default(), LogRateLimiter::default());
+    loop {
+        // The topic is seen as it is created, before an operator can have lowered its factor.
+        match shard.image().topic(OFFSETS_TOPIC).is_some() {
+            true => sleep(CHECK_INTERVAL).await,
+            false => shard.replicas.next_image().await,
+        }
+        let image = shard.image();
+        if image.topic(OFFSETS_TOPIC).is_none() {
+            continue;
+        }
+        let is_short = !short_partitions(&image, wanted).is_empty();
+        let remedy = match watch.observe(is_short, !is_short || can_place(&image, wanted)) {
+            _ if !shard.cluster.controller().leads_metadata() => continue,
+            Finding::Complete => continue,
+            Finding::CanRaise => {
+                raise(&shard, wanted).await;
+                continue;
+            }
+            Finding::TooFewNodes => "start more nodes or lower the setting",
+            Finding::LoweredByHand => "reassign its partitions or lower the setting",
+        };
+        if warned.is_due(WARNING_INTERVAL) {
+            tracing::warn!(
+                "{OFFSETS_TOPIC} has fewer replicas than \
+                 offsets.topic.replication.factor={wanted}; {remedy}"
+            );
+        }
+    }
+}
+
+async fn raise(shard: &Rc<GroupShard>, wanted: usize) {
+    let change = move |image: &Image| {
+        let records = reassignments(image, wanted).unwrap_or_default();
+        Change { response: !records.is_empty(), records }
+    };
+    match shard.cluster.controller().change_metadata(change).await {
+        Ok(true) => tracing::info!("raising the replication factor of {OFFSETS_TOPIC} to {wanted}"),
+        Ok(false) => {}
+        Err(error) => tracing::debug!(%error, "failed to reassign {OFFSETS_TOPIC}; will retry"),
+    }
+}
+
+/// Partitions that have too few replicas, and would still have after a reassignment in progress.
+fn short_partitions(image: &Image, wanted: usize) -> Vec<PartitionId> {
+    let Some(topic) = image.topic(OFFSETS_TOPIC) else { return Vec::new() };
+    let short = (0..).zip(topic.partitions.iter()).filter_map(|(index, partition)| {
+        let id = PartitionId { topic: topic.id, index };
+        let group = image.reassignment_of(id).map_or(partition.group, |moving| moving.to);
+        (image.voters(group).len() < wanted).then_some(id)
+    });
+    short.collect()
+}
+
+/// Whether `wanted` live nodes can take replicas.
+fn can_place(image: &Image, wanted: usize) -> bool {
+    image.live_nodes().count() >= wanted && place_partitions(image, 1, wanted).is_some()
+}
+
+/// Reassigns the short partitions to the nodes that a new topic would get, which takes racks and
+/// the balance of leaders into account. A reassignment in progress is left alone.
+fn reassignments(image: &Image, wanted: usize) -> Option<Vec<MetadataRecord>> {
+    let mut short = short_partitions(image, wanted);
+    short.retain(|id| image.reassignment_of(*id).is_none());
+    if short.is_empty() {
+        return None;
+    }
+    let (mut records, targets) = place_partitions(image, short.len(), wanted)?;
+    let mut planned = image.clone();
+    records.iter().try_for_each(|record| planned.apply(record)).ok()?;
+    let mut placer = Placer::new(&planned);
+    let mut moves = Vec::new();
+    for (id, target) in short.into_iter().zip(targets) {
+        let replicas = planned.voters(target.group);
+        if !replicas.iter().all(|node| image.is_live(*node)) {
+            return None;
+        }
+        let to = placer.place_reassignment(image.group_of(id)?, replicas)?;
+        moves.push(MetadataRecord::BeginReassignment {
+            topic: id.topic,
+            index: id.index,
+            to,
+            id: 0,
+        });
+    }
+    records.extend(placer.take_created());
+    records.extend(moves);
+    Some(records)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_factor_that_an_operator_lowered_is_raised_only_after_the_cluster_was_too_small() {
+        let mut watch = Watch::default();
+        assert_eq!(watch.observe(true, true), Finding::CanRaise);
+        assert_eq!(watch.observe(false, true), Finding::Complete);
+        assert_eq!(watch.observe(true, true), Finding::LoweredByHand);
+        assert_eq!(watch.observe(true, false), Finding::TooFewNodes);
+        assert_eq!(watch.observe(true, true), Finding::CanRaise);
+    }
+}

@@ -1,0 +1,117 @@
+//! The HTTP routes of a node: `/metrics` (OpenMetrics text), `/health` (the process responds) and
+//! `/ready` (the node serves and has caught up).
+//!
+//! Runs on the side thread, never on a shard. It only reads values that the shards
+//! publish.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use crate::header::{CONTENT_TYPE, HeaderValue};
+use crate::{Handler, Limits, Request, Response, StatusCode};
+use context::{NodeContext, NodeMetrics};
+use hdrhistogram::Histogram;
+use prometheus_client::encoding::text::encode;
+use prometheus_client::metrics::counter::ConstCounter;
+use prometheus_client::metrics::gauge::ConstGauge;
+use prometheus_client::registry::{Registry, Unit};
+
+use crate::latency_buckets::LatencyBuckets;
+use crate::readiness;
+use crate::replica_health::ReplicaHealth;
+
+const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
+const BACKLOG: i32 = 1024;
+const PLAIN_TEXT: &str = "text/plain; charset=utf-8";
+
+/// Serves until the process exits.
+///
+/// # Errors
+/// A message with the address and the remedy.
+pub fn serve_node(address: SocketAddr, node: Arc<NodeContext>) -> Result<(), String> {
+    let listener = runtime::net::listen_exclusively(address, BACKLOG).map_err(|e| {
+        format!(
+            "cannot listen on {address} for metrics ({e}); set millrace.metrics.listen to a free \
+             address"
+        )
+    })?;
+    crate::serve(listener, Limits::default(), Routes { node })
+        .map_err(|e| format!("cannot start the HTTP thread: {e}"))
+}
+
+struct Routes {
+    node: Arc<NodeContext>,
+}
+
+impl Handler for Routes {
+    async fn respond(&self, request: Request) -> Response {
+        let text = |status, body: &str| response(status, PLAIN_TEXT, body.to_owned());
+        let not_ready = || readiness::reasons(self.node.is_ready(), &self.node.metrics);
+        match request.uri().path() {
+            "/metrics" => {
+                let all = render(&self.node.metrics, not_ready().is_empty());
+                response(StatusCode::OK, OPEN_METRICS, all)
+            }
+            "/health" => text(StatusCode::OK, "ok\n"),
+            "/ready" => match &not_ready()[..] {
+                [] => text(StatusCode::OK, "ready\n"),
+                reasons => text(StatusCode::SERVICE_UNAVAILABLE, &readiness::explain(reasons)),
+            },
+            _ => text(StatusCode::NOT_FOUND, "try /metrics, /health or /ready\n"),
+        }
+    }
+}
+
+fn response(status: StatusCode, content_type: &'static str, body: String) -> Response {
+    let mut response = Response::new(body.into());
+    *response.status_mut() = status;
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
+    response
+}
+
+/// Renders OpenMetrics text: counters, gauges and latencies summed over shards, and replica health.
+fn render(metrics: &NodeMetrics, is_ready: bool) -> String {
+    let mut registry = Registry::with_prefix("millrace");
+    let Some(first) = metrics.shards.first() else {
+        return String::new();
+    };
+    for (at, metric) in first.counters().into_iter().enumerate() {
+        let total = metrics.shards.iter().map(|s| s.counters()[at].value).sum::<u64>();
+        registry.register(metric.name, metric.help, ConstCounter::new(total));
+    }
+    for (at, metric) in first.gauges().into_iter().enumerate() {
+        let total = metrics.shards.iter().map(|s| s.gauges()[at].value).sum::<u64>();
+        registry.register(metric.name, metric.help, ConstGauge::new(total as i64));
+    }
+    let health = metrics.image().map(|image| ReplicaHealth::of(&image)).unwrap_or_default();
+    for (name, help, count) in health.gauges() {
+        registry.register(name, help, ConstGauge::new(count as i64));
+    }
+    registry.register("ready", "1 while /ready responds 200", ConstGauge::new(i64::from(is_ready)));
+    for (at, metric) in first.latencies().into_iter().enumerate() {
+        let mut all = Histogram::<u32>::new_with_bounds(1, 60_000_000, 2).expect("valid bounds");
+        for shard in metrics.shards.iter() {
+            shard.latencies()[at].value.merge_into(&mut all);
+        }
+        let buckets = LatencyBuckets::of(&all);
+        registry.register_with_unit(metric.name, metric.help, Unit::Seconds, buckets);
+    }
+    let mut out = String::new();
+    let _ = encode(&mut out, &registry);
+    out
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn counters_of_all_shards_are_summed() {
+        let metrics = NodeMetrics::new(2);
+        metrics.shards[0].produce_requests.add(3);
+        metrics.shards[1].produce_requests.add(4);
+        let text = render(&metrics, true);
+        assert!(text.contains("millrace_produce_requests_total 7"), "{text}");
+        assert!(text.ends_with("# EOF\n"));
+    }
+}

@@ -1,0 +1,34 @@
+//! The version of the stored and peer formats that a cluster may write.
+//!
+//! Every node reads all versions up to [`FormatVersion::LATEST`], and writes a new format only once
+//! the metadata log has finalized its version. Kafka's tools see it as the feature
+//! `millrace.format.version` (KIP-584). `docs/upgrades.md` lists what each version adds.
+//!
+//! Invariant: the finalized version never decreases.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+/// A format version. Any number is representable, because newer nodes report theirs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct FormatVersion(pub u8);
+
+impl FormatVersion {
+    /// The name of the feature in ApiVersions and UpdateFeatures.
+    pub const FEATURE: &str = "millrace.format.version";
+    /// The first release. Its nodes report no version and abort on unknown metadata records.
+    pub const V1: FormatVersion = FormatVersion(1);
+    /// Adds the finalized version itself and nodes that are only controllers.
+    pub const V2: FormatVersion = FormatVersion(2);
+    /// Adds the records and entry items that `docs/upgrades.md` lists under version 3.
+    pub const V3: FormatVersion = FormatVersion(3);
+    /// The highest version that this build reads and writes.
+    pub const LATEST: FormatVersion = FormatVersion::V3;
+}
+
+impl fmt::Display for FormatVersion {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}

@@ -1,0 +1,34 @@
+//! Cluster metadata: the records of the metadata log, and the image that results from applying
+//! them.
+//!
+//! Lives on: the shard that hosts raft group 0 writes; every shard holds one immutable [`Image`] at
+//! a time.
+#![forbid(unsafe_code)]
+
+mod extensions;
+mod format_version;
+mod group_leaders;
+mod ids;
+mod image;
+mod nodes;
+mod offline_replicas;
+mod placement;
+mod reassignment;
+mod record;
+mod snapshot;
+
+pub use extensions::{Extensions, FormatError};
+pub use format_version::FormatVersion;
+pub use group_leaders::{LeaderAnnouncement, RaftGroupView};
+pub use ids::{
+    LeaderEpoch, METADATA_GROUP, METADATA_SHARD, NodeId, Offset, PartitionId, RaftGroupId, TopicId,
+};
+pub use image::{INTERNAL_TOPICS, Image, ImageError, PartitionPlacement, Topic, hosting_shard};
+pub use nodes::{NodeLink, RegisteredNode, RemovedNode};
+pub use offline_replicas::{OfflineReplicas, OfflineSet};
+pub use placement::{Placer, left_over_groups, place_partitions};
+pub use reassignment::{Reassignment, ReassignmentState, Reassignments};
+pub use record::{
+    BrokerRecord, ConfigChange, ConfigResource, MetadataRecord, PartitionRecord, decode_records,
+    encode_records,
+};

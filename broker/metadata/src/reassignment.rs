@@ -1,0 +1,202 @@
+//! The state of partition reassignments from one Raft group to another, as the metadata log records
+//! it.
+//!
+//! ```text
+//!            BeginMove            SealMove              FinishMove
+//!   (none) ------------> copying ----------> sealed --------------> (none, in the new group)
+//!                         |   ^                | |
+//!                         |   +----------------+ |
+//!                         |       UnsealMove     |
+//!                         +----------+-----------+
+//!                                    | CancelMove, DeleteTopic
+//!                                    v
+//!                          (none, in the old group)
+//! ```
+//!
+//! The metadata log alone decides which group owns a partition, so the work that groups and nodes
+//! do for a reassignment (`cluster/reassignment`) can be repeated or discarded. A reassignment is
+//! identified by the entry that began it and a seal by the entry that set it, so a result obtained
+//! under one is never used for another.
+//!
+//! On every node that is in both groups, one shard hosts both ([`Image::fits`]). There the
+//! partition and its files stay in place, and only its group id changes.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use crate::ids::{NodeId, PartitionId, RaftGroupId, TopicId};
+use crate::image::{Image, hosting_shard};
+use crate::record::MetadataRecord;
+
+/// Reassignments in progress.
+pub type Reassignments = BTreeMap<PartitionId, ReassignmentState>;
+
+/// The state of one partition's reassignment.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ReassignmentState {
+    /// The target group.
+    pub to: RaftGroupId,
+    /// Index of the entry that began it.
+    pub id: u64,
+    /// Index of the entry that sealed it, if it is sealed.
+    pub sealed: Option<u64>,
+}
+
+/// A reassignment as Kafka reports it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Reassignment {
+    /// The target replicas, followed by the removing replicas.
+    pub replicas: Vec<NodeId>,
+    /// Replicas that the reassignment adds.
+    pub adding: Vec<NodeId>,
+    /// Replicas that the reassignment removes.
+    pub removing: Vec<NodeId>,
+}
+
+impl Reassignment {
+    /// From one list of replicas to another. Source: Kafka's `PartitionReassignmentReplicas`.
+    pub fn between(now: &[NodeId], target: &[NodeId]) -> Reassignment {
+        let without = |all: &[NodeId], these: &[NodeId]| -> Vec<NodeId> {
+            all.iter().copied().filter(|node| !these.contains(node)).collect()
+        };
+        let (mut adding, mut removing) = (without(target, now), without(now, target));
+        // Kafka keeps these two as sorted sets
+        adding.sort_unstable();
+        removing.sort_unstable();
+        let replicas = target.iter().chain(&removing).copied().collect();
+        Reassignment { replicas, adding, removing }
+    }
+
+    /// Whether Kafka reports this as a reassignment; a change of order alone is not one.
+    pub fn is_reported(&self) -> bool {
+        !self.adding.is_empty() || !self.removing.is_empty()
+    }
+}
+
+impl Image {
+    /// The partition's reassignment, if one is in progress.
+    pub fn reassignment_of(&self, id: PartitionId) -> Option<&ReassignmentState> {
+        self.reassignments.get(&id)
+    }
+
+    /// Whether a partition rejects batches because it is about to change its group.
+    pub fn is_sealed(&self, id: PartitionId) -> bool {
+        self.reassignment_of(id).is_some_and(|reassignment| reassignment.sealed.is_some())
+    }
+
+    /// The voters of a group.
+    pub fn voters(&self, group: RaftGroupId) -> &[NodeId] {
+        self.groups.get(&group).map_or(&[], |view| &view.voters)
+    }
+
+    /// The partition's reassignment as Kafka reports it, if one is in progress.
+    pub fn reassignment(&self, id: PartitionId) -> Option<Reassignment> {
+        let to = self.reassignment_of(id)?.to;
+        Some(Reassignment::between(self.voters(self.group_of(id)?), self.voters(to)))
+    }
+
+    /// The replicas to report to clients, including the adding replicas of a reassignment.
+    pub fn reported_replicas(&self, id: PartitionId, replicas: &Arc<[NodeId]>) -> Arc<[NodeId]> {
+        match self.reassignments.is_empty() {
+            true => replicas.clone(),
+            false => self.reassignment(id).map_or_else(|| replicas.clone(), |r| r.replicas.into()),
+        }
+    }
+
+    /// Whether `node` is an adding replica of the partition.
+    pub fn is_adding_replica(&self, id: PartitionId, node: NodeId) -> bool {
+        let Some(reassignment) = self.reassignment_of(id) else { return false };
+        let from = self.group_of(id).map_or(&[][..], |from| self.voters(from));
+        self.voters(reassignment.to).contains(&node) && !from.contains(&node)
+    }
+
+    /// Whether a partition can be reassigned between these groups: every node that is in both must
+    /// host them on the same shard.
+    pub fn fits(&self, from: RaftGroupId, to: RaftGroupId) -> bool {
+        let both = self.voters(from).iter().filter(|node| self.voters(to).contains(node));
+        both.into_iter().all(|node| {
+            let shards = self.shards_of(*node);
+            hosting_shard(from, shards) == hosting_shard(to, shards)
+        })
+    }
+
+    /// How many shards a node has.
+    pub fn shards_of(&self, node: NodeId) -> usize {
+        let link = self.nodes.get(&node).and_then(|node| node.link.as_ref());
+        link.map_or(self.shards, |link| usize::from(link.shards)).max(1)
+    }
+
+    pub(crate) fn begin_reassignment(
+        &mut self,
+        id: PartitionId,
+        to: RaftGroupId,
+        began: u64,
+    ) -> Result<(), String> {
+        if self.group_of(id).is_none() || !self.groups.contains_key(&to) {
+            return Err(format!("partition {id:?} or raft group {to} does not exist"));
+        }
+        if self.reassignments.contains_key(&id) {
+            return Err(format!("partition {id:?} is already being reassigned"));
+        }
+        let reassignment = ReassignmentState { to, id: began, sealed: None };
+        Arc::make_mut(&mut self.reassignments).insert(id, reassignment);
+        Ok(())
+    }
+
+    pub(crate) fn seal_reassignment(
+        &mut self,
+        id: PartitionId,
+        at: Option<u64>,
+    ) -> Result<(), String> {
+        let reassignment = Arc::make_mut(&mut self.reassignments).get_mut(&id);
+        reassignment.ok_or_else(|| format!("partition {id:?} is not being reassigned"))?.sealed =
+            at;
+        Ok(())
+    }
+
+    pub(crate) fn end_reassignment(&mut self, id: PartitionId) -> Result<(), String> {
+        let ended = Arc::make_mut(&mut self.reassignments).remove(&id);
+        ended.map(drop).ok_or_else(|| format!("partition {id:?} is not being reassigned"))
+    }
+
+    pub(crate) fn forget_reassignments(&mut self, topic: TopicId) {
+        if self.reassignments.keys().any(|id| id.topic == topic) {
+            Arc::make_mut(&mut self.reassignments).retain(|id, _| id.topic != topic);
+        }
+    }
+
+    pub(crate) fn reassignments_to_records(&self) -> Vec<MetadataRecord> {
+        let mut out = Vec::new();
+        for (&PartitionId { topic, index }, reassignment) in self.reassignments.iter() {
+            out.push(MetadataRecord::BeginReassignment {
+                topic,
+                index,
+                to: reassignment.to,
+                id: reassignment.id,
+            });
+            if let Some(at) = reassignment.sealed {
+                out.push(MetadataRecord::SealReassignment { topic, index, at });
+            }
+        }
+        out
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn ids(nodes: &[i32]) -> Vec<NodeId> {
+        nodes.iter().map(|id| NodeId(*id)).collect()
+    }
+
+    #[test]
+    fn a_reassignment_lists_the_target_replicas_before_the_removing_ones() {
+        let shown = Reassignment::between(&ids(&[1, 2, 3]), &ids(&[4, 2, 5]));
+        assert_eq!(shown.replicas, ids(&[4, 2, 5, 1, 3]));
+        assert_eq!(shown.adding, ids(&[4, 5]));
+        assert_eq!(shown.removing, ids(&[1, 3]));
+        let order = Reassignment::between(&ids(&[1, 2]), &ids(&[2, 1]));
+        assert_eq!((order.replicas, order.adding.len()), (ids(&[2, 1]), 0));
+    }
+}

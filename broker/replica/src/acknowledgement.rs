@@ -1,0 +1,120 @@
+//! The conditions for acknowledging a batch, and their check just before the response.
+//!
+//! Lives on: the shard that owns the partition. A request completes when its last part does. By
+//! then the partition of an earlier part may have lost leadership, left the shard and returned. An
+//! offset below the high watermark therefore proves nothing by itself: another leader may have
+//! assigned it to other records.
+
+use std::rc::Rc;
+
+use config::{Durability, TopicConfig};
+use metadata::RaftGroupId;
+use raft_group::RaftIndex;
+use runtime::Mutant;
+
+use crate::append::{AppendError, AppendPart, AppendResponse, Appended};
+use crate::partition::{ProduceJoin, ProduceTicket};
+use crate::replica_acks::ReplicaAcks;
+use crate::shard::{Partition, ReplicaShard};
+
+/// The circumstances in which a batch was assigned its offsets.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Proposal {
+    /// The incarnation of the partition on this shard.
+    pub incarnation: u64,
+    /// The leadership generation: how often that incarnation had lost leadership.
+    pub leadership_generation: u64,
+    /// Group, required replica acknowledgements and entry index; `None` to wait for the commit
+    /// only.
+    pub replica_acks: Option<(RaftGroupId, ReplicaAcks, u64)>,
+}
+
+/// Decides when a batch may be acknowledged.
+#[derive(Clone, Copy)]
+pub struct Acknowledger<'a> {
+    pub(crate) shard: &'a Rc<ReplicaShard>,
+}
+
+impl Acknowledger<'_> {
+    /// The replica acknowledgements that a batch needs, or `None` if it just waits for the commit.
+    /// Fails if fewer than `min.insync.replicas` replicas are in sync. A group of one replica is
+    /// always in sync and needs no check.
+    pub(crate) fn required_replica_acks(
+        self,
+        group: RaftGroupId,
+        config: &TopicConfig,
+        all: bool,
+    ) -> Result<Option<ReplicaAcks>, AppendError> {
+        let memory = config.durability == Durability::Memory;
+        let least = if all { usize::try_from(config.min_insync_replicas).unwrap_or(1) } else { 1 };
+        if self.shard.cluster().is_none() || (least <= 1 && !memory) {
+            return Ok(None);
+        }
+        let image = self.shard.image();
+        let Some(view) = image.groups.get(&group) else { return Ok(None) };
+        let least = view.voters.len().min(least);
+        let in_sync = || view.in_sync().iter().filter(|node| image.is_live(**node)).count();
+        if least > 1 && in_sync() < least {
+            return Err(AppendError::NotEnoughReplicas);
+        }
+        let majority = view.voters.len() / 2 + 1;
+        Ok(match memory {
+            _ if least > majority && !Mutant::MinInSyncNotWaitedFor.is_on() => {
+                Some(ReplicaAcks::Durable(least))
+            }
+            true if view.voters.len() > 1 => Some(ReplicaAcks::Held),
+            _ => None,
+        })
+    }
+
+    pub(crate) fn wait_replica_acks(
+        self,
+        group: RaftGroupId,
+        replica_acks: ReplicaAcks,
+        index: u64,
+        join: &Rc<ProduceJoin>,
+    ) {
+        let ticket = || ProduceTicket::take(join);
+        let waits = self.shard.replica_acks.borrow_mut().wait(group, replica_acks, index, ticket);
+        if let (true, ReplicaAcks::Durable(voters)) = (waits, replica_acks) {
+            self.shard.raft.request_replica_acks(group, RaftIndex(index), voters);
+        }
+    }
+
+    /// Turns each result that cannot be acknowledged into an error. The wait may have been cut
+    /// short by the request's timeout, the removal of the partition or the loss of leadership.
+    pub(crate) fn check_acknowledged(self, parts: &[AppendPart], responses: &mut [AppendResponse]) {
+        for (part, (_, response)) in parts.iter().zip(responses) {
+            let Ok(appended) = response else { continue };
+            let error = match self.shard.partition(part.partition) {
+                None => Some(self.shard.appender().absent_partition_error(part.partition)),
+                Some(partition) => self.missing(&partition, appended),
+            };
+            if let Some(error) = error {
+                *response = Err(error.into());
+            }
+        }
+    }
+
+    /// The reason why a batch cannot be acknowledged, if any.
+    fn missing(self, partition: &Partition, appended: &Appended) -> Option<AppendError> {
+        let Proposal { incarnation, leadership_generation, replica_acks } = appended.proposal;
+        if partition.incarnation != incarnation {
+            return Some(AppendError::NotLeader);
+        }
+        let state = partition.state.borrow();
+        let committed = state.has_committed(leadership_generation, appended.last_offset.0);
+        let leads = state.leadership_generation() == leadership_generation;
+        let has = |(group, replica_acks, index)| {
+            leads && self.shard.replica_acks.borrow().has(group, replica_acks, index)
+        };
+        let asks_for_more = matches!(replica_acks, Some((_, ReplicaAcks::Durable(_), _)));
+        match replica_acks.is_some_and(has) {
+            true if committed || !asks_for_more => None,
+            false if committed && !asks_for_more => None,
+            _ if !leads => Some(AppendError::NotLeader),
+            false if committed => Some(AppendError::NotEnoughReplicasAfterAppend),
+            _ => Some(AppendError::TimedOut),
+        }
+    }
+}

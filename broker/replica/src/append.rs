@@ -1,0 +1,483 @@
+//! Appends batches to this shard's partitions: validate, assign offsets, copy into the open window,
+//! wait.
+//!
+//! Lives on: the shard that owns the partitions. Everything up to the copy is synchronous. The
+//! payload is copied exactly once, into the WAL frame of the Raft group's open window; base offset
+//! and leader epoch are stamped there.
+//!
+//! Order: requests that share a partition, from clients and coordinators alike, get their offsets
+//! in arrival order. A batch that finds no room takes its partition's append lock and waits; later
+//! batches queue after it, on that partition only. So a client that fills windows does not delay
+//! other partitions whose batches still fit.
+//!
+//! When `Appender::append` returns, every batch it reports as appended is as durable as the topic
+//! requires (`disk`: synced; `memory`: in the page cache of a majority), and with `acks=all` it is
+//! on `min.insync.replicas` voters. Cost: no allocation per batch beyond the waiter.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use config::{Durability, TopicConfig};
+use futures_util::future::join_all;
+use metadata::{Offset, PartitionId};
+use raft_group::{ProposeError, WindowFull};
+use record::{BatchRejection, Validated};
+use runtime::Mutant;
+use runtime::sync::Semaphore;
+use runtime::task::yield_if_needed;
+use runtime::time::{Instant, timeout};
+
+use crate::acknowledgement::Proposal;
+use crate::append_rules::{is_rejected_by_the_log, validate};
+use crate::entry::{self, ItemKind};
+use crate::offline::access::{check_online_replicas, rejects_as_offline};
+use crate::partition::{AppendOutcome, MissingBatch, ProduceJoin, ProduceTicket, SequenceError};
+use crate::partitions::raft_durability;
+use crate::replica_acks::ReplicaAcks;
+use crate::shard::{Partition, ReplicaShard};
+
+/// A request whose many large batches take longer than this to validate yields to other tasks.
+const TIME_SLICE_MAX: Duration = Duration::from_millis(2);
+
+/// How long a batch waits for room if its request has no timeout (`acks=0`), and the minimum wait.
+const ROOM_WAIT_DEFAULT: Duration = Duration::from_secs(30);
+const ROOM_WAIT_MIN: Duration = Duration::from_secs(1);
+
+/// One batch for one partition.
+#[derive(Clone, Debug)]
+pub struct AppendPart {
+    /// The caller's number for this part.
+    pub slot: u32,
+    /// The target partition.
+    pub partition: PartitionId,
+    /// Exactly one record batch as sent.
+    pub records: Bytes,
+    /// An earlier batch of the same producer that the connection's shard rejected.
+    pub missing: Option<MissingBatch>,
+}
+
+/// The source of an append.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Origin {
+    /// A Produce request of this version.
+    Client {
+        /// Determines whether zstd is allowed.
+        api_version: i16,
+        /// The client waits for all in-sync replicas (`acks=all`).
+        all: bool,
+    },
+    /// A coordinator of this node; the batch is trusted.
+    Coordinator,
+}
+
+/// A batch that is in the log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Appended {
+    /// Offset of its first record; for a duplicate, the offset of the original.
+    pub base_offset: Offset,
+    /// Offset of its last record.
+    pub last_offset: Offset,
+    /// Broker time for LogAppendTime topics and duplicate batches, otherwise -1.
+    pub log_append_time_ms: i64,
+    /// First offset of the log.
+    pub log_start_offset: Offset,
+    pub(crate) proposal: Proposal,
+}
+
+/// The reason why an append failed.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum AppendError {
+    /// The partition is not (or no longer) on this shard.
+    #[error("the partition does not exist here")]
+    UnknownPartition,
+    /// This node is not the leader right now.
+    #[error("this node does not lead the partition")]
+    NotLeader,
+    /// Fewer replicas are in sync than the topic requires (`min.insync.replicas`).
+    #[error("fewer replicas are in sync than min.insync.replicas")]
+    NotEnoughReplicas,
+    /// The batch is committed, but fewer replicas than the topic requires stored it in time.
+    #[error("fewer replicas than min.insync.replicas stored the batch in time")]
+    NotEnoughReplicasAfterAppend,
+    /// The disk is nearly full; retriable.
+    #[error("the data directory's file system is nearly full")]
+    DiskFull,
+    /// This node's replica is offline; retriable.
+    #[error("the replica on this node is offline")]
+    Offline,
+    /// The batch failed validation.
+    #[error(transparent)]
+    Batch(#[from] BatchRejection),
+    /// The batch failed the idempotent producer's sequence or epoch check.
+    #[error(transparent)]
+    Sequence(#[from] SequenceError),
+    /// The batch is larger than the topic's `segment.bytes`.
+    #[error("a batch of {bytes} bytes does not fit into a segment")]
+    TooLarge {
+        /// The size of the batch.
+        bytes: usize,
+    },
+    /// Not committed within the request's timeout; it may still commit later.
+    #[error("the batch was not committed in time")]
+    TimedOut,
+    /// An earlier batch of the same producer was rejected and has not been retried yet.
+    #[error("an earlier batch of the producer was rejected and must be retried first")]
+    TooEarly,
+    /// The shard is at `millrace.producer.ids.max` and has no idle state to evict; retriable.
+    #[error("the broker has too many active idempotent producers (millrace.producer.ids.max)")]
+    TooManyProducers,
+    /// The shard no longer accepts anything.
+    #[error("the node is stopping")]
+    Stopping,
+}
+
+/// A failed append, with the log start offset for the response.
+#[derive(Clone, Debug)]
+pub struct Rejected {
+    /// The reason.
+    pub error: AppendError,
+    /// The log start offset if Kafka's log layer would have rejected the batch, otherwise -1.
+    pub log_start_offset: Offset,
+}
+
+impl From<AppendError> for Rejected {
+    fn from(error: AppendError) -> Rejected {
+        Rejected { error, log_start_offset: Offset::NONE }
+    }
+}
+
+/// The result for one part, with its slot.
+pub type AppendResponse = (u32, Result<Appended, Rejected>);
+
+enum Attempt {
+    Done(Appended),
+    NoRoom,
+}
+
+/// The state shared by the parts of one append request.
+struct Request<'a> {
+    origin: Origin,
+    now_ms: i64,
+    producer_clock_ms: i64,
+    join: &'a Rc<ProduceJoin>,
+}
+
+/// Appends batches to partitions.
+#[derive(Clone, Copy)]
+pub struct Appender<'a> {
+    pub(crate) shard: &'a Rc<ReplicaShard>,
+}
+
+impl Appender<'_> {
+    /// Appends all parts and, if a timeout is given, waits up to that long for them to commit.
+    /// Returns the results in the order of the parts.
+    pub async fn append(
+        self,
+        parts: Vec<AppendPart>,
+        origin: Origin,
+        mut time_limit: Option<Duration>,
+    ) -> Vec<AppendResponse> {
+        let join = ProduceJoin::new();
+        let (now_ms, producer_clock_ms) =
+            (self.shard.clock_ms(), self.shard.producer_bound.clock_ms());
+        let request = Request { origin, now_ms, producer_clock_ms, join: &join };
+        let mut responses = Vec::with_capacity(parts.len());
+        let mut waiting = Vec::new();
+        let (began, mut is_late) = ((parts.len() > 1).then(Instant::now), false);
+        for part in &parts {
+            is_late |= began.is_some_and(|began| began.elapsed() > TIME_SLICE_MAX);
+            let response = if is_late { None } else { self.append_now(part, &request) };
+            let response = response.unwrap_or_else(|| {
+                waiting.push(responses.len());
+                Err(AppendError::TimedOut.into()) // replaced below
+            });
+            responses.push((part.slot, response));
+        }
+        if !waiting.is_empty() {
+            // Polled in order, so each part joins its partition's queue before any other task runs.
+            let one_at_a_time = is_late.then(|| Semaphore::new(1));
+            let pace = one_at_a_time.as_ref();
+            let (queued, limit) = (Instant::now(), time_limit.unwrap_or(ROOM_WAIT_DEFAULT));
+            let late = waiting.iter().map(|at| async {
+                let part = &parts[*at];
+                let append = self.append_with_lock(part, &request, pace);
+                timeout(limit.max(ROOM_WAIT_MIN), append).await.unwrap_or_else(|_| {
+                    // It is not in the log, so later batches of its producer must not overtake it.
+                    self.shard.retries().record_rejected(part);
+                    Err(AppendError::TimedOut.into())
+                })
+            });
+            for (at, response) in waiting.iter().zip(join_all(late).await) {
+                responses[*at].1 = response;
+            }
+            time_limit = time_limit.map(|time_limit| time_limit.saturating_sub(queued.elapsed()));
+        }
+        self.shard.producers().bound_producers();
+        // While one part waited for room, earlier parts may have been lost with the leadership. The
+        // join is then complete, but the results must still be checked.
+        if let Some(time_limit) = time_limit.filter(|_| !responds_early(origin))
+            && (!waiting.is_empty() || join.is_open())
+        {
+            self.shard.produce_timeouts.watch(&join, time_limit);
+            if !join.done().await {
+                self.shard.replica_acks.borrow_mut().forget_expired();
+            }
+            self.shard.acknowledger().check_acknowledged(&parts, &mut responses);
+        }
+        responses
+    }
+
+    /// Appends a part if there is room and no earlier batch is waiting on its partition.
+    fn append_now(
+        self,
+        part: &AppendPart,
+        request: &Request<'_>,
+    ) -> Option<Result<Appended, Rejected>> {
+        self.shard.disk().report_if_wal_is_full();
+        let partition = self.shard.partition(part.partition);
+        if let Some(partition) = &partition
+            && (self.waits_for_flush() || partition.append_lock.try_acquire(1).is_none())
+        {
+            return None;
+        }
+        match self.try_append(partition, part, request) {
+            Ok(Attempt::Done(appended)) => Some(Ok(appended)),
+            Ok(Attempt::NoRoom) => None,
+            Err(e) => Some(Err(self.rejected(part, e))),
+        }
+    }
+
+    /// Appends a part once it holds the partition's append lock and there is room.
+    async fn append_with_lock(
+        self,
+        part: &AppendPart,
+        request: &Request<'_>,
+        one_at_a_time: Option<&Semaphore>,
+    ) -> Result<Appended, Rejected> {
+        let lock =
+            self.shard.partition(part.partition).map(|partition| partition.append_lock.clone());
+        let _lock = match &lock {
+            Some(lock) => Some(lock.acquire(1).await),
+            None => None,
+        };
+        loop {
+            while self.waits_for_flush() {
+                self.shard.flusher().room().await;
+            }
+            let partition = self.shard.partition(part.partition);
+            // Checked first to avoid validating the batch again. On a full disk it is rejected.
+            let may_wait = !self.shard.disk().is_full() || request.origin == Origin::Coordinator;
+            if may_wait && partition.as_ref().is_some_and(|p| self.lacks_room(p, part)) {
+                self.shard.raft.window_closed().await;
+                continue;
+            }
+            let attempt = match one_at_a_time {
+                None => self.try_append(partition, part, request),
+                Some(pace) => {
+                    let _alone = pace.acquire(1).await;
+                    yield_if_needed().await;
+                    self.try_append(self.shard.partition(part.partition), part, request)
+                }
+            };
+            match attempt {
+                Ok(Attempt::Done(appended)) => return Ok(appended),
+                Ok(Attempt::NoRoom) => self.shard.raft.window_closed().await,
+                Err(e) => return Err(self.rejected(part, e)),
+            }
+        }
+    }
+
+    fn waits_for_flush(self) -> bool {
+        self.shard.flusher().is_backlogged() && !self.shard.disk().is_full()
+    }
+
+    /// Whether the window is temporarily too full for this batch.
+    fn lacks_room(self, partition: &Partition, part: &AppendPart) -> bool {
+        let (group, durability) = {
+            let state = partition.state.borrow();
+            (state.group, raft_durability(&state.config))
+        };
+        match self.shard.raft.open_window(group, durability) {
+            Ok(window) => {
+                let room = window.check_room(entry::ITEM_HEADER_BYTES + part.records.len());
+                matches!(room, Err(WindowFull::Later { .. }))
+            }
+            Err(error) => matches!(error, ProposeError::Backlog { .. }),
+        }
+    }
+
+    /// The error for a partition that this shard does not have.
+    pub(crate) fn absent_partition_error(self, id: PartitionId) -> AppendError {
+        match self.shard.is_elsewhere(id) {
+            true => AppendError::NotLeader,
+            false => AppendError::UnknownPartition,
+        }
+    }
+
+    fn rejected(self, part: &AppendPart, error: AppendError) -> Rejected {
+        if will_be_retried(&error) {
+            self.shard.retries().record_rejected(part);
+        }
+        let by_the_log = match &error {
+            AppendError::Sequence(_) => true,
+            AppendError::Batch(rejection) => is_rejected_by_the_log(rejection),
+            _ => false,
+        };
+        let partition = self.shard.partition(part.partition).filter(|_| by_the_log);
+        let log_start_offset = partition.map_or(-1, |p| p.state.borrow().log_start_offset());
+        Rejected { error, log_start_offset: Offset(log_start_offset) }
+    }
+
+    fn try_append(
+        self,
+        partition: Option<Rc<Partition>>,
+        part: &AppendPart,
+        request: &Request<'_>,
+    ) -> Result<Attempt, AppendError> {
+        let origin = request.origin;
+        if let Some(missing) = part.missing {
+            self.shard.rejected.borrow_mut().note(part.partition, missing, Instant::now());
+        }
+        let partition = partition.ok_or_else(|| self.absent_partition_error(part.partition))?;
+        if rejects_as_offline(self.shard, &partition) {
+            return Err(AppendError::Offline);
+        }
+        if !partition.state.borrow().accepts_batches() {
+            return Err(AppendError::NotLeader);
+        }
+        check_online_replicas(self.shard, &partition, origin)?;
+        if origin != Origin::Coordinator && self.shard.disk().lacks_space_for_produce(&partition) {
+            return Err(AppendError::DiskFull);
+        }
+        let config = partition.state.borrow().config.clone();
+        let all = matches!(origin, Origin::Client { all: true, .. });
+        let replica_acks = self.shard.acknowledger().required_replica_acks(
+            partition.state.borrow().group,
+            &config,
+            all,
+        )?;
+        let validated = validate(self.shard, &part.records, &config, origin, request.now_ms)?;
+        let bytes = validated.bytes(&part.records).len();
+        if bytes as u64 > config.segment_bytes {
+            return Err(AppendError::TooLarge { bytes });
+        }
+        self.shard.producers().admit_producer(&partition, &validated.header)?;
+        self.place(&partition, &config, &part.records, &validated, replica_acks, request)
+    }
+
+    fn place(
+        self,
+        partition: &Rc<Partition>,
+        config: &TopicConfig,
+        sent: &Bytes,
+        validated: &Validated,
+        replica_acks: Option<ReplicaAcks>,
+        request: &Request<'_>,
+    ) -> Result<Attempt, AppendError> {
+        let memory = config.durability == Durability::Memory;
+        let mut state = partition.state.borrow_mut();
+        let stored = validated.bytes(sent);
+        if !self.shard.leadership().bind_metadata(partition, state.group)? {
+            return Ok(Attempt::NoRoom);
+        }
+        let mut window = match self.shard.raft.open_window(state.group, raft_durability(config)) {
+            Ok(window) => window,
+            Err(ProposeError::Backlog { .. }) => return Ok(Attempt::NoRoom),
+            Err(ProposeError::Stopped) => return Err(AppendError::Stopping),
+            Err(_) => return Err(AppendError::NotLeader),
+        };
+        match window.check_room(entry::ITEM_HEADER_BYTES + stored.len()) {
+            Ok(()) => {}
+            Err(WindowFull::Later { .. }) => return Ok(Attempt::NoRoom),
+            // No topic config allows more. A client that gets MESSAGE_TOO_LARGE splits the batch.
+            Err(WindowFull::Never { bytes, bytes_max }) => {
+                return Err(BatchRejection::TooLarge { size: bytes, max: bytes_max }.into());
+            }
+        }
+        let batch = &validated.header;
+        if self.shard.rejected.borrow_mut().hold_back(partition.id, batch)
+            && !state.continues(batch)
+        {
+            return Err(AppendError::TooEarly);
+        }
+        let known = state.producers.len();
+        let outcome = state.propose(batch, request.producer_clock_ms)?;
+        self.shard.rejected.borrow_mut().record_appended(partition.id, batch);
+        if state.producers.len() > known {
+            self.shard.producers().producer_added();
+        }
+        if let AppendOutcome::Appended { base_offset, .. } = outcome {
+            let header = entry::item_header(ItemKind::Batch, memory, partition.id, stored.len());
+            let at = window.append_all(&[&header, stored]).expect("room was checked");
+            let copy = window.bytes_mut(at.start + header.len()..at.end);
+            validated.patch(copy);
+            record::stamp(copy, base_offset, state.leader_epoch);
+        }
+        // The original of a duplicate batch is already in the log or in this window.
+        let index = match window.is_empty() {
+            true => window.ticket().index.0 - 1,
+            false => window.ticket().index.0,
+        };
+        drop(window);
+        let replica_acks = replica_acks.map(|replica_acks| (state.group, replica_acks, index));
+        let log_start_offset = state.log_start_offset();
+        let (base_offset, last_offset, log_append_time_ms) = match outcome {
+            AppendOutcome::Appended { base_offset, last_offset } => {
+                self.shard.metrics.produce_batches.add(1);
+                self.shard.metrics.produce_bytes.add(stored.len() as u64);
+                (base_offset, last_offset, validated.log_append_time_ms())
+            }
+            AppendOutcome::Duplicate(b) => {
+                self.shard.metrics.produce_duplicates.add(1);
+                (b.base_offset, b.last_offset, b.timestamp)
+            }
+        };
+        let committed = last_offset < state.high_watermark();
+        if !committed && !matches!(replica_acks, Some((_, ReplicaAcks::Held, _))) {
+            state.waiters.wait_commit(last_offset, ProduceTicket::take(request.join));
+        }
+        if let Some((group, replica_acks, index)) = replica_acks
+            && !(committed && replica_acks == ReplicaAcks::Held)
+        {
+            self.shard.acknowledger().wait_replica_acks(group, replica_acks, index, request.join);
+        }
+        let proposal = Proposal {
+            incarnation: partition.incarnation,
+            leadership_generation: state.leadership_generation(),
+            replica_acks,
+        };
+        Ok(Attempt::Done(Appended {
+            base_offset: Offset(base_offset),
+            last_offset: Offset(last_offset),
+            log_append_time_ms,
+            log_start_offset: Offset(log_start_offset),
+            proposal,
+        }))
+    }
+}
+
+/// Whether the batch is not in the log and the client will retry it.
+fn will_be_retried(error: &AppendError) -> bool {
+    match error {
+        AppendError::UnknownPartition
+        | AppendError::NotLeader
+        | AppendError::NotEnoughReplicas
+        | AppendError::TooManyProducers
+        | AppendError::Offline
+        | AppendError::DiskFull => true,
+        // The earlier batch is already recorded.
+        AppendError::TooEarly
+        | AppendError::NotEnoughReplicasAfterAppend
+        | AppendError::Batch(_)
+        | AppendError::Sequence(_)
+        | AppendError::TooLarge { .. }
+        | AppendError::TimedOut
+        | AppendError::Stopping => false,
+    }
+}
+
+/// A mutant that acknowledges clients' batches before they are durable; see [`Mutant`].
+fn responds_early(origin: Origin) -> bool {
+    origin != Origin::Coordinator && Mutant::AcknowledgedBeforeDurable.is_on()
+}

@@ -1,0 +1,468 @@
+//! Shard checkpoints: each frees the WAL before it, and a restart replays only the WAL after it.
+//!
+//! Lives on: every shard, in the segment flush task and at a clean shutdown. This order makes every
+//! crash point safe: record the applied indexes -> flush to segments -> sync the segments -> write
+//! the checkpoint -> release the Raft logs and the WAL.
+//!
+//! After a change of the shard count, this shard's stream may hold logs that another shard hosts
+//! now. They are carried along until every shard has written its own checkpoint, so a crash in
+//! between loses no log's state. Of two states of one log, the one that ends later wins, since logs
+//! only grow.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::io::ErrorKind;
+use std::rc::Rc;
+
+use bytes::Bytes;
+use context::checkpoint_path;
+use metadata::{Extensions, FormatError, METADATA_GROUP, METADATA_SHARD, PartitionId, TopicId};
+use raft_group::{GroupCheckpoint, GroupError, RaftIndex};
+use runtime::Mutant;
+use runtime::time::Instant;
+use serde::{Deserialize, Serialize};
+use storage::checkpoint::{Checkpoint, CheckpointError, LogCheckpoint, OwnerCheckpoint};
+use storage::log::{Leave, LogError, LogState, topic_id_from_text};
+
+use crate::offline::OfflineCheckpoint;
+use crate::pace::{Pace, has_spare_time, pause_after_write};
+use crate::partition_extra::PartitionExtra;
+use crate::segments::RecoveredLog;
+use crate::shard::{Partition, ReplicaShard};
+
+/// A checkpoint is due when more than this many WAL files are in use.
+const WAL_FILES_MAX: u64 = 4;
+/// Logs are synced one by one for at most this fraction of the checkpoint interval.
+const ONE_BY_ONE_SHARE: u32 = 10;
+
+/// The reason why a checkpoint failed; the previous one stays valid.
+#[derive(Debug, thiserror::Error)]
+pub enum CheckpointFailure {
+    /// Writing or syncing segments failed.
+    #[error(transparent)]
+    Log(#[from] LogError),
+    /// The Raft groups could not be checkpointed.
+    #[error(transparent)]
+    Group(#[from] GroupError),
+    /// Reading or writing the checkpoint file failed.
+    #[error(transparent)]
+    File(#[from] CheckpointError),
+}
+
+impl CheckpointFailure {
+    /// Whether the node must stop. Failures of one partition's files never get here, so this is a
+    /// spill log or the whole file system. Errors that may pass, such as a lack of file
+    /// descriptors, are retried.
+    pub fn is_fatal(&self) -> bool {
+        use ErrorKind::{FileTooLarge, PermissionDenied, ReadOnlyFilesystem};
+        match self {
+            CheckpointFailure::Log(LogError::Io { kind, .. }) => {
+                matches!(kind, FileTooLarge | PermissionDenied | ReadOnlyFilesystem)
+            }
+            CheckpointFailure::Log(error) => error.is_failed_sync(),
+            CheckpointFailure::Group(_) | CheckpointFailure::File(_) => false,
+        }
+    }
+
+    /// Whether the cause is a full disk.
+    pub fn is_disk_full(&self) -> bool {
+        match self {
+            CheckpointFailure::Log(error) => error.is_disk_full(),
+            CheckpointFailure::File(error) => error.is_disk_full(),
+            CheckpointFailure::Group(_) => false,
+        }
+    }
+}
+
+/// The broker's state of a Raft group in a checkpoint.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct OwnerState {
+    /// [`GroupCheckpoint`].
+    pub raft: Vec<u8>,
+    /// The metadata image as records, for raft group 0.
+    pub snapshot: Option<Vec<u8>>,
+    /// Last entry in the snapshot.
+    pub snapshot_index: u64,
+}
+
+impl OwnerState {
+    fn encode(&self) -> Vec<u8> {
+        Extensions::default().encode_after(self)
+    }
+
+    pub(crate) fn decode(blob: &[u8]) -> Result<OwnerState, FormatError> {
+        let (state, extensions) = Extensions::decode_after(blob)?;
+        extensions.finish().map(|()| state)
+    }
+}
+
+/// A partition's name in a checkpoint. It uses the topic id, so a recreated topic is another log.
+pub fn log_name(id: PartitionId) -> String {
+    format!("{}-{}", id.topic, id.index)
+}
+
+/// Inverse of [`log_name`].
+pub fn parse_log_name(name: &str) -> Option<PartitionId> {
+    let (topic, index) = name.rsplit_once('-')?;
+    Some(PartitionId { topic: TopicId(topic_id_from_text(topic)?), index: index.parse().ok()? })
+}
+
+/// The checkpoint state of a shard.
+pub(crate) struct CheckpointState {
+    carried_logs: RefCell<BTreeMap<String, LogCheckpoint>>,
+    last_checkpoint: Cell<Instant>,
+    /// Logs that changed shards at startup are durable on their new shards.
+    settled: Cell<bool>,
+    /// A checkpoint was written after settling, so it lists no recovered log that was not opened.
+    checkpoint_pruned: Cell<bool>,
+}
+
+impl Default for CheckpointState {
+    fn default() -> CheckpointState {
+        CheckpointState {
+            carried_logs: RefCell::default(),
+            last_checkpoint: Cell::new(Instant::now()),
+            settled: Cell::new(false),
+            checkpoint_pruned: Cell::new(false),
+        }
+    }
+}
+
+/// Writes checkpoints.
+#[derive(Clone, Copy)]
+pub struct Checkpointer<'a> {
+    pub(crate) shard: &'a Rc<ReplicaShard>,
+}
+
+impl Checkpointer<'_> {
+    /// Never due before startup has settled, because a checkpoint omits logs hosted elsewhere.
+    pub(crate) fn checkpoint_is_due(self) -> bool {
+        if !self.shard.checkpoints.settled.get() {
+            return false;
+        }
+        let interval = self.shard.node.config.checkpoint_interval;
+        self.wal_exceeds_limit()
+            || self.shard.checkpoints.last_checkpoint.get().elapsed() >= interval
+    }
+
+    /// Whether the WAL holds enough files to call for a checkpoint.
+    pub(crate) fn wal_exceeds_limit(self) -> bool {
+        self.shard.wal.live_bytes() > WAL_FILES_MAX * self.shard.node.space().wal_file_bytes
+    }
+
+    /// Writes a checkpoint of everything applied so far. The caller holds the maintenance lock.
+    pub(crate) async fn checkpoint(self, pace: Pace) -> Result<(), CheckpointFailure> {
+        self.checkpoint_and(Leave::Open, pace).await
+    }
+
+    /// Takes the maintenance lock and writes a checkpoint.
+    pub async fn checkpoint_now(self) -> Result<(), CheckpointFailure> {
+        let _lock = self.shard.maintenance.acquire(1).await;
+        self.checkpoint(Pace::Urgent).await
+    }
+
+    /// The last checkpoint, at a clean shutdown: segments are closed as Kafka closes them.
+    pub(crate) async fn final_checkpoint(self) -> Result<(), CheckpointFailure> {
+        let _lock = self.shard.maintenance.acquire(1).await;
+        self.checkpoint_and(Leave::Closed, Pace::Urgent).await
+    }
+
+    /// Makes a metadata image durable that was installed from a snapshot. During startup, groups in
+    /// the WAL may not be hosted yet, and a regular checkpoint would release them. In that case
+    /// only the metadata group is updated in the last checkpoint, and the WAL is kept.
+    pub async fn checkpoint_metadata(self) -> Result<(), CheckpointFailure> {
+        if self.shard.checkpoints.settled.get() {
+            return self.checkpoint_now().await;
+        }
+        let _lock = self.shard.maintenance.acquire(1).await;
+        let path = checkpoint_path(&self.shard.node.config.data_dir, self.shard.id.0);
+        let mut checkpoint = Checkpoint::load(&path).await?.unwrap_or_default();
+        let snapshot = self.metadata_snapshot();
+        let applied = self.shard.raft.checkpoint(&BTreeMap::new())?;
+        let metadata = applied.groups.iter().filter(|group| group.raft_group == METADATA_GROUP);
+        checkpoint.owners.extend(metadata.map(|group| owner(group, &snapshot)));
+        checkpoint.store(&path).await?;
+        Ok(())
+    }
+
+    /// The applied index of the metadata log, and the image encoded as records.
+    fn metadata_snapshot(self) -> Option<(u64, Vec<u8>)> {
+        (self.shard.id == METADATA_SHARD).then(|| self.shard.events().metadata_snapshot())
+    }
+
+    async fn checkpoint_and(self, leave: Leave, pace: Pace) -> Result<(), CheckpointFailure> {
+        self.shard.checkpoints.last_checkpoint.set(Instant::now());
+        let settled = self.shard.checkpoints.settled.get();
+        let (snapshot, retired) = (self.metadata_snapshot(), self.shard.offline.retired_count());
+        // The unsynced batches of a replica that goes offline here must reach its spill log first.
+        let (mut applied, logs) = loop {
+            let applied = self.shard.flusher().flush_to_segments(pace).await?;
+            let failures = self.shard.offline.failures();
+            self.sync_one_by_one(pace).await?;
+            let logs = self.sync_logs(leave).await?;
+            if failures == self.shard.offline.failures() {
+                break (applied, logs);
+            }
+        };
+        if let Some((index, _)) = &snapshot {
+            // After a snapshot, the image may be ahead of the entries that Raft has delivered.
+            let delivered = self.shard.raft.status(METADATA_GROUP).map_or(0, |s| s.delivered.0);
+            applied.insert(METADATA_GROUP, RaftIndex((*index).min(delivered)));
+        }
+        if Mutant::CheckpointClaimsTooMuch.is_on() {
+            applied.extend(self.shard.segment_flush.applied());
+        }
+        applied.retain(|group, index| {
+            self.shard.raft.status(*group).is_some_and(|status| status.log_start < *index)
+        });
+        let raft = self.shard.raft.checkpoint(&applied)?;
+        let owners = raft.groups.iter().map(|group| owner(group, &snapshot)).collect();
+        let replay_from = self.shard.wal.replay_point(raft.release_before);
+        let checkpoint = Checkpoint { replay_from, owners, logs };
+        checkpoint
+            .store(&checkpoint_path(&self.shard.node.config.data_dir, self.shard.id.0))
+            .await?;
+        for partition in self.shard.owned() {
+            if let Some(log) = checkpoint.logs.get(&log_name(partition.id)) {
+                partition.flush_log().mark_checkpointed(&log.state);
+                self.shard.retention().follow_log_start(&partition);
+            }
+        }
+        self.shard.raft.checkpointed(&raft);
+        self.shard.wal.release_before(raft.release_before);
+        self.shard.segment_flush.checkpointed();
+        self.shard.checkpoints.checkpoint_pruned.set(settled);
+        self.shard.metrics.checkpoints.add(1);
+        self.shard.offline().delete_retired_spills(retired).await;
+        Ok(())
+    }
+
+    /// Writes the current log start offsets into the last checkpoint, so that older segments can be
+    /// deleted. Needs no free space: on a full disk nothing can be flushed to segments, which a new
+    /// checkpoint would require.
+    pub(crate) async fn amend_checkpoint(self) -> Result<(), CheckpointFailure> {
+        let _lock = self.shard.maintenance.acquire(1).await;
+        let path = checkpoint_path(&self.shard.node.config.data_dir, self.shard.id.0);
+        let Some(mut checkpoint) = Checkpoint::load(&path).await? else { return Ok(()) };
+        let mut amended = Vec::new();
+        for partition in
+            self.shard.owned().into_iter().filter(|partition| !partition.resetting.get())
+        {
+            if let Some(log) = checkpoint.logs.get_mut(&log_name(partition.id))
+                && !OfflineCheckpoint::matches(&log.blob)
+            {
+                let state = partition.log.with_log_start(&log.state);
+                if state != log.state {
+                    log.state = state;
+                    amended.push((partition, state));
+                }
+            }
+        }
+        if amended.is_empty() {
+            return Ok(());
+        }
+        checkpoint.store_without_space(&path).await?;
+        for (partition, state) in amended {
+            partition.log.mark_checkpointed(&state);
+            self.shard.retention().follow_log_start(&partition);
+        }
+        Ok(())
+    }
+
+    /// Syncs logs one at a time ahead of a checkpoint, while there is time. Syncing them all
+    /// concurrently would delay requests.
+    async fn sync_one_by_one(self, pace: Pace) -> Result<(), LogError> {
+        let mut dirty = self.shard.owned();
+        dirty.retain(|partition| !partition.is_offline() && partition.log.is_dirty());
+        if dirty.len() >= self.shard.node.config.checkpoint_syncfs_partitions_min {
+            return Ok(());
+        }
+        let until = Instant::now() + self.shard.node.config.checkpoint_interval / ONE_BY_ONE_SHARE;
+        for partition in dirty {
+            let began = Instant::now();
+            if began >= until || !has_spare_time(self.shard, pace) {
+                break;
+            }
+            let synced =
+                self.shard.log_store.sync_each(std::slice::from_ref(&partition.log), Leave::Open);
+            if let Some(Err(error)) = synced.await?.pop() {
+                self.shard.offline().contain_failure(&partition, error)?;
+            }
+            pause_after_write(self.shard, began.elapsed(), pace).await;
+        }
+        Ok(())
+    }
+
+    async fn sync_logs(
+        self,
+        leave: Leave,
+    ) -> Result<BTreeMap<String, LogCheckpoint>, CheckpointFailure> {
+        let mut logs = self.shard.checkpoints.carried_logs.borrow().clone();
+        let held = |p: &Rc<Partition>| !p.state.borrow().is_untouched();
+        let partitions: Vec<_> = self.shard.owned().into_iter().filter(held).collect();
+        let of_partitions: Vec<_> = partitions.iter().map(|p| p.flush_log()).collect();
+        let states = self.shard.log_store.sync_each(&of_partitions, leave).await?;
+        for ((partition, log), state) in partitions.iter().zip(&of_partitions).zip(states) {
+            match state {
+                // The state of a spill log is meaningless without the spill log.
+                Ok(_) if !Rc::ptr_eq(log, &partition.flush_log()) => {}
+                Ok(state) => {
+                    logs.insert(log_name(partition.id), log_checkpoint(partition, state));
+                }
+                Err(error) => self.shard.offline().contain_failure(partition, error)?,
+            }
+        }
+        Ok(logs)
+    }
+
+    /// Keeps the logs from the checkpoints of this shard's streams until `Checkpointer::drop_carried`.
+    pub fn carry(self, logs: BTreeMap<String, LogCheckpoint>) {
+        self.shard.checkpoints.carried_logs.replace(logs);
+    }
+
+    /// Whether this shard carries logs that it does not host; they may be in no other checkpoint
+    /// yet.
+    pub fn carries_for_others(self) -> bool {
+        let carried = self.shard.checkpoints.carried_logs.borrow();
+        carried
+            .keys()
+            .filter_map(|name| parse_log_name(name))
+            .any(|id| self.shard.partition(id).is_none())
+    }
+
+    /// Whether node startup is complete, so that no logs are carried any more (`Checkpointer::carry`).
+    pub fn is_settled(self) -> bool {
+        self.shard.checkpoints.settled.get()
+    }
+
+    /// Whether this shard's checkpoint lists only partitions that it owns; writes one if necessary.
+    pub(crate) async fn ensure_checkpoint_pruned(self) -> bool {
+        if !self.shard.checkpoints.settled.get() {
+            return false;
+        }
+        if !self.shard.checkpoints.checkpoint_pruned.get()
+            && let Err(error) = self.checkpoint_now().await
+        {
+            tracing::warn!(%error, "checkpoint failed; reassignments to this node wait for one");
+            return false;
+        }
+        true
+    }
+
+    /// Called once every shard has written a checkpoint, so each log's state is with its host.
+    pub fn drop_carried(self) {
+        self.shard.checkpoints.settled.set(true);
+        self.shard.checkpoints.carried_logs.take();
+        self.shard.logs().forget_recovered_logs();
+    }
+}
+
+fn owner(group: &GroupCheckpoint, snapshot: &Option<(u64, Vec<u8>)>) -> (u64, OwnerCheckpoint) {
+    let mut state = OwnerState { raft: group.encode(), ..OwnerState::default() };
+    if group.raft_group == METADATA_GROUP
+        && let Some((index, records)) = snapshot
+    {
+        state.snapshot = Some(records.clone());
+        state.snapshot_index = *index + u64::from(Mutant::SnapshotClaimsTooMuch.is_on());
+    }
+    let blob = state.encode();
+    let owner = OwnerCheckpoint {
+        truncated_major: group.start.term.0,
+        truncated_minor: group.start.index.0,
+        blob: blob.into(),
+    };
+    (group.raft_group.0, owner)
+}
+
+/// Records appended since the flush may already be deleted, which puts the log start offset past
+/// the end of the segments. Replay restores both the records and the offset.
+fn within_segments(state: LogState) -> LogState {
+    LogState { log_start_offset: state.log_start_offset.min(state.end_offset), ..state }
+}
+
+fn log_checkpoint(partition: &Rc<Partition>, state: LogState) -> LogCheckpoint {
+    let state = within_segments(state);
+    let mut extra = PartitionExtra::of(&partition.state.borrow(), state.end_offset).encode();
+    if let Some(spill) = &*partition.spill.borrow() {
+        let segments = within_segments(partition.log.synced_state());
+        let start = partition.state.borrow().log_start_offset().min(state.end_offset);
+        extra = OfflineCheckpoint::new(spill.id, segments, start, extra).encode();
+    }
+    LogCheckpoint { state, blob: Bytes::from(extra) }
+}
+
+/// Whether `one` is a later state of the log than `other`. None of these fields ever decreases. The
+/// active segment counts because a time-based roll changes neither end nor start, and the old
+/// segment may be deleted as soon as the roll is checkpointed.
+fn is_newer(one: &LogState, other: &LogState) -> bool {
+    let age = |log: &LogState| {
+        (log.end_offset, log.log_start_offset, log.active.base_offset, log.cleaned_offset)
+    };
+    age(one) > age(other)
+}
+
+/// Puts a log into `logs` unless a newer state of it is there.
+pub fn keep_newer(logs: &mut BTreeMap<String, LogCheckpoint>, name: String, log: LogCheckpoint) {
+    let wrong = Mutant::OlderLogWins.is_on();
+    if logs.get(&name).is_none_or(|known| is_newer(&log.state, &known.state) != wrong) {
+        logs.insert(name, log);
+    }
+}
+
+/// The newest state of each log in several checkpoints.
+pub fn newest_logs(
+    all: impl IntoIterator<Item = (String, LogCheckpoint)>,
+) -> BTreeMap<PartitionId, RecoveredLog> {
+    let mut newest = BTreeMap::new();
+    for (name, log) in all {
+        keep_newer(&mut newest, name, log);
+    }
+    let parse = |(name, log): (String, LogCheckpoint)| {
+        let id = parse_log_name(&name);
+        if id.is_none() {
+            tracing::warn!("ignoring checkpointed log `{name}`: not a partition name");
+        }
+        Some((id?, RecoveredLog { state: log.state, extra: log.blob.to_vec() }))
+    };
+    newest.into_iter().filter_map(parse).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use storage::log::ActiveState;
+
+    use super::*;
+
+    #[test]
+    fn a_checkpoint_has_no_log_that_starts_after_its_end() {
+        let deleted = LogState { log_start_offset: 63, ..LogState::new(0, 0) };
+        assert_eq!(within_segments(deleted).log_start_offset, 0);
+        let whole = LogState { end_offset: 70, ..deleted };
+        assert_eq!(within_segments(whole), whole);
+    }
+
+    #[test]
+    fn a_log_name_round_trips_and_the_later_of_two_states_wins() {
+        let id = PartitionId { topic: TopicId([0xfe; 16]), index: 12 };
+        assert_eq!(parse_log_name(&log_name(id)), Some(id));
+        assert_eq!(parse_log_name("orders-3"), None);
+        let log = |end| {
+            let state = LogState { end_offset: end, ..LogState::new(0, 0) };
+            (log_name(id), LogCheckpoint { state, blob: Bytes::new() })
+        };
+        let newest = newest_logs([log(5), log(9), log(7), ("x".to_owned(), log(1).1)]);
+        assert_eq!(newest.len(), 1);
+        assert_eq!(newest[&id].state.end_offset, 9);
+    }
+
+    #[test]
+    fn of_two_states_with_the_same_end_the_one_with_a_rolled_segment_wins() {
+        let id = PartitionId { topic: TopicId([7; 16]), index: 0 };
+        let before = LogState { end_offset: 56, ..LogState::new(0, 0) };
+        let rolled = LogState { active: ActiveState::new(56, 0), closed_bytes: 15_900, ..before };
+        let log = |state| (log_name(id), LogCheckpoint { state, blob: Bytes::new() });
+        for all in [[log(before), log(rolled)], [log(rolled), log(before)]] {
+            assert_eq!(newest_logs(all)[&id].state, rolled);
+        }
+    }
+}

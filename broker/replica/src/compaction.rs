@@ -1,0 +1,171 @@
+//! Compacts the partitions of compacted topics, including `__consumer_offsets`.
+//!
+//! Lives on: every shard, one background task every `log.cleaner.backoff.ms`, one partition at a
+//! time. Appends and reads continue meanwhile. Only committed, closed segments are compacted, when
+//! Kafka's `min.cleanable.dirty.ratio` calls for it. Compaction continues on a full disk: its
+//! output is removed if it does not fit, and nothing else frees space for a compact-only topic.
+//!
+//! `max.compaction.lag.ms` counts from the oldest record that was not compacted, wherever it is. An
+//! overdue record is flushed, its segment closed and a checkpoint written in the same round, even
+//! if the partition gets no more writes. Rounds are more frequent while a topic has a short lag,
+//! because people use it as an erasure deadline.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use config::NodeConfig;
+use metadata::Image;
+use record::BatchHeader;
+use runtime::task::{self, Class};
+use storage::log::LogError;
+
+use crate::checkpointing::CheckpointFailure;
+use crate::settings::sleep_for_setting;
+use crate::shard::{Partition, ReplicaShard};
+
+/// Memory of the key map of one pass; a log with more keys is compacted in several passes.
+const MAP_BYTES_MAX: usize = 32 << 20;
+/// The shortest `max.compaction.lag.ms` is checked this many times before it expires.
+const ROUNDS_PER_LAG: i64 = 30;
+/// A short lag does not make rounds more frequent than this.
+const LAG_PAUSE_MS_MIN: i64 = 1_000;
+
+/// Compacts logs.
+#[derive(Clone, Copy)]
+pub struct Compactor<'a> {
+    pub(crate) shard: &'a Rc<ReplicaShard>,
+}
+
+impl Compactor<'_> {
+    /// Starts the background task, unless `log.cleaner.enable` is false.
+    pub(crate) fn run_compaction(self) {
+        if !self.shard.node.config.cleaner_enabled {
+            return;
+        }
+        let shard = self.shard.clone();
+        let run = async move {
+            loop {
+                sleep_for_setting(&shard, |settings| pause(settings, &shard.image())).await;
+                if let Err(error) = shard.compactor().close_overdue_segments().await {
+                    tracing::warn!(%error, "failed to close segments for max.compaction.lag.ms");
+                }
+                for partition in shard.owned() {
+                    if let Err(error) = shard.compactor().compact_if_due(&partition).await {
+                        tracing::warn!(partition = ?partition.id, %error, "compaction failed; will retry");
+                        shard.offline().suspect_files(&partition, &error);
+                    }
+                    shard.reader().repair_if_corrupt(&partition);
+                    task::yield_if_needed().await;
+                }
+            }
+        };
+        task::spawn(Class::Background, run).detach();
+    }
+
+    /// Makes overdue records compactible by moving them into closed, checkpointed segments. All
+    /// partitions share one flush and one checkpoint.
+    async fn close_overdue_segments(self) -> Result<(), CheckpointFailure> {
+        let mut partitions = self.shard.owned();
+        partitions.retain(|partition| lag_ms_max(partition).is_some());
+        if partitions.is_empty() || !self.shard.checkpointer().is_settled() {
+            return Ok(());
+        }
+        let now_ms = self.shard.clock_ms();
+        // A segment is created when its first batch is flushed, up to a checkpoint interval late.
+        let backdated_ms_max =
+            (2 * self.shard.node.config.checkpoint_interval.as_millis()).try_into();
+        let backdated_ms_max = backdated_ms_max.unwrap_or(i64::MAX);
+        let is_overdue = |partition: &Partition, since_ms: Option<i64>| {
+            let age_ms = since_ms.map(|since_ms| now_ms.saturating_sub(since_ms));
+            age_ms.zip(lag_ms_max(partition)).is_some_and(|(age_ms, lag_ms)| age_ms > lag_ms)
+        };
+        let is_active_overdue =
+            |it: &Partition| is_overdue(it, it.log.active_since_ms(backdated_ms_max));
+        if partitions
+            .iter()
+            .any(|it| is_overdue(it, unflushed_since_ms(it)) || is_active_overdue(it))
+        {
+            self.shard.flusher().flush_throttled().await?;
+        }
+        let mut needs_checkpoint = false;
+        for partition in partitions.iter().filter(|it| self.shard.still_has(it)) {
+            let log = &partition.log;
+            let close = async {
+                if is_active_overdue(partition) {
+                    log.roll_active(now_ms).await?;
+                    return Ok(true);
+                }
+                Ok::<_, LogError>(
+                    log.has_rolled_since_checkpoint() && log.dirty(now_ms).await?.overdue,
+                )
+            };
+            match close.await {
+                Ok(is_closed) => needs_checkpoint |= is_closed,
+                Err(error) => {
+                    tracing::warn!(partition = partition.name(), %error, "failed to close an overdue segment");
+                }
+            }
+            task::yield_if_needed().await;
+        }
+        if needs_checkpoint {
+            // Also has the flush task retry if this one fails.
+            self.shard.segment_flush.schedule_checkpoint();
+            self.shard.checkpointer().checkpoint_now().await?;
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn compact_if_due(self, partition: &Rc<Partition>) -> Result<(), LogError> {
+        let (ratio, stable_offset) = {
+            let state = partition.state.borrow();
+            if !state.config.cleanup_policy.compact
+                || state.is_untouched()
+                || partition.resetting.get()
+                || partition.is_offline()
+            {
+                return Ok(());
+            }
+            (state.config.min_cleanable_dirty_ratio, state.last_stable_offset())
+        };
+        let now_ms = self.shard.clock_ms();
+        let dirty = partition.log.dirty(now_ms).await?;
+        let is_due = dirty.overdue || dirty.bytes as f64 >= ratio * dirty.total as f64;
+        if dirty.bytes == 0 || !is_due {
+            return Ok(());
+        }
+        let compacted = partition.log.compact(now_ms, stable_offset, MAP_BYTES_MAX).await?;
+        let freed = compacted.bytes_before.saturating_sub(compacted.bytes_after);
+        self.shard.metrics.compacted_bytes.add(freed);
+        if compacted.segments_before > 0 {
+            // Otherwise readers would still get the removed records from the tail cache.
+            let held = partition.state.borrow_mut().tail.trim(compacted.cleaned_offset);
+            self.shard.tail_shrank(held);
+        }
+        Ok(())
+    }
+}
+
+/// The pause between two rounds.
+fn pause(settings: &NodeConfig, image: &Image) -> Duration {
+    let compacted = image.topics().filter(|topic| topic.config.cleanup_policy.compact);
+    let lag_ms =
+        compacted.map(|topic| topic.config.max_compaction_lag_ms).min().unwrap_or(i64::MAX);
+    let pause_ms = (lag_ms / ROUNDS_PER_LAG).max(LAG_PAUSE_MS_MIN);
+    settings.cleaner_backoff.min(Duration::from_millis(pause_ms.unsigned_abs()))
+}
+
+/// `max.compaction.lag.ms`, if the partition is compacted and has such a limit.
+fn lag_ms_max(partition: &Partition) -> Option<i64> {
+    let state = partition.state.borrow();
+    let applies = state.config.cleanup_policy.compact
+        && !partition.resetting.get()
+        && !partition.is_offline();
+    Some(state.config.max_compaction_lag_ms).filter(|lag_ms| applies && *lag_ms < i64::MAX)
+}
+
+/// The timestamp of the oldest batch that is not in a segment yet.
+fn unflushed_since_ms(partition: &Partition) -> Option<i64> {
+    let state = partition.state.borrow();
+    let oldest = state.tail.iter_unflushed().next()?;
+    BatchHeader::parse_prefix(&oldest.bytes).ok().map(|header| header.max_timestamp)
+}

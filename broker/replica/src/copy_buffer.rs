@@ -1,0 +1,147 @@
+//! Buffers the batches that were copied from another replica until they are written.
+
+use bytes::Bytes;
+use record::{BatchBuilder, BatchError, BatchHeader, BatchView};
+
+use crate::partition::PartitionState;
+
+/// The buffer is written at this size: such writes bypass the page cache and reuse their memory.
+const ENOUGH_BYTES: usize = 256 << 10;
+/// The most offsets that one batch without records can cover.
+pub const GAP_MAX: i64 = i32::MAX as i64;
+
+/// Copied batches of one partition that are not written yet: whole, contiguous and validated.
+pub struct CopyBuffer {
+    /// Offset after the last batch.
+    pub end: i64,
+    /// Offset after the last batch that was drained.
+    pub written: i64,
+    /// Leader epoch of the last batch.
+    epoch: i32,
+    batches: Vec<(BatchHeader, Bytes)>,
+    bytes: usize,
+}
+
+impl CopyBuffer {
+    /// An empty buffer that starts at the partition's high watermark.
+    pub fn after(state: &PartitionState) -> CopyBuffer {
+        let epoch = state.epochs.latest().map_or(0, |latest| latest.epoch);
+        CopyBuffer::at(state.high_watermark(), epoch)
+    }
+
+    /// An empty buffer that starts at offset `end`, in leader epoch `epoch`.
+    pub fn at(end: i64, epoch: i32) -> CopyBuffer {
+        CopyBuffer { end, written: end, epoch, batches: Vec::new(), bytes: 0 }
+    }
+
+    /// Appends the whole batches of `bytes` that are below `limit` and not yet present.
+    ///
+    /// # Errors
+    /// A batch is malformed or corrupt. The batches before it are appended.
+    pub fn take(&mut self, bytes: &Bytes, limit: i64) -> Result<(), BatchError> {
+        let mut rest = bytes.clone();
+        while !rest.is_empty() {
+            let view = BatchView::parse(&rest)?;
+            view.verify_crc()?;
+            let header = view.header;
+            let batch = rest.split_to(header.size);
+            if header.last_offset() >= limit {
+                break;
+            }
+            if header.records_count == 0 && header.base_offset < self.end {
+                // The batch covers a gap on the source, and this replica already has part of that
+                // range.
+                self.fill_gap(header.next_offset());
+            } else if header.last_offset() >= self.end {
+                self.fill_gap(header.base_offset);
+                self.put(header, batch);
+            }
+        }
+        Ok(())
+    }
+
+    /// Covers the offsets up to `to`, which compaction removed, with batches without records.
+    pub fn fill_gap(&mut self, to: i64) {
+        while self.end < to {
+            let batch = without_records(self.end, (to - self.end).min(GAP_MAX), self.epoch);
+            let header = BatchHeader::parse(&batch).expect("a batch that was just built");
+            self.put(header, batch);
+        }
+    }
+
+    fn put(&mut self, header: BatchHeader, batch: Bytes) {
+        self.end = header.last_offset() + 1;
+        self.epoch = header.partition_leader_epoch;
+        self.bytes += batch.len();
+        self.batches.push((header, batch));
+    }
+
+    /// Leader epoch of the last batch.
+    pub fn epoch(&self) -> i32 {
+        self.epoch
+    }
+
+    /// Whether enough bytes have accumulated for a write.
+    pub fn is_enough(&self) -> bool {
+        self.bytes >= ENOUGH_BYTES
+    }
+
+    /// Removes and returns the batches to write.
+    pub fn drain(&mut self) -> Vec<(BatchHeader, Bytes)> {
+        (self.bytes, self.written) = (0, self.end);
+        std::mem::take(&mut self.batches)
+    }
+}
+
+/// A batch of `count` offsets and no records, as compaction leaves them.
+pub fn without_records(from: i64, count: i64, leader_epoch: i32) -> Bytes {
+    let mut batch = BatchBuilder::new().base_offset(from).leader_epoch(leader_epoch);
+    batch.set_last_offset_delta((count - 1) as i32);
+    let bytes = batch.finish().expect("nothing is compressed");
+    Bytes::copy_from_slice(bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_gap_is_a_batch_that_holds_offsets_and_no_records() {
+        let bytes = without_records(40, 3, 7);
+        let view = BatchView::parse(&bytes).unwrap();
+        view.verify_crc().unwrap();
+        assert_eq!((view.header.base_offset, view.header.last_offset()), (40, 42));
+        assert_eq!(view.header.partition_leader_epoch, 7);
+        assert_eq!(view.records().unwrap().count(), 0);
+    }
+
+    #[test]
+    fn a_gap_that_overlaps_the_end_is_trimmed() {
+        let mut copied = CopyBuffer::at(15, 1);
+        copied.take(&without_records(10, 10, 1), 30).unwrap();
+        let [(taken, _)] = copied.drain()[..] else { panic!("one batch") };
+        assert_eq!((taken.base_offset, taken.next_offset()), (15, 20));
+    }
+
+    #[test]
+    fn batches_are_appended_once_without_gaps_and_below_the_limit() {
+        let mut copied = CopyBuffer::at(12, 1);
+        let sent = [(10, 2), (12, 3), (20, 5), (25, 5)].map(|(at, n)| without_records(at, n, 3));
+        let sent = Bytes::from(sent.concat());
+        copied.take(&sent, 28).unwrap();
+        copied.take(&sent, 28).unwrap();
+        copied.fill_gap(28);
+        let ranges: Vec<_> = copied
+            .drain()
+            .iter()
+            .map(|(header, _)| {
+                (header.base_offset, header.last_offset(), header.partition_leader_epoch)
+            })
+            .collect();
+        assert_eq!(ranges, [(12, 14, 3), (15, 19, 3), (20, 24, 3), (25, 27, 3)]);
+        assert_eq!((copied.end, copied.is_enough(), copied.drain().len()), (28, false, 0));
+        let mut corrupt = sent.to_vec();
+        *corrupt.last_mut().unwrap() ^= 1;
+        assert!(copied.take(&Bytes::from(corrupt), 100).is_err());
+    }
+}

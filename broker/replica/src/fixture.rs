@@ -1,0 +1,221 @@
+//! Test fixture: one shard of a standalone node, whose commit loop the test drives; or two shards,
+//! to test the messages between them.
+
+mod lone_node;
+
+use std::cell::RefCell;
+use std::future::{Future, poll_fn};
+use std::path::Path;
+use std::pin::{Pin, pin};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::Poll;
+use std::time::Duration;
+
+use bytes::Bytes;
+use config::NodeConfig;
+use context::{Identity, Message, NodeContext, Router, Sharded};
+use metadata::{
+    METADATA_SHARD, MetadataRecord, NodeId, PartitionId, PartitionRecord, RaftGroupId, TopicId,
+};
+use raft_group::NoPeers;
+use record::{BatchBuilder, ProducerFields};
+use runtime::shards::Context;
+use runtime::task::Class;
+use storage::wal::Wal;
+
+use self::lone_node::LoneNode;
+use crate::recovery::{read_stream, wal_options};
+use crate::{AppendError, AppendPart, Applier, ClusterMember, Origin, ReplicaShard};
+
+pub const TOPIC: TopicId = TopicId([7; 16]);
+pub const MIB: usize = 1 << 20;
+
+/// A shard that leads two partitions, and its commit loop.
+pub struct Bench {
+    pub shard: Rc<ReplicaShard>,
+    node: Rc<LoneNode>,
+    commit: RefCell<Pin<Box<dyn Future<Output = ()>>>>,
+}
+
+impl Bench {
+    async fn begin(context: Context<Message>, dir: &Path) -> Bench {
+        let (shard, node) = empty_shard(context, dir).await;
+        let of_loop = shard.clone();
+        let commit = async move {
+            of_loop.raft.run(Applier::new(&of_loop), NoPeers).await.unwrap();
+        };
+        create_topic(&node, shard.count).await;
+        let bench = Bench { shard, node, commit: RefCell::new(Box::pin(commit)) };
+        bench.run_until(|| bench.leads(0) && bench.leads(1)).await;
+        bench
+    }
+
+    /// Applies these records as one metadata entry and publishes the image.
+    pub async fn change(&self, records: &[MetadataRecord]) {
+        self.node.change(records).await;
+    }
+
+    /// Appends one record with this timestamp to a partition, and returns when it is committed.
+    pub async fn write(&self, index: i32, timestamp: i64) {
+        let mut batch = BatchBuilder::new();
+        batch.push(timestamp, None, Some(b"v"), &[]).unwrap();
+        let records = Bytes::copy_from_slice(batch.finish().unwrap());
+        let id = PartitionId { topic: TOPIC, index };
+        let part = AppendPart { slot: 0, partition: id, records, missing: None };
+        let origin = Origin::Client { api_version: 9, all: true };
+        let (_, response) = self.shard.appender().append(vec![part], origin, None).await.remove(0);
+        let offset = response.unwrap().base_offset.0;
+        let partition = self.shard.partition(id).unwrap();
+        self.run_until(|| partition.state.borrow().high_watermark() > offset).await;
+    }
+
+    /// Appends one record of producer 7 to partition 0; returns its offset or the error.
+    pub async fn append_sequence(&self, base_sequence: i32) -> Result<i64, AppendError> {
+        let fields = ProducerFields { producer_id: 7, producer_epoch: 0, base_sequence };
+        let mut batch = BatchBuilder::new().producer(fields);
+        batch.push(1_000, None, Some(b"v"), &[]).unwrap();
+        let records = Bytes::copy_from_slice(batch.finish().unwrap());
+        let partition = PartitionId { topic: TOPIC, index: 0 };
+        let part = AppendPart { slot: 0, partition, records, missing: None };
+        let origin = Origin::Client { api_version: 9, all: true };
+        let (_, response) = self.shard.appender().append(vec![part], origin, None).await.remove(0);
+        response.map(|appended| appended.base_offset.0).map_err(|rejected| rejected.error)
+    }
+
+    pub fn leads(&self, index: i32) -> bool {
+        let partition = self.shard.partition(PartitionId { topic: TOPIC, index });
+        partition.is_some_and(|partition| partition.state.borrow().leads)
+    }
+
+    /// Makes the node part of a cluster whose other nodes are offline, and completes its startup.
+    pub fn join_a_cluster(&self) -> Rc<ClusterMember> {
+        let member = self.shard.become_member();
+        member.set_registered();
+        self.shard.checkpointer().drop_carried();
+        member
+    }
+
+    /// Runs the commit loop until the condition holds.
+    pub async fn run_until(&self, is_so: impl Fn() -> bool) {
+        while !is_so() {
+            poll_fn(|cx| {
+                let _ = self.commit.borrow_mut().as_mut().poll(cx);
+                Poll::Ready(())
+            })
+            .await;
+            runtime::time::sleep(Duration::from_millis(1)).await;
+        }
+    }
+
+    /// Runs the commit loop until `work` completes.
+    pub async fn run_with<T>(&self, work: impl Future<Output = T>) -> T {
+        let mut work = pin!(work);
+        poll_fn(|cx| {
+            let _ = self.commit.borrow_mut().as_mut().poll(cx);
+            work.as_mut().poll(cx)
+        })
+        .await
+    }
+}
+
+/// The records that reassign partition 0 to another node.
+pub fn reassigned_away() -> Vec<MetadataRecord> {
+    let (topic, index, to) = (TOPIC, 0, RaftGroupId(2));
+    let partition = PartitionRecord { group: to, epoch_base: 0 };
+    vec![
+        MetadataRecord::CreateRaftGroup { group: to, voters: vec![NodeId(2)] },
+        MetadataRecord::BeginReassignment { topic, index, to, id: 0 },
+        MetadataRecord::FinishReassignment { topic, index, partition },
+    ]
+}
+
+/// A shard that recovers from `dir` and knows no topic.
+async fn empty_shard(context: Context<Message>, dir: &Path) -> (Rc<ReplicaShard>, Rc<LoneNode>) {
+    let file = format!("node.id=1\nlog.dirs={}", dir.display());
+    let (config, _) = NodeConfig::from_properties(&file).unwrap();
+    let node = NodeContext::new(config, context.count, |_| ());
+    let directory = TopicId([1; 16]);
+    let identity = Identity { cluster_id: "c".to_owned(), node_id: 1, directory };
+    node.identity.set(identity).unwrap();
+    let mut stream = read_stream(dir, context.id.0, &node.config).await.unwrap();
+    assert!(stream.reader.next().await.unwrap().is_none());
+    let wal = Wal::start(stream.reader, wal_options(&node.config)).await.unwrap();
+    let shard =
+        ReplicaShard::new(&Router::new(context.id, context.count, context.mailbox), node, wal);
+    shard.group_host().keep_recovered(stream.groups);
+    let node = LoneNode::new(&shard);
+    (shard, node)
+}
+
+/// Creates a topic with two partitions, spread over the shards.
+async fn create_topic(node: &LoneNode, shards: usize) {
+    let groups = (1..=shards as u64).map(RaftGroupId);
+    let mut records: Vec<_> = groups
+        .clone()
+        .map(|group| MetadataRecord::CreateRaftGroup { group, voters: vec![NodeId(1)] })
+        .collect();
+    let partition = |group| PartitionRecord { group, epoch_base: 0 };
+    records.push(MetadataRecord::CreateTopic {
+        topic: TOPIC,
+        name: "t".to_owned(),
+        partitions: groups.cycle().take(2).map(partition).collect(),
+        configs: vec![("max.message.bytes".to_owned(), (16 * MIB).to_string())],
+    });
+    node.change(&records).await;
+}
+
+/// Runs a test on a shard of its own.
+pub fn on_a_shard<F>(test: fn(Bench) -> F)
+where
+    F: Future<Output = ()> + 'static,
+{
+    on_a_shard_in(tempfile::tempdir().unwrap().path(), test);
+}
+
+/// Runs a test on a shard that recovers the files that an earlier one left in `dir`.
+pub fn on_a_shard_in<F>(dir: &Path, test: fn(Bench) -> F)
+where
+    F: Future<Output = ()> + 'static,
+{
+    let (path, done) = (dir.to_path_buf(), Arc::new(AtomicBool::new(false)));
+    let finished = done.clone();
+    let main = move |context: Context<Message>| {
+        let (path, finished) = (path.clone(), finished.clone());
+        async move {
+            test(Bench::begin(context, &path).await).await;
+            finished.store(true, Ordering::Release);
+        }
+    };
+    runtime::shards::run(runtime::shards::Options::default(), main).unwrap();
+    assert!(done.load(Ordering::Acquire));
+}
+
+/// Runs a test on the first of two shards. Each owns the partition with its number; nothing is ever
+/// committed.
+pub fn on_two_shards<F>(test: fn(Rc<ReplicaShard>) -> F)
+where
+    F: Future<Output = ()> + 'static,
+{
+    let dir = tempfile::tempdir().unwrap();
+    let (path, done) = (dir.path().to_path_buf(), Arc::new(AtomicBool::new(false)));
+    let finished = done.clone();
+    let main = move |context: Context<Message>| {
+        let (path, finished) = (path.clone(), finished.clone());
+        async move {
+            let (shard, node) = empty_shard(context, &path).await;
+            shard.spawn(Class::Latency, |shard| async move { shard.router.receive().await });
+            if shard.id != METADATA_SHARD {
+                return shard.router.finished().await;
+            }
+            create_topic(&node, shard.count).await;
+            test(shard.clone()).await;
+            finished.store(true, Ordering::Release);
+            shard.shards().for_each(|to| shard.send_to(to, |there| there.router.finish()));
+        }
+    };
+    runtime::shards::run(runtime::shards::Options { count: 2, ..Default::default() }, main)
+        .unwrap();
+    assert!(done.load(Ordering::Acquire));
+}

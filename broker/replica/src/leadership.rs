@@ -1,0 +1,346 @@
+//! Handles gaining and losing leadership of a Raft group, and defers entries that need newer
+//! metadata.
+//!
+//! Lives on: every shard; called in log order, like `apply.rs`.
+//!
+//! A partition accepts and serves batches ([`PartitionState::leads`]) only when its group's new
+//! leader has applied all entries before its term *and* the shard's image names it as leader,
+//! because the leader epoch stamped into batches comes from the image. When leadership is lost,
+//! uncommitted proposals are rolled back at once, and their waiters learn that the outcome is
+//! unknown.
+//!
+//! Metadata and data travel in different logs, so a follower may receive batches of a partition
+//! that it does not know yet. A leader whose metadata is newer than the index it last announced
+//! therefore first writes the new index to the group's log (a `Control` entry of 8 bytes). A
+//! replica with older metadata defers the group's entries until it catches up. A standalone node
+//! skips both steps. So does a node that recovers from a lost majority, since any newer metadata is
+//! lost.
+//!
+//! [`PartitionState::leads`]: crate::partition::PartitionState
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, VecDeque};
+use std::rc::Rc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use metadata::{Image, METADATA_GROUP, NodeId, RaftGroupId};
+use raft_group::{
+    Committed, EntryKind, Leadership, LeadershipChange, ProposeError, RaftIndex, ReplicaId,
+};
+use runtime::Mutant;
+use runtime::time::{Instant, sleep, timeout};
+use storage::wal::FRAME_ALIGNMENT;
+
+use crate::append::AppendError;
+use crate::apply::apply_entry;
+use crate::shard::{Partition, ReplicaShard};
+
+/// The timeout for a metadata barrier entry, and the interval for polling whether it is applied.
+const BARRIER_TIMEOUT: Duration = Duration::from_secs(3);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
+
+/// The most deferred bytes on a shard. Beyond that, a waiting group accepts no more entries; they
+/// are resent or copied later.
+const HELD_BYTES_MAX: usize = 64 << 20;
+
+/// An event that is deferred, in log order.
+pub(crate) enum Held {
+    Entry(Committed),
+    Leadership(LeadershipChange),
+}
+
+/// A group that waits for metadata.
+pub(crate) struct HeldGroup {
+    until: u64,
+    waiting: VecDeque<Held>,
+    /// The total size of the deferred events.
+    bytes: usize,
+}
+
+impl Held {
+    fn bytes(&self) -> usize {
+        match self {
+            // A small entry pins a whole frame.
+            Held::Entry(committed) => committed.payload.len().max(FRAME_ALIGNMENT),
+            Held::Leadership(_) => 0,
+        }
+    }
+}
+
+/// The node that holds this replica.
+pub fn node_of(replica: ReplicaId) -> Option<NodeId> {
+    replica.node().and_then(|node| i32::try_from(node).ok()).map(NodeId)
+}
+
+/// The metadata index that a `Control` entry of a data group requires.
+fn required_metadata(committed: &Committed) -> Option<u64> {
+    if committed.raft_group == METADATA_GROUP || committed.kind != EntryKind::Control {
+        return None;
+    }
+    committed.payload.as_ref().try_into().ok().map(u64::from_le_bytes)
+}
+
+/// The groups that a shard leads, and those that wait for metadata.
+#[derive(Default)]
+pub(crate) struct LeadershipState {
+    /// Groups that this node leads and may append to, with the term.
+    led: RefCell<BTreeMap<RaftGroupId, u64>>,
+    /// Entries of groups that wait for metadata.
+    held: RefCell<BTreeMap<RaftGroupId, HeldGroup>>,
+}
+
+/// Applies leadership changes, and defers entries that need newer metadata.
+#[derive(Clone, Copy)]
+pub struct LeaderTracker<'a> {
+    pub(crate) shard: &'a Rc<ReplicaShard>,
+}
+
+impl LeaderTracker<'_> {
+    /// Forgets the leadership of a group that is no longer hosted here.
+    pub(crate) fn forget_leadership(self, group: RaftGroupId) {
+        self.shard.leadership.led.borrow_mut().remove(&group);
+    }
+
+    /// Whether `image` names this node as the leader of `group`, in the term that it leads in.
+    pub fn leads_in_image(self, image: &Image, group: RaftGroupId) -> bool {
+        let announced = image.groups.get(&group);
+        announced.is_some_and(|announced| {
+            announced.leader == Some(image.node) && self.leads_in(group, announced.term)
+        })
+    }
+
+    /// Whether the last leadership change that this shard applied made it leader of `group` in
+    /// `term`. Changes are applied in order with the entries, so the group itself may already be in
+    /// a later term, especially after this node was starved of CPU.
+    pub fn leads_in(self, group: RaftGroupId, term: u64) -> bool {
+        self.shard.leadership.led.borrow().get(&group) == Some(&term)
+    }
+
+    pub(crate) fn must_hold(self, committed: &Committed) -> bool {
+        self.is_held(committed.raft_group) || self.lacks(committed).is_some()
+    }
+
+    pub fn is_held(self, group: RaftGroupId) -> bool {
+        self.shard.leadership.held.borrow().contains_key(&group)
+    }
+
+    fn lacks(self, committed: &Committed) -> Option<u64> {
+        let required =
+            required_metadata(committed).filter(|index| *index > self.shard.image().index);
+        let never_comes = self.shard.node.is_recovering_alone.load(Ordering::Relaxed);
+        required.filter(|_| !never_comes && !Mutant::MetadataNotWaitedFor.is_on())
+    }
+
+    pub(crate) fn hold(self, group: RaftGroupId, held: Held) {
+        let until = match &held {
+            Held::Entry(committed) => self.lacks(committed).unwrap_or_default(),
+            Held::Leadership(_) => 0,
+        };
+        let mut groups = self.shard.leadership.held.borrow_mut();
+        if !groups.contains_key(&group) {
+            let has = self.shard.image().index;
+            tracing::debug!(%group, until, has, shard = %self.shard.id, "entries wait for metadata");
+        }
+        let new = || HeldGroup { until, waiting: VecDeque::new(), bytes: 0 };
+        let of_group = groups.entry(group).or_insert_with(new);
+        of_group.bytes += held.bytes();
+        of_group.waiting.push_back(held);
+    }
+
+    /// Whether a group waits for metadata and so much is deferred that it accepts no more entries.
+    pub fn is_hold_limit_reached(self, group: RaftGroupId) -> bool {
+        let held = self.shard.leadership.held.borrow();
+        let bytes = || held.values().map(|of_group| of_group.bytes).sum::<usize>();
+        held.contains_key(&group) && bytes() >= HELD_BYTES_MAX
+    }
+
+    /// Applies the deferred events that were waiting for the current image.
+    pub(crate) fn apply_held(self) {
+        let index = self.shard.image().index;
+        let due = |group: &HeldGroup| group.until <= index;
+        let groups: Vec<RaftGroupId> = self
+            .shard
+            .leadership
+            .held
+            .borrow()
+            .iter()
+            .filter(|(_, held)| due(held))
+            .map(|(id, _)| *id)
+            .collect();
+        for group in groups {
+            let Some(held) = self.shard.leadership.held.borrow_mut().remove(&group) else {
+                continue;
+            };
+            let mut waiting = held.waiting;
+            while let Some(next) = waiting.pop_front() {
+                match next {
+                    Held::Entry(committed) => match self.lacks(&committed) {
+                        Some(until) => {
+                            waiting.push_front(Held::Entry(committed));
+                            let bytes = waiting.iter().map(Held::bytes).sum();
+                            let held = HeldGroup { until, waiting, bytes };
+                            self.shard.leadership.held.borrow_mut().insert(group, held);
+                            break;
+                        }
+                        None => apply_entry(self.shard, &committed),
+                    },
+                    Held::Leadership(change) => self.leadership_changed(change),
+                }
+            }
+        }
+    }
+
+    /// Ensures that replicas know the partition before they apply its first batch. Returns false if
+    /// the Raft log has no room for the entry now.
+    pub(crate) fn bind_metadata(
+        self,
+        partition: &Partition,
+        group: RaftGroupId,
+    ) -> Result<bool, AppendError> {
+        let Some(cluster) = self.shard.cluster() else {
+            return Ok(true);
+        };
+        if partition.created_at.get() <= cluster.bound_metadata(group) {
+            return Ok(true);
+        }
+        let index = self.shard.image().index;
+        match self.shard.raft.propose(group, EntryKind::Control, &index.to_le_bytes()) {
+            Ok(_) => {
+                cluster.bind_metadata(group, index);
+                Ok(true)
+            }
+            Err(ProposeError::Backlog { .. }) => Ok(false),
+            Err(ProposeError::Stopped) => Err(AppendError::Stopping),
+            Err(_) => Err(AppendError::NotLeader),
+        }
+    }
+
+    /// Writes a barrier entry that blocks every later leader of the group until it has this shard's
+    /// image, and waits until the entry is applied here. Returns its index, or `None` if this node
+    /// is not the leader, loses leadership or times out.
+    pub async fn write_metadata_barrier(self, group: RaftGroupId) -> Option<RaftIndex> {
+        let cluster = self.shard.cluster()?;
+        let index = self.shard.image().index;
+        let ticket = match self.shard.raft.propose(group, EntryKind::Control, &index.to_le_bytes())
+        {
+            Ok(ticket) => ticket,
+            Err(error) => {
+                tracing::debug!(%group, %error, "failed to propose a metadata barrier");
+                return None;
+            }
+        };
+        cluster.bind_metadata(group, index);
+        let applied = async {
+            while self.shard.flusher().applied(group).is_none_or(|applied| applied < ticket.index) {
+                sleep(POLL_INTERVAL).await;
+            }
+        };
+        let leads = || self.leads_in(group, ticket.term.0);
+        (timeout(BARRIER_TIMEOUT, applied).await.is_ok() && leads()).then_some(ticket.index)
+    }
+
+    /// Applies a leadership change of a group, in order with its entries.
+    pub(crate) fn leadership_changed(self, change: LeadershipChange) {
+        match change.raft_group {
+            METADATA_GROUP => self.shard.events().metadata_leadership_changed(change),
+            group => match change.leadership {
+                Leadership::Ready => self.lead_group(group, change.term.0),
+                Leadership::Elected => {}
+                Leadership::Following(_) => self.follow_group(group, change.term.0),
+            },
+        }
+    }
+
+    fn lead_group(self, group: RaftGroupId, term: u64) {
+        tracing::debug!(%group, term, shard = %self.shard.id, "became group leader");
+        self.shard.leadership.led.borrow_mut().insert(group, term);
+        if let Some(cluster) = self.shard.cluster() {
+            cluster.bind_metadata(group, 0);
+        }
+        self.shard.events().became_leader(group, term);
+    }
+
+    fn follow_group(self, group: RaftGroupId, term: u64) {
+        if self.shard.leadership.led.borrow_mut().remove(&group).is_none() {
+            return;
+        }
+        tracing::debug!(%group, term, shard = %self.shard.id, "lost group leadership");
+        let now = Instant::now();
+        for partition in self.shard.owned() {
+            let mut state = partition.state.borrow_mut();
+            if state.group == group {
+                for missing in state.become_follower() {
+                    self.shard.rejected.borrow_mut().note(partition.id, missing, now);
+                }
+            }
+        }
+        self.shard.replica_acks.borrow_mut().forget(group);
+        self.shard.events().became_follower(group, term);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::Ordering;
+
+    use bytes::Bytes;
+    use raft_group::{Apply, Committed, EntryKind, RaftIndex, Term};
+    use storage::wal::WalPosition;
+
+    use super::HELD_BYTES_MAX;
+    use crate::apply::Applier;
+    use crate::fixture::on_a_shard;
+    use metadata::RaftGroupId;
+
+    const GROUP: RaftGroupId = RaftGroupId(2);
+    /// A metadata index that the shard has not reached.
+    const NEWER: u64 = 100;
+
+    fn entry(raft_group: RaftGroupId, index: u64, payload: &[u8]) -> Committed {
+        Committed {
+            raft_group,
+            term: Term(2),
+            index: RaftIndex(index),
+            kind: EntryKind::Control,
+            payload: Bytes::copy_from_slice(payload),
+            position: WalPosition::START,
+            ticket: None,
+        }
+    }
+
+    #[test]
+    fn a_group_that_waits_for_metadata_defers_a_bounded_number_of_bytes() {
+        on_a_shard(|bench| async move {
+            let (shard, mut applier) = (&bench.shard, Applier::new(&bench.shard));
+            applier.apply(entry(GROUP, 2, &NEWER.to_le_bytes()));
+            assert!(
+                shard.leadership().is_held(GROUP)
+                    && !shard.leadership().is_hold_limit_reached(GROUP)
+            );
+            applier.apply(entry(GROUP, 3, &vec![0; HELD_BYTES_MAX]));
+            assert!(shard.leadership().is_hold_limit_reached(GROUP));
+            assert!(
+                !shard.leadership().is_hold_limit_reached(RaftGroupId(1)),
+                "it waits for nothing"
+            );
+            while shard.image().index < NEWER {
+                bench.change(&[]).await;
+            }
+            assert!(
+                !shard.leadership().is_held(GROUP)
+                    && !shard.leadership().is_hold_limit_reached(GROUP)
+            );
+        });
+    }
+
+    #[test]
+    fn a_node_recovering_from_a_lost_majority_does_not_wait_for_lost_metadata() {
+        on_a_shard(|bench| async move {
+            let needs = entry(GROUP, 2, &NEWER.to_le_bytes());
+            assert!(bench.shard.leadership().must_hold(&needs));
+            bench.shard.node.is_recovering_alone.store(true, Ordering::Relaxed);
+            assert!(!bench.shard.leadership().must_hold(&needs));
+        });
+    }
+}

@@ -1,0 +1,81 @@
+//! The partitions of one shard: append, acknowledge, apply, read, flush, checkpoint, retention,
+//! compaction and disk space.
+//!
+//! [`ReplicaShard`] owns the state, and hands out one service per job (`services.rs`). The layer
+//! knows no sockets: it reaches the cluster through the traits in `events.rs`.
+#![forbid(unsafe_code)]
+
+mod acknowledgement;
+mod append;
+mod append_rules;
+#[cfg(test)]
+mod append_tests;
+mod apply;
+mod checkpointing;
+mod cluster_member;
+mod compaction;
+mod copy_buffer;
+mod copy_error;
+mod disk_monitor;
+pub mod entry;
+mod events;
+#[cfg(any(test, feature = "fixture"))]
+pub mod fixture;
+mod hosting;
+mod leadership;
+mod log_start;
+mod lookups;
+mod missing_range;
+mod offline;
+mod pace;
+mod partition;
+mod partition_extra;
+mod partitions;
+mod produce_timeouts;
+mod producer_bound;
+mod read;
+mod reassigned_replicas;
+pub mod recovery;
+mod rejected;
+mod replica_acks;
+mod retention;
+mod scrubber;
+mod segment_flush;
+mod segments;
+mod services;
+mod settings;
+mod shard;
+mod stored_read;
+mod stray_dirs;
+mod watch;
+
+pub use acknowledgement::Acknowledger;
+pub use append::{AppendError, AppendPart, AppendResponse, Appended, Appender, Origin, Rejected};
+pub use apply::Applier;
+pub use checkpointing::{CheckpointFailure, Checkpointer, keep_newer, newest_logs};
+pub use cluster_member::ClusterMember;
+pub use compaction::Compactor;
+pub use copy_buffer::{CopyBuffer, GAP_MAX, without_records};
+pub use copy_error::CopyError;
+pub use disk_monitor::{DiskReport, DiskSpace, start_disk_monitor};
+pub use entry::{Item, ItemKind};
+pub use events::{ClusterEvents, ImageSubscriber, OtherReplicas};
+pub use hosting::{GroupHost, replica_of};
+pub use leadership::{LeaderTracker, node_of};
+pub use log_start::{DeleteRecordsError, LogStartProposer};
+pub use lookups::{FoundOffset, LookupError, OffsetLookup, timestamp};
+pub use missing_range::store_missing;
+pub use offline::OfflineTransitions;
+pub use partition::{ActiveProducer, ProducerStates, SequenceError};
+pub use partitions::ImageInstaller;
+pub use producer_bound::ProducerLimiter;
+pub use read::{PartitionReader, Read, ReadError, ReadLimits, ReadPart, ReadResult};
+pub use reassigned_replicas::ReassignedReplicas;
+pub use recovery::{RecoveredStream, StreamError};
+pub use rejected::{RetryTracker, Unplaced};
+pub use retention::Retention;
+pub use segment_flush::Flusher;
+pub use segments::{LogOpener, RecoveredLog};
+pub use shard::{Partition, Raft, ReplicaShard};
+pub use stray_dirs::{ReassignedDirs, StrayDirs};
+pub use watch::{WatchId, Watcher};

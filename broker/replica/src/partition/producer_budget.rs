@@ -1,0 +1,136 @@
+//! The bound on idempotent producer state of one shard (`millrace.producer.ids.max`).
+//!
+//! The unit is one producer on one partition. Near the bound, the longest idle states are evicted,
+//! but never one that was written within the retry window: its producer may still resend a batch,
+//! which would be stored twice. If nothing can be evicted, the leader rejects new producers.
+//!
+//! Between audits the count is an estimate: the last audited count plus the states added since. An
+//! audit is due after a sixteenth of the bound was added or an interval has passed, so a new
+//! producer costs O(1) amortized, and a known producer costs nothing.
+
+use std::time::Duration;
+
+use runtime::Mutant;
+use runtime::time::Instant;
+
+/// An audit keeps this fraction of the bound free, if enough states are idle.
+const HEADROOM_DIVISOR: usize = 16;
+/// Longest time for which a rejection may rest on an old count.
+const AUDIT_INTERVAL_MAX: Duration = Duration::from_secs(1);
+
+/// Counts producer states, and decides when to admit new ones and which to evict.
+#[derive(Debug)]
+pub struct ProducerBudget {
+    states_max: usize,
+    retry_window: Duration,
+    /// Time and result of the last audit. Before the first one, restored states are uncounted.
+    audited: Option<(Instant, usize)>,
+    added: usize,
+}
+
+impl ProducerBudget {
+    /// A budget of `states_max` states, each protected for `retry_window` after its last append.
+    pub fn new(states_max: usize, retry_window: Duration) -> ProducerBudget {
+        ProducerBudget { states_max, retry_window, audited: None, added: 0 }
+    }
+
+    /// The estimated number of states.
+    pub fn states(&self) -> usize {
+        self.audited.map_or(0, |(_, states)| states) + self.added
+    }
+
+    /// Whether a new producer is known to fit.
+    pub fn has_room(&self) -> bool {
+        self.audited.is_some() && self.states() < self.states_max
+    }
+
+    /// Records one more state.
+    pub fn add(&mut self) {
+        self.added += 1;
+    }
+
+    /// Whether states were added since the last audit.
+    pub fn has_grown(&self) -> bool {
+        self.added > 0
+    }
+
+    /// Whether the states should be counted again.
+    pub fn is_audit_due(&self, now: Instant) -> bool {
+        let interval = AUDIT_INTERVAL_MAX.min(self.retry_window / 8);
+        self.added >= self.headroom()
+            || self.audited.is_none_or(|(at, _)| now.saturating_duration_since(at) >= interval)
+    }
+
+    /// The time before which states are evicted, if any are. `states` is the exact count, and
+    /// `last_appends_ms` has the time of each; it is only read near the bound.
+    pub fn evict_before_ms(
+        &self,
+        states: usize,
+        last_appends_ms: impl Iterator<Item = i64>,
+        now_ms: i64,
+    ) -> Option<i64> {
+        if states + self.headroom() <= self.states_max {
+            return None;
+        }
+        let window_ms = i64::try_from(self.retry_window.as_millis()).unwrap_or(i64::MAX);
+        let window_ms = if Mutant::RetryWindowIgnored.is_on() { 0 } else { window_ms };
+        let protected_from_ms = now_ms.saturating_sub(window_ms);
+        let mut idle: Vec<i64> = last_appends_ms.filter(|at| *at < protected_from_ms).collect();
+        let surplus = states - self.states_max.saturating_sub(2 * self.headroom());
+        let newest_evicted = surplus.min(idle.len()).checked_sub(1)?;
+        Some(*idle.select_nth_unstable(newest_evicted).1 + 1)
+    }
+
+    /// Records the exact count after an audit.
+    pub fn audited(&mut self, now: Instant, states: usize) {
+        (self.audited, self.added) = (Some((now, states)), 0);
+    }
+
+    fn headroom(&self) -> usize {
+        (self.states_max / HEADROOM_DIVISOR).max(1)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const WINDOW: Duration = Duration::from_secs(60);
+    const START: Instant = Instant::from_nanos(0);
+
+    #[test]
+    fn state_within_the_retry_window_is_never_evicted() {
+        let budget = ProducerBudget::new(32, WINDOW);
+        assert_eq!(budget.evict_before_ms(1_000, 0..1_000, 60_000), None);
+        assert_eq!(budget.evict_before_ms(1_000, 0..1_000, 60_003), Some(3));
+    }
+
+    #[test]
+    fn idle_state_is_evicted_only_near_the_bound_and_oldest_first() {
+        let budget = ProducerBudget::new(32, WINDOW);
+        assert_eq!(budget.evict_before_ms(30, 0..30, i64::MAX), None);
+        assert_eq!(budget.evict_before_ms(31, (0..31).rev(), i64::MAX), Some(3));
+        assert_eq!(ProducerBudget::new(1, WINDOW).evict_before_ms(1, 5..6, i64::MAX), Some(6));
+    }
+
+    #[test]
+    fn no_producer_is_admitted_before_the_first_audit_or_at_the_bound() {
+        let mut budget = ProducerBudget::new(32, WINDOW);
+        assert!(!budget.has_room() && budget.is_audit_due(START));
+        budget.audited(START, 31);
+        assert!(budget.has_room());
+        budget.add();
+        assert!(!budget.has_room());
+    }
+
+    #[test]
+    fn an_audit_is_due_after_enough_new_states_or_time() {
+        let mut budget = ProducerBudget::new(32, WINDOW);
+        budget.audited(START, 0);
+        budget.add();
+        assert!(!budget.is_audit_due(START));
+        assert!(budget.is_audit_due(START + AUDIT_INTERVAL_MAX));
+        budget.add();
+        assert!(budget.is_audit_due(START));
+    }
+}

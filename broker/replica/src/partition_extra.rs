@@ -1,0 +1,66 @@
+//! The broker's part of a partition in a checkpoint: leader epochs and producer state.
+//!
+//! The blob is postcard. Fields that later format versions add follow as [`Extensions`].
+
+use metadata::{Extensions, FormatError};
+use serde::{Deserialize, Serialize};
+
+use crate::offline::OfflineCheckpoint;
+use crate::partition::{PartitionState, ProducerStates};
+
+/// The state of a partition as of the end of its segments.
+#[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct PartitionExtra {
+    /// `(epoch, start offset)`, ascending.
+    pub epochs: Vec<(i32, i64)>,
+    /// [`ProducerStates::snapshot`] at the end of the segments.
+    pub producers: Vec<u8>,
+}
+
+impl PartitionExtra {
+    /// The part of `state` that belongs to segments ending at `end`.
+    pub fn of(state: &PartitionState, end: i64) -> PartitionExtra {
+        let starts = state.epochs.entries().iter();
+        let epochs = starts.filter(|e| e.start_offset <= end).map(|e| (e.epoch, e.start_offset));
+        PartitionExtra { epochs: epochs.collect(), producers: state.producers.snapshot(end) }
+    }
+
+    pub fn encode(&self) -> Vec<u8> {
+        Extensions::default().encode_after(self)
+    }
+
+    pub fn decode(blob: &[u8]) -> Result<PartitionExtra, FormatError> {
+        let (extra, extensions) = Extensions::decode_after(blob)?;
+        extensions.finish()?;
+        Ok(extra)
+    }
+
+    /// Checks that a partition can be opened from the blob of an online or offline replica.
+    pub fn check(blob: &[u8]) -> Result<(), FormatError> {
+        let offline = OfflineCheckpoint::decode(blob)?;
+        let extra = PartitionExtra::decode(offline.as_ref().map_or(blob, |it| &it.extra))?;
+        let restored = ProducerStates::restore(&extra.producers, 0);
+        restored.map(drop).map_err(|error| FormatError::Malformed(error.to_string()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const GOLDEN: &[u8] = &[2, 0, 0, 6, 0xd8, 4, 2, 7, 8];
+
+    #[test]
+    fn the_bytes_of_version_1_are_unchanged() {
+        let extra = PartitionExtra { epochs: vec![(0, 0), (3, 300)], producers: vec![7, 8] };
+        assert_eq!(extra.encode(), GOLDEN);
+        assert_eq!(PartitionExtra::decode(GOLDEN), Ok(extra));
+    }
+
+    #[test]
+    fn a_truncated_blob_or_an_unknown_field_is_an_error() {
+        assert!(matches!(PartitionExtra::decode(&GOLDEN[..4]), Err(FormatError::Malformed(_))));
+        let extended = [GOLDEN, &[99, 0]].concat();
+        assert_eq!(PartitionExtra::decode(&extended), Err(FormatError::UnknownField(99)));
+    }
+}

@@ -1,0 +1,224 @@
+//! Keeps the set of partitions that this shard owns in line with the metadata image.
+//!
+//! Lives on: every shard. Creating a partition touches no file (segments appear with the first
+//! flush); deleting one closes its waiters at once and removes its files in the background.
+//!
+//! A cluster node owns no partition before it is registered: the metadata that it replays until
+//! then may be stale, or may change which shard owns a partition (`ImageInstaller::open_owned_partitions`).
+
+use std::rc::Rc;
+use std::sync::Arc;
+
+use config::{Durability, TopicConfig};
+use metadata::{Image, METADATA_SHARD, PartitionId, Topic};
+use runtime::Mutant;
+
+use crate::settings::follow_settings;
+use crate::shard::{Partition, ReplicaShard};
+
+/// Creates, updates and drops partitions as the metadata changes.
+#[derive(Clone, Copy)]
+pub struct ImageInstaller<'a> {
+    pub(crate) shard: &'a Rc<ReplicaShard>,
+}
+
+impl ImageInstaller<'_> {
+    /// Installs `image` if it is newer: creates, reconfigures and drops partitions.
+    ///
+    /// On return, the directories of deleted partitions no longer block new topics of the same
+    /// name.
+    pub async fn install(self, image: Arc<Image>) {
+        if image.version <= self.shard.image().version {
+            return;
+        }
+        let before = self.shard.image.replace(image.clone());
+        if self.shard.id == METADATA_SHARD {
+            self.shard.node.metrics.installed(image.clone());
+        }
+        follow_settings(self.shard, &before, &image);
+        let (left, gone) = match self.shard.owns_nothing_yet() {
+            true => Default::default(),
+            false => self.follow_topics(&before, &image),
+        };
+        self.shard.retries().forward_rejected(&image);
+        self.shard.group_host().host_groups(&image);
+        self.shard.notify_subscribers(&before, &image);
+        self.shard.leadership().apply_held();
+        self.shard.installed.notify_waiters();
+        self.shard.reassigned().delete_removed_replicas(left);
+        if !Mutant::DeletedTopicKeepsFiles.is_on() {
+            self.delete_logs(&gone).await;
+        }
+    }
+
+    /// Opens every partition that `image` assigns to this shard.
+    pub(crate) fn open_owned_partitions(self, image: &Image) {
+        for topic in image.topics() {
+            let left = self.adopt_topic(image, topic);
+            debug_assert!(left.is_empty(), "nothing was owned");
+        }
+    }
+
+    /// Creates, reconfigures and drops partitions from one image to the next. Returns those that
+    /// were reassigned away from this shard, and those that were deleted.
+    pub(crate) fn follow_topics(
+        self,
+        before: &Image,
+        image: &Image,
+    ) -> (Vec<Rc<Partition>>, Vec<Rc<Partition>>) {
+        let placed_alike =
+            before.groups == image.groups && before.reassignments == image.reassignments;
+        let mut left = Vec::new();
+        for topic in image.topics() {
+            match before.topic_by_id(topic.id) {
+                Some(old) if Arc::ptr_eq(old, topic) && placed_alike => {}
+                _ => left.extend(self.adopt_topic(image, topic)),
+            }
+        }
+        let deleted = before.topics().filter(|topic| image.topic_by_id(topic.id).is_none());
+        let deleted = deleted.flat_map(|topic| self.drop_topic(topic)).collect();
+        self.shard.metrics.partitions.set(self.shard.partitions.borrow().len() as u64);
+        (left, deleted)
+    }
+
+    /// Opens or updates a topic's partitions. Returns those that this shard no longer owns.
+    fn adopt_topic(self, image: &Image, topic: &Arc<Topic>) -> Vec<Rc<Partition>> {
+        let mut left = Vec::new();
+        for index in 0..topic.partitions.len() as i32 {
+            let Some(placement) = image.placement(topic, index) else {
+                continue;
+            };
+            if placement.shard != self.shard.id || !placement.replicas.contains(&image.node) {
+                if !self.stays_as_adding_replica(image, placement.id) {
+                    left.extend(self.shard.reassigned().leave(placement.id));
+                }
+                continue;
+            }
+            let leads = self.shard.leadership().leads_in_image(image, placement.group);
+            match self.shard.partition(placement.id) {
+                Some(partition) => {
+                    let mut state = partition.state.borrow_mut();
+                    if state.group != placement.group {
+                        state.change_group(placement.group);
+                        partition.created_at.set(image.index);
+                    }
+                    state.sealed = image.is_sealed(placement.id);
+                    let has_replicas = placement.replicas.len() > 1;
+                    if !Arc::ptr_eq(&state.config, &topic.config)
+                        || has_replicas != partition.log.config().has_replicas
+                    {
+                        partition
+                            .log
+                            .set_config(self.shard.logs().log_config(&topic.config, has_replicas));
+                        state.config = topic.config.clone();
+                    }
+                    state.observe_epoch(placement.leader_epoch);
+                    if leads {
+                        state.lead(placement.leader_epoch);
+                        state.leads = true;
+                    }
+                }
+                None => {
+                    let partition = self.shard.logs().open_partition(topic, &placement, leads);
+                    partition.state.borrow_mut().sealed = image.is_sealed(placement.id);
+                    self.shard.partitions.borrow_mut().insert(placement.id, partition);
+                }
+            }
+        }
+        left
+    }
+
+    /// Whether a partition that is placed elsewhere stays because it is being reassigned to this
+    /// shard. A replica that was reassigned away and back is removed in between, even if one image
+    /// covers both reassignments. It then behaves as on a node that saw each of them, and the copy
+    /// starts empty.
+    fn stays_as_adding_replica(self, image: &Image, id: PartitionId) -> bool {
+        let is_adding = |partition: Rc<Partition>| partition.state.borrow().is_adding;
+        self.shard.reassigned().is_adding_here(image, id)
+            && self.shard.partition(id).is_none_or(is_adding)
+    }
+
+    fn drop_topic(self, topic: &Topic) -> Vec<Rc<Partition>> {
+        let ids =
+            (0..topic.partitions.len() as i32).map(|index| PartitionId { topic: topic.id, index });
+        let removed: Vec<_> =
+            ids.filter_map(|id| self.shard.partitions.borrow_mut().remove(&id)).collect();
+        self.forget(&removed);
+        removed
+    }
+
+    /// Deletes the files of partitions that this shard no longer owns.
+    pub(crate) async fn delete_logs(self, gone: &[Rc<Partition>]) {
+        let logs: Vec<_> = gone.iter().map(|partition| partition.log.clone()).collect();
+        if let Err(error) = self.shard.log_store.delete_all(&logs).await {
+            tracing::warn!(%error, "failed to delete partition files; will retry at the next start");
+        }
+    }
+
+    pub(crate) fn forget(self, partitions: &[Rc<Partition>]) {
+        self.shard.segment_flush.forget(partitions);
+        for partition in partitions {
+            self.shard.offline().detach_spill(partition);
+            let held = {
+                let mut state = partition.state.borrow_mut();
+                state.waiters.close();
+                // A flush in progress may list the partition as cached again; it must find nothing
+                // to evict.
+                state.tail.clear()
+            };
+            self.shard.tail_shrank(held);
+        }
+    }
+}
+
+/// Whether acknowledgements of the topic wait for a sync.
+pub(crate) fn raft_durability(topic: &TopicConfig) -> raft_group::Durability {
+    match topic.durability {
+        Durability::Disk => raft_group::Durability::Disk,
+        Durability::Memory => raft_group::Durability::Memory,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixture::{TOPIC, on_a_shard};
+    use metadata::{MetadataRecord, PartitionRecord};
+    use metadata::{NodeId, RaftGroupId};
+
+    const ID: PartitionId = PartitionId { topic: TOPIC, index: 0 };
+    const HERE: RaftGroupId = RaftGroupId(1);
+    const ELSEWHERE: RaftGroupId = RaftGroupId(5);
+
+    fn begin(to: RaftGroupId) -> MetadataRecord {
+        MetadataRecord::BeginReassignment { topic: TOPIC, index: 0, to, id: 0 }
+    }
+
+    fn finish(group: RaftGroupId) -> MetadataRecord {
+        let partition = PartitionRecord { group, epoch_base: 20 };
+        MetadataRecord::FinishReassignment { topic: TOPIC, index: 0, partition }
+    }
+
+    #[test]
+    fn a_partition_reassigned_away_and_back_in_one_image_is_reset() {
+        on_a_shard(|bench| async move {
+            let shard = &bench.shard;
+            shard.become_member().set_registered();
+            bench.write(0, 1_000).await;
+            let voters = vec![NodeId(2)];
+            let other = MetadataRecord::CreateRaftGroup { group: ELSEWHERE, voters };
+            bench.change(&[other, begin(ELSEWHERE), finish(ELSEWHERE), begin(HERE)]).await;
+            let leads = shard.partition(ID).is_some_and(|there| there.state.borrow().leads);
+            assert!(!leads, "another node has it");
+
+            // As happens once its files are gone.
+            shard.reassigned().open_adding_replica(&shard.image(), ID);
+            bench.change(&[finish(HERE)]).await;
+            let moved = shard.image().index;
+            bench.run_until(|| bench.leads(0)).await;
+            bench.write(0, 2_000).await;
+            let bound = shard.cluster().unwrap().bound_metadata(HERE);
+            assert_eq!(bound, moved, "its first batch requires the reassignment's metadata");
+        });
+    }
+}

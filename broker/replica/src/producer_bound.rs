@@ -1,0 +1,163 @@
+//! Applies the [`ProducerBudget`] to the partitions of a shard: admission, eviction and expiry.
+//!
+//! Lives on: every shard. Only a leader rejects a producer. A follower records every producer in
+//! the log, even above its own bound, because it may lead next; the leaders' bounds limit what it
+//! gets. A producer whose state was evicted or has expired may continue at any sequence, as in
+//! Kafka since 2.5.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+use std::time::Duration;
+
+use config::Limits;
+use context::LogRateLimiter;
+use record::BatchHeader;
+use runtime::time::{Instant, wall_clock_ms};
+
+use crate::append::AppendError;
+use crate::partition::ProducerBudget;
+use crate::shard::{Partition, ReplicaShard};
+
+/// Shortest time between two log lines of one kind.
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
+/// The fewest producers that a partition keeps while it is copied: the source may have a larger
+/// bound.
+const COPIED_PRODUCERS_MIN: usize = 50_000;
+
+/// A shard's budget, with the clock that ages its producer states.
+pub(crate) struct ProducerBound {
+    budget: RefCell<ProducerBudget>,
+    /// The wall clock at the start, and the monotonic clock at the same moment.
+    started: (i64, Instant),
+    eviction_log: LogRateLimiter,
+    rejection_log: LogRateLimiter,
+}
+
+impl ProducerBound {
+    pub fn new(limits: &Limits) -> ProducerBound {
+        let budget = ProducerBudget::new(limits.producer_ids_max, limits.producer_retry_window);
+        ProducerBound {
+            budget: RefCell::new(budget),
+            started: (wall_clock_ms(), Instant::now()),
+            eviction_log: LogRateLimiter::default(),
+            rejection_log: LogRateLimiter::default(),
+        }
+    }
+
+    /// Wall time that does not step, so that setting the clock cannot end a retry window.
+    pub(crate) fn clock_ms(&self) -> i64 {
+        let (wall_ms, at) = self.started;
+        wall_ms + at.elapsed().as_millis() as i64
+    }
+}
+
+/// Bounds producer state.
+#[derive(Clone, Copy)]
+pub struct ProducerLimiter<'a> {
+    pub(crate) shard: &'a Rc<ReplicaShard>,
+}
+
+impl ProducerLimiter<'_> {
+    /// Rejects a batch that needs a new producer state while the shard has no room for one. No
+    /// partition may be borrowed.
+    pub(crate) fn admit_producer(
+        self,
+        partition: &Partition,
+        batch: &BatchHeader,
+    ) -> Result<(), AppendError> {
+        let has_room = || self.shard.producer_bound.budget.borrow().has_room();
+        if has_room()
+            || !batch.has_producer_id()
+            || partition.state.borrow().producers.knows(batch.producer_id)
+        {
+            return Ok(());
+        }
+        self.audit_producers_if_due();
+        if has_room() {
+            return Ok(());
+        }
+        self.shard.metrics.producer_state_rejections.add(1);
+        if self.shard.producer_bound.rejection_log.is_due(LOG_INTERVAL) {
+            tracing::warn!(
+                states = self.shard.producer_bound.budget.borrow().states(),
+                rejected_total = self.shard.metrics.producer_state_rejections.get(),
+                "rejecting new idempotent producers: all producer state is within its retry window; \
+                 reuse producers or raise millrace.producer.ids.max"
+            );
+        }
+        Err(AppendError::TooManyProducers)
+    }
+
+    /// Records that a partition has one more producer.
+    pub(crate) fn producer_added(self) {
+        let mut budget = self.shard.producer_bound.budget.borrow_mut();
+        budget.add();
+        self.shard.metrics.producer_states.set(budget.states() as u64);
+    }
+
+    /// Evicts idle producers if new ones have brought the shard near its bound. No partition may be
+    /// borrowed.
+    pub(crate) fn bound_producers(self) {
+        if self.shard.producer_bound.budget.borrow().has_grown() {
+            self.audit_producers_if_due();
+        }
+    }
+
+    /// Bounds the producers collected from copied batches, which may span a partition's whole
+    /// history. Those within the retry window are the latest, and at most as many as the bound.
+    pub(crate) fn bound_copied_producers(self, partition: &Partition) {
+        let keep = self.shard.node.config.limits.producer_ids_max.max(COPIED_PRODUCERS_MIN);
+        let producers = &mut partition.state.borrow_mut().producers;
+        if producers.len() > keep + keep / 8 {
+            self.shard.metrics.producer_state_evictions.add(producers.keep_latest(keep) as u64);
+            partition.log.evict_all_producers(self.shard.clock_ms());
+        }
+    }
+
+    /// Removes the producers that were idle for `producer.id.expiration.ms`.
+    pub(crate) fn expire_producers(self, partition: &Partition) {
+        let idle_ms = self.shard.settings().producer_id_expiration.as_millis();
+        let idle_ms = i64::try_from(idle_ms).unwrap_or(i64::MAX);
+        let before_ms = self.shard.producer_bound.clock_ms().saturating_sub(idle_ms);
+        partition.state.borrow_mut().producers.expire(before_ms);
+        partition.log.forget_producers(self.shard.clock_ms().saturating_sub(idle_ms));
+        self.audit_producers_if_due();
+    }
+
+    fn audit_producers_if_due(self) {
+        let (now, mut budget) = (Instant::now(), self.shard.producer_bound.budget.borrow_mut());
+        if !budget.is_audit_due(now) {
+            return;
+        }
+        let partitions = self.shard.owned();
+        let states = partitions.iter().map(|p| p.state.borrow().producers.len()).sum();
+        let last_appends_ms = partitions
+            .iter()
+            .flat_map(|p| p.state.borrow().producers.seen_ms().collect::<Vec<i64>>());
+        let now_ms = self.shard.producer_bound.clock_ms();
+        let mut evicted = 0;
+        if let Some(before_ms) = budget.evict_before_ms(states, last_appends_ms, now_ms) {
+            evicted = partitions.iter().map(|p| self.evict_producers(p, before_ms)).sum();
+            self.shard.metrics.producer_state_evictions.add(evicted as u64);
+            if self.shard.producer_bound.eviction_log.is_due(LOG_INTERVAL) {
+                tracing::info!(
+                    evicted,
+                    evicted_total = self.shard.metrics.producer_state_evictions.get(),
+                    idle_ms_min = now_ms - before_ms,
+                    "evicted idle producer state to stay within millrace.producer.ids.max"
+                );
+            }
+        }
+        budget.audited(now, states - evicted);
+        self.shard.metrics.producer_states.set(budget.states() as u64);
+    }
+
+    fn evict_producers(self, partition: &Partition, before_ms: i64) -> usize {
+        let evicted = partition.state.borrow_mut().producers.expire(before_ms);
+        if evicted > 0 {
+            // The log's own table, for Kafka's snapshot files, ages by client timestamps.
+            partition.log.evict_all_producers(self.shard.clock_ms());
+        }
+        evicted
+    }
+}

@@ -1,0 +1,382 @@
+//! Reads the partitions of this shard.
+//!
+//! Runs on the shard that owns the partitions. Tail reads are slices of WAL frames and are never
+//! copied. Older offsets come from segments, in one buffer per partition, or from another replica
+//! if the local segments are unreadable.
+//!
+//! A follower serves reads up to the high watermark that it knows (KIP-392). A consumer redirected
+//! by the leader may briefly be ahead of the follower, and waits for it. If it is still ahead at
+//! the deadline, it gets OFFSET_NOT_AVAILABLE and returns to the leader, which alone knows where
+//! the log ends.
+//!
+//! Limits (KIP-74): the first partition with data returns at least one whole batch regardless of
+//! the limits; every other batch fits both its partition's limit and the rest of the request's.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use metadata::{LeaderEpoch, NodeId, Offset, PartitionId};
+use record::BatchHeader;
+use runtime::Mutant;
+use runtime::time::Instant;
+use storage::log::{LogError, ReadBatches, ReadRequest};
+
+use crate::offline::access::rejects_as_offline;
+use crate::partition::{PartitionState, ReadStart};
+use crate::shard::{Partition, ReplicaShard};
+use crate::stored_read::StoredRead;
+
+/// Minimum interval between log messages about unreadable segments.
+const UNREADABLE_LOG_INTERVAL: Duration = Duration::from_secs(1);
+
+/// One partition of a fetch.
+#[derive(Clone, Copy, Debug)]
+pub struct ReadPart {
+    /// The caller's index for this partition, returned with the result.
+    pub slot: u32,
+    /// The partition to read.
+    pub partition: PartitionId,
+    /// The fetch offset.
+    pub offset: Offset,
+    /// The partition's byte limit. `None` if the client sent a negative one, which is an error once
+    /// there is data.
+    pub bytes_max: Option<usize>,
+    /// The client's leader epoch, -1 to skip the check.
+    pub current_leader_epoch: LeaderEpoch,
+    /// Epoch of the last record the client has, -1 to skip the check.
+    pub last_fetched_epoch: LeaderEpoch,
+    /// The preferred read replica, used if this node leads the partition.
+    pub preferred: Option<NodeId>,
+}
+
+/// Limits of a whole fetch.
+#[derive(Clone, Copy, Debug)]
+pub struct ReadLimits {
+    /// Maximum record bytes in the response.
+    pub bytes_max: usize,
+    /// The fetch waits until this many bytes are available.
+    pub bytes_min: usize,
+    /// Only up to the last stable offset.
+    pub read_committed: bool,
+    /// Whether a follower may serve the read (Fetch v11 and later).
+    pub from_any_replica: bool,
+    /// The latest time to respond.
+    pub deadline: Instant,
+}
+
+/// The result of reading one partition.
+#[derive(Clone, Debug)]
+pub struct Read {
+    /// First uncommitted offset.
+    pub high_watermark: Offset,
+    /// First unstable offset.
+    pub last_stable_offset: Offset,
+    /// First offset in the log.
+    pub log_start_offset: Offset,
+    /// Whole batches, in order.
+    pub records: Vec<Bytes>,
+    /// Total size of `records`.
+    pub bytes: usize,
+    /// Set if the client's log is not a prefix of ours: the last common epoch and its end offset.
+    pub diverging: Option<(LeaderEpoch, Offset)>,
+    /// The replica to read from instead; nothing was read here.
+    pub preferred: Option<NodeId>,
+    /// This follower has not reached the fetch offset yet.
+    pub is_ahead: bool,
+    /// More data follows the records read: it exceeded the limits, or is in another segment or in
+    /// the tail cache.
+    pub has_more: bool,
+}
+
+/// Why a partition could not be read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ReadError {
+    /// The partition is not, or no longer, on this shard.
+    #[error("the partition does not exist here")]
+    UnknownPartition,
+    /// Another node leads the partition.
+    #[error("this node does not lead the partition")]
+    NotLeader,
+    /// The fetch offset is outside the log.
+    #[error("the offset is outside of the log")]
+    OutOfRange,
+    /// The fetch offset is above this follower's high watermark.
+    #[error("the offset is not known to be committed here")]
+    NotAvailable,
+    /// The client's leader epoch is old.
+    #[error("the client's leader epoch is old")]
+    FencedEpoch,
+    /// The client's leader epoch is newer than this shard's.
+    #[error("the client's leader epoch is not known yet")]
+    UnknownEpoch,
+    /// A segment cannot be read.
+    #[error("a segment cannot be read")]
+    Storage,
+    /// A segment's contents differ from what was written.
+    #[error("a segment is corrupt")]
+    Corrupt,
+    /// The partition's limit is below zero.
+    #[error("the limit of the partition is negative")]
+    NegativeLimit,
+}
+
+/// The slot of one [`ReadPart`] and its result.
+pub type ReadResult = (u32, Result<Read, ReadError>);
+
+/// Reads committed batches.
+#[derive(Clone, Copy)]
+pub struct PartitionReader<'a> {
+    pub(crate) shard: &'a Rc<ReplicaShard>,
+}
+
+impl PartitionReader<'_> {
+    /// Schedules the repair of a segment that the log already knows to be corrupt, if any.
+    pub fn repair_if_corrupt(self, partition: &Partition) {
+        if let Some(base_offset) = partition.log.corrupt_segment() {
+            self.shard.events().corruption_found(partition.id, base_offset);
+        }
+    }
+
+    /// Reads `parts` in order within the limits. Awaits only where segments are read.
+    pub async fn read_parts(self, parts: &[ReadPart], limits: &ReadLimits) -> Vec<ReadResult> {
+        let mut left = limits.bytes_max;
+        let mut first = true;
+        let mut results = Vec::with_capacity(parts.len());
+        for part in parts {
+            let result = self.read_part(part, left, first, limits).await;
+            if let Ok(read) = &result {
+                left = left.saturating_sub(read.bytes);
+                first &= read.bytes == 0;
+            }
+            results.push((part.slot, result));
+        }
+        results
+    }
+
+    async fn read_part(
+        self,
+        part: &ReadPart,
+        left: usize,
+        first: bool,
+        limits: &ReadLimits,
+    ) -> Result<Read, ReadError> {
+        let partition = self.shard.partition(part.partition).ok_or_else(|| {
+            match self.shard.is_elsewhere(part.partition) {
+                true => ReadError::NotLeader,
+                false => ReadError::UnknownPartition,
+            }
+        })?;
+        if rejects_as_offline(self.shard, &partition) {
+            return Err(ReadError::Storage);
+        }
+        let bytes_max = part.bytes_max.unwrap_or(0).min(left);
+        let (mut read, limit) = {
+            let state = partition.state.borrow();
+            if !state.leads && (state.is_adding || !limits.from_any_replica) {
+                return Err(ReadError::NotLeader);
+            }
+            check_epochs(&state, part)?;
+            let mut read = empty_read(&state);
+            read.diverging = diverging(&state, part)?;
+            if read.diverging.is_some() {
+                return Ok(read);
+            }
+            let is_within = part.offset <= read.high_watermark;
+            if state.leads && is_within && part.offset >= read.log_start_offset {
+                read.preferred = part.preferred;
+            }
+            read.is_ahead = !state.leads && !is_within;
+            if read.preferred.is_some() || read.is_ahead {
+                return Ok(read);
+            }
+            let limit = match limits.read_committed {
+                true => read.last_stable_offset.0,
+                false => read.high_watermark.0,
+            };
+            let start = state.read(part.offset.0, limit, bytes_max, first, &mut read.records);
+            let has_data = matches!(start, ReadStart::Cache(_) | ReadStart::Segments);
+            if has_data && part.bytes_max.is_none() {
+                return Err(ReadError::NegativeLimit);
+            }
+            match start {
+                ReadStart::OutOfRange => return Err(ReadError::OutOfRange),
+                ReadStart::AtEnd => return Ok(read),
+                ReadStart::Cache(bytes) => {
+                    self.shard.metrics.tail_cache_hits.add(1);
+                    read.bytes = bytes;
+                    read.has_more = end_offset(&read.records).is_none_or(|end| end < limit);
+                    return Ok(read);
+                }
+                ReadStart::Segments => {}
+            }
+            (read, limit)
+        };
+        read.has_more = true;
+        if bytes_max > 0 || first {
+            let request = ReadRequest {
+                offset: part.offset.0,
+                bytes_max,
+                min_one_batch: first,
+                offset_end: limit,
+            };
+            let stored = self.read_stored(&partition, request).await?;
+            read.has_more = stored.has_more();
+            read.records = stored.finish();
+            read.bytes = read.records.iter().map(Bytes::len).sum();
+        }
+        Ok(read)
+    }
+
+    /// Reads for a consumer, starting in the segments and continuing until it finds records.
+    async fn read_stored(
+        self,
+        partition: &Rc<Partition>,
+        request: ReadRequest,
+    ) -> Result<StoredRead, ReadError> {
+        let mut stored = StoredRead::new(request);
+        while let Some(next) = stored.next_request() {
+            let cached = (next.offset > request.offset).then(|| read_cached(partition, &next));
+            let read = match cached.flatten() {
+                Some(read) => Ok(read),
+                None => self.read_segments(partition, next).await,
+            };
+            stored.accept(&match read {
+                Err(failed @ (ReadError::Corrupt | ReadError::Storage))
+                    if !Mutant::OtherReplicasNotRead.is_on() =>
+                {
+                    self.shard.events().read_elsewhere(partition.id, next, failed).await?
+                }
+                read => read?,
+            });
+        }
+        Ok(stored)
+    }
+
+    /// Reads this replica's committed batches from `offset` on, whether or not this node leads.
+    pub async fn read_committed_batches(
+        self,
+        id: PartitionId,
+        offset: i64,
+        bytes_max: usize,
+    ) -> Result<Vec<Bytes>, ReadError> {
+        let partition = self.shard.partition(id).ok_or(ReadError::UnknownPartition)?;
+        let mut records = Vec::new();
+        let (start, limit) = {
+            let state = partition.state.borrow();
+            let limit = state.high_watermark();
+            (state.read(offset, limit, bytes_max, true, &mut records), limit)
+        };
+        match start {
+            ReadStart::OutOfRange => return Err(ReadError::OutOfRange),
+            ReadStart::AtEnd | ReadStart::Cache(_) => {}
+            ReadStart::Segments => {
+                let request =
+                    ReadRequest { offset, bytes_max, min_one_batch: true, offset_end: limit };
+                records.push(self.read_segments(&partition, request).await?.bytes);
+            }
+        }
+        Ok(records)
+    }
+
+    async fn read_segments(
+        self,
+        partition: &Rc<Partition>,
+        request: ReadRequest,
+    ) -> Result<ReadBatches, ReadError> {
+        self.shard.metrics.segment_reads.add(1);
+        if partition.is_offline() {
+            // Boxed to keep the future of every fetch small.
+            return Box::pin(partition.read_offline(request)).await;
+        }
+        match partition.log.read(request).await {
+            // It went offline during the read, and may have been truncated.
+            _ if partition.is_offline() => Err(ReadError::Storage),
+            Ok(read) => Ok(read),
+            Err(LogError::OutOfRange { .. }) => {
+                self.shard.retention().follow_log_start(partition);
+                Err(ReadError::OutOfRange)
+            }
+            Err(error) => {
+                self.handle_read_error(partition, &error);
+                let corrupt = error.corrupt_segment().is_some();
+                Err(if corrupt { ReadError::Corrupt } else { ReadError::Storage })
+            }
+        }
+    }
+
+    /// Handles a failed segment read and schedules the repair of any corruption. Logs at most once
+    /// per second and shard, because a consumer may retry the same offset indefinitely.
+    pub(crate) fn handle_read_error(self, partition: &Partition, error: &LogError) {
+        self.shard.metrics.segment_read_errors.add(1);
+        self.shard.offline().suspect_files(partition, error);
+        if let Some(base_offset) = error.corrupt_segment() {
+            self.shard.events().corruption_found(partition.id, base_offset);
+        }
+        if self.shard.unreadable_segment_log.is_due(UNREADABLE_LOG_INTERVAL) {
+            tracing::error!(partition = partition.name(), %error, "failed to read segment");
+        }
+    }
+}
+
+/// Continues a read that has skipped empty batches up to the tail cache. It copies, which is rare.
+fn read_cached(partition: &Partition, request: &ReadRequest) -> Option<ReadBatches> {
+    let ReadRequest { offset, bytes_max, min_one_batch, offset_end } = *request;
+    let mut batches = Vec::new();
+    let state = partition.state.borrow();
+    state.tail.read(offset, offset_end, bytes_max, min_one_batch, &mut batches)?;
+    let next_offset = end_offset(&batches).unwrap_or(offset);
+    Some(ReadBatches { bytes: batches.concat().into(), next_offset })
+}
+
+/// The offset after the last of these batches.
+fn end_offset(batches: &[Bytes]) -> Option<i64> {
+    let last = BatchHeader::parse_prefix(batches.last()?).ok()?;
+    Some(last.next_offset())
+}
+
+fn empty_read(state: &PartitionState) -> Read {
+    let off = i64::from(Mutant::HighWatermarkTooHigh.is_on())
+        - i64::from(Mutant::HighWatermarkTooLow.is_on());
+    Read {
+        high_watermark: Offset((state.high_watermark() + off).max(0)),
+        last_stable_offset: Offset(state.last_stable_offset()),
+        log_start_offset: Offset(state.log_start_offset()),
+        records: Vec::new(),
+        bytes: 0,
+        diverging: None,
+        preferred: None,
+        is_ahead: false,
+        has_more: false,
+    }
+}
+
+fn check_epochs(state: &PartitionState, part: &ReadPart) -> Result<(), ReadError> {
+    let epoch = if state.leads { state.leader_epoch } else { state.known_epoch() };
+    match part.current_leader_epoch.0 {
+        // Unlike its offset lookups, Kafka's fetch treats any negative epoch as unset.
+        e if e < 0 => Ok(()),
+        _ if Mutant::OldLeaderEpochServed.is_on() => Ok(()),
+        e if e < epoch => Err(ReadError::FencedEpoch),
+        e if e > epoch => Err(ReadError::UnknownEpoch),
+        _ => Ok(()),
+    }
+}
+
+/// KIP-595's truncation check, as in Kafka's `Partition.readRecords`: an unknown epoch is out of
+/// range; only a known epoch that ends before the fetch offset diverges.
+fn diverging(
+    state: &PartitionState,
+    part: &ReadPart,
+) -> Result<Option<(LeaderEpoch, Offset)>, ReadError> {
+    if part.last_fetched_epoch.0 < 0 {
+        return Ok(None);
+    }
+    let log_end_offset = state.log_end_offset();
+    let (epoch, end) = state.epochs.end_offset_for(part.last_fetched_epoch.0, log_end_offset);
+    if epoch < 0 || end < 0 {
+        return Err(ReadError::OutOfRange);
+    }
+    let diverges = epoch < part.last_fetched_epoch.0 || end < part.offset.0;
+    Ok(diverges.then_some((LeaderEpoch(epoch), Offset(end))))
+}

@@ -1,0 +1,300 @@
+//! Replicas that a reassignment adds to this shard or removes from it.
+//!
+//! Lives on: every shard of a cluster node. A replica is *adding* when its reassignment targets a
+//! group that this shard hosts, on a node that does not have the partition. Until the reassignment
+//! completes, the replica belongs to its old group, serves no client, and is filled by copying from
+//! other nodes. It is checkpointed like any other partition, so after a restart the copy resumes
+//! from the last checkpoint.
+//!
+//! A replica is removed when the image places the partition elsewhere: it is dropped at once, a
+//! checkpoint omits it, its directory is renamed, and its files are deleted in the background. The
+//! directory has the same name whichever shard owns it, so the partition is not opened while any
+//! shard still has files of that name to remove (`ReassignedReplicas::is_durably_removed`).
+
+use std::rc::Rc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use context::Sharded;
+use metadata::{Image, PartitionId};
+use runtime::task::Class;
+use runtime::time::sleep;
+use storage::log::{Log, LogState};
+
+use crate::checkpointing::CheckpointFailure;
+use crate::pace::Pace;
+use crate::partition::{PartitionState, StoredLog};
+use crate::shard::{Partition, ReplicaShard};
+
+/// The interval for polling whether startup is complete, and the delay between checkpoint attempts.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+const RETRY_AFTER: Duration = Duration::from_secs(1);
+
+/// Opens and removes the replicas that reassignments move.
+#[derive(Clone, Copy)]
+pub struct ReassignedReplicas<'a> {
+    pub(crate) shard: &'a Rc<ReplicaShard>,
+}
+
+impl ReassignedReplicas<'_> {
+    /// Whether a partition that this node does not have yet is being reassigned to this shard.
+    pub fn is_adding_here(self, image: &Image, id: PartitionId) -> bool {
+        let moving = image.reassignment_of(id).filter(|_| image.is_adding_replica(id, image.node));
+        let to = moving.and_then(|moving| image.groups.get(&moving.to));
+        to.is_some_and(|to| to.shard == self.shard.id)
+    }
+
+    /// Opens an adding replica, from the last checkpoint or empty. The caller ensures that no shard
+    /// of this node has files of that name.
+    pub fn open_adding_replica(self, image: &Image, id: PartitionId) {
+        if self.shard.partition(id).is_some() {
+            return;
+        }
+        if let Some(topic) = image.topic_by_id(id.topic)
+            && let Some(placement) = image.placement(topic, id.index)
+        {
+            let partition = self.shard.logs().open_partition(topic, &placement, false);
+            partition.state.borrow_mut().is_adding = true;
+            self.shard.partitions.borrow_mut().insert(id, partition);
+        }
+    }
+
+    /// Opens the replicas that were being added when the node stopped, while their checkpointed
+    /// state is still available. Called once every shard has opened its own partitions.
+    ///
+    /// A replica that was removed during this startup and is being added again does not match the
+    /// checkpoint. Its files are deleted, and it is opened empty afterwards.
+    pub async fn open_recovered_adding_replicas(self) {
+        let image = self.shard.image();
+        let index = image.index;
+        for id in image.reassignments.keys().copied().filter(|id| self.is_adding_here(&image, *id))
+        {
+            let is_gone =
+                move |there: Rc<ReplicaShard>| async move { there.reassigned().is_gone(id, index) };
+            let gone = self.shard.all_shards(is_gone).await;
+            let image = self.shard.image();
+            if gone && self.is_adding_here(&image, id) {
+                self.open_adding_replica(&image, id);
+            }
+        }
+    }
+
+    /// The adding replicas of this shard that have received data, each with its latest known leader
+    /// epoch.
+    pub async fn started_adding_replicas(self) -> Vec<(PartitionId, i32)> {
+        let came = |partition: Rc<Partition>| {
+            let state = partition.state.borrow();
+            (state.is_adding && !state.is_untouched()).then(|| (partition.id, state.known_epoch()))
+        };
+        self.shard.owned().into_iter().filter_map(came).collect()
+    }
+
+    /// Drops a partition that is placed elsewhere now.
+    pub(crate) fn leave(self, id: PartitionId) -> Option<Rc<Partition>> {
+        let partition = self.shard.partitions.borrow_mut().remove(&id)?;
+        self.shard.installer().forget(std::slice::from_ref(&partition));
+        if let Some(cluster) = self.shard.cluster() {
+            cluster.removing.borrow_mut().insert(id);
+        }
+        Some(partition)
+    }
+
+    /// Removes the directories of removed replicas in the background, so as not to delay the image.
+    ///
+    /// A checkpoint that omits them is made durable first. Otherwise a node that crashes in between
+    /// and gets such a partition back would trust the old checkpoint and claim batches whose files
+    /// are gone.
+    ///
+    /// During a recovery from a lost majority no other node has the data, so the directories are
+    /// kept under another name.
+    pub(crate) fn delete_removed_replicas(self, left: Vec<Rc<Partition>>) {
+        if !left.is_empty() {
+            let is_last_copy = self.shard.node.is_recovering_alone.load(Ordering::Relaxed);
+            self.shard.spawn(Class::Background, |shard| async move {
+                shard.reassigned().forget_and_delete(left, is_last_copy).await
+            });
+        }
+    }
+
+    async fn forget_and_delete(self, left: Vec<Rc<Partition>>, is_last_copy: bool) {
+        let Some(cluster) = self.shard.cluster().cloned() else { return };
+        while !self.shard.checkpointer().is_settled() {
+            sleep(POLL_INTERVAL).await;
+        }
+        while let Err(error) = self.shard.checkpointer().checkpoint_now().await {
+            tracing::warn!(%error, "failed to checkpoint before removing reassigned replicas; will retry");
+            sleep(RETRY_AFTER).await;
+        }
+        // Another shard may have hosted some of them before the number of shards changed.
+        self.shard.strays().wait_checkpoints_pruned().await;
+        match is_last_copy {
+            true => self.shard.strays().keep_logs(&left).await,
+            false => self.shard.installer().delete_logs(&left).await,
+        }
+        for partition in left {
+            cluster.removing.borrow_mut().remove(&partition.id);
+        }
+    }
+
+    /// Whether this shard has the metadata up to `index`, and neither the partition nor files of it
+    /// that await removal.
+    pub(crate) fn is_gone(self, id: PartitionId, index: u64) -> bool {
+        let removing = self.shard.cluster().is_some_and(|c| c.removing.borrow().contains(&id));
+        self.shard.image().index >= index && self.shard.partition(id).is_none() && !removing
+    }
+
+    /// Like `ReassignedReplicas::is_gone`, but the shard's checkpoint must omit the partition too. Otherwise a
+    /// partition that is opened empty would be restored from a stale checkpoint after a crash.
+    pub async fn is_durably_removed(self, id: PartitionId, index: u64) -> bool {
+        self.is_gone(id, index)
+            && self.shard.checkpointer().ensure_checkpoint_pruned().await
+            && self.is_gone(id, index)
+    }
+
+    /// Replaces a partition whose data is obsolete with an empty one that begins at `start`, unless
+    /// it has reached that offset meanwhile.
+    ///
+    /// The checkpoint that records the reset is made durable before the files are deleted. A crash
+    /// before it leaves the partition unchanged. A crash in between leaves files unknown to the
+    /// checkpoint, which are removed when the log is next used.
+    pub async fn reset_partition(
+        self,
+        partition: &Rc<Partition>,
+        start: i64,
+    ) -> Result<Rc<Partition>, CheckpointFailure> {
+        let _lock = self.shard.maintenance.acquire(1).await;
+        if partition.state.borrow().high_watermark() >= start {
+            return Ok(partition.clone());
+        }
+        if partition.is_offline() {
+            self.shard.offline().skip_spill_to(partition, start);
+            partition.state.borrow_mut().advance_log_start(start);
+            partition.log.delete_before(start);
+            return Ok(partition.clone());
+        }
+        let replacement = self.empty_from(partition, start);
+        {
+            let mut partitions = self.shard.partitions.borrow_mut();
+            match partitions.get_mut(&partition.id) {
+                Some(there) if Rc::ptr_eq(there, partition) => *there = replacement.clone(),
+                _ => {
+                    let dir = partition.log.dir().to_path_buf();
+                    return Err(storage::log::LogError::Deleted { dir }.into());
+                }
+            }
+        }
+        self.shard.installer().forget(std::slice::from_ref(partition));
+        let gone = async {
+            self.shard.checkpointer().checkpoint(Pace::Urgent).await?;
+            self.shard.log_store.delete_all(std::slice::from_ref(&partition.log)).await?;
+            Ok(())
+        };
+        let gone = gone.await;
+        // After an error, the first write truncates the old files.
+        replacement.resetting.set(false);
+        gone.map(|()| replacement)
+    }
+
+    fn empty_from(self, partition: &Rc<Partition>, start: i64) -> Rc<Partition> {
+        let (group, config, leader_epoch, is_adding) = {
+            let state = partition.state.borrow();
+            (state.group, state.config.clone(), state.leader_epoch, state.is_adding)
+        };
+        let (log_start_offset, end) = (start, start);
+        let stored = StoredLog { leader_epoch, log_start_offset, end, ..StoredLog::default() };
+        let log_state = LogState::new(start, self.shard.clock_ms());
+        let dir = partition.log.dir().to_path_buf();
+        let log_config = partition.log.config();
+        let log =
+            Log::open(&self.shard.log_store, dir, partition.id.topic.0, log_config, log_state);
+        let mut state = PartitionState::new(partition.id, group, config, stored);
+        state.is_adding = is_adding;
+        let replacement = self.shard.logs().new_partition(state, log, partition.created_at.get());
+        replacement.resetting.set(true);
+        replacement
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::poll_fn;
+    use std::rc::Rc;
+    use std::sync::Arc;
+    use std::sync::atomic::Ordering;
+    use std::task::Poll;
+    use std::time::Duration;
+
+    use bytes::Bytes;
+    use record::{BatchBuilder, BatchHeader};
+    use runtime::fs;
+
+    use crate::fixture::{TOPIC, on_a_shard};
+    use metadata::{MetadataRecord, PartitionRecord};
+    use metadata::{NodeId, PartitionId, RaftGroupId};
+
+    #[test]
+    fn a_reset_partition_is_not_compacted_until_its_old_files_are_deleted() {
+        on_a_shard(|bench| async move {
+            let shard = &bench.shard;
+            bench.join_a_cluster();
+            bench.write(0, 1_000).await;
+            let id = PartitionId { topic: TOPIC, index: 0 };
+            let partition = shard.partition(id).unwrap();
+            let mut config = (*partition.state.borrow().config).clone();
+            config.cleanup_policy.compact = true;
+            partition.state.borrow_mut().config = Arc::new(config);
+            let mut resetting = Box::pin(shard.reassigned().reset_partition(&partition, 5));
+            let replacement = loop {
+                let done = poll_fn(|cx| Poll::Ready(resetting.as_mut().poll(cx))).await;
+                let there = shard.partition(id).unwrap();
+                if !Rc::ptr_eq(&there, &partition) {
+                    shard.compactor().compact_if_due(&there).await.unwrap();
+                }
+                if let Poll::Ready(replacement) = done {
+                    break replacement.unwrap();
+                }
+                runtime::time::sleep(Duration::from_micros(20)).await;
+            };
+            let mut batch = BatchBuilder::new().base_offset(5).leader_epoch(1);
+            batch.push(1_000, None, Some(b"v"), &[]).unwrap();
+            let batch = Bytes::copy_from_slice(batch.finish().unwrap());
+            let header = BatchHeader::parse(&batch).unwrap();
+            shard.flusher().store_copied(&replacement, vec![(header, batch)]).await.unwrap();
+            assert_eq!(replacement.log.end_offset(), 6);
+        });
+    }
+
+    #[test]
+    fn a_replica_removed_during_cluster_recovery_is_kept_under_another_name() {
+        on_a_shard(|bench| async move {
+            let (shard, cluster) = (&bench.shard, bench.join_a_cluster());
+            let elsewhere = PartitionRecord { group: RaftGroupId(2), epoch_base: 0 };
+            let (to, voters) = (elsewhere.group, vec![NodeId(2)]);
+            bench.change(&[MetadataRecord::CreateRaftGroup { group: to, voters }]).await;
+            for (index, recovers, suffix) in [(0, true, "-stray"), (1, false, "-delete")] {
+                let id = PartitionId { topic: TOPIC, index };
+                let dir = shard.partition(id).unwrap().log.dir().to_path_buf();
+                bench.write(index, 1_000).await;
+                shard.flusher().flush_throttled().await.unwrap();
+                shard.node.is_recovering_alone.store(recovers, Ordering::Relaxed);
+                let moved = [
+                    MetadataRecord::BeginReassignment { topic: TOPIC, index, to, id: 0 },
+                    MetadataRecord::FinishReassignment {
+                        topic: TOPIC,
+                        index,
+                        partition: elsewhere,
+                    },
+                ];
+                bench.change(&moved).await;
+                assert!(shard.partition(id).is_none());
+                // The recovery ends before the files are removed.
+                shard.node.is_recovering_alone.store(false, Ordering::Relaxed);
+                bench.run_until(|| cluster.removing.borrow().is_empty()).await;
+                let listed = fs::read_dir(dir.parent().unwrap()).await.unwrap();
+                let name = format!("t-{index}.");
+                let left = listed.iter().find(|entry| entry.name.starts_with(&name));
+                assert!(left.is_some_and(|left| left.name.ends_with(suffix)), "{listed:?}");
+            }
+        });
+    }
+}

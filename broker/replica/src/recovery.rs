@@ -1,0 +1,121 @@
+//! Recovers one WAL stream and its checkpoint. Nothing is changed on disk.
+//!
+//! Runs on the shard with the stream's number. A stream left over from a larger shard count is read
+//! by the shard whose number is the stream's modulo the shard count.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use config::{NodeConfig, WalBackend};
+use context::data_dir;
+use raft_group::{GroupCheckpoint, RaftOptions, RecoveredGroup, RecoveryError, StreamReplay};
+use runtime::fs::WriteBackend;
+use storage::checkpoint::{Checkpoint, CheckpointError, LogCheckpoint};
+use storage::wal::{WalError, WalOptions, WalReader};
+
+use crate::checkpointing::OwnerState;
+use crate::partition_extra::PartitionExtra;
+
+/// The contents of one stream.
+pub struct RecoveredStream {
+    /// Raft groups, with the entries to replay.
+    pub groups: Vec<RecoveredGroup>,
+    /// Segments, by [name](crate::checkpointing::newest_logs).
+    pub logs: BTreeMap<String, LogCheckpoint>,
+    /// A metadata snapshot as records, and the last index that it covers.
+    pub metadata: Option<(Vec<u8>, u64)>,
+    /// The reader at the end of the stream, from which writing continues.
+    pub reader: WalReader,
+}
+
+/// Why a stream cannot be recovered.
+#[derive(Debug, thiserror::Error)]
+pub enum StreamError {
+    /// The WAL cannot be read.
+    #[error("{0}{remedy}", remedy = remedy(.0))]
+    Wal(#[from] WalError),
+    /// The Raft frames in the WAL are invalid.
+    #[error(transparent)]
+    Raft(#[from] RecoveryError),
+    /// The checkpoint cannot be read.
+    #[error(transparent)]
+    Checkpoint(#[from] CheckpointError),
+    /// The state in the checkpoint cannot be decoded.
+    #[error("the checkpoint of WAL stream {stream} has an incompatible version: {reason}")]
+    Version {
+        /// The stream's number.
+        stream: u16,
+        /// The decoding error.
+        reason: String,
+    },
+}
+
+fn remedy(error: &WalError) -> &'static str {
+    match error {
+        WalError::Corrupt { .. } | WalError::MissingFile { .. } => data_dir::LOST_WAL_REMEDY,
+        _ => "",
+    }
+}
+
+const WAL_BLOCK: u64 = storage::wal::FRAME_ALIGNMENT as u64;
+/// Most bytes that a frame needs besides its payload: the header and the padding to whole blocks.
+const FRAME_OVERHEAD_MAX: usize = 2 * storage::wal::FRAME_ALIGNMENT;
+
+/// WAL settings of this node.
+pub fn wal_options(config: &NodeConfig) -> WalOptions {
+    let backend = match config.wal_backend {
+        WalBackend::IoUring => WriteBackend::IoUring,
+        WalBackend::CommitThread => WriteBackend::CommitThread,
+    };
+    // The configuration accepts any size from 1 MiB up. The WAL needs whole blocks, and a first
+    // file that is no larger than the later ones.
+    let file_bytes = config.wal_file_bytes & !(WAL_BLOCK - 1);
+    let defaults = WalOptions::default();
+    let first_file_bytes = defaults.first_file_bytes.min(file_bytes);
+    WalOptions { file_bytes, first_file_bytes, backend, ..defaults }
+}
+
+/// Caps `options` so that every entry fits in a WAL file, and the log kept in memory for other
+/// members is no larger than the tail cache.
+pub(crate) fn within_wal_files(options: RaftOptions, config: &NodeConfig) -> RaftOptions {
+    let file = usize::try_from(wal_options(config).file_bytes).unwrap_or(usize::MAX);
+    let entry_bytes_max = options.entry_bytes_max.min(file.saturating_sub(FRAME_OVERHEAD_MAX));
+    let window_bytes_max = options.window_bytes_max.min(entry_bytes_max);
+    // Entries kept for lagging members get the same memory bound as batches kept for consumers.
+    let peer_log_bytes_max = options.peer_log_bytes_max.min(config.tail_cache_bytes);
+    RaftOptions { entry_bytes_max, window_bytes_max, peer_log_bytes_max, ..options }
+}
+
+/// Reads stream `stream` below `dir`.
+///
+/// # Errors
+/// [`StreamError`]; corruption names the file and the position.
+pub async fn read_stream(
+    dir: &Path,
+    stream: u16,
+    config: &NodeConfig,
+) -> Result<RecoveredStream, StreamError> {
+    let checkpoint = Checkpoint::load(&data_dir::checkpoint_path(dir, stream)).await?;
+    let checkpoint = checkpoint.unwrap_or_default();
+    let version = |reason: String| StreamError::Version { stream, reason };
+    for (name, log) in &checkpoint.logs {
+        PartitionExtra::check(&log.blob).map_err(|e| version(format!("partition {name}: {e}")))?;
+    }
+    let mut groups = Vec::new();
+    let mut metadata = None;
+    for owner in checkpoint.owners.values() {
+        let state = OwnerState::decode(&owner.blob).map_err(|e| version(e.to_string()))?;
+        groups.push(GroupCheckpoint::decode(&state.raft).map_err(|e| version(e.to_string()))?);
+        if let Some(records) = state.snapshot {
+            metadata = Some((records, state.snapshot_index));
+        }
+    }
+    let wal_dir = data_dir::stream_dir(dir, stream);
+    let backend = wal_options(config).backend;
+    let mut reader = WalReader::open(&wal_dir, checkpoint.replay_from, backend).await?;
+    let mut replay = StreamReplay::new(stream, groups);
+    while let Some(frame) = reader.next().await? {
+        replay.frame(frame.tag, frame.position, frame.payload)?;
+    }
+    Ok(RecoveredStream { groups: replay.finish()?, logs: checkpoint.logs, metadata, reader })
+}

@@ -1,0 +1,268 @@
+//! Retention: advances log start offsets, deletes the segments before them, and expires producers.
+//!
+//! Lives on: every shard, one background task. It checks all partitions every
+//! `log.retention.check.interval.ms`, and a single partition as soon as its log start offset moves.
+//!
+//! Only the leader applies `retention.ms` and `retention.bytes`. It proposes the new log start
+//! offset through the Raft log (`log_start.rs`), and every replica deletes its own segments before
+//! that offset, so a new leader never serves records that its predecessor had purged. A sole
+//! replica skips the Raft log and records the offset in its checkpoint, which works without any
+//! free space.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
+use std::rc::Rc;
+use std::time::Duration;
+
+use context::Sharded;
+use metadata::PartitionId;
+use runtime::Mutant;
+use runtime::sync::Notify;
+use runtime::task::{self, Class};
+use runtime::time::{self, Instant};
+use storage::log::LogError;
+
+use crate::settings::pause_between_passes;
+use crate::shard::{Partition, ReplicaShard};
+
+/// Longest interval between checks while the disk is full.
+const FULL_DISK_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Work that the retention task does ahead of its next periodic check.
+#[derive(Default)]
+pub(crate) struct RetentionQueue {
+    /// Partitions whose log start offset moved; bounded by the partitions of the shard.
+    moved: RefCell<BTreeSet<PartitionId>>,
+    check_requested: Cell<bool>,
+    wake: Notify,
+}
+
+impl RetentionQueue {
+    /// Schedules the deletion of the segments before a partition's new log start offset.
+    pub fn log_start_moved(&self, partition: PartitionId) {
+        self.moved.borrow_mut().insert(partition);
+        self.wake.notify_one();
+    }
+
+    /// Requests a check of all partitions.
+    pub fn check_now(&self) {
+        self.check_requested.set(true);
+        self.wake.notify_one();
+    }
+}
+
+/// Deletes expired segments.
+#[derive(Clone, Copy)]
+pub struct Retention<'a> {
+    pub(crate) shard: &'a Rc<ReplicaShard>,
+}
+
+impl Retention<'_> {
+    /// Starts the background task.
+    pub(crate) fn run_retention(self) {
+        self.shard.spawn(Class::Background, |shard| async move {
+            shard.retention().run_retention_loop().await
+        });
+    }
+
+    async fn run_retention_loop(self) {
+        let mut last_check = Instant::now();
+        loop {
+            let mut interval =
+                pause_between_passes(self.shard, self.shard.node.config.retention_check_interval);
+            if self.shard.disk().is_full() {
+                interval = interval.min(FULL_DISK_INTERVAL);
+            }
+            let wait = interval.saturating_sub(last_check.elapsed());
+            let timed_out =
+                time::timeout(wait, self.shard.retention.wake.notified()).await.is_err();
+            task::yield_now().await;
+            let moved = self.shard.retention.moved.take();
+            let requested = self.shard.retention.check_requested.take();
+            if timed_out || requested || last_check.elapsed() >= interval {
+                self.shard.disk().release_wal_space().await;
+                self.advance_log_starts().await;
+                self.trim_logs(self.shard.owned()).await;
+                last_check = Instant::now();
+            } else if self.shard.checkpointer().is_settled() {
+                // Entries replayed during the start are left to the first periodic check.
+                let moved = moved.into_iter().filter_map(|id| self.shard.partition(id));
+                self.trim_logs(moved.collect()).await;
+            }
+        }
+    }
+
+    /// Applies `retention.ms` and `retention.bytes` to all partitions.
+    async fn advance_log_starts(self) {
+        let mut followed = Vec::new();
+        for partition in self.shard.owned() {
+            let expired = self.retention_start(&partition).await;
+            if self.is_sole_replica(partition.id) || Mutant::RetentionPerReplica.is_on() {
+                expired.into_iter().for_each(|start| partition.log.request_log_start(start));
+            } else if partition.state.borrow().leads {
+                self.shard.log_start().replicate_log_start(&partition, expired.unwrap_or(0)).await;
+            } else if expired.is_some()
+                || (self.shard.disk().is_full() && partition.log.bytes() > 0)
+            {
+                followed.push(partition);
+            }
+            task::yield_now().await;
+        }
+        self.shard.events().adopt_leaders_log_starts(followed).await;
+    }
+
+    /// The log start offset that retention calls for, if a segment has expired.
+    async fn retention_start(self, partition: &Partition) -> Option<i64> {
+        if partition.resetting.get() || partition.is_offline() {
+            return None;
+        }
+        let start = partition.log.retention_start(self.shard.clock_ms()).await;
+        start.inspect_err(|error| warn_not_deleted(partition, error)).ok().flatten()
+    }
+
+    /// Whether no other node has the partition or is receiving it.
+    fn is_sole_replica(self, id: PartitionId) -> bool {
+        let image = self.shard.image();
+        let is_alone = |group| *image.voters(group) == [image.node];
+        image.reassignment_of(id).is_none() && image.group_of(id).is_some_and(is_alone)
+    }
+
+    /// Deletes the segments before the log start offsets, waiting for a checkpoint where needed.
+    async fn trim_logs(self, partitions: Vec<Rc<Partition>>) {
+        let waiting = self.retain_all(partitions).await;
+        if waiting.is_empty() {
+            return;
+        }
+        // Producers are waiting for the space, so a full disk does not wait for the interval.
+        let is_urgent = self.shard.disk().is_full() && self.shard.checkpointer().is_settled();
+        if !is_urgent || self.shard.checkpointer().checkpoint_now().await.is_err() {
+            // A checkpoint that ended during the pass has cleared the request.
+            self.shard.segment_flush.schedule_checkpoint();
+            self.shard.segment_flush.next_checkpoint().await;
+        }
+        self.retain_all(waiting).await;
+    }
+
+    /// Returns the partitions that have more segments to delete after the next checkpoint.
+    async fn retain_all(self, partitions: Vec<Rc<Partition>>) -> Vec<Rc<Partition>> {
+        let mut waiting = Vec::new();
+        for partition in partitions {
+            if self.retain(&partition).await {
+                waiting.push(partition);
+            }
+            task::yield_now().await;
+        }
+        waiting
+    }
+
+    /// Adopts the start offset of the partition's log, which a checkpoint or missing files may have
+    /// advanced, and drops the cached batches before it.
+    pub(crate) fn follow_log_start(self, partition: &Partition) {
+        if partition.is_offline() {
+            return;
+        }
+        let start = partition.log.log_start_offset();
+        let mut state = partition.state.borrow_mut();
+        if start > state.log_start_offset() {
+            state.advance_log_start(start);
+        }
+        // Segments have no gaps: deleted batches that are not flushed yet must still be written.
+        let flushed = start.min(state.flushed_end());
+        let freed = state.tail.trim(flushed);
+        drop(state);
+        self.shard.tail_shrank(freed);
+    }
+
+    /// Deletes the segments before a partition's log start offset and expires its producers.
+    /// Returns whether more segments can be deleted after the next checkpoint.
+    pub(crate) async fn retain(self, partition: &Rc<Partition>) -> bool {
+        if partition.resetting.get() || partition.is_offline() {
+            return false;
+        }
+        let now_ms = self.shard.clock_ms();
+        let retained = partition.log.delete_segments(now_ms).await;
+        self.shard.reader().repair_if_corrupt(partition);
+        let _lock = self.shard.maintenance.acquire(1).await;
+        let mut waits = false;
+        match retained {
+            Ok(retained) => {
+                self.shard.metrics.segments_deleted.add(retained.deleted_segments as u64);
+                self.follow_log_start(partition);
+                waits = retained.waits_for_checkpoint;
+            }
+            Err(error) => {
+                warn_not_deleted(partition, &error);
+                self.shard.offline().suspect_files(partition, &error);
+            }
+        }
+        self.shard.producers().expire_producers(partition);
+        if waits || partition.log.is_dirty() {
+            self.shard.segment_flush.schedule_checkpoint();
+        } else if !partition.queued.get()
+            && let Err(error) = partition.log.hibernate().await
+        {
+            tracing::debug!(partition = ?partition.id, %error, "an idle log keeps its files open");
+        }
+        waits
+    }
+}
+
+fn warn_not_deleted(partition: &Partition, error: &LogError) {
+    if !matches!(error, LogError::Deleted { .. } | LogError::Offline { .. }) {
+        tracing::warn!(partition = ?partition.id, %error, "failed to delete old segments; will retry");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::poll_fn;
+    use std::pin::Pin;
+    use std::task::Poll;
+
+    use bytes::Bytes;
+    use record::BatchBuilder;
+    use storage::log::{Log, LogConfig};
+
+    use super::*;
+    use crate::fixture::on_a_shard;
+
+    /// Fills a few checkpointed segments with records of one key.
+    async fn fill(log: &Log) {
+        let config = LogConfig { segment_bytes: 1_000, ..(*log.config()).clone() };
+        log.set_config(Rc::new(config));
+        for offset in 0..40 {
+            let mut batch = BatchBuilder::new().base_offset(offset).leader_epoch(0);
+            batch.push(1_000, Some(b"key"), Some(&[b'v'; 100]), &[]).unwrap();
+            let batch = Bytes::copy_from_slice(batch.finish().unwrap());
+            log.append(&[batch], &[]).await.unwrap();
+        }
+        let state = log.sync().await.unwrap();
+        log.mark_checkpointed(&state);
+    }
+
+    async fn waits<T>(work: &mut Pin<Box<impl Future<Output = T>>>) -> bool {
+        poll_fn(|cx| Poll::Ready(work.as_mut().poll(cx).is_pending())).await
+    }
+
+    #[test]
+    fn neither_a_checkpoint_nor_retention_waits_for_a_compaction() {
+        on_a_shard(|bench| async move {
+            let shard = &bench.shard;
+            let partition = &shard.owned()[0];
+            fill(&partition.log).await;
+            let mut compaction = Box::pin(partition.log.compact(0, i64::MAX, 1 << 20));
+            assert!(waits(&mut compaction).await);
+            let time_limit = Duration::from_secs(60);
+            let checked = time::timeout(time_limit, shard.retention().advance_log_starts()).await;
+            checked.expect("it does not wait");
+            let retained = time::timeout(time_limit, shard.retention().retain(partition)).await;
+            assert!(!retained.expect("it does not wait"), "the log is trimmed later");
+            let checkpoint = time::timeout(time_limit, shard.checkpointer().checkpoint_now());
+            checkpoint.await.expect("it is not blocked").expect("it is written");
+            compaction.await.expect("compaction completes");
+            shard.retention().advance_log_starts().await;
+            let waits = shard.retention().retain(partition).await;
+            assert!(waits, "all segments expired and are deleted after the next checkpoint");
+        });
+    }
+}

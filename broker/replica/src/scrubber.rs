@@ -1,0 +1,174 @@
+//! Finds corruption that no consumer reads, by verifying the shard's segments in the background.
+//!
+//! Lives on: every shard, one task, for leaders and followers alike. A pass scans each partition up
+//! to the end offset that it has when the pass reaches it. Corrupt segments go to
+//! `broker/cluster/src/repair.rs`.
+//!
+//! Progress is not stored. Each pass begins at a random partition, so a node that restarts more
+//! often than it completes a pass still covers all partitions over time.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use runtime::Mutant;
+use runtime::task::{self, Class};
+use runtime::time::{Instant, sleep};
+use storage::log::{LogError, SegmentScrub};
+
+use crate::shard::{Partition, ReplicaShard};
+
+/// The first pass starts after this delay, or after the interval if that is shorter.
+const START_DELAY_MAX: Duration = Duration::from_secs(10);
+/// A step is charged at least this much, so that many small segments are paced too.
+const STEP_COST_BYTES_MIN: u64 = 32 << 10;
+
+/// One shard's share of `millrace.scrub.bytes.per.second`.
+#[derive(Clone, Copy)]
+struct ScrubRate {
+    bytes_per_second: f64,
+}
+
+impl ScrubRate {
+    /// `None` if scrubbing is disabled.
+    fn new(node_bytes_per_second: u64, shards: usize) -> Option<ScrubRate> {
+        let bytes_per_second = node_bytes_per_second as f64 / shards as f64;
+        (node_bytes_per_second > 0).then_some(ScrubRate { bytes_per_second })
+    }
+
+    /// The pause after a step. Time spent reading is not deducted: a busy disk slows the scrubber.
+    fn pause_after(self, bytes: u64) -> Duration {
+        Duration::from_secs_f64(bytes.max(STEP_COST_BYTES_MIN) as f64 / self.bytes_per_second)
+    }
+}
+
+/// The scrubber of one shard.
+pub(crate) struct Scrubber {
+    shard: Rc<ReplicaShard>,
+    rate: ScrubRate,
+    /// Corrupt segments found in the current pass.
+    corrupt_segments: u64,
+}
+
+impl Scrubber {
+    /// Starts the background task, unless scrubbing is disabled.
+    pub fn spawn(shard: &Rc<ReplicaShard>) {
+        if let Some(rate) = ScrubRate::new(shard.node.config.scrub_bytes_per_second, shard.count) {
+            let scrubber = Scrubber { shard: shard.clone(), rate, corrupt_segments: 0 };
+            task::spawn(Class::Background, scrubber.run()).detach();
+        }
+    }
+
+    async fn run(mut self) {
+        if Mutant::ScrubberIdle.is_on() {
+            return;
+        }
+        let interval = self.shard.node.config.scrub_interval;
+        loop {
+            sleep(interval.min(START_DELAY_MAX)).await;
+            if self.shard.checkpointer().is_settled() {
+                break;
+            }
+        }
+        loop {
+            let began = Instant::now();
+            self.scrub_all().await;
+            sleep(interval.saturating_sub(began.elapsed())).await;
+        }
+    }
+
+    async fn scrub_all(&mut self) {
+        let mut ids: Vec<_> = self.shard.owned().iter().map(|partition| partition.id).collect();
+        ids.sort_unstable();
+        let first = runtime::random::below(ids.len().max(1) as u64);
+        ids.rotate_left(first as usize);
+        self.corrupt_segments = 0;
+        for id in ids {
+            if let Some(partition) = self.shard.partition(id) {
+                self.scrub_partition(&partition).await;
+            }
+            task::yield_if_needed().await;
+        }
+        self.shard.metrics.scrub_corrupt_segments.set(self.corrupt_segments);
+        self.shard.metrics.scrub_passes.add(1);
+    }
+
+    async fn scrub_partition(&mut self, partition: &Rc<Partition>) {
+        let (mut offset, end_offset) = (0, partition.log.end_offset());
+        while offset < end_offset && self.may_scrub(partition) {
+            let scrub = match partition.log.scrub(offset).await {
+                Ok(Some(scrub)) => scrub,
+                Ok(None) => return,
+                Err(error) => return self.report(partition, &error),
+            };
+            offset = scrub.end_offset();
+            if let Err(error) = self.scrub_segment(partition, scrub).await {
+                self.report(partition, &error);
+                sleep(self.rate.pause_after(0)).await;
+            }
+        }
+    }
+
+    async fn scrub_segment(
+        &self,
+        partition: &Partition,
+        mut scrub: SegmentScrub<'_>,
+    ) -> Result<(), LogError> {
+        loop {
+            let step = scrub.step().await?;
+            self.shard.metrics.scrubbed_bytes.add(step.bytes);
+            if step.rebuilt_indexes {
+                self.shard.metrics.indexes_rebuilt.add(1);
+                tracing::warn!(
+                    partition = partition.name(),
+                    end_offset = scrub.end_offset(),
+                    "rebuilt the invalid indexes of a segment; check this node's disk"
+                );
+            }
+            sleep(self.rate.pause_after(step.bytes)).await;
+            task::yield_now().await;
+            if step.is_done {
+                return Ok(());
+            }
+        }
+    }
+
+    fn may_scrub(&self, partition: &Rc<Partition>) -> bool {
+        self.shard.still_has(partition) && !partition.resetting.get() && !partition.is_offline()
+    }
+
+    fn report(&mut self, partition: &Rc<Partition>, error: &LogError) {
+        if !self.may_scrub(partition) {
+            return;
+        }
+        let metrics = &self.shard.metrics;
+        metrics.scrub_errors.add(1);
+        let Some(base_offset) = error.corrupt_segment() else {
+            tracing::warn!(partition = partition.name(), %error, "failed to scrub a segment");
+            self.shard.offline().suspect_files(partition, error);
+            return;
+        };
+        self.corrupt_segments += 1;
+        let gauge = &metrics.scrub_corrupt_segments;
+        gauge.set(gauge.get().max(self.corrupt_segments));
+        let remedy = match !self.shard.has_other_replicas(partition.id) {
+            true => "no other replica exists: restore the segment or delete its records",
+            false => "it will be repaired from another replica; check this node's disk",
+        };
+        tracing::error!(partition = partition.name(), %error, "scrubber found a corrupt segment; {remedy}");
+        self.shard.events().corruption_found(partition.id, base_offset);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn shards_share_the_rate_and_small_steps_cost_a_minimum() {
+        let rate = ScrubRate::new(8 << 20, 4).unwrap();
+        assert_eq!(rate.pause_after(1 << 20), Duration::from_millis(500));
+        assert_eq!(rate.pause_after(1), rate.pause_after(STEP_COST_BYTES_MIN));
+        assert!(ScrubRate::new(0, 4).is_none());
+        assert!(ScrubRate::new(1, 1024).unwrap().pause_after(1 << 31) > Duration::from_secs(1));
+    }
+}

@@ -1,0 +1,477 @@
+//! Flushes committed batches from the tail cache to segments: deferred, in large writes, unsynced.
+//!
+//! Lives on: every shard, one task that also writes the checkpoints, so the two never run
+//! concurrently. It sleeps without a timer while there is nothing to do.
+//!
+//! Memory: a committed batch pins its WAL frame until it is flushed and evicted, and the Raft log
+//! pins the frame until it is released. Both happen here. `pinned` counts frames, not batches: a
+//! small commit costs a whole 4 KiB frame. Produce waits while the pinned, unflushed bytes exceed
+//! the budget.
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use raft_group::{RaftGroupId, RaftIndex};
+use record::{BatchHeader, layout};
+use runtime::Mutant;
+use runtime::sync::Notify;
+use runtime::task::{self, Class};
+use runtime::time::{self, Instant};
+use storage::log::LogError;
+
+use crate::checkpointing::CheckpointFailure;
+use crate::offline::backfill_spills;
+use crate::pace::{Pace, is_throttled, pause_after_write};
+use crate::shard::{Partition, ReplicaShard};
+
+/// Bytes per segment write of one partition, unthrottled and throttled. They are gathered without
+/// yielding. Unthrottled writes of 1 MiB cost 7% of the throughput (benchmark scenario 4).
+const WRITE_BYTES: usize = 4 << 20;
+const THROTTLED_WRITE_BYTES: usize = 384 << 10;
+/// The most partitions that are written concurrently, and the limit on their combined bytes.
+const CONCURRENT_WRITES_MAX: usize = 32;
+const CONCURRENT_BYTES_MAX: usize = 256 << 10;
+/// The delay before a failed flush (a full disk) is retried.
+const RETRY_AFTER: Duration = Duration::from_secs(1);
+/// The most writes whose batches stay cached; the list of them takes memory too.
+const CACHED_WRITES_MAX: usize = 1 << 16;
+/// A commit pins at least one unit of the WAL.
+const FRAME_BYTES_MIN: usize = 4096;
+
+/// The state of one shard's segment flush task.
+#[derive(Default)]
+pub struct SegmentFlush {
+    dirty: RefCell<Vec<Rc<Partition>>>,
+    /// Writes whose batches are flushed and still cached, oldest first.
+    cached: RefCell<VecDeque<(Rc<Partition>, usize)>>,
+    /// Frame bytes committed and not known to be in segments.
+    pub(crate) pinned: Cell<usize>,
+    /// Last entry applied of each group.
+    applied: RefCell<BTreeMap<RaftGroupId, RaftIndex>>,
+    /// Segments have changed since the last checkpoint.
+    checkpoint_needed: Cell<bool>,
+    wake: Notify,
+    room: Notify,
+    checkpoint: Notify,
+}
+
+impl SegmentFlush {
+    /// An entry of `bytes` was applied.
+    pub fn entry_applied(&self, group: RaftGroupId, index: RaftIndex, bytes: usize) {
+        self.wake_if_idle();
+        self.applied.borrow_mut().insert(group, index);
+        self.pinned.set(self.pinned.get() + bytes.max(FRAME_BYTES_MIN));
+    }
+
+    /// Called before work is added, so that the checkpoint interval starts now.
+    fn wake_if_idle(&self) {
+        if self.is_idle() {
+            self.wake.notify_one();
+        }
+    }
+
+    /// Whether neither a flush nor a checkpoint is pending.
+    fn is_idle(&self) -> bool {
+        self.pinned.get() == 0 && !self.is_dirty() && !self.checkpoint_needed.get()
+    }
+
+    /// Records that `partition` has unflushed batches.
+    pub fn mark_dirty(&self, partition: &Rc<Partition>) {
+        if !partition.queued.replace(true) {
+            self.wake_if_idle();
+            self.dirty.borrow_mut().push(partition.clone());
+        }
+    }
+
+    /// Last entry applied of each group.
+    pub(crate) fn applied(&self) -> BTreeMap<RaftGroupId, RaftIndex> {
+        self.applied.borrow().clone()
+    }
+
+    /// Whether any partition has unflushed batches.
+    pub fn is_dirty(&self) -> bool {
+        !self.dirty.borrow().is_empty()
+    }
+
+    /// Schedules a checkpoint after one interval, even without further writes, because segments
+    /// have changed. Until then, segments closed since the last checkpoint are neither deleted nor
+    /// compacted, and the WAL is not released.
+    pub fn schedule_checkpoint(&self) {
+        self.wake_if_idle();
+        self.checkpoint_needed.set(true);
+    }
+
+    /// Records that a checkpoint is durable.
+    pub fn checkpointed(&self) {
+        self.checkpoint_needed.set(false);
+        self.checkpoint.notify_waiters();
+    }
+
+    /// Signals that the last checkpoint was amended with the current log start offsets.
+    pub fn checkpoint_amended(&self) {
+        self.checkpoint.notify_waiters();
+    }
+
+    /// Waits until a checkpoint is written or amended.
+    pub async fn next_checkpoint(&self) {
+        self.checkpoint.notified().await;
+    }
+
+    /// Drops partitions that were deleted.
+    pub fn forget(&self, partitions: &[Rc<Partition>]) {
+        let gone: BTreeSet<*const Partition> = partitions.iter().map(Rc::as_ptr).collect();
+        self.dirty.borrow_mut().retain(|partition| !gone.contains(&Rc::as_ptr(partition)));
+        self.cached.borrow_mut().retain(|(partition, _)| !gone.contains(&Rc::as_ptr(partition)));
+    }
+}
+
+/// The partitions of a flush in progress. If it fails or is cancelled, dropping this marks the
+/// remaining ones dirty again.
+struct FlushInProgress<'a> {
+    segment_flush: &'a SegmentFlush,
+    left: Vec<Rc<Partition>>,
+}
+
+impl<'a> FlushInProgress<'a> {
+    /// Takes all dirty partitions. Batches committed meanwhile make them dirty again.
+    fn take(segment_flush: &'a SegmentFlush) -> FlushInProgress<'a> {
+        let left = std::mem::take(&mut *segment_flush.dirty.borrow_mut());
+        left.iter().for_each(|partition| partition.queued.set(false));
+        FlushInProgress { segment_flush, left }
+    }
+
+    /// Takes the results for the first remaining partitions, and removes those that succeeded.
+    fn done(&mut self, moved: Vec<Result<(), LogError>>) -> Result<(), LogError> {
+        let (mut moved, mut failed) = (moved.into_iter(), None);
+        self.left.retain(|_| match moved.next() {
+            Some(Ok(())) => false,
+            Some(Err(error)) => {
+                failed = Some(error);
+                true
+            }
+            None => true,
+        });
+        failed.map_or(Ok(()), Err)
+    }
+}
+
+impl Drop for FlushInProgress<'_> {
+    fn drop(&mut self) {
+        self.left.iter().for_each(|partition| self.segment_flush.mark_dirty(partition));
+    }
+}
+
+/// How many leading partitions (at least one) have so little to flush that they are written
+/// concurrently. A small write mostly waits for another thread.
+fn concurrent_flush_count(dirty: &[Rc<Partition>]) -> usize {
+    let mut bytes = 0;
+    let small = dirty.iter().take(CONCURRENT_WRITES_MAX).take_while(|partition| {
+        bytes += partition.state.borrow().tail.unflushed_bytes();
+        bytes <= CONCURRENT_BYTES_MAX
+    });
+    small.count().max(1)
+}
+
+/// Flushes committed batches to segments.
+#[derive(Clone, Copy)]
+pub struct Flusher<'a> {
+    pub(crate) shard: &'a Rc<ReplicaShard>,
+}
+
+impl Flusher<'_> {
+    /// The last entry of a group that was applied on this shard.
+    pub fn applied(self, group: RaftGroupId) -> Option<RaftIndex> {
+        self.shard.segment_flush.applied.borrow().get(&group).copied()
+    }
+
+    /// Writes committed batches that bypassed the Raft log directly to the segments, and drops the
+    /// older batches from the tail cache. They are not cached: no reader waits for them at the log
+    /// end, and they would evict batches that are being read.
+    pub async fn store_copied(
+        self,
+        partition: &Rc<Partition>,
+        batches: Vec<(BatchHeader, Bytes)>,
+    ) -> Result<(), LogError> {
+        if batches.is_empty() {
+            return Ok(());
+        }
+        let _lock = self.shard.maintenance.acquire(1).await;
+        if partition.state.borrow().tail.is_dirty() || partition.is_offline() {
+            self.flush_to_segments(Pace::Throttled).await?;
+        }
+        let (headers, batches): (Vec<BatchHeader>, Vec<Bytes>) = batches.into_iter().unzip();
+        let log = partition.flush_log();
+        let stored = log.append(&batches, &[]).await;
+        // The append may have stored only some of the batches.
+        let end = log.end_offset();
+        let headers = headers.iter().take_while(|batch| batch.last_offset() < end);
+        let now_ms = self.shard.producer_bound.clock_ms();
+        let freed = partition.state.borrow_mut().commit_stored(headers, end, now_ms);
+        self.shard.producers().bound_copied_producers(partition);
+        self.shard.tail_shrank(freed);
+        self.shard.segment_flush.schedule_checkpoint();
+        match stored {
+            Ok(stored) => {
+                self.shard.metrics.destaged_bytes.add(stored.bytes);
+                Ok(())
+            }
+            Err(error) => {
+                if error.is_disk_full() {
+                    self.shard.disk().found_disk_full();
+                } else if error.is_file_failure() {
+                    self.shard.offline().take_offline(partition, &error);
+                }
+                Err(error)
+            }
+        }
+    }
+
+    /// Wakes the flush task if enough has accumulated. Called after every entry.
+    pub(crate) fn flush_if_due(self) {
+        self.shard.metrics.undestaged_bytes.set(self.shard.segment_flush.pinned.get() as u64);
+        if self.shard.segment_flush.pinned.get() >= self.flush_threshold() {
+            self.shard.segment_flush.wake.notify_one();
+        }
+    }
+
+    pub(crate) fn flush_threshold(self) -> usize {
+        self.shard.node.space().backlog_bytes_max / 4
+    }
+
+    /// Whether produce must wait for a flush.
+    pub fn is_backlogged(self) -> bool {
+        self.shard.segment_flush.pinned.get() > self.shard.node.space().backlog_bytes_max
+    }
+
+    /// Whether this node's replicas accept only small entries. The threshold is above the one for
+    /// producers, because a leader with a smaller backlog would keep sending entries that are
+    /// rejected here.
+    pub fn is_far_backlogged(self) -> bool {
+        self.shard.segment_flush.pinned.get() / 2 > self.shard.node.space().backlog_bytes_max
+    }
+
+    /// Waits until a flush has made room.
+    pub async fn room(self) {
+        self.shard.segment_flush.wake.notify_one();
+        self.shard.segment_flush.room.notified().await;
+    }
+
+    /// Wakes the appends that wait for room, because a full disk will not make any.
+    pub(crate) fn wake_flush_waiters(self) {
+        self.shard.segment_flush.room.notify_waiters();
+        self.shard.raft.wake_window_waiters();
+    }
+
+    /// Starts the flush task.
+    pub(crate) fn spawn_flush_task(self) {
+        let shard = self.shard.clone();
+        let run = async move {
+            let mut stuck = false;
+            loop {
+                shard.flusher().wait_until_flush_due().await;
+                let Err(error) = shard.flusher().flush_or_checkpoint().await else {
+                    stuck = false;
+                    continue;
+                };
+                if error.is_disk_full() {
+                    shard.flusher().make_room().await;
+                }
+                if !std::mem::replace(&mut stuck, true) {
+                    tracing::warn!(%error, "failed to flush to segments; batches stay in the WAL; will retry");
+                }
+                time::sleep(RETRY_AFTER).await;
+            }
+        };
+        // Producers wait for this task when the backlog is large, and consumers of old data would
+        // starve it in the background class.
+        task::spawn(Class::Latency, run).detach();
+    }
+
+    /// Returns when enough has accumulated, or when work has been pending for a checkpoint
+    /// interval.
+    async fn wait_until_flush_due(self) {
+        while self.shard.segment_flush.is_idle() {
+            self.shard.segment_flush.wake.notified().await;
+        }
+        if self.shard.segment_flush.pinned.get() >= self.flush_threshold() {
+            return;
+        }
+        let interval = self.shard.node.config.checkpoint_interval;
+        let _ = time::timeout(interval, self.shard.segment_flush.wake.notified()).await;
+    }
+
+    async fn flush_or_checkpoint(self) -> Result<(), CheckpointFailure> {
+        let _lock = self.shard.maintenance.acquire(1).await;
+        let moved = self.flush_to_segments(Pace::Background).await.map_err(CheckpointFailure::from);
+        let done = match moved {
+            Ok(_) if self.shard.checkpointer().checkpoint_is_due() => {
+                self.shard.checkpointer().checkpoint(Pace::Background).await
+            }
+            moved => moved.map(drop),
+        };
+        if let Err(error) = &done {
+            self.stop_if_fatal(error);
+        }
+        if self.shard.segment_flush.is_idle() {
+            runtime::fs::release_free_slabs();
+        }
+        done
+    }
+
+    fn stop_if_fatal(self, error: &CheckpointFailure) {
+        if error.is_fatal() {
+            self.shard.node.fail(format!("{error}; acknowledged records are safe in the WAL"));
+            runtime::shards::fail_stop("segments cannot be synced");
+        }
+    }
+
+    /// Handles a write that found no space. If retention is waiting for a checkpoint, amends the
+    /// last one: the segments deleted as a result may be the only space that can be freed.
+    async fn make_room(self) {
+        self.shard.disk().found_disk_full();
+        self.shard.wal.delete_spare_files();
+        if self.shard.checkpointer().is_settled()
+            && self.shard.segment_flush.checkpoint_needed.get()
+        {
+            if let Err(error) = self.shard.checkpointer().amend_checkpoint().await {
+                self.stop_if_fatal(&error);
+                tracing::debug!(%error, "failed to amend the checkpoint; retention is delayed");
+            }
+            // Even after a failure: no other checkpoint will come, and retention has more to check.
+            self.shard.segment_flush.checkpoint_amended();
+        }
+    }
+
+    /// Flushes everything applied so far to segments, releases the Raft payloads and evicts the
+    /// oldest cached batches. Returns the last flushed entry of each group.
+    pub(crate) async fn flush_to_segments(
+        self,
+        pace: Pace,
+    ) -> Result<BTreeMap<RaftGroupId, RaftIndex>, LogError> {
+        let applied = self.shard.segment_flush.applied();
+        let pinned = self.shard.segment_flush.pinned.get();
+        // A replica that goes offline in one pass is flushed to its spill log in the next.
+        let mut failures = None;
+        while failures.replace(self.shard.offline.failures()) != Some(self.shard.offline.failures())
+        {
+            backfill_spills(self.shard).await?;
+            let logs: Vec<_> =
+                self.shard.segment_flush.dirty.borrow().iter().map(|p| p.flush_log()).collect();
+            self.shard.log_store.make_dirs(&logs).await?;
+            let mut work = FlushInProgress::take(&self.shard.segment_flush);
+            while !work.left.is_empty() {
+                let together = &work.left[..concurrent_flush_count(&work.left)];
+                let moved = together.iter().map(|p| self.flush_partition(p, pace));
+                work.done(join_all(moved).await)?;
+            }
+        }
+        if pinned > 0 {
+            self.shard.segment_flush.checkpoint_needed.set(true);
+        }
+        for (group, index) in &applied {
+            self.shard.raft.release_payloads(*group, *index);
+        }
+        self.shard.segment_flush.pinned.set(self.shard.segment_flush.pinned.get() - pinned);
+        self.shard.metrics.undestaged_bytes.set(self.shard.segment_flush.pinned.get() as u64);
+        self.evict();
+        self.shard.segment_flush.room.notify_waiters();
+        Ok(applied)
+    }
+
+    /// Flushes pending batches at a throttled pace, which leaves little for the next checkpoint.
+    pub async fn flush_throttled(self) -> Result<(), LogError> {
+        let _lock = self.shard.maintenance.acquire(1).await;
+        self.flush_to_segments(Pace::Throttled).await.map(drop)
+    }
+
+    async fn flush_partition(self, partition: &Rc<Partition>, pace: Pace) -> Result<(), LogError> {
+        // Later batches wait for the next pass; otherwise a steady stream would never let this one
+        // end.
+        let until = partition.state.borrow().high_watermark();
+        let log = partition.flush_log();
+        while partition.state.borrow().flushed_end() < until {
+            let is_throttled = is_throttled(self.shard, pace);
+            let bytes_max = if is_throttled { THROTTLED_WRITE_BYTES } else { WRITE_BYTES };
+            let batches = partition.state.borrow().tail.unflushed(bytes_max);
+            if batches.is_empty() {
+                return Ok(());
+            }
+            let began = Instant::now();
+            let bytes: usize = batches.iter().map(|b| b.bytes.len()).sum();
+            let mut batches: Vec<_> = batches.into_iter().map(|b| b.bytes).collect();
+            if Mutant::ReplicasDiffer.is_on() && self.shard.node.node_id().0 == 2 {
+                let mut otherwise = batches[0].to_vec();
+                otherwise[layout::PARTITION_LEADER_EPOCH] ^= 1;
+                batches[0] = otherwise.into();
+            }
+            if let Err(error) = log.append(&batches, &[]).await {
+                return self.shard.offline().contain_failure(partition, error);
+            }
+            partition.state.borrow_mut().mark_flushed(log.end_offset());
+            self.shard.metrics.destaged_bytes.add(bytes as u64);
+            self.shard.segment_flush.cached.borrow_mut().push_back((partition.clone(), bytes));
+            // Small writes run concurrently and need no pause.
+            if is_throttled && bytes >= CONCURRENT_BYTES_MAX {
+                pause_after_write(self.shard, began.elapsed(), pace).await;
+            } else {
+                task::yield_if_needed().await;
+            }
+        }
+        Ok(())
+    }
+
+    /// Evicts the oldest flushed batches until the tail caches fit half of the budget and the list
+    /// of cached writes is within its limit.
+    fn evict(self) {
+        let budget = self.shard.node.config.tail_cache_bytes / 2;
+        while self.shard.tail_bytes() > budget
+            || self.shard.segment_flush.cached.borrow().len() > CACHED_WRITES_MAX
+        {
+            let Some((partition, bytes)) = self.shard.segment_flush.cached.borrow_mut().pop_front()
+            else {
+                return;
+            };
+            let freed = partition.state.borrow_mut().tail.evict(bytes);
+            self.shard.tail_shrank(freed);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::poll_fn;
+    use std::task::Poll;
+
+    use super::*;
+    use crate::fixture::on_a_shard;
+
+    #[test]
+    fn a_cancelled_flush_leaves_its_partitions_dirty_for_the_next_one() {
+        on_a_shard(|bench| async move {
+            for index in [0, 1] {
+                bench.write(index, 1_000).await;
+            }
+            let ends = || -> Vec<i64> {
+                bench.shard.owned().iter().map(|partition| partition.log.end_offset()).collect()
+            };
+            let mut polls = 0;
+            while ends() != [1, 1] {
+                assert!(bench.shard.segment_flush.is_dirty(), "cancelled after {polls} polls");
+                polls += 1;
+                let mut work = Box::pin(bench.shard.flusher().flush_throttled());
+                for _ in 0..polls {
+                    let done = poll_fn(|cx| Poll::Ready(work.as_mut().poll(cx).is_ready())).await;
+                    if done {
+                        break;
+                    }
+                    time::sleep(Duration::from_micros(100)).await;
+                }
+            }
+            assert!(polls > 1, "no flush was cancelled");
+        });
+    }
+}

@@ -1,0 +1,313 @@
+//! The files of a partition: opening its log, searching it by timestamp, and resuming deletions.
+//!
+//! Lives on: the shard that owns the partition. Opening touches no file: the last checkpoint
+//! describes the segments, and the WAL replays the rest.
+
+use std::cell::{Cell, RefCell};
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use config::TopicConfig;
+use context::NodeContext;
+use metadata::{PartitionId, PartitionPlacement, Topic};
+use record::{BatchHeader, BatchView, Codec, Decompressor, Records};
+use runtime::Mutant;
+use runtime::sync::Semaphore;
+use storage::log::{
+    LeaderEpochs, Log, LogConfig, LogError, LogState, LogStore, LogStoreOptions, TimestampHit,
+};
+
+use crate::lookups::FoundOffset;
+use crate::offline::OfflineCheckpoint;
+use crate::partition::{PartitionState, ProducerStates, StoredLog};
+use crate::partition_extra::PartitionExtra;
+use crate::shard::{Partition, ReplicaShard};
+
+/// The checkpointed state of a partition.
+#[derive(Clone, Debug)]
+pub struct RecoveredLog {
+    /// The state of its segments.
+    pub state: LogState,
+    /// The broker's part, see [`PartitionExtra`].
+    pub extra: Vec<u8>,
+}
+
+/// The segment store of one shard.
+pub(crate) fn log_store(node: &NodeContext) -> Rc<LogStore> {
+    let descriptors = node.descriptors.get().copied().unwrap_or_default();
+    let defaults = LogStoreOptions::default();
+    LogStore::new(LogStoreOptions {
+        open_files_max: descriptors.segment_files_per_shard,
+        close_idle_after: defaults.close_idle_after.max(2 * node.config.checkpoint_interval),
+        syncfs_logs_min: node.config.checkpoint_syncfs_partitions_min,
+    })
+}
+
+/// What a shard needs to open its partitions.
+#[derive(Default)]
+pub(crate) struct OpenerState {
+    /// The checkpointed logs of all shards, until startup is complete.
+    recovered_logs: RefCell<Arc<BTreeMap<PartitionId, RecoveredLog>>>,
+    /// The number of partitions opened so far.
+    incarnations: Cell<u64>,
+}
+
+/// Opens partitions and their logs.
+#[derive(Clone, Copy)]
+pub struct LogOpener<'a> {
+    pub(crate) shard: &'a Rc<ReplicaShard>,
+}
+
+impl LogOpener<'_> {
+    /// Whether a checkpoint listed the partition when the node started.
+    pub(crate) fn was_checkpointed(self, id: PartitionId) -> bool {
+        self.shard.opener.recovered_logs.borrow().contains_key(&id)
+    }
+
+    /// Drops the checkpointed logs at the end of startup.
+    pub(crate) fn forget_recovered_logs(self) {
+        self.shard.opener.recovered_logs.take();
+    }
+
+    /// Keeps the checkpointed logs until metadata says which partitions this shard owns.
+    pub fn keep_recovered_logs(self, logs: Arc<BTreeMap<PartitionId, RecoveredLog>>) {
+        self.shard.opener.recovered_logs.replace(logs);
+    }
+
+    /// The partition as the last checkpoint left it, or a new one.
+    pub(crate) fn open_partition(
+        self,
+        topic: &Topic,
+        placement: &PartitionPlacement,
+        leads: bool,
+    ) -> Rc<Partition> {
+        let now_ms = self.shard.clock_ms();
+        let recovered = self.shard.opener.recovered_logs.borrow().get(&placement.id).cloned();
+        let offline = recovered.as_ref().and_then(|log| {
+            OfflineCheckpoint::decode(&log.extra).expect("recovery has checked the checkpoint")
+        });
+        let (log_state, extra) = match &recovered {
+            Some(log) => {
+                let extra = offline.as_ref().map_or(&log.extra, |offline| &offline.extra);
+                (
+                    log.state,
+                    PartitionExtra::decode(extra).expect("recovery has checked the checkpoint"),
+                )
+            }
+            None => (LogState::new(0, now_ms), PartitionExtra::default()),
+        };
+        let mut epochs = LeaderEpochs::default();
+        for (epoch, start) in &extra.epochs {
+            epochs.assign(*epoch, *start);
+        }
+        let known: &[u8] = if Mutant::ProducersForgotten.is_on() { &[] } else { &extra.producers };
+        let producers = ProducerStates::restore(known, now_ms).unwrap_or_else(|error| {
+            panic!("checkpoint of {:?}: {error}: written by another version?", placement.id)
+        });
+        let stored = StoredLog {
+            leader_epoch: log_state.latest_epoch.max(0),
+            log_start_offset: offline
+                .as_ref()
+                .map_or(log_state.log_start_offset, |it| it.log_start_offset),
+            end: log_state.end_offset,
+            epochs,
+            producers,
+        };
+        let mut state =
+            PartitionState::new(placement.id, placement.group, topic.config.clone(), stored);
+        state.observe_epoch(placement.leader_epoch);
+        if leads {
+            state.lead(placement.leader_epoch);
+            state.leads = true;
+        }
+        let dir =
+            self.shard.node.config.data_dir.join(format!("{}-{}", topic.name, placement.id.index));
+        let config = self.log_config(&topic.config, placement.replicas.len() > 1);
+        let segments = offline.as_ref().map_or(log_state, OfflineCheckpoint::segments);
+        let log = Log::open(&self.shard.log_store, dir, topic.id.0, config, segments);
+        let partition = self.new_partition(state, log, self.shard.image().index);
+        if let Some(offline) = &offline {
+            self.shard.offline().resume_offline(&partition, offline, log_state);
+        }
+        partition
+    }
+
+    /// The next incarnation of a partition that is in the metadata from index `created_at` on.
+    pub(crate) fn new_partition(
+        self,
+        state: PartitionState,
+        log: Rc<Log>,
+        created_at: u64,
+    ) -> Rc<Partition> {
+        Rc::new(Partition {
+            id: state.id,
+            state: RefCell::new(state),
+            log,
+            incarnation: self
+                .shard
+                .opener
+                .incarnations
+                .replace(self.shard.opener.incarnations.get() + 1),
+            spill: RefCell::new(None),
+            queued: Cell::new(false),
+            resetting: Cell::new(false),
+            created_at: Cell::new(created_at),
+            append_lock: Semaphore::new(1),
+        })
+    }
+
+    /// Enables syncing many logs together. Must be called before anything is written.
+    pub async fn open_file_system(self) {
+        let opened = self.shard.log_store.open_file_system(&self.shard.node.config.data_dir).await;
+        if let Err(error) = opened {
+            tracing::warn!(%error, "failed to open the file system; syncing segments one by one");
+        }
+    }
+
+    /// Finishes the deletions that a previous run began; once per node.
+    pub async fn resume_deletions(self) {
+        let resumed = self.shard.log_store.resume_deletions(&self.shard.node.config.data_dir).await;
+        if let Err(error) = resumed {
+            tracing::warn!(%error, "failed to remove directories of deleted topics");
+        }
+    }
+
+    /// The log config for a topic.
+    pub(crate) fn log_config(self, topic: &TopicConfig, has_replicas: bool) -> Rc<LogConfig> {
+        let expiration = self.shard.settings().producer_id_expiration.as_millis();
+        Rc::new(LogConfig {
+            segment_bytes: u32::try_from(topic.segment_bytes).unwrap_or(u32::MAX),
+            segment_ms: match topic.cleanup_policy.compact {
+                // Otherwise overdue records would stay in the active segment.
+                true => topic.segment_ms.min(topic.max_compaction_lag_ms),
+                false => topic.segment_ms,
+            },
+            index_interval_bytes: u32::try_from(topic.index_interval_bytes).unwrap_or(u32::MAX),
+            segment_index_bytes: u32::try_from(topic.segment_index_bytes).unwrap_or(u32::MAX),
+            retention_ms: topic.retention_ms,
+            retention_bytes: topic.retention_bytes,
+            delete: topic.cleanup_policy.delete,
+            compact: topic.cleanup_policy.compact,
+            min_compaction_lag_ms: topic.min_compaction_lag_ms,
+            max_compaction_lag_ms: topic.max_compaction_lag_ms,
+            delete_retention_ms: topic.delete_retention_ms,
+            file_delete_delay_ms: u64::try_from(topic.file_delete_delay_ms).unwrap_or(0),
+            producer_id_expiration_ms: i64::try_from(expiration).unwrap_or(i64::MAX),
+            has_replicas,
+        })
+    }
+}
+
+impl Partition {
+    /// `<topic>-<index>`, for log messages.
+    pub fn name(&self) -> String {
+        self.log.dir().file_name().unwrap_or_default().to_string_lossy().into_owned()
+    }
+
+    /// The first record at or after the log start with at least this timestamp, in segments or in
+    /// the cache.
+    ///
+    /// The cache is searched first, here and below, so a batch that is flushed meanwhile is found
+    /// in one or both.
+    pub(crate) async fn offset_for_timestamp(
+        &self,
+        timestamp: i64,
+    ) -> Result<Option<FoundOffset>, LogError> {
+        let start = self.log.log_start_offset();
+        let fits = |t: i64, offset: i64| t >= timestamp && offset >= start;
+        let cached = {
+            let state = self.state.borrow();
+            let mut batches = state.tail.iter_unflushed();
+            batches.find_map(|b| first_record(&b.bytes, timestamp, &fits))
+        };
+        let stored = self.log.offset_for_timestamp(timestamp).await?.map(found);
+        Ok(stored.into_iter().chain(cached).min_by_key(|found| found.offset))
+    }
+
+    /// The first record with the largest timestamp.
+    pub(crate) async fn offset_of_max_timestamp(&self) -> Result<Option<FoundOffset>, LogError> {
+        let newest = {
+            let state = self.state.borrow();
+            first_of_largest_timestamp(state.tail.iter_unflushed().map(|batch| &batch.bytes))
+        };
+        let cached = newest.and_then(|(largest, batch)| {
+            first_record(&batch, largest, &|timestamp, _| timestamp == largest)
+        });
+        let stored = self.log.offset_of_max_timestamp().await?.map(found);
+        let both = stored.into_iter().chain(cached);
+        Ok(both.max_by_key(|found| (found.timestamp, Reverse(found.offset))))
+    }
+}
+
+fn found(hit: TimestampHit) -> FoundOffset {
+    let TimestampHit { timestamp, offset, leader_epoch } = hit;
+    FoundOffset::new(offset, timestamp, leader_epoch)
+}
+
+/// The largest timestamp of these batches and the first batch that has it. Reads only headers, so
+/// that just one of many compressed batches has to be decompressed.
+fn first_of_largest_timestamp<'a>(
+    batches: impl Iterator<Item = &'a Bytes>,
+) -> Option<(i64, Bytes)> {
+    let largest = |batch: &'a Bytes| {
+        let timestamp = BatchHeader::parse(batch).ok()?.max_timestamp;
+        (timestamp >= 0).then_some((timestamp, batch))
+    };
+    let newest = batches.filter_map(largest).reduce(|best, next| match next.0 > best.0 {
+        true => next,
+        false => best,
+    });
+    newest.map(|(timestamp, batch)| (timestamp, batch.clone()))
+}
+
+/// The first record of a stored batch whose timestamp and offset satisfy `fits`. A batch whose
+/// largest timestamp is below `at_least` is not decompressed.
+fn first_record(
+    batch: &Bytes,
+    at_least: i64,
+    fits: &impl Fn(i64, i64) -> bool,
+) -> Option<FoundOffset> {
+    let view = BatchView::parse(batch).ok()?;
+    if view.header.max_timestamp < at_least {
+        return None;
+    }
+    let mut decompressor = Decompressor::default();
+    let plain = match view.header.attributes.codec().ok()? {
+        Codec::None => view.records_bytes(),
+        codec => decompressor.decompress(codec, view.records_bytes()).ok()?,
+    };
+    let mut records = Records::new(&view.header, plain);
+    while let Some(Ok(record)) = records.next() {
+        let (timestamp, offset) = (records.timestamp_of(&record), records.offset_of(&record));
+        if fits(timestamp, offset) {
+            let leader_epoch = view.header.partition_leader_epoch;
+            return Some(FoundOffset::new(offset, timestamp, leader_epoch));
+        }
+    }
+    None
+}
+
+#[cfg(test)]
+mod tests {
+    use record::BatchBuilder;
+
+    use super::*;
+
+    #[test]
+    fn only_the_first_cached_batch_with_the_largest_timestamp_is_selected() {
+        let batch = |timestamps: &[i64]| {
+            let mut batch = BatchBuilder::new();
+            for at in timestamps {
+                batch.push(*at, None, Some(b"v"), &[]).unwrap();
+            }
+            Bytes::copy_from_slice(batch.finish().unwrap())
+        };
+        let all = [batch(&[5]), batch(&[9, 1]), batch(&[2, 9]), batch(&[7])];
+        let (timestamp, newest) = first_of_largest_timestamp(all.iter()).unwrap();
+        assert_eq!((timestamp, newest.as_ptr()), (9, all[1].as_ptr()));
+        assert_eq!(first_of_largest_timestamp([].iter()), None);
+    }
+}

@@ -1,0 +1,111 @@
+//! The services of the layer. Each borrows the shard, and keeps its own state private to its module.
+
+use std::rc::Rc;
+
+use crate::{
+    Acknowledger, Appender, Checkpointer, Compactor, DiskSpace, Flusher, GroupHost, ImageInstaller,
+    LeaderTracker, LogOpener, LogStartProposer, OfflineTransitions, OffsetLookup, PartitionReader,
+    ProducerLimiter, ReassignedReplicas, ReplicaShard, Retention, RetryTracker, StrayDirs, Watcher,
+};
+
+impl ReplicaShard {
+    /// Decides when a batch may be acknowledged.
+    pub fn acknowledger(self: &Rc<Self>) -> Acknowledger<'_> {
+        Acknowledger { shard: self }
+    }
+
+    /// Appends batches to partitions.
+    pub fn appender(self: &Rc<Self>) -> Appender<'_> {
+        Appender { shard: self }
+    }
+
+    /// Writes checkpoints.
+    pub fn checkpointer(self: &Rc<Self>) -> Checkpointer<'_> {
+        Checkpointer { shard: self }
+    }
+
+    /// Compacts logs.
+    pub fn compactor(self: &Rc<Self>) -> Compactor<'_> {
+        Compactor { shard: self }
+    }
+
+    /// Tracks the free space of the data volume.
+    pub fn disk(self: &Rc<Self>) -> DiskSpace<'_> {
+        DiskSpace { shard: self }
+    }
+
+    /// Flushes committed batches to segments.
+    pub fn flusher(self: &Rc<Self>) -> Flusher<'_> {
+        Flusher { shard: self }
+    }
+
+    /// Starts and stops Raft groups.
+    pub fn group_host(self: &Rc<Self>) -> GroupHost<'_> {
+        GroupHost { shard: self }
+    }
+
+    /// Creates, updates and drops partitions as the metadata changes.
+    pub fn installer(self: &Rc<Self>) -> ImageInstaller<'_> {
+        ImageInstaller { shard: self }
+    }
+
+    /// Applies leadership changes, and defers entries that need newer metadata.
+    pub fn leadership(self: &Rc<Self>) -> LeaderTracker<'_> {
+        LeaderTracker { shard: self }
+    }
+
+    /// Moves log start offsets through the Raft log.
+    pub fn log_start(self: &Rc<Self>) -> LogStartProposer<'_> {
+        LogStartProposer { shard: self }
+    }
+
+    /// Opens partitions and their logs.
+    pub fn logs(self: &Rc<Self>) -> LogOpener<'_> {
+        LogOpener { shard: self }
+    }
+
+    /// Looks up offsets, leader epochs and producers.
+    pub fn lookups(self: &Rc<Self>) -> OffsetLookup<'_> {
+        OffsetLookup { shard: self }
+    }
+
+    /// Takes replicas offline and brings them back.
+    pub fn offline(self: &Rc<Self>) -> OfflineTransitions<'_> {
+        OfflineTransitions { shard: self }
+    }
+
+    /// Bounds producer state.
+    pub fn producers(self: &Rc<Self>) -> ProducerLimiter<'_> {
+        ProducerLimiter { shard: self }
+    }
+
+    /// Reads committed batches.
+    pub fn reader(self: &Rc<Self>) -> PartitionReader<'_> {
+        PartitionReader { shard: self }
+    }
+
+    /// Opens and removes the replicas that reassignments move.
+    pub fn reassigned(self: &Rc<Self>) -> ReassignedReplicas<'_> {
+        ReassignedReplicas { shard: self }
+    }
+
+    /// Deletes expired segments.
+    pub fn retention(self: &Rc<Self>) -> Retention<'_> {
+        Retention { shard: self }
+    }
+
+    /// Tracks rejected batches that producers will retry.
+    pub fn retries(self: &Rc<Self>) -> RetryTracker<'_> {
+        RetryTracker { shard: self }
+    }
+
+    /// Removes directories that belong to no partition.
+    pub fn strays(self: &Rc<Self>) -> StrayDirs<'_> {
+        StrayDirs { shard: self }
+    }
+
+    /// Notifies waiting fetches of updates.
+    pub fn watcher(self: &Rc<Self>) -> Watcher<'_> {
+        Watcher { shard: self }
+    }
+}

@@ -1,0 +1,328 @@
+//! Stray directories: partition directories that belong to no partition of this node any more.
+//!
+//! - Deleted topics: a crash between the commit of a deletion and the renaming of the directories
+//!   leaves them, and later starts would keep them forever. Kafka calls them stray partitions.
+//! - Partitions that were reassigned to other nodes while this node was offline.
+//!
+//! Lives on: the metadata shard, once per start, with the image in which this node is registered,
+//! which contains everything committed earlier. A cluster node has opened no partition by then, and
+//! opens exactly those of that image (`GroupHost::start_hosting`), so no directory checked here is in
+//! use.
+//!
+//! A directory is removed only if its `partition.metadata` names a partition that this node does
+//! not have; without that file, only if it holds no data. One that has the name of a partition of
+//! this node is left to that partition (`Log::prepare`) if a checkpoint lists it. A reassigned
+//! partition may return, and no checkpoint may then refer to deleted files. So its directory is
+//! removed only after checkpoints that omit it, and until then the partition is not opened here.
+//!
+//! The directory of a replica that was being added when the node stopped is kept, and removed if
+//! the replica is no longer being added: its topic may be deleted before this start opens it
+//! (`StrayDirs::collect_abandoned_replicas`).
+//!
+//! After a recovery from a lost majority, a topic or a reassignment may be unknown although it was
+//! never deleted or cancelled. Such directories are kept under another name, and logged.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use context::Sharded;
+use metadata::{Image, PartitionId, Topic, TopicId};
+use runtime::fs;
+use runtime::task::Class;
+use runtime::time::sleep;
+use storage::log::{DirOwner, LogError, RenameReason, owner_of_dir, rename_dirs};
+
+use crate::shard::{Partition, ReplicaShard};
+
+/// The delay between attempts at checkpoints that omit the reassigned partitions.
+const RETRY_AFTER: Duration = Duration::from_secs(1);
+
+/// Directories of partitions that were reassigned to other nodes.
+#[derive(Default)]
+pub struct ReassignedDirs {
+    dirs: BTreeMap<PartitionId, PathBuf>,
+    /// Directories of replicas that were being added when the node stopped.
+    adding: BTreeMap<PartitionId, PathBuf>,
+    doomed: bool,
+}
+
+/// Removes directories that belong to no partition.
+#[derive(Clone, Copy)]
+pub struct StrayDirs<'a> {
+    pub(crate) shard: &'a Rc<ReplicaShard>,
+}
+
+impl StrayDirs<'_> {
+    /// Renames directories of unknown topics, so that they are removed with other deleted ones.
+    /// Partitions that were reassigned away are blocked from opening and returned for
+    /// `StrayDirs::delete_reassigned_dirs`.
+    pub async fn rename_strays(self, image: &Image) -> ReassignedDirs {
+        let dir = &self.shard.node.config.data_dir;
+        let looked = self.scan_for_strays(image, dir).await;
+        looked.unwrap_or_else(|error| {
+            tracing::warn!(%error, "failed to clean up stray partition directories");
+            ReassignedDirs::default()
+        })
+    }
+
+    async fn scan_for_strays(self, image: &Image, dir: &Path) -> Result<ReassignedDirs, LogError> {
+        let listed = fs::read_dir(dir).await.map_err(|error| unreadable(dir, &error))?;
+        // The records of a recovery in progress are not in the image yet.
+        let recovers = self.shard.node.is_recovering_alone.load(Ordering::Relaxed);
+        let doomed = !recovers && !image.may_have_lost_topics();
+        let (mut stray_dirs, mut dirs, mut adding) = (Vec::new(), BTreeMap::new(), BTreeMap::new());
+        for entry in listed.into_iter().filter(|entry| entry.is_dir) {
+            let Some((topic, index)) = partition_of(&entry.name) else { continue };
+            let path = dir.join(&entry.name);
+            if let Some(id) = self.expected(image, topic, index)
+                && !self.is_left_over(id, &path).await
+            {
+                if image.is_adding_replica(id, image.node) {
+                    adding.insert(id, path);
+                }
+                continue;
+            }
+            match owner_of_dir(&path).await? {
+                DirOwner::Unfinished => stray_dirs.push(path),
+                DirOwner::Unknown => {}
+                DirOwner::Topic(id) => {
+                    let id = PartitionId { topic: TopicId(id), index };
+                    match image.topic_by_id(id.topic) {
+                        None => stray_dirs.push(path),
+                        Some(_) if self.reassigned_away(image, id) => drop(dirs.insert(id, path)),
+                        Some(_) => {}
+                    }
+                }
+            }
+        }
+        if let Some(cluster) = self.shard.cluster() {
+            cluster.removing.borrow_mut().extend(dirs.keys().copied());
+        }
+        rename(&stray_dirs, if doomed { RenameReason::Deletion } else { RenameReason::Stray })
+            .await?;
+        Ok(ReassignedDirs { dirs, adding, doomed })
+    }
+
+    /// The partition of this node that has that name.
+    fn expected(self, image: &Image, topic: &str, index: i32) -> Option<PartitionId> {
+        let topic = image.topic(topic)?;
+        let id = PartitionId { topic: topic.id, index };
+        let is_mine = match self.shard.cluster() {
+            Some(_) => is_of_this_node(image, topic, id),
+            None => self.shard.logs().was_checkpointed(id),
+        };
+        is_mine.then_some(id)
+    }
+
+    /// Whether the directory with a partition's name is incomplete or belongs to an earlier topic.
+    /// The partition would replace it on its first write, but may be deleted before that.
+    /// Directories that a checkpoint lists are not checked.
+    async fn is_left_over(self, id: PartitionId, dir: &Path) -> bool {
+        if self.shard.logs().was_checkpointed(id) {
+            return false;
+        }
+        match owner_of_dir(dir).await {
+            Ok(DirOwner::Unfinished) => true,
+            Ok(DirOwner::Topic(owner)) => owner != id.topic.0,
+            Ok(DirOwner::Unknown) | Err(_) => false,
+        }
+    }
+
+    /// Collects the replicas that were being added when the node stopped, no longer are, and that
+    /// no shard has opened since. A shard that has opened one removes it itself.
+    pub async fn collect_abandoned_replicas(self, moved: &mut ReassignedDirs) {
+        let Some(cluster) = self.shard.cluster() else { return };
+        for (id, dir) in std::mem::take(&mut moved.adding) {
+            let image = self.shard.image();
+            let topic = image.topic_by_id(id.topic);
+            let comes = topic.is_some_and(|topic| is_of_this_node(&image, topic, id));
+            let index = image.index;
+            let is_gone =
+                move |there: Rc<ReplicaShard>| async move { there.reassigned().is_gone(id, index) };
+            if !comes && self.shard.all_shards(is_gone).await {
+                cluster.removing.borrow_mut().insert(id);
+                moved.dirs.insert(id, dir);
+            }
+        }
+    }
+
+    fn reassigned_away(self, image: &Image, id: PartitionId) -> bool {
+        self.shard.cluster().is_some()
+            && image.topic_by_id(id.topic).is_some_and(|topic| {
+                image.placement(topic, id.index).is_some() && !is_of_this_node(image, topic, id)
+            })
+    }
+
+    /// Sets aside the files of partitions that the recovered cluster does not place on this node.
+    pub(crate) async fn keep_logs(self, left: &[Rc<Partition>]) {
+        let logs: Vec<_> = left.iter().map(|partition| partition.log.clone()).collect();
+        match self.shard.log_store.keep_as_strays(&logs).await {
+            Ok(kept) => kept.iter().for_each(|dir| log_kept(dir)),
+            Err(error) => {
+                tracing::warn!(%error, "failed to remove reassigned replicas; will retry at the next start")
+            }
+        }
+    }
+
+    /// Removes the directories of reassigned partitions in the background, after startup.
+    pub fn delete_reassigned_dirs(self, moved: ReassignedDirs) {
+        if !moved.dirs.is_empty() {
+            self.shard.spawn(Class::Background, |shard| async move {
+                shard.strays().remove_reassigned_dirs(moved).await
+            });
+        }
+    }
+
+    /// Waits until every shard's checkpoint lists only partitions that the shard owns.
+    pub(crate) async fn wait_checkpoints_pruned(self) {
+        let forgotten = |there: Rc<ReplicaShard>| async move {
+            there.checkpointer().ensure_checkpoint_pruned().await
+        };
+        while !self.shard.all_shards(forgotten).await {
+            sleep(RETRY_AFTER).await;
+        }
+    }
+
+    async fn remove_reassigned_dirs(self, moved: ReassignedDirs) {
+        let Some(cluster) = self.shard.cluster().cloned() else { return };
+        self.wait_checkpoints_pruned().await;
+        let dirs: Vec<_> = moved.dirs.iter().map(|(id, dir)| (dir.clone(), id.topic.0)).collect();
+        let aside = if moved.doomed { RenameReason::Deletion } else { RenameReason::Stray };
+        match self.shard.log_store.rename_topic_dirs(&dirs, aside).await {
+            Ok(kept) if aside == RenameReason::Stray => kept.iter().for_each(|dir| log_kept(dir)),
+            Ok(_) => tracing::info!(
+                partitions = dirs.len(),
+                "removing files of partitions that were reassigned while this node was offline"
+            ),
+            // They stay blocked: a returning partition would mistake these files for its own.
+            Err(error) => {
+                tracing::warn!(%error, "failed to remove reassigned replicas; will retry at the next start");
+                return;
+            }
+        }
+        cluster.removing.borrow_mut().retain(|id| !moved.dirs.contains_key(id));
+    }
+}
+
+/// Whether this node has a replica of the partition or is adding one.
+fn is_of_this_node(image: &Image, topic: &Topic, id: PartitionId) -> bool {
+    let placement = image.placement(topic, id.index);
+    placement.is_some_and(|placement| placement.replicas.contains(&image.node))
+        || image.is_adding_replica(id, image.node)
+}
+
+/// Kafka's own metadata log, in a data directory that Kafka has formatted.
+const KAFKA_METADATA: &str = "__cluster_metadata";
+
+/// Topic and partition of a directory that is not being deleted.
+fn partition_of(name: &str) -> Option<(&str, i32)> {
+    let (topic, index) = name.rsplit_once('-')?;
+    let index: u32 = index.parse().ok()?;
+    Some((topic, i32::try_from(index).ok()?))
+        .filter(|(topic, _)| !topic.is_empty() && *topic != KAFKA_METADATA)
+}
+
+async fn rename(stray_dirs: &[PathBuf], aside: RenameReason) -> Result<(), LogError> {
+    for (dir, renamed) in stray_dirs.iter().zip(rename_dirs(stray_dirs, aside).await?) {
+        match renamed {
+            Some(kept) if aside == RenameReason::Stray => log_kept(&kept),
+            Some(_) => {
+                tracing::info!(dir = %dir.display(), "removing the directory of a deleted topic")
+            }
+            None => {}
+        }
+    }
+    Ok(())
+}
+
+fn log_kept(dir: &Path) {
+    tracing::warn!(
+        dir = %dir.display(),
+        "kept records that the recovered cluster does not assign to this node; delete if unwanted"
+    );
+}
+
+fn unreadable(dir: &Path, error: &io::Error) -> LogError {
+    LogError::Io {
+        operation: "list",
+        file: dir.to_path_buf(),
+        kind: error.kind(),
+        message: error.to_string(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use runtime::fs;
+
+    use super::partition_of;
+    use crate::fixture::{TOPIC, on_a_shard, reassigned_away};
+    use metadata::MetadataRecord;
+    use metadata::{PartitionId, RaftGroupId};
+
+    #[test]
+    fn an_unopened_adding_replica_is_removed_with_its_topic() {
+        on_a_shard(|bench| async move {
+            let (shard, cluster) = (&bench.shard, bench.join_a_cluster());
+            let (here, index) = (RaftGroupId(1), 0);
+            let mut moved = reassigned_away();
+            moved.push(MetadataRecord::BeginReassignment { topic: TOPIC, index, to: here, id: 0 });
+            bench.change(&moved).await;
+            bench.run_until(|| cluster.removing.borrow().is_empty()).await;
+            bench.write(1, 1_000).await;
+            shard.flusher().flush_throttled().await.unwrap();
+
+            // The directory as a previous run left it.
+            let data_dir = &shard.node.config.data_dir;
+            let file = "partition.metadata";
+            let owner = fs::read(data_dir.join("t-1").join(file)).await.unwrap();
+            let dir = data_dir.join("t-0");
+            fs::create_dir_all(&dir).await.unwrap();
+            fs::write_atomic(dir.join(file), &owner).await.unwrap();
+            let mut moved = shard.strays().rename_strays(&shard.image()).await;
+            assert!(fs::exists(&dir).await.unwrap(), "the replica is being added");
+
+            bench.change(&[MetadataRecord::DeleteTopic { topic: TOPIC }]).await;
+            shard.strays().collect_abandoned_replicas(&mut moved).await;
+            shard.strays().delete_reassigned_dirs(moved);
+            let id = PartitionId { topic: TOPIC, index };
+            assert!(cluster.removing.borrow().contains(&id));
+            bench.run_until(|| cluster.removing.borrow().is_empty()).await;
+            assert!(!fs::exists(&dir).await.unwrap());
+        });
+    }
+
+    #[test]
+    fn a_stale_directory_with_the_name_of_a_partition_does_not_outlast_it() {
+        on_a_shard(|bench| async move {
+            let shard = &bench.shard;
+            bench.join_a_cluster();
+            let [unfinished, earlier] =
+                ["t-0", "t-1"].map(|name| shard.node.config.data_dir.join(name));
+            let owner = b"version: 0\ntopic_id: TWtVM09FVkJOVGN3TlRKRQ";
+            for (dir, file) in
+                [(&unfinished, "partition.metadata.tmp"), (&earlier, "partition.metadata")]
+            {
+                fs::create_dir_all(dir).await.unwrap();
+                fs::write_atomic(dir.join(file), owner).await.unwrap();
+            }
+            shard.strays().rename_strays(&shard.image()).await;
+            bench.change(&[MetadataRecord::DeleteTopic { topic: TOPIC }]).await;
+            assert!(!fs::exists(&unfinished).await.unwrap());
+            assert!(!fs::exists(&earlier).await.unwrap());
+        });
+    }
+
+    #[test]
+    fn partition_directories_are_distinguished_from_others() {
+        assert_eq!(partition_of("a-b-17"), Some(("a-b", 17)));
+        assert_eq!(partition_of("t--1"), Some(("t-", 1)), "a topic may end with a dash");
+        for other in ["t", "-3", "t-x", "t-0.0123-delete", "lost+found", "__cluster_metadata-0"] {
+            assert_eq!(partition_of(other), None, "{other}");
+        }
+    }
+}

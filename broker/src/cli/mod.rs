@@ -1,0 +1,14 @@
+//! The command line of the `millrace` binary, and its side threads: logs and signals.
+
+mod args;
+mod check;
+mod config_file;
+mod data_directory;
+mod free_ports;
+mod log_queue;
+mod logs;
+mod recover;
+mod run_cluster;
+mod run_node;
+
+pub use args::run;
