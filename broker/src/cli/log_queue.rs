@@ -12,8 +12,6 @@ use std::io::{self, Write};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use context::Sharded;
-
 /// Most bytes that wait for the writer.
 const QUEUED_BYTES_MAX: usize = 1 << 20;
 /// Longest that [`LogQueue::flush`] waits.
