@@ -265,7 +265,7 @@ impl ClusterFormation<'_> {
 impl Cluster {
     /// Called on the metadata shard when this node becomes the leader of the metadata group.
     pub(crate) fn on_metadata_leadership(self: &Rc<Self>, shard: &Rc<ClusterShard>) {
-        debug_assert_eq!(shard.id, METADATA_SHARD);
+        assert_eq!(shard.id, METADATA_SHARD, "only the metadata shard acts for its node");
         self.heard.borrow_mut().clear();
         self.quorum_responses.borrow_mut().clear();
         shard.spawn(Class::Latency, |shard| async move { shard.formation().begin_cluster().await });

@@ -64,7 +64,7 @@ impl GroupLeaders<'_> {
 
     /// Sends leadership announcements to all other nodes; on the metadata shard.
     fn announce_leaders(self, led: &[LeaderAnnouncement]) {
-        debug_assert_eq!(self.shard.id, METADATA_SHARD);
+        assert_eq!(self.shard.id, METADATA_SHARD, "only the metadata shard acts for its node");
         let Some(cluster) = self.shard.cluster().filter(|_| !led.is_empty()) else {
             return;
         };

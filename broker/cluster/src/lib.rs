@@ -41,6 +41,8 @@ mod corrupt_source;
 mod entry_admission;
 mod formation;
 mod founding;
+#[cfg(test)]
+mod golden_tests;
 mod isr;
 mod isr_monitor;
 mod leader_log_start;

@@ -2,7 +2,9 @@
 //!
 //! One-way messages have kinds and calls have methods. Bodies are postcard, except Raft's. A
 //! message that cannot be decoded comes from another version or from something that is not a peer,
-//! and closes the connection. Numbers are never reused.
+//! and closes the connection. Numbers are never reused. Readers ignore bytes after a body, so a
+//! body gains fields by appending them (`metadata::Extensions`); a new kind of call is safe, because
+//! older nodes respond that they do not know it.
 
 use metadata::{NodeId, TopicId};
 use rpc::{BadMessage, CallFailure};

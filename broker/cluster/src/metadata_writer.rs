@@ -350,6 +350,11 @@ impl Controller<'_> {
             }
         };
         let (tx, rx) = oneshot::channel();
+        assert!(
+            seen < ticket.index.0,
+            "metadata entry {} precedes applied index {seen}",
+            ticket.index.0
+        );
         writer.expected.borrow_mut().insert(ticket.index.0, (ticket.term.0, tx));
         match rx.await {
             Ok(true) => Ok(ticket.index.0),

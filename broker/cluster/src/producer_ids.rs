@@ -41,6 +41,8 @@ impl ProducerIdBlock {
     }
 
     fn set_producer_ids(&self, block: Range<i64>) {
+        let (_, used) = self.producer_ids.get();
+        assert!(used <= block.start, "producer id block {block:?} overlaps the ids below {used}");
         self.producer_ids.set((block.start, block.end));
     }
 }

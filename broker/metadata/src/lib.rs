@@ -7,6 +7,8 @@
 
 mod extensions;
 mod format_version;
+#[cfg(test)]
+mod golden_tests;
 mod group_leaders;
 mod ids;
 mod image;

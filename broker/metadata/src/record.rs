@@ -6,10 +6,11 @@
 //! it, in the same encoding, so there is one format to read.
 //!
 //! Encoding: postcard (varint integers, enum variants by position). Variants are only ever
-//! appended, never reordered; fields are never removed from a variant.
+//! appended, never reordered; a variant that needs another field gets a successor.
 
 use serde::{Deserialize, Serialize};
 
+use crate::extensions::Extensions;
 use crate::format_version::FormatVersion;
 use crate::ids::{NodeId, RaftGroupId, TopicId, group_id};
 
@@ -237,8 +238,9 @@ pub fn encode_records(records: &[MetadataRecord]) -> Vec<u8> {
 pub fn decode_records(bytes: &[u8]) -> Result<Vec<MetadataRecord>, String> {
     match bytes.split_first() {
         Some((&version, rest)) if (1..=FormatVersion::LATEST.0).contains(&version) => {
-            postcard::from_bytes(rest)
-                .map_err(|e| format!("metadata records cannot be decoded: {e}"))
+            let decoded = Extensions::decode_after(rest);
+            let records = decoded.and_then(|(records, fields)| fields.finish().map(|()| records));
+            records.map_err(|e| format!("metadata records cannot be decoded: {e}"))
         }
         Some((v, _)) => Err(format!(
             "metadata format {v} is not known to this version; start the version that wrote it"

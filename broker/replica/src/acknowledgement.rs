@@ -102,6 +102,8 @@ impl Acknowledger<'_> {
         if partition.incarnation != incarnation {
             return Some(AppendError::NotLeader);
         }
+        let Appended { base_offset, last_offset, .. } = appended;
+        assert!(base_offset <= last_offset, "a batch spans {base_offset:?} to {last_offset:?}");
         let state = partition.state.borrow();
         let committed = state.has_committed(leadership_generation, appended.last_offset.0);
         let leads = state.leadership_generation() == leadership_generation;

@@ -86,7 +86,7 @@ pub struct OwnerState {
 }
 
 impl OwnerState {
-    fn encode(&self) -> Vec<u8> {
+    pub(crate) fn encode(&self) -> Vec<u8> {
         Extensions::default().encode_after(self)
     }
 

@@ -254,7 +254,8 @@ impl LeaderTracker<'_> {
 
     fn lead_group(self, group: RaftGroupId, term: u64) {
         tracing::debug!(%group, term, shard = %self.shard.id, "became group leader");
-        self.shard.leadership.led.borrow_mut().insert(group, term);
+        let earlier = self.shard.leadership.led.borrow_mut().insert(group, term).unwrap_or(0);
+        assert!(earlier <= term, "raft group {group} went back from term {earlier} to {term}");
         if let Some(cluster) = self.shard.cluster() {
             cluster.bind_metadata(group, 0);
         }

@@ -21,6 +21,8 @@ pub mod entry;
 mod events;
 #[cfg(any(test, feature = "fixture"))]
 pub mod fixture;
+#[cfg(test)]
+mod golden_tests;
 mod hosting;
 mod leadership;
 mod log_start;

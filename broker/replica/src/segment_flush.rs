@@ -375,7 +375,9 @@ impl Flusher<'_> {
         for (group, index) in &applied {
             self.shard.raft.release_payloads(*group, *index);
         }
-        self.shard.segment_flush.pinned.set(self.shard.segment_flush.pinned.get() - pinned);
+        let unflushed = self.shard.segment_flush.pinned.get();
+        assert!(pinned <= unflushed, "flushed {pinned} bytes, but only {unflushed} were pending");
+        self.shard.segment_flush.pinned.set(unflushed - pinned);
         self.shard.metrics.undestaged_bytes.set(self.shard.segment_flush.pinned.get() as u64);
         self.evict();
         self.shard.segment_flush.room.notify_waiters();

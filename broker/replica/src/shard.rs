@@ -225,7 +225,9 @@ impl ReplicaShard {
 
     /// Records that the tail caches shrank by `bytes`.
     pub(crate) fn tail_shrank(&self, bytes: usize) {
-        self.tail_bytes.set(self.tail_bytes.get() - bytes);
+        let cached = self.tail_bytes.get();
+        assert!(bytes <= cached, "freed {bytes} bytes of tail caches that hold {cached}");
+        self.tail_bytes.set(cached - bytes);
         self.metrics.tail_cache_bytes.set(self.tail_bytes.get() as u64);
     }
 

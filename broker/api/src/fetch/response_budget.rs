@@ -47,7 +47,9 @@ impl ResponseBudget<'_> {
 
 impl Drop for ResponseBudget<'_> {
     fn drop(&mut self) {
-        self.reserved_total.set(self.reserved_total.get() - self.reserved);
+        let (reserved, total) = (self.reserved, self.reserved_total.get());
+        assert!(reserved <= total, "released {reserved} response bytes of {total} reserved");
+        self.reserved_total.set(total - reserved);
     }
 }
 

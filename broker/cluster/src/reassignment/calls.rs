@@ -18,7 +18,7 @@ use crate::shard::ClusterShard;
 
 /// Identifies one reassignment in a call.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(super) struct ReassignmentRef {
+pub(crate) struct ReassignmentRef {
     pub topic: TopicId,
     pub index: i32,
     /// Index of the metadata entry that began it.
@@ -35,7 +35,7 @@ impl ReassignmentRef {
 
 /// The response to [`SEAL_PARTITIONS`] for one partition.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(super) struct SealedAt {
+pub(crate) struct SealedAt {
     pub end: i64,
     pub leader_epoch: i32,
     /// The old group's log up to this entry contains everything about the partition. A replica in

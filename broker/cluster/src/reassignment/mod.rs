@@ -28,7 +28,7 @@
 //!
 //! Source: KIP-455 for the client-visible behaviour; the protocol is our own.
 
-mod calls;
+pub(crate) mod calls;
 mod copying;
 mod driver;
 #[cfg(test)]

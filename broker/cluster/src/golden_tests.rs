@@ -1,0 +1,104 @@
+//! The bytes of the peer protocol's bodies. Nodes of earlier releases read and write them.
+
+use std::fmt::Debug;
+
+use metadata::{Extensions, LeaderAnnouncement, PartitionId, TopicId};
+use replica::DiskReport;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use crate::catch_up::{GroupState, MetadataSnapshot};
+use crate::founding::MetadataLog;
+use crate::messages::*;
+use crate::quorum::QuorumReport;
+use crate::reassignment::calls::{ReassignmentRef, SealedAt};
+use crate::replica_reads::ReadBatches;
+use crate::upgrade::FormatSupport;
+use crate::voters::{VoterChange, VoterChangeError};
+
+/// The bytes decode to `expected`, also when a later release appends a field, and encode again.
+#[track_caller]
+fn check<T: Debug + Serialize + DeserializeOwned>(bytes: &[u8], expected: &str) {
+    let body: T = decode(bytes).unwrap();
+    assert_eq!(encode(&body), bytes);
+    let extended: T = decode(&Extensions::default().with(9, &1u8).encode_after(&body)).unwrap();
+    for body in [body, extended] {
+        assert_eq!(format!("{body:?}").replace(&TopicId([b'T'; 16]).to_string(), "ID"), expected);
+    }
+}
+
+#[test]
+fn every_body_keeps_its_bytes() {
+    check::<Heartbeat>(b"\x06", "Heartbeat { node: NodeId(3) }");
+    check::<Vec<LeaderAnnouncement>>(
+        b"\x01\x07\x01\x06\x09\x01\x01\x02",
+        "[LeaderAnnouncement { group: 7, leader: Some(NodeId(3)), term: 9, isr: \
+         Some([NodeId(1)]) }]",
+    );
+    check::<ClusterView>(
+        b"\x01\x06\x01\x02\x01\x04\x01h\x09",
+        "ClusterView { leader: Some(NodeId(3)), first_voters: [NodeId(1)], nodes: [(NodeId(2), \
+         \"h\", 9)] }",
+    );
+    check::<[MetadataLog; 3]>(b"\x00\x01\x02\x01\x06", "[Absent, Recovering, Voters([NodeId(3)])]");
+    check::<Join>(
+        b"\x06TTTTTTTTTTTTTTTT\x01h\x09\x04",
+        "Join { node: NodeId(3), directory: ID, peer: (\"h\", 9), shards: 4 }",
+    );
+    check::<FormatSupport>(
+        b"\x02\x01",
+        "FormatSupport { latest: FormatVersion(2), auto_finalize: true }",
+    );
+    check::<Lease>(b"\x01\x02", "Lease { number: 1, index: 2 }");
+    check::<Commit>(b"\x01\x01\x07", "Commit { lease: 1, records: [7] }");
+    check::<TransferLeadership>(b"\x07\x06", "TransferLeadership { group: 7, to: NodeId(3) }");
+    check::<MetadataSnapshot>(b"\x09\x01\x07", "MetadataSnapshot { index: 9, records: [7] }");
+    check::<GroupState>(
+        b"\x01\x02\x01TTTTTTTTTTTTTTTT\x06\x08\x0a\x01\x07",
+        "GroupState { applied: 1, metadata: 2, partitions: [PartitionCopy { topic: ID, index: \
+         3, log_start: 4, end: 5, producers: [7] }] }",
+    );
+    check::<ReadBatches>(
+        b"TTTTTTTTTTTTTTTT\x02\x04\x03\x01\x0a",
+        "ReadBatches { topic: ID, index: 1, offset: 2, bytes_max: 3, can_wait: true, end: 5 }",
+    );
+    check::<QuorumReport>(
+        b"\x02\x02\x06\x01\x08TTTTTTTTTTTTTTTT\x01\x01h\x09\x0a\x0c\x0e\x00",
+        "QuorumReport { leader: NodeId(1), epoch: 2, high_watermark: 3, voters: [ReplicaReport \
+         { node: NodeId(4), directory: ID, peer: Some((\"h\", 9)), log_end: 5, heard: 6, \
+         caught_up: 7 }], observers: [] }",
+    );
+    check::<VoterChange>(
+        b"\x01\x06TTTTTTTTTTTTTTTT\x09",
+        "VoterChange { add: true, node: NodeId(3), directory: ID, timeout_ms: 9 }",
+    );
+    check::<[VoterChangeError; 7]>(
+        b"\x00\x01\x02\x01v\x01w\x03\x01v\x01w\x04\x06\x01r\x01s\x05\x01r\x06\x01t",
+        "[NotLeader, Alone, Duplicate { voter: \"v\", voters: \"w\" }, NotFound { voter: \"v\", \
+         voters: \"w\" }, OtherDirectory { node: 3, registered: \"r\", asked: \"s\" }, \
+         NoMajority { remaining: \"r\" }, TimedOut(\"t\")]",
+    );
+    check::<ReassignmentRef>(
+        b"TTTTTTTTTTTTTTTT\x02\x02\x03",
+        "ReassignmentRef { topic: ID, index: 1, id: 2, sealed: 3 }",
+    );
+    check::<SealedAt>(b"\x02\x04\x03", "SealedAt { end: 1, leader_epoch: 2, entry: 3 }");
+    check::<[DiskReport; 3]>(b"\x00\x01\x02", "[Free, NearlyFull, Full]");
+    check::<Vec<(PartitionId, u64)>>(
+        b"\x01TTTTTTTTTTTTTTTT\x02\x07",
+        "[(PartitionId { topic: ID, index: 1 }, 7)]",
+    );
+}
+
+#[test]
+fn messages_and_calls_keep_their_numbers() {
+    assert_eq!([RAFT, HEARTBEAT, LEADERS], [1, 2, 3]);
+    let metadata = [FIND_LEADER, JOIN, BEGIN_CHANGE, COMMIT_CHANGE, METADATA_SNAPSHOT];
+    assert_eq!(metadata, [1, 2, 3, 4, 5]);
+    assert_eq!([DESCRIBE_GROUP, READ_BATCHES, LOG_START, RESUME_POINT], [6, 7, 8, 9]);
+    let reassignment =
+        [REASSIGNMENT_PROGRESS, SEAL_PARTITIONS, COMPLETE_COPIES, DESCRIBE_PARTITION];
+    assert_eq!(reassignment, [20, 21, 22, 23]);
+    assert_eq!([TRANSFER_LEADERSHIP, QUORUM, CHANGE_VOTERS, FORMAT_SUPPORT], [30, 31, 32, 90]);
+    assert_eq!([DISK_REPORT, OFFLINE_REPLICAS, CHECKPOINTED_ENDS], [45, 50, 51]);
+}
