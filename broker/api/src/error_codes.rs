@@ -7,13 +7,39 @@ use coordinator::GroupError;
 use protocol::ErrorCode;
 use record::RejectionKind;
 use replica::{AppendError, LookupError, ReadError, SequenceError};
+use security::ResourceType;
 
 use crate::fetch::SessionError;
+use crate::request_context::{Denied, TopicError};
 
 /// An error that maps to a Kafka error code.
 pub trait KafkaCode {
     /// The error code to send on the wire.
     fn code(&self) -> ErrorCode;
+}
+
+impl KafkaCode for Denied {
+    fn code(&self) -> ErrorCode {
+        match self.0 {
+            ResourceType::Topic => ErrorCode::TopicAuthorizationFailed,
+            ResourceType::Group => ErrorCode::GroupAuthorizationFailed,
+            ResourceType::Cluster => ErrorCode::ClusterAuthorizationFailed,
+            ResourceType::TransactionalId => ErrorCode::TransactionalIdAuthorizationFailed,
+            ResourceType::DelegationToken | ResourceType::User => {
+                ErrorCode::DelegationTokenAuthorizationFailed
+            }
+        }
+    }
+}
+
+impl KafkaCode for TopicError {
+    fn code(&self) -> ErrorCode {
+        match self {
+            TopicError::Denied => ErrorCode::TopicAuthorizationFailed,
+            TopicError::UnknownName => ErrorCode::UnknownTopicOrPartition,
+            TopicError::UnknownId => ErrorCode::UnknownTopicId,
+        }
+    }
 }
 
 impl KafkaCode for AppendError {

@@ -1,11 +1,16 @@
 //! The Kafka APIs: decodes requests, calls the layers below and encodes their results.
 #![forbid(unsafe_code)]
 
+mod codec;
 mod error_codes;
 mod fetch;
 mod handlers;
+mod request_context;
+mod service;
 mod shard;
+mod table;
+mod unsupported;
 
 pub use error_codes::KafkaCode;
-pub use handlers::KafkaService;
+pub use service::KafkaService;
 pub use shard::ApiShard;

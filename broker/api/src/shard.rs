@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use cluster::ClusterShard;
-use context::{NodeContext, Router, ShardMetrics, Sharded};
+use context::{ApiMetrics, NodeContext, Router, ShardMetrics, Sharded};
 use coordinator_runtime::GroupShard;
 use metadata::Image;
 use replica::ReplicaShard;
@@ -13,7 +13,9 @@ use runtime::shards::ShardId;
 use server::RunningServer;
 
 use crate::fetch::FetchSessions;
-use crate::handlers::{AutoCreations, UnsupportedLog};
+use crate::handlers::AutoCreations;
+use crate::table::APIS;
+use crate::unsupported::UnsupportedLog;
 
 /// The state that the handlers of a shard share between requests.
 pub struct ApiShard {
@@ -25,6 +27,8 @@ pub struct ApiShard {
     pub node: Arc<NodeContext>,
     /// This shard's metrics.
     pub metrics: Arc<ShardMetrics>,
+    /// The metrics of each row of the API table.
+    pub(crate) api_metrics: Arc<[ApiMetrics]>,
     /// The partitions of this shard.
     pub replicas: Rc<ReplicaShard>,
     /// The metadata log and the other nodes.
@@ -47,11 +51,13 @@ impl ApiShard {
     pub fn new(groups: &Rc<GroupShard>) -> Rc<ApiShard> {
         let replicas = &groups.replicas;
         let sessions_max = (replicas.node.config.limits.fetch_sessions_max / replicas.count).max(1);
+        let apis = || APIS.iter().map(|api| ApiMetrics::new(api.name)).collect();
         replicas.router().register(ApiShard {
             id: replicas.id,
             count: replicas.count,
             node: replicas.node.clone(),
             metrics: replicas.metrics.clone(),
+            api_metrics: replicas.metrics.apis.get_or_init(apis).clone(),
             replicas: replicas.clone(),
             cluster: groups.cluster.clone(),
             groups: groups.clone(),

@@ -3,6 +3,7 @@
 #![forbid(unsafe_code)]
 
 pub mod addresses;
+mod api_metrics;
 pub mod data_dir;
 mod descriptors;
 mod log_rate_limiter;
@@ -12,6 +13,7 @@ mod router;
 mod space_plan;
 
 pub use addresses::{Addresses, ListenError, host_name};
+pub use api_metrics::ApiMetrics;
 pub use data_dir::{
     DataDirError, Formation, Identity, checkpoint_path, private_dir, set_cluster_id, stream_dir,
     voter_marker_path,

@@ -12,6 +12,8 @@ use std::time::Duration;
 use hdrhistogram::Histogram;
 use metadata::Image;
 
+use crate::ApiMetrics;
+
 /// A counter or gauge with a single writer, its shard.
 #[derive(Debug, Default)]
 pub struct Counter(AtomicU64);
@@ -95,6 +97,8 @@ macro_rules! shard_metrics {
             $(#[doc = $ldoc] pub $latency: Latency,)*
             /// The counters of the shard's server. Set once it listens.
             pub network: OnceLock<Arc<server::Counters>>,
+            /// The counters of each served API. Set once the shard has its API layer.
+            pub apis: OnceLock<Arc<[ApiMetrics]>>,
         }
 
         impl ShardMetrics {

@@ -6,13 +6,16 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 
 use crate::header::{CONTENT_TYPE, HeaderValue};
 use crate::{Handler, Limits, Request, Response, StatusCode};
+use context::ApiMetrics;
 use context::{NodeContext, NodeMetrics};
 use hdrhistogram::Histogram;
 use prometheus_client::encoding::text::encode;
-use prometheus_client::metrics::counter::ConstCounter;
+use prometheus_client::metrics::counter::{ConstCounter, Counter};
+use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::{Registry, Unit};
 
@@ -83,6 +86,7 @@ fn render(metrics: &NodeMetrics, is_ready: bool) -> String {
         let total = metrics.shards.iter().map(|s| s.gauges()[at].value).sum::<u64>();
         registry.register(metric.name, metric.help, ConstGauge::new(total as i64));
     }
+    register_apis(&mut registry, metrics);
     let health = metrics.image().map(|image| ReplicaHealth::of(&image)).unwrap_or_default();
     for (name, help, count) in health.gauges() {
         registry.register(name, help, ConstGauge::new(count as i64));
@@ -101,6 +105,17 @@ fn render(metrics: &NodeMetrics, is_ready: bool) -> String {
     out
 }
 
+/// Registers the per-API counters, summed over shards.
+fn register_apis(registry: &mut Registry, metrics: &NodeMetrics) {
+    for (at, (name, help)) in ApiMetrics::COUNTERS.into_iter().enumerate() {
+        let family = Family::<[(&str, &str); 1], Counter<f64, AtomicU64>>::default();
+        for api in metrics.shards.iter().filter_map(|shard| shard.apis.get()).flat_map(|it| &**it) {
+            family.get_or_create(&[("api", api.name)]).inc_by(api.values()[at]);
+        }
+        registry.register(name, help, family);
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -110,7 +125,12 @@ mod tests {
         let metrics = NodeMetrics::new(2);
         metrics.shards[0].produce_requests.add(3);
         metrics.shards[1].produce_requests.add(4);
+        for shard in metrics.shards.iter() {
+            let apis = shard.apis.get_or_init(|| [ApiMetrics::new("Fetch")].into());
+            apis[0].completed(std::time::Duration::from_millis(250));
+        }
         let text = render(&metrics, true);
+        assert!(text.contains("millrace_api_request_seconds_total{api=\"Fetch\"} 0.5"), "{text}");
         assert!(text.contains("millrace_produce_requests_total 7"), "{text}");
         assert!(text.ends_with("# EOF\n"));
     }

@@ -5,7 +5,8 @@ use protocol::ErrorCode;
 use protocol::api_versions::{Feature, is_software_name, response};
 use protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 
-use super::RequestContext;
+use crate::request_context::RequestContext;
+use crate::table;
 
 /// First version in which a client sends its software name and version.
 const SOFTWARE_NAME_FROM: i16 = 3;
@@ -31,6 +32,8 @@ pub async fn handle(ctx: RequestContext, request: ApiVersionsRequest) -> ApiVers
         return ApiVersionsResponse::default().with_error_code(ErrorCode::InvalidRequest.code());
     }
     // The format version is the only level that changes, and it only grows: it serves as the epoch.
-    let format = ctx.shard.image().format_version();
-    response(ctx.version(), &features(format), i64::from(format.0) - 1)
+    let format = ctx.metadata().format_version();
+    let mut response = response(ctx.version(), &features(format), i64::from(format.0) - 1);
+    response.api_keys.retain(|api| table::is_advertised(api.api_key));
+    response
 }

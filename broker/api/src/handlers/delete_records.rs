@@ -15,13 +15,12 @@ use protocol::messages::delete_records_response::{
 };
 use protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse, TopicName};
 
-use super::RequestContext;
-use super::scatter::scatter;
 use crate::error_codes::KafkaCode;
+use crate::request_context::{Operation, RequestContext};
 
 /// Handles a DeleteRecords request.
 pub async fn handle(ctx: RequestContext, request: DeleteRecordsRequest) -> DeleteRecordsResponse {
-    let image = ctx.shard.image();
+    let view = ctx.metadata();
     let timeout = Duration::from_millis(request.timeout_ms.max(0) as u64);
     let mut wanted: BTreeMap<&TopicName, BTreeMap<i32, i64>> = BTreeMap::new();
     for topic in request.topics.iter().filter(|topic| !topic.partitions.is_empty()) {
@@ -32,27 +31,27 @@ pub async fn handle(ctx: RequestContext, request: DeleteRecordsRequest) -> Delet
     let mut orders = Vec::new();
     let mut topics = Vec::with_capacity(wanted.len());
     for (t, (name, offsets)) in wanted.into_iter().enumerate() {
-        let known = image.topic(name);
+        let known = view.topic(Operation::Delete, name);
         let mut partitions = Vec::with_capacity(offsets.len());
         for (p, (index, offset)) in offsets.into_iter().enumerate() {
-            let placement = known.and_then(|topic| image.placement(topic, index));
-            let error = match (&placement, known) {
-                (_, Some(topic)) if topic.internal => ErrorCode::InvalidTopicException,
-                (Some(placement), _) => {
-                    orders.push((placement.shard, ((t, p), (placement.id, offset))));
+            let error = match known.map(|topic| (topic.internal, topic.partition(index))) {
+                Err(error) => error.code(),
+                Ok((true, _)) => ErrorCode::InvalidTopicException,
+                Ok((false, None)) => ErrorCode::UnknownTopicOrPartition,
+                Ok((false, Some(partition))) => {
+                    orders.push((partition, ((t, p), offset)));
                     ErrorCode::None
                 }
-                (None, _) => ErrorCode::UnknownTopicOrPartition,
             };
             partitions.push(partition_result(index, error, -1));
         }
         let result = DeleteRecordsTopicResult::default().with_name(name.clone());
         topics.push(result.with_partitions(partitions));
     }
-    let done = scatter(&ctx.shard, orders, move |shard, parts| async move {
+    let done = ctx.scatter(orders, move |replicas, parts| async move {
         // Run concurrently, so that they share commits.
-        let moves = parts.into_iter().map(|(place, (id, before))| {
-            let moved = shard.replicas.log_start().delete_records(id, Offset(before), timeout);
+        let moves = parts.into_iter().map(|(id, (place, before))| {
+            let moved = replicas.log_start().delete_records(id, Offset(before), timeout);
             async move { (place, moved.await) }
         });
         join_all(moves).await

@@ -5,7 +5,7 @@ use protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use protocol::messages::{BrokerId, DescribeClusterRequest, DescribeClusterResponse};
 use protocol::{ErrorCode, StrBytes};
 
-use super::{RequestContext, authorized_operations};
+use crate::request_context::RequestContext;
 
 const BROKERS: i8 = 1;
 const CONTROLLERS: i8 = 2;
@@ -28,9 +28,8 @@ pub async fn handle(
             return reject(ErrorCode::UnsupportedEndpointType, message);
         }
     }
-    let image = ctx.shard.image();
-    let brokers =
-        image.nodes.iter().filter(|(_, node)| !node.fenced || request.include_fenced_brokers);
+    let view = ctx.metadata();
+    let brokers = view.nodes().filter(|(_, node)| !node.fenced || request.include_fenced_brokers);
     let brokers = brokers.filter_map(|(id, node)| {
         let (host, port) = node.endpoint(&ctx.connection.listener)?;
         let rack = node.rack.as_deref();
@@ -43,11 +42,11 @@ pub async fn handle(
         Some(broker)
     });
     let mut response = DescribeClusterResponse::default()
-        .with_cluster_id(StrBytes::from_string(image.cluster_id.to_string()))
-        .with_controller_id(BrokerId(image.controller_node(&ctx.connection.listener).0))
+        .with_cluster_id(StrBytes::from_string(view.cluster_id().to_owned()))
+        .with_controller_id(BrokerId(view.controller().0))
         .with_brokers(brokers.collect());
     if request.include_cluster_authorized_operations {
-        response.cluster_authorized_operations = authorized_operations::CLUSTER;
+        response.cluster_authorized_operations = ctx.cluster_operations();
     }
     response
 }

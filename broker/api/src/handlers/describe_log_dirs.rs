@@ -16,15 +16,26 @@ use protocol::messages::describe_log_dirs_response::{
 use protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse, TopicName};
 use protocol::{ErrorCode, StrBytes};
 
-use super::RequestContext;
+use crate::error_codes::KafkaCode;
+use crate::request_context::{Operation, RequestContext};
 use crate::shard::ApiShard;
+
+/// First version with a top-level error code. Before it, a denied client gets no directories.
+const ERROR_FROM: i16 = 3;
 
 /// Handles a DescribeLogDirs request.
 pub async fn handle(
     ctx: RequestContext,
     request: DescribeLogDirsRequest,
 ) -> DescribeLogDirsResponse {
-    let shard = &ctx.shard;
+    let cluster = match ctx.cluster(Operation::Describe) {
+        Ok(cluster) => cluster,
+        Err(denied) => {
+            let error = if ctx.version() >= ERROR_FROM { denied.code() } else { ErrorCode::None };
+            return DescribeLogDirsResponse::default().with_error_code(error.code());
+        }
+    };
+    let shard = cluster.shard();
     let dir = &shard.node.config.data_dir;
     let requested: Option<BTreeSet<(&str, i32)>> = request.topics.as_ref().map(|topics| {
         let pairs = topics

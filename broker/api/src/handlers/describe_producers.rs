@@ -16,46 +16,43 @@ use protocol::messages::{DescribeProducersRequest, DescribeProducersResponse, Pr
 use protocol::{ErrorCode, StrBytes};
 use replica::ActiveProducer;
 
-use super::RequestContext;
-use super::scatter::scatter;
 use super::topics::is_valid_name;
 use crate::error_codes::KafkaCode;
+use crate::request_context::{Operation, RequestContext};
 
 /// Handles a DescribeProducers request.
 pub async fn handle(
     ctx: RequestContext,
     request: DescribeProducersRequest,
 ) -> DescribeProducersResponse {
-    let image = ctx.shard.image();
+    let view = ctx.metadata();
     let (mut queries, mut seen) = (Vec::new(), BTreeSet::new());
     let mut topics = Vec::with_capacity(request.topics.len());
     for (t, topic) in request.topics.iter().enumerate() {
-        let known = image.topic(&topic.name);
+        let known = view.topic(Operation::Read, &topic.name);
         let mut partitions = Vec::with_capacity(topic.partition_indexes.len());
         for index in &topic.partition_indexes {
-            let located = known.and_then(|topic| image.locate(topic, *index));
-            let error = match located {
-                Some((id, _)) if !seen.insert(id) => continue,
-                Some((id, shard)) => {
-                    queries.push((shard, ((t, partitions.len()), id)));
+            let error = match known.map(|topic| topic.partition(*index)) {
+                Ok(Some(located)) if !seen.insert(located.id) => continue,
+                Ok(Some(located)) => {
+                    queries.push((located, (t, partitions.len())));
                     ErrorCode::None
                 }
-                None if !is_valid_name(&topic.name) => ErrorCode::InvalidTopicException,
-                None => ErrorCode::UnknownTopicOrPartition,
+                Ok(None) => ErrorCode::UnknownTopicOrPartition,
+                Err(_) if !is_valid_name(&topic.name) => ErrorCode::InvalidTopicException,
+                Err(error) => error.code(),
             };
             // Kafka sends a message with a topic error, but not with a partition error.
             let error_message =
-                known.is_none().then(|| StrBytes::from_string(error.name().to_owned()));
+                known.is_err().then(|| StrBytes::from_string(error.name().to_owned()));
             partitions.push(partition(*index, error).with_error_message(error_message));
         }
         let entry = TopicResponse::default().with_name(topic.name.clone());
         topics.push(entry.with_partitions(partitions));
     }
-    let found = scatter(&ctx.shard, queries, |shard, parts| async move {
-        parts
-            .into_iter()
-            .map(|(place, id)| (place, shard.replicas.lookups().active_producers(id)))
-            .collect()
+    let found = ctx.scatter(queries, |replicas, parts| async move {
+        let lookups = replicas.lookups();
+        parts.into_iter().map(|(id, place)| (place, lookups.active_producers(id))).collect()
     });
     for ((t, p), found) in found.await {
         let slot = &mut topics[t].partitions[p];

@@ -14,7 +14,8 @@ use protocol::messages::describe_quorum_response::{
 use protocol::messages::{BrokerId, DescribeQuorumRequest, DescribeQuorumResponse, TopicName};
 use protocol::{ErrorCode, StrBytes, Uuid};
 
-use super::RequestContext;
+use crate::error_codes::KafkaCode;
+use crate::request_context::{Operation, RequestContext};
 
 const TOPIC: &str = "__cluster_metadata";
 /// Kafka's name for the listener between voters.
@@ -25,11 +26,21 @@ const NODES_FROM: i16 = 2;
 /// Handles a DescribeQuorum request.
 pub async fn handle(ctx: RequestContext, request: DescribeQuorumRequest) -> DescribeQuorumResponse {
     let version = ctx.version();
+    let cluster = match ctx.cluster(Operation::Describe) {
+        Ok(cluster) => cluster,
+        Err(denied) => {
+            let response = DescribeQuorumResponse::default().with_error_code(denied.code().code());
+            return match version >= NODES_FROM {
+                true => response.with_error_message(denied.wire_message()),
+                false => response,
+            };
+        }
+    };
     if !asks_for_metadata(&request.topics) {
         return reject(&request.topics, ErrorCode::UnknownTopicOrPartition, version);
     }
-    match ctx
-        .shard
+    match cluster
+        .shard()
         .cluster
         .on(METADATA_SHARD, |there| async move { there.quorum().describe_quorum().await })
         .await

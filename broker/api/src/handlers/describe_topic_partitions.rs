@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use metadata::{INTERNAL_TOPICS, Image, NodeId, Topic};
+use metadata::{INTERNAL_TOPICS, NodeId};
 use protocol::messages::describe_topic_partitions_request::Cursor as RequestCursor;
 use protocol::messages::describe_topic_partitions_response::{
     Cursor, DescribeTopicPartitionsResponsePartition, DescribeTopicPartitionsResponseTopic,
@@ -17,40 +17,43 @@ use protocol::messages::{
 use protocol::{ErrorCode, StrBytes, Uuid};
 
 use super::topics::is_valid_name;
-use super::{RequestContext, authorized_operations};
+use crate::error_codes::KafkaCode;
+use crate::request_context::{
+    AuthorizedTopic, MetadataView, Operation, RequestContext, Resource, TopicError,
+};
 
 /// Handles a DescribeTopicPartitions request.
 pub async fn handle(
     ctx: RequestContext,
     request: DescribeTopicPartitionsRequest,
 ) -> DescribeTopicPartitionsResponse {
-    let image = ctx.shard.image();
-    let Some(names) = names(&image, &request) else {
+    let view = ctx.metadata();
+    let Some(names) = names(&request) else {
         return reject(&request, ErrorCode::InvalidRequest);
     };
     if request.cursor.is_none() && names.contains("") {
         // Kafka treats an empty name as the cursor's topic, and fails as there is no cursor.
         return reject(&request, ErrorCode::UnknownServerError);
     }
-    let limit_max = ctx.shard.node.config.limits.topic_partitions_page_max;
+    let limit_max = ctx.config().limits.topic_partitions_page_max;
     let requested = usize::try_from(request.response_partition_limit).unwrap_or(0);
     let limit = requested.min(limit_max).max(1);
-    page(&image, names, request.cursor.as_ref(), limit, request.topics.is_empty())
+    let cursor = request.cursor.as_ref();
+    if request.topics.is_empty() {
+        let first = cursor.map_or("", |cursor| &cursor.topic_name);
+        return page(&ctx, view.visible_topics(first).map(Ok), cursor, limit);
+    }
+    let (found, denied) = look_up(&view, names);
+    let mut response = page(&ctx, found.into_iter(), cursor, limit);
+    response.topics.extend(denied.into_iter().map(|name| failed(name, TopicError::Denied.code())));
+    response
 }
 
-/// The topic names from the cursor on; `None` if the cursor is invalid for this request.
-fn names<'a>(
-    image: &'a Image,
-    request: &'a DescribeTopicPartitionsRequest,
-) -> Option<BTreeSet<&'a str>> {
+/// The requested names from the cursor on; `None` if the cursor is invalid for this request.
+fn names(request: &DescribeTopicPartitionsRequest) -> Option<BTreeSet<&str>> {
     let from = request.cursor.as_ref().map_or("", |cursor| &cursor.topic_name);
-    let names: BTreeSet<&str> = match request.topics.is_empty() {
-        true => image.topics_from(from).map(|topic| &*topic.name).collect(),
-        false => {
-            let names = request.topics.iter().map(|topic| &**topic.name);
-            names.filter(|name| *name >= from).collect()
-        }
-    };
+    let names = request.topics.iter().map(|topic| &**topic.name);
+    let names: BTreeSet<&str> = names.filter(|name| *name >= from).collect();
     match &request.cursor {
         Some(cursor) if cursor.partition_index < 0 => None,
         Some(_) if !request.topics.is_empty() && !names.contains(from) => None,
@@ -58,29 +61,48 @@ fn names<'a>(
     }
 }
 
-fn page(
-    image: &Image,
-    names: BTreeSet<&str>,
+/// A topic, or a name that no topic has.
+type Found<'a> = Result<AuthorizedTopic<'a>, &'a str>;
+
+/// Separates the names that the client may describe from the others.
+fn look_up<'a>(
+    view: &'a MetadataView<'_>,
+    names: BTreeSet<&'a str>,
+) -> (Vec<Found<'a>>, Vec<&'a str>) {
+    let (mut found, mut denied) = (Vec::new(), Vec::new());
+    for name in names {
+        match view.topic(Operation::Describe, name) {
+            Err(TopicError::Denied) => denied.push(name),
+            topic => found.push(topic.map_err(|_| name)),
+        }
+    }
+    (found, denied)
+}
+
+fn page<'a>(
+    ctx: &RequestContext,
+    topics: impl Iterator<Item = Found<'a>>,
     cursor: Option<&RequestCursor>,
     limit: usize,
-    all: bool,
 ) -> DescribeTopicPartitionsResponse {
     let mut response = DescribeTopicPartitionsResponse::default();
     let mut room = limit;
-    for name in names {
+    for found in topics {
+        let name = found.as_ref().map_or_else(|name| *name, |topic| &*topic.name);
         if room == 0 {
             return response.with_next_cursor(Some(at(name, 0)));
         }
-        let Some(topic) = image.topic(name) else {
-            if !all {
-                response.topics.push(unknown(name));
-            }
+        let operations = ctx.authorized_operations(Resource::topic(name));
+        let Ok(topic) = found else {
+            response.topics.push(unknown(name).with_topic_authorized_operations(operations));
             continue;
         };
         let begin = cursor.filter(|cursor| **cursor.topic_name == *name);
         let begin = begin.map_or(0, |cursor| cursor.partition_index as usize);
         let end = topic.partitions.len().min(begin.saturating_add(room));
-        response.topics.push(describe(image, topic, begin..end));
+        response
+            .topics
+            .push(describe(topic, begin..end).with_topic_authorized_operations(operations));
         room -= end.saturating_sub(begin);
         if end < topic.partitions.len() {
             return response.with_next_cursor(Some(at(name, end as i32)));
@@ -96,29 +118,25 @@ fn at(name: &str, partition_index: i32) -> Cursor {
 }
 
 fn describe(
-    image: &Image,
-    topic: &Topic,
+    topic: AuthorizedTopic<'_>,
     indexes: std::ops::Range<usize>,
 ) -> DescribeTopicPartitionsResponseTopic {
     let partition = |index: usize| {
-        let placement = image.placement(topic, index as i32)?;
+        let state = topic.partition_state(index as i32)?;
         let ids =
             |nodes: &[NodeId]| -> Vec<BrokerId> { nodes.iter().map(|n| BrokerId(n.0)).collect() };
-        let replicas = image.reported_replicas(placement.id, &placement.replicas);
-        let offline = image.offline_replicas(&placement);
-        let leader = image.serving_leader(&placement);
-        let error = match leader {
+        let error = match state.leader {
             Some(_) => ErrorCode::None,
             None => ErrorCode::LeaderNotAvailable,
         };
         let partition = DescribeTopicPartitionsResponsePartition::default()
             .with_error_code(error.code())
-            .with_partition_index(placement.id.index)
-            .with_leader_id(BrokerId(leader.map_or(-1, |leader| leader.0)))
-            .with_leader_epoch(placement.leader_epoch)
-            .with_isr_nodes(ids(&placement.in_sync))
-            .with_replica_nodes(ids(&replicas))
-            .with_offline_replicas(ids(&offline))
+            .with_partition_index(state.index)
+            .with_leader_id(BrokerId(state.leader.map_or(-1, |leader| leader.0)))
+            .with_leader_epoch(state.leader_epoch)
+            .with_isr_nodes(ids(&state.in_sync))
+            .with_replica_nodes(ids(&state.replicas))
+            .with_offline_replicas(ids(&state.offline))
             .with_eligible_leader_replicas(Some(Vec::new()))
             .with_last_known_elr(Some(Vec::new()));
         Some(partition)
@@ -128,7 +146,6 @@ fn describe(
         .with_topic_id(Uuid::from_bytes(topic.id.0))
         .with_is_internal(topic.internal)
         .with_partitions(indexes.filter_map(partition).collect())
-        .with_topic_authorized_operations(authorized_operations::TOPIC)
 }
 
 fn unknown(name: &str) -> DescribeTopicPartitionsResponseTopic {
@@ -136,11 +153,13 @@ fn unknown(name: &str) -> DescribeTopicPartitionsResponseTopic {
         true => ErrorCode::UnknownTopicOrPartition,
         false => ErrorCode::InvalidTopicException,
     };
+    failed(name, error).with_is_internal(INTERNAL_TOPICS.contains(&name))
+}
+
+fn failed(name: &str, error: ErrorCode) -> DescribeTopicPartitionsResponseTopic {
     DescribeTopicPartitionsResponseTopic::default()
         .with_error_code(error.code())
         .with_name(Some(TopicName(StrBytes::from_string(name.to_owned()))))
-        .with_is_internal(INTERNAL_TOPICS.contains(&name))
-        .with_topic_authorized_operations(authorized_operations::TOPIC)
 }
 
 fn reject(

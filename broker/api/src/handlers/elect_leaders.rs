@@ -19,8 +19,9 @@ use protocol::messages::{ElectLeadersRequest, ElectLeadersResponse, TopicName};
 use protocol::{ErrorCode, StrBytes};
 use runtime::time::{Instant, sleep};
 
-use super::RequestContext;
 use super::topics::echoed_name;
+use crate::error_codes::KafkaCode;
+use crate::request_context::{Cluster, Operation, RequestContext};
 
 const PREFERRED: i8 = 0;
 const UNCLEAN: i8 = 1;
@@ -63,18 +64,23 @@ struct RequestedPartition {
 
 /// Handles an ElectLeaders request.
 pub async fn handle(ctx: RequestContext, request: ElectLeadersRequest) -> ElectLeadersResponse {
+    let cluster = match ctx.cluster(Operation::Alter) {
+        Ok(cluster) => cluster,
+        Err(denied) => return reject(&request, ctx.version(), denied.code(), denied.message()),
+    };
     let kind = request.election_type;
     if kind != PREFERRED && kind != UNCLEAN {
-        return reject(&request, ctx.version());
+        let message = format!("Unknown election type {kind}");
+        return reject(&request, ctx.version(), ErrorCode::InvalidRequest, &message);
     }
-    let image = ctx.shard.image();
+    let image = cluster.image();
     let requested: Vec<RequestedTopic> = match &request.topic_partitions {
         Some(topics) => topics.iter().map(|topic| named(&image, topic, kind)).collect(),
         None => image.topics().map(|topic| whole(&image, topic, kind)).collect(),
     };
     let limit = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
-    elect(&ctx, &requested, limit.clamp(WAIT_MIN, WAIT_MAX)).await;
-    build_response(&ctx.shard.image(), requested, request.topic_partitions.is_none())
+    elect(&cluster, &requested, limit.clamp(WAIT_MIN, WAIT_MAX)).await;
+    build_response(&cluster.image(), requested, request.topic_partitions.is_none())
 }
 
 fn named(image: &Image, topic: &TopicPartitions, kind: i8) -> RequestedTopic {
@@ -139,7 +145,7 @@ fn choose_action(image: &Image, id: RaftGroupId, group: &RaftGroupView, kind: i8
 }
 
 /// Starts the leadership transfers and waits for them and for ongoing elections.
-async fn elect(ctx: &RequestContext, requested: &[RequestedTopic], limit: Duration) {
+async fn elect(cluster: &Cluster<'_>, requested: &[RequestedTopic], limit: Duration) {
     // Per group, the earliest time for the next transfer request; `None` to only wait.
     let mut waiting: BTreeMap<RaftGroupId, Option<Instant>> = BTreeMap::new();
     for one in requested.iter().flat_map(|topic| &topic.partitions) {
@@ -151,7 +157,7 @@ async fn elect(ctx: &RequestContext, requested: &[RequestedTopic], limit: Durati
     }
     let deadline = Instant::now() + limit;
     loop {
-        let image = ctx.shard.image();
+        let image = cluster.image();
         waiting.retain(|group, transfer_at| {
             image
                 .groups
@@ -166,7 +172,8 @@ async fn elect(ctx: &RequestContext, requested: &[RequestedTopic], limit: Durati
                 continue;
             };
             if let Some(leader) = view.leader {
-                ctx.shard
+                cluster
+                    .shard()
                     .cluster
                     .leaders()
                     .request_leadership_transfer(leader, *group, view.voters[0])
@@ -238,14 +245,18 @@ fn text_of(error: ErrorCode) -> Option<&'static str> {
     }
 }
 
-fn reject(request: &ElectLeadersRequest, version: i16) -> ElectLeadersResponse {
-    let message = format!("Unknown election type {}", request.election_type);
-    let error = ErrorCode::InvalidRequest.code();
+fn reject(
+    request: &ElectLeadersRequest,
+    version: i16,
+    error: ErrorCode,
+    message: &str,
+) -> ElectLeadersResponse {
+    let error = error.code();
     let partition = |index: &i32| {
         PartitionResult::default()
             .with_partition_id(*index)
             .with_error_code(error)
-            .with_error_message(Some(StrBytes::from_string(message.clone())))
+            .with_error_message(Some(StrBytes::from_string(message.to_owned())))
     };
     let topics = request.topic_partitions.iter().flatten().map(|topic| {
         ReplicaElectionResult::default()

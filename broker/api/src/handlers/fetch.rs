@@ -9,20 +9,20 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use metadata::{Image, TopicId};
+use metadata::TopicId;
 use protocol::fetch::{DivergingEpoch, FetchRequestView, FetchResponseWriter, PartitionData};
 use protocol::produce::CurrentLeader;
 use protocol::{ErrorCode, Uuid};
 use replica::{Read, ReadLimits, ReadPart};
 use server::{MemoryPermit, Reply};
 
-use super::RequestContext;
 use super::leader_hints::LeaderHints;
 use crate::error_codes::KafkaCode;
-use crate::fetch::session_migration::migrate_session;
 use crate::fetch::{
-    self, CachedPartition, FetchContext, Fetched, PartitionKey, Partitions, Plan, Reader,
-    SentState, preferred_replica,
+    CachedPartition, FetchContext, Fetched, PartitionKey, Partitions, Reader, SentState,
+};
+use crate::request_context::{
+    AuthorizedTopic, ByShard, MetadataView, Operation, RequestContext, TopicError,
 };
 
 /// Consumers may read from followers from this version on.
@@ -38,10 +38,17 @@ struct PartitionResponse {
     result: Result<Read, ErrorCode>,
 }
 
+/// The partitions to read.
+struct Plan {
+    parts: ByShard<ReadPart>,
+    /// The metadata index at which they were authorized.
+    authorized_at: u64,
+}
+
 /// Handles a Fetch request. While waiting for records it holds only the parsed partitions, not the
 /// request frame, which may carry another 100 MiB of ignored bytes.
 pub async fn handle(mut ctx: RequestContext, body: Bytes, mut permit: MemoryPermit) -> Reply {
-    let partitions_max = ctx.shard.node.config.limits.request_partitions_max;
+    let partitions_max = ctx.config().limits.request_partitions_max;
     let request = match FetchRequestView::parse(body, ctx.version(), partitions_max) {
         Ok(request) => request,
         Err(e) => return Reply::close(e.to_string()),
@@ -49,19 +56,24 @@ pub async fn handle(mut ctx: RequestContext, body: Bytes, mut permit: MemoryPerm
     if !(0..=1).contains(&request.isolation_level) {
         return reject_request(&ctx, &request, ErrorCode::UnknownServerError);
     }
-    migrate_session(&ctx.shard, request.session_id).await;
+    ctx.migrate_fetch_session(request.session_id).await;
     let context = match open_session(&ctx, &request) {
         Ok(context) => context,
         Err(code) => return session_error(&ctx, code),
     };
     let (mut results, plan, limits) = prepare(&ctx, &request, context.partitions());
+    let (by_id, authorized_at) = (request.names_topics_by_id(), plan.authorized_at);
     drop(request);
     ctx.header.detach();
     permit.shrink(context.partitions().len() * PARTITION_BYTES);
-    read(&ctx, &plan, limits, context.partitions(), &mut results).await;
-    let frame = write_response(&ctx, limits.read_committed, context, results);
-    ctx.shard.metrics.fetch_requests.add(1);
-    ctx.shard.metrics.fetch_latency.record(ctx.received.elapsed());
+    read(&ctx, plan.parts, limits, context.partitions(), &mut results).await;
+    let view = ctx.metadata();
+    if view.index() != authorized_at {
+        withhold_revoked(&view, by_id, &mut results);
+    }
+    let frame = write_response(&ctx, &view, by_id, limits.read_committed, context, results);
+    ctx.metrics().fetch_requests.add(1);
+    ctx.metrics().fetch_latency.record(ctx.received.elapsed());
     Reply::segments(frame)
 }
 
@@ -93,8 +105,7 @@ fn open_session(
         let name: Rc<str> = topic.name.into();
         forgotten.extend(topic.partitions().map(|index| key(&name, topic.topic_id, index)));
     }
-    let now_ms = ctx.shard.replicas.clock_ms().max(0) as u64;
-    let mut sessions = ctx.shard.sessions.borrow_mut();
+    let (mut sessions, now_ms) = ctx.fetch_sessions();
     let (id, epoch) = (request.session_id, request.session_epoch);
     let opened = sessions.open(id, epoch, by_id, named, &forgotten, now_ms);
     opened.map_err(|e| e.code())
@@ -110,40 +121,53 @@ fn prepare(
     request: &FetchRequestView,
     partitions: &Partitions,
 ) -> (Vec<PartitionResponse>, Plan, ReadLimits) {
-    let image = ctx.shard.image();
-    let mut plan: std::collections::BTreeMap<_, Vec<ReadPart>> = Default::default();
+    let is_follower = request.replica_id >= 0;
+    let view = match is_follower {
+        true => ctx.metadata().or_on_cluster(Operation::ClusterAction),
+        false => ctx.metadata(),
+    };
+    let denied = is_follower && ctx.cluster(Operation::ClusterAction).is_err();
+    let mut parts = ByShard::default();
     let mut results = Vec::with_capacity(partitions.len());
     let reader = Reader { rack: request.rack_id(), listener: &ctx.connection.listener };
-    let selects = ctx.shard.node.config.rack_aware_reads && !reader.rack.is_empty();
+    let selects = ctx.config().rack_aware_reads && !reader.rack.is_empty();
+    // A topic's partitions are mostly adjacent, and share one lookup and access check.
+    let mut previous: Option<(&PartitionKey, Result<AuthorizedTopic<'_>, TopicError>)> = None;
     for (slot, (key, requested)) in partitions.iter().enumerate() {
-        let located = match locate(&image, request, key) {
-            // Replicas replicate through Raft, so a follower fetch never comes from a replica.
-            Ok(_) if request.replica_id >= 0 => Err(ErrorCode::NotLeaderOrFollower),
-            located => located,
+        let topic = match previous {
+            _ if denied => Err(TopicError::Denied),
+            Some((other, topic)) if is_same_topic(other, key) => topic,
+            _ => find_topic(&view, request.names_topics_by_id(), key),
         };
+        previous = Some((key, topic));
+        let located = topic.map_err(|error| error.code()).and_then(|topic| {
+            Ok((topic, topic.partition(key.index).ok_or(ErrorCode::UnknownTopicOrPartition)?))
+        });
         let result = match located {
-            Ok((id, shard)) => {
-                let topic = image.topic_by_id(id.topic).filter(|_| selects);
-                let preferred =
-                    topic.and_then(|topic| preferred_replica(&image, topic, id.index, &reader));
-                plan.entry(shard).or_default().push(ReadPart {
-                    preferred,
+            // Replicas replicate through Raft, so a follower fetch never comes from a replica.
+            Ok(_) if is_follower => Err(ErrorCode::NotLeaderOrFollower),
+            Ok((topic, partition)) => {
+                let part = ReadPart {
+                    preferred: selects
+                        .then(|| topic.preferred_replica(key.index, &reader))
+                        .flatten(),
                     slot: slot as u32,
-                    partition: id,
+                    partition: partition.id,
                     offset: Offset(requested.fetch_offset),
                     bytes_max: usize::try_from(requested.bytes_max).ok(),
                     current_leader_epoch: LeaderEpoch(requested.current_leader_epoch),
                     last_fetched_epoch: LeaderEpoch(requested.last_fetched_epoch),
-                });
+                };
+                parts.push(partition, part);
                 Err(ErrorCode::UnknownServerError)
             }
             Err(code) => Err(code),
         };
         results.push(PartitionResponse { key: key.clone(), result });
     }
-    let plan: Plan = plan.into_iter().map(|(to, parts)| (to, parts.into())).collect();
+    let plan = Plan { parts, authorized_at: view.index() };
     let bytes_max = request.max_bytes.clamp(0, i32::MAX) as usize;
-    let node_limits = &ctx.shard.node.config.limits;
+    let node_limits = &ctx.config().limits;
     let bytes_max = bytes_max.min(node_limits.fetch_bytes_max);
     // Capped because a disconnect goes unnoticed if the client has pipelined another request.
     let wait =
@@ -164,13 +188,13 @@ const STORAGE_ERROR_FROM: i16 = 6;
 /// Executes the plan, waiting as the request specifies.
 async fn read(
     ctx: &RequestContext,
-    plan: &Plan,
+    parts: ByShard<ReadPart>,
     limits: ReadLimits,
     partitions: &Partitions,
     results: &mut [PartitionResponse],
 ) {
-    let Fetched { results: read, bytes_max } =
-        fetch::fetch(&ctx.shard, plan, limits, ctx.connection.gone()).await;
+    let shards = parts.shards();
+    let Fetched { results: read, bytes_max } = ctx.read(parts, limits).await;
     for (slot, result) in read {
         results[slot as usize].result = result.map_err(|error| match error.code() {
             // Older clients do not know this error and would treat it as fatal.
@@ -180,7 +204,7 @@ async fn read(
             code => code,
         });
     }
-    if plan.len() > 1 {
+    if shards > 1 {
         trim(results, partitions, bytes_max);
     }
 }
@@ -201,16 +225,27 @@ fn trim(results: &mut [PartitionResponse], partitions: &Partitions, bytes_max: u
     }
 }
 
-fn locate(
-    image: &Image,
-    request: &FetchRequestView,
+fn find_topic<'a>(
+    view: &'a MetadataView<'_>,
+    by_id: bool,
     key: &PartitionKey,
-) -> Result<(metadata::PartitionId, runtime::shards::ShardId), ErrorCode> {
-    let topic = match request.names_topics_by_id() {
-        true => image.topic_by_id(key.topic_id).ok_or(ErrorCode::UnknownTopicId)?,
-        false => image.topic(&key.topic_name).ok_or(ErrorCode::UnknownTopicOrPartition)?,
-    };
-    image.locate(topic, key.index).ok_or(ErrorCode::UnknownTopicOrPartition)
+) -> Result<AuthorizedTopic<'a>, TopicError> {
+    view.find_topic(Operation::Read, by_id, &key.topic_name, Uuid::from_bytes(key.topic_id.0))
+}
+
+fn is_same_topic(a: &PartitionKey, b: &PartitionKey) -> bool {
+    a.topic_id == b.topic_id && a.topic_name == b.topic_name
+}
+
+/// Replaces what was read from topics that the client lost access to while the fetch waited.
+fn withhold_revoked(view: &MetadataView<'_>, by_id: bool, results: &mut [PartitionResponse]) {
+    for topic in results.chunk_by_mut(|a, b| is_same_topic(&a.key, &b.key)) {
+        if topic.iter().any(|response| response.result.is_ok())
+            && let Err(error @ TopicError::Denied) = find_topic(view, by_id, &topic[0].key)
+        {
+            topic.iter_mut().for_each(|response| response.result = Err(error.code()));
+        }
+    }
 }
 
 fn sent(response: &PartitionResponse) -> SentState {
@@ -234,11 +269,13 @@ fn sent(response: &PartitionResponse) -> SentState {
 
 fn write_response(
     ctx: &RequestContext,
+    view: &MetadataView<'_>,
+    by_id: bool,
     read_committed: bool,
     context: FetchContext,
     mut results: Vec<PartitionResponse>,
 ) -> Vec<Bytes> {
-    let mut sessions = ctx.shard.sessions.borrow_mut();
+    let (mut sessions, now_ms) = ctx.fetch_sessions();
     let session_id = match context {
         FetchContext::Sessionless(_) => 0,
         FetchContext::Incremental { id, partitions } => {
@@ -249,35 +286,29 @@ fn write_response(
         }
         FetchContext::Full { partitions, uses_topic_ids } => {
             let all: Vec<SentState> = results.iter().map(sent).collect();
-            let now_ms = ctx.shard.replicas.clock_ms().max(0) as u64;
             sessions.create(partitions, &all, uses_topic_ids, now_ms, runtime::random::u64)
         }
     };
-    ctx.shard.metrics.fetch_sessions.set(sessions.len() as u64);
+    ctx.metrics().fetch_sessions.set(sessions.len() as u64);
     drop(sessions);
-    let same_topic = |a: &PartitionResponse, b: &PartitionResponse| {
-        a.key.topic_id == b.key.topic_id && a.key.topic_name == b.key.topic_name
-    };
+    let same_topic = |a: &PartitionResponse, b: &PartitionResponse| is_same_topic(&a.key, &b.key);
     let topics = results.chunk_by(same_topic).count();
     let (version, correlation_id) = (ctx.version(), ctx.header.correlation_id);
     let mut writer =
         FetchResponseWriter::new(version, correlation_id, 0, ErrorCode::None, session_id, topics);
     let mut bytes = 0;
-    let image = ctx.shard.image();
-    let mut hints = LeaderHints::new(&image, &ctx.connection.listener);
+    let mut hints = LeaderHints::new(view, &ctx.connection.listener);
     for topic in results.chunk_by(same_topic) {
         let key = &topic[0].key;
         writer.topic(&key.topic_name, Uuid::from_bytes(key.topic_id.0), topic.len());
         for response in topic {
             let leader = response.result.as_ref().err().and_then(|code| {
-                let known =
-                    image.topic_by_id(key.topic_id).or_else(|| image.topic(&key.topic_name));
-                hints.hint(known.map(|topic| &**topic), response.key.index, *code)
+                hints.hint(|| find_topic(view, by_id, key).ok(), response.key.index, *code)
             });
             bytes += write_partition(&mut writer, response, read_committed, leader);
         }
     }
-    ctx.shard.metrics.fetch_bytes.add(bytes as u64);
+    ctx.metrics().fetch_bytes.add(bytes as u64);
     writer.finish(&hints.endpoints())
 }
 

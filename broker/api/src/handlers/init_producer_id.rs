@@ -4,21 +4,26 @@
 //! previous one. A request with a transactional id gets UNSUPPORTED_VERSION, which clients report
 //! immediately instead of retrying.
 
-use cluster::next_producer_id;
 use protocol::ErrorCode;
 use protocol::messages::{InitProducerIdRequest, InitProducerIdResponse, ProducerId};
 
-use super::RequestContext;
+use crate::error_codes::KafkaCode;
+use crate::request_context::{Operation, RequestContext};
 
 /// Handles an InitProducerId request.
 pub async fn handle(ctx: RequestContext, request: InitProducerIdRequest) -> InitProducerIdResponse {
-    match request.transactional_id.as_deref().map(|id| &**id) {
-        _ if (request.producer_id.0 == -1) != (request.producer_epoch == -1) => {
-            reject(ErrorCode::InvalidRequest)
-        }
-        Some("") => reject(ErrorCode::InvalidRequest),
-        Some(_) => reject(ErrorCode::UnsupportedVersion),
-        None => match next_producer_id(&ctx.shard.cluster).await {
+    let is_valid = (request.producer_id.0 == -1) == (request.producer_epoch == -1);
+    if let Some(id) = &request.transactional_id {
+        return reject(match ctx.transactional_id(Operation::Write, id) {
+            Err(denied) => denied.code(),
+            Ok(id) if id.is_empty() || !is_valid => ErrorCode::InvalidRequest,
+            Ok(_) => ErrorCode::UnsupportedVersion,
+        });
+    }
+    match ctx.idempotent_producer() {
+        Err(denied) => reject(denied.code()),
+        Ok(_) if !is_valid => reject(ErrorCode::InvalidRequest),
+        Ok(producer) => match producer.next_id().await {
             Ok(id) => InitProducerIdResponse::default()
                 .with_producer_id(ProducerId(id))
                 .with_producer_epoch(0),

@@ -16,9 +16,8 @@ use protocol::messages::list_offsets_response::{
 use protocol::messages::{ListOffsetsRequest, ListOffsetsResponse, TopicName};
 use replica::{FoundOffset, timestamp};
 
-use super::RequestContext;
-use super::scatter::scatter;
 use crate::error_codes::KafkaCode;
+use crate::request_context::{Operation, RequestContext, TopicError};
 
 /// First version that returns the leader epoch.
 const LEADER_EPOCH_FROM: i16 = 4;
@@ -26,15 +25,17 @@ const LEADER_EPOCH_FROM: i16 = 4;
 /// Handles a ListOffsets request.
 pub async fn handle(ctx: RequestContext, request: ListOffsetsRequest) -> ListOffsetsResponse {
     let (version, isolation) = (ctx.version(), request.isolation_level);
-    let image = ctx.shard.image();
+    let view = ctx.metadata();
     let requested_topics = by_name(&request);
     let mut queries = Vec::new();
     let mut topics = Vec::with_capacity(requested_topics.len());
     for (t, (name, requested_partitions)) in requested_topics.into_iter().enumerate() {
-        let known = image.topic(name);
+        let known = view.topic(Operation::Describe, name);
         let mut partitions = Vec::with_capacity(requested_partitions.len());
         for (p, (index, (requested, times))) in requested_partitions.into_iter().enumerate() {
-            let rejected = if times > 1 {
+            let rejected = if let Err(denied @ TopicError::Denied) = known {
+                Some(denied.code())
+            } else if times > 1 {
                 Some(ErrorCode::InvalidRequest)
             } else if !is_served_timestamp(requested.timestamp, version) {
                 Some(ErrorCode::UnsupportedVersion)
@@ -43,17 +44,13 @@ pub async fn handle(ctx: RequestContext, request: ListOffsetsRequest) -> ListOff
             } else {
                 None
             };
-            let placement = known.and_then(|topic| image.placement(topic, index));
-            let error = match (rejected, placement) {
+            let partition = known.ok().and_then(|topic| topic.partition(index));
+            let error = match (rejected, partition) {
                 (Some(code), _) => code,
                 (None, None) => ErrorCode::UnknownTopicOrPartition,
-                (None, Some(placement)) => {
-                    let query = (
-                        placement.id,
-                        requested.timestamp,
-                        LeaderEpoch(requested.current_leader_epoch),
-                    );
-                    queries.push((placement.shard, ((t, p), query)));
+                (None, Some(partition)) => {
+                    let query = (requested.timestamp, LeaderEpoch(requested.current_leader_epoch));
+                    queries.push((partition, ((t, p), query)));
                     ErrorCode::None
                 }
             };
@@ -63,13 +60,11 @@ pub async fn handle(ctx: RequestContext, request: ListOffsetsRequest) -> ListOff
         topics.push(topic.with_partitions(partitions));
     }
     let read_committed = isolation == 1;
-    let found = scatter(&ctx.shard, queries, move |shard, parts| async move {
+    let found = ctx.scatter(queries, move |replicas, parts| async move {
         let mut found = Vec::with_capacity(parts.len());
-        for (place, (id, timestamp, epoch)) in parts {
-            found.push((
-                place,
-                shard.replicas.lookups().list_offset(id, timestamp, epoch, read_committed).await,
-            ));
+        for (id, (place, (timestamp, epoch))) in parts {
+            let offset = replicas.lookups().list_offset(id, timestamp, epoch, read_committed).await;
+            found.push((place, offset));
         }
         found
     });

@@ -6,20 +6,21 @@
 //! `KafkaApis.handleTopicMetadataRequest`, `MetadataRequest.getErrorResponse`.
 
 use std::collections::BTreeSet;
-use std::rc::Rc;
 
-use metadata::{INTERNAL_TOPICS, Image, NodeId, PartitionPlacement, Topic, TopicId};
+use metadata::RegisteredNode;
+use metadata::{INTERNAL_TOPICS, NodeId};
 use protocol::messages::metadata_request::MetadataRequestTopic;
 use protocol::messages::metadata_response::{
     MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
 };
 use protocol::messages::{BrokerId, MetadataRequest, MetadataResponse, TopicName};
 use protocol::{ErrorCode, StrBytes, Uuid};
-use runtime::task::{self, Class};
 
 use super::topics::{auto_create, is_valid_name};
-use super::{RequestContext, authorized_operations};
-use crate::shard::ApiShard;
+use crate::error_codes::KafkaCode;
+use crate::request_context::{
+    AuthorizedTopic, MetadataView, Operation, PartitionState, RequestContext, Resource, TopicError,
+};
 
 /// Topics may be named by id from this version on.
 const IDS_FROM: i16 = 12;
@@ -33,43 +34,42 @@ pub async fn handle(ctx: RequestContext, request: MetadataRequest) -> MetadataRe
     if let Err(error) = check(&request, ctx.version()) {
         return reject(&request, error);
     }
-    ctx.shard.replicas.wait_leaders_confirmed().await;
-    let image = ctx.shard.image();
-    let view = View {
-        image: &image,
-        listener: &ctx.connection.listener,
-        version: ctx.version(),
-        topic_operations: request
-            .include_topic_authorized_operations
-            .then_some(authorized_operations::TOPIC),
-    };
-    let topics = match wanted(&request, ctx.version()) {
-        Wanted::All => image.topics().map(|topic| view.topic(topic)).collect(),
-        Wanted::Ids(ids) => ids.into_iter().map(|id| view.topic_by_id(id)).collect(),
+    ctx.wait_leaders_confirmed().await;
+    let view = ctx.metadata();
+    let writer = Writer { listener: &ctx.connection.listener, version: ctx.version() };
+    let mut topics: Vec<_> = match wanted(&request, ctx.version()) {
+        Wanted::All => view.visible_topics("").map(|topic| writer.topic(topic)).collect(),
+        Wanted::Ids(ids) => ids.into_iter().map(|id| writer.topic_by_id(&view, id)).collect(),
         Wanted::Names(names) => {
-            let topics = names.iter().map(|name| view.topic_by_name(name)).collect();
-            if request.allow_auto_topic_creation && ctx.shard.node.config.auto_create_topics {
-                create_missing(&ctx.shard, &image, names);
-            }
-            topics
+            let create = request.allow_auto_topic_creation && ctx.config().auto_create_topics;
+            topics_by_name(&ctx, &view, &writer, names, create)
         }
     };
-    let requested = request.include_cluster_authorized_operations
-        && CLUSTER_OPERATIONS.contains(&ctx.version());
+    if request.include_topic_authorized_operations {
+        // They are also reported for a nonexistent topic.
+        let denied = TopicError::Denied.code().code();
+        for topic in topics.iter_mut().filter(|topic| topic.error_code != denied) {
+            if let Some(name) = &topic.name {
+                topic.topic_authorized_operations =
+                    ctx.authorized_operations(Resource::topic(name));
+            }
+        }
+    }
     let mut response = MetadataResponse::default()
-        .with_brokers(view.brokers())
-        .with_cluster_id(Some(StrBytes::from_string(image.cluster_id.to_string())))
-        .with_controller_id(BrokerId(image.controller_node(&ctx.connection.listener).0))
+        .with_brokers(writer.brokers(view.nodes()))
+        .with_cluster_id(Some(StrBytes::from_string(view.cluster_id().to_owned())))
+        .with_controller_id(BrokerId(view.controller().0))
         .with_topics(topics);
-    if requested {
-        response.cluster_authorized_operations = authorized_operations::CLUSTER;
+    if request.include_cluster_authorized_operations && CLUSTER_OPERATIONS.contains(&ctx.version())
+    {
+        response.cluster_authorized_operations = ctx.cluster_operations();
     }
     response
 }
 
 enum Wanted<'a> {
     All,
-    Ids(BTreeSet<TopicId>),
+    Ids(BTreeSet<Uuid>),
     Names(BTreeSet<&'a str>),
 }
 
@@ -81,10 +81,10 @@ fn wanted(request: &MetadataRequest, version: i16) -> Wanted<'_> {
     if topics.is_empty() && version == 0 {
         return Wanted::All;
     }
-    let ids: BTreeSet<TopicId> = topics
+    let ids: BTreeSet<Uuid> = topics
         .iter()
         .filter(|topic| !topic.topic_id.is_nil())
-        .map(|topic| TopicId(topic.topic_id.into_bytes()))
+        .map(|topic| topic.topic_id)
         .collect();
     if !ids.is_empty() {
         return Wanted::Ids(ids);
@@ -124,116 +124,108 @@ fn reject(request: &MetadataRequest, error: ErrorCode) -> MetadataResponse {
         .with_error_code(error.code())
 }
 
-/// Creates missing topics in the background, with at most one creation per topic in flight on this
-/// shard.
-fn create_missing(shard: &Rc<ApiShard>, image: &Image, names: BTreeSet<&str>) {
-    let missing =
-        names.into_iter().filter(|name| image.topic(name).is_none() && is_valid_name(name));
-    let names: Vec<String> = shard.auto_creations.begin_creating(missing);
-    if names.is_empty() {
-        return;
-    }
-    let shard = shard.clone();
-    let create = async move {
-        auto_create(&shard, &names).await;
-        shard.auto_creations.end_creating(&names);
+/// Describes topics by name. With `create`, a missing topic is created in the background if the
+/// client may create it, and is a denial otherwise.
+fn topics_by_name(
+    ctx: &RequestContext,
+    view: &MetadataView<'_>,
+    writer: &Writer<'_>,
+    names: BTreeSet<&str>,
+    create: bool,
+) -> Vec<MetadataResponseTopic> {
+    let creator = create.then(|| ctx.metadata().or_on_cluster(Operation::Create));
+    let mut missing = Vec::new();
+    let describe = |name: &str| {
+        let entry = MetadataResponseTopic::default()
+            .with_name(Some(TopicName(StrBytes::from_string(name.to_owned()))));
+        match view.topic(Operation::Describe, name) {
+            Ok(topic) => return writer.topic(topic),
+            Err(denied @ TopicError::Denied) => return entry.with_error_code(denied.code().code()),
+            Err(TopicError::UnknownName | TopicError::UnknownId) => {}
+        }
+        let creation = creator.as_ref();
+        let creation =
+            creation.map(|it| it.authorize_topic(Operation::Create, name, name.to_owned()));
+        let error = match creation.transpose() {
+            Err(denied) => denied.code(),
+            Ok(_) if !is_valid_name(name) => ErrorCode::InvalidTopicException,
+            Ok(creation) => {
+                missing.extend(creation);
+                ErrorCode::UnknownTopicOrPartition
+            }
+        };
+        entry.with_error_code(error.code()).with_is_internal(INTERNAL_TOPICS.contains(&name))
     };
-    task::spawn(Class::Latency, create).detach();
+    let topics = names.into_iter().map(describe).collect();
+    auto_create(ctx, missing);
+    topics
 }
 
-/// The metadata image as seen from one connection.
-struct View<'a> {
-    image: &'a Image,
+/// Writes nodes and topics as seen from one listener.
+struct Writer<'a> {
     listener: &'a str,
     version: i16,
-    topic_operations: Option<i32>,
 }
 
-impl View<'_> {
-    fn brokers(&self) -> Vec<MetadataResponseBroker> {
-        let nodes = self.image.live_nodes();
-        let broker = nodes.filter_map(|(id, node)| {
-            let (host, port) = node.endpoint(self.listener)?;
-            let broker = MetadataResponseBroker::default()
-                .with_node_id(BrokerId(id.0))
-                .with_host(StrBytes::from_string(host.to_owned()))
-                .with_port(port.into());
-            let rack = node.rack.as_deref();
-            Some(broker.with_rack(rack.map(|rack| StrBytes::from_string(rack.to_owned()))))
-        });
-        broker.collect()
+impl Writer<'_> {
+    fn brokers<'a>(
+        &self,
+        nodes: impl Iterator<Item = (NodeId, &'a RegisteredNode)>,
+    ) -> Vec<MetadataResponseBroker> {
+        let brokers =
+            nodes.filter(|(_, node)| node.is_broker && !node.fenced).filter_map(|(id, node)| {
+                let (host, port) = node.endpoint(self.listener)?;
+                let broker = MetadataResponseBroker::default()
+                    .with_node_id(BrokerId(id.0))
+                    .with_host(StrBytes::from_string(host.to_owned()))
+                    .with_port(port.into());
+                let rack = node.rack.as_deref();
+                Some(broker.with_rack(rack.map(|rack| StrBytes::from_string(rack.to_owned()))))
+            });
+        brokers.collect()
     }
 
-    fn topic_by_id(&self, id: TopicId) -> MetadataResponseTopic {
-        match self.image.topic_by_id(id) {
-            Some(topic) => self.topic(topic),
-            None => MetadataResponseTopic::default()
-                .with_error_code(ErrorCode::UnknownTopicId.code())
+    fn topic_by_id(&self, view: &MetadataView<'_>, id: Uuid) -> MetadataResponseTopic {
+        match view.topic_by_id(Operation::Describe, id) {
+            Ok(topic) => self.topic(topic),
+            Err(error) => MetadataResponseTopic::default()
+                .with_error_code(error.code().code())
                 .with_name(None)
-                .with_topic_id(Uuid::from_bytes(id.0)),
+                .with_topic_id(id),
         }
     }
 
-    fn topic_by_name(&self, name: &str) -> MetadataResponseTopic {
-        if let Some(topic) = self.image.topic(name) {
-            return self.topic(topic);
-        }
-        let error = match is_valid_name(name) {
-            true => ErrorCode::UnknownTopicOrPartition,
-            false => ErrorCode::InvalidTopicException,
-        };
-        let entry = MetadataResponseTopic::default()
-            .with_error_code(error.code())
-            .with_name(Some(TopicName(StrBytes::from_string(name.to_owned()))))
-            .with_is_internal(INTERNAL_TOPICS.contains(&name));
-        self.with_operations(entry)
-    }
-
-    /// Adds the authorized operations, which are also reported for a nonexistent topic.
-    fn with_operations(&self, mut entry: MetadataResponseTopic) -> MetadataResponseTopic {
-        if let Some(operations) = self.topic_operations {
-            entry.topic_authorized_operations = operations;
-        }
-        entry
-    }
-
-    fn topic(&self, topic: &Topic) -> MetadataResponseTopic {
-        let indexes = 0..topic.partitions.len() as i32;
-        let partitions = indexes
-            .filter_map(|index| Some(self.partition(self.image.placement(topic, index)?)))
-            .collect();
-        let name = TopicName(StrBytes::from_string(topic.name.to_string()));
-        let entry = MetadataResponseTopic::default()
-            .with_name(Some(name))
+    fn topic(&self, topic: AuthorizedTopic<'_>) -> MetadataResponseTopic {
+        let states = (0..topic.partitions.len() as i32).filter_map(|i| topic.partition_state(i));
+        MetadataResponseTopic::default()
+            .with_name(Some(TopicName(StrBytes::from_string(topic.name.to_string()))))
             .with_topic_id(Uuid::from_bytes(topic.id.0))
             .with_is_internal(topic.internal)
-            .with_partitions(partitions);
-        self.with_operations(entry)
+            .with_partitions(states.map(|state| self.partition(topic, state)).collect())
     }
 
-    fn partition(&self, placement: PartitionPlacement) -> MetadataResponsePartition {
+    fn partition(
+        &self,
+        topic: AuthorizedTopic<'_>,
+        state: PartitionState,
+    ) -> MetadataResponsePartition {
         let ids =
             |nodes: &[NodeId]| -> Vec<BrokerId> { nodes.iter().map(|n| BrokerId(n.0)).collect() };
-        let replicas = self.image.reported_replicas(placement.id, &placement.replicas);
-        let offline = self.image.offline_replicas(&placement);
-        let (error, leader) = match self.image.serving_leader(&placement) {
-            Some(leader) if self.is_reachable(leader) => (ErrorCode::None, leader.0),
+        let (error, leader) = match state.leader {
+            Some(leader) if topic.is_reachable(leader, self.listener) => {
+                (ErrorCode::None, leader.0)
+            }
             Some(_) if self.version >= LISTENER_NOT_FOUND_FROM => (ErrorCode::ListenerNotFound, -1),
             _ => (ErrorCode::LeaderNotAvailable, -1),
         };
         MetadataResponsePartition::default()
             .with_error_code(error.code())
-            .with_partition_index(placement.id.index)
+            .with_partition_index(state.index)
             .with_leader_id(BrokerId(leader))
-            .with_leader_epoch(placement.leader_epoch)
-            .with_isr_nodes(ids(&placement.in_sync))
-            .with_replica_nodes(ids(&replicas))
-            .with_offline_replicas(ids(&offline))
-    }
-
-    fn is_reachable(&self, node: NodeId) -> bool {
-        let node = self.image.nodes.get(&node);
-        node.is_some_and(|node| node.endpoint(self.listener).is_some())
+            .with_leader_epoch(state.leader_epoch)
+            .with_isr_nodes(ids(&state.in_sync))
+            .with_replica_nodes(ids(&state.replicas))
+            .with_offline_replicas(ids(&state.offline))
     }
 }
 
@@ -242,6 +234,7 @@ mod tests {
     use std::sync::Arc;
 
     use config::NodeConfig;
+    use metadata::{Image, TopicId};
 
     use super::*;
     use metadata::RaftGroupId;
@@ -287,9 +280,11 @@ mod tests {
     fn a_client_gets_its_listeners_endpoints_and_a_leader_without_one_is_an_error() {
         let image = image();
         let reported = |listener, version| {
-            let view = View { image: &image, listener, version, topic_operations: None };
-            let brokers = view.brokers().into_iter().map(|b| format!("{}:{}", b.host, b.port));
-            let partition = view.topic_by_name("t").partitions.remove(0);
+            let writer = Writer { listener, version };
+            let brokers = writer.brokers(image.nodes.iter().map(|(id, node)| (*id, node)));
+            let brokers = brokers.into_iter().map(|b| format!("{}:{}", b.host, b.port));
+            let partition =
+                writer.topic(AuthorizedTopic::unchecked(&image, "t")).partitions.remove(0);
             let code = ErrorCode::from_code(partition.error_code).expect("a code of Kafka");
             (brokers.collect::<Vec<_>>().join(" "), code, partition.leader_id.0)
         };

@@ -7,53 +7,49 @@ use protocol::messages::offset_for_leader_epoch_response::{
 };
 use protocol::messages::{OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse};
 
-use super::RequestContext;
-use super::scatter::scatter;
 use crate::error_codes::KafkaCode;
+use crate::request_context::{Operation, RequestContext, TopicError};
 
 /// Handles an OffsetForLeaderEpoch request.
 pub async fn handle(
     ctx: RequestContext,
     request: OffsetForLeaderEpochRequest,
 ) -> OffsetForLeaderEpochResponse {
-    let image = ctx.shard.image();
+    let view = ctx.metadata().or_on_cluster(Operation::ClusterAction);
     let mut queries = Vec::new();
     let mut topics = Vec::with_capacity(request.topics.len());
     for (t, topic) in request.topics.iter().enumerate() {
-        let known = image.topic(&topic.topic);
+        let known = view.topic(Operation::Describe, &topic.topic);
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for (p, requested) in topic.partitions.iter().enumerate() {
-            let placement = known.and_then(|topic| image.placement(topic, requested.partition));
-            let error = match &placement {
-                Some(_) => ErrorCode::None,
-                None => ErrorCode::UnknownTopicOrPartition,
+            let partition = known.and_then(|topic| {
+                topic.partition(requested.partition).ok_or(TopicError::UnknownName)
+            });
+            let error = match partition {
+                Ok(partition) => {
+                    let query = (
+                        LeaderEpoch(requested.leader_epoch),
+                        LeaderEpoch(requested.current_leader_epoch),
+                    );
+                    queries.push((partition, ((t, p), query)));
+                    ErrorCode::None
+                }
+                Err(error) => error.code(),
             };
-            if let Some(placement) = placement {
-                let query = (placement.id, requested.leader_epoch, requested.current_leader_epoch);
-                queries.push((placement.shard, ((t, p), query)));
-            }
             partitions.push(partition_result(requested.partition, error, (-1, -1)));
         }
         let result = OffsetForLeaderTopicResult::default().with_topic(topic.topic.clone());
         topics.push(result.with_partitions(partitions));
     }
-    let ends = scatter(&ctx.shard, queries, |shard, parts| async move {
-        let end = |(place, (id, epoch, current))| {
-            (
-                place,
-                shard
-                    .replicas
-                    .lookups()
-                    .epoch_end(id, LeaderEpoch(epoch), LeaderEpoch(current))
-                    .map(|(epoch, end)| (epoch.0, end.0)),
-            )
-        };
+    let ends = ctx.scatter(queries, |replicas, parts| async move {
+        let lookups = replicas.lookups();
+        let end = |(id, (place, (epoch, current)))| (place, lookups.epoch_end(id, epoch, current));
         parts.into_iter().map(end).collect()
     });
     for ((t, p), end) in ends.await {
         let slot = &mut topics[t].partitions[p];
         *slot = match end {
-            Ok(end) => partition_result(slot.partition, ErrorCode::None, end),
+            Ok((epoch, end)) => partition_result(slot.partition, ErrorCode::None, (epoch.0, end.0)),
             Err(e) => partition_result(slot.partition, e.code(), (-1, -1)),
         };
     }

@@ -9,25 +9,21 @@
 //! responds).
 
 use std::collections::BTreeMap;
-use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use context::Sharded;
-use futures_util::future::join_all;
-use metadata::{Image, PartitionId, Topic, TopicId};
+use metadata::PartitionId;
 use protocol::produce::{
     CurrentLeader, PartitionOutcome, ProduceRequestView, ProduceResponseWriter, RecordErrorEntry,
 };
 use protocol::{ErrorCode, Uuid};
 use record::BatchHeader;
-use replica::{AppendError, AppendPart, AppendResponse, Appended, Origin, Rejected};
-use runtime::shards::ShardId;
+use replica::{AppendError, AppendPart, Appended, Origin, Rejected};
 use server::Reply;
 
-use super::RequestContext;
 use super::leader_hints::LeaderHints;
 use crate::error_codes::KafkaCode;
+use crate::request_context::{AuthorizedTopic, ByShard, MetadataView, Operation, RequestContext};
 
 /// From this version on topics are named by their ids.
 const IDS_FROM: i16 = 13;
@@ -46,7 +42,7 @@ enum Outcome {
 
 /// Handles a Produce request.
 pub async fn handle(ctx: RequestContext, body: Bytes) -> Reply {
-    let partitions_max = ctx.shard.node.config.limits.request_partitions_max;
+    let partitions_max = ctx.config().limits.request_partitions_max;
     let request = match ProduceRequestView::parse(body, ctx.version(), partitions_max) {
         Ok(request) => request,
         Err(e) => return Reply::close(e.to_string()),
@@ -55,10 +51,10 @@ pub async fn handle(ctx: RequestContext, body: Bytes) -> Reply {
     let wait = request.acks != 0;
     let timeout = wait.then(|| Duration::from_millis(request.timeout_ms.max(0) as u64));
     let origin = Origin::Client { api_version: ctx.version(), all: request.acks == -1 };
-    for (slot, result) in append(&ctx, parts, origin, timeout).await {
+    for (slot, result) in ctx.append(parts, origin, timeout).await {
         outcomes[slot as usize] = Outcome::Done(result);
     }
-    let metrics = &ctx.shard.metrics;
+    let metrics = ctx.metrics();
     metrics.produce_requests.add(1);
     metrics.produce_refused.add(outcomes.iter().filter_map(failure).count() as u64);
     metrics.produce_latency.record(ctx.received.elapsed());
@@ -92,51 +88,47 @@ fn is_transactional_batch(batch: &[u8]) -> bool {
     BatchHeader::parse_prefix(batch).is_ok_and(|header| header.is_transactional())
 }
 
-/// Parts by owning shard; almost always one shard, so a list instead of a map.
-type PartsByShard = Vec<(ShardId, Vec<AppendPart>)>;
-
-fn plan(ctx: &RequestContext, request: &ProduceRequestView) -> (Vec<Outcome>, PartsByShard) {
-    let image = ctx.shard.image();
+fn plan(ctx: &RequestContext, request: &ProduceRequestView) -> (Vec<Outcome>, ByShard<AppendPart>) {
+    let view = ctx.metadata();
     let mut outcomes = Vec::with_capacity(request.partition_count());
-    let mut parts: PartsByShard = Vec::new();
-    let rejected = reject_request(request);
+    let mut parts = ByShard::default();
+    let rejected = reject_request(ctx, request);
     let mut named = Named::default();
     for topic in request.topics() {
-        let found = find_topic(&image, ctx, request, topic.name, topic.topic_id);
+        let found = find_topic(&view, ctx, topic.name, topic.topic_id);
         for partition in topic.partitions() {
             let slot = outcomes.len() as u32;
             let located = match (&rejected, &found) {
                 (Some(code), _) => Err(*code),
                 (None, Err(code)) => Err(*code),
-                (None, Ok(topic)) => locate(&image, topic, partition.index),
+                (None, Ok(topic)) => {
+                    topic.partition(partition.index).ok_or(ErrorCode::UnknownTopicOrPartition)
+                }
             };
             let records = partition.records.unwrap_or_default();
             let at = || match request.version() >= IDS_FROM {
-                true => ctx
-                    .shard
-                    .replicas
-                    .retries()
-                    .unplaced(topic.topic_id.as_bytes(), partition.index),
-                false => ctx.shard.replicas.retries().unplaced(topic.name, partition.index),
+                true => ctx.retries().unplaced(topic.topic_id.as_bytes(), partition.index),
+                false => ctx.retries().unplaced(topic.name, partition.index),
             };
             let outcome = match located {
                 Err(code) => {
                     if code.is_retriable() {
-                        ctx.shard.replicas.retries().record_unplaced(at(), &records);
+                        ctx.retries().record_unplaced(at(), &records);
                     }
                     Outcome::Rejected(code)
                 }
                 Ok(_) if !(-1..=1).contains(&request.acks) => {
                     Outcome::Rejected(invalid_acks_error(&records, ctx.version()))
                 }
-                Ok((id, _)) if named.again(id) => Outcome::Rejected(ErrorCode::InvalidRequest),
-                Ok((id, shard)) => {
-                    let missing = ctx.shard.replicas.retries().take_unplaced(at, &records);
-                    let part = AppendPart { slot, partition: id, records, missing };
-                    match parts.iter_mut().find(|(to, _)| *to == shard) {
-                        Some((_, of_shard)) => of_shard.push(part),
-                        None => parts.push((shard, vec![part])),
-                    }
+                Ok(located) if named.again(located.id) => {
+                    Outcome::Rejected(ErrorCode::InvalidRequest)
+                }
+                Ok(located) => {
+                    let missing = ctx.retries().take_unplaced(at, &records);
+                    parts.push(
+                        located,
+                        AppendPart { slot, partition: located.id, records, missing },
+                    );
                     Outcome::Sent
                 }
             };
@@ -167,71 +159,30 @@ impl Named {
 }
 
 /// Errors that apply to every partition of the request.
-fn reject_request(request: &ProduceRequestView) -> Option<ErrorCode> {
-    if request.transactional_id().is_some() {
-        return Some(ErrorCode::InvalidTxnState);
-    }
-    // As in `KafkaApis.handleProduceRequest`: transactional records need a transactional id.
+fn reject_request(ctx: &RequestContext, request: &ProduceRequestView) -> Option<ErrorCode> {
     let mut records = request.topics().flat_map(|topic| topic.partitions());
     let is_transactional =
         records.any(|of| of.records.is_some_and(|records| is_transactional_batch(&records)));
-    is_transactional.then_some(ErrorCode::TransactionalIdAuthorizationFailed)
+    // As in `KafkaApis.handleProduceRequest`: transactional records need an authorized id.
+    let id = request.transactional_id();
+    if is_transactional && id.is_none_or(|id| ctx.transactional_id(Operation::Write, id).is_err()) {
+        return Some(ErrorCode::TransactionalIdAuthorizationFailed);
+    }
+    id.map(|_| ErrorCode::InvalidTxnState)
 }
 
 fn find_topic<'a>(
-    image: &'a Image,
+    view: &'a MetadataView<'_>,
     ctx: &RequestContext,
-    request: &ProduceRequestView,
     name: &str,
     id: Uuid,
-) -> Result<&'a Topic, ErrorCode> {
-    let by_id = request.version() >= IDS_FROM;
-    let topic = match by_id {
-        true => image.topic_by_id(TopicId(*id.as_bytes())).ok_or(ErrorCode::UnknownTopicId)?,
-        false => image.topic(name).ok_or(ErrorCode::UnknownTopicOrPartition)?,
-    };
+) -> Result<AuthorizedTopic<'a>, ErrorCode> {
+    let topic = view.find_topic(Operation::Write, ctx.version() >= IDS_FROM, name, id);
+    let topic = topic.map_err(|error| error.code())?;
     if topic.internal && ctx.header.client_id() != ADMIN_CLIENT_ID {
         return Err(ErrorCode::InvalidTopicException);
     }
     Ok(topic)
-}
-
-fn locate(image: &Image, topic: &Topic, index: i32) -> Result<(PartitionId, ShardId), ErrorCode> {
-    image.locate(topic, index).ok_or(ErrorCode::UnknownTopicOrPartition)
-}
-
-async fn append(
-    ctx: &RequestContext,
-    mut parts: PartsByShard,
-    origin: Origin,
-    timeout: Option<Duration>,
-) -> Vec<AppendResponse> {
-    if parts.len() <= 1 {
-        return match parts.pop() {
-            Some((to, parts)) => append_on(ctx, to, parts, origin, timeout).await,
-            None => Vec::new(),
-        };
-    }
-    let calls = parts.into_iter().map(|(to, parts)| append_on(ctx, to, parts, origin, timeout));
-    join_all(calls).await.concat()
-}
-
-async fn append_on(
-    ctx: &RequestContext,
-    to: ShardId,
-    parts: Vec<AppendPart>,
-    origin: Origin,
-    timeout: Option<Duration>,
-) -> Vec<AppendResponse> {
-    let shard: &Rc<_> = &ctx.shard;
-    if to == shard.id {
-        return shard.replicas.appender().append(parts, origin, timeout).await;
-    }
-    shard
-        .on(to, move |there| async move {
-            there.replicas.appender().append(parts, origin, timeout).await
-        })
-        .await
 }
 
 fn write_response(
@@ -243,17 +194,16 @@ fn write_response(
     let topics = request.topic_count();
     let mut writer = ProduceResponseWriter::new(ctx.version(), correlation_id, topics);
     let mut outcomes = outcomes.iter();
-    let image = ctx.shard.image();
-    let mut hints = LeaderHints::new(&image, &ctx.connection.listener);
+    let view = ctx.metadata();
+    let mut hints = LeaderHints::new(&view, &ctx.connection.listener);
     let mut record_errors_left = record::RECORD_ERRORS_MAX;
     for topic in request.topics() {
         writer.topic(topic.name, topic.topic_id, topic.partition_count());
         for partition in topic.partitions() {
             let outcome = outcomes.next().expect("one outcome per partition");
             let leader = failure(outcome).and_then(|code| {
-                let id = TopicId(*topic.topic_id.as_bytes());
-                let known = image.topic_by_id(id).or_else(|| image.topic(topic.name));
-                hints.hint(known.map(|topic| &**topic), partition.index, code)
+                let known = || find_topic(&view, ctx, topic.name, topic.topic_id).ok();
+                hints.hint(known, partition.index, code)
             });
             write_partition(&mut writer, partition.index, outcome, leader, &mut record_errors_left);
         }

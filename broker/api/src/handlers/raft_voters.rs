@@ -13,8 +13,8 @@ use protocol::messages::{
 };
 use protocol::{ErrorCode, StrBytes};
 
-use super::RequestContext;
 use crate::error_codes::KafkaCode;
+use crate::request_context::{Operation, RequestContext};
 
 /// RemoveRaftVoter has no timeout field; this matches the admin client's request timeout.
 const REMOVAL_MS: u64 = 30_000;
@@ -60,7 +60,11 @@ pub async fn remove(
 }
 
 async fn execute(ctx: &RequestContext, cluster_id: Option<&str>, change: VoterChange) -> Outcome {
-    let image = ctx.shard.image();
+    let cluster = match ctx.cluster(Operation::Alter) {
+        Ok(cluster) => cluster,
+        Err(denied) => return Some((denied.code(), denied.message().to_owned())),
+    };
+    let image = cluster.image();
     if cluster_id.is_some_and(|id| *id != *image.cluster_id) {
         let message = "The clusterId in the request does not match that found on the server";
         return Some((ErrorCode::InconsistentClusterId, message.to_owned()));
@@ -70,8 +74,8 @@ async fn execute(ctx: &RequestContext, cluster_id: Option<&str>, change: VoterCh
         let message = format!("{which} voter request didn't include a valid voter");
         return Some((ErrorCode::InvalidRequest, message));
     }
-    let changed = ctx
-        .shard
+    let changed = cluster
+        .shard()
         .cluster
         .on(METADATA_SHARD, |there| async move { there.voters().change_voters(change).await })
         .await;

@@ -10,17 +10,25 @@ use metadata::{METADATA_SHARD, NodeId};
 use protocol::messages::{UnregisterBrokerRequest, UnregisterBrokerResponse};
 use protocol::{ErrorCode, StrBytes};
 
-use super::RequestContext;
 use crate::error_codes::KafkaCode;
+use crate::request_context::{Operation, RequestContext};
 
 /// Handles an UnregisterBroker request.
 pub async fn handle(
     ctx: RequestContext,
     request: UnregisterBrokerRequest,
 ) -> UnregisterBrokerResponse {
+    let cluster = match ctx.cluster(Operation::Alter) {
+        Ok(cluster) => cluster,
+        Err(denied) => {
+            return UnregisterBrokerResponse::default()
+                .with_error_code(denied.code().code())
+                .with_error_message(denied.wire_message());
+        }
+    };
     let node = NodeId(request.broker_id.0);
-    let outcome = ctx
-        .shard
+    let outcome = cluster
+        .shard()
         .cluster
         .on(METADATA_SHARD, move |there| async move { unregister(&there, node).await })
         .await;

@@ -12,8 +12,9 @@ use protocol::messages::update_features_response::UpdatableFeatureResult;
 use protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 use protocol::{ErrorCode, StrBytes};
 
-use super::RequestContext;
 use super::api_versions::features;
+use crate::error_codes::KafkaCode;
+use crate::request_context::{Operation, RequestContext};
 
 /// The lowest and highest valid upgrade types.
 const UPGRADE: i8 = 1;
@@ -23,14 +24,22 @@ const RESULTS_TO: i16 = 1;
 
 /// Handles an UpdateFeatures request.
 pub async fn handle(ctx: RequestContext, request: UpdateFeaturesRequest) -> UpdateFeaturesResponse {
-    let response = build_response(&request, ctx.version(), ctx.shard.image().format_version());
+    let cluster = match ctx.cluster(Operation::Alter) {
+        Ok(cluster) => cluster,
+        Err(denied) => {
+            return UpdateFeaturesResponse::default()
+                .with_error_code(denied.code().code())
+                .with_error_message(denied.wire_message());
+        }
+    };
+    let response = build_response(&request, ctx.version(), cluster.image().format_version());
     let updates = request.feature_updates.iter();
     let formats = updates.filter(|update| &*update.feature == FormatVersion::FEATURE);
     let level = formats.filter_map(|update| u8::try_from(update.max_version_level).ok()).max();
     let Some(level) = level.filter(|_| response.error_code == 0) else { return response };
     let trigger = Trigger::Request { validate_only: request.validate_only };
     let finalize = move |shard| upgrade::finalize(shard, FormatVersion(level), trigger);
-    match ctx.shard.cluster.on(METADATA_SHARD, finalize).await {
+    match cluster.shard().cluster.on(METADATA_SHARD, finalize).await {
         Ok(()) => response,
         Err(UpgradeError::Commit(error)) => failure(ErrorCode::NotController, &error.to_string()),
         Err(error) => {

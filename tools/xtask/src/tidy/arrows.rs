@@ -16,6 +16,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("protocol", &[]),
     ("record", &[]),
     ("config", &[]),
+    ("security", &[]),
     ("coordinator", &[]),
     ("checker", &[]),
     ("xtask", &[]),
@@ -67,6 +68,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     (
         "api",
         &[
+            "security",
             "coordinator_runtime",
             "coordinator",
             "cluster",
@@ -134,6 +136,7 @@ const SHARD_CRATES: &[&str] = &[
     "storage",
     "raft_group",
     "config",
+    "security",
     "coordinator",
     "metadata",
     "context",

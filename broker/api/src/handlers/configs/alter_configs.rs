@@ -25,7 +25,7 @@ use protocol::{ErrorCode, StrBytes};
 use super::api_error::ApiError;
 use super::{client_metrics, overrides, resource};
 use crate::error_codes::KafkaCode;
-use crate::handlers::RequestContext;
+use crate::request_context::{Operation, RequestContext};
 
 /// Maximum number of brokers, consumer groups and client metrics subscriptions with overrides.
 const RESOURCES_MAX: usize = 100_000;
@@ -186,18 +186,24 @@ async fn alter(
     requested: Vec<AlterResource>,
     validate_only: bool,
 ) -> Vec<AlterResult> {
-    let names: Vec<_> =
-        requested.iter().map(|requested| (requested.kind, requested.name.clone())).collect();
-    let decided = move |image: &Image| decide(image, &requested, validate_only);
-    match ctx.shard.cluster.controller().change_metadata(decided).await {
-        Ok(results) => results,
-        Err(error) => {
-            let api_error = ApiError::new(error.code(), error.to_string());
-            let rejected =
-                |(kind, name)| AlterResult { kind, name, api_error: Some(api_error.clone()) };
-            names.into_iter().map(rejected).collect()
+    let (mut authorized, mut denied) = (Vec::new(), Vec::new());
+    for requested in requested {
+        let (kind, name) = (requested.kind, requested.name.clone());
+        match ctx.authorize(Operation::AlterConfigs, resource::guard(kind, &name), requested) {
+            Ok(requested) => authorized.push(requested),
+            Err(denial) => denied.push(AlterResult { kind, name, api_error: Some(denial.into()) }),
         }
     }
+    let names: Vec<_> = authorized.iter().map(|it| (it.kind, it.name.clone())).collect();
+    let decided = move |image: &Image, requested: Vec<_>| decide(image, &requested, validate_only);
+    let mut results = ctx.change_metadata(authorized, decided).await.unwrap_or_else(|error| {
+        let api_error = ApiError::new(error.code(), error.to_string());
+        let rejected =
+            |(kind, name)| AlterResult { kind, name, api_error: Some(api_error.clone()) };
+        names.into_iter().map(rejected).collect()
+    });
+    results.extend(denied);
+    results
 }
 
 /// Validates a request and returns its metadata records and results. A duplicate resource gets one

@@ -3,6 +3,9 @@
 use config::InvalidConfig;
 use protocol::{ErrorCode, StrBytes};
 
+use crate::error_codes::KafkaCode;
+use crate::request_context::Denied;
+
 /// An error code and message, as carried in a response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct ApiError {
@@ -33,5 +36,11 @@ impl From<InvalidConfig> for ApiError {
             _ => ErrorCode::InvalidConfig,
         };
         ApiError::new(error, invalid.to_string())
+    }
+}
+
+impl From<Denied> for ApiError {
+    fn from(denied: Denied) -> ApiError {
+        ApiError::new(denied.code(), denied.message())
     }
 }

@@ -14,7 +14,8 @@ use protocol::{ErrorCode, StrBytes};
 
 use super::api_error::ApiError;
 use super::{client_metrics, resource};
-use crate::handlers::RequestContext;
+use crate::error_codes::KafkaCode;
+use crate::request_context::{Operation, RequestContext};
 
 /// Maximum values in one response. Each takes a few hundred bytes, and ten request bytes can ask
 /// for dozens of them. A long value counts as several.
@@ -24,9 +25,30 @@ const VALUE_BYTES: usize = 256;
 /// Handles a DescribeConfigs request.
 pub async fn handle(
     ctx: RequestContext,
-    request: DescribeConfigsRequest,
+    mut request: DescribeConfigsRequest,
 ) -> DescribeConfigsResponse {
-    describe(&ctx.shard.image(), &request, VALUES_MAX).await
+    let (mut checked, mut denied) = (None, Vec::new());
+    request.resources.retain(|requested| {
+        let guard = resource::guard(requested.resource_type, &requested.resource_name);
+        let outcome = ctx.authorize(Operation::DescribeConfigs, guard, ());
+        match outcome {
+            Ok(authorized) => checked = Some(authorized),
+            Err(denial) => denied.push(
+                DescribeConfigsResult::default()
+                    .with_resource_type(requested.resource_type)
+                    .with_resource_name(requested.resource_name.clone())
+                    .with_error_code(denial.code().code())
+                    .with_error_message(denial.wire_message()),
+            ),
+        }
+        outcome.is_ok()
+    });
+    let mut response = match checked {
+        Some(checked) => describe(ctx.metadata().image_for(&checked), &request, VALUES_MAX).await,
+        None => DescribeConfigsResponse::default(),
+    };
+    response.results.extend(denied);
+    response
 }
 
 /// Describes the requested resources in order, until `values_max` values have been looked up.

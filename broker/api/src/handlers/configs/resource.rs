@@ -6,6 +6,7 @@ use protocol::ErrorCode;
 
 use super::api_error::ApiError;
 use crate::handlers::topics::is_valid_name;
+use crate::request_context::Resource;
 
 /// Wire codes of the resource types.
 pub(super) const TOPIC: i8 = 2;
@@ -13,6 +14,15 @@ pub(super) const BROKER: i8 = 4;
 pub(super) const BROKER_LOGGER: i8 = 8;
 pub(super) const CLIENT_METRICS: i8 = 16;
 pub(super) const GROUP: i8 = 32;
+
+/// The resource whose ACLs guard a config resource.
+pub(super) fn guard(kind: i8, name: &str) -> Resource<'_> {
+    match kind {
+        TOPIC => Resource::topic(name),
+        GROUP => Resource::group(name),
+        _ => Resource::CLUSTER,
+    }
+}
 
 /// A live topic by name.
 pub(super) fn topic<'a>(image: &'a Image, name: &str) -> Result<&'a Topic, ApiError> {

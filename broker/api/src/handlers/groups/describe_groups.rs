@@ -11,29 +11,36 @@ use protocol::messages::{DescribeGroupsRequest, DescribeGroupsResponse};
 use super::convert::{
     code_of, distinct, group_id, nullable_wire, query_each, unexpected_response, wire,
 };
-use crate::handlers::RequestContext;
+use crate::error_codes::KafkaCode;
+use crate::request_context::{Operation, RequestContext, Resource};
 
 /// First version in which an unknown group is an error; before, it is a dead group.
 const UNKNOWN_IS_ERROR_FROM: i16 = 6;
-/// READ, DELETE, DESCRIBE, DESCRIBE_CONFIGS and ALTER_CONFIGS as bits of their operation codes.
-const ALL_OPERATIONS: i32 = 1 << 3 | 1 << 6 | 1 << 8 | 1 << 10 | 1 << 11;
 
 /// Handles a DescribeGroups request. A duplicate group gets one result; otherwise a small request
 /// could cause an arbitrarily large response.
 pub async fn handle(ctx: RequestContext, request: DescribeGroupsRequest) -> DescribeGroupsResponse {
-    let operations = request.include_authorized_operations.then_some(ALL_OPERATIONS);
-    let described = async |id| response(&describe(&ctx, id).await, ctx.version(), operations);
+    let described = async |id| describe(&ctx, id, request.include_authorized_operations).await;
     DescribeGroupsResponse::default()
         .with_groups(query_each(distinct(&request.groups), described).await)
 }
 
-async fn describe(ctx: &RequestContext, id: Arc<str>) -> DescribedGroup {
-    let query = Request::DescribeGroups(vec![id.clone()]);
-    match ctx.shard.groups.call_coordinator(&id, query).await {
+async fn describe(ctx: &RequestContext, id: Arc<str>, with_operations: bool) -> WireGroup {
+    let group = match ctx.group(Operation::Describe, &id) {
+        Ok(group) => group,
+        Err(denied) => {
+            return WireGroup::default()
+                .with_group_id(group_id(&id))
+                .with_error_code(denied.code().code());
+        }
+    };
+    let described = match group.call(Request::DescribeGroups(vec![id.clone()])).await {
         Ok(Response::DescribeGroups(mut groups)) => groups.swap_remove(0),
         Ok(other) => unexpected_response(&other),
-        Err(error) => DescribedGroup::failed(id, GroupState::Unknown, error),
-    }
+        Err(error) => DescribedGroup::failed(id.clone(), GroupState::Unknown, error),
+    };
+    let operations = with_operations.then(|| ctx.authorized_operations(Resource::group(&id)));
+    response(&described, ctx.version(), operations)
 }
 
 fn response(group: &DescribedGroup, version: i16, operations: Option<i32>) -> WireGroup {

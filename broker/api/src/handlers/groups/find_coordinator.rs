@@ -4,17 +4,17 @@
 //! clients need not retry. Transactions are not supported yet, so a lookup of a transaction
 //! coordinator gets a non-retriable error.
 
-use std::sync::Arc;
-
 use metadata::NodeId;
 use protocol::ErrorCode;
 use protocol::messages::find_coordinator_response::Coordinator;
 use protocol::messages::{BrokerId, FindCoordinatorRequest, FindCoordinatorResponse};
 
 use super::convert::wire;
-use crate::handlers::RequestContext;
+use crate::error_codes::KafkaCode;
+use crate::request_context::{Denied, Operation, RequestContext, Resource};
 
 const KEY_TYPE_GROUP: i8 = 0;
+const KEY_TYPE_TRANSACTION: i8 = 1;
 /// First version that asks for several keys.
 const BATCHED_FROM: i16 = 4;
 
@@ -26,15 +26,20 @@ pub async fn handle(
     ctx: RequestContext,
     request: FindCoordinatorRequest,
 ) -> FindCoordinatorResponse {
+    let keys = match ctx.version() >= BATCHED_FROM {
+        true => &request.coordinator_keys[..],
+        false => std::slice::from_ref(&request.key),
+    };
     if request.key_type == KEY_TYPE_GROUP
-        && let Err(error) = ctx.shard.groups.ensure_offsets_topic().await
+        && keys.iter().any(|key| ctx.allows(Operation::Describe, Resource::group(key)))
+        && let Err(error) = ctx.ensure_offsets_topic().await
     {
         tracing::warn!(%error, "failed to create the offsets topic");
     }
-    ctx.shard.replicas.wait_leaders_confirmed().await;
+    ctx.wait_leaders_confirmed().await;
     if ctx.version() >= BATCHED_FROM {
         let find = |key: &protocol::StrBytes| coordinator(key, find(&ctx, request.key_type, key));
-        let coordinators = request.coordinator_keys.iter().map(find).collect();
+        let coordinators = keys.iter().map(find).collect();
         return FindCoordinatorResponse::default().with_coordinators(coordinators);
     }
     let response = FindCoordinatorResponse::default();
@@ -69,15 +74,17 @@ fn coordinator(key: &str, found: Found) -> Coordinator {
 }
 
 fn find(ctx: &RequestContext, key_type: i8, key: &str) -> Found {
+    let deny = |denied: Denied| (denied.code(), denied.message());
+    if key_type == KEY_TYPE_TRANSACTION {
+        ctx.transactional_id(Operation::Describe, key).map_err(deny)?;
+    }
     if key_type != KEY_TYPE_GROUP {
         return Err((ErrorCode::InvalidRequest, "only group coordinators are supported"));
     }
+    let group = ctx.group(Operation::Describe, key).map_err(deny)?;
     let unavailable = (ErrorCode::CoordinatorNotAvailable, "the coordinator is not available");
-    let image = ctx.shard.image();
-    let leader = ctx.shard.groups.coordinator_leader(key).ok_or(unavailable)?;
-    let node = image.nodes.get(&leader).filter(|node| !node.fenced).ok_or(unavailable)?;
-    let endpoints: Arc<_> = node.endpoints.clone();
-    let endpoint = endpoints.iter().find(|(name, ..)| **name == *ctx.connection.listener);
-    let (_, _, host, port) = endpoint.ok_or(unavailable)?;
-    Ok((leader, host.clone(), *port))
+    let (view, leader) = (ctx.metadata(), group.coordinator().ok_or(unavailable)?);
+    let node = view.node(leader).filter(|node| !node.fenced).ok_or(unavailable)?;
+    let (host, port) = node.endpoint(&ctx.connection.listener).ok_or(unavailable)?;
+    Ok((leader, host.to_owned(), port))
 }

@@ -7,7 +7,8 @@ use protocol::{StrBytes, Uuid};
 use server::MemoryPermit;
 
 use super::convert::{code_of, nullable_text, nullable_wire, text, unexpected_response, wire};
-use crate::handlers::RequestContext;
+use crate::error_codes::KafkaCode;
+use crate::request_context::{Operation, RequestContext};
 
 /// First version in which a dynamic member must rejoin with its assigned id (KIP-394).
 const KNOWN_MEMBER_ID_FROM: i16 = 4;
@@ -25,11 +26,15 @@ pub async fn handle(
     let version = ctx.version();
     let query = query(&ctx, request);
     let (group_id, member_id) = (query.group_id.clone(), query.member_id.clone());
-    let outcome = ctx
-        .shard
-        .groups
-        .call_coordinator_deferred(&group_id, Request::JoinGroup(query), held)
-        .await;
+    let group = match ctx.group(Operation::Read, &group_id) {
+        Ok(group) => group,
+        Err(denied) => {
+            return JoinGroupResponse::default()
+                .with_error_code(denied.code().code())
+                .with_protocol_name((version < NULLABLE_PROTOCOL_FROM).then(StrBytes::default));
+        }
+    };
+    let outcome = group.call_deferred(Request::JoinGroup(query), held).await;
     let joined = match outcome {
         Ok(Response::JoinGroup(joined)) => joined,
         Ok(other) => unexpected_response(&other),

@@ -5,13 +5,18 @@ use protocol::messages::leave_group_response::MemberResponse;
 use protocol::messages::{LeaveGroupRequest, LeaveGroupResponse};
 
 use super::convert::{code_of, nullable_text, nullable_wire, text, unexpected_response, wire};
-use crate::handlers::RequestContext;
+use crate::error_codes::KafkaCode;
+use crate::request_context::{Operation, RequestContext};
 
 /// First version that names several members.
 const BATCHED_FROM: i16 = 3;
 
 /// Handles a LeaveGroup request.
 pub async fn handle(ctx: RequestContext, request: LeaveGroupRequest) -> LeaveGroupResponse {
+    let group = match ctx.group(Operation::Read, &request.group_id) {
+        Ok(group) => group,
+        Err(denied) => return LeaveGroupResponse::default().with_error_code(denied.code().code()),
+    };
     let is_batched = ctx.version() >= BATCHED_FROM;
     let members = match is_batched {
         true => request
@@ -25,8 +30,7 @@ pub async fn handle(ctx: RequestContext, request: LeaveGroupRequest) -> LeaveGro
         false => vec![MemberIdentity { member_id: text(&request.member_id), instance_id: None }],
     };
     let query = coordinator::LeaveGroupRequest { group_id: text(&request.group_id), members };
-    let outcome =
-        ctx.shard.groups.call_coordinator(&request.group_id, Request::LeaveGroup(query)).await;
+    let outcome = group.call(Request::LeaveGroup(query)).await;
     let left = match outcome {
         Ok(Response::LeaveGroup(left)) => left,
         Ok(other) => unexpected_response(&other),

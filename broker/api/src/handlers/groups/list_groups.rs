@@ -1,13 +1,11 @@
 //! ListGroups (key 16): queries every coordinator on this node.
 
-use context::Sharded;
-use coordinator::{GroupError, Request, Response};
-use futures_util::future::join_all;
+use coordinator::{GroupError, Response};
 use protocol::messages::list_groups_response::ListedGroup;
 use protocol::messages::{ListGroupsRequest, ListGroupsResponse};
 
 use super::convert::{code_of, group_id, text, unexpected_response, wire};
-use crate::handlers::RequestContext;
+use crate::request_context::RequestContext;
 
 /// The only supported group type.
 const CLASSIC: &str = "classic";
@@ -19,16 +17,8 @@ pub async fn handle(ctx: RequestContext, request: ListGroupsRequest) -> ListGrou
         return ListGroupsResponse::default();
     }
     let states = request.states_filter.iter().map(|state| text(state)).collect();
-    let query = Request::ListGroups(coordinator::ListGroupsRequest { states });
-    let asks = ctx.shard.shards().map(|to| {
-        let query = query.clone();
-        let ask = move |there: std::rc::Rc<crate::shard::ApiShard>| async move {
-            there.groups.call_local_coordinators(query).await
-        };
-        ctx.shard.on(to, ask)
-    });
     let mut groups = Vec::new();
-    for reply in join_all(asks).await.into_iter().flatten() {
+    for reply in ctx.list_groups(coordinator::ListGroupsRequest { states }).await {
         let listed = match reply {
             Ok(Response::ListGroups(listed)) => listed,
             Ok(other) => unexpected_response(&other),

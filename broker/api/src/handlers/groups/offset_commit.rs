@@ -8,7 +8,6 @@
 use std::collections::BTreeMap;
 
 use coordinator::{Request, Response, TopicResult};
-use metadata::{Image, TopicId};
 use protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
@@ -20,7 +19,7 @@ use protocol::{ErrorCode, Uuid};
 
 use super::convert::{nullable_text, text, topic_name, unexpected_response};
 use crate::error_codes::KafkaCode;
-use crate::handlers::RequestContext;
+use crate::request_context::{MetadataView, Operation, RequestContext};
 
 /// First version in which topics are named by id.
 const TOPIC_IDS_FROM: i16 = 10;
@@ -31,14 +30,20 @@ const RETENTION_VERSIONS: std::ops::RangeInclusive<i16> = 2..=4;
 
 /// Handles an OffsetCommit request.
 pub async fn handle(ctx: RequestContext, request: OffsetCommitRequest) -> OffsetCommitResponse {
-    let version = ctx.version();
-    let image = ctx.shard.image();
+    let group = match ctx.group(Operation::Read, &request.group_id) {
+        Ok(group) => group,
+        Err(denied) => {
+            let topics = request.topics.iter().map(|topic| reject(topic, denied.code()));
+            return OffsetCommitResponse::default().with_topics(topics.collect());
+        }
+    };
+    let (version, view) = (ctx.version(), ctx.metadata());
     let by_id = version >= TOPIC_IDS_FROM;
     let mut rejected = Merged::new(by_id);
     let queries: Vec<_> = request
         .topics
         .iter()
-        .filter_map(|topic| query(&image, topic, by_id, &mut rejected))
+        .filter_map(|topic| query(&view, topic, by_id, &mut rejected))
         .collect();
     if queries.is_empty() {
         return OffsetCommitResponse::default().with_topics(rejected.topics);
@@ -55,8 +60,7 @@ pub async fn handle(ctx: RequestContext, request: OffsetCommitRequest) -> Offset
         supports_group_id_not_found: version >= GROUP_ID_NOT_FOUND_FROM,
         topics: queries,
     };
-    let submitted =
-        ctx.shard.groups.call_coordinator(&request.group_id, Request::OffsetCommit(query)).await;
+    let submitted = group.call(Request::OffsetCommit(query)).await;
     let results: Result<Vec<TopicResult>, ErrorCode> = match submitted {
         Ok(Response::OffsetCommit(results)) => Ok(results),
         Ok(other) => unexpected_response(&other),
@@ -76,28 +80,23 @@ pub async fn handle(ctx: RequestContext, request: OffsetCommitRequest) -> Offset
 
 /// Builds the coordinator request for a topic's existing partitions and rejects the others.
 fn query(
-    image: &Image,
+    view: &MetadataView<'_>,
     topic: &OffsetCommitRequestTopic,
     by_id: bool,
     rejected: &mut Merged,
 ) -> Option<coordinator::OffsetCommitTopic> {
-    let known = match by_id {
-        true => image.topic_by_id(TopicId(*topic.topic_id.as_bytes())),
-        false => image.topic(&topic.name),
-    };
-    let error = match by_id && known.is_none() {
-        true => ErrorCode::UnknownTopicId,
-        false => ErrorCode::UnknownTopicOrPartition,
-    };
-    let Some(known) = known else {
-        let partitions = topic.partitions.iter().map(|p| partition(p.partition_index, error));
-        rejected.add(at(&topic.name, topic.topic_id, partitions.collect()));
-        return None;
+    let known = match view.find_topic(Operation::Read, by_id, &topic.name, topic.topic_id) {
+        Ok(known) => known,
+        Err(error) => {
+            rejected.add(reject(topic, error.code()));
+            return None;
+        }
     };
     let exists = |index: i32| usize::try_from(index).is_ok_and(|i| i < known.partitions.len());
     let (good, bad): (Vec<_>, Vec<_>) =
         topic.partitions.iter().partition(|p| exists(p.partition_index));
     if !bad.is_empty() {
+        let error = ErrorCode::UnknownTopicOrPartition;
         let partitions = bad.into_iter().map(|p| partition(p.partition_index, error));
         rejected.add(at(&topic.name, topic.topic_id, partitions.collect()));
     }
@@ -113,6 +112,11 @@ fn query(
         topic_id: known.id.0,
         partitions,
     })
+}
+
+fn reject(topic: &OffsetCommitRequestTopic, error: ErrorCode) -> OffsetCommitResponseTopic {
+    let partitions = topic.partitions.iter().map(|p| partition(p.partition_index, error));
+    at(&topic.name, topic.topic_id, partitions.collect())
 }
 
 fn partition(index: i32, error: ErrorCode) -> OffsetCommitResponsePartition {

@@ -11,23 +11,26 @@ use protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse, TopicName};
 
 use super::convert::{code_of, text, topic_name, unexpected_response};
 use crate::error_codes::KafkaCode;
-use crate::handlers::RequestContext;
+use crate::request_context::{Operation, RequestContext};
 
 /// Handles an OffsetDelete request.
 pub async fn handle(ctx: RequestContext, request: OffsetDeleteRequest) -> OffsetDeleteResponse {
-    let image = ctx.shard.image();
-    let exists = |name: &str, index: i32| {
-        let count = image.topic(name).map_or(0, |topic| topic.partitions.len());
-        usize::try_from(index).is_ok_and(|index| index < count)
+    let group = match ctx.group(Operation::Delete, &request.group_id) {
+        Ok(group) => group,
+        Err(denied) => {
+            return OffsetDeleteResponse::default().with_error_code(denied.code().code());
+        }
     };
+    let view = ctx.metadata();
     let mut rejected = Merged::default();
     let mut queries = Vec::with_capacity(request.topics.len());
     for topic in &request.topics {
         let indexes = topic.partitions.iter().map(|partition| partition.partition_index);
+        let found = view.topic(Operation::Read, &topic.name);
         let (known, unknown): (Vec<i32>, Vec<i32>) =
-            indexes.partition(|index| exists(&topic.name, *index));
-        if !unknown.is_empty() || image.topic(&topic.name).is_none() {
-            let error = ErrorCode::UnknownTopicOrPartition.code();
+            indexes.partition(|index| found.is_ok_and(|topic| topic.partition(*index).is_some()));
+        if !unknown.is_empty() || found.is_err() {
+            let error = found.err().map_or(ErrorCode::UnknownTopicOrPartition, |e| e.code()).code();
             rejected.add(&topic.name, unknown.into_iter().map(|index| (index, error)));
         }
         if !known.is_empty() {
@@ -36,8 +39,7 @@ pub async fn handle(ctx: RequestContext, request: OffsetDeleteRequest) -> Offset
     }
     let query =
         coordinator::OffsetDeleteRequest { group_id: text(&request.group_id), topics: queries };
-    let outcome =
-        ctx.shard.groups.call_coordinator(&request.group_id, Request::OffsetDelete(query)).await;
+    let outcome = group.call(Request::OffsetDelete(query)).await;
     let deleted = match outcome {
         Ok(Response::OffsetDelete(deleted)) => deleted,
         Ok(other) => unexpected_response(&other),

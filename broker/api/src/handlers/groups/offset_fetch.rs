@@ -6,18 +6,18 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use coordinator::{CommittedOffset, GroupError, OffsetFetchTopic, Request, Response};
-use metadata::{Image, TopicId};
+use metadata::TopicId;
 use protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use protocol::messages::offset_fetch_response::{
     OffsetFetchResponseGroup, OffsetFetchResponsePartition, OffsetFetchResponsePartitions,
     OffsetFetchResponseTopic, OffsetFetchResponseTopics,
 };
 use protocol::messages::{OffsetFetchRequest, OffsetFetchResponse};
-use protocol::{ErrorCode, StrBytes, Uuid};
+use protocol::{StrBytes, Uuid};
 
 use super::convert::{query_each, text, topic_name, unexpected_response, wire};
 use crate::error_codes::KafkaCode;
-use crate::handlers::RequestContext;
+use crate::request_context::{MetadataView, Operation, RequestContext, Resource, TopicError};
 
 /// First version that asks about several groups.
 const BATCHED_FROM: i16 = 8;
@@ -92,25 +92,27 @@ fn as_single(
 
 async fn fetch_group(
     ctx: &RequestContext,
-    group: OffsetFetchRequestGroup,
+    request: OffsetFetchRequestGroup,
 ) -> OffsetFetchResponseGroup {
-    let by_id = ctx.version() >= TOPIC_IDS_FROM;
-    let image = ctx.shard.image();
-    let requested = group.topics.map(|topics| {
-        let resolve = |topic| resolve(&image, topic, by_id);
+    let response = OffsetFetchResponseGroup::default().with_group_id(request.group_id.clone());
+    let group = match ctx.group(Operation::Describe, &request.group_id) {
+        Ok(group) => group,
+        Err(denied) => return response.with_error_code(denied.code().code()),
+    };
+    let (by_id, view) = (ctx.version() >= TOPIC_IDS_FROM, ctx.metadata());
+    let requested = request.topics.map(|topics| {
+        let resolve = |topic| resolve(&view, topic, by_id);
         topics.into_iter().map(resolve).collect::<Vec<_>>()
     });
     let known =
         requested.as_ref().map(|topics| topics.iter().filter_map(RequestedTopic::query).collect());
-    let query = coordinator::OffsetFetchRequest { group_id: text(&group.group_id), topics: known };
-    let response = OffsetFetchResponseGroup::default().with_group_id(group.group_id.clone());
-    let fetched =
-        match ctx.shard.groups.call_coordinator(&group.group_id, Request::OffsetFetch(query)).await
-        {
-            Ok(Response::OffsetFetch(fetched)) => fetched,
-            Ok(other) => unexpected_response(&other),
-            Err(error) => return response.with_error_code(client_error(error).code().code()),
-        };
+    let query =
+        coordinator::OffsetFetchRequest { group_id: text(&request.group_id), topics: known };
+    let fetched = match group.call(Request::OffsetFetch(query)).await {
+        Ok(Response::OffsetFetch(fetched)) => fetched,
+        Ok(other) => unexpected_response(&other),
+        Err(error) => return response.with_error_code(client_error(error).code().code()),
+    };
     if let Some(error) = fetched.error {
         return response.with_error_code(client_error(error).code().code());
     }
@@ -119,7 +121,10 @@ async fn fetch_group(
         Some(requested) => {
             requested.into_iter().map(|topic| topic.response(&mut fetched)).collect()
         }
-        None => fetched.filter_map(|topic| listed_topic(&image, topic, by_id)).collect(),
+        None => fetched
+            .filter(|topic| ctx.allows(Operation::Describe, Resource::topic(&topic.name)))
+            .filter_map(|topic| listed_topic(&view, topic, by_id))
+            .collect(),
     };
     response.with_topics(topics)
 }
@@ -136,25 +141,26 @@ fn client_error(error: GroupError) -> GroupError {
 /// A requested topic.
 struct RequestedTopic {
     topic: OffsetFetchRequestTopics,
-    /// The topic's name and id; `None` for an unknown id.
-    known: Option<(Arc<str>, [u8; 16])>,
+    /// The topic's name and id.
+    known: Result<(Arc<str>, [u8; 16]), TopicError>,
 }
 
 /// An unknown topic name simply has no committed offsets; an unknown topic id is an error.
-fn resolve(image: &Image, topic: OffsetFetchRequestTopics, by_id: bool) -> RequestedTopic {
-    let known = if by_id {
-        let id = TopicId(*topic.topic_id.as_bytes());
-        image.topic_by_id(id).map(|known| (known.name.clone(), known.id.0))
-    } else {
-        let id = image.topic(&topic.name).map_or(TopicId::ZERO, |known| known.id);
-        Some((text(&topic.name), id.0))
+fn resolve(
+    view: &MetadataView<'_>,
+    topic: OffsetFetchRequestTopics,
+    by_id: bool,
+) -> RequestedTopic {
+    let known = match view.find_topic(Operation::Describe, by_id, &topic.name, topic.topic_id) {
+        Err(TopicError::UnknownName) => Ok((text(&topic.name), TopicId::ZERO.0)),
+        found => found.map(|known| (known.name.clone(), known.id.0)),
     };
     RequestedTopic { topic, known }
 }
 
 impl RequestedTopic {
     fn query(&self) -> Option<OffsetFetchTopic> {
-        let (name, topic_id) = self.known.clone()?;
+        let (name, topic_id) = self.known.clone().ok()?;
         Some(OffsetFetchTopic { name, topic_id, partitions: self.topic.partition_indexes.clone() })
     }
 
@@ -166,14 +172,16 @@ impl RequestedTopic {
         let response = OffsetFetchResponseTopics::default()
             .with_name(self.topic.name)
             .with_topic_id(self.topic.topic_id);
-        let partitions = match self.known.and_then(|_| fetched.next()) {
-            Some(fetched) => fetched.partitions.iter().map(partition_response).collect(),
-            None => {
-                let unknown = |index: &i32| {
-                    partition_response(&(*index, None))
-                        .with_error_code(ErrorCode::UnknownTopicId.code())
+        let partitions = match self.known {
+            Ok(_) => {
+                let fetched = fetched.next().map(|topic| topic.partitions).unwrap_or_default();
+                fetched.iter().map(partition_response).collect()
+            }
+            Err(error) => {
+                let failed = |index: &i32| {
+                    partition_response(&(*index, None)).with_error_code(error.code().code())
                 };
-                self.topic.partition_indexes.iter().map(unknown).collect()
+                self.topic.partition_indexes.iter().map(failed).collect()
             }
         };
         response.with_partitions(partitions)
@@ -183,14 +191,14 @@ impl RequestedTopic {
 /// One topic of a response for all topics. With topic ids, deleted topics have no id and are
 /// omitted.
 fn listed_topic(
-    image: &Image,
+    view: &MetadataView<'_>,
     topic: coordinator::FetchedTopic,
     by_id: bool,
 ) -> Option<OffsetFetchResponseTopics> {
     let response = OffsetFetchResponseTopics::default()
         .with_partitions(topic.partitions.iter().map(partition_response).collect());
     if by_id {
-        let known = image.topic(&topic.name)?;
+        let known = view.topic(Operation::Describe, &topic.name).ok()?;
         return Some(response.with_topic_id(Uuid::from_bytes(known.id.0)));
     }
     Some(response.with_name(topic_name(&topic.name)))

@@ -6,7 +6,8 @@ use runtime::Mutant;
 use server::MemoryPermit;
 
 use super::convert::{code_of, nullable_text, nullable_wire, text, unexpected_response};
-use crate::handlers::RequestContext;
+use crate::error_codes::KafkaCode;
+use crate::request_context::{Operation, RequestContext};
 
 /// First version in which a client must send its protocol type and name.
 const PROTOCOL_MANDATORY_FROM: i16 = 5;
@@ -24,11 +25,11 @@ pub async fn handle(
     }
     let query = query(request);
     let group_id = query.group_id.clone();
-    let outcome = ctx
-        .shard
-        .groups
-        .call_coordinator_deferred(&group_id, Request::SyncGroup(query), held)
-        .await;
+    let group = match ctx.group(Operation::Read, &group_id) {
+        Ok(group) => group,
+        Err(denied) => return SyncGroupResponse::default().with_error_code(denied.code().code()),
+    };
+    let outcome = group.call_deferred(Request::SyncGroup(query), held).await;
     let synced = match outcome {
         Ok(Response::SyncGroup(synced)) => synced,
         Ok(other) => unexpected_response(&other),

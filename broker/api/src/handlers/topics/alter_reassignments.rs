@@ -21,20 +21,45 @@ use protocol::{ErrorCode, StrBytes};
 use super::ApiError;
 use super::assignment::check_replicas;
 use crate::error_codes::KafkaCode;
-use crate::handlers::RequestContext;
+use crate::request_context::{Denied, Operation, RequestContext};
 
 /// Handles an AlterPartitionReassignments request.
 pub async fn handle(
     ctx: RequestContext,
     request: AlterPartitionReassignmentsRequest,
 ) -> AlterPartitionReassignmentsResponse {
+    let cluster = match ctx.cluster(Operation::Alter) {
+        Ok(cluster) => cluster,
+        Err(denied) => return deny(&request, denied),
+    };
     let alter = move |image: &Image| decide(image, &request);
-    ctx.shard.cluster.controller().change_metadata(alter).await.unwrap_or_else(|error| {
+    cluster.change_metadata(alter).await.unwrap_or_else(|error| {
         let message = StrBytes::from_string(error.to_string());
         AlterPartitionReassignmentsResponse::default()
             .with_error_code(error.code().code())
             .with_error_message(Some(message))
     })
+}
+
+fn deny(
+    request: &AlterPartitionReassignmentsRequest,
+    denied: Denied,
+) -> AlterPartitionReassignmentsResponse {
+    let partition = |requested: &ReassignablePartition| {
+        ReassignablePartitionResponse::default()
+            .with_partition_index(requested.partition_index)
+            .with_error_code(denied.code().code())
+            .with_error_message(denied.wire_message())
+    };
+    let topics = request.topics.iter().map(|topic| {
+        ReassignableTopicResponse::default()
+            .with_name(topic.name.clone())
+            .with_partitions(topic.partitions.iter().map(partition).collect())
+    });
+    AlterPartitionReassignmentsResponse::default()
+        .with_error_code(denied.code().code())
+        .with_error_message(denied.wire_message())
+        .with_responses(topics.collect())
 }
 
 /// The change to a partition's reassignment.

@@ -2,6 +2,9 @@
 
 use protocol::{ErrorCode, StrBytes};
 
+use crate::error_codes::KafkaCode;
+use crate::request_context::Denied;
+
 /// An error code and message, as carried in a response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ApiError {
@@ -17,5 +20,11 @@ impl ApiError {
     /// Like Kafka, sends no message with UNKNOWN_SERVER_ERROR.
     pub fn wire_message(self) -> Option<StrBytes> {
         (self.error != ErrorCode::UnknownServerError).then(|| StrBytes::from_string(self.message))
+    }
+}
+
+impl From<Denied> for ApiError {
+    fn from(denied: Denied) -> ApiError {
+        ApiError::new(denied.code(), denied.message())
     }
 }

@@ -3,31 +3,47 @@
 //! Topics get the broker's defaults. Internal topics get the settings that their coordinators need,
 //! as in Kafka's `AutoTopicCreationManager`.
 
-use std::rc::Rc;
-
 use config::NodeConfig;
 use coordinator_runtime::OFFSETS_TOPIC;
 use metadata::Image;
 use protocol::StrBytes;
 use protocol::messages::CreateTopicsRequest;
 use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use runtime::task::{self, Class};
 
 use super::create_topics::decide;
-use crate::shard::ApiShard;
+use crate::request_context::{Authorized, RequestContext};
 
-/// Creates the topics. Failures are only logged; later Metadata requests keep getting an error.
-pub async fn auto_create(shard: &Rc<ApiShard>, names: &[String]) {
-    if names.iter().any(|name| name == OFFSETS_TOPIC)
-        && let Err(error) = shard.groups.ensure_offsets_topic().await
+/// Creates the topics in the background, with at most one creation per topic in flight on this
+/// shard. Failures are only logged; later Metadata requests keep getting an error.
+pub fn auto_create(ctx: &RequestContext, mut names: Vec<Authorized<String>>) {
+    let begun = ctx.auto_creations().begin_creating(names.iter().map(|name| name.as_str()));
+    if begun.is_empty() {
+        return;
+    }
+    names.retain(|name| begun.contains(name));
+    let mut ctx = ctx.clone();
+    ctx.header.detach();
+    let create = async move {
+        create(&ctx, names).await;
+        ctx.auto_creations().end_creating(&begun);
+    };
+    task::spawn(Class::Latency, create).detach();
+}
+
+async fn create(ctx: &RequestContext, mut names: Vec<Authorized<String>>) {
+    if names.iter().any(|name| **name == OFFSETS_TOPIC)
+        && let Err(error) = ctx.ensure_offsets_topic().await
     {
         tracing::debug!(%error, "failed to auto-create the offsets topic");
     }
-    let node = shard.node.clone();
-    let others = names.iter().filter(|name| *name != OFFSETS_TOPIC);
-    let topics = others.map(|name| topic(&node.config, name)).collect();
-    let request = CreateTopicsRequest::default().with_topics(topics);
-    let create = move |image: &Image| decide(image, &node.config, request);
-    match shard.cluster.controller().change_metadata(create).await {
+    names.retain(|name| **name != OFFSETS_TOPIC);
+    let topics = names.into_iter().map(|name| name.map(|name| topic(ctx.config(), &name)));
+    let node = ctx.node();
+    let create = move |image: &Image, topics| {
+        decide(image, &node.config, CreateTopicsRequest::default().with_topics(topics))
+    };
+    match ctx.change_metadata(topics.collect(), create).await {
         Ok(topics) => {
             for topic in topics.iter().filter(|topic| topic.error_code != 0) {
                 let (name, code) = (&**topic.name, topic.error_code);

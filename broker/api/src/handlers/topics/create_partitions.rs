@@ -14,33 +14,38 @@ use super::assignment::{check_replicas, place, place_on};
 use super::name::partitions_max;
 use super::{ApiError, NEW_PARTITIONS_MAX, leader_wait_timeout};
 use crate::error_codes::KafkaCode;
-use crate::handlers::RequestContext;
+use crate::request_context::{Operation, RequestContext};
 
 /// Handles a CreatePartitions request.
 pub async fn handle(
     ctx: RequestContext,
-    request: CreatePartitionsRequest,
+    mut request: CreatePartitionsRequest,
 ) -> CreatePartitionsResponse {
-    let names: Vec<_> = request.topics.iter().map(|t| t.name.clone()).collect();
+    let view = ctx.metadata();
+    let (mut authorized, mut denied) = (Vec::new(), BTreeMap::new());
+    for topic in std::mem::take(&mut request.topics) {
+        let name = topic.name.clone();
+        match view.authorize_topic(Operation::Alter, &name, topic) {
+            Ok(topic) => authorized.push(topic),
+            Err(denial) => drop(denied.insert(name, denial)),
+        }
+    }
+    let names: Vec<_> = authorized.iter().map(|topic| topic.name.clone()).collect();
     let timeout = leader_wait_timeout(request.timeout_ms);
-    let grow = move |image: &Image| decide(image, &request);
-    let results = match ctx.shard.cluster.controller().change_metadata(grow).await {
-        Ok(results) => {
-            let image = ctx.shard.image();
-            let grown = results.iter().filter(|topic| topic.error_code == 0);
-            let grown = grown.filter_map(|topic| image.topic(&topic.name));
-            let grown: Vec<_> = grown.map(|topic| topic.id).collect();
-            ctx.shard.replicas.leaders_known(&grown, timeout).await;
-            results
-        }
-        Err(error) => {
-            let rejected = names.into_iter().map(|name| {
-                let api_error = ApiError::new(error.code(), error.to_string());
-                with_outcome(CreatePartitionsTopicResult::default().with_name(name), Err(api_error))
-            });
-            rejected.collect()
-        }
-    };
+    let grow = move |image: &Image, topics| decide(image, &request.with_topics(topics));
+    let result = |name| CreatePartitionsTopicResult::default().with_name(name);
+    let mut results = ctx.change_metadata(authorized, grow).await.unwrap_or_else(|error| {
+        let api_error = ApiError::new(error.code(), error.to_string());
+        names.into_iter().map(|name| with_outcome(result(name), Err(api_error.clone()))).collect()
+    });
+    let view = ctx.metadata();
+    let grown = results.iter().filter(|topic| topic.error_code == 0);
+    let grown = grown.filter_map(|topic| view.topic(Operation::Alter, &topic.name).ok());
+    let grown: Vec<_> = grown.map(|topic| topic.id).collect();
+    ctx.wait_for_leaders(&grown, timeout).await;
+    results.extend(denied.into_iter().map(|(name, denied)| {
+        result(name).with_error_code(denied.code().code()).with_error_message(None)
+    }));
     CreatePartitionsResponse::default().with_results(results)
 }
 

@@ -10,41 +10,61 @@ use config::{ConfigEntry, ConfigSource, NodeConfig, TopicOverrides};
 use metadata::{Image, MetadataRecord, PartitionRecord, Placer, TopicId};
 use protocol::messages::create_topics_request::CreatableTopic;
 use protocol::messages::create_topics_response::{CreatableTopicConfigs, CreatableTopicResult};
-use protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
+use protocol::messages::{CreateTopicsRequest, CreateTopicsResponse, TopicName};
 use protocol::{ErrorCode, StrBytes, Uuid};
 
 use super::assignment::{check_replicas, place, place_on};
 use super::name::{check_collision, check_name};
 use super::{ApiError, NEW_PARTITIONS_MAX, leader_wait_timeout};
 use crate::error_codes::KafkaCode;
-use crate::handlers::RequestContext;
 use crate::handlers::configs::overrides::{check_topic, log_warnings};
+use crate::request_context::{Operation, RequestContext, Resource};
 
 /// The name of Kafka's metadata log, which no topic may use.
 const CLUSTER_METADATA: &str = "__cluster_metadata";
+/// First version whose response describes the new topics.
+const CONFIGS_FROM: i16 = 5;
 
 /// Handles a CreateTopics request.
-pub async fn handle(ctx: RequestContext, request: CreateTopicsRequest) -> CreateTopicsResponse {
-    let node = ctx.shard.node.clone();
-    let names: Vec<_> = request.topics.iter().map(|t| t.name.clone()).collect();
-    let timeout = leader_wait_timeout(request.timeout_ms);
-    let create = move |image: &Image| decide(image, &node.config, request);
-    let topics = match ctx.shard.cluster.controller().change_metadata(create).await {
-        Ok(topics) => {
-            let created = topics.iter().filter(|topic| topic.error_code == 0);
-            let created: Vec<_> = created.map(|t| TopicId(t.topic_id.into_bytes())).collect();
-            ctx.shard.replicas.leaders_known(&created, timeout).await;
-            topics
+pub async fn handle(ctx: RequestContext, mut request: CreateTopicsRequest) -> CreateTopicsResponse {
+    let view = ctx.metadata().or_on_cluster(Operation::Create);
+    let (mut authorized, mut denied) = (Vec::new(), BTreeMap::new());
+    for topic in std::mem::take(&mut request.topics) {
+        let name = topic.name.clone();
+        match view.authorize_topic(Operation::Create, &name, topic) {
+            Ok(topic) => authorized.push(topic),
+            Err(denial) => drop(denied.insert(name, denial.into())),
         }
-        Err(error) => {
-            let rejected = names.into_iter().map(|name| {
-                let api_error = ApiError::new(error.code(), error.to_string());
-                rejected(CreatableTopicResult::default().with_name(name), api_error)
-            });
-            rejected.collect()
+    }
+    let mut failed: Vec<(TopicName, ApiError)> = denied.into_iter().collect();
+    let names: Vec<_> = authorized.iter().map(|topic| topic.name.clone()).collect();
+    let (node, timeout) = (ctx.node(), leader_wait_timeout(request.timeout_ms));
+    let create =
+        move |image: &Image, topics| decide(image, &node.config, request.with_topics(topics));
+    let mut topics = ctx.change_metadata(authorized, create).await.unwrap_or_else(|error| {
+        let api_error = ApiError::new(error.code(), error.to_string());
+        failed.extend(names.into_iter().map(|name| (name, api_error.clone())));
+        Vec::new()
+    });
+    let mut created = Vec::new();
+    for topic in topics.iter_mut().filter(|topic| topic.error_code == 0) {
+        created.push(TopicId(topic.topic_id.into_bytes()));
+        if !ctx.allows(Operation::DescribeConfigs, Resource::topic(&topic.name)) {
+            hide_configs(topic, ctx.version());
         }
-    };
+    }
+    ctx.wait_for_leaders(&created, timeout).await;
+    topics.extend(failed.into_iter().map(|(name, api_error)| {
+        rejected(CreatableTopicResult::default().with_name(name), api_error)
+    }));
     CreateTopicsResponse::default().with_topics(topics)
+}
+
+fn hide_configs(topic: &mut CreatableTopicResult, version: i16) {
+    (topic.num_partitions, topic.replication_factor, topic.configs) = (-1, -1, Some(Vec::new()));
+    if version >= CONFIGS_FROM {
+        topic.topic_config_error_code = ErrorCode::TopicAuthorizationFailed.code();
+    }
 }
 
 /// Validates a request and returns its metadata records and results.

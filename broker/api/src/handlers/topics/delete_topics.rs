@@ -11,7 +11,7 @@ use protocol::{ErrorCode, StrBytes, Uuid};
 
 use super::ApiError;
 use crate::error_codes::KafkaCode;
-use crate::handlers::RequestContext;
+use crate::request_context::{Authorized, MetadataView, Operation, RequestContext, TopicError};
 
 /// First version that lists topics as `DeleteTopicState` entries.
 const STATES_FROM: i16 = 6;
@@ -29,19 +29,53 @@ pub async fn handle(ctx: RequestContext, request: DeleteTopicsRequest) -> Delete
             names.map(state).collect()
         }
     };
-    if !ctx.shard.node.config.delete_topics {
+    if !ctx.config().delete_topics {
         let api_error = match version >= DISABLED_FROM {
             true => ErrorCode::TopicDeletionDisabled,
             false => ErrorCode::InvalidRequest,
         };
         return reject_all(&requested, &ApiError::new(api_error, "Topic deletion is disabled."));
     }
-    let shared = requested.clone();
-    let delete = move |image: &Image| decide(image, &shared);
-    match ctx.shard.cluster.controller().change_metadata(delete).await {
-        Ok(responses) => DeleteTopicsResponse::default().with_responses(responses),
-        Err(error) => reject_all(&requested, &ApiError::new(error.code(), error.to_string())),
+    let view = ctx.metadata().or_on_cluster(Operation::Delete);
+    let (mut authorized, mut denied) = (Vec::new(), Vec::new());
+    for state in requested {
+        match authorize(&view, state) {
+            Ok(state) => authorized.push(state),
+            Err(result) => denied.push(*result),
+        }
     }
+    let sent: Vec<_> = authorized.iter().map(|state| DeleteTopicState::clone(state)).collect();
+    let delete = |image: &Image, states: Vec<_>| decide(image, &states);
+    let mut response = match ctx.change_metadata(authorized, delete).await {
+        Ok(responses) => DeleteTopicsResponse::default().with_responses(responses),
+        Err(error) => reject_all(&sent, &ApiError::new(error.code(), error.to_string())),
+    };
+    response.responses.extend(denied);
+    response
+}
+
+/// A client that may describe a topic but not delete it learns the topic's name, or that there is
+/// no such topic.
+fn authorize(
+    view: &MetadataView<'_>,
+    state: DeleteTopicState,
+) -> Result<Authorized<DeleteTopicState>, Box<DeletableTopicResult>> {
+    let (name, id) = (state.name.clone(), state.topic_id);
+    let checked = match &name {
+        Some(name) => {
+            view.authorize_topic(Operation::Delete, name, state).map_err(|_| TopicError::Denied)
+        }
+        None => view.authorize_topic_id(Operation::Delete, id, state),
+    };
+    checked.map_err(|_| {
+        let text = name.as_ref().map_or("", |name| name);
+        let (name, error) = match view.find_topic(Operation::Describe, name.is_none(), text, id) {
+            Ok(topic) => (Some(name_of(&topic)), TopicError::Denied),
+            Err(error) => (name, error),
+        };
+        let state = DeleteTopicState::default().with_name(name).with_topic_id(id);
+        Box::new(rejected(&state, ApiError::new(error.code(), error.to_string())))
+    })
 }
 
 fn reject_all(requested: &[DeleteTopicState], api_error: &ApiError) -> DeleteTopicsResponse {

@@ -13,14 +13,20 @@ use protocol::messages::{
     BrokerId, ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse, TopicName,
 };
 
-use crate::handlers::RequestContext;
+use crate::error_codes::KafkaCode;
+use crate::request_context::{Operation, RequestContext};
 
 /// Handles a ListPartitionReassignments request.
 pub async fn handle(
     ctx: RequestContext,
     request: ListPartitionReassignmentsRequest,
 ) -> ListPartitionReassignmentsResponse {
-    list(&ctx.shard.image(), &request)
+    match ctx.cluster(Operation::Describe) {
+        Ok(cluster) => list(&cluster.image(), &request),
+        Err(denied) => ListPartitionReassignmentsResponse::default()
+            .with_error_code(denied.code().code())
+            .with_error_message(denied.wire_message()),
+    }
 }
 
 pub(super) fn list(

@@ -1,0 +1,87 @@
+//! Decodes a request for its handler, and encodes the response with its throttle time.
+//!
+//! The handler's future is boxed: these APIs are rare, or the allocation is small compared with
+//! their work.
+
+use bytes::Bytes;
+use protocol::{ApiRequest, ApiResponse, encode_response, guard};
+use server::{MemoryPermit, Reply};
+
+use crate::request_context::RequestContext;
+
+/// Finds the `throttle_time_ms` of a response, if it has one.
+type ThrottleField<T> = fn(&mut T) -> Option<&mut i32>;
+
+/// Decodes a request, handles it and encodes the response.
+pub async fn serve<R, Fut>(
+    mut ctx: RequestContext,
+    body: Bytes,
+    mut permit: MemoryPermit,
+    handle: impl FnOnce(RequestContext, R) -> Fut,
+    throttle: ThrottleField<R::Response>,
+) -> Reply
+where
+    R: ApiRequest,
+    Fut: Future<Output = R::Response>,
+{
+    let handler = match decode(&mut ctx, body, &mut permit) {
+        Ok(request) => Box::pin(handle(ctx.clone(), request)),
+        Err(reply) => return reply,
+    };
+    let response = handler.await;
+    encode(&ctx, response, throttle)
+}
+
+/// Like [`serve`], for requests that may wait as long as a rebalance. The handler also gets the
+/// request's memory permit, and releases it once it has dropped the request.
+pub async fn serve_deferred<R, Fut>(
+    mut ctx: RequestContext,
+    body: Bytes,
+    mut permit: MemoryPermit,
+    handle: impl FnOnce(RequestContext, R, MemoryPermit) -> Fut,
+    throttle: ThrottleField<R::Response>,
+) -> Reply
+where
+    R: ApiRequest,
+    Fut: Future<Output = R::Response>,
+{
+    ctx.header.detach();
+    let handler = match decode(&mut ctx, body, &mut permit) {
+        Ok(request) => Box::pin(handle(ctx.clone(), request, permit)),
+        Err(reply) => return reply,
+    };
+    let response = handler.await;
+    encode(&ctx, response, throttle)
+}
+
+/// Request bytes that the decoder ignores are freed immediately instead of being held until the
+/// response.
+fn decode<R: ApiRequest>(
+    ctx: &mut RequestContext,
+    body: Bytes,
+    permit: &mut MemoryPermit,
+) -> Result<R, Reply> {
+    let received = body.len();
+    let body = guard::check(R::API as i16, ctx.version(), body);
+    let body = body.map_err(|e| Reply::close(e.to_string()))?;
+    if body.len() < received {
+        ctx.header.detach();
+        permit.shrink(body.len());
+    }
+    R::decode_body(body, ctx.version()).map_err(|e| Reply::close(e.to_string()))
+}
+
+fn encode<T: ApiResponse>(
+    ctx: &RequestContext,
+    mut response: T,
+    throttle: ThrottleField<T>,
+) -> Reply {
+    let throttle_time_ms = throttle(&mut response).map_or(0, |field| *field);
+    match encode_response(&ctx.header, &response) {
+        Ok(frame) => ctx.throttled(Reply::frame(frame), throttle_time_ms),
+        Err(e) => {
+            tracing::error!("failed to encode response: {e}");
+            Reply::close(e.to_string())
+        }
+    }
+}

@@ -1,0 +1,90 @@
+//! Operations on the cluster as a whole, and changes of metadata.
+
+use std::rc::Rc;
+use std::sync::Arc;
+
+use cluster::{Change, ChangeError, next_producer_id};
+use metadata::Image;
+use security::{Operation, Resource};
+
+use super::{Authorized, Denied, RequestContext};
+use crate::shard::ApiShard;
+
+/// The cluster, as the resource of one request.
+#[derive(Clone, Copy)]
+pub struct Cluster<'a>(&'a RequestContext);
+
+/// The right to get a producer id without a transactional id.
+pub struct IdempotentProducer<'a>(&'a RequestContext);
+
+impl RequestContext {
+    /// Checks an operation on the cluster.
+    pub fn cluster(&self, operation: Operation) -> Result<Authorized<Cluster<'_>>, Denied> {
+        self.authorize(operation, Resource::CLUSTER, Cluster(self))
+    }
+
+    /// The cluster's `authorized_operations` field, which is empty without DESCRIBE.
+    pub fn cluster_operations(&self) -> i32 {
+        match self.cluster(Operation::Describe) {
+            Ok(_) => self.authorized_operations(Resource::CLUSTER),
+            Err(_) => 0,
+        }
+    }
+
+    /// Checks that the client may be an idempotent producer.
+    pub fn idempotent_producer(&self) -> Result<Authorized<IdempotentProducer<'_>>, Denied> {
+        self.authorize(Operation::IdempotentWrite, Resource::CLUSTER, IdempotentProducer(self))
+    }
+
+    /// Runs `decide` for the authorized parts of a request against the latest image, and commits
+    /// its records. Without any part, it does not contact the controller.
+    pub async fn change_metadata<P, R>(
+        &self,
+        parts: Vec<Authorized<P>>,
+        decide: impl FnOnce(&Image, Vec<P>) -> Change<Vec<R>> + Send + 'static,
+    ) -> Result<Vec<R>, ChangeError>
+    where
+        P: Send + 'static,
+        R: Send + 'static,
+    {
+        if parts.is_empty() {
+            return Ok(Vec::new());
+        }
+        let parts = parts.into_iter().map(|part| part.0).collect();
+        self.commit(move |image| decide(image, parts)).await
+    }
+
+    async fn commit<T: Send + 'static>(
+        &self,
+        decide: impl FnOnce(&Image) -> Change<T> + Send + 'static,
+    ) -> Result<T, ChangeError> {
+        self.shard.cluster.controller().change_metadata(decide).await
+    }
+}
+
+impl Cluster<'_> {
+    /// The image currently installed on this shard.
+    pub fn image(&self) -> Arc<Image> {
+        self.0.shard.image()
+    }
+
+    /// The services of this shard.
+    pub fn shard(&self) -> &Rc<ApiShard> {
+        &self.0.shard
+    }
+
+    /// Runs `decide` against the latest image and commits its records.
+    pub async fn change_metadata<T: Send + 'static>(
+        &self,
+        decide: impl FnOnce(&Image) -> Change<T> + Send + 'static,
+    ) -> Result<T, ChangeError> {
+        self.0.commit(decide).await
+    }
+}
+
+impl IdempotentProducer<'_> {
+    /// Allocates a producer id.
+    pub async fn next_id(&self) -> Result<i64, ChangeError> {
+        next_producer_id(&self.0.shard.cluster).await
+    }
+}

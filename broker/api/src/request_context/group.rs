@@ -1,0 +1,83 @@
+//! Access to groups, through their coordinators.
+
+use std::rc::Rc;
+
+use cluster::ChangeError;
+use context::Sharded;
+use coordinator::{GroupError, Request, Response};
+use futures_util::future::join_all;
+use metadata::NodeId;
+use security::{Operation, Resource};
+use server::MemoryPermit;
+
+use super::{Authorized, Denied, RequestContext};
+use crate::shard::ApiShard;
+
+/// A group, which need not exist.
+pub struct Group<'a> {
+    shard: &'a Rc<ApiShard>,
+    id: &'a str,
+}
+
+impl RequestContext {
+    /// Checks an operation on a group.
+    pub fn group<'a>(
+        &'a self,
+        operation: Operation,
+        id: &'a str,
+    ) -> Result<Authorized<Group<'a>>, Denied> {
+        self.authorize(operation, Resource::group(id), Group { shard: &self.shard, id })
+    }
+
+    /// Creates the topic of the group coordinators, unless it exists.
+    pub async fn ensure_offsets_topic(&self) -> Result<(), ChangeError> {
+        self.shard.groups.ensure_offsets_topic().await
+    }
+
+    /// Asks every coordinator on this node for its groups, and keeps those that the client may see:
+    /// all with DESCRIBE on the cluster, otherwise those that it may describe.
+    pub async fn list_groups(
+        &self,
+        request: coordinator::ListGroupsRequest,
+    ) -> Vec<Result<Response, GroupError>> {
+        let calls = self.shard.shards().map(|to| {
+            let request = Request::ListGroups(request.clone());
+            self.shard.on(to, move |there| async move {
+                there.groups.call_local_coordinators(request).await
+            })
+        });
+        let mut responses: Vec<_> = join_all(calls).await.into_iter().flatten().collect();
+        if !self.allows(Operation::Describe, Resource::CLUSTER) {
+            for response in &mut responses {
+                if let Ok(Response::ListGroups(listed)) = response {
+                    let is_visible =
+                        |id: &str| self.allows(Operation::Describe, Resource::group(id));
+                    listed.groups.retain(|group| is_visible(&group.group_id));
+                }
+            }
+        }
+        responses
+    }
+}
+
+impl Group<'_> {
+    /// Sends a request to the group's coordinator.
+    pub async fn call(&self, request: Request) -> Result<Response, GroupError> {
+        self.shard.groups.call_coordinator(self.id, request).await
+    }
+
+    /// Like [`Group::call`], for requests that may wait for a whole rebalance. `held` is released
+    /// once the coordinator has the request.
+    pub async fn call_deferred(
+        &self,
+        request: Request,
+        held: MemoryPermit,
+    ) -> Result<Response, GroupError> {
+        self.shard.groups.call_coordinator_deferred(self.id, request, held).await
+    }
+
+    /// The node that coordinates the group, or `None` while that is unknown.
+    pub fn coordinator(&self) -> Option<NodeId> {
+        self.shard.groups.coordinator_leader(self.id)
+    }
+}

@@ -1,0 +1,158 @@
+//! One metadata image as a client may see it: nodes freely, topics after an access check.
+//!
+//! The check of a name comes before its lookup, so an error never reveals whether a topic exists.
+
+use std::sync::Arc;
+
+use metadata::{FormatVersion, Image, NodeId, RegisteredNode, Topic, TopicId};
+use protocol::Uuid;
+use security::{Operation, Resource};
+
+use super::topic::TopicRef;
+use super::{Authorized, AuthorizedTopic, Denied, RequestContext};
+
+/// Why a client does not get a topic.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum TopicError {
+    /// The operation is not authorized.
+    #[error("Topic authorization failed.")]
+    Denied,
+    /// No topic has this name.
+    #[error("This server does not host this topic-partition.")]
+    UnknownName,
+    /// No topic has this id.
+    #[error("This server does not host this topic ID.")]
+    UnknownId,
+}
+
+/// The image that was current when the view was made.
+pub struct MetadataView<'a> {
+    ctx: &'a RequestContext,
+    image: Arc<Image>,
+    /// An operation on the cluster stands in for the checks of single topics.
+    all_topics: bool,
+}
+
+impl RequestContext {
+    /// A view of the image currently installed on this shard.
+    pub fn metadata(&self) -> MetadataView<'_> {
+        MetadataView { ctx: self, image: self.shard.image(), all_topics: false }
+    }
+}
+
+impl MetadataView<'_> {
+    /// Passes every check of a topic if the client may perform `operation` on the cluster.
+    pub fn or_on_cluster(mut self, operation: Operation) -> Self {
+        self.all_topics = self.ctx.permitted(&self.image, Resource::CLUSTER).contains(operation);
+        self
+    }
+
+    /// Checks an operation on a topic that need not exist, and wraps the part of the request that
+    /// concerns it.
+    pub fn authorize_topic<T>(
+        &self,
+        operation: Operation,
+        name: &str,
+        value: T,
+    ) -> Result<Authorized<T>, Denied> {
+        if !self.all_topics {
+            self.ctx.check(&self.image, operation, Resource::topic(name))?;
+        }
+        Ok(Authorized(value))
+    }
+
+    /// Like [`MetadataView::authorize_topic`] for a topic id. An id that this node does not know
+    /// yet passes only for a client that may perform the operation on all topics.
+    pub fn authorize_topic_id<T>(
+        &self,
+        operation: Operation,
+        id: Uuid,
+        value: T,
+    ) -> Result<Authorized<T>, TopicError> {
+        if !self.all_topics {
+            self.topic_by_id(operation, id)?;
+        }
+        Ok(Authorized(value))
+    }
+
+    /// The topic of this name.
+    pub fn topic(
+        &self,
+        operation: Operation,
+        name: &str,
+    ) -> Result<AuthorizedTopic<'_>, TopicError> {
+        self.authorize_topic(operation, name, ()).map_err(|_| TopicError::Denied)?;
+        Ok(self.wrap(self.image.topic(name).ok_or(TopicError::UnknownName)?))
+    }
+
+    /// The topic with this id. Ids are not secret, so an unknown one is reported to anyone.
+    pub fn topic_by_id(
+        &self,
+        operation: Operation,
+        id: Uuid,
+    ) -> Result<AuthorizedTopic<'_>, TopicError> {
+        let topic = self.image.topic_by_id(TopicId(id.into_bytes()));
+        let topic = topic.ok_or(TopicError::UnknownId)?;
+        self.authorize_topic(operation, &topic.name, ()).map_err(|_| TopicError::Denied)?;
+        Ok(self.wrap(topic))
+    }
+
+    /// The topic with `id` if the request's version names topics by id, else the one with `name`.
+    pub fn find_topic(
+        &self,
+        operation: Operation,
+        by_id: bool,
+        name: &str,
+        id: Uuid,
+    ) -> Result<AuthorizedTopic<'_>, TopicError> {
+        if by_id { self.topic_by_id(operation, id) } else { self.topic(operation, name) }
+    }
+
+    /// The topics that the client may describe, by name, from `first` on.
+    pub fn visible_topics(&self, first: &str) -> impl Iterator<Item = AuthorizedTopic<'_>> {
+        let topics = self.image.topics_from(first).map(|topic| self.wrap(topic));
+        topics.filter(|topic| {
+            let permitted = self.ctx.permitted(&self.image, Resource::topic(&topic.name));
+            permitted.contains(Operation::Describe)
+        })
+    }
+
+    /// The whole image, for a pure function that reads only what `_checked` covers.
+    pub fn image_for<T>(&self, _checked: &Authorized<T>) -> &Image {
+        &self.image
+    }
+
+    /// The index of the last metadata entry in the image. Access can change only when this does.
+    pub fn index(&self) -> u64 {
+        self.image.index
+    }
+
+    /// The cluster's id.
+    pub fn cluster_id(&self) -> &str {
+        &self.image.cluster_id
+    }
+
+    /// The finalized format version.
+    pub fn format_version(&self) -> FormatVersion {
+        self.image.format_version()
+    }
+
+    /// The node that the client should treat as the controller.
+    pub fn controller(&self) -> NodeId {
+        self.image.controller_node(&self.ctx.connection.listener)
+    }
+
+    /// A registered node.
+    pub fn node(&self, id: NodeId) -> Option<&RegisteredNode> {
+        self.image.nodes.get(&id)
+    }
+
+    /// All registered nodes, by id.
+    pub fn nodes(&self) -> impl Iterator<Item = (NodeId, &RegisteredNode)> {
+        self.image.nodes.iter().map(|(id, node)| (*id, node))
+    }
+
+    fn wrap<'a>(&'a self, topic: &'a Topic) -> AuthorizedTopic<'a> {
+        Authorized(TopicRef { image: &self.image, topic })
+    }
+}

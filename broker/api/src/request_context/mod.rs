@@ -1,0 +1,24 @@
+//! The only path from a handler to the rest of the broker.
+//!
+//! A [`RequestContext`] keeps the shard and the metadata image private. A handler names an
+//! operation and a resource, and gets either an [`Authorized`] value, whose methods reach that
+//! resource, or the error for its response. A handler that forgets the check has nothing to call.
+//!
+//! Code that reaches a service belongs in this module, as a method of the `Authorized` type that
+//! guards it. Model: Redpanda's `request_context`; the operations are those of Kafka's `KafkaApis`.
+
+mod authorized;
+mod cluster;
+mod group;
+mod metadata_view;
+mod partitions;
+mod request;
+mod topic;
+
+pub use authorized::{Authorized, Denied};
+pub use cluster::Cluster;
+pub use metadata_view::{MetadataView, TopicError};
+pub use partitions::{ByShard, Partition};
+pub use request::RequestContext;
+pub use security::{Operation, Resource};
+pub use topic::{AuthorizedTopic, PartitionState};

@@ -1,0 +1,143 @@
+//! Access to partitions: appends, reads and lookups on the shards that own them.
+
+use std::cell::RefMut;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+use context::Sharded;
+use futures_util::future::join_all;
+use metadata::PartitionId;
+use replica::{
+    AppendPart, AppendResponse, Origin, ReadLimits, ReadPart, ReplicaShard, RetryTracker,
+};
+use runtime::shards::ShardId;
+
+use super::{Authorized, RequestContext};
+use crate::fetch::session_migration::migrate_session;
+use crate::fetch::{self, FetchSessions, Fetched, Plan};
+
+/// An existing partition.
+#[derive(Clone, Copy, Debug)]
+pub struct Partition {
+    /// Its id.
+    pub id: PartitionId,
+    /// The shard of this node that owns it.
+    pub(super) shard: ShardId,
+}
+
+/// Work for authorized partitions, by owning shard. Almost always there is one shard, so this is a
+/// list instead of a map.
+pub struct ByShard<P>(Vec<(ShardId, Vec<P>)>);
+
+impl<P> Default for ByShard<P> {
+    fn default() -> Self {
+        ByShard(Vec::new())
+    }
+}
+
+impl<P> ByShard<P> {
+    /// Adds the work for one partition.
+    pub fn push(&mut self, partition: Authorized<Partition>, part: P) {
+        match self.0.iter_mut().find(|(to, _)| *to == partition.shard) {
+            Some((_, parts)) => parts.push(part),
+            None => self.0.push((partition.shard, vec![part])),
+        }
+    }
+
+    /// The number of shards that have work.
+    pub fn shards(&self) -> usize {
+        self.0.len()
+    }
+}
+
+impl RequestContext {
+    /// Appends batches, with one message per other shard. Without a `timeout` it does not wait for
+    /// the commit.
+    pub async fn append(
+        &self,
+        ByShard(mut parts): ByShard<AppendPart>,
+        origin: Origin,
+        timeout: Option<Duration>,
+    ) -> Vec<AppendResponse> {
+        if parts.len() <= 1 {
+            return match parts.pop() {
+                Some((to, parts)) => self.append_on(to, parts, origin, timeout).await,
+                None => Vec::new(),
+            };
+        }
+        let calls = parts.into_iter().map(|(to, parts)| self.append_on(to, parts, origin, timeout));
+        join_all(calls).await.concat()
+    }
+
+    async fn append_on(
+        &self,
+        to: ShardId,
+        parts: Vec<AppendPart>,
+        origin: Origin,
+        timeout: Option<Duration>,
+    ) -> Vec<AppendResponse> {
+        if to == self.shard.id {
+            return self.shard.replicas.appender().append(parts, origin, timeout).await;
+        }
+        let append = self.shard.on(to, move |there| async move {
+            there.replicas.appender().append(parts, origin, timeout).await
+        });
+        append.await
+    }
+
+    /// Remembers rejected batches that their producers will retry.
+    pub fn retries(&self) -> RetryTracker<'_> {
+        self.shard.replicas.retries()
+    }
+
+    /// Reads partitions, waiting as `limits` specifies or until the client disconnects.
+    pub async fn read(&self, parts: ByShard<ReadPart>, limits: ReadLimits) -> Fetched {
+        let plan: Plan = parts.0.into_iter().map(|(to, parts)| (to, parts.into())).collect();
+        fetch::fetch(&self.shard, &plan, limits, self.connection.gone()).await
+    }
+
+    /// Moves a fetch session to this shard, if another shard has it.
+    pub async fn migrate_fetch_session(&self, id: i32) {
+        migrate_session(&self.shard, id).await;
+    }
+
+    /// The fetch sessions of this shard, and the time for them in milliseconds.
+    pub fn fetch_sessions(&self) -> (RefMut<'_, FetchSessions>, u64) {
+        (self.shard.sessions.borrow_mut(), self.shard.replicas.clock_ms().max(0) as u64)
+    }
+
+    /// Runs `f` once on each shard that owns any of the partitions, with all its parts. Returns one
+    /// result per part, in the order given.
+    pub async fn scatter<P, A, F, Fut>(
+        &self,
+        parts: Vec<(Authorized<Partition>, P)>,
+        f: F,
+    ) -> Vec<A>
+    where
+        P: Send + 'static,
+        A: Send + 'static,
+        F: FnOnce(Rc<ReplicaShard>, Vec<(PartitionId, P)>) -> Fut + Clone + Send + 'static,
+        Fut: Future<Output = Vec<A>> + 'static,
+    {
+        let mut results: Vec<Option<A>> = parts.iter().map(|_| None).collect();
+        let mut by_shard: BTreeMap<ShardId, (Vec<usize>, Vec<_>)> = BTreeMap::new();
+        for (at, (partition, part)) in parts.into_iter().enumerate() {
+            let (places, parts) = by_shard.entry(partition.shard).or_default();
+            places.push(at);
+            parts.push((partition.id, part));
+        }
+        let calls = by_shard.into_iter().map(|(to, (places, parts))| {
+            let f = f.clone();
+            let call = self.shard.on(to, move |there| f(there.replicas.clone(), parts));
+            async move { (places, call.await) }
+        });
+        for (places, got) in join_all(calls).await {
+            assert_eq!(places.len(), got.len(), "a shard returns a result for every part");
+            for (place, result) in places.into_iter().zip(got) {
+                results[place] = Some(result);
+            }
+        }
+        results.into_iter().map(|result| result.expect("every part has a result")).collect()
+    }
+}

@@ -1,0 +1,66 @@
+//! The entry point of every request: finds its row in the API table, builds its context, and
+//! measures it.
+
+use std::rc::Rc;
+
+use protocol::{ApiKey, RequestHeader};
+use security::Identity;
+use server::{ConnectionInfo, Pipelining, Reply, Request, Service};
+
+use crate::request_context::RequestContext;
+use crate::shard::ApiShard;
+use crate::{table, unsupported};
+
+/// Serves Kafka requests on one shard.
+pub struct KafkaService {
+    shard: Rc<ApiShard>,
+    anonymous: Rc<Identity>,
+}
+
+impl KafkaService {
+    /// Creates the service for the connections of `shard`.
+    pub fn new(shard: Rc<ApiShard>) -> Rc<KafkaService> {
+        Rc::new(KafkaService { shard, anonymous: Rc::new(Identity::anonymous()) })
+    }
+
+    /// Who the client of a connection is. No listener authenticates its clients.
+    fn identity(&self, _connection: &ConnectionInfo) -> Rc<Identity> {
+        self.anonymous.clone()
+    }
+
+    /// Rejects an unsupported API or version. Like Kafka, closes the connection, except for
+    /// ApiVersions.
+    fn reject(&self, connection: &ConnectionInfo, header: &RequestHeader) -> Reply {
+        if header.api_key == ApiKey::ApiVersions as i16
+            && let Ok(frame) = protocol::api_versions::unsupported_version(header)
+        {
+            return Reply::frame(frame);
+        }
+        unsupported::report(&self.shard, connection.peer, header);
+        Reply::close(format!("API {} version {} is not served", header.api_key, header.api_version))
+    }
+}
+
+impl Service for KafkaService {
+    fn pipelining(&self, api_key: i16) -> Pipelining {
+        match api_key == ApiKey::Produce as i16 {
+            true => Pipelining::Overlap,
+            false => Pipelining::Barrier,
+        }
+    }
+
+    async fn call(self: Rc<Self>, connection: Rc<ConnectionInfo>, request: Request) -> Reply {
+        let Request { header, body, received, permit } = request;
+        self.shard.metrics.requests.add(1);
+        let row = table::row_of(header.api_key);
+        let Some(row) = row.filter(|_| protocol::is_served(header.api_key, header.api_version))
+        else {
+            return self.reject(&connection, &header);
+        };
+        let (shard, identity) = (self.shard.clone(), self.identity(&connection));
+        let ctx = RequestContext::new(shard, row, connection, identity, header, received);
+        let reply = table::dispatch(row, ctx, body, permit).await;
+        self.shard.api_metrics[row].completed(received.elapsed());
+        reply
+    }
+}

@@ -1,0 +1,136 @@
+//! The API table: one row per API that this node serves.
+//!
+//! The table decides what ApiVersions advertises, which handler a request goes to, where its
+//! throttle time is, and which per-API metrics exist. The versions of each API are in
+//! [`protocol::SUPPORTED`], because clients need them too.
+//!
+//! A row names the calling convention of its handler:
+//!
+//! | convention | handler |
+//! |---|---|
+//! | `decoded` | `(ctx, request) -> response` |
+//! | `deferred` | `(ctx, request, permit) -> response`; drops the permit before a long wait |
+//! | `unthrottled` | like `decoded`, for a response without `throttle_time_ms` |
+//! | `raw`, `raw_boxed` | `(ctx, bytes[, permit]) -> Reply`; `raw` does not allocate its future |
+
+use bytes::Bytes;
+use protocol::ApiKey;
+use server::{MemoryPermit, Reply};
+
+use crate::codec::{serve, serve_deferred};
+use crate::handlers::*;
+use crate::request_context::RequestContext;
+
+/// One row of the table.
+pub struct Api {
+    /// The key in request headers.
+    pub key: ApiKey,
+    /// Kafka's name, for metrics and logs.
+    pub name: &'static str,
+}
+
+macro_rules! call {
+    (raw, $handler:path, $ctx:ident, $body:ident, $permit:ident) => {
+        $handler($ctx, $body)
+    };
+    (raw_boxed, $handler:path, $ctx:ident, $body:ident, $permit:ident) => {
+        Box::pin($handler($ctx, $body, $permit))
+    };
+    (decoded, $handler:path, $ctx:ident, $body:ident, $permit:ident) => {
+        serve($ctx, $body, $permit, $handler, |response| Some(&mut response.throttle_time_ms))
+    };
+    (deferred, $handler:path, $ctx:ident, $body:ident, $permit:ident) => {
+        serve_deferred($ctx, $body, $permit, $handler, |it| Some(&mut it.throttle_time_ms))
+    };
+    (unthrottled, $handler:path, $ctx:ident, $body:ident, $permit:ident) => {
+        serve($ctx, $body, $permit, $handler, |_| None)
+    };
+}
+
+macro_rules! api_table {
+    ($($key:ident => $convention:ident($handler:path),)*) => {
+        /// The served APIs, by key.
+        pub const APIS: &[Api] = &[$(Api { key: ApiKey::$key, name: stringify!($key) }),*];
+
+        /// Handles a request for the API in `row`.
+        pub async fn dispatch(
+            row: usize,
+            ctx: RequestContext,
+            body: Bytes,
+            permit: MemoryPermit,
+        ) -> Reply {
+            match APIS[row].key {
+                $(ApiKey::$key => call!($convention, $handler, ctx, body, permit).await,)*
+                other => unreachable!("{other:?} has a row and therefore an arm"),
+            }
+        }
+    };
+}
+
+api_table! {
+    Produce => raw(produce::handle),
+    Fetch => raw_boxed(fetch::handle),
+    ListOffsets => decoded(list_offsets::handle),
+    Metadata => decoded(metadata::handle),
+    OffsetCommit => decoded(groups::offset_commit::handle),
+    OffsetFetch => decoded(groups::offset_fetch::handle),
+    FindCoordinator => decoded(groups::find_coordinator::handle),
+    JoinGroup => deferred(groups::join_group::handle),
+    Heartbeat => decoded(groups::heartbeat::handle),
+    LeaveGroup => decoded(groups::leave_group::handle),
+    SyncGroup => deferred(groups::sync_group::handle),
+    DescribeGroups => decoded(groups::describe_groups::handle),
+    ListGroups => decoded(groups::list_groups::handle),
+    ApiVersions => decoded(api_versions::handle),
+    CreateTopics => decoded(topics::create_topics::handle),
+    DeleteTopics => decoded(topics::delete_topics::handle),
+    DeleteRecords => decoded(delete_records::handle),
+    InitProducerId => decoded(init_producer_id::handle),
+    OffsetForLeaderEpoch => decoded(offset_for_leader_epoch::handle),
+    DescribeConfigs => decoded(configs::describe_configs::handle),
+    AlterConfigs => decoded(configs::alter_configs::replace),
+    DescribeLogDirs => decoded(describe_log_dirs::handle),
+    CreatePartitions => decoded(topics::create_partitions::handle),
+    DeleteGroups => decoded(groups::delete_groups::handle),
+    ElectLeaders => decoded(elect_leaders::handle),
+    IncrementalAlterConfigs => decoded(configs::alter_configs::change),
+    AlterPartitionReassignments => decoded(topics::alter_reassignments::handle),
+    ListPartitionReassignments => decoded(topics::list_reassignments::handle),
+    OffsetDelete => decoded(groups::offset_delete::handle),
+    DescribeQuorum => unthrottled(describe_quorum::handle),
+    UpdateFeatures => decoded(update_features::handle),
+    DescribeCluster => decoded(describe_cluster::handle),
+    DescribeProducers => decoded(describe_producers::handle),
+    UnregisterBroker => decoded(unregister_broker::handle),
+    DescribeTopicPartitions => decoded(describe_topic_partitions::handle),
+    AddRaftVoter => decoded(raft_voters::add),
+    RemoveRaftVoter => decoded(raft_voters::remove),
+}
+
+/// The row of an API, if this node serves it.
+pub fn row_of(api_key: i16) -> Option<usize> {
+    APIS.iter().position(|api| api.key as i16 == api_key)
+}
+
+/// Whether ApiVersions lists an API. The SASL APIs have no row, because they are part of a
+/// connection's login and never reach a handler.
+pub fn is_advertised(api_key: i16) -> bool {
+    let login = [ApiKey::SaslHandshake, ApiKey::SaslAuthenticate];
+    row_of(api_key).is_some() || login.iter().any(|key| *key as i16 == api_key)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_rows_are_sorted_and_match_the_versions_of_the_protocol_crate() {
+        assert!(APIS.is_sorted_by(|a, b| (a.key as i16) < b.key as i16));
+        for api in APIS {
+            assert!(protocol::served_range(api.key as i16).is_some(), "{}", api.name);
+        }
+        for range in protocol::SUPPORTED {
+            assert!(is_advertised(range.api as i16), "{:?} has no handler", range.api);
+        }
+    }
+}

@@ -1,0 +1,128 @@
+//! Principals, and the identity of a connection. Source: Kafka's `KafkaPrincipal`.
+
+use std::borrow::Borrow;
+use std::fmt;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+/// Maximum length of a principal, resource name, host or client id that is stored in metadata.
+pub const NAME_BYTES_MAX: usize = 1024;
+
+const USER: &str = "User";
+const ROLE: &str = "Role";
+
+/// A type and a name, such as `User:alice` or `Role:traders`.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub struct Principal(Arc<str>);
+
+/// Text that does not have the form `type:name`.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("a principal has the form type:name, such as User:alice, and at most 1024 bytes")]
+pub struct InvalidPrincipal;
+
+impl Principal {
+    /// The principal of this type and name.
+    pub fn new(kind: &str, name: &str) -> Principal {
+        Principal(format!("{kind}:{name}").into())
+    }
+
+    /// `User:name`.
+    pub fn user(name: &str) -> Principal {
+        Principal::new(USER, name)
+    }
+
+    /// `Role:name`.
+    pub fn role(name: &str) -> Principal {
+        Principal::new(ROLE, name)
+    }
+
+    /// The principal of a client that has not authenticated.
+    pub fn anonymous() -> Principal {
+        Principal::user("ANONYMOUS")
+    }
+
+    /// Parses `type:name`. The name may contain colons.
+    ///
+    /// # Errors
+    /// [`InvalidPrincipal`] if there is no colon or the text exceeds [`NAME_BYTES_MAX`].
+    pub fn parse(text: &str) -> Result<Principal, InvalidPrincipal> {
+        match text.contains(':') && text.len() <= NAME_BYTES_MAX {
+            true => Ok(Principal(text.into())),
+            false => Err(InvalidPrincipal),
+        }
+    }
+
+    /// The type, such as `User`.
+    pub fn kind(&self) -> &str {
+        self.0.split_once(':').map_or("", |(kind, _)| kind)
+    }
+
+    /// The name without the type.
+    pub fn name(&self) -> &str {
+        self.0.split_once(':').map_or("", |(_, name)| name)
+    }
+
+    /// Whether the type is `User`.
+    pub fn is_user(&self) -> bool {
+        self.kind() == USER
+    }
+
+    /// `type:name`.
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
+}
+
+impl fmt::Display for Principal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+impl Borrow<str> for Principal {
+    fn borrow(&self) -> &str {
+        &self.0
+    }
+}
+
+/// Decodes a stored principal, to which the length limit of new ones does not apply.
+impl TryFrom<String> for Principal {
+    type Error = InvalidPrincipal;
+
+    fn try_from(text: String) -> Result<Principal, InvalidPrincipal> {
+        if text.contains(':') { Ok(Principal(text.into())) } else { Err(InvalidPrincipal) }
+    }
+}
+
+impl From<Principal> for String {
+    fn from(principal: Principal) -> String {
+        principal.0.to_string()
+    }
+}
+
+/// What authentication has established about a connection.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Identity {
+    /// The user that requests are authorized as.
+    pub principal: Principal,
+    /// Roles that the login itself grants, from an OAuth groups claim.
+    pub roles: Vec<Principal>,
+    /// Whether the client logged in with a delegation token of `principal`.
+    pub via_token: bool,
+    /// False on a plaintext listener, and with TLS without a client certificate.
+    pub authenticated: bool,
+}
+
+impl Identity {
+    /// An authenticated principal without roles.
+    pub fn new(principal: Principal) -> Identity {
+        Identity { principal, roles: Vec::new(), via_token: false, authenticated: true }
+    }
+
+    /// The identity of a client that has not authenticated.
+    pub fn anonymous() -> Identity {
+        Identity { authenticated: false, ..Identity::new(Principal::anonymous()) }
+    }
+}
