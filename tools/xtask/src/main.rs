@@ -1,9 +1,10 @@
 //! `cargo xtask`: all development tasks of the repository, in Rust and in one place.
 //!
 //! `test` sets up the tests' prerequisites and runs them; `tidy` checks the repository's
-//! conventions; `compat`, `chaos`, `sim` and `bench` build their tool in the right profile and
-//! forward their arguments; `ci` runs everything that CI runs. Each ends with `N passed, N failed`
-//! and a matching exit code. Nothing here is linked into the broker.
+//! conventions; `generate` writes derived files; `compat`, `chaos`, `sim`, `bench`, `upgrade` and
+//! `fixtures` build their tool in the right profile and run it; `ci` runs everything that CI runs.
+//! Each ends with `N passed, N failed` and a matching exit code. Nothing here is linked into the
+//! broker.
 
 // A build tool runs outside shards, so it may use the real file system, clock and processes.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)]
@@ -12,6 +13,7 @@ mod bench;
 mod chaos;
 mod ci;
 mod compat;
+mod generate;
 mod host;
 mod proto_doc;
 mod sim;
@@ -36,6 +38,8 @@ enum Command {
     Test(test::Args),
     /// Check the repository's conventions: dependencies, names, sizes, formatting, documents
     Tidy(tidy::Args),
+    /// Write the generated files: the request guard's table, the API matrix, the reference pages
+    Generate(generate::Args),
     /// Run real third-party clients against a fresh node
     #[command(disable_help_flag = true)]
     Compat(Passed),
@@ -66,6 +70,7 @@ fn main() -> ExitCode {
         Command::Chaos(passed) => chaos::run(&passed.args),
         Command::Sim(args) => sim::run(&args),
         Command::Bench(passed) => bench::run(&passed.args),
+        Command::Generate(args) => generate::run(&args),
         Command::Ci(args) => ci::run(&args),
     };
     match done {

@@ -1,6 +1,8 @@
-//! The schemas of all requests that Kafka 4.3's broker listener accepts, one row per range of
-//! versions with the same layout: API key, first version, last version, fields. Generated from
-//! Kafka's own `ApiMessageType`; [`super::schema`] defines the notation.
+//! The schemas of all requests that Kafka 4.3.1's broker listener accepts, one row per range of
+//! versions with the same layout: API key, first version, last version, fields.
+//! [`super::schema`] defines the notation.
+//!
+//! Written by `cargo xtask generate` from Kafka's message schemas; do not edit.
 
 #[rustfmt::skip]
 pub(super) const REQUESTS: &[(i16, i16, i16, &str)] = &[

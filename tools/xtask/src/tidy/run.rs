@@ -20,7 +20,7 @@ pub type Findings = Vec<String>;
 
 type Check = (&'static str, fn(&Tree) -> Result<Findings>);
 
-const CHECKS: [Check; 17] = [
+const CHECKS: &[Check] = &[
     ("crates point down", arrows::crates_point_down),
     ("only runtime names the ring", arrows::only_runtime_names_the_ring),
     ("no tokio in a shard", arrows::no_tokio_in_a_shard),
@@ -36,6 +36,7 @@ const CHECKS: [Check; 17] = [
     ("one map to Kafka's codes", names::one_map_to_kafka_codes),
     ("documents name files that exist", documents::paths_exist),
     ("the API matrix is current", documents::api_matrix_is_current),
+    ("generated sources are current", |_| crate::generate::outdated_sources()),
     ("behaviours are tested", behaviours::behaviours_are_tested),
     ("sources are formatted", format::sources_are_formatted),
 ];

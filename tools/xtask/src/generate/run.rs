@@ -1,0 +1,104 @@
+//! The list of generated files, and how each is written and checked.
+//!
+//! tidy checks the sources and the API matrix. The reference pages come from the built binary, so
+//! the broker's tests check them and tidy does not have to build it.
+
+use super::{guard, schemas};
+use crate::tally::Tally;
+use crate::{proto_doc, step};
+use anyhow::{Context, Result};
+use clap::ValueEnum;
+use std::fs;
+
+/// Makes the tests in `broker/tests/reference` write the pages instead of comparing them.
+const WRITE_REFERENCE: &str = "MILLRACE_WRITE_REFERENCE";
+
+#[derive(clap::Args)]
+pub struct Args {
+    /// Only these parts (default: all)
+    parts: Vec<Part>,
+    /// Write nothing; fail if a file is out of date
+    #[arg(long)]
+    check: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum Part {
+    /// Rust sources from Kafka's message schemas, such as the request guard's table
+    Sources,
+    /// The API matrix of net/PROTOCOL.md
+    Matrix,
+    /// The reference pages in docs/: configuration keys, metrics, command line
+    Reference,
+}
+
+pub fn run(args: &Args) -> Result<bool> {
+    let mut tally = Tally::default();
+    let parts = if args.parts.is_empty() { Part::value_variants() } else { &args.parts };
+    for part in parts {
+        let findings = match (part, args.check) {
+            (Part::Sources, true) => compare_sources()?,
+            (Part::Sources, false) => write_sources().map(|()| Vec::new())?,
+            (Part::Matrix, true) => proto_doc::check()?,
+            (Part::Matrix, false) => proto_doc::write().map(|()| Vec::new())?,
+            (Part::Reference, check) => {
+                tally.run(&mut reference_tests(check))?;
+                continue;
+            }
+        };
+        findings.iter().for_each(|finding| println!("{finding}"));
+        tally.add(Tally { passed: findings.is_empty().into(), failed: findings.len() as u64 });
+    }
+    println!("{tally}");
+    Ok(tally.green())
+}
+
+/// tidy's check of the generated sources. A contributor without Maven can still run tidy; CI
+/// installs it.
+pub fn outdated_sources() -> Result<Vec<String>> {
+    if !schemas::are_available()? {
+        eprintln!("generated sources are not checked: Maven (mvn) is missing");
+        return Ok(Vec::new());
+    }
+    compare_sources()
+}
+
+/// Path and content of each generated source.
+fn sources() -> Result<Vec<(String, String)>> {
+    let schemas = schemas::load()?;
+    Ok(vec![guard::render(&schemas)?])
+}
+
+fn changed_sources() -> Result<Vec<(String, String)>> {
+    let mut sources = sources()?;
+    sources.retain(|(path, content)| {
+        !fs::read_to_string(step::root().join(path)).is_ok_and(|stored| stored == *content)
+    });
+    Ok(sources)
+}
+
+fn compare_sources() -> Result<Vec<String>> {
+    let finding = |(path, _)| format!("{path} is out of date; run cargo xtask generate sources");
+    Ok(changed_sources()?.into_iter().map(finding).collect())
+}
+
+/// Leaves current files untouched, so that cargo does not rebuild them.
+fn write_sources() -> Result<()> {
+    for (path, content) in changed_sources()? {
+        fs::write(step::root().join(&path), content)
+            .with_context(|| format!("cannot write {path}"))?;
+        println!("wrote {path}");
+    }
+    Ok(())
+}
+
+fn reference_tests(check: bool) -> std::process::Command {
+    let mut test = step::cargo();
+    test.args(["test", "--manifest-path", "broker/Cargo.toml", "--test", "integration"]);
+    test.arg("reference::");
+    match check {
+        true => test.env_remove(WRITE_REFERENCE),
+        false => test.env(WRITE_REFERENCE, "1"),
+    };
+    test
+}
