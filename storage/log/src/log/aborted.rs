@@ -4,6 +4,7 @@
 use super::error::LogError;
 use super::file_names::FileKind;
 use super::partition_log::Log;
+use super::read::SegmentReader;
 use super::txn_index::{AbortedTransaction, ENTRY_BYTES};
 
 impl Log {
@@ -17,8 +18,8 @@ impl Log {
         let end_offset = self.end_offset();
         let mut at = offset.max(self.log_start_offset());
         while at < end_offset {
-            let base = self.find(at).await?.base_offset;
-            for entry in self.txn_entries(base).await? {
+            let base = SegmentReader::of(self).find(at).await?.base_offset;
+            for entry in SegmentReader::of(self).txn_entries(base).await? {
                 if entry.last_offset >= offset && entry.first_offset < offset_end {
                     found.push(entry);
                 }
@@ -33,10 +34,12 @@ impl Log {
         }
         Ok(found)
     }
+}
 
-    pub(super) async fn txn_entries(&self, base: i64) -> Result<Vec<AbortedTransaction>, LogError> {
+impl SegmentReader<'_> {
+    pub(super) async fn txn_entries(self, base: i64) -> Result<Vec<AbortedTransaction>, LogError> {
         let (active, pending) = {
-            let inner = self.inner.borrow();
+            let inner = self.log.inner.borrow();
             let active = inner.state.active;
             let is_active = active.base_offset == base;
             (
@@ -54,7 +57,7 @@ impl Log {
             .chunks(ENTRY_BYTES)
             .map(|entry| {
                 AbortedTransaction::parse(entry).ok_or_else(|| LogError::Corrupt {
-                    file: self.path(base, FileKind::TxnIndex),
+                    file: self.log.path(base, FileKind::TxnIndex),
                     position: 0,
                     reason: "invalid transaction index entry".to_owned(),
                 })
@@ -62,10 +65,10 @@ impl Log {
             .collect()
     }
 
-    async fn read_txn_index(&self, base: i64, bytes: Option<usize>) -> Result<Vec<u8>, LogError> {
-        let path = self.path(base, FileKind::TxnIndex);
-        let key = (self.id, base, FileKind::TxnIndex);
-        let file = match self.store.files.open(key, &path, false).await {
+    async fn read_txn_index(self, base: i64, bytes: Option<usize>) -> Result<Vec<u8>, LogError> {
+        let path = self.log.path(base, FileKind::TxnIndex);
+        let key = (self.log.id, base, FileKind::TxnIndex);
+        let file = match self.log.store.files.open(key, &path, false).await {
             Err(error) if error.is_not_found() => return Ok(Vec::new()),
             file => file?,
         };

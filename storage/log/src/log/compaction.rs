@@ -16,11 +16,15 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use record::{BatchError, BatchView, Decompressor, layout};
 
+use super::append::SegmentWriter;
 use super::error::LogError;
 use super::file_names::FileKind;
 use super::partition_log::{ClosedSegment, Inner, Log};
+use super::read::SegmentReader;
 use super::replacement::Cleaned;
+use super::replacement::SegmentSwap;
 use super::segment_scan::SegmentScan;
+use super::timestamps::TimeSearch;
 use super::txn_index::AbortedTransaction;
 use crate::cleaner::{BatchFilter, Kept, OffsetMap};
 
@@ -56,7 +60,7 @@ impl Log {
     pub async fn dirty(&self, now_ms: i64) -> Result<Dirty, LogError> {
         let config = self.config();
         if config.min_compaction_lag_ms > 0 || config.max_compaction_lag_ms < i64::MAX {
-            self.largest_timestamps().await?;
+            TimeSearch::of(self).largest_timestamps().await?;
         }
         let (mut found, oldest) = {
             let _permit = self.lock().await?;
@@ -64,18 +68,10 @@ impl Log {
             self.inner.borrow().dirty_segments(now_ms)
         };
         if let Some(oldest) = oldest.filter(|_| config.max_compaction_lag_ms < i64::MAX) {
-            let first_ms = self.first_timestamp(&oldest).await.unwrap_or(now_ms);
+            let first_ms = Compactor::of(self).first_timestamp(&oldest).await.unwrap_or(now_ms);
             found.overdue |= now_ms.saturating_sub(first_ms) > config.max_compaction_lag_ms;
         }
         Ok(found)
-    }
-
-    /// The timestamp of a segment's first batch. Corruption is left for the compaction to report.
-    async fn first_timestamp(&self, segment: &ClosedSegment) -> Option<i64> {
-        let file = self.open_segment(segment.base_offset).await.ok()?;
-        let path = self.path(segment.base_offset, FileKind::Log);
-        let mut scan = SegmentScan::new(file, path, 0, segment.bytes, layout::BATCH_OVERHEAD);
-        Some(scan.header().await.ok()??.max_timestamp).filter(|timestamp| *timestamp >= 0)
     }
 
     /// The timestamp of the active segment's first batch; `None` if the segment is empty.
@@ -93,7 +89,7 @@ impl Log {
         let _permit = self.lock().await?;
         self.prepare().await?;
         let is_empty = self.inner.borrow().state.active.log_bytes == 0;
-        if is_empty { Ok(()) } else { self.roll(now_ms).await }
+        if is_empty { Ok(()) } else { SegmentWriter::of(self).roll(now_ms).await }
     }
 
     /// Whether a segment was closed since the last checkpoint, and so cannot be compacted yet.
@@ -117,33 +113,55 @@ impl Log {
             self.prepare().await?;
         }
         if self.config().min_compaction_lag_ms > 0 {
-            self.largest_timestamps().await?;
+            TimeSearch::of(self).largest_timestamps().await?;
         }
         loop {
-            match self.compact_cleanable(now_ms, stable_offset, map_bytes_max).await {
-                Err(error) if error.is_corruption() && self.mark_uncleanable(&error) => {}
+            match Compactor::of(self).compact_cleanable(now_ms, stable_offset, map_bytes_max).await
+            {
+                Err(error)
+                    if error.is_corruption() && Compactor::of(self).mark_uncleanable(&error) => {}
                 compacted => return compacted,
             }
         }
     }
+}
+
+/// Scans a log's closed segments and rewrites them without obsolete records.
+#[derive(Clone, Copy)]
+pub(super) struct Compactor<'a> {
+    pub(super) log: &'a Log,
+}
+
+impl<'a> Compactor<'a> {
+    pub(super) fn of(log: &'a Log) -> Self {
+        Self { log }
+    }
+
+    /// The timestamp of a segment's first batch. Corruption is left for the compaction to report.
+    async fn first_timestamp(self, segment: &ClosedSegment) -> Option<i64> {
+        let file = SegmentReader::of(self.log).open_segment(segment.base_offset).await.ok()?;
+        let path = self.log.path(segment.base_offset, FileKind::Log);
+        let mut scan = SegmentScan::new(file, path, 0, segment.bytes, layout::BATCH_OVERHEAD);
+        Some(scan.header().await.ok()??.max_timestamp).filter(|timestamp| *timestamp >= 0)
+    }
 
     /// Compacts the segments after the last one known to be corrupt.
     async fn compact_cleanable(
-        &self,
+        self,
         now_ms: i64,
         stable_offset: i64,
         map_bytes_max: usize,
     ) -> Result<Compacted, LogError> {
-        let segments = self.inner.borrow().compactible(stable_offset, now_ms);
-        let (segments, is_corrupt) = self.inner.borrow().after_corruption(segments);
+        let segments = self.log.inner.borrow().compactible(stable_offset, now_ms);
+        let (segments, is_corrupt) = self.log.inner.borrow().after_corruption(segments);
         let Some(last) = segments.last() else { return Ok(Compacted::default()) };
-        let end_offset = self.inner.borrow().segment_after(last.base_offset).unwrap_or(0);
+        let end_offset = self.log.inner.borrow().segment_after(last.base_offset).unwrap_or(0);
         let start = segments[0].base_offset;
-        let aborted = self.aborted_transactions(start, end_offset).await?;
+        let aborted = self.log.aborted_transactions(start, end_offset).await?;
         let map = self.build_map(&segments, end_offset, &aborted, map_bytes_max).await?;
-        let active_since_ms = now_ms.saturating_sub(self.config().producer_id_expiration_ms);
+        let active_since_ms = now_ms.saturating_sub(self.log.config().producer_id_expiration_ms);
         let producers = self.scan_producers(&segments, &aborted, active_since_ms).await?;
-        let delete_retention_ms = self.config().delete_retention_ms;
+        let delete_retention_ms = self.log.config().delete_retention_ms;
         let mut filter = BatchFilter::new(&map, &aborted, now_ms, delete_retention_ms);
         if is_corrupt {
             filter.keep_tombstones();
@@ -154,7 +172,7 @@ impl Log {
         while let Some(first) = rest.first() {
             let result = self.clean_group(rest, &mut filter, &producers, &aborted).await;
             if !matches!(result, Ok((_, Some(_)))) {
-                self.drop_cleaned(first.base_offset).await;
+                SegmentSwap::of(self.log).drop_cleaned(first.base_offset).await;
             }
             let (count, cleaned) = result?;
             let group;
@@ -164,25 +182,25 @@ impl Log {
             compacted.segments_after += 1;
             compacted.bytes_before += group.iter().map(|segment| segment.bytes).sum::<u64>();
             compacted.bytes_after += cleaned.bytes;
-            let _permit = self.lock().await?;
-            self.swap_in(group, cleaned).await?;
+            let _permit = self.log.lock().await?;
+            SegmentSwap::of(self.log).swap_in(group, cleaned).await?;
         }
-        self.inner.borrow_mut().state.cleaned_offset = compacted.cleaned_offset;
+        self.log.inner.borrow_mut().state.cleaned_offset = compacted.cleaned_offset;
         Ok(compacted)
     }
 
     pub(super) async fn scan_closed(
-        &self,
+        self,
         segment: &ClosedSegment,
     ) -> Result<SegmentScan, LogError> {
-        let path = self.path(segment.base_offset, FileKind::Log);
-        let file = self.open_segment(segment.base_offset).await?;
+        let path = self.log.path(segment.base_offset, FileKind::Log);
+        let file = SegmentReader::of(self.log).open_segment(segment.base_offset).await?;
         Ok(SegmentScan::new(file, path, 0, segment.bytes, READ_BYTES))
     }
 
     /// Maps each key in the dirty portion to its newest offset, until the memory limit is reached.
     async fn build_map(
-        &self,
+        self,
         segments: &[ClosedSegment],
         end_offset: i64,
         aborted: &[AbortedTransaction],
@@ -190,7 +208,7 @@ impl Log {
     ) -> Result<OffsetMap, LogError> {
         let mut map = OffsetMap::new(map_bytes_max);
         let mut decompressor = Decompressor::default();
-        let cleaned = self.inner.borrow().state.cleaned_offset;
+        let cleaned = self.log.inner.borrow().state.cleaned_offset;
         let begun = segments.partition_point(|segment| segment.base_offset <= cleaned);
         for segment in &segments[begun.saturating_sub(1)..] {
             let mut scan = self.scan_closed(segment).await?;
@@ -214,20 +232,20 @@ impl Log {
 
     /// Cleans a group of segments from the start of `segments` into synced `.cleaned` files.
     /// Returns the size of the group and its replacement. The replacement is `None` if nothing
-    /// changes; the caller then discards the files ([`Log::drop_cleaned`]).
+    /// changes; the caller then discards the files ([`SegmentSwap::drop_cleaned`]).
     async fn clean_group(
-        &self,
+        self,
         segments: &[ClosedSegment],
         filter: &mut BatchFilter<'_>,
         producers: &BTreeMap<i64, i64>,
         aborted: &[AbortedTransaction],
     ) -> Result<(usize, Option<ClosedSegment>), LogError> {
         let base = segments[0].base_offset;
-        let mut cleaned = Cleaned::create(self, base).await?;
-        let interval = self.config().index_interval_bytes;
+        let mut cleaned = Cleaned::create(self.log, base).await?;
+        let interval = self.log.config().index_interval_bytes;
         let (mut count, mut changed) = (0, false);
         let end_offset = loop {
-            let end_offset = self.inner.borrow().end_of(&segments[count]);
+            let end_offset = self.log.inner.borrow().end_of(&segments[count]);
             let mut scan = self.scan_closed(&segments[count]).await?;
             let mut removed_last = None;
             while let Some((header, bytes)) = scan.next_verified().await? {
@@ -243,7 +261,7 @@ impl Log {
             }
             count += 1;
             let joins = |next| {
-                self.inner.borrow().joins(base, cleaned.bytes(), removed_last.is_some(), next)
+                self.log.inner.borrow().joins(base, cleaned.bytes(), removed_last.is_some(), next)
             };
             if segments.get(count).is_some_and(joins) {
                 continue;
@@ -262,7 +280,14 @@ impl Log {
         {
             entry.push_to(&mut cleaned.indexes.txn_index);
         }
-        Ok((count, Some(self.finish_cleaned(cleaned, base, segments[0].written_ms).await?)))
+        Ok((
+            count,
+            Some(
+                SegmentSwap::of(self.log)
+                    .finish_cleaned(cleaned, base, segments[0].written_ms)
+                    .await?,
+            ),
+        ))
     }
 }
 

@@ -13,6 +13,7 @@ use super::error::LogError;
 use super::file_names::{self, FileKind, PARTITION_METADATA};
 use super::partition_log::Log;
 use super::state::LogState;
+use super::sync::Syncer;
 
 /// The temporary file with which [`Log::probe`] tests the directory.
 const PROBE_FILE: &str = "write-probe.tmp";
@@ -32,7 +33,7 @@ impl Log {
     /// [`Log::reopen`].
     pub fn take_offline(&self) {
         self.inner.borrow_mut().failed = Some(LogError::Offline { dir: self.dir().to_path_buf() });
-        self.forget_files();
+        Syncer::of(self).forget_files();
     }
 
     /// Whether the log is between [`Log::take_offline`] and [`Log::reopen`].
@@ -68,7 +69,7 @@ impl Log {
         let (dir, state) = (self.dir().to_path_buf(), self.synced_state());
         let old = Log::open(&self.store, dir, self.topic_id(), self.config(), state);
         self.inner.swap(&old.inner);
-        self.forget_files();
+        Syncer::of(self).forget_files();
         {
             let (old, mut inner) = (old.inner.borrow(), self.inner.borrow_mut());
             // Reads in flight retry. An odd generation would mean a replacement in progress.

@@ -19,6 +19,7 @@ use super::error::LogError;
 use super::file_names::{DELETED_DIR_SUFFIX, PARTITION_METADATA, STRAY_DIR_SUFFIX};
 use super::partition_log::{Log, LogStore};
 use super::partition_metadata::{TopicId, topic_id_from_file};
+use super::prepare::DirRecovery;
 use super::sync_together::CONCURRENT_LOGS_MAX;
 
 /// The file name limit of Linux file systems.
@@ -94,36 +95,33 @@ impl LogStore {
     }
 }
 
-impl Log {
+impl DirRecovery<'_> {
     /// Closes the log and renames its directory, if it has one; the name is not durable yet.
     ///
     /// A new topic of the same name may already have renamed it and created its own directory.
-    async fn close_and_rename_dir(
-        &self,
-        reason: RenameReason,
-    ) -> Result<Option<PathBuf>, LogError> {
-        let _permit = self.mutation.acquire(1).await;
-        if !self.is_offline() {
-            self.check()?;
+    async fn close_and_rename_dir(self, reason: RenameReason) -> Result<Option<PathBuf>, LogError> {
+        let _permit = self.log.mutation.acquire(1).await;
+        if !self.log.is_offline() {
+            self.log.check()?;
         }
-        let (dir, own) = (self.dir(), self.topic_id());
-        let began = self.inner.borrow().began_dir;
-        self.inner.borrow_mut().failed = Some(LogError::Deleted { dir: dir.to_path_buf() });
-        self.store.files.close_log(self.id);
+        let (dir, own) = (self.log.dir(), self.log.topic_id());
+        let began = self.log.inner.borrow().began_dir;
+        self.log.inner.borrow_mut().failed = Some(LogError::Deleted { dir: dir.to_path_buf() });
+        self.log.store.files.close_log(self.log.id);
         rename_if(&dir, reason, move |owner| owner.map_or(began, |owner| owner == own)).await
     }
 
     /// Deletes the directory at this log's path if it belongs to another topic, such as a deleted
     /// one of the same name. Returns whether the directory exists and belongs to this log.
-    pub(super) async fn delete_foreign_dir(&self) -> Result<bool, LogError> {
-        let (dir, own) = (self.dir(), self.topic_id());
+    pub(super) async fn delete_foreign_dir(self) -> Result<bool, LogError> {
+        let (dir, own) = (self.log.dir(), self.log.topic_id());
         let Some(to_delete) =
             rename_if(&dir, RenameReason::Deletion, move |owner| owner != Some(own)).await?
         else {
             return fs::exists(&**dir).await.map_err(LogError::io("stat", &dir));
         };
         sync_parents(std::iter::once(&*to_delete)).await?;
-        self.store.reaper.add_dir(to_delete, self.delete_delay());
+        self.log.store.reaper.add_dir(to_delete, self.log.delete_delay());
         Ok(false)
     }
 }
@@ -151,7 +149,9 @@ async fn close_and_rename(
     let mut failed = None;
     let mut dirs = Vec::with_capacity(logs.len());
     for together in logs.chunks(CONCURRENT_LOGS_MAX) {
-        let renamed = join_all(together.iter().map(|log| log.close_and_rename_dir(reason))).await;
+        let renamed =
+            join_all(together.iter().map(|log| DirRecovery::of(log).close_and_rename_dir(reason)))
+                .await;
         for (log, renamed) in together.iter().zip(renamed) {
             match renamed {
                 Ok(Some(dir)) => dirs.push((dir, log.delete_delay())),

@@ -20,9 +20,12 @@ use record::BatchHeader;
 use runtime::fs;
 use runtime::sync::Permit;
 
+use super::append::SegmentWriter;
 use super::error::LogError;
 use super::partition_log::{ClosedSegment, Log};
+use super::read::SegmentReader;
 use super::replacement::Cleaned;
+use super::replacement::SegmentSwap;
 
 /// A repair in progress. Until it is dropped, compaction waits and retention skips the log.
 #[must_use]
@@ -50,7 +53,7 @@ impl Log {
         self.prepare().await?;
         let active = self.inner.borrow().state.active;
         if active.base_offset == base_offset && active.log_bytes > 0 {
-            self.roll(runtime::time::wall_clock_ms()).await?;
+            SegmentWriter::of(self).roll(runtime::time::wall_clock_ms()).await?;
         }
         let mut inner = self.inner.borrow_mut();
         let mut segments: Vec<_> = inner.closed_and_ends().map(|(it, end)| (*it, end)).collect();
@@ -108,15 +111,15 @@ impl Repair<'_> {
             while !offsets.is_empty() {
                 let written = self.rewrite_segment(&segment, &mut offsets, &mut source).await;
                 if written.is_err() {
-                    log.drop_cleaned(segment.base_offset).await;
+                    SegmentSwap::of(log).drop_cleaned(segment.base_offset).await;
                 }
                 let (replaced, written) = (segment, written?);
                 let _permit = log.lock().await?;
                 if !offsets.is_empty() {
-                    segment = log.write_placeholder(offsets.start).await?;
+                    segment = SegmentWriter::of(log).write_placeholder(offsets.start).await?;
                     log.inner.borrow_mut().replace(&[], segment);
                 }
-                log.swap_in(&[replaced], written).await?;
+                SegmentSwap::of(log).swap_in(&[replaced], written).await?;
                 bytes += written.bytes;
             }
             log.inner.borrow_mut().corrupted.take_if(|corrupted| *corrupted == base);
@@ -143,7 +146,7 @@ impl Repair<'_> {
     ) -> Result<ClosedSegment, E> {
         let (log, base) = (self.log, segment.base_offset);
         let mut fresh = Cleaned::create(log, base).await?;
-        for aborted in log.txn_entries(base).await? {
+        for aborted in SegmentReader::of(log).txn_entries(base).await? {
             aborted.push_to(&mut fresh.indexes.txn_index);
         }
         let mut written_to = base;
@@ -169,6 +172,6 @@ impl Repair<'_> {
                 offsets.start = written_to;
             }
         }
-        Ok(log.finish_cleaned(fresh, base, segment.written_ms).await?)
+        Ok(SegmentSwap::of(log).finish_cleaned(fresh, base, segment.written_ms).await?)
     }
 }

@@ -10,9 +10,13 @@
 //! A crash therefore never restores a log start offset whose segments are gone. Deleting is a
 //! rename; the `reaper` frees the bytes later.
 
+use super::append::SegmentWriter;
 use super::error::LogError;
 use super::file_names::FileKind;
 use super::partition_log::{Inner, Log};
+use super::prepare::DirRecovery;
+use super::replacement::SegmentSwap;
+use super::timestamps::TimeSearch;
 
 /// The result of a retention run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -51,7 +55,7 @@ impl Log {
         }
         // Compaction may take minutes, and other logs must not wait for it.
         let Some(_maintenance) = self.maintenance.try_acquire(1) else { return Ok(None) };
-        self.largest_timestamps().await?;
+        TimeSearch::of(self).largest_timestamps().await?;
         let _permit = self.lock().await?;
         self.prepare().await?;
         let inner = self.inner.borrow();
@@ -74,7 +78,7 @@ impl Log {
         let candidates = self.inner.borrow().candidates(now_ms);
         let mut count = self.inner.borrow().count_before_start(&candidates);
         if candidates[..count].last().is_some_and(|last| last.is_active) {
-            match self.roll(now_ms).await {
+            match SegmentWriter::of(self).roll(now_ms).await {
                 // Still delete the closed segments: they may be the only way to free space.
                 Err(error) if error.is_disk_full() => count -= 1,
                 rolled => rolled?,
@@ -117,11 +121,11 @@ impl Log {
         let base = segment.base_offset;
         // Delete the `.log` first: recovery recognises an index without a `.log` as a leftover.
         for kind in FileKind::ALL {
-            self.schedule_deletion(base, kind).await?;
+            DirRecovery::of(self).schedule_deletion(base, kind).await?;
         }
         // Renames may become durable in any order. Without this sync, a power loss could restore
         // this segment but not the next one, leaving a gap.
-        self.sync_own_dir().await?;
+        SegmentSwap::of(self).sync_own_dir().await?;
         self.store.files.close_segment(self.id, base);
         let mut inner = self.inner.borrow_mut();
         let inner = &mut *inner;

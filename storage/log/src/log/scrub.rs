@@ -17,6 +17,7 @@ use super::error::LogError;
 use super::file_names::FileKind;
 use super::index_check::IndexCheck;
 use super::partition_log::Log;
+use super::read::SegmentReader;
 use super::segment_check::{OffsetCheck, missing_file, missing_offsets};
 use super::segment_scan::SegmentScan;
 
@@ -155,7 +156,8 @@ impl SegmentScrub<'_> {
         }
         let (mut position, mut indexes) = (0, None);
         if self.offsets.start > base {
-            position = log.index_position(base, None, self.offsets.start).await?;
+            position =
+                SegmentReader::of(log).index_position(base, None, self.offsets.start).await?;
         } else if self.is_closed {
             let (index, time_index) =
                 (self.read(FileKind::Index).await?, self.read(FileKind::TimeIndex).await?);

@@ -28,7 +28,9 @@ use runtime::fs::{self, FileSystem};
 
 use super::error::LogError;
 use super::partition_log::{Log, LogStore};
+use super::prepare::DirRecovery;
 use super::state::LogState;
+use super::sync::Syncer;
 use super::sync::Unsynced;
 
 /// The number of dirty logs from which `syncfs` is used. Syncing fewer logs individually takes
@@ -73,8 +75,9 @@ impl LogStore {
     ) -> Result<Vec<Result<LogState, LogError>>, LogError> {
         self.check()?;
         let closes = leave == Leave::Closed;
-        let needs_work =
-            |log: &&Rc<Log>| log.needs_sync() || (closes && log.needs_shutdown_files());
+        let needs_work = |log: &&Rc<Log>| {
+            Syncer::of(log).needs_sync() || (closes && Syncer::of(log).needs_shutdown_files())
+        };
         if self.should_use_syncfs(logs.iter().filter(needs_work).count()) {
             return self.sync_together(logs, closes).await;
         }
@@ -89,7 +92,7 @@ impl LogStore {
         logs: &[Rc<Log>],
         closes: bool,
     ) -> Result<Vec<Result<LogState, LogError>>, LogError> {
-        let mut written = run_concurrently(logs, |log| log.write_out(closes)).await;
+        let mut written = run_concurrently(logs, |log| Syncer::of(log).write_out(closes)).await;
         if !Mutant::WrittenOutNotSynced.is_on() {
             self.sync_file_system().await?;
         }
@@ -104,7 +107,7 @@ impl LogStore {
             self.sync_file_system().await?;
         }
         if closes {
-            logs.iter().for_each(|log| log.forget_files());
+            logs.iter().for_each(|log| Syncer::of(log).forget_files());
         }
         Ok(written.into_iter().map(|unsynced| unsynced.map(Unsynced::made_durable)).collect())
     }
@@ -113,19 +116,20 @@ impl LogStore {
     /// several syncs for each. Existing directories are left unchanged. A directory that cannot be
     /// created is skipped: the log's first append reports the error.
     pub async fn make_dirs(&self, logs: &[Rc<Log>]) -> Result<(), LogError> {
-        let new: Vec<Rc<Log>> = logs.iter().filter(|log| log.is_new()).cloned().collect();
+        let new: Vec<Rc<Log>> =
+            logs.iter().filter(|log| Syncer::of(log).is_new()).cloned().collect();
         if !self.should_use_syncfs(new.len()) {
             return Ok(());
         }
         self.check()?;
-        let begun = run_concurrently(&new, Log::begin_dir).await;
+        let begun = run_concurrently(&new, |log| Syncer::of(log).begin_dir()).await;
         let made = begun.into_iter().zip(new).filter(|(begun, _)| matches!(begun, Ok(true)));
         let made: Vec<Rc<Log>> = made.map(|(_, log)| log).collect();
         if made.is_empty() {
             return Ok(());
         }
         self.sync_file_system().await?;
-        let finished = run_concurrently(&made, Log::finish_dir).await;
+        let finished = run_concurrently(&made, |log| Syncer::of(log).finish_dir()).await;
         self.sync_file_system().await?;
         for (log, finished) in made.iter().zip(finished) {
             log.inner.borrow_mut().made_dir = finished.is_ok();
@@ -155,38 +159,38 @@ impl LogStore {
     }
 }
 
-impl Log {
+impl Syncer<'_> {
     /// Whether the log has unsynced writes.
-    fn needs_sync(&self) -> bool {
-        self.is_dirty() || self.inner.borrow().dir_dirty
+    fn needs_sync(self) -> bool {
+        self.log.is_dirty() || self.log.inner.borrow().dir_dirty
     }
 
     /// Whether the log is empty and its directory has not been listed.
-    fn is_new(&self) -> bool {
-        let inner = self.inner.borrow();
+    fn is_new(self) -> bool {
+        let inner = self.log.inner.borrow();
         inner.closed.is_none() && inner.state.active.log_bytes == 0 && inner.state.closed_bytes == 0
     }
 
     /// Creates the directory and a temporary `partition.metadata`. Returns false if the directory
     /// exists.
-    async fn begin_dir(&self) -> Result<bool, LogError> {
-        let _permit = self.lock().await?;
-        let dir = self.dir();
+    async fn begin_dir(self) -> Result<bool, LogError> {
+        let _permit = self.log.lock().await?;
+        let dir = self.log.dir();
         if fs::exists(&**dir).await.map_err(LogError::io("stat", &dir))? {
             return Ok(false);
         }
-        self.inner.borrow_mut().began_dir = true;
+        self.log.inner.borrow_mut().began_dir = true;
         fs::create_dir_all(&**dir).await.map_err(LogError::io("create", &dir))?;
-        let (path, text) = self.owner_file();
+        let (path, text) = DirRecovery::of(self.log).owner_file();
         let written = fs::write_temp_file(&path, text.as_bytes()).await;
         written.map_err(LogError::io("write", &path))?;
         Ok(true)
     }
 
     /// Renames the temporary `partition.metadata` into place.
-    async fn finish_dir(&self) -> Result<(), LogError> {
-        let _permit = self.lock().await?;
-        let (path, _) = self.owner_file();
+    async fn finish_dir(self) -> Result<(), LogError> {
+        let _permit = self.log.lock().await?;
+        let (path, _) = DirRecovery::of(self.log).owner_file();
         // Retention or the cleaner may have prepared the directory since `begin_dir`.
         if fs::exists(&path).await.map_err(LogError::io("stat", &path))? {
             return Ok(());

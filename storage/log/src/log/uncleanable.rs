@@ -15,6 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use record::{BatchHeader, BatchView, ControlType};
 
+use super::compaction::Compactor;
 use super::error::LogError;
 use super::file_names::FileKind;
 use super::partition_log::{ClosedSegment, Inner, Log};
@@ -22,12 +23,20 @@ use super::segment_check::OffsetCheck;
 use super::txn_index::AbortedTransaction;
 
 impl Log {
+    /// The base offset of an existing closed segment that compaction or recovery found corrupt.
+    pub fn corrupt_segment(&self) -> Option<i64> {
+        let inner = self.inner.borrow();
+        inner.first_placeholder().or(inner.corrupted.filter(|base| inner.is_closed(*base)))
+    }
+}
+
+impl Compactor<'_> {
     /// Returns the last batch of each producer active since `active_since_ms`; compaction keeps its
     /// header to preserve the sequence. An abort that is missing from `aborted` is reported as
     /// corruption. So is a segment that ends before the next one begins: merging the two would hide
     /// the missing records permanently.
     pub(super) async fn scan_producers(
-        &self,
+        self,
         segments: &[ClosedSegment],
         aborted: &[AbortedTransaction],
         active_since_ms: i64,
@@ -35,7 +44,7 @@ impl Log {
         let (mut last, mut open) = (BTreeMap::new(), BTreeSet::new());
         for segment in segments {
             let mut scan = self.scan_closed(segment).await?;
-            let end_offset = self.inner.borrow().end_of(segment);
+            let end_offset = self.log.inner.borrow().end_of(segment);
             let mut offsets = OffsetCheck::new(segment.base_offset..end_offset);
             while let Some(header) = scan.header().await? {
                 offsets.accept(&header).map_err(|reason| scan.corrupt(reason))?;
@@ -48,7 +57,7 @@ impl Log {
                         && !is_listed(&header, aborted)
                     {
                         return Err(LogError::Corrupt {
-                            file: self.path(segment.base_offset, FileKind::TxnIndex),
+                            file: self.log.path(segment.base_offset, FileKind::TxnIndex),
                             position: 0,
                             reason: format!("missing the abort at offset {}", header.base_offset),
                         });
@@ -69,16 +78,10 @@ impl Log {
         Ok(last)
     }
 
-    /// The base offset of an existing closed segment that compaction or recovery found corrupt.
-    pub fn corrupt_segment(&self) -> Option<i64> {
-        let inner = self.inner.borrow();
-        inner.first_placeholder().or(inner.corrupted.filter(|base| inner.is_closed(*base)))
-    }
-
     /// Marks the closed segment named by `error` as corrupt. Returns false if the error names no
     /// closed segment, or if compaction already skips that segment.
-    pub(super) fn mark_uncleanable(&self, error: &LogError) -> bool {
-        let mut inner = self.inner.borrow_mut();
+    pub(super) fn mark_uncleanable(self, error: &LogError) -> bool {
+        let mut inner = self.log.inner.borrow_mut();
         let Some(base) = error.corrupt_segment().filter(|base| inner.is_closed(*base)) else {
             return false;
         };
