@@ -26,8 +26,12 @@ use crate::group_log::{GroupLog, LogEntry};
 use crate::group_memory::HeldInMemory;
 use crate::group_replica_acks::ReplicaAckRequests;
 use crate::group_snapshot::Installing;
+use crate::group_snapshot::SnapshotTransfer;
 use crate::group_state::{HardState, LogStart, Membership, Origin};
+use crate::group_suspicion::Suspicion;
 use crate::lost_entries::LostEntries;
+#[cfg(simulation)]
+use crate::observer::Observed;
 use crate::options::RaftOptions;
 use crate::replica_lag::LagLimit;
 use crate::window::{Window, WindowLimits, WindowTicket};
@@ -181,7 +185,7 @@ impl Group {
         };
         group.pin_election_timeout();
         #[cfg(simulation)]
-        group.show_started();
+        Observed::of(&group).show_started();
         Ok(group)
     }
 
@@ -333,9 +337,9 @@ impl Group {
             return Ok(());
         }
         self.raft.tick();
-        self.forget_silent_leader();
+        Suspicion::of(self).forget_silent_leader();
         if self.is_leader() {
-            self.renew_offers();
+            SnapshotTransfer::of(self).renew_offers();
         }
         self.pump(wal, out, None)
     }
@@ -407,7 +411,7 @@ impl Group {
         }
         #[cfg(simulation)]
         if leads {
-            self.show_elected();
+            Observed::of(self).show_elected();
         }
         if !leads {
             self.window = None;

@@ -67,31 +67,6 @@ fn notify(what: impl FnOnce(&mut dyn Observer)) {
 }
 
 impl Group {
-    pub(crate) fn show_appended(&self, indexes: &[u64]) {
-        let (log, at) = (&self.raft.raft_log.store, (self.id, self.replica));
-        for index in indexes {
-            let Some(entry) = log.entry(*index) else { continue };
-            let (id, previous) = ((*index, Term(entry.term)), log.term_at(index - 1));
-            notify(|observer| observer.appended(at, id, previous, &entry.payload));
-        }
-    }
-
-    pub(crate) fn show_committed(&self, index: u64, term: Term) {
-        let (at, current) = ((self.id, self.replica), self.term());
-        notify(|observer| observer.committed(at, (index, term), current));
-    }
-
-    pub(crate) fn show_elected(&self) {
-        let log = &self.raft.raft_log.store;
-        let term_at = |index| log.term_at(index);
-        let with = Elected {
-            log: (log.start_index(), log.last_index_known()),
-            term_at: &term_at,
-            membership: self.membership(),
-        };
-        notify(|observer| observer.elected((self.id, self.replica), self.term(), &with));
-    }
-
     pub(crate) fn show_commit_index(&mut self) {
         let (before, now) = (self.commit_seen, self.raft.raft_log.committed);
         self.commit_seen = now;
@@ -100,22 +75,61 @@ impl Group {
             notify(|observer| observer.commit_went_back(at, before, now));
         }
     }
+}
 
-    pub(crate) fn show_started(&self) {
-        let (term, vote) = (self.term(), self.durable.vote);
-        notify(|observer| observer.started((self.id, self.replica), term, vote));
-        let log = &self.raft.raft_log.store;
+/// Reports a group's events to the observer.
+#[derive(Clone, Copy)]
+pub(crate) struct Observed<'a> {
+    group: &'a Group,
+}
+
+impl<'a> Observed<'a> {
+    pub(crate) fn of(group: &'a Group) -> Self {
+        Self { group }
+    }
+
+    pub(crate) fn show_appended(self, indexes: &[u64]) {
+        let (log, at) = (&self.group.raft.raft_log.store, (self.group.id, self.group.replica));
+        for index in indexes {
+            let Some(entry) = log.entry(*index) else { continue };
+            let (id, previous) = ((*index, Term(entry.term)), log.term_at(index - 1));
+            notify(|observer| observer.appended(at, id, previous, &entry.payload));
+        }
+    }
+
+    pub(crate) fn show_committed(self, index: u64, term: Term) {
+        let (at, current) = ((self.group.id, self.group.replica), self.group.term());
+        notify(|observer| observer.committed(at, (index, term), current));
+    }
+
+    pub(crate) fn show_elected(self) {
+        let log = &self.group.raft.raft_log.store;
+        let term_at = |index| log.term_at(index);
+        let with = Elected {
+            log: (log.start_index(), log.last_index_known()),
+            term_at: &term_at,
+            membership: self.group.membership(),
+        };
+        notify(|observer| {
+            observer.elected((self.group.id, self.group.replica), self.group.term(), &with)
+        });
+    }
+
+    pub(crate) fn show_started(self) {
+        let (term, vote) = (self.group.term(), self.group.durable.vote);
+        notify(|observer| observer.started((self.group.id, self.group.replica), term, vote));
+        let log = &self.group.raft.raft_log.store;
         let entries: Vec<u64> = (log.start_index() + 1..=log.last_index_known()).collect();
         self.show_appended(&entries);
     }
 
-    pub(crate) fn show_lost_entries(&self, index: u64) {
-        let at = (self.id, self.replica);
+    pub(crate) fn show_lost_entries(self, index: u64) {
+        let at = (self.group.id, self.group.replica);
         notify(|observer| observer.lost_entries(at, index));
     }
 
-    pub(crate) fn show_rejected(&self, reason: &'static str) {
-        let at = (self.id, self.replica);
+    pub(crate) fn show_rejected(self, reason: &'static str) {
+        let at = (self.group.id, self.group.replica);
         notify(|observer| observer.rejected(at, reason));
     }
 }

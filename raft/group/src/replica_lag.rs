@@ -103,16 +103,32 @@ impl LagLimit {
 }
 
 impl Group {
+    /// The index up to which no in-sync follower needs entries.
+    pub(crate) fn unneeded_by_in_sync(&self) -> u64 {
+        self.lag_limit.as_ref().and_then(|limit| limit.slowest).unwrap_or(u64::MAX)
+    }
+}
+
+/// Tracks and bounds the lag of a group's in-sync followers.
+pub(crate) struct LagControl<'a> {
+    group: &'a mut Group,
+}
+
+impl<'a> LagControl<'a> {
+    pub(crate) fn of(group: &'a mut Group) -> Self {
+        Self { group }
+    }
+
     /// Accounts for new commits and acknowledgements; costs nothing unless a limit is set.
     pub(crate) fn update_lag(&mut self) {
-        let leads_in = self.is_leader().then(|| self.term());
-        self.lag_limit.take_if(|limit| Some(limit.term) != leads_in);
-        let Some(limit) = &mut self.lag_limit else { return };
-        let log = &self.raft.raft_log;
+        let leads_in = self.group.is_leader().then(|| self.group.term());
+        self.group.lag_limit.take_if(|limit| Some(limit.term) != leads_in);
+        let Some(limit) = &mut self.group.lag_limit else { return };
+        let log = &self.group.raft.raft_log;
         for index in limit.committed.last() + 1..=log.committed {
             limit.committed.push(log.store.entry(index).map_or(0, |entry| entry.payload.len()));
         }
-        let members = self.raft.prs();
+        let members = self.group.raft.prs();
         let needed = members.iter().map(|(_, at)| at.matched).min().unwrap_or_default();
         limit.committed.forget_before(needed.max(log.store.start_index()));
         let in_sync = limit.in_sync.iter().filter_map(|replica| members.get(replica.0));
@@ -124,7 +140,7 @@ impl Group {
 
     /// Fails while an in-sync follower lags by more than the bound.
     pub(crate) fn check_lag(&mut self) -> Result<(), ProposeError> {
-        let Some(limit) = &mut self.lag_limit else { return Ok(()) };
+        let Some(limit) = &mut self.group.lag_limit else { return Ok(()) };
         let Some(bytes) = limit.excess() else { return Ok(()) };
         limit.waits += u64::from(!limit.is_delaying);
         limit.is_delaying = true;
@@ -132,31 +148,28 @@ impl Group {
         Err(ProposeError::Backlog { queued_bytes, queued_bytes_max })
     }
 
-    /// The index up to which no in-sync follower needs entries.
-    pub(crate) fn unneeded_by_in_sync(&self) -> u64 {
-        self.lag_limit.as_ref().and_then(|limit| limit.slowest).unwrap_or(u64::MAX)
-    }
-
     /// The limit of this term, created without followers on first use; `None` on a follower.
     fn lag_limit(&mut self) -> Option<&mut LagLimit> {
-        if self.lag_limit.is_none() && self.is_leader() {
-            self.lag_limit = Some(LagLimit {
-                term: self.term(),
+        if self.group.lag_limit.is_none() && self.group.is_leader() {
+            self.group.lag_limit = Some(LagLimit {
+                term: self.group.term(),
                 bytes_max: u64::MAX,
                 in_sync: Vec::new(),
-                committed: CommittedBytes::starting_after(self.raft.raft_log.store.start_index()),
+                committed: CommittedBytes::starting_after(
+                    self.group.raft.raft_log.store.start_index(),
+                ),
                 slowest: None,
                 is_delaying: false,
                 waits: 0,
             });
             self.update_lag();
         }
-        self.lag_limit.as_mut()
+        self.group.lag_limit.as_mut()
     }
 
     fn report_lag(&mut self) -> Option<GroupLag> {
         let waits = std::mem::take(&mut self.lag_limit()?.waits);
-        let (limit, log) = (self.lag_limit.as_ref()?, &self.raft.raft_log);
+        let (limit, log) = (self.group.lag_limit.as_ref()?, &self.group.raft.raft_log);
         let majority_is_idle = limit.is_delaying && log.committed == log.last_index();
         let follower = |(id, at): (&u64, &raft::Progress)| {
             let (replica, bytes) = (ReplicaId(*id), limit.committed.after(at.matched));
@@ -170,7 +183,7 @@ impl Group {
                 is_bottleneck: majority_is_idle && exceeds && limit.in_sync.contains(&replica),
             }
         };
-        let others = self.raft.prs().iter().filter(|(id, _)| **id != self.replica.0);
+        let others = self.group.raft.prs().iter().filter(|(id, _)| **id != self.group.replica.0);
         let mut followers: Vec<FollowerLag> = others.map(follower).collect();
         followers.sort_by_key(|follower| follower.replica);
         Some(GroupLag { term: limit.term, committed: RaftIndex(log.committed), followers, waits })
@@ -180,7 +193,7 @@ impl Group {
 impl<W: FrameLog> RaftShard<W> {
     /// Reports how far the followers of a group lag; `None` if the group is not led here.
     pub fn report_lag(&self, raft_group: RaftGroupId) -> Option<GroupLag> {
-        self.state.borrow_mut().group_mut(raft_group)?.0.report_lag()
+        LagControl::of(self.state.borrow_mut().group_mut(raft_group)?.0).report_lag()
     }
 
     /// Makes [`RaftShard::open_window`] fail with [`ProposeError::Backlog`] while one of
@@ -194,9 +207,10 @@ impl<W: FrameLog> RaftShard<W> {
     ) {
         let mut state = self.state.borrow_mut();
         let Some((group, _, _)) = state.group_mut(raft_group) else { return };
-        let Some(limit) = group.lag_limit() else { return };
+        let mut control = LagControl::of(group);
+        let Some(limit) = control.lag_limit() else { return };
         (limit.in_sync, limit.bytes_max) = (followers, lag_bytes_max);
-        group.update_lag();
+        control.update_lag();
         self.closed.notify_waiters();
     }
 }

@@ -16,6 +16,9 @@ use raft::eraftpb::Message;
 use runtime::sync::Notify;
 use storage::wal::{Wal, WalError};
 
+use crate::group_confirmation::LeaderCheck;
+use crate::group_snapshot::SnapshotTransfer;
+use crate::group_suspicion::Suspicion;
 use crate::shard_state::ShardState;
 use crate::{
     ConfChange, Durability, EntryKind, FrameLog, GroupError, GroupProgress, GroupStatus,
@@ -205,7 +208,7 @@ impl<W: FrameLog> RaftShard<W> {
         self.change(|state, wal| {
             let (group, out, _) =
                 state.group_mut(raft_group).ok_or(GroupError::UnknownGroup(raft_group))?;
-            installed = group.install(start, wal, out)?;
+            installed = SnapshotTransfer::of(group).install(start, wal, out)?;
             Ok(())
         })?;
         Ok(installed)
@@ -229,7 +232,7 @@ impl<W: FrameLog> RaftShard<W> {
         let mut state = self.state.borrow_mut();
         // An unknown group needs no action.
         let _ = self.step_group(&mut state, raft_group, |group, out, _, wal| {
-            group.suspect(replica, wal, out)
+            Suspicion::of(group).suspect(replica, wal, out)
         });
     }
 
@@ -377,7 +380,7 @@ impl<W: FrameLog> RaftShard<W> {
         let requested = {
             let mut state = self.state.borrow_mut();
             self.step_group(&mut state, raft_group, |group, out, _, wal| {
-                group.start_confirmation(wal, out)
+                LeaderCheck::of(group).start_confirmation(wal, out)
             })
         };
         let Ok(Some((term, round))) = requested else { return false };
