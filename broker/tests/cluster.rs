@@ -2,7 +2,6 @@
 //! a single cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::process::Child;
 
 use client::{Client, Connection, NewTopic};
 use protocol::ErrorCode;
@@ -178,7 +177,7 @@ fn a_cluster_that_lost_power_as_a_whole_has_everything_it_acknowledged() {
     let mut again = BTreeSet::new();
     write(&cluster, "t", 0..60, &mut again);
     (0..NODES).for_each(|index| cluster.kill(index));
-    let spawned: Vec<Child> = (0..NODES).map(|i| cluster.spawn(i, &cluster.home(i))).collect();
+    let spawned: Vec<_> = (0..NODES).map(|i| cluster.spawn(i, &cluster.home(i))).collect();
     cluster.running = spawned.into_iter().map(|child| Some(wait_ready(child))).collect();
     write(&cluster, "t", 60..80, &mut again);
     assert_all(&read_numbers(&cluster.bootstrap(), "t"), 80, &again);

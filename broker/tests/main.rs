@@ -34,6 +34,8 @@ mod process_crash;
 mod produce_command;
 mod producer_bound;
 mod quorum;
+mod reference;
+mod released_data;
 mod removal;
 mod replication;
 mod restart;

@@ -6,11 +6,13 @@
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
+use testkit::{Member, Node, Signal};
 
-use super::{Node, System, kafka, log_tail, millrace};
+use super::{System, kafka, millrace};
 use crate::wire::Admin;
 
 /// Where the nodes run, and how many there are.
@@ -45,30 +47,27 @@ impl Departure {
     }
 }
 
-/// The static description of one node.
-#[derive(Clone, Debug)]
-pub struct Member {
-    pub id: u16,
-    pub dir: PathBuf,
-    pub address: SocketAddr,
-    pub peer: SocketAddr,
-}
-
 pub struct Cluster {
     system: System,
     members: Vec<Member>,
-    nodes: Vec<Option<Node>>,
+    running: testkit::Cluster,
     cpus: String,
     /// When the first process was started.
     pub spawned: Instant,
 }
 
+const START_LIMIT: Duration = Duration::from_secs(180);
 const JOIN_LIMIT: Duration = Duration::from_secs(180);
+/// When a Kafka cluster shuts down, the last brokers wait minutes for a controller that has already
+/// stopped. They are killed after this time.
+const STOP_LIMIT: Duration = Duration::from_secs(60);
 
-/// `controller.quorum.voters` of these nodes.
-pub fn voters(members: &[Member]) -> String {
-    let voters: Vec<String> = members.iter().map(|m| format!("{}@{}", m.id, m.peer)).collect();
-    voters.join(",")
+/// The command that starts a node, pinned to `cpus`.
+fn command(system: System, member: &Member, cpus: &str, nodes: usize) -> Result<Command> {
+    match system {
+        System::Kafka => kafka::command(member, cpus, nodes),
+        System::Millrace => millrace::command(member, cpus),
+    }
 }
 
 impl Cluster {
@@ -82,16 +81,18 @@ impl Cluster {
             Member { id, dir, address: at(port), peer: at(port + 1) }
         };
         let members: Vec<Member> = (1..=place.nodes).map(member).collect();
+        let mut running = testkit::Cluster::default();
         for member in &members {
-            std::fs::create_dir_all(&member.dir)?;
             match system {
                 System::Kafka => kafka::format(member, &members)?,
                 System::Millrace => millrace::format(member, &members)?,
             }
+            let command = command(system, member, &place.broker_cpus, members.len())?;
+            running.nodes.push(Node::new(command, member.dir.join("node.log")));
         }
         Ok(Cluster {
             system,
-            nodes: members.iter().map(|_| None).collect(),
+            running,
             members,
             cpus: place.broker_cpus.clone(),
             spawned: Instant::now(),
@@ -116,11 +117,11 @@ impl Cluster {
 
     /// Takes a node down without waiting for its shutdown.
     pub fn take_down(&mut self, id: u16, departure: Departure) -> Result<()> {
-        let node = &mut self.nodes[usize::from(id) - 1];
+        let node = &mut self.running.nodes[usize::from(id) - 1];
         match departure {
-            Departure::Kill => node.take().map_or(Ok(()), Node::kill),
-            Departure::Stop => node.as_ref().map_or(Ok(()), Node::request_stop),
-            Departure::Pause => node.as_ref().map_or(Ok(()), Node::pause),
+            Departure::Kill => node.kill(),
+            Departure::Stop => node.signal(Signal::TERM),
+            Departure::Pause => node.signal(Signal::STOP),
         }
     }
 
@@ -129,33 +130,33 @@ impl Cluster {
     pub fn bring_back(&mut self, id: u16, departure: Departure) -> Result<Instant> {
         let at = usize::from(id) - 1;
         if departure == Departure::Stop {
-            self.nodes[at].take().map_or(Ok(()), |node| node.stopped(Instant::now()))?;
+            let node = &mut self.running.nodes[at];
+            node.wait_stopped(STOP_LIMIT).or_else(|_| node.kill())?;
         }
         let back = Instant::now();
         match departure {
             Departure::Kill | Departure::Stop => self.start_one(id)?,
-            Departure::Pause => self.nodes[at].as_ref().map_or(Ok(()), Node::resume)?,
+            Departure::Pause => self.running.nodes[at].signal(Signal::CONT)?,
         }
         Ok(back)
     }
 
     fn start_member(&mut self, at: usize, environment: &[(&str, &Path)]) -> Result<()> {
-        let member = &self.members[at];
-        let mut command = match self.system {
-            System::Kafka => kafka::command(&member.dir, &self.cpus, self.members.len())?,
-            System::Millrace => millrace::command(&member.dir, &self.cpus)?,
-        };
-        command.envs(environment.iter().copied());
-        self.nodes[at] = Some(Node::spawn(command, &member.dir, member.address)?);
-        Ok(())
+        let node = &mut self.running.nodes[at];
+        node.command = command(self.system, &self.members[at], &self.cpus, self.members.len())?;
+        node.command.envs(environment.iter().copied());
+        node.start()
     }
 
     /// Waits until every node responds and all nodes are registered.
     pub fn ready(&mut self) -> Result<Admin> {
         let mut first = None;
-        for node in self.nodes.iter_mut().flatten() {
-            let admin = node.ready()?;
-            first.get_or_insert(admin);
+        let nodes = self.running.nodes.iter_mut().zip(&self.members);
+        for (node, member) in nodes.filter(|(node, _)| node.pid().is_some()) {
+            // Polls every millisecond, because startup time is measured.
+            let admin = Admin::connect_when_ready(member.address, START_LIMIT);
+            node.check_alive().with_context(|| node.log_tail())?;
+            first.get_or_insert(admin?);
         }
         let mut admin = first.context("no node was started")?;
         let start = Instant::now();
@@ -169,13 +170,13 @@ impl Cluster {
     }
 
     pub fn pids(&self) -> Vec<u32> {
-        self.nodes.iter().flatten().map(Node::pid).collect()
+        self.running.nodes.iter().filter_map(Node::pid).collect()
     }
 
     /// Client address of the first running node.
     pub fn address(&self) -> SocketAddr {
-        let running = self.nodes.iter().flatten().next();
-        running.map_or(self.members[0].address, |node| node.address)
+        let running = self.running.nodes.iter().position(|node| node.pid().is_some());
+        self.members[running.unwrap_or(0)].address
     }
 
     pub fn members(&self) -> &[Member] {
@@ -184,20 +185,16 @@ impl Cluster {
 
     /// The last log lines of every node.
     pub fn log_tail(&self) -> String {
-        let tails = self.members.iter().map(|member| log_tail(&member.dir));
-        tails.collect::<Vec<_>>().join("\n")
+        self.running.log_tail()
     }
 
     /// Kills all nodes with SIGKILL.
     pub fn kill(&mut self) -> Result<()> {
-        self.nodes.iter_mut().filter_map(Option::take).try_for_each(Node::kill)
+        self.running.kill()
     }
 
     /// Sends SIGTERM to all nodes and waits for them to exit.
     pub fn stop(&mut self) -> Result<()> {
-        let nodes: Vec<Node> = self.nodes.iter_mut().filter_map(Option::take).collect();
-        let asked = Instant::now();
-        nodes.iter().try_for_each(Node::request_stop)?;
-        nodes.into_iter().try_for_each(|node| node.stopped(asked))
+        self.running.stop(STOP_LIMIT).or_else(|_| self.running.kill())
     }
 }

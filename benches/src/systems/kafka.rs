@@ -8,8 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, bail};
-
-use super::cluster::{Member, voters};
+use testkit::Member;
 
 const VERSION: &str = "4.3.1";
 const CLUSTER_ID: &str = "MkU3OEVBNTcwNTJENDM2Qg";
@@ -83,29 +82,15 @@ pub fn java(main: &str, options: &str) -> Result<Command> {
 }
 
 pub fn format(member: &Member, members: &[Member]) -> Result<()> {
-    let Member { id, dir, address, peer } = member;
-    let data = dir.join("data");
-    if data.join("meta.properties").exists() {
+    if member.data().join("meta.properties").exists() {
         return Ok(());
     }
-    std::fs::create_dir_all(&data)?;
-    let replicas = members.len();
-    let properties = format!(
-        "process.roles=broker,controller\nnode.id={id}\ncontroller.quorum.voters={voters}\n\
-         listeners=PLAINTEXT://{address},CONTROLLER://{peer}\n\
-         advertised.listeners=PLAINTEXT://{address}\ncontroller.listener.names=CONTROLLER\n\
-         listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT\n\
-         log.dirs={data}\noffsets.topic.replication.factor={replicas}\n\
-         transaction.state.log.replication.factor={replicas}\ntransaction.state.log.min.isr=1\n\
-         share.coordinator.state.topic.replication.factor={replicas}\n\
-         share.coordinator.state.topic.min.isr=1\n{THREADS}",
-        voters = voters(members),
-        data = data.display()
-    );
-    std::fs::write(dir.join("server.properties"), properties)?;
+    std::fs::create_dir_all(member.data())?;
+    let properties = member.kafka_properties(&testkit::voters(members));
+    member.configure(&(properties + &testkit::internal_topics(members.len(), 1) + THREADS))?;
     let output = java("kafka.tools.StorageTool", "-Xmx256m -XX:+UseSerialGC")?
         .args(["format", "-t", CLUSTER_ID, "-c"])
-        .arg(dir.join("server.properties"))
+        .arg(member.config_file())
         .output()
         .context("java is needed to run Apache Kafka")?;
     if !output.status.success() {
@@ -114,10 +99,10 @@ pub fn format(member: &Member, members: &[Member]) -> Result<()> {
     Ok(())
 }
 
-pub fn command(dir: &Path, cpus: &str, nodes: usize) -> Result<Command> {
+pub fn command(member: &Member, cpus: &str, nodes: usize) -> Result<Command> {
     let java = java("kafka.Kafka", &jvm_options(nodes))?;
     let mut command = super::pinned(cpus);
     command.arg(java.get_program()).args(java.get_args());
-    command.arg(dir.join("server.properties"));
+    command.arg(member.config_file());
     Ok(command)
 }

@@ -1,11 +1,10 @@
 //! Millrace: the release binary, named by `MILLRACE_BIN` or found next to this executable.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 
 use anyhow::{Result, bail};
-
-use super::cluster::{Member, voters};
+use testkit::Member;
 
 /// One shard, since a node gets one CPU. `MILLRACE_SET` adds lines, separated by semicolons.
 const SETTINGS: &str = "millrace.shards=1\n";
@@ -32,32 +31,26 @@ pub fn describe(nodes: usize) -> String {
 }
 
 pub fn format(member: &Member, members: &[Member]) -> Result<()> {
-    let Member { id, dir, address, peer } = member;
-    std::fs::create_dir_all(dir.join("data"))?;
+    std::fs::create_dir_all(member.data())?;
+    let Member { id, address, .. } = member;
     let replicas = members.len();
-    let mut properties = format!(
-        "process.roles=broker,controller\nnode.id={id}\nadvertised.listeners=PLAINTEXT://{address}\n\
-         log.dirs={}\noffsets.topic.replication.factor={replicas}\n{}\n",
-        dir.join("data").display(),
-        settings()
-    );
-    properties.push_str(&match replicas {
-        1 => format!("listeners=PLAINTEXT://{address}\n"),
-        _ => format!(
-            "listeners=PLAINTEXT://{address},CONTROLLER://{peer}\n\
-             controller.listener.names=CONTROLLER\n\
-             listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT\n\
-             controller.quorum.voters={}\n",
-            voters(members)
+    let properties = match replicas {
+        1 => format!(
+            "process.roles=broker,controller\nnode.id={id}\nlisteners=PLAINTEXT://{address}\n\
+             advertised.listeners=PLAINTEXT://{address}\nlog.dirs={}\n",
+            member.data().display()
         ),
-    });
-    std::fs::write(dir.join("server.properties"), properties)?;
-    Ok(())
+        _ => member.kafka_properties(&testkit::voters(members)),
+    };
+    let settings = settings();
+    member.configure(&format!(
+        "{properties}offsets.topic.replication.factor={replicas}\n{settings}\n"
+    ))
 }
 
-pub fn command(dir: &Path, cpus: &str) -> Result<Command> {
+pub fn command(member: &Member, cpus: &str) -> Result<Command> {
+    let start = member.command(&binary()?);
     let mut command = super::pinned(cpus);
-    command.arg(binary()?).args(["start", "--config"]);
-    command.arg(dir.join("server.properties"));
+    command.arg(start.get_program()).args(start.get_args());
     Ok(command)
 }

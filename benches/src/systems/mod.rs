@@ -3,13 +3,10 @@
 mod cluster;
 mod kafka;
 mod millrace;
-mod node;
 
 pub use cluster::{Cluster, Departure, Place};
 pub use kafka::java as kafka_tool;
-pub use node::Node;
 
-use node::log_tail;
 use std::process::Command;
 
 use anyhow::Result;

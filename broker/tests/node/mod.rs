@@ -1,5 +1,6 @@
 //! Fixtures for process tests: the built binary as a child process, numbered records and load made
-//! of them, and disks that are small enough to fill or thinly provisioned.
+//! of them, and disks that are small enough to fill or thinly provisioned. The processes
+//! come from `testkit`; this module adds the settings for tests and turns errors into failures.
 
 pub mod address;
 pub mod cluster;

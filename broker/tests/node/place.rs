@@ -13,10 +13,11 @@ use protocol::messages::{
     DescribeQuorumResponse, RemoveRaftVoterRequest, TopicName, UnregisterBrokerRequest,
 };
 use protocol::{StrBytes, Uuid};
+use testkit::Member;
 
 use super::address::own_host;
 use super::numbers::{read_numbers, write_number};
-use super::process::Starting;
+use super::process::{Starting, binary};
 use super::{Node, eventually};
 
 /// A node's id, address and directory.
@@ -36,41 +37,36 @@ pub fn places(dir: &Path, ids: &[i32]) -> Vec<Place> {
 }
 
 pub fn voters(places: &[Place]) -> String {
-    let voter = |place: &Place| format!("{}@{}:9093", place.id, place.host);
-    let voters: Vec<String> = places.iter().map(voter).collect();
-    format!("controller.quorum.voters={}", voters.join(","))
+    testkit::voters(&places.iter().map(Place::member).collect::<Vec<_>>())
 }
 
 pub fn servers(places: &[&Place]) -> String {
-    let servers: Vec<String> = places.iter().map(|place| format!("{}:9093", place.host)).collect();
+    let servers: Vec<String> = places.iter().map(|place| place.member().peer.to_string()).collect();
     format!("controller.quorum.bootstrap.servers={}", servers.join(","))
 }
 
 impl Place {
+    fn member(&self) -> Member {
+        Member::on_host(self.id.try_into().expect("a small id"), self.host, self.home.clone())
+    }
+
     pub fn address(&self) -> String {
-        format!("{}:9092", self.host)
+        self.member().address.to_string()
     }
 
     pub fn file(&self, quorum: &str) -> PathBuf {
-        std::fs::create_dir_all(&self.home).expect("a directory");
-        let file = self.home.join("server.properties");
-        let text = format!(
-            "process.roles=broker,controller\nnode.id={id}\n{quorum}\n\
-             listeners=PLAINTEXT://{host}:9092,CONTROLLER://{host}:9093\n\
-             controller.listener.names=CONTROLLER\nlog.dirs={data}\nmillrace.shards=2\n\
-             broker.session.timeout.ms=2000\nmillrace.wal.file.bytes=4194304\n\
-             offsets.topic.num.partitions=3\nmillrace.checkpoint.interval.ms=200\n\
-             auto.leader.rebalance.enable=false\nmillrace.log.level=warn\n",
-            id = self.id,
-            host = self.host,
-            data = self.home.join("data").display(),
-        );
-        std::fs::write(&file, text).expect("a file");
-        file
+        let member = self.member();
+        let properties = member.properties(quorum)
+            + "millrace.shards=2\n\
+               broker.session.timeout.ms=2000\nmillrace.wal.file.bytes=4194304\n\
+               offsets.topic.num.partitions=3\nmillrace.checkpoint.interval.ms=200\n\
+               auto.leader.rebalance.enable=false\nmillrace.log.level=warn\n";
+        member.configure(&properties).expect("a file");
+        member.config_file()
     }
 
     pub fn command(&self, quorum: &str, more: &[&str]) -> Command {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_millrace"));
+        let mut command = Command::new(binary());
         command.arg("start").arg("--config").arg(self.file(quorum)).args(more);
         command
     }
@@ -90,7 +86,7 @@ impl Place {
     }
 
     pub fn recover(&self, quorum: &str, more: &[&str]) -> Output {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_millrace"));
+        let mut command = Command::new(binary());
         command.arg("recover").arg("--config").arg(self.file(quorum)).args(more);
         command.output().expect("the binary runs")
     }

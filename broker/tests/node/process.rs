@@ -2,24 +2,33 @@
 
 use std::io::{BufRead, BufReader};
 use std::path::Path;
-use std::process::{Child, ChildStderr, Command, ExitStatus, Output, Stdio};
+use std::process::{ChildStderr, Command, ExitStatus, Output, Stdio};
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use client::{Client, Connection};
+use testkit::{Process, Signal};
 
 /// The timeout of every wait.
-const TIMEOUT: Duration = Duration::from_secs(30);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(30);
 
 pub struct Node {
-    child: Child,
+    child: Process,
     pub address: String,
     /// The node's ready line.
     pub line: String,
 }
 
+pub fn binary() -> &'static Path {
+    Path::new(env!("CARGO_BIN_EXE_millrace"))
+}
+
+pub(super) fn spawn(command: &mut Command) -> Process {
+    Process::spawn(command).expect("the binary runs")
+}
+
 fn dev(data: &Path, shards: usize, settings: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_millrace"));
+    let mut command = Command::new(binary());
     command.args(["dev", "--port", "0", "--shards", &shards.to_string(), "--data"]);
     command.arg(data);
     for setting in settings {
@@ -30,12 +39,10 @@ fn dev(data: &Path, shards: usize, settings: &[&str]) -> Command {
 
 /// Runs a start that must fail. If the node becomes ready, it is killed and the test fails.
 pub fn rejected(mut command: Command) -> Output {
-    let command = command.stdout(Stdio::piped()).stderr(Stdio::piped());
-    let mut child = command.spawn().expect("the binary runs");
-    let out = BufReader::new(child.stdout.take().expect("its output is piped"));
-    let is_ready = out.lines().map_while(Result::ok).any(|line| line.contains("is ready"));
+    let mut child = spawn(command.stdout(Stdio::piped()).stderr(Stdio::piped()));
+    let is_ready = child.ready_line().is_ok();
     if is_ready {
-        child.kill().expect("the node runs");
+        child.crash().expect("the node runs");
     }
     let output = child.wait_with_output().expect("it exits");
     assert!(!is_ready && !output.status.success(), "the node unexpectedly started: {command:?}");
@@ -72,32 +79,28 @@ impl Node {
 
     /// Runs this command without waiting for its ready line.
     pub fn spawn(mut command: Command) -> Starting {
-        let command = command.stdout(Stdio::piped());
-        Starting(Some(command.spawn().expect("the binary runs")))
+        Starting(spawn(command.stdout(Stdio::piped())))
     }
 
     /// Like [`Node::spawn`], but also captures standard error.
     pub fn spawn_listening(mut command: Command) -> (Starting, CapturedLog) {
         command.stderr(Stdio::piped());
         let mut starting = Node::spawn(command);
-        let stderr = starting.0.as_mut().and_then(|child| child.stderr.take());
+        let stderr = starting.0.stderr.take();
         (starting, CapturedLog::of(stderr.expect("it is piped")))
     }
 
     /// Runs this command with its own output settings; the node will listen on `address`.
     pub fn unobserved(mut command: Command, address: String) -> Node {
-        Node { child: command.spawn().expect("the binary runs"), address, line: String::new() }
+        Node { child: spawn(&mut command), address, line: String::new() }
     }
 
     fn launch(mut command: Command, stderr: Stdio) -> Node {
-        let command = command.stdout(Stdio::piped()).stderr(stderr);
-        Node::ready(command.spawn().expect("the binary runs"))
+        Node::ready(spawn(command.stdout(Stdio::piped()).stderr(stderr)))
     }
 
-    fn ready(mut child: Child) -> Node {
-        let out = child.stdout.take().expect("its output is piped");
-        let mut lines = BufReader::new(out).lines().map_while(Result::ok);
-        let line = lines.find(|line| line.contains("is ready")).expect("a ready line");
+    fn ready(mut child: Process) -> Node {
+        let line = child.ready_line().expect("a ready line");
         let address =
             line.split_whitespace().find_map(|word| word.strip_prefix("bootstrap.servers="));
         let address = address.unwrap_or_else(|| panic!("no address: {line:?}")).to_owned();
@@ -114,8 +117,7 @@ impl Node {
 
     /// `kill -9`.
     pub fn kill(mut self) {
-        self.child.kill().expect("the node runs");
-        self.child.wait().expect("it exits");
+        self.child.crash().expect("the node runs");
     }
 
     /// The process id.
@@ -136,40 +138,22 @@ impl Node {
 
     /// Waits for the node to exit by itself and returns the exit status.
     pub fn wait(mut self) -> ExitStatus {
-        eventually("the node exits", || self.child.try_wait().expect("it is our child"))
+        self.child.wait_within(TIMEOUT).expect("the node exits")
     }
 
     /// Sends SIGTERM and does not wait.
     pub fn terminate(&self) {
-        let pid = self.child.id().to_string();
-        let sent = Command::new("kill").args(["-TERM", &pid]).status().expect("kill runs");
-        assert!(sent.success());
-    }
-}
-
-impl Drop for Node {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
+        self.child.signal(Signal::TERM).expect("the signal is sent");
     }
 }
 
 /// A node that has been spawned but may not be ready yet.
-pub struct Starting(Option<Child>);
+pub struct Starting(Process);
 
 impl Starting {
     /// Waits for the ready line.
-    pub fn ready(mut self) -> Node {
-        Node::ready(self.0.take().expect("once"))
-    }
-}
-
-impl Drop for Starting {
-    fn drop(&mut self) {
-        if let Some(child) = &mut self.0 {
-            let _ = child.kill();
-            let _ = child.wait();
-        }
+    pub fn ready(self) -> Node {
+        Node::ready(self.0)
     }
 }
 
@@ -200,15 +184,8 @@ impl CapturedLog {
 }
 
 /// Polls until `ask` returns a value; fails the test on timeout.
-pub fn eventually<T>(what: &str, mut ask: impl FnMut() -> Option<T>) -> T {
-    let began = Instant::now();
-    loop {
-        if let Some(response) = ask() {
-            return response;
-        }
-        assert!(began.elapsed() < TIMEOUT, "{what}: timed out after {TIMEOUT:?}");
-        std::thread::sleep(Duration::from_millis(5));
-    }
+pub fn eventually<T>(what: &str, ask: impl FnMut() -> Option<T>) -> T {
+    testkit::poll(TIMEOUT, ask).unwrap_or_else(|| panic!("{what}: timed out after {TIMEOUT:?}"))
 }
 
 /// Largest resident memory of a node so far.

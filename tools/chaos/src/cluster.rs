@@ -7,10 +7,10 @@ use crate::network;
 use crate::node::Node;
 use crate::seeded::Seeded;
 use anyhow::Result;
-use rustix::process::Signal;
 use std::net::Ipv4Addr;
 use std::path::Path;
 use std::time::Duration;
+use testkit::Signal;
 
 /// Pause between two nodes of a rolling restart, for leaders to settle.
 const ROLLING_PAUSE: Duration = Duration::from_secs(2);
@@ -61,11 +61,11 @@ impl Cluster {
             network::cut(receiver, sender(from))?;
         }
         match fault {
-            Fault::Kill { node } => self.node(*node).kill()?,
+            Fault::Kill { node } => self.node(*node).process.kill()?,
             Fault::KillAll => {
                 // Signal all nodes before waiting for any, so that they die at once.
-                self.nodes.iter().try_for_each(|node| node.signal(Signal::KILL))?;
-                self.nodes.iter_mut().try_for_each(Node::kill)?;
+                self.nodes.iter().try_for_each(|node| node.process.signal(Signal::KILL))?;
+                self.nodes.iter_mut().try_for_each(|node| node.process.kill())?;
             }
             Fault::PowerCut { node, spared } => self.cut_power(&[*node], *spared)?,
             Fault::PowerCutAll { spared } => {
@@ -73,7 +73,7 @@ impl Cluster {
                 self.cut_power(&all, *spared)?;
             }
             Fault::Pause { node } | Fault::Lead { node } => {
-                self.node(*node).signal(Signal::STOP)?;
+                self.node(*node).process.signal(Signal::STOP)?;
             }
             Fault::FullDisk { node, left } => self.node(*node).disk.fill(*left)?,
             Fault::SlowDisk { node, delay_ms } => {
@@ -84,7 +84,7 @@ impl Cluster {
             Fault::Move => self.reassign_randomly(),
             Fault::Vote { node } => self.remove_voter(*node),
             Fault::Replace { node } => {
-                self.node(*node).kill()?;
+                self.node(*node).process.kill()?;
                 self.decommission(*node);
                 self.node(*node).reset()?;
             }
@@ -111,7 +111,7 @@ impl Cluster {
             eprintln!("  node {id} loses {lost} unflushed sectors");
         }
         for id in ids {
-            self.node(*id).signal(Signal::KILL)?;
+            self.node(*id).process.signal(Signal::KILL)?;
         }
         ids.iter().try_for_each(|id| self.node(*id).power_on())
     }
@@ -135,7 +135,7 @@ impl Cluster {
         }
         match fault {
             Fault::Pause { node } | Fault::Lead { node } => {
-                self.node(*node).signal(Signal::CONT)?;
+                self.node(*node).process.signal(Signal::CONT)?;
             }
             Fault::FullDisk { node, .. } => self.node(*node).disk.empty()?,
             Fault::SlowDisk { node, .. } => self.node(*node).disk.disk.set_delay(Duration::ZERO),
@@ -147,8 +147,7 @@ impl Cluster {
             _ => {}
         }
         for id in fault.nodes(self.nodes.len()) {
-            if !self.node(id).is_running() {
-                self.node(id).kill()?;
+            if !self.node(id).process.is_running() {
                 self.node(id).start()?;
             }
         }
@@ -157,7 +156,7 @@ impl Cluster {
 
     /// Resets a disk that failed to flush, dropping unflushed data. Its node must have exited.
     fn replace_disk_state(&mut self, id: usize) -> Result<()> {
-        if self.node(id).is_running() {
+        if self.node(id).process.is_running() {
             self.failures
                 .push(format!("node {id} is still running although its disk cannot flush"));
         }
@@ -203,10 +202,9 @@ impl Cluster {
     /// Reports and restarts nodes that exited unexpectedly.
     pub fn watch(&mut self) -> Result<()> {
         for node in self.nodes.iter_mut().filter(|node| !node.excused) {
-            if let Some(status) = node.exited()? {
-                let words = node.exit_reason();
+            if let Some(status) = node.process.exited()? {
+                let words = node.process.exit_reason();
                 self.failures.push(format!("node {} exited with {status}: {words}", node.id));
-                node.kill()?;
                 node.start()?;
             }
         }
@@ -220,7 +218,8 @@ impl Cluster {
             self.note(stopped);
         }
         for node in &self.nodes {
-            let panics = node.panics().into_iter().map(|line| format!("node {}: {line}", node.id));
+            let panics =
+                node.process.panics().into_iter().map(|line| format!("node {}: {line}", node.id));
             self.failures.extend(panics);
         }
         Ok(())

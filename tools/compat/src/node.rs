@@ -3,14 +3,15 @@
 
 use crate::args::Broker;
 use crate::jars::Jars;
-use crate::process::{Line, Process};
 use anyhow::{Context, Result, bail};
 use std::fs;
-use std::net::{TcpListener, TcpStream};
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::atomic::{AtomicU16, AtomicU32, Ordering};
-use std::time::{Duration, Instant};
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
+use testkit::address::free_port;
+use testkit::{Cluster, KAFKA_READY, MILLRACE_READY, Member};
 
 const START_TIMEOUT: Duration = Duration::from_secs(90);
 const STOP_TIMEOUT: Duration = Duration::from_secs(60);
@@ -32,16 +33,9 @@ pub struct Node {
     pub bootstrap: String,
     /// The broker's data directory; `None` for an external broker.
     pub data: Option<PathBuf>,
-    members: Vec<Member>,
-    keep: bool,
-}
-
-/// One broker process and the command that restarts it.
-struct Member {
+    cluster: Cluster,
     kind: Broker,
-    port: u16,
-    command: Command,
-    process: Option<Process>,
+    keep: bool,
 }
 
 impl Brokers {
@@ -49,8 +43,8 @@ impl Brokers {
     pub fn fresh(&self) -> Result<Node> {
         match &self.bootstrap {
             Some(bootstrap) => {
-                let (bootstrap, members) = (bootstrap.clone(), Vec::new());
-                Ok(Node { bootstrap, data: None, members, keep: true })
+                let (bootstrap, cluster) = (bootstrap.clone(), Cluster::default());
+                Ok(Node { bootstrap, data: None, cluster, kind: self.kind, keep: true })
             }
             None if self.nodes > 1 => self.cluster(self.kind, &fresh_folder()?),
             None => self.start(self.kind, &fresh_folder()?),
@@ -63,89 +57,75 @@ impl Brokers {
             return self.fresh();
         }
         let data = fresh_folder()?;
-        let ports = free_ports(2)?;
-        let command = self.configured(self.kind, 0, &[(ports[0], ports[1])], &data)?;
-        self.launch(vec![(command, ports[0])], self.kind, &data)
+        self.start_configured(self.kind, &[member(1, data.clone())?], &data)
     }
 
     /// A cluster of combined broker and controller nodes, each in its own folder.
     pub fn cluster(&self, kind: Broker, data: &Path) -> Result<Node> {
-        let ports = free_ports(2 * self.nodes)?;
-        let ports: Vec<(u16, u16)> = ports.chunks(2).map(|pair| (pair[0], pair[1])).collect();
-        let mut commands = Vec::new();
-        for (index, (port, _)) in ports.iter().enumerate() {
-            let home = data.join(format!("node-{}", index + 1));
-            fs::create_dir_all(&home)?;
-            commands.push((self.configured(kind, index, &ports, &home)?, *port));
-        }
-        self.launch(commands, kind, data)
+        let ids = 1..=u16::try_from(self.nodes)?;
+        let members = ids.map(|id| member(id, data.join(format!("node-{id}"))));
+        self.start_configured(kind, &members.collect::<Result<Vec<_>>>()?, data)
     }
 
     /// A broker of this kind on a directory that may hold data.
     pub fn start(&self, kind: Broker, data: &Path) -> Result<Node> {
-        let ports = free_ports(2)?;
-        let command = match kind {
-            Broker::Millrace => {
-                let mut command = self.binary()?;
-                command.args(["dev", "--port", &ports[0].to_string(), "--data"]).arg(data);
-                command
-            }
-            Broker::Kafka => self.configured(kind, 0, &[(ports[0], ports[1])], data)?,
-        };
-        self.launch(vec![(command, ports[0])], kind, data)
-    }
-
-    fn launch(&self, commands: Vec<(Command, u16)>, kind: Broker, data: &Path) -> Result<Node> {
-        let bootstrap: Vec<String> =
-            commands.iter().map(|(_, port)| format!("127.0.0.1:{port}")).collect();
-        let mut members: Vec<Member> = commands
-            .into_iter()
-            .map(|(command, port)| Member { kind, port, command, process: None })
-            .collect();
-        // Start all nodes before waiting for any: one node alone may have no majority.
-        members.iter_mut().try_for_each(Member::start)?;
-        members.iter_mut().try_for_each(Member::wait_until_ready)?;
-        if members.len() > 1 {
-            self.wait_until_all_registered(&bootstrap)?;
+        let members = [member(1, data.to_path_buf())?];
+        if kind == Broker::Kafka {
+            return self.start_configured(kind, &members, data);
         }
-        let (bootstrap, data) = (bootstrap.join(","), Some(data.to_path_buf()));
-        Ok(Node { bootstrap, data, members, keep: self.keep })
+        let mut dev = Command::new(self.binary()?);
+        dev.args(["dev", "--port", &members[0].address.port().to_string(), "--data"]).arg(data);
+        self.launch(kind, &members, vec![dev], data)
     }
 
-    /// A node is ready once it is registered itself, but creating a replicated topic needs every
-    /// node to know all the others.
-    fn wait_until_all_registered(&self, bootstrap: &[String]) -> Result<()> {
-        let mut wait = self.binary()?;
-        let timeout = START_TIMEOUT.as_secs().to_string();
-        wait.args(["cluster", "wait", "--timeout", &timeout, "-b", &bootstrap.join(",")]);
-        crate::toolchain::must(&mut wait)
+    fn start_configured(&self, kind: Broker, members: &[Member], data: &Path) -> Result<Node> {
+        let commands = members.iter().map(|member| self.configured(kind, member, members));
+        self.launch(kind, members, commands.collect::<Result<_>>()?, data)
     }
 
-    fn binary(&self) -> Result<Command> {
+    fn launch(
+        &self,
+        kind: Broker,
+        members: &[Member],
+        commands: Vec<Command>,
+        data: &Path,
+    ) -> Result<Node> {
+        // The log is next to the node's folder, which may be the data directory itself.
+        let nodes = members.iter().zip(commands).map(|(member, command)| {
+            testkit::Node::new(command, member.dir.with_extension("log")).in_own_group()
+        });
+        let addresses: Vec<String> = members.iter().map(|it| it.address.to_string()).collect();
+        let mut node = Node {
+            bootstrap: addresses.join(","),
+            data: Some(data.to_path_buf()),
+            cluster: Cluster { nodes: nodes.collect() },
+            kind,
+            keep: self.keep,
+        };
+        node.start_again()?;
+        if members.len() > 1 {
+            testkit::wait_until_registered(self.binary()?, &node.bootstrap, START_TIMEOUT)?;
+        }
+        Ok(node)
+    }
+
+    fn binary(&self) -> Result<&Path> {
         if !self.millrace.is_file() {
             bail!("{} does not exist; cargo xtask compat builds it", self.millrace.display());
         }
-        Ok(Command::new(&self.millrace))
+        Ok(&self.millrace)
     }
 
     /// The command for one combined broker and controller node, with a `server.properties`. Formats
     /// Kafka's directory if it is new.
-    fn configured(
-        &self,
-        kind: Broker,
-        index: usize,
-        ports: &[(u16, u16)],
-        data: &Path,
-    ) -> Result<Command> {
-        let properties = data.join("server.properties");
-        fs::write(&properties, kafka_properties(index, ports, data))?;
+    fn configured(&self, kind: Broker, member: &Member, members: &[Member]) -> Result<Command> {
+        member.configure(&properties(member, members))?;
         if kind == Broker::Millrace {
-            let mut command = self.binary()?;
-            command.args(["start", "--config"]).arg(properties);
-            return Ok(command);
+            return Ok(member.command(self.binary()?));
         }
+        let properties = member.config_file();
         let jars = self.jars.as_ref().context("Apache Kafka's jars are not installed")?;
-        if !data.join("data/meta.properties").exists() {
+        if !member.data().join("meta.properties").exists() {
             let mut format = jars.java("kafka.tools.StorageTool");
             crate::toolchain::must(
                 format.args(["format", "-t", CLUSTER_ID, "-c"]).arg(&properties),
@@ -157,130 +137,63 @@ impl Brokers {
     }
 }
 
+/// A node on free ports of 127.0.0.1.
+fn member(id: u16, dir: PathBuf) -> Result<Member> {
+    let free = || free_port().map(|port| (Ipv4Addr::LOCALHOST, port).into());
+    Ok(Member { id, dir, address: free()?, peer: free()? })
+}
+
 /// Replicated topics get a replica on every node.
-fn kafka_properties(index: usize, ports: &[(u16, u16)], data: &Path) -> String {
-    let (port, controller) = ports[index];
-    let voters: Vec<String> = (1..)
-        .zip(ports)
-        .map(|(id, (_, controller))| format!("{id}@127.0.0.1:{controller}"))
-        .collect();
-    let replicas = ports.len();
+fn properties(member: &Member, members: &[Member]) -> String {
+    let replicas = members.len();
     let in_sync = replicas.div_ceil(2);
     format!(
-        "process.roles=broker,controller\n\
-         node.id={}\n\
-         controller.quorum.voters={}\n\
-         listeners=PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{controller}\n\
-         advertised.listeners=PLAINTEXT://127.0.0.1:{port}\n\
-         controller.listener.names=CONTROLLER\n\
-         listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT\n\
-         log.dirs={}\n\
-         default.replication.factor={replicas}\n\
-         min.insync.replicas={in_sync}\n\
-         offsets.topic.replication.factor={replicas}\n\
-         transaction.state.log.replication.factor={replicas}\n\
-         transaction.state.log.min.isr={in_sync}\n\
-         share.coordinator.state.topic.replication.factor={replicas}\n\
-         share.coordinator.state.topic.min.isr={in_sync}\n\
+        "{}{}default.replication.factor={replicas}\nmin.insync.replicas={in_sync}\n\
          group.initial.rebalance.delay.ms=0\n",
-        index + 1,
-        voters.join(","),
-        data.join("data").display()
+        member.kafka_properties(&testkit::voters(members)),
+        testkit::internal_topics(replicas, in_sync),
     )
 }
 
-/// Waits for the startup message (Kafka: standard error; Millrace: standard output). The message
-/// shows that the node has joined the cluster, which an open port does not.
-fn wait_until_ready(process: &mut Process, kind: Broker, port: u16) -> Result<()> {
-    let end = Instant::now() + START_TIMEOUT;
-    let mut printed = false;
-    while Instant::now() < end {
-        let ready = match kind {
-            Broker::Kafka => process.errors().contains("Kafka Server started"),
-            Broker::Millrace => printed && TcpStream::connect(("127.0.0.1", port)).is_ok(),
-        };
-        if ready {
-            return Ok(());
-        }
-        if let Some(status) = process.exited()? {
-            bail!("{} exited with {status} during startup: {}", kind.name(), process.exit_reason());
-        }
-        // Drain the output, so that the broker never blocks on the pipe.
-        if let Line::Text(line) = process.line(Duration::from_millis(20)) {
-            printed |= line.contains("is ready");
-        }
-    }
-    bail!("{} is not ready after {} s: {}", kind.name(), START_TIMEOUT.as_secs(), process.errors())
-}
-
-impl Member {
-    fn start(&mut self) -> Result<()> {
-        self.process = Some(Process::start(&mut self.command)?);
-        Ok(())
-    }
-
-    fn wait_until_ready(&mut self) -> Result<()> {
-        match &mut self.process {
-            Some(process) => wait_until_ready(process, self.kind, self.port),
-            None => Ok(()),
-        }
-    }
-
-    fn stop(&mut self) -> Result<()> {
-        let Some(mut process) = self.process.take() else {
-            return Ok(());
-        };
-        process.terminate();
-        let status = process.wait(STOP_TIMEOUT).context("the broker did not stop")?;
-        // The JVM exits with 143 after SIGTERM.
-        if !status.success() && status.code() != Some(143) {
-            bail!("the broker exited with {status}: {}", process.exit_reason());
-        }
-        Ok(())
-    }
-}
-
 impl Node {
-    /// Shuts down cleanly with SIGTERM and keeps the directory.
+    /// Shuts down cleanly with SIGTERM, node by node, and keeps the directory.
     pub fn stop(&mut self) -> Result<()> {
-        self.members.iter_mut().try_for_each(Member::stop)
+        self.cluster.nodes.iter_mut().try_for_each(|node| node.stop(STOP_TIMEOUT))
     }
 
     /// Succeeds if the broker is alive or external; otherwise the error has its last output.
     pub fn check_alive(&mut self) -> Result<()> {
-        for member in &mut self.members {
-            if let Some(process) = &mut member.process
-                && let Some(status) = process.exited()?
-            {
-                bail!("the broker exited with {status}: {}", process.exit_reason());
-            }
-        }
-        Ok(())
+        self.cluster.check_alive()
     }
 
     /// `kill -9` of the node with this id, from 1.
     pub fn kill(&mut self, id: usize) -> Result<()> {
-        let member = self.members.get_mut(id - 1).context("no such node")?;
-        member.process.take().context("the node is not running")?.crash();
-        Ok(())
+        let node = self.cluster.nodes.get_mut(id - 1).context("no such node")?;
+        node.pid().context("the node is not running")?;
+        node.kill()
     }
 
     /// Restarts the killed nodes and waits until they are ready.
     pub fn start_again(&mut self) -> Result<()> {
-        for member in self.members.iter_mut().filter(|member| member.process.is_none()) {
-            member.start()?;
-            member.wait_until_ready()?;
-        }
-        Ok(())
+        let ready = match self.kind {
+            Broker::Millrace => MILLRACE_READY,
+            Broker::Kafka => KAFKA_READY,
+        };
+        let started = self.cluster.start(START_TIMEOUT, ready);
+        started.with_context(|| format!("cannot start {}", self.kind.name()))
     }
 }
 
 impl Drop for Node {
     fn drop(&mut self) {
         let _ = self.stop();
+        let _ = self.cluster.kill();
         match &self.data {
             Some(data) if self.keep => eprintln!("kept {}", data.display()),
-            Some(data) => drop(fs::remove_dir_all(data)),
+            Some(data) => {
+                self.cluster.nodes.iter().for_each(|node| drop(fs::remove_file(node.log_file())));
+                let _ = fs::remove_dir_all(data);
+            }
             None => {}
         }
     }
@@ -311,17 +224,4 @@ pub fn fresh_folder() -> Result<PathBuf> {
         std::env::temp_dir().join(format!("millrace-compat-{}-{number}", std::process::id()));
     fs::create_dir_all(&folder).with_context(|| format!("cannot create {}", folder.display()))?;
     Ok(folder)
-}
-
-/// Distinct ports that were free a moment ago. They are outside the ephemeral range
-/// (`net.ipv4.ip_local_port_range`), where a client could take one while its node is offline.
-fn free_ports(count: usize) -> Result<Vec<u16>> {
-    static NEXT: AtomicU16 = AtomicU16::new(0);
-    let first = std::process::id() as u16;
-    let next = || 20_000 + NEXT.fetch_add(1, Ordering::Relaxed).wrapping_add(first) % 12_000;
-    let ports = std::iter::repeat_with(next).take(12_000);
-    let is_free = |port: &u16| TcpListener::bind(("127.0.0.1", *port)).is_ok();
-    let free: Vec<u16> = ports.filter(is_free).take(count).collect();
-    anyhow::ensure!(free.len() == count, "no port is free between 20000 and 32000");
-    Ok(free)
 }

@@ -1,26 +1,22 @@
-//! A child process whose output is read line by line and that can be terminated or killed.
+//! A client program whose output is read line by line and that can be terminated or killed.
 //!
 //! The child leads its own process group, so killing it also kills its descendants. Dropping it
 //! kills it, so no test leaks a process.
 
-use anyhow::{Context, Result, bail};
-use signal_hook::consts::{SIGINT, SIGTERM};
-use signal_hook::iterator::Signals;
-use std::collections::BTreeSet;
+use anyhow::{Context, Result};
 use std::fs::File;
 use std::io::{BufRead, BufReader, Read, Write};
-use std::os::unix::process::CommandExt;
-use std::process::{Child, ChildStdin, Command, ExitStatus, Stdio};
+use std::process::{ChildStdin, Command, ExitStatus, Stdio};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
-use std::sync::{Arc, Mutex, MutexGuard};
-use std::time::{Duration, Instant};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use testkit::Signal;
 
 /// How much of the end of standard error is kept, to explain failures.
 const STDERR_KEPT_BYTES_MAX: usize = 64 * 1024;
-const POLL: Duration = Duration::from_millis(20);
 
 pub struct Process {
-    child: Child,
+    child: testkit::Process,
     input: Option<ChildStdin>,
     lines: Receiver<String>,
     stderr: Arc<Mutex<String>>,
@@ -33,14 +29,8 @@ impl Process {
 
     /// Like [`Self::start`], but also streams standard error to `log`.
     pub fn start_logged(command: &mut Command, mut log: Option<File>) -> Result<Self> {
-        command
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped())
-            .process_group(0);
-        let program = command.get_program().to_string_lossy().into_owned();
-        let mut child = command.spawn().with_context(|| format!("cannot start {program}"))?;
-        running().insert(child.id());
+        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        let mut child = testkit::Process::spawn_group(command)?;
         let (sender, lines) = channel();
         let stderr = Arc::new(Mutex::new(String::new()));
         let output = child.stdout.take().context("no standard output")?;
@@ -84,13 +74,7 @@ impl Process {
 
     /// The reason for the exit in one line: the panic message, or else the last line of errors.
     pub fn exit_reason(&self) -> String {
-        let errors = self.errors();
-        let mut lines =
-            errors.lines().map(str::trim).skip_while(|line| !line.contains("panicked at"));
-        match (lines.next(), lines.next()) {
-            (Some(place), Some(message)) => format!("{place} {message}"),
-            _ => errors.lines().last().unwrap_or("no output").to_owned(),
-        }
+        testkit::exit_reason(&self.errors())
     }
 
     pub fn write(&mut self, text: &[u8]) -> Result<()> {
@@ -103,16 +87,12 @@ impl Process {
     }
 
     pub fn terminate(&self) {
-        signal("TERM", self.child.id());
+        let _ = self.child.signal(Signal::TERM);
     }
 
     /// `kill -9` of the process and all that it started.
     pub fn crash(&mut self) {
-        // A reaped process id may already belong to another process.
-        if matches!(self.child.try_wait(), Ok(None)) {
-            signal("KILL", self.child.id());
-            let _ = self.child.wait();
-        }
+        let _ = self.child.crash();
     }
 
     pub fn exited(&mut self) -> Result<Option<ExitStatus>> {
@@ -120,14 +100,7 @@ impl Process {
     }
 
     pub fn wait(&mut self, timeout: Duration) -> Result<ExitStatus> {
-        let end = Instant::now() + timeout;
-        while Instant::now() < end {
-            if let Some(status) = self.exited()? {
-                return Ok(status);
-            }
-            std::thread::sleep(POLL);
-        }
-        bail!("still running after {} s", timeout.as_secs())
+        self.child.wait_within(timeout)
     }
 }
 
@@ -135,38 +108,6 @@ pub enum Line {
     Text(String),
     NotYet,
     Ended,
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        self.crash();
-        running().remove(&self.child.id());
-    }
-}
-
-/// Signals a whole process group using the shell's `kill`, which avoids unsafe code.
-fn signal(signal: &str, group: u32) {
-    let kill = format!("kill -s {signal} -- -{group}");
-    let _ = Command::new("sh").args(["-c", &kill]).stderr(Stdio::null()).status();
-}
-
-/// Running process groups, to be killed if the user interrupts this program.
-static RUNNING: Mutex<BTreeSet<u32>> = Mutex::new(BTreeSet::new());
-
-fn running() -> MutexGuard<'static, BTreeSet<u32>> {
-    RUNNING.lock().unwrap_or_else(|poisoned| poisoned.into_inner())
-}
-
-/// Installs a handler that kills the children on interrupt; they are outside our process group.
-pub fn stop_children_when_interrupted() -> Result<()> {
-    let mut signals = Signals::new([SIGINT, SIGTERM]).context("cannot watch signals")?;
-    std::thread::spawn(move || {
-        if signals.forever().next().is_some() {
-            running().iter().for_each(|group| signal("KILL", *group));
-            std::process::exit(130);
-        }
-    });
-    Ok(())
 }
 
 fn read_lines(from: impl Read, mut each: impl FnMut(String) -> bool) {

@@ -6,7 +6,6 @@ use crate::clients::{CLIENTS, Client, java_program};
 use crate::jars::Jars;
 use crate::node::Brokers;
 use crate::outcome::{Kind, Outcome, Report};
-use crate::process::stop_children_when_interrupted;
 use crate::scenarios::{self, Bench};
 use crate::{
     cluster_tools, differential, failover, matrix, own_client, quick_start, segment_files, tools,
@@ -115,7 +114,7 @@ pub fn run(args: &Args) -> Result<bool> {
         chosen.iter().for_each(|suite| println!("{}", suite.name()));
         return Ok(true);
     }
-    stop_children_when_interrupted()?;
+    testkit::stop_children_when_interrupted()?;
     let cache = Cache::open()?;
     let jars = Jars::install(&cache)?;
     let brokers = Brokers {

@@ -21,6 +21,7 @@ mod step;
 mod tally;
 mod test;
 mod tidy;
+mod upgrade;
 
 use clap::{Parser, Subcommand};
 use std::process::ExitCode;
@@ -51,6 +52,10 @@ enum Command {
     /// Load scenarios against Millrace and Apache Kafka
     #[command(disable_help_flag = true)]
     Bench(Passed),
+    /// Upgrade a cluster of the released build node by node under load
+    Upgrade(upgrade::Args),
+    /// Write the data directories of one format version, which later builds must open
+    Fixtures(upgrade::FixtureArgs),
     /// Run the merge gate; with --full also the slow suites
     Ci(ci::Args),
 }
@@ -71,6 +76,8 @@ fn main() -> ExitCode {
         Command::Sim(args) => sim::run(&args),
         Command::Bench(passed) => bench::run(&passed.args),
         Command::Generate(args) => generate::run(&args),
+        Command::Upgrade(args) => upgrade::run(&args),
+        Command::Fixtures(args) => upgrade::write_fixtures(&args),
         Command::Ci(args) => ci::run(&args),
     };
     match done {

@@ -26,8 +26,10 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("raft_group", &["storage", "runtime"]),
     ("client", &["protocol", "record"]),
     ("cli", &["client"]),
-    ("compat", &["client"]),
-    ("chaos", &["checker", "client", "compat"]),
+    ("testkit", &[]),
+    ("compat", &["client", "testkit"]),
+    ("chaos", &["checker", "client", "compat", "testkit"]),
+    ("upgrade", &["client", "protocol", "record", "testkit"]),
     ("metadata", &["config", "raft_group", "runtime"]),
     ("context", &["metadata", "config", "raft_group", "storage", "server", "runtime"]),
     (
@@ -119,7 +121,17 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ),
     (
         "benches",
-        &["runtime", "protocol", "server", "record", "storage", "raft_group", "millrace", "client"],
+        &[
+            "runtime",
+            "protocol",
+            "server",
+            "record",
+            "storage",
+            "raft_group",
+            "millrace",
+            "client",
+            "testkit",
+        ],
     ),
 ];
 

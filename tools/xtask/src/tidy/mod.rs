@@ -13,5 +13,7 @@ mod names;
 mod run;
 mod sizes;
 mod tree;
+mod types;
+mod unused;
 
 pub use run::{Args, run};

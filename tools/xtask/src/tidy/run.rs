@@ -1,7 +1,7 @@
 //! The list of checks, and the report of their findings.
 
 use super::tree::Tree;
-use super::{arrows, behaviours, built, documents, files, format, names, sizes};
+use super::{arrows, behaviours, built, documents, files, format, names, sizes, types, unused};
 use crate::tally::Tally;
 use anyhow::Result;
 
@@ -25,12 +25,14 @@ const CHECKS: &[Check] = &[
     ("only runtime names the ring", arrows::only_runtime_names_the_ring),
     ("no tokio in a shard", arrows::no_tokio_in_a_shard),
     ("dependencies are named once", arrows::dependencies_are_named_once),
+    ("dependencies are used", unused::dependencies_are_used),
     ("top-level folders are fixed", files::top_level_is_fixed),
     ("no file is called utils", files::names_say_what_is_inside),
     ("files open with what they are", files::files_open_with_what_they_are),
     ("lib.rs and mod.rs only list", files::roots_only_list),
     ("every file is built", built::every_file_is_built),
     ("files stay short", sizes::files_stay_short),
+    ("types stay small and together", types::types_stay_small_and_together),
     ("nothing is left for later", names::nothing_is_left_for_later),
     ("unsafe stays in its place", names::unsafe_stays_in_its_place),
     ("one map to Kafka's codes", names::one_map_to_kafka_codes),

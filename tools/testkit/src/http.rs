@@ -1,0 +1,24 @@
+//! Requests to a node's HTTP port.
+
+use std::io::{Read, Write};
+use std::net::{SocketAddr, TcpStream};
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+
+/// Status code and body of a GET request. `timeout` applies to connecting and to each read.
+pub fn get(address: SocketAddr, path: &str, timeout: Duration) -> Result<(u16, String)> {
+    let mut stream = TcpStream::connect_timeout(&address, timeout)?;
+    stream.set_read_timeout(Some(timeout))?;
+    stream.write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes())?;
+    let mut response = String::new();
+    stream.read_to_string(&mut response)?;
+    let (head, body) = response.split_once("\r\n\r\n").context("the response is incomplete")?;
+    let status = head.split(' ').nth(1).and_then(|status| status.parse().ok());
+    Ok((status.context("the response has no status code")?, body.to_owned()))
+}
+
+/// Whether `/ready` responds 200 within half a second.
+pub fn is_ready(address: SocketAddr) -> bool {
+    matches!(get(address, "/ready", Duration::from_millis(500)), Ok((200, _)))
+}
