@@ -2,7 +2,6 @@
 //! same code runs in production and in the simulation. None is `Send`, none blocks, and all serve
 //! waiters in FIFO order.
 
-pub mod mpsc;
 mod notify;
 pub mod oneshot;
 mod semaphore;
