@@ -31,7 +31,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use context::Sharded;
-use metadata::{METADATA_GROUP, NodeId, PartitionId, RaftGroupId, TopicId, encode_records};
+use metadata::{METADATA_GROUP, NodeId, PartitionId, RaftGroupId, TopicId};
 use raft_group::{RaftIndex, SnapshotOffer};
 use record::BatchHeader;
 use replica::{CopyBuffer, CopyError, Partition, node_of};
@@ -188,7 +188,7 @@ impl ReplicaCopier<'_> {
     /// Handles [`METADATA_SNAPSHOT`].
     pub(crate) fn snapshot_metadata(self) -> Vec<Bytes> {
         let writer = self.shard.metadata_writer();
-        let records = encode_records(&writer.latest().to_records());
+        let records = writer.snapshot();
         vec![encode(&MetadataSnapshot { index: writer.applied_index(), records })]
     }
 
@@ -207,11 +207,8 @@ impl ReplicaCopier<'_> {
             .ok_or_else(here)?;
         let applied =
             self.shard.replicas.flusher().applied(group).unwrap_or_default().max(status.log_start);
-        let copy = |partition: Rc<Partition>| {
-            let is_of_group = partition.state.borrow().group == group;
-            is_of_group.then(|| PartitionCopy::of(&partition))
-        };
-        let partitions = self.shard.replicas.owned().into_iter().filter_map(copy).collect();
+        let partitions =
+            self.shard.replicas.owned_in(group).iter().map(|it| PartitionCopy::of(it)).collect();
         Ok(vec![encode(&GroupState { applied: applied.0, metadata: image.index, partitions })])
     }
 

@@ -168,9 +168,9 @@ impl GroupLeaders<'_> {
         let Some(cluster) = self.shard.cluster() else { return };
         let writer = self.shard.metadata_writer();
         let silent = cluster.leader_silence.borrow_mut().end_round(&writer.latest());
-        if silent != writer.latest().silent_leaders {
+        if !silent.iter().eq(&writer.latest().silent_leaders) {
             writer.annotate(|image| {
-                image.silent_leaders = silent;
+                image.silent_leaders = silent.into_iter().collect();
                 true
             });
             self.shard.formation().publish_soon();

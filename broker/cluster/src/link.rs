@@ -387,7 +387,7 @@ impl Cluster {
                 self.peers.set_node(id.0, address_of(link));
             }
         }
-        for id in before.nodes.keys().filter(|id| !image.nodes.contains_key(id)) {
+        for id in before.nodes.keys().filter(|id| !image.nodes.contains_key(*id)) {
             self.peers.remove_node(id.0);
         }
     }

@@ -5,10 +5,10 @@
 //!
 //! Contract: one change at a time (Kafka's controller is single-threaded too). A change completes
 //! after its records are durable and every shard of this node has installed an image that contains
-//! them, so a client that created a topic finds it on any connection. The metadata log is small: a
-//! change costs one commit and one copy of the image's maps. A node that does not lead the group
-//! leases the write lock from the leader (`broker/cluster/src/change.rs`); validation runs on the node that
-//! received the request, against the same image.
+//! them, so a client that created a topic finds it on any connection. A change costs one commit, and
+//! on each shard work in proportion to what it changes (`metadata::ImageDelta`). A node that does
+//! not lead the group leases the write lock from the leader (`change.rs`); validation runs on the
+//! node that received the request, against the same image.
 //!
 //! Group leaders are in the image too, but not in the log: they change without the lock.
 
@@ -23,7 +23,7 @@ use context::Sharded;
 use futures_util::future::join_all;
 use metadata::{
     Image, LeaderAnnouncement, METADATA_GROUP, METADATA_SHARD, MetadataRecord, RaftGroupId,
-    decode_records, encode_records,
+    SnapshotEncoder, decode_records, encode_records,
 };
 use raft_group::{EntryKind, Leadership, ProposeError};
 use runtime::sync::{Notify, Permit, Semaphore, oneshot};
@@ -61,6 +61,7 @@ pub struct MetadataWriter {
     expected: RefCell<BTreeMap<u64, (u64, oneshot::Sender<bool>)>>,
     /// The last announced leader of each group that the image does not have yet.
     early: RefCell<BTreeMap<u64, LeaderAnnouncement>>,
+    snapshots: RefCell<SnapshotEncoder>,
 }
 
 /// How long a change waits for earlier entries to be applied.
@@ -78,12 +79,18 @@ impl MetadataWriter {
             applied: Notify::new(),
             expected: RefCell::default(),
             early: RefCell::default(),
+            snapshots: RefCell::default(),
         }
     }
 
     /// The newest image; shards may still hold an older one.
     pub fn latest(&self) -> Arc<Image> {
         self.latest.borrow().clone()
+    }
+
+    /// The newest image as encoded records; it covers [`MetadataWriter::applied_index`].
+    pub(crate) fn snapshot(&self) -> Vec<u8> {
+        self.snapshots.borrow_mut().encode(&self.latest())
     }
 
     /// Starts from a snapshot that covers the entries up to `index`, instead of an empty image.
@@ -121,14 +128,8 @@ impl MetadataWriter {
         if image.cluster_id.is_empty() {
             image.cluster_id = before.cluster_id.clone();
         }
-        for (group, view) in &before.groups {
-            if let Some(now) = image.groups.get_mut(group) {
-                (now.leader, now.term, now.isr) = (view.leader, view.term, view.isr.clone());
-            }
-        }
+        image.keep_volatile_state(&before);
         self.note_early(&mut image);
-        image.controller = before.controller;
-        image.offline = before.offline.clone();
         image.version = before.version + 1;
         self.latest.replace(Arc::new(image));
         self.passed(index, 0);
@@ -423,7 +424,7 @@ mod tests {
         let applied = writer();
         applied.apply(1, 1, &Bytes::from(encode_records(&[create])));
         applied.advance(2, 2);
-        let records = encode_records(&applied.latest().to_records());
+        let records = applied.snapshot();
         let copied = writer();
         copied.replace(&records, applied.applied_index()).unwrap();
         assert_eq!((applied.latest().index, copied.latest().index), (2, 2));

@@ -7,8 +7,8 @@ use context::Sharded;
 use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
 use metadata::{
-    Image, LeaderAnnouncement, METADATA_SHARD, NodeId, OfflineSet, PartitionId, RaftGroupId,
-    encode_records,
+    Image, ImageDelta, LeaderAnnouncement, METADATA_SHARD, NodeId, OfflineSet, PartitionId,
+    RaftGroupId,
 };
 use raft_group::{Committed, EntryKind, Leadership, LeadershipChange, SnapshotOffer};
 use replica::{
@@ -24,9 +24,9 @@ use crate::offline_peers;
 use crate::shard::ClusterShard;
 
 impl ImageSubscriber for ClusterShard {
-    fn image_installed(self: Rc<Self>, before: &Image, image: &Image) {
-        if let Some(cluster) = self.cluster() {
-            cluster.update_peer_addresses(before, image);
+    fn image_installed(self: Rc<Self>, delta: &ImageDelta<'_>) {
+        if let Some(cluster) = self.cluster().filter(|_| delta.nodes_changed()) {
+            cluster.update_peer_addresses(delta.before, delta.image);
         }
     }
 }
@@ -43,7 +43,7 @@ impl ClusterEvents for ClusterShard {
 
     fn metadata_snapshot(&self) -> (u64, Vec<u8>) {
         let writer = self.metadata_writer();
-        (writer.applied_index(), encode_records(&writer.latest().to_records()))
+        (writer.applied_index(), writer.snapshot())
     }
 
     fn metadata_leadership_changed(self: Rc<Self>, change: LeadershipChange) {

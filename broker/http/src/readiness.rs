@@ -6,7 +6,7 @@
 //! load balancer.
 
 use context::NodeMetrics;
-use metadata::{Image, RaftGroupId, RaftGroupView};
+use metadata::{Image, PartitionId, RaftGroupId, RaftGroupView};
 
 /// Most partitions that a reason lists by name.
 const EXAMPLES_MAX: usize = 5;
@@ -39,7 +39,7 @@ pub enum NotReady {
     },
 }
 
-/// All reasons why the node is not ready; empty if it is ready. Visits every partition.
+/// All reasons why the node is not ready; empty if it is ready. Visits every Raft group.
 pub fn reasons(is_serving: bool, metrics: &NodeMetrics) -> Vec<NotReady> {
     let Some(image) = metrics.image().filter(|_| is_serving) else {
         return vec![NotReady::NotServing];
@@ -60,10 +60,13 @@ fn reasons_in(image: &Image) -> Vec<NotReady> {
     let mut reasons = Vec::new();
     reasons.extend(lacks_metadata_leader(image).then_some(NotReady::NoMetadataLeader));
     reasons.extend(image.is_fenced(image.node).then_some(NotReady::Fenced));
-    let count = out_of_sync(image).count();
+    let count = count_out_of_sync(image);
     if count > 0 {
-        let first = out_of_sync(image).take(EXAMPLES_MAX);
-        let mut names: Vec<_> = first.map(|(topic, index)| format!("{topic}-{index}")).collect();
+        let ids = lagging_groups(image).flat_map(|group| image.partitions().of(group));
+        let name =
+            |id: PartitionId| Some(format!("{}-{}", image.topic_by_id(id.topic)?.name, id.index));
+        let mut names: Vec<_> = ids.take(EXAMPLES_MAX).filter_map(name).collect();
+        names.sort();
         names.extend((count > EXAMPLES_MAX).then(|| "...".to_owned()));
         reasons.push(NotReady::OutOfSync { count, examples: names.join(", ") });
     }
@@ -75,15 +78,14 @@ pub(crate) fn lacks_metadata_leader(image: &Image) -> bool {
     image.controller.is_none() && image.nodes.values().any(|node| node.link.is_some())
 }
 
-/// Topic and index of each partition whose replica on this node has to catch up.
-pub(crate) fn out_of_sync(image: &Image) -> impl Iterator<Item = (&str, usize)> {
-    image.topics().flat_map(move |topic| {
-        let lagging = topic.partitions.iter().enumerate().filter(move |(_, partition)| {
-            let view = image.groups.get(&partition.group);
-            view.is_some_and(|view| must_catch_up(image, partition.group, view))
-        });
-        lagging.map(|(index, _)| (&*topic.name, index))
-    })
+/// The number of partitions whose replica on this node has to catch up.
+pub(crate) fn count_out_of_sync(image: &Image) -> usize {
+    lagging_groups(image).map(|group| image.partitions().count(group)).sum()
+}
+
+fn lagging_groups(image: &Image) -> impl Iterator<Item = RaftGroupId> {
+    let lagging = image.groups.iter().filter(|(group, view)| must_catch_up(image, **group, view));
+    lagging.map(|(group, _)| *group)
 }
 
 fn must_catch_up(image: &Image, group: RaftGroupId, view: &RaftGroupView) -> bool {
@@ -126,6 +128,13 @@ mod tests {
         assert_eq!(reasons_in(&image), []);
         announce(&mut image, &[2, 3]);
         assert_eq!(reasons_in(&image), partition_1_lags());
+    }
+
+    #[test]
+    fn a_ready_node_visits_no_topic_to_say_so() {
+        let image = image();
+        metadata::visits::take();
+        assert_eq!((reasons_in(&image), metadata::visits::take()), (vec![], 0));
     }
 
     #[test]

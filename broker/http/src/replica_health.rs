@@ -8,7 +8,7 @@
 
 use metadata::Image;
 
-use crate::readiness::{lacks_metadata_leader, out_of_sync};
+use crate::readiness::{count_out_of_sync, lacks_metadata_leader};
 
 /// Replica health, counted over all partitions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -40,7 +40,7 @@ impl ReplicaHealth {
             nodes_fenced: fenced as u64,
             metadata_leader: u64::from(is_alone || image.controller == Some(image.node)),
             metadata_unreachable: u64::from(lacks_metadata_leader(image)),
-            out_of_sync: out_of_sync(image).count() as u64,
+            out_of_sync: count_out_of_sync(image) as u64,
             ..ReplicaHealth::default()
         };
         for topic in image.topics() {

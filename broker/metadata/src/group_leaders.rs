@@ -55,6 +55,17 @@ impl RaftGroupView {
 pub const SUSPICION_WAIT_MAX: Duration = Duration::from_millis(300);
 
 impl Image {
+    /// Takes over the volatile state of `before`, for an image that was restored from a snapshot.
+    pub fn keep_volatile_state(&mut self, before: &Image) {
+        for (group, view) in &before.groups {
+            if let Some(now) = self.groups.get_mut(group) {
+                (now.leader, now.term, now.isr) = (view.leader, view.term, view.isr.clone());
+            }
+        }
+        self.controller = before.controller;
+        self.offline = before.offline.clone();
+    }
+
     /// Suspects the leaders on a peer shard whose connection broke. Returns whether any group is
     /// newly suspected; a group stays suspected until its leader, or a new one, announces itself.
     pub fn suspect_leaders(&mut self, node: NodeId, shard: ShardId, now: Instant) -> bool {

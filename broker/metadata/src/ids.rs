@@ -4,6 +4,7 @@
 //! URL-safe base64 without padding (`org.apache.kafka.common.Uuid`).
 
 use std::fmt;
+use std::ops::RangeInclusive;
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -43,6 +44,11 @@ pub struct TopicId(pub [u8; 16]);
 impl TopicId {
     /// The wire encoding of an absent topic id.
     pub const ZERO: TopicId = TopicId([0; 16]);
+
+    /// The id as a number; numbers sort as their ids do.
+    pub(crate) fn as_u128(self) -> u128 {
+        u128::from_be_bytes(self.0)
+    }
 
     /// A random id that is neither zero nor Kafka's reserved id 1. Its text form never starts with
     /// `-`, so it can be passed to command line tools.
@@ -94,4 +100,11 @@ pub struct PartitionId {
     pub topic: TopicId,
     /// Partition index, 0-based.
     pub index: i32,
+}
+
+impl PartitionId {
+    /// The range that holds every partition of `topic`.
+    pub(crate) fn all_of(topic: TopicId) -> RangeInclusive<PartitionId> {
+        PartitionId { topic, index: 0 }..=PartitionId { topic, index: i32::MAX }
+    }
 }

@@ -2,26 +2,33 @@
 //!
 //! Every shard holds an `Arc<Image>`. The metadata shard applies committed records to a copy and
 //! publishes it; an operation that changed metadata responds only after every shard has
-//! acknowledged the new version. Topics are shared by `Arc` between versions, so a copy costs the
-//! map nodes, not the topics.
+//! acknowledged the new version. Versions share structure: a clone takes constant time, and a
+//! change copies one path of the maps that it touches. A new section must keep it so.
+//!
+//! Leadership, ISRs and offline replicas are volatile: they are announced rather than logged, and a
+//! change of them shares all topics with the previous version.
 //!
 //! Invariants: `version` only grows; a topic name maps to at most one live incarnation; partitions
 //! of a topic are contiguous from 0; every partition's group exists.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use config::{BrokerValues, TopicConfig, TopicOverrides};
+use imbl::{OrdMap, OrdSet};
 use raft_group::{EpochBase, Term};
 use runtime::shards::ShardId;
 use runtime::time::Instant;
 
 use crate::format_version::FormatVersion;
 use crate::group_leaders::RaftGroupView;
+use crate::group_partitions::GroupPartitions;
 use crate::ids::{METADATA_GROUP, NodeId, PartitionId, RaftGroupId, TopicId};
 use crate::nodes::{RegisteredNode, RemovedNode};
 use crate::reassignment::Reassignments;
 use crate::record::{ConfigResource, MetadataRecord, PartitionRecord};
+use crate::stored_configs::{StoredConfigs, apply_changes};
+use crate::topics::Topics;
 
 /// One immutable version of the cluster metadata, as this node sees it.
 #[derive(Clone, Debug)]
@@ -37,29 +44,27 @@ pub struct Image {
     /// Shards of this node, over which its groups are spread.
     pub shards: usize,
     /// Registered nodes: rack and endpoints.
-    pub nodes: BTreeMap<NodeId, RegisteredNode>,
+    pub nodes: OrdMap<NodeId, RegisteredNode>,
     /// Unregistered nodes, until their ids are used again.
-    pub removed: BTreeMap<NodeId, RemovedNode>,
+    pub removed: OrdMap<NodeId, RemovedNode>,
     /// The leader of the metadata group, as far as this node knows.
     pub controller: Option<NodeId>,
     /// Raft groups and their leaders.
-    pub groups: BTreeMap<RaftGroupId, RaftGroupView>,
+    pub groups: OrdMap<RaftGroupId, RaftGroupView>,
     /// Groups whose leader is suspected to be down, and since when; see `group_leaders.rs`.
-    pub suspected_leaders: BTreeMap<RaftGroupId, Instant>,
+    pub suspected_leaders: OrdMap<RaftGroupId, Instant>,
     /// Groups for which no leader has announced itself lately; see `broker/cluster/src/leader_silence.rs`.
-    pub silent_leaders: BTreeSet<RaftGroupId>,
+    pub silent_leaders: OrdSet<RaftGroupId>,
     /// Replicas whose files have failed, as their nodes announce them.
     pub offline: super::OfflineReplicas,
     /// Dynamic configs of brokers and consumer groups.
-    pub configs: Arc<BTreeMap<ConfigResource, BTreeMap<String, String>>>,
+    pub configs: StoredConfigs,
     /// First producer id not yet handed to a node.
     pub next_producer_id: i64,
     /// Partition reassignments in progress.
-    pub reassignments: Arc<Reassignments>,
+    pub reassignments: Reassignments,
     format_version: FormatVersion,
-    by_name: BTreeMap<Arc<str>, Arc<Topic>>,
-    by_id: BTreeMap<TopicId, Arc<Topic>>,
-    defaults: Arc<BrokerValues>,
+    pub(crate) topics: Topics,
     /// The defaults without dynamic changes.
     file_defaults: Arc<BrokerValues>,
 }
@@ -128,21 +133,19 @@ impl Image {
             cluster_id: cluster_id.into(),
             node,
             shards,
-            nodes: BTreeMap::new(),
-            removed: BTreeMap::new(),
+            nodes: OrdMap::new(),
+            removed: OrdMap::new(),
             controller: None,
-            groups: BTreeMap::new(),
-            suspected_leaders: BTreeMap::new(),
-            silent_leaders: BTreeSet::new(),
+            groups: OrdMap::new(),
+            suspected_leaders: OrdMap::new(),
+            silent_leaders: OrdSet::new(),
             offline: Default::default(),
-            configs: Arc::default(),
+            configs: StoredConfigs::default(),
             next_producer_id: 0,
-            reassignments: Arc::default(),
+            reassignments: Reassignments::default(),
             format_version: FormatVersion::V1,
-            by_name: BTreeMap::new(),
-            by_id: BTreeMap::new(),
-            file_defaults: defaults.clone(),
-            defaults,
+            topics: Topics::new(defaults.clone()),
+            file_defaults: defaults,
         }
     }
 
@@ -158,23 +161,32 @@ impl Image {
 
     /// The live topic of that name.
     pub fn topic(&self, name: &str) -> Option<&Arc<Topic>> {
-        self.by_name.get(name)
+        self.topics.by_name(name)
     }
 
     /// The live topic of that incarnation.
     pub fn topic_by_id(&self, id: TopicId) -> Option<&Arc<Topic>> {
-        self.by_id.get(&id)
+        self.topics.by_id(id)
     }
 
-    /// All topics, by name.
+    /// All topics, by name. Code that runs for every image uses `ImageDelta` instead.
     pub fn topics(&self) -> impl DoubleEndedIterator<Item = &Arc<Topic>> {
-        self.by_name.values()
+        self.topics.iter()
     }
 
     /// Topics from `name` (inclusive) on, by name.
     pub fn topics_from(&self, name: &str) -> impl Iterator<Item = &Arc<Topic>> {
-        use std::ops::Bound;
-        self.by_name.range::<str, _>((Bound::Included(name), Bound::Unbounded)).map(|(_, t)| t)
+        self.topics.iter_from(name)
+    }
+
+    /// The partitions of each Raft group.
+    pub fn partitions(&self) -> &GroupPartitions {
+        &self.topics.by_group
+    }
+
+    /// The shortest `max.compaction.lag.ms` of all compacted topics.
+    pub fn compaction_lag_ms_min(&self) -> Option<i64> {
+        self.topics.compaction_lag_ms_min()
     }
 
     /// Where a partition of `topic` lives; absent if the index does not exist.
@@ -205,12 +217,12 @@ impl Image {
         let led = |p: &PartitionRecord| {
             self.groups.get(&p.group).is_some_and(|group| group.leader.is_some())
         };
-        self.by_id.get(&id).is_none_or(|topic| topic.partitions.iter().all(led))
+        self.topic_by_id(id).is_none_or(|topic| topic.partitions.iter().all(led))
     }
 
     /// Where a partition lives, by id.
     pub fn placement_by_id(&self, id: PartitionId) -> Option<PartitionPlacement> {
-        self.placement(self.by_id.get(&id.topic)?, id.index)
+        self.placement(self.topic_by_id(id.topic)?, id.index)
     }
 
     /// The shard to which requests for a partition go.
@@ -220,46 +232,32 @@ impl Image {
 
     /// The group of a partition.
     pub fn group_of(&self, id: PartitionId) -> Option<RaftGroupId> {
-        let topic = self.by_id.get(&id.topic)?;
+        let topic = self.topic_by_id(id.topic)?;
         Some(topic.partitions.get(usize::try_from(id.index).ok()?)?.group)
     }
 
-    /// Whether a group has partitions.
-    fn is_used(&self, group: RaftGroupId) -> bool {
-        self.reassignments.values().any(|reassignment| reassignment.to == group)
-            || self.topics().any(|topic| topic.partitions.iter().any(|at| at.group == group))
+    /// The number of partitions that a group has, or that are being reassigned to it.
+    pub(crate) fn load_of(&self, group: RaftGroupId) -> usize {
+        self.partitions().count(group) + self.reassignments.targets().count(group)
     }
 
     /// Groups without partitions in which `node` is a voter.
     pub fn unused_groups_of(&self, node: NodeId) -> Vec<RaftGroupId> {
         let named = self.groups.iter().filter(|(id, view)| {
-            **id != METADATA_GROUP && view.voters.contains(&node) && !self.is_used(**id)
+            **id != METADATA_GROUP && view.voters.contains(&node) && self.load_of(**id) == 0
         });
         named.map(|(id, _)| *id).collect()
     }
 
     /// How many partitions have a replica on a node, whether or not the node is registered.
     pub fn replicas_on(&self, node: NodeId) -> usize {
-        let names = |group: &RaftGroupId| {
-            self.groups.get(group).is_some_and(|view| view.voters.contains(&node))
-        };
-        let partitions = self.topics().flat_map(|topic| topic.partitions.iter());
-        partitions.filter(|partition| names(&partition.group)).count()
+        let hosted = self.groups.iter().filter(|(_, view)| view.voters.contains(&node));
+        hosted.map(|(group, _)| self.partitions().count(*group)).sum()
     }
 
     /// Broker-level defaults that topic configs resolve against (static file plus dynamic changes).
     pub fn defaults(&self) -> &Arc<BrokerValues> {
-        &self.defaults
-    }
-
-    /// Replaces the broker-level defaults; every topic's config is resolved again.
-    pub fn set_defaults(&mut self, defaults: Arc<BrokerValues>) {
-        self.defaults = defaults;
-        let topics: Vec<_> = self.by_name.values().cloned().collect();
-        for topic in topics {
-            let config = self.resolve(&topic.overrides);
-            self.insert(Topic { config, ..(*topic).clone() });
-        }
+        &self.topics.defaults
     }
 
     /// Whether these records could be applied, one after the other.
@@ -324,7 +322,7 @@ impl Image {
                 self.groups.entry(*group).or_insert(view);
             }
             MetadataRecord::ChangeRaftGroup { group, voters } => {
-                if voters.is_empty() && self.is_used(*group) {
+                if voters.is_empty() && self.load_of(*group) > 0 {
                     return Err(contradiction(format!("raft group {group} has partitions")));
                 }
                 let known = self.groups.get_mut(group);
@@ -334,17 +332,17 @@ impl Image {
                 view.isr = None;
             }
             MetadataRecord::CreateTopic { topic, name, partitions, configs } => {
-                if self.by_name.contains_key(name.as_str()) {
+                if self.topic(name).is_some() {
                     return Err(contradiction(format!("topic {name} already exists")));
                 }
                 self.check_groups(partitions).map_err(contradiction)?;
                 let overrides = configs.iter().cloned().collect();
                 let overrides = TopicOverrides::from_stored(overrides);
-                self.insert(Topic {
+                self.topics.insert(Topic {
                     id: *topic,
                     name: name.as_str().into(),
                     partitions: partitions.clone().into(),
-                    config: self.resolve(&overrides),
+                    config: self.topics.resolve(&overrides),
                     overrides,
                     internal: INTERNAL_TOPICS.contains(&name.as_str()),
                 });
@@ -353,13 +351,12 @@ impl Image {
                 self.check_groups(partitions).map_err(contradiction)?;
                 let old = self.known(*topic)?.clone();
                 let all = old.partitions.iter().chain(partitions).copied().collect();
-                self.insert(Topic { partitions: all, ..(*old).clone() });
+                self.topics.insert(Topic { partitions: all, ..(*old).clone() });
             }
             MetadataRecord::DeleteTopic { topic } => {
-                let old = self.known(*topic)?.clone();
-                self.by_id.remove(topic);
-                self.by_name.remove(&old.name);
-                self.forget_reassignments(*topic);
+                self.known(*topic)?;
+                self.topics.remove(*topic);
+                self.reassignments.forget_topic(*topic);
             }
             MetadataRecord::AlterConfig { resource, changes } => {
                 self.alter_config(resource, changes)?;
@@ -374,24 +371,27 @@ impl Image {
             }
             MetadataRecord::SealReassignment { topic, index, at } => {
                 let at = if *at == 0 { self.index } else { *at };
-                self.seal_reassignment(PartitionId { topic: *topic, index: *index }, Some(at))
+                self.reassignments
+                    .seal(PartitionId { topic: *topic, index: *index }, Some(at))
                     .map_err(contradiction)?;
             }
             MetadataRecord::UnsealReassignment { topic, index } => {
-                self.seal_reassignment(PartitionId { topic: *topic, index: *index }, None)
+                self.reassignments
+                    .seal(PartitionId { topic: *topic, index: *index }, None)
                     .map_err(contradiction)?;
             }
             MetadataRecord::FinishReassignment { topic, index, partition } => {
                 let id = PartitionId { topic: *topic, index: *index };
-                self.end_reassignment(id).map_err(contradiction)?;
+                self.reassignments.end(id).map_err(contradiction)?;
                 self.check_groups(&[*partition]).map_err(contradiction)?;
                 let old = self.known(*topic)?.clone();
                 let mut partitions = old.partitions.to_vec();
                 partitions[*index as usize] = *partition;
-                self.insert(Topic { partitions: partitions.into(), ..(*old).clone() });
+                self.topics.insert(Topic { partitions: partitions.into(), ..(*old).clone() });
             }
             MetadataRecord::CancelReassignment { topic, index } => {
-                self.end_reassignment(PartitionId { topic: *topic, index: *index })
+                self.reassignments
+                    .end(PartitionId { topic: *topic, index: *index })
                     .map_err(contradiction)?;
             }
         }
@@ -408,16 +408,11 @@ impl Image {
             let mut overrides = old.overrides.as_map().clone();
             apply_changes(&mut overrides, changes);
             let overrides = TopicOverrides::from_stored(overrides);
-            let config = self.resolve(&overrides);
-            self.insert(Topic { overrides, config, ..(*old).clone() });
+            let config = self.topics.resolve(&overrides);
+            self.topics.insert(Topic { overrides, config, ..(*old).clone() });
             return Ok(());
         }
-        let configs = Arc::make_mut(&mut self.configs);
-        let values = configs.entry(resource.clone()).or_default();
-        apply_changes(values, changes);
-        if values.is_empty() {
-            configs.remove(resource);
-        }
+        self.configs.alter(resource, changes);
         if let ConfigResource::Broker(_) = resource {
             self.apply_broker_layers();
         }
@@ -428,30 +423,19 @@ impl Image {
     fn apply_broker_layers(&mut self) {
         let none = BTreeMap::new();
         let layer = |node| self.configs.get(&ConfigResource::Broker(node)).unwrap_or(&none);
-        let mut defaults = (*self.defaults).clone();
+        let mut defaults = (**self.defaults()).clone();
         let rejected = defaults.set_dynamic(layer(None), layer(Some(self.node)));
         if !rejected.is_empty() {
             tracing::warn!("ignoring stored broker configs with invalid values: {rejected:?}");
         }
-        // Skip changes to other nodes' configs: there are many, and this resolves every topic
-        // again.
-        if defaults != *self.defaults {
-            self.set_defaults(Arc::new(defaults));
+        // Changes to other nodes' configs leave these as they are.
+        if defaults != **self.defaults() {
+            self.topics.set_defaults(Arc::new(defaults));
         }
     }
 
-    fn resolve(&self, overrides: &TopicOverrides) -> Arc<TopicConfig> {
-        Arc::new(TopicConfig::resolve(overrides, &self.defaults))
-    }
-
-    fn insert(&mut self, topic: Topic) {
-        let topic = Arc::new(topic);
-        self.by_id.insert(topic.id, topic.clone());
-        self.by_name.insert(topic.name.clone(), topic);
-    }
-
     fn known(&self, id: TopicId) -> Result<&Arc<Topic>, ImageError> {
-        self.by_id.get(&id).ok_or_else(|| ImageError {
+        self.topic_by_id(id).ok_or_else(|| ImageError {
             version: self.version,
             problem: format!("topic {id} does not exist"),
         })
@@ -462,15 +446,6 @@ impl Image {
             Some(p) => Err(format!("raft group {} does not exist", p.group.0)),
             None => Ok(()),
         }
-    }
-}
-
-fn apply_changes(values: &mut BTreeMap<String, String>, changes: &[super::ConfigChange]) {
-    for change in changes {
-        match &change.value {
-            Some(v) => values.insert(change.key.clone(), v.clone()),
-            None => values.remove(&change.key),
-        };
     }
 }
 

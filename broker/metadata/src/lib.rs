@@ -5,11 +5,13 @@
 //! a time.
 #![forbid(unsafe_code)]
 
+mod delta;
 mod extensions;
 mod format_version;
 #[cfg(test)]
 mod golden_tests;
 mod group_leaders;
+mod group_partitions;
 mod ids;
 mod image;
 mod nodes;
@@ -18,10 +20,16 @@ mod placement;
 mod reassignment;
 mod record;
 mod snapshot;
+mod snapshot_encoder;
+mod stored_configs;
+mod topics;
+pub mod visits;
 
+pub use delta::{ImageDelta, TopicChange};
 pub use extensions::{Extensions, FormatError};
 pub use format_version::FormatVersion;
 pub use group_leaders::{LeaderAnnouncement, RaftGroupView};
+pub use group_partitions::GroupPartitions;
 pub use ids::{
     LeaderEpoch, METADATA_GROUP, METADATA_SHARD, NodeId, Offset, PartitionId, RaftGroupId, TopicId,
 };
@@ -34,3 +42,5 @@ pub use record::{
     BrokerRecord, ConfigChange, ConfigResource, MetadataRecord, PartitionRecord, decode_records,
     encode_records,
 };
+pub use snapshot_encoder::SnapshotEncoder;
+pub use stored_configs::StoredConfigs;

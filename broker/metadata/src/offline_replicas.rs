@@ -7,6 +7,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use imbl::OrdMap;
+
 use crate::ids::{NodeId, PartitionId, RaftGroupId};
 use crate::image::{Image, PartitionPlacement};
 
@@ -17,7 +19,7 @@ pub type OfflineSet = BTreeMap<PartitionId, RaftGroupId>;
 #[derive(Clone, Debug, Default)]
 pub struct OfflineReplicas {
     /// Holds no empty set.
-    by_node: BTreeMap<NodeId, Arc<NodeReplicas>>,
+    by_node: OrdMap<NodeId, Arc<NodeReplicas>>,
 }
 
 #[derive(Debug)]
@@ -53,7 +55,8 @@ impl OfflineReplicas {
 
     /// Whether any replica of `partition` is offline.
     pub fn affects(&self, partition: PartitionId) -> bool {
-        self.by_node.values().any(|replicas| replicas.partitions.contains_key(&partition))
+        let contains = |replicas: &Arc<NodeReplicas>| replicas.partitions.contains_key(&partition);
+        !self.by_node.is_empty() && self.by_node.values().any(contains)
     }
 
     /// The number of offline replicas on `node`.

@@ -45,20 +45,13 @@ struct LeaderLoad {
 }
 
 impl<'a> Placer<'a> {
-    /// Counts the partitions of every data group. This takes linear time, so call it once per
-    /// change.
+    /// Ranks the data groups by their load. This visits every group, so call it once per change.
     pub fn new(image: &'a Image) -> Placer<'a> {
-        let mut load: BTreeMap<RaftGroupId, usize> = BTreeMap::new();
-        let partitions = image.topics().flat_map(|topic| topic.partitions.iter());
-        let coming = image.reassignments.values().map(|reassignment| reassignment.to);
-        for group in partitions.map(|partition| partition.group).chain(coming) {
-            *load.entry(group).or_default() += 1;
-        }
         let (groups, led) = (BTreeMap::new(), BTreeMap::new());
         let (created, prepared) = (Vec::new(), BTreeMap::new());
         let mut placer = Placer { image, groups, newest: METADATA_GROUP, led, created, prepared };
         for (id, group) in image.groups.iter().filter(|(id, _)| **id != METADATA_GROUP) {
-            let load = load.get(id).copied().unwrap_or_default();
+            let load = image.load_of(*id);
             placer.groups.entry(group.voters.clone()).or_default().insert((load, *id));
             placer.newest = placer.newest.max(*id);
             if let Some(first) = group.voters.first() {

@@ -21,15 +21,30 @@
 //! On every node that is in both groups, one shard hosts both ([`Image::fits`]). There the
 //! partition and its files stay in place, and only its group id changes.
 
-use std::collections::BTreeMap;
+use std::ops::Deref;
 use std::sync::Arc;
 
+use imbl::OrdMap;
+
+use crate::group_partitions::GroupPartitions;
 use crate::ids::{NodeId, PartitionId, RaftGroupId, TopicId};
 use crate::image::{Image, hosting_shard};
 use crate::record::MetadataRecord;
 
-/// Reassignments in progress.
-pub type Reassignments = BTreeMap<PartitionId, ReassignmentState>;
+/// Reassignments in progress; read it as a map.
+#[derive(Clone, Debug, Default)]
+pub struct Reassignments {
+    by_partition: OrdMap<PartitionId, ReassignmentState>,
+    by_target: GroupPartitions,
+}
+
+impl Deref for Reassignments {
+    type Target = OrdMap<PartitionId, ReassignmentState>;
+
+    fn deref(&self) -> &Self::Target {
+        &self.by_partition
+    }
+}
 
 /// The state of one partition's reassignment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -138,36 +153,46 @@ impl Image {
         if self.reassignments.contains_key(&id) {
             return Err(format!("partition {id:?} is already being reassigned"));
         }
-        let reassignment = ReassignmentState { to, id: began, sealed: None };
-        Arc::make_mut(&mut self.reassignments).insert(id, reassignment);
+        self.reassignments.insert(id, ReassignmentState { to, id: began, sealed: None });
+        Ok(())
+    }
+}
+
+impl Reassignments {
+    /// The partitions that are being reassigned to each Raft group.
+    pub fn targets(&self) -> &GroupPartitions {
+        &self.by_target
+    }
+
+    /// Sets the state of a partition's reassignment, without validation.
+    pub fn insert(&mut self, id: PartitionId, state: ReassignmentState) {
+        if let Some(replaced) = self.by_partition.insert(id, state) {
+            self.by_target.remove(replaced.to, id);
+        }
+        self.by_target.insert(state.to, id);
+    }
+
+    pub(crate) fn seal(&mut self, id: PartitionId, at: Option<u64>) -> Result<(), String> {
+        self.by_partition.get_mut(&id).ok_or_else(|| not_reassigned(id))?.sealed = at;
         Ok(())
     }
 
-    pub(crate) fn seal_reassignment(
-        &mut self,
-        id: PartitionId,
-        at: Option<u64>,
-    ) -> Result<(), String> {
-        let reassignment = Arc::make_mut(&mut self.reassignments).get_mut(&id);
-        reassignment.ok_or_else(|| format!("partition {id:?} is not being reassigned"))?.sealed =
-            at;
+    pub(crate) fn end(&mut self, id: PartitionId) -> Result<(), String> {
+        let ended = self.by_partition.remove(&id).ok_or_else(|| not_reassigned(id))?;
+        self.by_target.remove(ended.to, id);
         Ok(())
     }
 
-    pub(crate) fn end_reassignment(&mut self, id: PartitionId) -> Result<(), String> {
-        let ended = Arc::make_mut(&mut self.reassignments).remove(&id);
-        ended.map(drop).ok_or_else(|| format!("partition {id:?} is not being reassigned"))
-    }
-
-    pub(crate) fn forget_reassignments(&mut self, topic: TopicId) {
-        if self.reassignments.keys().any(|id| id.topic == topic) {
-            Arc::make_mut(&mut self.reassignments).retain(|id, _| id.topic != topic);
+    pub(crate) fn forget_topic(&mut self, topic: TopicId) {
+        for (id, state) in self.by_partition.clone().range(PartitionId::all_of(topic)) {
+            self.by_partition.remove(id);
+            self.by_target.remove(state.to, *id);
         }
     }
 
-    pub(crate) fn reassignments_to_records(&self) -> Vec<MetadataRecord> {
+    pub(crate) fn to_records(&self) -> Vec<MetadataRecord> {
         let mut out = Vec::new();
-        for (&PartitionId { topic, index }, reassignment) in self.reassignments.iter() {
+        for (&PartitionId { topic, index }, reassignment) in self.iter() {
             out.push(MetadataRecord::BeginReassignment {
                 topic,
                 index,
@@ -180,6 +205,10 @@ impl Image {
         }
         out
     }
+}
+
+fn not_reassigned(id: PartitionId) -> String {
+    format!("partition {id:?} is not being reassigned")
 }
 
 #[cfg(test)]

@@ -1,12 +1,30 @@
 //! An image as the records that recreate it: the snapshot of the metadata log.
 
 use crate::format_version::FormatVersion;
-use crate::image::Image;
+use crate::image::{Image, Topic};
 use crate::record::{ConfigChange, MetadataRecord};
+
+impl Topic {
+    pub(crate) fn to_record(&self) -> MetadataRecord {
+        MetadataRecord::CreateTopic {
+            topic: self.id,
+            name: self.name.to_string(),
+            partitions: self.partitions.to_vec(),
+            configs: self.overrides.iter().map(|(k, v)| (k.into(), v.into())).collect(),
+        }
+    }
+}
 
 impl Image {
     /// The records that recreate this image (leadership is not part of it).
     pub fn to_records(&self) -> Vec<MetadataRecord> {
+        let mut out = self.records_before_topics();
+        out.extend(self.topics().map(|topic| topic.to_record()));
+        out.extend(self.records_after_topics());
+        out
+    }
+
+    pub(crate) fn records_before_topics(&self) -> Vec<MetadataRecord> {
         let mut out = Vec::new();
         if self.format_version() > FormatVersion::V1 {
             out.push(MetadataRecord::FinalizeFormat { version: self.format_version() });
@@ -20,15 +38,11 @@ impl Image {
             let voters = view.voters.to_vec();
             out.push(MetadataRecord::CreateRaftGroup { group: *group, voters });
         }
-        for t in self.topics() {
-            out.push(MetadataRecord::CreateTopic {
-                topic: t.id,
-                name: t.name.to_string(),
-                partitions: t.partitions.to_vec(),
-                configs: t.overrides.iter().map(|(k, v)| (k.into(), v.into())).collect(),
-            });
-        }
-        out.extend(self.reassignments_to_records());
+        out
+    }
+
+    pub(crate) fn records_after_topics(&self) -> Vec<MetadataRecord> {
+        let mut out = self.reassignments.to_records();
         for (resource, values) in self.configs.iter() {
             let changes = values
                 .iter()

@@ -222,8 +222,8 @@ impl Checkpointer<'_> {
         checkpoint
             .store(&checkpoint_path(&self.shard.node.config.data_dir, self.shard.id.0))
             .await?;
-        for partition in self.shard.owned() {
-            if let Some(log) = checkpoint.logs.get(&log_name(partition.id)) {
+        for (name, log) in &checkpoint.logs {
+            if let Some(partition) = parse_log_name(name).and_then(|id| self.shard.partition(id)) {
                 partition.flush_log().mark_checkpointed(&log.state);
                 self.shard.retention().follow_log_start(&partition);
             }

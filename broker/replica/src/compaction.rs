@@ -147,9 +147,7 @@ impl Compactor<'_> {
 
 /// The pause between two rounds.
 fn pause(settings: &NodeConfig, image: &Image) -> Duration {
-    let compacted = image.topics().filter(|topic| topic.config.cleanup_policy.compact);
-    let lag_ms =
-        compacted.map(|topic| topic.config.max_compaction_lag_ms).min().unwrap_or(i64::MAX);
+    let lag_ms = image.compaction_lag_ms_min().unwrap_or(i64::MAX);
     let pause_ms = (lag_ms / ROUNDS_PER_LAG).max(LAG_PAUSE_MS_MIN);
     settings.cleaner_backoff.min(Duration::from_millis(pause_ms.unsigned_abs()))
 }

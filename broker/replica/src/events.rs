@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use futures_util::future::LocalBoxFuture;
-use metadata::{Image, NodeId, OfflineSet, PartitionId, RaftGroupId};
+use metadata::{ImageDelta, NodeId, OfflineSet, PartitionId, RaftGroupId};
 use raft_group::{Committed, LeadershipChange, SnapshotOffer};
 use storage::log::{ReadBatches, ReadRequest};
 
@@ -18,9 +18,10 @@ use crate::shard::Partition;
 
 /// A service that follows the metadata.
 pub trait ImageSubscriber {
-    /// Called in subscription order, after the partitions and Raft groups of `image` exist and
-    /// before the entries that waited for it are applied.
-    fn image_installed(self: Rc<Self>, before: &Image, image: &Image);
+    /// Called in subscription order, after the partitions and Raft groups of the new image exist
+    /// and before the entries that waited for it are applied. A shard may skip images. This runs
+    /// on every shard for every leader change, so it must cost no more than the delta.
+    fn image_installed(self: Rc<Self>, delta: &ImageDelta<'_>);
 }
 
 /// Events of a shard's replicas that concern the cluster, and what they need to know about it.

@@ -8,7 +8,9 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use context::Sharded;
-use metadata::{Image, METADATA_GROUP, MetadataRecord, NodeId, RaftGroupId, decode_records};
+use metadata::{
+    Image, ImageDelta, METADATA_GROUP, MetadataRecord, NodeId, RaftGroupId, decode_records,
+};
 use raft_group::{
     EntryKind, GroupError, Leadership, Membership, RaftIndex, RecoveredGroup, ReplicaId, Transport,
 };
@@ -126,47 +128,51 @@ impl GroupHost<'_> {
         }
     }
 
-    /// Hosts every group of `image` that is assigned to this shard and not hosted yet.
+    /// Whether `image` assigns a replica of the data group to this shard.
+    pub(crate) fn hosts(self, image: &Image, group: RaftGroupId) -> bool {
+        let view = image.groups.get(&group);
+        view.is_some_and(|view| view.shard == self.shard.id && view.voters.contains(&image.node))
+    }
+
+    /// Starts those of `groups` that `image` assigns to this shard, and stops the others.
     ///
     /// A cluster node hosts none before it is registered: until then its image may be older than
     /// the one that its data groups required before the restart.
-    pub(crate) fn host_groups(self, image: &Image) {
+    pub(crate) fn host_groups(self, image: &Image, groups: impl Iterator<Item = RaftGroupId>) {
         if self.shard.owns_nothing_yet() {
             return;
         }
-        for status in self.shard.raft.statuses() {
-            let group = status.raft_group;
-            let view = image.groups.get(&group);
-            let is_mine = view.is_some_and(|view| view.voters.contains(&image.node));
-            if group != METADATA_GROUP && !is_mine {
-                self.shard.leadership().forget_leadership(group);
-                if let Err(error) = self.shard.raft.remove_group(group) {
-                    tracing::debug!(%group, %error, "failed to remove a raft group");
-                }
+        // An image from before the restart may be published before the metadata group starts.
+        for group in groups.filter(|group| *group != METADATA_GROUP) {
+            match (self.hosts(image, group), self.shard.raft.status(group).is_some()) {
+                (true, false) => self.start_group(image, group),
+                (false, true) => self.stop_group(group),
+                (true, true) | (false, false) => {}
             }
         }
-        for (group, view) in &image.groups {
-            let is_mine = view.shard == self.shard.id && view.voters.contains(&image.node);
-            // An image from before the restart may be published before the metadata group starts.
-            let is_metadata = *group == METADATA_GROUP;
-            if is_metadata || !is_mine || self.shard.raft.status(*group).is_some() {
-                continue;
+    }
+
+    fn start_group(self, image: &Image, group: RaftGroupId) {
+        let voters = image.voters(group);
+        let members = Membership::of_voters(voters.iter().map(|node| replica_of(*node)));
+        match self.bring_up(group, members, RaftIndex(0)) {
+            Ok(true) if voters.len() > 1 && voters[0] == image.node => {
+                self.shard.spawn(Class::Latency, |shard| async move {
+                    shard.group_host().campaign_in_new_group(group).await
+                });
             }
-            let members: Vec<ReplicaId> =
-                view.voters.iter().map(|node| replica_of(*node)).collect();
-            match self.bring_up(*group, Membership::of_voters(members), RaftIndex(0)) {
-                Ok(true) if view.voters.len() > 1 && view.voters[0] == image.node => {
-                    let group = *group;
-                    self.shard.spawn(Class::Latency, |shard| async move {
-                        shard.group_host().campaign_in_new_group(group).await
-                    });
-                }
-                Ok(_) => {}
-                Err(error) => {
-                    self.shard.node.fail(format!("failed to start raft group {group}: {error}"));
-                    runtime::shards::fail_stop("failed to start a raft group");
-                }
+            Ok(_) => {}
+            Err(error) => {
+                self.shard.node.fail(format!("failed to start raft group {group}: {error}"));
+                runtime::shards::fail_stop("failed to start a raft group");
             }
+        }
+    }
+
+    fn stop_group(self, group: RaftGroupId) {
+        self.shard.leadership().forget_leadership(group);
+        if let Err(error) = self.shard.raft.remove_group(group) {
+            tracing::debug!(%group, %error, "failed to remove a raft group");
         }
     }
 
@@ -182,9 +188,10 @@ impl GroupHost<'_> {
             cluster.set_registered();
             self.shard.installer().open_owned_partitions(&image);
             let newest = self.shard.image();
-            let (left, gone) = self.shard.installer().follow_topics(&image, &newest);
-            self.host_groups(&newest);
-            self.shard.notify_subscribers(&image, &newest);
+            let delta = ImageDelta::between(&image, &newest);
+            let (left, gone) = self.shard.installer().follow_topics(&delta);
+            self.host_groups(&newest, newest.groups.keys().copied());
+            self.shard.notify_subscribers(&delta);
             self.shard.reassigned().delete_removed_replicas(left);
             self.shard.installer().delete_logs(&gone).await;
         }

@@ -268,12 +268,9 @@ impl LeaderTracker<'_> {
         }
         tracing::debug!(%group, term, shard = %self.shard.id, "lost group leadership");
         let now = Instant::now();
-        for partition in self.shard.owned() {
-            let mut state = partition.state.borrow_mut();
-            if state.group == group {
-                for missing in state.become_follower() {
-                    self.shard.rejected.borrow_mut().note(partition.id, missing, now);
-                }
+        for partition in self.shard.owned_in(group) {
+            for missing in partition.state.borrow_mut().become_follower() {
+                self.shard.rejected.borrow_mut().note(partition.id, missing, now);
             }
         }
         self.shard.replica_acks.borrow_mut().forget(group);

@@ -1,7 +1,8 @@
 //! Keeps the set of partitions that this shard owns in line with the metadata image.
 //!
 //! Lives on: every shard. Creating a partition touches no file (segments appear with the first
-//! flush); deleting one closes its waiters at once and removes its files in the background.
+//! flush); deleting one closes its waiters at once and removes its files in the background. Only
+//! the partitions that an [`ImageDelta`] affects are visited.
 //!
 //! A cluster node owns no partition before it is registered: the metadata that it replays until
 //! then may be stale, or may change which shard owns a partition (`ImageInstaller::open_owned_partitions`).
@@ -10,7 +11,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use config::{Durability, TopicConfig};
-use metadata::{Image, METADATA_SHARD, PartitionId, Topic};
+use metadata::{Image, ImageDelta, METADATA_SHARD, PartitionId, RaftGroupId, Topic};
 use runtime::Mutant;
 
 use crate::settings::follow_settings;
@@ -35,14 +36,15 @@ impl ImageInstaller<'_> {
         if self.shard.id == METADATA_SHARD {
             self.shard.node.metrics.installed(image.clone());
         }
-        follow_settings(self.shard, &before, &image);
+        let delta = ImageDelta::between(&before, &image);
+        follow_settings(self.shard, &delta);
         let (left, gone) = match self.shard.owns_nothing_yet() {
             true => Default::default(),
-            false => self.follow_topics(&before, &image),
+            false => self.follow_topics(&delta),
         };
-        self.shard.retries().forward_rejected(&image);
-        self.shard.group_host().host_groups(&image);
-        self.shard.notify_subscribers(&before, &image);
+        self.shard.retries().forward_rejected(&delta);
+        self.shard.group_host().host_groups(&image, delta.groups.iter().copied());
+        self.shard.notify_subscribers(&delta);
         self.shard.leadership().apply_held();
         self.shard.installed.notify_waiters();
         self.shard.reassigned().delete_removed_replicas(left);
@@ -54,8 +56,10 @@ impl ImageInstaller<'_> {
     /// Opens every partition that `image` assigns to this shard.
     pub(crate) fn open_owned_partitions(self, image: &Image) {
         for topic in image.topics() {
-            let left = self.adopt_topic(image, topic);
-            debug_assert!(left.is_empty(), "nothing was owned");
+            for index in 0..topic.partitions.len() as i32 {
+                let left = self.adopt_partition(image, topic, index);
+                debug_assert!(left.is_none(), "nothing was owned");
+            }
         }
     }
 
@@ -63,69 +67,69 @@ impl ImageInstaller<'_> {
     /// were reassigned away from this shard, and those that were deleted.
     pub(crate) fn follow_topics(
         self,
-        before: &Image,
-        image: &Image,
+        delta: &ImageDelta<'_>,
     ) -> (Vec<Rc<Partition>>, Vec<Rc<Partition>>) {
-        let placed_alike =
-            before.groups == image.groups && before.reassignments == image.reassignments;
-        let mut left = Vec::new();
-        for topic in image.topics() {
-            match before.topic_by_id(topic.id) {
-                Some(old) if Arc::ptr_eq(old, topic) && placed_alike => {}
-                _ => left.extend(self.adopt_topic(image, topic)),
-            }
-        }
-        let deleted = before.topics().filter(|topic| image.topic_by_id(topic.id).is_none());
-        let deleted = deleted.flat_map(|topic| self.drop_topic(topic)).collect();
+        let image = delta.image;
+        let adopt =
+            |id: PartitionId| self.adopt_partition(image, image.topic_by_id(id.topic)?, id.index);
+        let left = self.affected_partitions(delta).into_iter().filter_map(adopt).collect();
+        let deleted = delta.deleted_topics().flat_map(|topic| self.drop_topic(topic)).collect();
         self.shard.metrics.partitions.set(self.shard.partitions.borrow().len() as u64);
         (left, deleted)
     }
 
-    /// Opens or updates a topic's partitions. Returns those that this shard no longer owns.
-    fn adopt_topic(self, image: &Image, topic: &Arc<Topic>) -> Vec<Rc<Partition>> {
-        let mut left = Vec::new();
-        for index in 0..topic.partitions.len() as i32 {
-            let Some(placement) = image.placement(topic, index) else {
-                continue;
-            };
-            if placement.shard != self.shard.id || !placement.replicas.contains(&image.node) {
-                if !self.stays_as_adding_replica(image, placement.id) {
-                    left.extend(self.shard.reassigned().leave(placement.id));
-                }
-                continue;
-            }
-            let leads = self.shard.leadership().leads_in_image(image, placement.group);
-            match self.shard.partition(placement.id) {
-                Some(partition) => {
-                    let mut state = partition.state.borrow_mut();
-                    if state.group != placement.group {
-                        state.change_group(placement.group);
-                        partition.created_at.set(image.index);
-                    }
-                    state.sealed = image.is_sealed(placement.id);
-                    let has_replicas = placement.replicas.len() > 1;
-                    if !Arc::ptr_eq(&state.config, &topic.config)
-                        || has_replicas != partition.log.config().has_replicas
-                    {
-                        partition
-                            .log
-                            .set_config(self.shard.logs().log_config(&topic.config, has_replicas));
-                        state.config = topic.config.clone();
-                    }
-                    state.observe_epoch(placement.leader_epoch);
-                    if leads {
-                        state.lead(placement.leader_epoch);
-                        state.leads = true;
-                    }
-                }
-                None => {
-                    let partition = self.shard.logs().open_partition(topic, &placement, leads);
-                    partition.state.borrow_mut().sealed = image.is_sealed(placement.id);
-                    self.shard.partitions.borrow_mut().insert(placement.id, partition);
-                }
-            }
+    /// The partitions whose state on this shard may have to change.
+    fn affected_partitions(self, delta: &ImageDelta<'_>) -> Vec<PartitionId> {
+        let image = delta.image;
+        let mut ids = delta.reassignments.clone();
+        ids.extend(delta.topics.iter().flat_map(|topic| topic.changed_partitions()));
+        for group in &delta.groups {
+            ids.extend(image.partitions().of(*group));
+            ids.extend(image.reassignments.targets().of(*group));
         }
-        left
+        let is_hosted = |group: &&RaftGroupId| self.shard.group_host().hosts(image, **group);
+        let hosted = delta.leaders.iter().filter(is_hosted);
+        ids.extend(hosted.flat_map(|group| image.partitions().of(*group)));
+        ids.sort_unstable();
+        ids.dedup();
+        ids
+    }
+
+    /// Opens or updates a partition. Returns it if this shard no longer owns it.
+    fn adopt_partition(self, image: &Image, topic: &Topic, index: i32) -> Option<Rc<Partition>> {
+        let placement = image.placement(topic, index)?;
+        if placement.shard != self.shard.id || !placement.replicas.contains(&image.node) {
+            return match self.stays_as_adding_replica(image, placement.id) {
+                true => None,
+                false => self.shard.reassigned().leave(placement.id),
+            };
+        }
+        let leads = self.shard.leadership().leads_in_image(image, placement.group);
+        let Some(partition) = self.shard.partition(placement.id) else {
+            let partition = self.shard.logs().open_partition(topic, &placement, leads);
+            partition.state.borrow_mut().sealed = image.is_sealed(placement.id);
+            self.shard.partitions.borrow_mut().insert(placement.id, partition);
+            return None;
+        };
+        let mut state = partition.state.borrow_mut();
+        if state.group != placement.group {
+            state.change_group(placement.group);
+            partition.created_at.set(image.index);
+        }
+        state.sealed = image.is_sealed(placement.id);
+        let has_replicas = placement.replicas.len() > 1;
+        if !Arc::ptr_eq(&state.config, &topic.config)
+            || has_replicas != partition.log.config().has_replicas
+        {
+            partition.log.set_config(self.shard.logs().log_config(&topic.config, has_replicas));
+            state.config = topic.config.clone();
+        }
+        state.observe_epoch(placement.leader_epoch);
+        if leads {
+            state.lead(placement.leader_epoch);
+            state.leads = true;
+        }
+        None
     }
 
     /// Whether a partition that is placed elsewhere stays because it is being reassigned to this
@@ -183,8 +187,10 @@ pub(crate) fn raft_durability(topic: &TopicConfig) -> raft_group::Durability {
 mod tests {
     use super::*;
     use crate::fixture::{TOPIC, on_a_shard};
-    use metadata::{MetadataRecord, PartitionRecord};
-    use metadata::{NodeId, RaftGroupId};
+    use metadata::{
+        ConfigChange, ConfigResource, MetadataRecord, NodeId, PartitionRecord, TopicId,
+    };
+    use raft_group::{Leadership, LeadershipChange, Term};
 
     const ID: PartitionId = PartitionId { topic: TOPIC, index: 0 };
     const HERE: RaftGroupId = RaftGroupId(1);
@@ -197,6 +203,77 @@ mod tests {
     fn finish(group: RaftGroupId) -> MetadataRecord {
         let partition = PartitionRecord { group, epoch_base: 20 };
         MetadataRecord::FinishReassignment { topic: TOPIC, index: 0, partition }
+    }
+
+    fn create(number: u16, group: RaftGroupId) -> MetadataRecord {
+        let topic = TopicId((u128::from(number) << 112 | 9).to_be_bytes());
+        let partitions = vec![PartitionRecord { group, epoch_base: 0 }];
+        MetadataRecord::CreateTopic {
+            topic,
+            name: format!("t{number}"),
+            partitions,
+            configs: vec![],
+        }
+    }
+
+    fn set(resource: ConfigResource, key: &str) -> MetadataRecord {
+        let changes = vec![ConfigChange { key: key.to_owned(), value: Some("77777".to_owned()) }];
+        MetadataRecord::AlterConfig { resource, changes }
+    }
+
+    #[test]
+    #[cfg(debug_assertions)]
+    fn installing_a_change_visits_few_of_a_shards_five_thousand_partitions() {
+        on_a_shard(|bench| async move {
+            let (shard, crowded) = (&bench.shard, RaftGroupId(2));
+            let group = MetadataRecord::CreateRaftGroup { group: crowded, voters: vec![NodeId(1)] };
+            let topics = (0..5_000).map(|number| create(number, crowded));
+            bench.change(&[group].into_iter().chain(topics).collect::<Vec<_>>()).await;
+            bench.run_until(|| shard.leadership().leads_in_image(&shard.image(), crowded)).await;
+            assert!(metadata::visits::take() >= 5_000, "a walk is counted");
+            let assert_few_visits = |change: &str| {
+                let visited = metadata::visits::take();
+                assert!(visited < 500, "{visited} visits for {change}");
+            };
+
+            let term = shard.image().groups[&HERE].term;
+            let change = |leadership, term| {
+                let change = LeadershipChange { raft_group: HERE, leadership, term: Term(term) };
+                shard.leadership().leadership_changed(change);
+            };
+            change(Leadership::Following(None), term + 1);
+            assert!(!bench.leads(0));
+            change(Leadership::Ready, term + 2);
+            bench.run_until(|| bench.leads(0)).await;
+            assert_few_visits("a leader change");
+
+            for record in [
+                create(5_000, crowded),
+                set(ConfigResource::Topic(TOPIC), "retention.ms"),
+                set(ConfigResource::Broker(None), "max.connections"),
+                MetadataRecord::CreateRaftGroup { group: ELSEWHERE, voters: vec![NodeId(2)] },
+                begin(ELSEWHERE),
+                finish(ELSEWHERE),
+                MetadataRecord::DeleteTopic { topic: TOPIC },
+            ] {
+                bench.change(std::slice::from_ref(&record)).await;
+                // Background tasks wake up for every image.
+                runtime::task::yield_now().await;
+                assert_few_visits(&format!("{record:?}"));
+            }
+            assert_eq!(shard.owned().len(), 5_001);
+        });
+    }
+
+    #[test]
+    fn open_logs_follow_inherited_configs_and_the_producer_id_expiration() {
+        on_a_shard(|bench| async move {
+            let config = || bench.shard.partition(ID).unwrap().log.config();
+            bench.change(&[set(ConfigResource::Broker(None), "producer.id.expiration.ms")]).await;
+            assert_eq!(config().producer_id_expiration_ms, 77_777);
+            bench.change(&[set(ConfigResource::Broker(None), "log.retention.ms")]).await;
+            assert_eq!(config().retention_ms, 77_777);
+        });
     }
 
     #[test]

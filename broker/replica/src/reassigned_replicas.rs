@@ -209,6 +209,9 @@ impl ReassignedReplicas<'_> {
             Log::open(&self.shard.log_store, dir, partition.id.topic.0, log_config, log_state);
         let mut state = PartitionState::new(partition.id, group, config, stored);
         state.is_adding = is_adding;
+        // Images update a partition only when they change it.
+        state.sealed = partition.state.borrow().sealed;
+        state.observe_epoch(partition.state.borrow().known_epoch());
         let replacement = self.shard.logs().new_partition(state, log, partition.created_at.get());
         replacement.resetting.set(true);
         replacement

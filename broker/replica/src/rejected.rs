@@ -23,7 +23,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use context::Sharded;
-use metadata::{Image, PartitionId};
+use metadata::{ImageDelta, PartitionId};
 use record::BatchHeader;
 use runtime::Mutant;
 use runtime::collections::HashMap;
@@ -179,13 +179,14 @@ impl RetryTracker<'_> {
         self.shard.unplaced.borrow_mut().take(at, &batch, Instant::now())
     }
 
-    /// Sends the entries of partitions that `image` assigns to other shards to those shards.
-    pub(crate) fn forward_rejected(self, image: &Image) {
-        if self.shard.rejected.borrow().entries.is_empty() {
+    /// Sends the entries of partitions that the new image assigns to other shards to those shards.
+    pub(crate) fn forward_rejected(self, delta: &ImageDelta<'_>) {
+        if delta.topics.is_empty() || self.shard.rejected.borrow().entries.is_empty() {
             return;
         }
+        self.shard.rejected.borrow_mut().expire(Instant::now());
         let other_shard =
-            |id: &PartitionId| image.shard_of(*id).filter(|shard| *shard != self.shard.id);
+            |id: &PartitionId| delta.image.shard_of(*id).filter(|shard| *shard != self.shard.id);
         for (to, partition, missing) in self.shard.rejected.borrow_mut().leave(other_shard) {
             self.record_on(to, partition, missing);
         }

@@ -9,8 +9,8 @@
 //! the budget.
 
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::rc::Rc;
+use std::collections::{BTreeMap, VecDeque};
+use std::rc::{Rc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -45,9 +45,10 @@ const FRAME_BYTES_MIN: usize = 4096;
 /// The state of one shard's segment flush task.
 #[derive(Default)]
 pub struct SegmentFlush {
+    /// Also lists forgotten partitions, which are no longer `queued`, until the next flush.
     dirty: RefCell<Vec<Rc<Partition>>>,
     /// Writes whose batches are flushed and still cached, oldest first.
-    cached: RefCell<VecDeque<(Rc<Partition>, usize)>>,
+    cached: RefCell<VecDeque<(Weak<Partition>, usize)>>,
     /// Frame bytes committed and not known to be in segments.
     pub(crate) pinned: Cell<usize>,
     /// Last entry applied of each group.
@@ -121,11 +122,9 @@ impl SegmentFlush {
         self.checkpoint.notified().await;
     }
 
-    /// Drops partitions that were deleted.
+    /// Excludes deleted partitions from the next flush. The lists are not searched for them.
     pub fn forget(&self, partitions: &[Rc<Partition>]) {
-        let gone: BTreeSet<*const Partition> = partitions.iter().map(Rc::as_ptr).collect();
-        self.dirty.borrow_mut().retain(|partition| !gone.contains(&Rc::as_ptr(partition)));
-        self.cached.borrow_mut().retain(|(partition, _)| !gone.contains(&Rc::as_ptr(partition)));
+        partitions.iter().for_each(|partition| partition.queued.set(false));
     }
 }
 
@@ -139,8 +138,8 @@ struct FlushInProgress<'a> {
 impl<'a> FlushInProgress<'a> {
     /// Takes all dirty partitions. Batches committed meanwhile make them dirty again.
     fn take(segment_flush: &'a SegmentFlush) -> FlushInProgress<'a> {
-        let left = std::mem::take(&mut *segment_flush.dirty.borrow_mut());
-        left.iter().for_each(|partition| partition.queued.set(false));
+        let mut left = segment_flush.dirty.take();
+        left.retain(|partition| partition.queued.replace(false));
         FlushInProgress { segment_flush, left }
     }
 
@@ -359,6 +358,7 @@ impl Flusher<'_> {
         while failures.replace(self.shard.offline.failures()) != Some(self.shard.offline.failures())
         {
             backfill_spills(self.shard).await?;
+            self.shard.segment_flush.dirty.borrow_mut().retain(|partition| partition.queued.get());
             let logs: Vec<_> =
                 self.shard.segment_flush.dirty.borrow().iter().map(|p| p.flush_log()).collect();
             self.shard.log_store.make_dirs(&logs).await?;
@@ -415,7 +415,11 @@ impl Flusher<'_> {
             }
             partition.state.borrow_mut().mark_flushed(log.end_offset());
             self.shard.metrics.destaged_bytes.add(bytes as u64);
-            self.shard.segment_flush.cached.borrow_mut().push_back((partition.clone(), bytes));
+            self.shard
+                .segment_flush
+                .cached
+                .borrow_mut()
+                .push_back((Rc::downgrade(partition), bytes));
             // Small writes run concurrently and need no pause.
             if is_throttled && bytes >= CONCURRENT_BYTES_MAX {
                 pause_after_write(self.shard, began.elapsed(), pace).await;
@@ -437,6 +441,7 @@ impl Flusher<'_> {
             else {
                 return;
             };
+            let Some(partition) = partition.upgrade() else { continue };
             let freed = partition.state.borrow_mut().tail.evict(bytes);
             self.shard.tail_shrank(freed);
         }

@@ -6,11 +6,10 @@
 //! `DynamicBrokerConfig`.
 
 use std::rc::Rc;
-use std::sync::Arc;
 use std::time::Duration;
 
 use config::NodeConfig;
-use metadata::{Image, METADATA_SHARD};
+use metadata::{ImageDelta, METADATA_SHARD};
 use runtime::time::{Instant, timeout};
 
 use crate::shard::ReplicaShard;
@@ -40,11 +39,12 @@ pub(crate) async fn sleep_for_setting(
     }
 }
 
-/// Applies the broker configs that changed from `before` to `image`.
-pub(crate) fn follow_settings(shard: &Rc<ReplicaShard>, before: &Image, image: &Image) {
-    if Arc::ptr_eq(before.defaults(), image.defaults()) {
+/// Applies the broker configs that changed.
+pub(crate) fn follow_settings(shard: &Rc<ReplicaShard>, delta: &ImageDelta<'_>) {
+    if !delta.defaults_changed() {
         return;
     }
+    let (before, image) = (delta.before, delta.image);
     let settings = match NodeConfig::with_values((**image.defaults()).clone()) {
         Ok(settings) => settings,
         Err(error) => {
@@ -56,5 +56,13 @@ pub(crate) fn follow_settings(shard: &Rc<ReplicaShard>, before: &Image, image: &
             tracing::warn!("dynamic broker config {warning}");
         }
     }
-    shard.settings.replace(Rc::new(settings));
+    let previous = shard.settings.replace(Rc::new(settings));
+    // The only node-level value in the config of a log.
+    if previous.producer_id_expiration != shard.settings().producer_id_expiration {
+        for partition in shard.owned() {
+            let has_replicas = partition.log.config().has_replicas;
+            let config = shard.logs().log_config(&partition.state.borrow().config, has_replicas);
+            partition.log.set_config(config);
+        }
+    }
 }

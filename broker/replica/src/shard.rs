@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use config::NodeConfig;
 use context::{LogRateLimiter, NodeContext, Router, ShardMetrics, Sharded};
-use metadata::{Image, PartitionId, TopicId};
+use metadata::{Image, ImageDelta, PartitionId, RaftGroupId, TopicId, visits};
 use raft_group::{RaftOptions, RaftShard};
 use record::Scratch;
 use runtime::collections::HashMap;
@@ -189,9 +189,9 @@ impl ReplicaShard {
         self.subscribers.borrow_mut().push(subscriber);
     }
 
-    pub(crate) fn notify_subscribers(&self, before: &Image, image: &Image) {
+    pub(crate) fn notify_subscribers(&self, delta: &ImageDelta<'_>) {
         for subscriber in self.subscribers.borrow().iter().filter_map(Weak::upgrade) {
-            subscriber.image_installed(before, image);
+            subscriber.image_installed(delta);
         }
     }
 
@@ -272,7 +272,15 @@ impl ReplicaShard {
 
     /// All partitions owned, in no particular order.
     pub fn owned(&self) -> Vec<Rc<Partition>> {
+        visits::record(self.partitions.borrow().len());
         self.partitions.borrow().values().cloned().collect()
+    }
+
+    /// The partitions owned that belong to `group`, by id.
+    pub fn owned_in(&self, group: RaftGroupId) -> Vec<Rc<Partition>> {
+        let image = self.image();
+        let owned = image.partitions().of(group).filter_map(|id| self.partition(id));
+        owned.filter(|partition| partition.state.borrow().group == group).collect()
     }
 
     /// Waits until no leader is in doubt, for a fraction of a second at most.

@@ -1,17 +1,16 @@
 //! Applies the dynamic broker configs that limit connections.
 
 use std::rc::Rc;
-use std::sync::Arc;
 
-use metadata::{Image, METADATA_SHARD};
+use metadata::{ImageDelta, METADATA_SHARD};
 use replica::ImageSubscriber;
 use runtime::task::{self, Class};
 
 use crate::node::shard::Shard;
 
 impl ImageSubscriber for Shard {
-    fn image_installed(self: Rc<Self>, before: &Image, image: &Image) {
-        if Arc::ptr_eq(before.defaults(), image.defaults()) {
+    fn image_installed(self: Rc<Self>, delta: &ImageDelta<'_>) {
+        if !delta.defaults_changed() {
             return;
         }
         let limits = &self.replicas.settings().limits;

@@ -164,10 +164,7 @@ fn build_report(
     logs: &BTreeMap<PartitionId, RecoveredLog>,
     cluster_id: String,
 ) -> RecoveryReport {
-    let partitions = |group: RaftGroupId| {
-        let all = image.topics().flat_map(|topic| topic.partitions.iter());
-        all.filter(|partition| partition.group == group).count()
-    };
+    let partitions = |group: RaftGroupId| image.partitions().count(group);
     let describe = |group: &RecoveredGroup| {
         let voters = group.last_membership().voters;
         let voters = voters.into_iter().filter_map(node_of).collect();

@@ -135,8 +135,9 @@ mod tests {
     fn image(reassignment: Option<ReassignmentState>) -> Image {
         let (config, _) = config::NodeConfig::from_properties("node.id=1\nlog.dirs=/x").unwrap();
         let mut image = Image::empty("c", NodeId(1), 1, Arc::new(config.values));
-        Arc::make_mut(&mut image.reassignments)
-            .extend(reassignment.map(|reassignment| (ID, reassignment)));
+        if let Some(reassignment) = reassignment {
+            image.reassignments.insert(ID, reassignment);
+        }
         image
     }
 

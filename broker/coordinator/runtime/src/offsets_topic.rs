@@ -60,7 +60,7 @@ impl GroupShard {
                     return Change { records: Vec::new(), response: None };
                 }
                 // A voter that has not registered yet may turn out to be a broker.
-                let expected = voters.iter().filter(|id| !image.nodes.contains_key(id)).count();
+                let expected = voters.iter().filter(|id| !image.nodes.contains_key(*id)).count();
                 let replicas = wanted.clamp(1, (image.brokers().count() + expected).max(1));
                 let placed = place_partitions(image, partitions as usize, replicas);
                 let Some((mut records, partitions)) = placed else {

@@ -13,7 +13,7 @@ use std::time::Duration;
 use config::NodeConfig;
 use context::{LogRateLimiter, Sharded};
 use coordinator::{Event, GroupError, Request, Response, Settings};
-use metadata::{Image, NodeId};
+use metadata::{Image, ImageDelta, NodeId};
 use replica::ImageSubscriber;
 use runtime::shards::ShardId;
 use runtime::sync::Notify;
@@ -98,15 +98,24 @@ impl Groups {
 }
 
 impl ImageSubscriber for GroupShard {
-    fn image_installed(self: Rc<Self>, before: &Image, image: &Image) {
-        self.update_coordinators(before, image);
+    fn image_installed(self: Rc<Self>, delta: &ImageDelta<'_>) {
+        if delta.affects_topic(OFFSETS_TOPIC) {
+            self.update_coordinators(delta.image);
+        }
+        let deleted = delta.deleted_topics().map(|topic| (topic.name.clone(), topic.id.0));
+        let deleted: Vec<_> = deleted.collect();
+        if !deleted.is_empty() {
+            for coordinator_shard in self.groups.all() {
+                coordinator_shard.handle(&self, Event::TopicsDeleted(deleted.clone()));
+            }
+        }
     }
 }
 
 impl GroupShard {
     /// Starts and stops coordinators to match the `__consumer_offsets` partitions that this shard
-    /// leads. Also removes the offsets of deleted topics.
-    pub(crate) fn update_coordinators(self: &Rc<Self>, before: &Image, image: &Image) {
+    /// leads.
+    fn update_coordinators(self: &Rc<Self>, image: &Image) {
         let topic = image.topic(OFFSETS_TOPIC);
         let owned: BTreeMap<i32, _> = topic
             .into_iter()
@@ -136,14 +145,6 @@ impl GroupShard {
                     .insert(index, coordinator_shard.clone());
                 task::spawn(Class::Latency, coordinator_shard.load(self.clone())).detach();
                 self.start_group_timer();
-            }
-        }
-        let is_gone = |id| image.topic_by_id(id).is_none();
-        let deleted = before.topics().filter(|topic| is_gone(topic.id));
-        let deleted: Vec<_> = deleted.map(|topic| (topic.name.clone(), topic.id.0)).collect();
-        if !deleted.is_empty() {
-            for coordinator_shard in self.groups.all() {
-                coordinator_shard.handle(self, Event::TopicsDeleted(deleted.clone()));
             }
         }
     }

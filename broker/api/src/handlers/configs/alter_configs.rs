@@ -53,7 +53,6 @@ pub(super) struct AlterResult {
 }
 
 /// Count and bytes of the stored non-topic resources, including the request's changes so far.
-/// Computed on first use.
 #[derive(Default)]
 struct Stored(Option<(usize, usize)>);
 
@@ -65,8 +64,8 @@ impl Stored {
         target: &ConfigResource,
         after: &BTreeMap<String, String>,
     ) -> Result<(), ApiError> {
-        let all = || image.configs.iter().map(|(name, values)| bytes_of(name, values)).sum();
-        let (count, bytes) = self.0.get_or_insert_with(|| (image.configs.len(), all()));
+        let bytes_of = metadata::StoredConfigs::bytes_of;
+        let (count, bytes) = self.0.get_or_insert((image.configs.len(), image.configs.bytes()));
         let before = image.configs.get(target);
         let bytes_before = before.map_or(0, |values| bytes_of(target, values));
         let (count_after, bytes_after) = match after.is_empty() {
@@ -90,14 +89,6 @@ impl Stored {
         (*count, *bytes) = (count_after, bytes_after);
         Ok(())
     }
-}
-
-fn bytes_of(resource: &ConfigResource, values: &BTreeMap<String, String>) -> usize {
-    let name = match resource {
-        ConfigResource::Group(name) | ConfigResource::ClientMetrics(name) => name.len(),
-        ConfigResource::Topic(_) | ConfigResource::Broker(_) => 0,
-    };
-    name + values.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>()
 }
 
 /// Handles an AlterConfigs request.

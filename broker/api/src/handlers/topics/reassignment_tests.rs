@@ -185,7 +185,7 @@ fn reassignments_survive_a_metadata_snapshot_and_end_with_their_topic() {
     let mut copy = Image::empty("c", NodeId(1), 2, Arc::new(config.values));
     copy.index = 99;
     image.to_records().iter().for_each(|record| copy.apply(record).expect("a valid record"));
-    assert_eq!(copy.reassignments, image.reassignments);
+    assert_eq!(*copy.reassignments, *image.reassignments);
     apply(&mut image, vec![MetadataRecord::DeleteTopic { topic: TOPIC }]);
     assert!(image.reassignments.is_empty());
 }

@@ -1,0 +1,70 @@
+//! Encodes the snapshot of the metadata log for each checkpoint, reusing the previous encoding.
+//!
+//! Topics are nearly all of a snapshot, and their records are independent of each other. They are
+//! kept encoded in buckets by id, and only buckets with a changed topic are encoded again.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::format_version::FormatVersion;
+use crate::image::Image;
+use crate::record::MetadataRecord;
+use crate::topics::Topics;
+
+/// A topic's bucket is given by this many leading bits of its random id.
+const BUCKET_BITS: u32 = 12;
+const BUCKET_SHIFT: u32 = u128::BITS - BUCKET_BITS;
+
+/// Produces what `encode_records` does for [`Image::to_records`], with topics in order of id.
+#[derive(Default)]
+pub struct SnapshotEncoder {
+    /// The topics that `buckets` holds.
+    encoded: Option<Topics>,
+    buckets: BTreeMap<u128, EncodedRecords>,
+}
+
+struct EncodedRecords {
+    count: usize,
+    format: FormatVersion,
+    bytes: Vec<u8>,
+}
+
+impl EncodedRecords {
+    fn of(records: impl IntoIterator<Item = MetadataRecord>) -> EncodedRecords {
+        let (mut count, mut format, mut bytes) = (0, FormatVersion::V1, Vec::new());
+        for record in records {
+            count += 1;
+            format = format.max(record.format_version());
+            bytes = postcard::to_extend(&record, bytes).expect("metadata records are serialisable");
+        }
+        EncodedRecords { count, format, bytes }
+    }
+}
+
+impl SnapshotEncoder {
+    /// The snapshot of `image`, for `decode_records`.
+    pub fn encode(&mut self, image: &Image) -> Vec<u8> {
+        self.update_buckets(&image.topics);
+        let head = EncodedRecords::of(image.records_before_topics());
+        let tail = EncodedRecords::of(image.records_after_topics());
+        let parts = || [&head].into_iter().chain(self.buckets.values()).chain([&tail]);
+        let format = parts().map(|part| part.format).fold(FormatVersion::V1, Ord::max);
+        let count: usize = parts().map(|part| part.count).sum();
+        // postcard encodes a list as its length followed by its elements.
+        let mut out =
+            postcard::to_extend(&count, vec![format.0]).expect("a length is serialisable");
+        out.reserve(parts().map(|part| part.bytes.len()).sum());
+        parts().for_each(|part| out.extend_from_slice(&part.bytes));
+        out
+    }
+
+    fn update_buckets(&mut self, topics: &Topics) {
+        let before = self.encoded.replace(topics.clone());
+        let before = before.unwrap_or_else(|| Topics::new(topics.defaults.clone()));
+        let changed = topics.changes_since(&before).map(|topic| topic.id.as_u128() >> BUCKET_SHIFT);
+        for bucket in changed.collect::<BTreeSet<_>>() {
+            let first = bucket << BUCKET_SHIFT;
+            let members = topics.with_ids(first..=first | (u128::MAX >> BUCKET_BITS));
+            self.buckets.insert(bucket, EncodedRecords::of(members.map(|topic| topic.to_record())));
+        }
+    }
+}

@@ -1,0 +1,170 @@
+//! The topics of an image, with the indexes that spare their readers a walk over all of them.
+//!
+//! All maps are persistent B-trees: a clone shares them, and a change copies one path of each.
+//!
+//! Invariant: every index describes exactly the topics in `by_id`. Only `Topics::replace` writes.
+
+use std::ops::{Bound, RangeInclusive};
+use std::sync::Arc;
+
+use config::{BrokerValues, TopicConfig, TopicOverrides};
+use imbl::{OrdMap, OrdSet};
+
+use crate::delta::{TopicChange, changed_entries};
+use crate::group_partitions::GroupPartitions;
+use crate::ids::{PartitionId, TopicId};
+use crate::image::Topic;
+use crate::visits;
+
+/// One version of a topic. Versions are equal if they are the same allocation, so that comparing
+/// two images never looks into a topic.
+#[derive(Debug)]
+struct Version(Arc<Topic>);
+
+impl Clone for Version {
+    fn clone(&self) -> Version {
+        visits::record(1);
+        Version(self.0.clone())
+    }
+}
+
+impl PartialEq for Version {
+    fn eq(&self, other: &Version) -> bool {
+        visits::record(1);
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+}
+
+impl Version {
+    fn visit(&self) -> &Arc<Topic> {
+        visits::record(1);
+        &self.0
+    }
+}
+
+/// All live topics.
+#[derive(Clone, Debug)]
+pub(crate) struct Topics {
+    by_name: OrdMap<Arc<str>, Version>,
+    /// Keyed by [`TopicId::as_u128`]: integers compare faster than bytes, on every fetch.
+    by_id: OrdMap<u128, Version>,
+    pub(crate) by_group: GroupPartitions,
+    /// Compacted topics by their `max.compaction.lag.ms`.
+    compaction_lags: OrdSet<(i64, TopicId)>,
+    pub(crate) defaults: Arc<BrokerValues>,
+    /// Shared by all topics without overrides.
+    default_config: Arc<TopicConfig>,
+}
+
+impl Topics {
+    pub(crate) fn new(defaults: Arc<BrokerValues>) -> Topics {
+        Topics {
+            by_name: OrdMap::new(),
+            by_id: OrdMap::new(),
+            by_group: GroupPartitions::default(),
+            compaction_lags: OrdSet::new(),
+            default_config: Arc::new(TopicConfig::resolve(&TopicOverrides::default(), &defaults)),
+            defaults,
+        }
+    }
+
+    pub(crate) fn by_name(&self, name: &str) -> Option<&Arc<Topic>> {
+        self.by_name.get(name).map(Version::visit)
+    }
+
+    pub(crate) fn by_id(&self, id: TopicId) -> Option<&Arc<Topic>> {
+        self.by_id.get(&id.as_u128()).map(Version::visit)
+    }
+
+    /// All topics, by name.
+    pub(crate) fn iter(&self) -> impl DoubleEndedIterator<Item = &Arc<Topic>> {
+        self.by_name.values().map(Version::visit)
+    }
+
+    /// Topics from `name` (inclusive) on, by name.
+    pub(crate) fn iter_from(&self, name: &str) -> impl Iterator<Item = &Arc<Topic>> + use<'_> {
+        let names = (Bound::Included(name), Bound::Unbounded);
+        self.by_name.range::<_, str>(names).map(|(_, topic)| topic.visit())
+    }
+
+    /// Topics in a range of ids, by id.
+    pub(crate) fn with_ids(&self, ids: RangeInclusive<u128>) -> impl Iterator<Item = &Arc<Topic>> {
+        self.by_id.range(ids).map(|(_, topic)| topic.visit())
+    }
+
+    /// The topics that differ from those of `before`, by id.
+    pub(crate) fn changes_since<'a>(
+        &'a self,
+        before: &'a Topics,
+    ) -> impl Iterator<Item = TopicChange<'a>> {
+        changed_entries(&before.by_id, &self.by_id).map(|(id, before, after)| TopicChange {
+            id: TopicId(id.to_be_bytes()),
+            before: before.map(Version::visit),
+            after: after.map(Version::visit),
+        })
+    }
+
+    pub(crate) fn compaction_lag_ms_min(&self) -> Option<i64> {
+        self.compaction_lags.get_min().map(|(lag_ms, _)| *lag_ms)
+    }
+
+    /// The config of a topic with these overrides.
+    pub(crate) fn resolve(&self, overrides: &TopicOverrides) -> Arc<TopicConfig> {
+        match overrides.is_empty() {
+            true => self.default_config.clone(),
+            false => Arc::new(TopicConfig::resolve(overrides, &self.defaults)),
+        }
+    }
+
+    /// Replaces the broker defaults. Topics change only if a value that they inherit does.
+    pub(crate) fn set_defaults(&mut self, defaults: Arc<BrokerValues>) {
+        let inherited = TopicConfig::resolve(&TopicOverrides::default(), &defaults);
+        self.defaults = defaults;
+        if inherited == *self.default_config {
+            return;
+        }
+        self.default_config = Arc::new(inherited);
+        for topic in self.clone().iter() {
+            self.insert(Topic { config: self.resolve(&topic.overrides), ..(**topic).clone() });
+        }
+    }
+
+    /// Adds a topic, or replaces the one with its id.
+    pub(crate) fn insert(&mut self, topic: Topic) {
+        self.replace(topic.id, Some(Arc::new(topic)));
+    }
+
+    pub(crate) fn remove(&mut self, id: TopicId) {
+        self.replace(id, None);
+    }
+
+    fn replace(&mut self, id: TopicId, after: Option<Arc<Topic>>) {
+        let before = match &after {
+            Some(topic) => self.by_id.insert(id.as_u128(), Version(topic.clone())),
+            None => self.by_id.remove(&id.as_u128()),
+        };
+        let before = before.map(|version| version.0);
+        if let Some(topic) = &before {
+            if after.as_ref().is_none_or(|after| after.name != topic.name) {
+                self.by_name.remove(&topic.name);
+            }
+            self.compaction_lags.remove(&(topic.config.max_compaction_lag_ms, id));
+        }
+        if let Some(topic) = &after {
+            self.by_name.insert(topic.name.clone(), Version(topic.clone()));
+            if topic.config.cleanup_policy.compact {
+                self.compaction_lags.insert((topic.config.max_compaction_lag_ms, id));
+            }
+        }
+        let change = TopicChange { id, before: before.as_ref(), after: after.as_ref() };
+        for (index, before, after) in change.changed_records() {
+            let id = PartitionId { topic: id, index };
+            if let Some(record) = before {
+                self.by_group.remove(record.group, id);
+            }
+            if let Some(record) = after {
+                self.by_group.insert(record.group, id);
+            }
+        }
+    }
+}
