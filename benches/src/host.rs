@@ -56,7 +56,7 @@ impl Snapshot {
         let sum = |of: &dyn Fn(u32) -> u64| brokers.iter().map(|pid| of(*pid)).sum();
         Snapshot {
             at_ns: now_ns(),
-            broker_cpu_s: brokers.iter().map(|pid| process_cpu(*pid)).sum(),
+            broker_cpu_s: cpu_seconds(brokers),
             load_cpu_s: process_cpu(std::process::id()),
             host_busy_s,
             host_steal_s,
@@ -87,6 +87,11 @@ impl Snapshot {
             broker_switches: end.broker_switches.saturating_sub(self.broker_switches),
         }
     }
+}
+
+/// User and system time of all nodes together.
+pub fn cpu_seconds(pids: &[u32]) -> f64 {
+    pids.iter().map(|pid| process_cpu(*pid)).sum()
 }
 
 /// Resident memory of all nodes together.

@@ -12,7 +12,7 @@ use crate::systems::{Durability, Place, System};
 /// Scenarios that share the running nodes of a block.
 pub const SHARED: &[u8] = &[1, 2, 3, 4, 5, 6, 9, 12, 13];
 /// Scenarios that start their own nodes. Scenarios 14 and 20 need a cluster.
-pub const OWN: &[u8] = &[10, 14, 15, 20];
+pub const OWN: &[u8] = &[10, 14, 15, 20, 30, 31];
 const CLUSTER_NODES_MIN: u16 = 3;
 
 pub fn title(number: u8) -> &'static str {
@@ -32,6 +32,8 @@ pub fn title(number: u8) -> &'static str {
         }
         15 => "cold start and the memory of an empty node",
         20 => "a replica catches up while 2 000 records of 1 KiB a second come in",
+        30 => "many topics: broker CPU for one more topic, a config change and a deletion",
+        31 => "many groups: one of seven nodes is killed; time until leaders settle",
         _ => "unknown",
     }
 }
@@ -66,6 +68,8 @@ pub fn run_own(
         14 => failover::run(system, durabilities, place, settings),
         15 => cold_start::run(system, durabilities, place, settings),
         20 => rejoin::run(system, durabilities, place, settings),
+        30 if system == System::Millrace => super::many_topics::run(place, settings),
+        31 if system == System::Millrace => super::many_groups::run(place, settings),
         _ => Ok(vec![]),
     }
 }

@@ -1,0 +1,71 @@
+//! Scenario 30: the broker's CPU time for one metadata change, by the number of existing topics.
+
+use std::time::Instant;
+
+use anyhow::{Context, Result};
+
+use super::Settings;
+use crate::host::{Snapshot, cpu_seconds};
+use crate::sample::Sample;
+use crate::systems::{Cluster, Durability, Place, System};
+use crate::wire::Admin;
+
+const COUNTS: [i32; 3] = [1_000, 10_000, 100_000];
+const COUNTS_QUICK: [i32; 2] = [1_000, 10_000];
+/// A round creates, alters and deletes this many topics, one per request.
+const TOPICS_PER_ROUND: usize = 100;
+
+type Change = fn(&mut Admin, usize) -> Result<()>;
+const CHANGES: [(&str, Change); 3] = [
+    ("CPU per topic creation", |admin, number| admin.create_numbered(&[number], |_| vec![])),
+    ("CPU per config change", Admin::alter_numbered),
+    ("CPU per topic deletion", Admin::delete_numbered),
+];
+
+pub fn run(place: &Place, settings: &Settings) -> Result<Vec<Sample>> {
+    let counts = match (settings.partitions.is_empty(), settings.quick) {
+        (false, _) => &settings.partitions[..],
+        (true, true) => &COUNTS_QUICK,
+        (true, false) => &COUNTS,
+    };
+    let run_count = |count: &i32| {
+        let dir = tempfile::Builder::new().prefix("topics-").tempdir_in(&place.dir)?;
+        let mut cluster = Cluster::format(System::Millrace, dir.path(), place)?;
+        cluster.start()?;
+        let sample = measure(&mut cluster, usize::try_from(*count)?, place, settings);
+        let sample = sample.with_context(|| cluster.log_tail())?;
+        cluster.kill()?;
+        Ok(sample)
+    };
+    counts.iter().map(run_count).collect()
+}
+
+/// Runs rounds for a whole window, so that checkpoints count and the clock's ticks average out.
+fn measure(
+    cluster: &mut Cluster,
+    count: usize,
+    place: &Place,
+    settings: &Settings,
+) -> Result<Sample> {
+    let mut admin = cluster.ready()?;
+    admin.create_numbered(&Vec::from_iter(0..count), |_| vec![])?;
+    let pids = cluster.pids();
+    let (start, began) = (Snapshot::take(&pids, &place.dir), Instant::now());
+    let (mut cpu_s, mut changes) = ([0.0; CHANGES.len()], 0);
+    while began.elapsed().as_secs_f64() < settings.seconds {
+        for ((_, change), cpu_s) in CHANGES.iter().zip(&mut cpu_s) {
+            let before = cpu_seconds(&pids);
+            (count..count + TOPICS_PER_ROUND).try_for_each(|number| change(&mut admin, number))?;
+            *cpu_s += cpu_seconds(&pids) - before;
+        }
+        changes += TOPICS_PER_ROUND;
+    }
+    let mut sample =
+        Sample::new(30, &format!("{count} topics"), System::Millrace, Durability::Synced);
+    sample.usage = start.until(&Snapshot::take(&pids, &place.dir));
+    for ((metric, _), cpu_s) in CHANGES.iter().zip(cpu_s) {
+        sample.set(metric, cpu_s * 1e6 / changes as f64);
+    }
+    sample.set("resident", sample.usage.rss_bytes as f64 / (1 << 20) as f64);
+    Ok(sample)
+}
