@@ -1,5 +1,5 @@
 //! Classic groups: finding coordinators, and describing and listing groups. The transcripts in
-//! `broker/coordinator/tests` cover the behaviour inside a group.
+//! `broker/coordinator/group/tests` cover the behaviour inside a group.
 
 use client::Connection;
 use protocol::ErrorCode;

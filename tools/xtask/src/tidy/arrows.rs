@@ -17,7 +17,8 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("record", &[]),
     ("config", &[]),
     ("security", &[]),
-    ("coordinator", &[]),
+    ("coordinator_core", &[]),
+    ("coordinator", &["coordinator_core"]),
     ("checker", &[]),
     ("xtask", &[]),
     ("server", &["protocol", "runtime"]),
@@ -54,7 +55,8 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     (
         "coordinator_runtime",
         &[
-            "coordinator",
+            "coordinator_core",
+"coordinator",
             "cluster",
             "replica",
             "context",
@@ -150,6 +152,7 @@ const SHARD_CRATES: &[&str] = &[
     "config",
     "security",
     "coordinator",
+    "coordinator_core",
     "metadata",
     "context",
     "replica",

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use crate::appends::Undo;
-use crate::deadlines::Timer;
 use crate::group::Group;
 use crate::member::Member;
 use crate::record::{GroupValue, OffsetValue, RecordKey};
+use crate::timer::Timer;
 use crate::{Clock, CommittedOffset, Effects, GroupCoordinator, GroupState, RecordError};
 
 impl GroupCoordinator {

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::appends::{Appends, Completion, Undo};
-use crate::deadlines::{Deadlines, Timer};
 use crate::group::{Context, Group};
 use crate::load::offset_bytes;
+use crate::timer::{Deadlines, Timer};
 use crate::{
     AppendFailure, Clock, Effects, Event, GroupError, GroupState, JoinGroupResponse, Record,
     Request, RequestToken, Response, Settings, SyncGroupResponse, Ticket,
@@ -74,6 +74,7 @@ impl GroupCoordinator {
             Event::Tick => self.fire_timers(),
             Event::Appended(ticket) => self.committed(ticket),
             Event::AppendFailed(ticket, failure) => self.failed(ticket, failure),
+            Event::CallCompleted(result) => match result {},
             Event::TopicsDeleted(topics) => self.delete_topics(&topics),
         }
         std::mem::take(&mut self.effects)
@@ -135,7 +136,7 @@ impl GroupCoordinator {
         let mut stats = Stats {
             offsets: self.offsets_count,
             pending_appends: self.appends.pending(),
-            deadlines: self.deadlines.len(),
+            deadlines: self.deadlines.count(),
             ..Stats::default()
         };
         for group in self.groups.values() {
@@ -235,7 +236,7 @@ impl GroupCoordinator {
     fn failed(&mut self, ticket: Ticket, failure: AppendFailure) {
         while let Some(append) = self.appends.pop_failed(ticket) {
             let error = match append.ticket == ticket || failure == AppendFailure::NotLeader {
-                true => failure.as_group_error(),
+                true => GroupError::from(failure),
                 // Failed only because an earlier append did, so the client should retry.
                 false => GroupError::CoordinatorNotAvailable,
             };

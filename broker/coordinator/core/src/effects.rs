@@ -2,9 +2,7 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
-
-use crate::{GroupError, Request, Response};
+use crate::Record;
 
 /// Identifies a pending request to the runtime; opaque to the coordinator.
 #[derive(Copy, Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -16,7 +14,7 @@ pub struct Ticket(pub u64);
 
 /// An input to the coordinator.
 #[derive(Clone, Debug)]
-pub enum Event {
+pub enum Event<Request, CallResult> {
     Request(RequestToken, Request),
     /// The next deadline may have passed. An early tick has no effect.
     Tick,
@@ -24,6 +22,8 @@ pub enum Event {
     Appended(Ticket),
     /// This append and all later ones will never be committed.
     AppendFailed(Ticket, AppendFailure),
+    /// An outbound call has ended.
+    CallCompleted(CallResult),
     /// These topics (name and id) were deleted. Their offsets are removed; offsets of new topics
     /// with the same names are kept.
     TopicsDeleted(Vec<(Arc<str>, [u8; 16])>),
@@ -40,23 +40,6 @@ pub enum AppendFailure {
     TooLarge,
 }
 
-impl AppendFailure {
-    pub(crate) fn as_group_error(self) -> GroupError {
-        match self {
-            AppendFailure::NotAvailable => GroupError::CoordinatorNotAvailable,
-            AppendFailure::NotLeader => GroupError::NotCoordinator,
-            AppendFailure::TooLarge => GroupError::UnknownServerError,
-        }
-    }
-}
-
-/// One record for the partition. A record without a value is a tombstone.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Record {
-    pub key: Bytes,
-    pub value: Option<Bytes>,
-}
-
 /// Records to be written as one batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Append {
@@ -65,15 +48,23 @@ pub struct Append {
 }
 
 /// The actions that the runtime must perform. Empty vectors do not allocate.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct Effects {
+#[derive(Clone, Debug, PartialEq)]
+pub struct Effects<Response, Call> {
     /// Must be written in this order.
     pub appends: Vec<Append>,
     pub responses: Vec<(RequestToken, Response)>,
+    pub calls: Vec<Call>,
 }
 
-impl Effects {
-    pub(crate) fn respond(&mut self, token: RequestToken, response: Response) {
+impl<Response, Call> Default for Effects<Response, Call> {
+    fn default() -> Self {
+        Effects { appends: Vec::new(), responses: Vec::new(), calls: Vec::new() }
+    }
+}
+
+impl<Response, Call> Effects<Response, Call> {
+    /// Responds immediately.
+    pub fn respond(&mut self, token: RequestToken, response: Response) {
         self.responses.push((token, response));
     }
 }

@@ -1,9 +1,9 @@
 //! Keys of `__consumer_offsets`.
 
 use bytes::{BufMut, BytesMut};
+use coordinator_core::fields::put_string;
 
 use super::FieldReader;
-use super::fields::put_string;
 use crate::RecordError;
 
 const LEGACY_OFFSET: i16 = 0;

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use crate::appends::{Completion, StaticMemberStored};
 use crate::group::{ClassicGroup, Context};
 use crate::join::Admission;
+use crate::timer::Timer;
 use crate::{
     GroupError, GroupState, JoinGroupRequest, JoinGroupResponse, RequestToken, SyncGroupResponse,
 };
@@ -132,7 +133,8 @@ impl Admission<'_> {
         let Some(mut member) = self.group.members.remove(old_member_id) else {
             return;
         };
-        cx.deadlines.disarm_session(&self.group.id, &member.id, &mut member.session);
+        cx.deadlines
+            .disarm_session(Timer::session(&self.group.id, &member.id), &mut member.session);
         member.id = new_member_id.clone();
         // The member has an id, so its normal session timeout applies.
         member.is_new = false;

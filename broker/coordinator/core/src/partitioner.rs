@@ -1,10 +1,10 @@
-//! Which `__consumer_offsets` partition a group belongs to.
+//! Maps a coordinator key, such as a group id, to a partition of an internal topic.
 
-/// `abs(hashCode(group_id)) % partitions` as Kafka computes it: Java's `String.hashCode` over
+/// `abs(hashCode(key)) % partitions` as Kafka computes it: Java's `String.hashCode` over
 /// UTF-16 units, and an `abs` that maps `i32::MIN` to 0. `partitions` must be above 0.
-pub fn partition_of(group_id: &str, partitions: i32) -> i32 {
+pub fn partition_of(key: &str, partitions: i32) -> i32 {
     assert!(partitions > 0, "invalid partition count {partitions}");
-    let hash = group_id
+    let hash = key
         .encode_utf16()
         .fold(0i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(i32::from(unit)));
     hash.checked_abs().unwrap_or(0) % partitions

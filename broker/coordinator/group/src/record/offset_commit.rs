@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use bytes::{BufMut, BytesMut};
+use coordinator_core::fields::{put_compact_string, put_string, put_varint};
 
 use super::FieldReader;
-use super::fields::{put_compact_string, put_string, put_varint};
 use crate::{CommittedOffset, RecordError};
 
 const WHAT: &str = "an offset commit value";

@@ -5,22 +5,22 @@ use bytes::{BufMut, BytesMut};
 use crate::RecordError;
 
 /// Reads fields in order, checking every read against the remaining bytes.
-pub(crate) struct FieldReader<'a> {
+pub struct FieldReader<'a> {
     what: &'static str,
     rest: &'a [u8],
 }
 
 impl<'a> FieldReader<'a> {
-    pub(crate) fn new(what: &'static str, bytes: &'a [u8]) -> Self {
+    pub fn new(what: &'static str, bytes: &'a [u8]) -> Self {
         FieldReader { what, rest: bytes }
     }
 
     /// The unread bytes.
-    pub(crate) fn rest(&self) -> &'a [u8] {
+    pub fn rest(&self) -> &'a [u8] {
         self.rest
     }
 
-    pub(crate) fn take(&mut self, length: usize) -> Result<&'a [u8], RecordError> {
+    pub fn take(&mut self, length: usize) -> Result<&'a [u8], RecordError> {
         match self.rest.split_at_checked(length) {
             Some((head, tail)) => {
                 self.rest = tail;
@@ -34,44 +34,56 @@ impl<'a> FieldReader<'a> {
         }
     }
 
-    pub(crate) fn i16(&mut self) -> Result<i16, RecordError> {
+    /// Reads a value's version and checks that it is at most `highest`.
+    pub fn version(&mut self, highest: i16) -> Result<i16, RecordError> {
+        match self.i16()? {
+            version if (0..=highest).contains(&version) => Ok(version),
+            version => Err(RecordError::UnknownVersion { what: self.what, version, highest }),
+        }
+    }
+
+    pub fn i8(&mut self) -> Result<i8, RecordError> {
+        self.array().map(i8::from_be_bytes)
+    }
+
+    pub fn i16(&mut self) -> Result<i16, RecordError> {
         self.array().map(i16::from_be_bytes)
     }
 
-    pub(crate) fn i32(&mut self) -> Result<i32, RecordError> {
+    pub fn i32(&mut self) -> Result<i32, RecordError> {
         self.array().map(i32::from_be_bytes)
     }
 
-    pub(crate) fn i64(&mut self) -> Result<i64, RecordError> {
+    pub fn i64(&mut self) -> Result<i64, RecordError> {
         self.array().map(i64::from_be_bytes)
     }
 
-    pub(crate) fn array<const N: usize>(&mut self) -> Result<[u8; N], RecordError> {
+    pub fn array<const N: usize>(&mut self) -> Result<[u8; N], RecordError> {
         let mut bytes = [0; N];
         bytes.copy_from_slice(self.take(N)?);
         Ok(bytes)
     }
 
-    pub(crate) fn string(&mut self) -> Result<&'a str, RecordError> {
+    pub fn string(&mut self) -> Result<&'a str, RecordError> {
         let length = self.i16()?;
         self.nullable(i64::from(length))?.ok_or(self.bad_length(-1)).and_then(|b| self.utf8(b))
     }
 
-    pub(crate) fn nullable_string(&mut self) -> Result<Option<&'a str>, RecordError> {
+    pub fn nullable_string(&mut self) -> Result<Option<&'a str>, RecordError> {
         let length = self.i16()?;
         self.nullable(i64::from(length))?.map(|bytes| self.utf8(bytes)).transpose()
     }
 
-    pub(crate) fn nullable_bytes(&mut self) -> Result<Option<&'a [u8]>, RecordError> {
+    pub fn nullable_bytes(&mut self) -> Result<Option<&'a [u8]>, RecordError> {
         let length = self.i32()?;
         self.nullable(i64::from(length))
     }
 
-    pub(crate) fn bytes(&mut self) -> Result<&'a [u8], RecordError> {
+    pub fn bytes(&mut self) -> Result<&'a [u8], RecordError> {
         self.nullable_bytes()?.ok_or(self.bad_length(-1))
     }
 
-    pub(crate) fn varint(&mut self) -> Result<u32, RecordError> {
+    pub fn varint(&mut self) -> Result<u32, RecordError> {
         let mut value = 0u32;
         for shift in (0..35).step_by(7) {
             let [byte] = self.array::<1>()?;
@@ -83,13 +95,13 @@ impl<'a> FieldReader<'a> {
         Err(self.bad_length(i64::from(value)))
     }
 
-    pub(crate) fn compact_string(&mut self) -> Result<&'a str, RecordError> {
+    pub fn compact_string(&mut self) -> Result<&'a str, RecordError> {
         self.compact_nullable_string()?.ok_or(self.bad_length(-1))
     }
 
     /// Rejects strings over `STRING_BYTES_MAX`: the compact encoding can express such a length, but
     /// the string could not be written back in the plain encoding.
-    pub(crate) fn compact_nullable_string(&mut self) -> Result<Option<&'a str>, RecordError> {
+    pub fn compact_nullable_string(&mut self) -> Result<Option<&'a str>, RecordError> {
         let bytes = self.compact()?;
         match bytes.map(<[u8]>::len) {
             Some(length) if length > STRING_BYTES_MAX => Err(self.bad_length(length as i64)),
@@ -97,12 +109,39 @@ impl<'a> FieldReader<'a> {
         }
     }
 
-    pub(crate) fn compact_bytes(&mut self) -> Result<&'a [u8], RecordError> {
+    pub fn compact_bytes(&mut self) -> Result<&'a [u8], RecordError> {
         self.compact()?.ok_or(self.bad_length(-1))
     }
 
+    /// Reads the length of a nullable array. Every element takes a byte, which bounds the length.
+    pub fn nullable_length(&mut self, is_compact: bool) -> Result<Option<usize>, RecordError> {
+        let length = match is_compact {
+            true => i64::from(self.varint()?) - 1,
+            false => i64::from(self.i32()?),
+        };
+        match usize::try_from(length) {
+            Ok(length) if length <= self.rest.len() => Ok(Some(length)),
+            Err(_) if length == -1 => Ok(None),
+            _ => Err(self.bad_length(length)),
+        }
+    }
+
+    /// Reads a compact array, calling `element` for each element.
+    pub fn compact_array<T>(
+        &mut self,
+        mut element: impl FnMut(&mut Self) -> Result<T, RecordError>,
+    ) -> Result<Vec<T>, RecordError> {
+        let length = self.nullable_length(true)?.ok_or(self.bad_length(-1))?;
+        (0..length).map(|_| element(self)).collect()
+    }
+
+    /// Skips the tagged fields that end a flexible structure.
+    pub fn skip_tags(&mut self) -> Result<(), RecordError> {
+        self.tags(|_, _| Ok(()))
+    }
+
     /// Calls `visit(tag, bytes)` for each tagged field.
-    pub(crate) fn tags(
+    pub fn tags(
         &mut self,
         mut visit: impl FnMut(u32, &'a [u8]) -> Result<(), RecordError>,
     ) -> Result<(), RecordError> {
@@ -137,27 +176,27 @@ impl<'a> FieldReader<'a> {
 }
 
 /// The maximum length of a string in the Kafka protocol, where all ids and names come from.
-const STRING_BYTES_MAX: usize = i16::MAX as usize;
+pub const STRING_BYTES_MAX: usize = i16::MAX as usize;
 
-pub(crate) fn put_string(buffer: &mut BytesMut, string: &str) {
+pub fn put_string(buffer: &mut BytesMut, string: &str) {
     assert!(string.len() <= STRING_BYTES_MAX, "string of {} bytes is too long", string.len());
     buffer.put_i16(string.len() as i16);
     buffer.put_slice(string.as_bytes());
 }
 
-pub(crate) fn put_nullable_string(buffer: &mut BytesMut, string: Option<&str>) {
+pub fn put_nullable_string(buffer: &mut BytesMut, string: Option<&str>) {
     match string {
         Some(string) => put_string(buffer, string),
         None => buffer.put_i16(-1),
     }
 }
 
-pub(crate) fn put_bytes(buffer: &mut BytesMut, bytes: &[u8]) {
+pub fn put_bytes(buffer: &mut BytesMut, bytes: &[u8]) {
     buffer.put_i32(i32::try_from(bytes.len()).expect("metadata fits a request, so an i32"));
     buffer.put_slice(bytes);
 }
 
-pub(crate) fn put_varint(buffer: &mut BytesMut, mut value: u32) {
+pub fn put_varint(buffer: &mut BytesMut, mut value: u32) {
     while value >= 0x80 {
         buffer.put_u8(value as u8 | 0x80);
         value >>= 7;
@@ -165,7 +204,22 @@ pub(crate) fn put_varint(buffer: &mut BytesMut, mut value: u32) {
     buffer.put_u8(value as u8);
 }
 
-pub(crate) fn put_compact_string(buffer: &mut BytesMut, string: &str) {
-    put_varint(buffer, u32::try_from(string.len() + 1).expect("a string fits a request"));
+/// Writes the length of a compact array, string or byte field.
+pub fn put_compact_length(buffer: &mut BytesMut, length: usize) {
+    put_varint(buffer, u32::try_from(length + 1).expect("a field fits a request"));
+}
+
+pub fn put_compact_string(buffer: &mut BytesMut, string: &str) {
+    put_compact_length(buffer, string.len());
     buffer.put_slice(string.as_bytes());
+}
+
+/// Writes the tagged fields that end a flexible structure. Tags must ascend.
+pub fn put_tags(buffer: &mut BytesMut, tags: &[(u32, &[u8])]) {
+    put_varint(buffer, tags.len() as u32);
+    for (tag, bytes) in tags {
+        put_varint(buffer, *tag);
+        put_varint(buffer, u32::try_from(bytes.len()).expect("a field fits a request"));
+        buffer.put_slice(bytes);
+    }
 }

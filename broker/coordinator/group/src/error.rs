@@ -1,5 +1,6 @@
-//! Errors returned to clients, and errors from decoding records.
+//! Errors returned to clients.
 
+use coordinator_core::AppendFailure;
 use thiserror::Error;
 
 /// The errors that a coordinator responds with; the broker maps each to its Kafka error code.
@@ -43,15 +44,12 @@ pub enum GroupError {
     GroupSubscribedToTopic,
 }
 
-/// A `__consumer_offsets` record that cannot be decoded.
-#[derive(Clone, Debug, PartialEq, Eq, Error)]
-pub enum RecordError {
-    #[error("{what} is truncated: a field needs {needed} bytes, {present} remain")]
-    Truncated { what: &'static str, needed: usize, present: usize },
-    #[error("{what} has version {version}, the highest known is {highest}")]
-    UnknownVersion { what: &'static str, version: i16, highest: i16 },
-    #[error("{what} has invalid length {length}")]
-    BadLength { what: &'static str, length: i64 },
-    #[error("{what} is not UTF-8")]
-    NotUtf8 { what: &'static str },
+impl From<AppendFailure> for GroupError {
+    fn from(failure: AppendFailure) -> Self {
+        match failure {
+            AppendFailure::NotAvailable => GroupError::CoordinatorNotAvailable,
+            AppendFailure::NotLeader => GroupError::NotCoordinator,
+            AppendFailure::TooLarge => GroupError::UnknownServerError,
+        }
+    }
 }

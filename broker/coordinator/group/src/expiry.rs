@@ -9,9 +9,9 @@
 
 use std::sync::Arc;
 
-use crate::deadlines::Timer;
 use crate::delete::Tombstones;
 use crate::group::{ClassicGroup, Group};
+use crate::timer::Timer;
 use crate::{CommittedOffset, GroupCoordinator, GroupState};
 
 /// The start of an offset's retention period.

@@ -1,6 +1,7 @@
 //! Heartbeat, LeaveGroup and session expiration.
 
 use crate::group::{ClassicGroup, Context};
+use crate::timer::Timer;
 use crate::{
     GroupCoordinator, GroupError, GroupState, HeartbeatRequest, JoinGroupResponse,
     LeaveGroupRequest, LeaveGroupResponse, LeftMember, MemberIdentity, RequestToken, Response,
@@ -113,7 +114,8 @@ impl ClassicGroup {
         let now = cx.clock.monotonic_ms;
         if let Some((id, session)) = self.pending_joins.get_key_value(member_id) {
             let (id, mut session) = (id.clone(), *session);
-            let is_expired = cx.deadlines.expire_or_requeue(&self.id, &id, &mut session, now);
+            let is_expired =
+                cx.deadlines.expire_or_requeue(Timer::session(&self.id, &id), &mut session, now);
             self.pending_joins.insert(id, session);
             if is_expired {
                 self.remove_pending_join(member_id, cx.deadlines);
@@ -126,8 +128,11 @@ impl ClassicGroup {
         let Some(member) = self.members.get_mut(member_id) else {
             return;
         };
-        let is_expired =
-            cx.deadlines.expire_or_requeue(&self.id, &member.id, &mut member.session, now);
+        let is_expired = cx.deadlines.expire_or_requeue(
+            Timer::session(&self.id, &member.id),
+            &mut member.session,
+            now,
+        );
         if !is_expired || member.is_exempt_from_heartbeat() {
             return;
         }

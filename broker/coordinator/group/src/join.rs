@@ -8,11 +8,12 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use coordinator_core::Session;
 
-use crate::deadlines::Session;
 use crate::group::{ClassicGroup, Context, Group};
 use crate::member::Member;
 use crate::request::is_too_long;
+use crate::timer::Timer;
 use crate::{
     GroupCoordinator, GroupError, GroupState, JoinGroupRequest, JoinGroupResponse, Protocol,
     RequestToken, Response, Settings,
@@ -169,7 +170,11 @@ impl<'a> Admission<'a> {
             None if request.requires_known_member_id => {
                 let mut session = Session::default();
                 let at = cx.clock.after(request.session_timeout_ms);
-                cx.deadlines.arm_session(&self.group.id, &new_member_id, &mut session, at);
+                cx.deadlines.arm_session(
+                    Timer::session(&self.group.id, &new_member_id),
+                    &mut session,
+                    at,
+                );
                 self.group.add_pending_join(new_member_id.clone(), session);
                 cx.reject_join(token, new_member_id, GroupError::MemberIdRequired);
             }

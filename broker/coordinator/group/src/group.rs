@@ -16,12 +16,13 @@ use std::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use coordinator_core::Session;
 
 use crate::appends::Appends;
-use crate::deadlines::{Deadlines, Session, Timer};
 use crate::member::{Member, distinct_names, pending_bytes};
 use crate::offsets::Offsets;
 use crate::record::{GroupValue, RecordWriter};
+use crate::timer::{Deadlines, Timer};
 use crate::{
     Clock, Effects, GroupError, JoinGroupResponse, Protocol, RequestToken, Response, Settings,
     SyncGroupResponse, Ticket,
@@ -224,7 +225,7 @@ impl ClassicGroup {
         self.pending_syncs.remove(member_id);
         let mut member = self.members.remove(member_id)?;
         debug_assert!(member.awaiting_join.is_none() && member.awaiting_sync.is_none());
-        deadlines.disarm_session(&self.id, &member.id, &mut member.session);
+        deadlines.disarm_session(Timer::session(&self.id, &member.id), &mut member.session);
         self.uncount_votes(&member.protocols);
         self.awaiting_join -= usize::from(member.awaiting_join.is_some());
         self.members_bytes -= member.memory_bytes();
@@ -251,7 +252,7 @@ impl ClassicGroup {
     ) -> bool {
         match self.pending_joins.remove_entry(member_id) {
             Some((id, mut session)) => {
-                deadlines.disarm_session(&self.id, &id, &mut session);
+                deadlines.disarm_session(Timer::session(&self.id, &id), &mut session);
                 self.members_bytes -= pending_bytes(&id);
                 true
             }
@@ -344,7 +345,7 @@ impl ClassicGroup {
     pub(crate) fn arm_session(&mut self, member_id: &str, timeout_ms: i32, cx: &mut Context<'_>) {
         let at = cx.clock.after(timeout_ms);
         if let Some(member) = self.members.get_mut(member_id) {
-            cx.deadlines.arm_session(&self.id, &member.id, &mut member.session, at);
+            cx.deadlines.arm_session(Timer::session(&self.id, &member.id), &mut member.session, at);
         }
     }
 
@@ -389,7 +390,7 @@ impl ClassicGroup {
             self.remove_pending_join(&id, deadlines);
         }
         for member in self.members.values_mut() {
-            deadlines.disarm_session(&self.id, &member.id, &mut member.session);
+            deadlines.disarm_session(Timer::session(&self.id, &member.id), &mut member.session);
         }
     }
 

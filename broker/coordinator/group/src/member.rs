@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use coordinator_core::Session;
 
-use crate::deadlines::Session;
 use crate::record::MemberValue;
 use crate::{DescribedMember, JoinGroupRequest, JoinedMember, Protocol, RequestToken, Settings};
 

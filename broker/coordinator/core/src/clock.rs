@@ -12,7 +12,7 @@ pub struct Clock {
 
 impl Clock {
     /// The monotonic time `ms` from now; a negative duration counts as zero.
-    pub(crate) fn after(&self, ms: i32) -> i64 {
+    pub fn after(&self, ms: i32) -> i64 {
         self.monotonic_ms + i64::from(ms.max(0))
     }
 }

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use bytes::{BufMut, Bytes, BytesMut};
+use coordinator_core::fields::{put_bytes, put_nullable_string, put_string};
 
 use super::FieldReader;
-use super::fields::{put_bytes, put_nullable_string, put_string};
 use crate::RecordError;
 
 const WHAT: &str = "a group metadata value";

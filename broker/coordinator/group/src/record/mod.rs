@@ -6,13 +6,12 @@
 //! as version 3. Every version that Kafka has written (0-4) can be read. Unknown key types are
 //! skipped.
 
-mod fields;
 mod group_metadata;
 mod key;
 mod offset_commit;
 mod writer;
 
-pub(crate) use fields::FieldReader;
+pub(crate) use coordinator_core::fields::FieldReader;
 pub use group_metadata::{GroupValue, MemberValue};
 pub use key::RecordKey;
 pub use offset_commit::OffsetValue;
