@@ -24,7 +24,7 @@ use std::time::Duration;
 
 use cluster::{StartError, configured_voters, predecessor, upgrade};
 use context::{DataDirError, Formation, Message, NodeContext, Router, Sharded, data_dir};
-use coordinator_runtime::run_offsets_replication_loop;
+use coordinator_runtime::run_topic_replication_loop;
 use futures_util::future::{Either, join_all, select};
 use metadata::{METADATA_SHARD, PartitionId, RaftGroupId, hosting_shard};
 use raft_group::{GroupError, RecoveredGroup, newest_of};
@@ -320,7 +320,7 @@ async fn coordinate_boot(
         for result in join_all(started).await {
             result.map_err(BootError::Listen)?;
         }
-        task::spawn(Class::Background, run_offsets_replication_loop(shard.groups.clone())).detach();
+        task::spawn(Class::Background, run_topic_replication_loop(shard.groups.clone())).detach();
     }
     let is_new = shard.cluster.startup().bring_up_metadata().await?;
     let bound = shard.bind_first().await.map_err(BootError::Listen)?;

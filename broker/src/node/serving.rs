@@ -88,7 +88,7 @@ impl Shard {
         if let Some(running) = running {
             let timeout = self.node.config.stop_timeout;
             // The coordinators' pending appends may be blocked by a full disk.
-            let groups = runtime::time::timeout(timeout, self.groups.clone().close_groups());
+            let groups = runtime::time::timeout(timeout, self.groups.clone().close());
             let _ = futures_util::future::join(running.stop(timeout), groups).await;
         }
     }

@@ -31,7 +31,7 @@ impl RequestContext {
 
     /// Creates the topic of the group coordinators, unless it exists.
     pub async fn ensure_offsets_topic(&self) -> Result<(), ChangeError> {
-        self.shard.groups.ensure_offsets_topic().await
+        self.shard.groups.ensure_topic().await
     }
 
     /// Asks every coordinator on this node for its groups, and keeps those that the client may see:

@@ -1,7 +1,5 @@
 //! The inputs and outputs of a coordinator.
 
-use std::sync::Arc;
-
 use crate::Record;
 
 /// Identifies a pending request to the runtime; opaque to the coordinator.
@@ -24,9 +22,6 @@ pub enum Event<Request, CallResult> {
     AppendFailed(Ticket, AppendFailure),
     /// An outbound call has ended.
     CallCompleted(CallResult),
-    /// These topics (name and id) were deleted. Their offsets are removed; offsets of new topics
-    /// with the same names are kept.
-    TopicsDeleted(Vec<(Arc<str>, [u8; 16])>),
 }
 
 /// Why an append will not be committed.

@@ -75,7 +75,6 @@ impl GroupCoordinator {
             Event::Appended(ticket) => self.committed(ticket),
             Event::AppendFailed(ticket, failure) => self.failed(ticket, failure),
             Event::CallCompleted(result) => match result {},
-            Event::TopicsDeleted(topics) => self.delete_topics(&topics),
         }
         std::mem::take(&mut self.effects)
     }

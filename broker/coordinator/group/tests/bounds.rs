@@ -147,7 +147,7 @@ fn tombstones_are_written_in_appends_that_fit_small_batches() {
         (0..OFFSETS).map(|partition| OffsetCommitPartition { partition, ..one.clone() }).collect();
     assert_eq!(committed(&mut world, many), None);
     world.commits_at_once = false;
-    world.event(Event::TopicsDeleted(vec![("t".into(), [7; 16])]));
+    world.delete_topic("t", [7; 16]);
     let records = |append: &Append| append.records.len();
     assert_eq!(world.in_flight.iter().map(records).sum::<usize>(), OFFSETS as usize);
     for append in &world.in_flight {

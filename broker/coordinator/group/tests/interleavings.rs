@@ -193,9 +193,7 @@ impl Scenario {
                 };
                 self.ask(None, "", Request::OffsetDelete(request));
             }
-            Step::DeleteTopic => {
-                self.world.event(Event::TopicsDeleted(vec![("t".into(), [7; 16])]))
-            }
+            Step::DeleteTopic => self.world.delete_topic("t", [7; 16]),
             Step::Wait { ms } => self.world.wait(ms),
             Step::Hold => self.world.commits_at_once = false,
             Step::Release => {

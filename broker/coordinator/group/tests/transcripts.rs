@@ -124,9 +124,7 @@ impl Script {
                 let request = OffsetDeleteRequest { group_id: GROUP.into(), topics };
                 self.ask("delete", Request::OffsetDelete(request));
             }
-            ["delete", "topic"] => {
-                self.world.event(Event::TopicsDeleted(vec![("t".into(), [7; 16])]))
-            }
+            ["delete", "topic"] => self.world.delete_topic("t", [7; 16]),
             ["wait", ms] => self.world.wait(ms.parse().unwrap()),
             ["hold"] => self.world.commits_at_once = false,
             ["release"] => {

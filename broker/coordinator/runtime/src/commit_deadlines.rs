@@ -1,4 +1,4 @@
-//! Deadlines of requests that wait only for a log commit (`offsets.commit.timeout.ms`).
+//! Deadlines of requests that wait only for a log commit.
 //!
 //! All requests have the same timeout, so they expire in arrival order and a queue suffices.
 //! Completed requests are removed when they reach the front. Pure state of one coordinator shard,
@@ -6,7 +6,7 @@
 
 use std::collections::VecDeque;
 
-use coordinator::RequestToken;
+use coordinator_core::RequestToken;
 
 /// A queue of request deadlines, earliest first.
 #[derive(Debug, Default)]

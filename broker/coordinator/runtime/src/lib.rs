@@ -1,23 +1,27 @@
-//! The runtime of the consumer group coordinators: placement, loading and request routing.
+//! Runs coordinators: placement, loading, log writes, timers, outbound calls and request routing.
 //!
-//! Runs on every shard. A coordinator lives on the shard that owns its partition of
-//! `__consumer_offsets`. The state machine is the crate `coordinator`, and this module performs its
-//! effects: it appends records to the partition, sends responses to the waiting requests, and runs
-//! one timer task per shard for the deadlines of all coordinators.
+//! Every shard has one [`CoordinatorRuntime`] per type of [`Coordinator`]. A coordinator's state
+//! machine lives on the shard that leads its partition of the type's internal topic, and the
+//! runtime performs its effects. `groups` connects the group state machine; no other module of the
+//! runtime knows a particular coordinator.
 //!
-//! Source: Kafka's `GroupCoordinatorService` and `CoordinatorRuntime`.
+//! Source: Kafka's `CoordinatorRuntime` and `GroupCoordinatorService`.
 #![forbid(unsafe_code)]
 
 mod commit_deadlines;
+mod coordinator;
+mod coordinator_runtime;
 mod coordinator_shard;
+mod groups;
+mod image_metadata;
+mod internal_topic;
 mod load;
-mod offsets_replication;
-mod offsets_topic;
+mod log_writer;
 mod outbox;
-mod registry;
 mod replay;
-mod shard;
+mod topic_replication;
 
-pub use offsets_replication::run_offsets_replication_loop;
-pub use offsets_topic::OFFSETS_TOPIC;
-pub use shard::GroupShard;
+pub use crate::coordinator::{CallContext, Coordinator, RuntimeError, TopicSettings};
+pub use coordinator_runtime::CoordinatorRuntime;
+pub use groups::{GroupShard, OFFSETS_TOPIC};
+pub use topic_replication::run_topic_replication_loop;

@@ -3,18 +3,17 @@
 //! Until loading is done, requests fail with COORDINATOR_LOAD_IN_PROGRESS. The topic is compacted,
 //! so the amount read is close to the amount kept in memory afterwards.
 //!
-//! Corrupt segments do not make groups unavailable: the partition is read from another replica
-//! instead. That read restarts from the beginning, because compaction skips a corrupt segment, so
-//! long-deleted records may survive here while their tombstones are gone elsewhere. Transferring
-//! leadership would only help while this node is not the preferred leader. If no replica has the
-//! records, the groups eventually continue without them, as the log does
+//! Corrupt segments do not make a coordinator unavailable: the partition is read from another
+//! replica instead. That read restarts from the beginning, because compaction skips a corrupt
+//! segment, so long-deleted records may survive here while their tombstones are gone elsewhere.
+//! Transferring leadership would only help while this node is not the preferred leader. If no
+//! replica has the records, the coordinator eventually continues without them, as the log does
 //! (`storage/log/src/log/corruption.rs`).
 
 use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use coordinator::GroupCoordinator;
 use metadata::{NodeId, PartitionId};
 use record::BatchError;
 use replica::ReadError;
@@ -22,9 +21,8 @@ use rpc::{CallError, PeerId};
 use runtime::time::Instant;
 
 use crate::coordinator_shard::CoordinatorShard;
-use crate::registry::settings;
 use crate::replay::Replay;
-use crate::shard::GroupShard;
+use crate::{Coordinator, CoordinatorRuntime};
 
 /// Bytes per read.
 const READ_BYTES: usize = 1 << 20;
@@ -65,16 +63,16 @@ enum Source {
     LocalSkippingCorrupt,
 }
 
-impl CoordinatorShard {
+impl<S: Coordinator> CoordinatorShard<S> {
     /// Loads and opens the coordinator. Retries while the partition cannot be read.
-    pub(crate) async fn load(self: Rc<Self>, shard: Rc<GroupShard>) {
+    pub(crate) async fn load(self: Rc<Self>, shard: Rc<CoordinatorRuntime<S>>) {
         let began = Instant::now();
         for attempt in 1.. {
             match self.read(&shard, attempt >= ATTEMPTS_BEFORE_SKIPPING).await {
                 Ok(coordinator) => {
                     tracing::debug!(
                         partition = ?self.partition,
-                        groups = coordinator.groups(),
+                        topic = S::TOPIC,
                         took = ?began.elapsed(),
                         "coordinator loaded"
                     );
@@ -85,7 +83,7 @@ impl CoordinatorShard {
                 Err(error) => {
                     tracing::error!(
                         partition = ?self.partition, %error,
-                        "failed to load group coordinator; will retry"
+                        "failed to load coordinator; will retry"
                     );
                     runtime::time::sleep(RETRY_AFTER).await;
                 }
@@ -96,9 +94,9 @@ impl CoordinatorShard {
     /// Reads the local replica, then the others, and as a last resort the valid local records.
     async fn read(
         &self,
-        shard: &Rc<GroupShard>,
+        shard: &Rc<CoordinatorRuntime<S>>,
         is_last_resort: bool,
-    ) -> Result<GroupCoordinator, LoadError> {
+    ) -> Result<S, LoadError> {
         let unreadable = match self.read_from(shard, Source::Local).await {
             Err(error) if error.is_local_storage_error() => error,
             read => return read,
@@ -115,7 +113,7 @@ impl CoordinatorShard {
             let error = read.as_ref().err().map(ToString::to_string);
             tracing::warn!(
                 partition = ?self.partition, %unreadable, replica = replica.node, error,
-                "local replica is unreadable; tried loading groups from another replica"
+                "local replica is unreadable; tried loading the coordinator from another replica"
             );
             if read.is_ok() {
                 return read;
@@ -129,9 +127,9 @@ impl CoordinatorShard {
 
     async fn read_from(
         &self,
-        shard: &Rc<GroupShard>,
+        shard: &Rc<CoordinatorRuntime<S>>,
         mut source: Source,
-    ) -> Result<GroupCoordinator, LoadError> {
+    ) -> Result<S, LoadError> {
         let partition =
             shard.replicas.partition(self.partition).ok_or(ReadError::UnknownPartition)?;
         let group = partition.state.borrow().group;
@@ -143,7 +141,7 @@ impl CoordinatorShard {
             let state = partition.state.borrow();
             (state.log_start_offset(), state.high_watermark())
         };
-        let coordinator = GroupCoordinator::new(settings(&shard.node.config));
+        let coordinator = S::create(&shard.node.config);
         let mut replay = Replay { coordinator, log_start_offset: start, offset: start };
         while replay.offset < end {
             let before = replay.offset;
@@ -166,9 +164,9 @@ impl CoordinatorShard {
     /// Reads and replays the next batches.
     async fn replay_next(
         &self,
-        shard: &Rc<GroupShard>,
+        shard: &Rc<CoordinatorRuntime<S>>,
         source: Source,
-        replay: &mut Replay,
+        replay: &mut Replay<S>,
     ) -> Result<(), LoadError> {
         let (partition, offset) = (self.partition, replay.offset);
         let chunks = match source {
@@ -185,7 +183,7 @@ impl CoordinatorShard {
                 read_local(shard, partition, offset, READ_BYTES).await?
             }
         };
-        chunks.iter().try_for_each(|chunk| replay.batches(shard, chunk))?;
+        chunks.iter().try_for_each(|chunk| replay.batches(&shard.replicas, chunk))?;
         Ok(())
     }
 
@@ -193,7 +191,12 @@ impl CoordinatorShard {
     ///
     /// The extent of the corruption is not recorded, so this uses an exponential search followed by
     /// a binary search.
-    async fn skip_corruption(&self, shard: &Rc<GroupShard>, corrupt: i64, end: i64) -> i64 {
+    async fn skip_corruption(
+        &self,
+        shard: &Rc<CoordinatorRuntime<S>>,
+        corrupt: i64,
+        end: i64,
+    ) -> i64 {
         let (mut lost, mut valid) = (corrupt, corrupt + 1);
         while valid < end && !self.is_readable(shard, valid).await {
             lost = valid;
@@ -208,19 +211,19 @@ impl CoordinatorShard {
         }
         tracing::error!(
             partition = ?self.partition, from = corrupt, to = valid,
-            "no replica can read these offsets; the group records stored there are lost"
+            "no replica can read these offsets; the coordinator records stored there are lost"
         );
         valid
     }
 
-    async fn is_readable(&self, shard: &Rc<GroupShard>, offset: i64) -> bool {
+    async fn is_readable(&self, shard: &Rc<CoordinatorRuntime<S>>, offset: i64) -> bool {
         read_local(shard, self.partition, offset, 1).await.is_ok()
     }
 }
 
 /// Reads local batches from `offset`. Returns at least one, if any exists.
-async fn read_local(
-    shard: &Rc<GroupShard>,
+async fn read_local<S: Coordinator>(
+    shard: &Rc<CoordinatorRuntime<S>>,
     partition: PartitionId,
     offset: i64,
     bytes_max: usize,

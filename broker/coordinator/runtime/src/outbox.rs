@@ -8,7 +8,7 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use coordinator::{Append, Record, Ticket};
+use coordinator_core::{Append, Record, Ticket};
 use record::BatchBuilder;
 
 /// Size limit of a batch, unless the topic's is lower. A larger append gets its own batch.

@@ -56,7 +56,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
         "coordinator_runtime",
         &[
             "coordinator_core",
-"coordinator",
+            "coordinator",
             "cluster",
             "replica",
             "context",

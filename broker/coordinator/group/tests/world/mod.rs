@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use coordinator::*;
+use coordinator_core::{ClusterMetadata, MetadataDelta, StateMachine, StaticMetadata};
 
 /// Wall-clock time at monotonic 0; a round number keeps test timestamps readable.
 pub const EPOCH_MS: i64 = 1_000_000;
@@ -63,6 +64,13 @@ impl World {
 
     pub fn event(&mut self, event: Event) {
         let effects = self.coordinator.handle(event, self.clock());
+        self.take(effects);
+    }
+
+    pub fn delete_topic(&mut self, name: &str, id: [u8; 16]) {
+        let metadata: Arc<dyn ClusterMetadata> = Arc::new(StaticMetadata::default());
+        let delta = MetadataDelta { deleted_topics: vec![(name.into(), id)], ..Default::default() };
+        let effects = self.coordinator.on_metadata(&metadata, &delta, self.clock());
         self.take(effects);
     }
 

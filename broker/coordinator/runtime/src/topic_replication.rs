@@ -1,4 +1,4 @@
-//! Raises `__consumer_offsets` to `offsets.topic.replication.factor` once enough nodes have joined.
+//! Raises an internal topic to its configured replication factor once enough nodes have joined.
 //!
 //! Runs on the metadata shard of every node of a cluster; the metadata leader acts. It begins
 //! ordinary reassignments, so nothing new is stored. An operator who later cancels them or lowers
@@ -12,8 +12,7 @@ use context::LogRateLimiter;
 use metadata::{Image, MetadataRecord, PartitionId, Placer, place_partitions};
 use runtime::time::sleep;
 
-use crate::offsets_topic::OFFSETS_TOPIC;
-use crate::shard::GroupShard;
+use crate::{Coordinator, CoordinatorRuntime};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const WARNING_INTERVAL: Duration = Duration::from_secs(10 * 60);
@@ -48,20 +47,21 @@ impl Watch {
 }
 
 /// Runs as long as the metadata shard.
-pub async fn run_offsets_replication_loop(shard: Rc<GroupShard>) {
-    let wanted = usize::try_from(shard.node.config.offsets_topic_replication_factor).unwrap_or(1);
+pub async fn run_topic_replication_loop<S: Coordinator>(shard: Rc<CoordinatorRuntime<S>>) {
+    let (name, key) = (S::TOPIC, S::REPLICATION_FACTOR_KEY);
+    let wanted = S::topic_settings(&shard.node.config).replication_factor;
     let (mut watch, warned) = (Watch::default(), LogRateLimiter::default());
     loop {
         // The topic is seen as it is created, before an operator can have lowered its factor.
-        match shard.image().topic(OFFSETS_TOPIC).is_some() {
+        match shard.image().topic(name).is_some() {
             true => sleep(CHECK_INTERVAL).await,
             false => shard.replicas.next_image().await,
         }
         let image = shard.image();
-        if image.topic(OFFSETS_TOPIC).is_none() {
+        if image.topic(name).is_none() {
             continue;
         }
-        let is_short = !short_partitions(&image, wanted).is_empty();
+        let is_short = !short_partitions(&image, name, wanted).is_empty();
         let remedy = match watch.observe(is_short, !is_short || can_place(&image, wanted)) {
             _ if !shard.cluster.controller().leads_metadata() => continue,
             Finding::Complete => continue,
@@ -73,29 +73,27 @@ pub async fn run_offsets_replication_loop(shard: Rc<GroupShard>) {
             Finding::LoweredByHand => "reassign its partitions or lower the setting",
         };
         if warned.is_due(WARNING_INTERVAL) {
-            tracing::warn!(
-                "{OFFSETS_TOPIC} has fewer replicas than \
-                 offsets.topic.replication.factor={wanted}; {remedy}"
-            );
+            tracing::warn!("{name} has fewer replicas than {key}={wanted}; {remedy}");
         }
     }
 }
 
-async fn raise(shard: &Rc<GroupShard>, wanted: usize) {
+async fn raise<S: Coordinator>(shard: &Rc<CoordinatorRuntime<S>>, wanted: usize) {
+    let name = S::TOPIC;
     let change = move |image: &Image| {
-        let records = reassignments(image, wanted).unwrap_or_default();
+        let records = reassignments(image, name, wanted).unwrap_or_default();
         Change { response: !records.is_empty(), records }
     };
     match shard.cluster.controller().change_metadata(change).await {
-        Ok(true) => tracing::info!("raising the replication factor of {OFFSETS_TOPIC} to {wanted}"),
+        Ok(true) => tracing::info!("raising the replication factor of {name} to {wanted}"),
         Ok(false) => {}
-        Err(error) => tracing::debug!(%error, "failed to reassign {OFFSETS_TOPIC}; will retry"),
+        Err(error) => tracing::debug!(%error, "failed to reassign {name}; will retry"),
     }
 }
 
 /// Partitions that have too few replicas, and would still have after a reassignment in progress.
-fn short_partitions(image: &Image, wanted: usize) -> Vec<PartitionId> {
-    let Some(topic) = image.topic(OFFSETS_TOPIC) else { return Vec::new() };
+fn short_partitions(image: &Image, name: &str, wanted: usize) -> Vec<PartitionId> {
+    let Some(topic) = image.topic(name) else { return Vec::new() };
     let short = (0..).zip(topic.partitions.iter()).filter_map(|(index, partition)| {
         let id = PartitionId { topic: topic.id, index };
         let group = image.reassignment_of(id).map_or(partition.group, |moving| moving.to);
@@ -111,8 +109,8 @@ fn can_place(image: &Image, wanted: usize) -> bool {
 
 /// Reassigns the short partitions to the nodes that a new topic would get, which takes racks and
 /// the balance of leaders into account. A reassignment in progress is left alone.
-fn reassignments(image: &Image, wanted: usize) -> Option<Vec<MetadataRecord>> {
-    let mut short = short_partitions(image, wanted);
+fn reassignments(image: &Image, name: &str, wanted: usize) -> Option<Vec<MetadataRecord>> {
+    let mut short = short_partitions(image, name, wanted);
     short.retain(|id| image.reassignment_of(*id).is_none());
     if short.is_empty() {
         return None;

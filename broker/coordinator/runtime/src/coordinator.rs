@@ -1,0 +1,70 @@
+//! [`Coordinator`]: what connects a pure state machine to a node.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use config::NodeConfig;
+use coordinator_core::StateMachine;
+use metadata::PartitionId;
+
+use crate::CoordinatorRuntime;
+
+/// A state machine with its internal topic, its configuration and its outbound calls.
+#[allow(async_fn_in_trait, reason = "the futures never leave their shard")]
+pub trait Coordinator: StateMachine {
+    /// The error of a request that the state machine did not respond to.
+    type Error: From<RuntimeError> + Send + 'static;
+
+    /// The internal topic that stores the state.
+    const TOPIC: &'static str;
+    /// What the coordinator serves, as a plural noun for log messages.
+    const SUBJECT: &'static str;
+    /// The config key of [`TopicSettings::replication_factor`].
+    const REPLICATION_FACTOR_KEY: &'static str;
+
+    /// How the topic is created.
+    fn topic_settings(config: &NodeConfig) -> TopicSettings;
+
+    /// Creates a state machine that is ready to replay its partition.
+    fn create(config: &NodeConfig) -> Self;
+
+    /// The timeout of requests with [`coordinator_core::RequestPolicy::has_commit_timeout`].
+    fn commit_timeout(config: &NodeConfig) -> Duration {
+        config.offsets_commit_timeout
+    }
+
+    /// Performs an outbound call. The future is dropped if the state machine is unloaded.
+    async fn perform(context: CallContext<Self>, call: Self::Call) -> Self::CallResult;
+
+    /// Updates the shard's gauges; called whenever the runtime's timer wakes.
+    fn publish_metrics(runtime: &CoordinatorRuntime<Self>);
+}
+
+/// The layout of an internal topic.
+#[derive(Clone, Debug)]
+pub struct TopicSettings {
+    pub partitions: usize,
+    /// The topic has fewer replicas while the cluster has fewer nodes.
+    pub replication_factor: usize,
+    pub configs: Vec<(String, String)>,
+}
+
+/// The state machine that makes an outbound call.
+pub struct CallContext<S: Coordinator> {
+    pub runtime: Rc<CoordinatorRuntime<S>>,
+    pub partition: PartitionId,
+    /// The partition's leader epoch, which Kafka calls the coordinator epoch.
+    pub leader_epoch: i32,
+}
+
+/// Why a request got no response from a state machine. Clients retry after each of these.
+#[derive(Copy, Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum RuntimeError {
+    #[error("another node is the coordinator")]
+    NotCoordinator,
+    #[error("the coordinator is loading its partition")]
+    LoadInProgress,
+    /// The write queue is full, or the request timed out and may still take effect.
+    #[error("the coordinator is temporarily unable to write")]
+    NotAvailable,
+}

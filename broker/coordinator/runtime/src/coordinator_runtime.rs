@@ -1,0 +1,246 @@
+//! [`CoordinatorRuntime`]: the coordinators of one type on one shard. They follow the metadata
+//! image, and any shard can reach them by key.
+//!
+//! One task per runtime tracks the deadlines of all its coordinators and sleeps until the earliest,
+//! so a key without deadlines costs no timer.
+
+use std::cell::{Cell, OnceCell, RefCell};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cluster::ClusterShard;
+use context::{LogRateLimiter, NodeContext, Router, ShardMetrics, Sharded};
+use futures_util::future::join_all;
+use metadata::{Image, ImageDelta};
+use replica::{ImageSubscriber, ReplicaShard};
+use runtime::shards::ShardId;
+use runtime::sync::Notify;
+use runtime::task::{self, Class};
+use server::MemoryPermit;
+
+use crate::coordinator_shard::{CoordinatorShard, PendingResponse, clock};
+use crate::{Coordinator, RuntimeError, image_metadata};
+
+/// The state machines of type `S` whose partitions this shard leads.
+pub struct CoordinatorRuntime<S: Coordinator> {
+    /// Read-only state shared by all shards of the node.
+    pub node: Arc<NodeContext>,
+    /// This shard's metrics.
+    pub metrics: Arc<ShardMetrics>,
+    /// The partitions of this shard.
+    pub replicas: Rc<ReplicaShard>,
+    /// The metadata log and the other nodes.
+    pub cluster: Rc<ClusterShard>,
+    /// Rate-limits the warning that the internal topic waits for nodes.
+    pub(crate) missing_nodes_warning: LogRateLimiter,
+    coordinator_shards: RefCell<BTreeMap<i32, Rc<CoordinatorShard<S>>>>,
+    /// The timer task's wake-up time, or `i64::MAX` if there is no deadline.
+    sleeps_until: Cell<i64>,
+    earlier: Notify,
+    timer: OnceCell<()>,
+    /// Responses to submitted requests, by number, until the requesting shard comes to await them.
+    pending: RefCell<BTreeMap<u64, PendingResponse<S>>>,
+    next_pending: Cell<u64>,
+}
+
+impl<S: Coordinator> CoordinatorRuntime<S> {
+    /// Creates the runtime of a shard. It has no coordinators until it is subscribed to images.
+    pub fn new(cluster: &Rc<ClusterShard>) -> Rc<Self> {
+        let replicas = &cluster.replicas;
+        replicas.router().register(CoordinatorRuntime {
+            node: replicas.node.clone(),
+            metrics: replicas.metrics.clone(),
+            replicas: replicas.clone(),
+            cluster: cluster.clone(),
+            missing_nodes_warning: LogRateLimiter::default(),
+            coordinator_shards: RefCell::default(),
+            sleeps_until: Cell::new(0),
+            earlier: Notify::new(),
+            timer: OnceCell::new(),
+            pending: RefCell::default(),
+            next_pending: Cell::new(0),
+        })
+    }
+
+    /// The image currently installed on this shard.
+    pub fn image(&self) -> Arc<Image> {
+        self.replicas.image()
+    }
+
+    /// Sends a request to the key's coordinator, on whichever shard of this node it runs.
+    ///
+    /// # Errors
+    /// A [`RuntimeError`].
+    pub async fn call_coordinator(
+        self: &Rc<Self>,
+        key: &str,
+        request: S::Request,
+    ) -> Result<S::Response, S::Error> {
+        let placement = self.placement_of(key).ok_or(RuntimeError::NotCoordinator)?;
+        self.call_partition(placement.shard, placement.id.index, request).await
+    }
+
+    /// Sends a request to the coordinator of a partition of the internal topic on shard `to`.
+    ///
+    /// # Errors
+    /// A [`RuntimeError`].
+    pub async fn call_partition(
+        self: &Rc<Self>,
+        to: ShardId,
+        index: i32,
+        request: S::Request,
+    ) -> Result<S::Response, S::Error> {
+        let call = move |there: Rc<Self>| async move {
+            there.coordinator_shard(index)?.submit(&there, request).await?.response().await
+        };
+        Ok(self.on(to, call).await?)
+    }
+
+    /// Like [`Self::call_coordinator`], for requests that may wait long, such as for a rebalance.
+    /// `held` accounts for the request's memory, and is released once the coordinator has it.
+    ///
+    /// # Errors
+    /// A [`RuntimeError`].
+    pub async fn call_coordinator_deferred(
+        self: &Rc<Self>,
+        key: &str,
+        request: S::Request,
+        held: MemoryPermit,
+    ) -> Result<S::Response, S::Error> {
+        let placement = self.placement_of(key).ok_or(RuntimeError::NotCoordinator)?;
+        let index = placement.id.index;
+        let submit = move |there: Rc<Self>| async move {
+            let pending = there.coordinator_shard(index)?.submit(&there, request).await?;
+            let number = there.next_pending.replace(there.next_pending.get() + 1);
+            there.pending.borrow_mut().insert(number, pending);
+            Ok::<_, RuntimeError>(number)
+        };
+        let number = self.on(placement.shard, submit).await?;
+        drop(held);
+        let response = move |there: Rc<Self>| async move {
+            let pending = there.pending.borrow_mut().remove(&number);
+            pending.ok_or(RuntimeError::NotAvailable)?.response().await
+        };
+        Ok(self.on(placement.shard, response).await?)
+    }
+
+    /// Sends a request to every coordinator of this shard. The results are in partition order.
+    pub async fn call_local_coordinators(
+        self: &Rc<Self>,
+        request: S::Request,
+    ) -> Vec<Result<S::Response, S::Error>>
+    where
+        S::Request: Clone,
+    {
+        let indexes: Vec<i32> = self.coordinator_shards.borrow().keys().copied().collect();
+        let call = |index| self.call_partition(self.replicas.id, index, request.clone());
+        join_all(indexes.into_iter().map(call)).await
+    }
+
+    /// Reads a value from each loaded state machine of this shard.
+    pub fn inspect<T>(&self, read: impl Fn(&S) -> T) -> Vec<T> {
+        self.coordinator_shards.borrow().values().filter_map(|it| it.inspect(&read)).collect()
+    }
+
+    /// At shutdown, waits for pending appends and then fails the requests that still wait.
+    pub async fn close(self: Rc<Self>) {
+        join_all(self.all().into_iter().map(CoordinatorShard::retire)).await;
+    }
+
+    /// Wakes the timer task if it would sleep past `deadline`.
+    pub(crate) fn schedule_deadline(&self, deadline: Option<i64>) {
+        if deadline.is_some_and(|at| at < self.sleeps_until.get()) {
+            self.earlier.notify_one();
+        }
+    }
+
+    fn coordinator_shard(&self, index: i32) -> Result<Rc<CoordinatorShard<S>>, RuntimeError> {
+        self.coordinator_shards.borrow().get(&index).cloned().ok_or(RuntimeError::NotCoordinator)
+    }
+
+    fn all(&self) -> Vec<Rc<CoordinatorShard<S>>> {
+        self.coordinator_shards.borrow().values().cloned().collect()
+    }
+
+    /// Starts and stops coordinators to match the partitions that this shard leads.
+    fn update_coordinators(self: &Rc<Self>, image: &Image) {
+        let owned: BTreeMap<i32, _> = image
+            .topic(S::TOPIC)
+            .into_iter()
+            .flat_map(|topic| (0..topic.partitions.len() as i32).map(move |index| (topic, index)))
+            .filter_map(|(topic, index)| Some((index, image.placement(topic, index)?)))
+            .filter(|(_, placement)| placement.shard == self.replicas.id)
+            .filter(|(_, it)| self.replicas.leadership().leads_in_image(image, it.group))
+            .filter(|(_, placement)| !image.is_sealed(placement.id))
+            .map(|(index, placement)| (index, (placement.id, placement.leader_epoch)))
+            .collect();
+        self.coordinator_shards.borrow_mut().retain(|index, it| {
+            let stays = owned.get(index) == Some(&(it.partition, it.leader_epoch));
+            if !stays {
+                it.close();
+            }
+            stays
+        });
+        for (index, (partition, leader_epoch)) in owned {
+            if self.coordinator_shard(index).is_err() {
+                let coordinator_shard = CoordinatorShard::new(partition, leader_epoch);
+                self.coordinator_shards.borrow_mut().insert(index, coordinator_shard.clone());
+                self.spawn(Class::Latency, |runtime| coordinator_shard.load(runtime));
+                if self.timer.set(()).is_ok() {
+                    self.spawn(Class::Latency, Self::run_timer_loop);
+                }
+            }
+        }
+    }
+
+    async fn run_timer_loop(self: Rc<Self>) {
+        loop {
+            let next =
+                self.coordinator_shards.borrow().values().filter_map(|it| it.next_deadline()).min();
+            self.sleeps_until.set(next.unwrap_or(i64::MAX));
+            let now = clock().monotonic_ms;
+            let earlier = self.earlier.notified();
+            match next {
+                None => earlier.await,
+                Some(at) if at > now => {
+                    let wait = Duration::from_millis((at - now) as u64);
+                    let _ = runtime::time::timeout(wait, earlier).await;
+                }
+                // A sweep that takes longer than its period must not starve other tasks.
+                Some(_) => task::yield_now().await,
+            }
+            let now = clock().monotonic_ms;
+            for coordinator_shard in self.all() {
+                if coordinator_shard.next_deadline().is_some_and(|at| at <= now) {
+                    coordinator_shard.tick(&self, now);
+                }
+            }
+            S::publish_metrics(&self);
+        }
+    }
+}
+
+impl<S: Coordinator> ImageSubscriber for CoordinatorRuntime<S> {
+    fn image_installed(self: Rc<Self>, delta: &ImageDelta<'_>) {
+        if delta.affects_topic(S::TOPIC) {
+            self.update_coordinators(delta.image);
+        }
+        let coordinator_shards = self.all();
+        if coordinator_shards.is_empty() {
+            return;
+        }
+        let metadata = image_metadata::view(self.image());
+        let delta = image_metadata::delta(delta);
+        for coordinator_shard in coordinator_shards {
+            coordinator_shard.on_metadata(&self, &metadata, &delta);
+        }
+    }
+}
+
+impl<S: Coordinator> Sharded for CoordinatorRuntime<S> {
+    fn router(&self) -> &Router {
+        self.replicas.router()
+    }
+}

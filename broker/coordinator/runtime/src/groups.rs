@@ -1,0 +1,69 @@
+//! Connects the group coordinator to `__consumer_offsets` and the node's configuration.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use config::NodeConfig;
+use coordinator::{Call, CallResult, GroupCoordinator, GroupError, Settings};
+
+use crate::{CallContext, Coordinator, CoordinatorRuntime, RuntimeError, TopicSettings};
+
+/// The topic that stores groups and committed offsets.
+pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
+
+/// The group coordinators of a shard.
+pub type GroupShard = CoordinatorRuntime<GroupCoordinator>;
+
+impl Coordinator for GroupCoordinator {
+    type Error = GroupError;
+
+    const TOPIC: &'static str = OFFSETS_TOPIC;
+    const SUBJECT: &'static str = "consumer groups";
+    const REPLICATION_FACTOR_KEY: &'static str = "offsets.topic.replication.factor";
+
+    fn topic_settings(config: &NodeConfig) -> TopicSettings {
+        TopicSettings {
+            partitions: config.offsets_topic_partitions as usize,
+            replication_factor: usize::try_from(config.offsets_topic_replication_factor)
+                .unwrap_or(1),
+            configs: vec![
+                ("cleanup.policy".to_owned(), "compact".to_owned()),
+                ("compression.type".to_owned(), "producer".to_owned()),
+                ("segment.bytes".to_owned(), config.offsets_topic_segment_bytes.to_string()),
+            ],
+        }
+    }
+
+    fn create(config: &NodeConfig) -> Self {
+        let ms = |duration: Duration| i64::try_from(duration.as_millis()).unwrap_or(i64::MAX);
+        GroupCoordinator::new(Arc::new(Settings {
+            initial_rebalance_delay_ms: config.group_initial_rebalance_delay_ms,
+            group_size_max: config.group_size_max,
+            session_timeout_ms_min: config.group_min_session_timeout_ms,
+            session_timeout_ms_max: config.group_max_session_timeout_ms,
+            offset_metadata_max: config.offset_metadata_bytes_max,
+            offsets_retention_ms: ms(config.offsets_retention),
+            offsets_retention_check_interval_ms: ms(config.offsets_retention_check_interval),
+            ..Settings::default()
+        }))
+    }
+
+    async fn perform(_context: CallContext<Self>, call: Call) -> CallResult {
+        match call {}
+    }
+
+    fn publish_metrics(runtime: &GroupShard) {
+        let groups: usize = runtime.inspect(GroupCoordinator::groups).into_iter().sum();
+        runtime.metrics.consumer_groups.set(groups as u64);
+    }
+}
+
+impl From<RuntimeError> for GroupError {
+    fn from(error: RuntimeError) -> Self {
+        match error {
+            RuntimeError::NotCoordinator => GroupError::NotCoordinator,
+            RuntimeError::LoadInProgress => GroupError::CoordinatorLoadInProgress,
+            RuntimeError::NotAvailable => GroupError::CoordinatorNotAvailable,
+        }
+    }
+}

@@ -1,0 +1,108 @@
+//! Writes a coordinator's appends to its partition; one task at a time does.
+//!
+//! Ordering: records reach the partition in ticket order. One batch is in flight at a time, and it
+//! carries everything that was queued when it started, up to the topic's limit (group commit, as in
+//! the WAL). If a batch fails, all later queued appends fail too, as the state machine's contract
+//! requires, so an append that can never be written is rejected before it is queued. A batch that
+//! still waits for space when the coordinator shard closes is dropped: this node may lead the
+//! partition again by then, with a new coordinator shard that knows nothing of the batch.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use context::Sharded;
+use coordinator_core::{Append, AppendFailure, Event};
+use replica::{AppendError, AppendPart, Origin, Rejected};
+use runtime::Mutant;
+use runtime::task::Class;
+
+use crate::coordinator_shard::CoordinatorShard;
+use crate::outbox::Batch;
+use crate::{Coordinator, CoordinatorRuntime};
+
+/// Appends never time out. A record becomes durable or the node fails; giving up earlier would let
+/// the coordinator's memory diverge from its log.
+const UNTIL_DURABLE: Duration = Duration::from_secs(u32::MAX as u64);
+
+impl<S: Coordinator> CoordinatorShard<S> {
+    /// Queues appends and starts the writer if it is idle.
+    pub(crate) fn enqueue(
+        self: &Rc<Self>,
+        shard: &Rc<CoordinatorRuntime<S>>,
+        appends: Vec<Append>,
+    ) {
+        let too_large = self.outbox.borrow_mut().push(appends, self.batch_bytes_max(shard));
+        if !self.outbox.borrow().is_empty() && !self.writing.replace(true) {
+            shard.spawn(Class::Latency, |shard| self.clone().write(shard));
+        }
+        if let Some(ticket) = too_large {
+            // Fail immediately, so that only appends from the same event fail with it.
+            self.handle(shard, Event::AppendFailed(ticket, AppendFailure::TooLarge));
+        }
+    }
+
+    /// Writes until nothing is queued.
+    async fn write(self: Rc<Self>, shard: Rc<CoordinatorRuntime<S>>) {
+        while let Some(batch) = self.next_batch(&shard) {
+            let (partition, records) = (self.partition, batch.bytes);
+            let part = AppendPart { slot: 0, partition, records, missing: None };
+            let wait = Some(UNTIL_DURABLE).filter(|_| !Mutant::CommitBeforeDurable.is_on());
+            let appended = shard.replicas.appender().append(vec![part], Origin::Coordinator, wait);
+            let results = self.unless_closed(appended).await;
+            match results.into_iter().flatten().next() {
+                Some((_, Ok(appended))) => {
+                    self.modify(|machine| machine.appended_at(batch.first, appended.base_offset.0));
+                    self.handle(&shard, Event::Appended(batch.last));
+                }
+                Some((_, Err(Rejected { error, .. }))) => {
+                    tracing::warn!(
+                        topic = S::TOPIC, partition = partition.index, %error,
+                        "coordinator append failed"
+                    );
+                    self.outbox.borrow_mut().clear();
+                    self.handle(&shard, Event::AppendFailed(batch.first, as_failure(&error)));
+                }
+                None => break,
+            }
+        }
+        self.writing.set(false);
+        self.changed.notify_waiters();
+    }
+
+    fn next_batch(&self, shard: &CoordinatorRuntime<S>) -> Option<Batch> {
+        let bytes_max = self.batch_bytes_max(shard);
+        self.outbox.borrow_mut().next_batch(bytes_max, runtime::time::wall_clock_ms())
+    }
+
+    /// The topic's current limit on the size of a batch.
+    fn batch_bytes_max(&self, shard: &CoordinatorRuntime<S>) -> usize {
+        shard.replicas.partition(self.partition).map_or(usize::MAX, |partition| {
+            let config = partition.state.borrow().config.clone();
+            let segment_bytes = usize::try_from(config.segment_bytes).unwrap_or(usize::MAX);
+            segment_bytes.min(config.max_message_bytes)
+        })
+    }
+}
+
+fn as_failure(error: &AppendError) -> AppendFailure {
+    match error {
+        AppendError::UnknownPartition | AppendError::NotLeader | AppendError::Stopping => {
+            AppendFailure::NotLeader
+        }
+        AppendError::TooLarge { .. } => AppendFailure::TooLarge,
+        AppendError::Batch(rejection)
+            if rejection.kind() == record::RejectionKind::MessageTooLarge =>
+        {
+            AppendFailure::TooLarge
+        }
+        AppendError::Batch(_)
+        | AppendError::Sequence(_)
+        | AppendError::DiskFull
+        | AppendError::Offline
+        | AppendError::NotEnoughReplicas
+        | AppendError::NotEnoughReplicasAfterAppend
+        | AppendError::TooEarly
+        | AppendError::TooManyProducers
+        | AppendError::TimedOut => AppendFailure::NotAvailable,
+    }
+}
