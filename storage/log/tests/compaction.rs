@@ -12,7 +12,7 @@ use record::{
     AppendRules, BatchBuilder, BatchView, Codec, Decompressor, ProducerFields, Records,
     validate_for_append,
 };
-use storage::log::{Dirty, Log, LogError, LogState, ReadRequest};
+use storage::log::{CompactionBounds, Dirty, Log, LogError, LogState, ReadRequest};
 
 /// Key and value of a record.
 type Change = (u8, Option<u16>);
@@ -121,7 +121,7 @@ proptest! {
                     .enumerate()
                     .map(|(offset, (key, value))| (offset as i64, *key, *value))
                     .collect();
-                let compacted = log.compact(now_ms, i64::MAX, map_bytes).await.unwrap();
+                let compacted = log.compact(now_ms, CompactionBounds::NONE, map_bytes).await.unwrap();
                 assert!(compacted.bytes_after <= compacted.bytes_before + 61);
                 let found = records(&log).await;
                 assert_eq!(latest(&found), latest(&expected));
@@ -138,7 +138,7 @@ proptest! {
 
 /// Polls `compact` a number of times and then drops it, as a crash would.
 async fn compact_until(log: &Log, polls: usize) -> bool {
-    let mut compact = Box::pin(log.compact(NOW, i64::MAX, MAP_BYTES));
+    let mut compact = Box::pin(log.compact(NOW, CompactionBounds::NONE, MAP_BYTES));
     let mut left = polls;
     std::future::poll_fn(|context| {
         if left == 0 {
@@ -175,7 +175,7 @@ fn a_compaction_that_is_interrupted_anywhere_loses_nothing() {
             assert_eq!(latest(&records(&log).await), before, "after {polls} polls");
             append(&log, &[(1, Some(9999))], Codec::None).await;
             checkpoint(&log).await;
-            log.compact(NOW, i64::MAX, MAP_BYTES).await.unwrap();
+            log.compact(NOW, CompactionBounds::NONE, MAP_BYTES).await.unwrap();
             let mut after = before;
             after.insert(1, 9999);
             assert_eq!(latest(&records(&log).await), after, "after {polls} polls");
@@ -198,7 +198,7 @@ async fn committed_compaction(scratch: &Scratch) -> (LogState, Image, Vec<Read>,
             append(&log, &[(key, Some(at))], Codec::None).await;
         }
         checkpoint(&log).await;
-        log.compact(NOW, i64::MAX, MAP_BYTES).await.unwrap();
+        log.compact(NOW, CompactionBounds::NONE, MAP_BYTES).await.unwrap();
         for at in 60..80u16 {
             append(&log, &[(at as u8 % 4, Some(at))], Codec::None).await;
         }
@@ -309,8 +309,9 @@ fn a_log_does_not_hibernate_while_it_is_compacted() {
             checkpoint(&log).await;
             let before = latest(&records(&log).await);
             let compacted = log.clone();
-            let mut compact =
-                Box::pin(async move { compacted.compact(NOW, i64::MAX, MAP_BYTES).await.unwrap() });
+            let mut compact = Box::pin(async move {
+                compacted.compact(NOW, CompactionBounds::NONE, MAP_BYTES).await.unwrap()
+            });
             let mut left = polls;
             let finished = std::future::poll_fn(|context| {
                 if left == 0 {
@@ -344,13 +345,13 @@ fn segments_that_became_small_are_merged_and_then_nothing_changes() {
         checkpoint(&log).await;
         let Dirty { bytes: dirty, total, .. } = log.dirty(NOW).await.unwrap();
         assert_eq!(dirty, total);
-        let first = log.compact(NOW, i64::MAX, MAP_BYTES).await.unwrap();
+        let first = log.compact(NOW, CompactionBounds::NONE, MAP_BYTES).await.unwrap();
         assert!(first.bytes_after < first.bytes_before / 4, "{first:?}");
         assert_eq!(log.dirty(NOW).await.unwrap().bytes, 0);
         let before = records(&log).await;
         assert!(first.segments_after < first.segments_before / 2, "{first:?}");
         for _ in 0..5 {
-            let again = log.compact(NOW, i64::MAX, MAP_BYTES).await.unwrap();
+            let again = log.compact(NOW, CompactionBounds::NONE, MAP_BYTES).await.unwrap();
             assert_eq!(records(&log).await, before);
             if again.segments_before == 0 {
                 return;
@@ -376,7 +377,7 @@ fn segments_with_more_keys_than_the_memory_holds_are_compacted_to_the_end_in_sev
             passes += 1;
             assert!(passes <= 80, "compaction does not finish");
             // The map has room for four keys.
-            log.compact(NOW, i64::MAX, 200).await.unwrap();
+            log.compact(NOW, CompactionBounds::NONE, 200).await.unwrap();
         }
         assert!(passes > 10, "{passes}");
         let after = records(&log).await;
@@ -406,7 +407,7 @@ fn a_batch_that_produce_accepts_can_be_compacted_and_searched_at_any_decompresse
         checkpoint(&log).await;
         let hit = log.offset_for_timestamp(NOW).await.unwrap().expect("the record is found");
         assert_eq!(hit.offset, 0);
-        let compacted = log.compact(NOW, i64::MAX, MAP_BYTES).await.unwrap();
+        let compacted = log.compact(NOW, CompactionBounds::NONE, MAP_BYTES).await.unwrap();
         assert!(compacted.bytes_after < 1_000, "{compacted:?}");
     });
 }
@@ -420,7 +421,13 @@ fn nothing_at_or_after_the_stable_offset_is_touched() {
             append(&log, &[(1, Some(at))], Codec::None).await;
         }
         checkpoint(&log).await;
-        log.compact(NOW, 50, MAP_BYTES).await.unwrap();
+        log.compact(
+            NOW,
+            CompactionBounds { stable_offset: 50, ..CompactionBounds::NONE },
+            MAP_BYTES,
+        )
+        .await
+        .unwrap();
         let found = records(&log).await;
         assert!(found.iter().filter(|(offset, ..)| *offset >= 50).count() == 50);
         assert!(found.iter().filter(|(offset, ..)| *offset < 50).count() < 20);
@@ -443,12 +450,12 @@ fn compaction_respects_the_minimum_and_maximum_lag() {
         log.set_config(Rc::new(config));
         let before = records(&log).await;
         assert_eq!(log.dirty(NOW + 400).await.unwrap().bytes, 0);
-        log.compact(NOW + 400, i64::MAX, MAP_BYTES).await.unwrap();
+        log.compact(NOW + 400, CompactionBounds::NONE, MAP_BYTES).await.unwrap();
         assert_eq!(records(&log).await, before);
         let dirty = log.dirty(NOW + 600).await.unwrap();
         assert!(dirty.bytes > 0 && !dirty.overdue);
         assert!(log.dirty(NOW + 2_001).await.unwrap().overdue);
-        log.compact(NOW + 600, i64::MAX, MAP_BYTES).await.unwrap();
+        log.compact(NOW + 600, CompactionBounds::NONE, MAP_BYTES).await.unwrap();
         let after = records(&log).await;
         assert!(after.len() < before.len());
         assert_eq!(latest(&after), latest(&before));
@@ -472,7 +479,7 @@ fn the_last_batch_of_a_producer_is_kept_empty_until_the_producer_expires() {
         log.mark_checkpointed(&log.sync().await.unwrap());
         let mut bytes = Vec::new();
         for now_ms in [NOW, NOW + 2 * DAY_MS] {
-            log.compact(now_ms, i64::MAX, MAP_BYTES).await.unwrap();
+            log.compact(now_ms, CompactionBounds::NONE, MAP_BYTES).await.unwrap();
             bytes.push(log.bytes());
         }
         assert!(bytes[0] > 40 * 61 && bytes[1] < 20 * 61, "{bytes:?}");

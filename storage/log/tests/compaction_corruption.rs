@@ -4,7 +4,7 @@ use crate::compacted::{KEPT_MS, MAP_BYTES, NOW, open};
 use crate::scratch::{Image, Scratch, put_image, take_image};
 use bytes::Bytes;
 use record::{BatchBuilder, BatchHeader, Codec, EndTxnMarker, ProducerFields};
-use storage::log::{AbortedTransaction, Log, LogError, LogState, ReadRequest};
+use storage::log::{AbortedTransaction, CompactionBounds, Log, LogError, LogState, ReadRequest};
 
 fn record(key: &str, value: Option<&str>, producer: Option<i64>) -> Vec<u8> {
     let mut builder = BatchBuilder::new().codec(Codec::None);
@@ -87,7 +87,7 @@ fn compaction_skips_a_corrupt_segment_and_earlier_ones_and_compacts_later_ones()
             let log = open(&dir, state);
             for round in 0..4 {
                 let now_ms = NOW + round * 10 * KEPT_MS;
-                let compacted = log.compact(now_ms, i64::MAX, MAP_BYTES).await;
+                let compacted = log.compact(now_ms, CompactionBounds::NONE, MAP_BYTES).await;
                 let compacted = compacted.unwrap_or_else(|error| panic!("{what}: {error}"));
                 assert!(round > 0 || compacted.bytes_after < compacted.bytes_before, "{what}");
                 let now = take_image(&dir).await;
@@ -100,7 +100,7 @@ fn compaction_skips_a_corrupt_segment_and_earlier_ones_and_compacts_later_ones()
 
             log.delete_before(later);
             append(&log, record("a", Some("v"), None), &[]).await;
-            log.compact(NOW + 100 * KEPT_MS, i64::MAX, MAP_BYTES).await.unwrap();
+            log.compact(NOW + 100 * KEPT_MS, CompactionBounds::NONE, MAP_BYTES).await.unwrap();
             let left = batches(&log, later).await;
             assert!(left.iter().all(|header| header.base_offset != 80), "{what}: expired");
         }
@@ -149,7 +149,7 @@ fn a_corrupt_transaction_index_never_lets_aborted_records_supersede_committed_on
 
             let log = open(&dir, state);
             for _ in 0..2 {
-                let compacted = log.compact(NOW, i64::MAX, MAP_BYTES).await;
+                let compacted = log.compact(NOW, CompactionBounds::NONE, MAP_BYTES).await;
                 compacted.unwrap_or_else(|error| panic!("case {corruption}: {error}"));
             }
             let left = batches(&log, 0).await;
@@ -173,7 +173,7 @@ fn a_marker_of_a_producer_that_wrote_nothing_is_not_corruption() {
             append(&log, record("a", Some("v"), None), &[]).await;
         }
         let state = checkpoint(&log).await;
-        let compacted = log.compact(NOW, i64::MAX, MAP_BYTES).await.unwrap();
+        let compacted = log.compact(NOW, CompactionBounds::NONE, MAP_BYTES).await.unwrap();
         assert!(compacted.bytes_after < compacted.bytes_before / 4, "{compacted:?} of {state:?}");
         let lost = log.aborted_transactions(0, 1).await;
         assert!(!matches!(lost, Err(LogError::Corrupt { .. })), "{lost:?}");

@@ -16,5 +16,6 @@ mod scrub;
 #[cfg(simulation)]
 mod simulated_disk;
 mod sync_together;
+mod transactions;
 mod wal_crash;
 mod wal_staging;

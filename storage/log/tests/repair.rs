@@ -9,7 +9,9 @@ use crate::model::{Model, NOW, check, everything, open, small, store};
 use crate::scratch::{Image, Scratch, put_image, take_image};
 use bytes::Bytes;
 use record::{Codec, layout};
-use storage::log::{Log, LogConfig, LogError, LogState, ReadRequest};
+use storage::log::{
+    CompactionBounds, Log, LogConfig, LogError, LogState, ReadRequest, RepairChunk,
+};
 
 const FIRST: &str = "00000000000000000000.log";
 
@@ -57,7 +59,8 @@ async fn repair(
     let repair = log.begin_repair(base_offset).await?.expect("the segment is there");
     let state = log.sync().await?;
     log.mark_checkpointed(&state);
-    repair.run(async |offsets| source(offsets)).await.map(|_| state)
+    let chunk = |batches| RepairChunk { batches, aborted: Vec::new() };
+    repair.run(async |offsets| source(offsets).map(chunk)).await.map(|_| state)
 }
 
 #[test]
@@ -158,7 +161,7 @@ fn repair_of_a_compacted_log_rewrites_all_closed_segments_and_the_corrupt_one_la
         image.get_mut(FIRST).unwrap()[700] ^= 1;
         let log = reopen(&dir, &image, state).await;
         log.set_config(Rc::new(LogConfig { compact: true, ..small() }));
-        let later = log.compact(NOW, i64::MAX, 1 << 20).await.unwrap();
+        let later = log.compact(NOW, CompactionBounds::NONE, 1 << 20).await.unwrap();
         assert!(later.bytes_after < later.bytes_before);
         assert_eq!(log.corrupt_segment(), Some(0));
 
@@ -172,7 +175,7 @@ fn repair_of_a_compacted_log_rewrites_all_closed_segments_and_the_corrupt_one_la
         assert_eq!((log.corrupt_segment(), state.cleaned_offset), (None, 0));
         check(&log, &model).await;
 
-        log.compact(NOW, i64::MAX, 1 << 20).await.unwrap();
+        log.compact(NOW, CompactionBounds::NONE, 1 << 20).await.unwrap();
         let left = model::read_from(&log, 0, 700).await;
         let headers = record::batches(&left).map(|batch| batch.unwrap().header);
         let closed = headers.filter(|header| header.base_offset < state.active.base_offset);

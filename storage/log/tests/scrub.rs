@@ -4,7 +4,7 @@ use std::path::Path;
 use std::rc::Rc;
 
 use record::{BatchHeader, Codec};
-use storage::log::{Log, LogConfig, LogError, LogState};
+use storage::log::{CompactionBounds, Log, LogConfig, LogError, LogState};
 
 use crate::model::{Model, NOW, check, everything, open, read_from, small, store};
 use crate::scratch::{Image, Scratch, put_image, take_image};
@@ -98,7 +98,7 @@ fn a_missing_segment_fails_reads_lookups_and_scrubs_even_after_compaction() {
                 assert_eq!(scrub(&log).await.0.len(), 1, "{case}");
                 log.set_config(Rc::new(LogConfig { compact: true, ..small() }));
                 for _ in 0..2 {
-                    log.compact(NOW, i64::MAX, 1 << 20).await.unwrap();
+                    log.compact(NOW, CompactionBounds::NONE, 1 << 20).await.unwrap();
                 }
                 assert!(log.corrupt_segment().is_some(), "{case}");
                 assert_eq!(log.log_start_offset(), 0, "{case}");
@@ -169,7 +169,7 @@ fn a_scrub_reports_nothing_for_a_segment_that_compaction_replaces_meanwhile() {
         let written = Written::new().await;
         let log = written.open(|_| ()).await;
         let mut begun = log.scrub(written.bases[1]).await.unwrap().unwrap();
-        log.compact(NOW, i64::MAX, 1 << 20).await.unwrap();
+        log.compact(NOW, CompactionBounds::NONE, 1 << 20).await.unwrap();
         assert!(begun.step().await.unwrap().is_done);
         assert_eq!(scrub(&log).await, (vec![], 0));
     });
@@ -180,7 +180,7 @@ fn compaction_leaves_no_empty_batch_between_segments_that_it_can_merge() {
     runtime::block_on(async {
         let written = Written::new().await;
         let log = written.open(|_| ()).await;
-        log.compact(NOW, i64::MAX, 1 << 20).await.unwrap();
+        log.compact(NOW, CompactionBounds::NONE, 1 << 20).await.unwrap();
         assert_eq!(empty_batches(&log.dir()).await, []);
     });
 }

@@ -16,7 +16,7 @@ use record::{BatchBuilder, Codec, ProducerFields};
 use runtime::fs::WriteBackend;
 use runtime::shards::Context;
 use runtime::sim::{DiskFaults, DiskOperation, FaultRule, NodeHandle, World};
-use storage::log::{Log, LogConfig, LogError, LogState};
+use storage::log::{CompactionBounds, Log, LogConfig, LogError, LogState};
 use storage::wal::{FrameBuilder, FrameTag, ReplayPoint, Wal, WalOptions, WalPosition, WalReader};
 
 const DIR: &str = "/t-0";
@@ -127,7 +127,7 @@ fn a_compaction_that_runs_out_of_space_removes_its_files() {
         // Capacity grows in steps: first nothing fits, then the segment, then its indexes too.
         loop {
             node.with_disk(|disk| disk.faults_mut().capacity = disk.used() + 10 * failures);
-            match log.compact(compacted::NOW, i64::MAX, compacted::MAP_BYTES).await {
+            match log.compact(compacted::NOW, CompactionBounds::NONE, compacted::MAP_BYTES).await {
                 Ok(compacted) => break assert!(compacted.bytes_after < compacted.bytes_before),
                 Err(error) => assert!(error.is_disk_full(), "{error}"),
             }

@@ -5,6 +5,7 @@
 //! never rejected.
 
 use crate::builder::{BatchBuilder, BuildError, ProducerFields};
+use crate::header::BatchView;
 use crate::layout::{self, i16_at, i32_at};
 
 const KEY_BYTES: usize = 4;
@@ -81,6 +82,13 @@ impl EndTxnMarker {
         Some(Self { commit, coordinator_epoch: i32_at(value, 2) })
     }
 
+    /// The marker in the batch at the start of `batch`; `None` for any other batch.
+    pub fn of(batch: &[u8]) -> Option<Self> {
+        let batch = BatchView::parse(batch).ok().filter(|batch| batch.header.is_control())?;
+        let record = batch.records().ok()?.next()?.ok()?;
+        Self::parse(record.key?, record.value?)
+    }
+
     pub fn value(&self) -> [u8; MARKER_BYTES] {
         let mut out = [0; MARKER_BYTES];
         out[2..].copy_from_slice(&self.coordinator_epoch.to_be_bytes());
@@ -106,7 +114,6 @@ impl EndTxnMarker {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::BatchView;
 
     #[test]
     fn a_marker_round_trips_through_its_batch() {
@@ -118,9 +125,7 @@ mod tests {
             assert!(view.header.is_control() && view.header.is_transactional());
             assert_eq!((view.header.producer_id, view.header.producer_epoch), (42, 3));
             assert_eq!(view.header.last_sequence(), -1);
-            let record = view.records().unwrap().next().unwrap().unwrap();
-            let (key, value) = (record.key.unwrap(), record.value.unwrap());
-            assert_eq!(EndTxnMarker::parse(key, value), Some(marker));
+            assert_eq!(EndTxnMarker::of(&bytes), Some(marker));
         }
     }
 

@@ -19,6 +19,7 @@ pub mod varint;
 mod checksum;
 mod error;
 mod lz4_frame;
+mod read_committed;
 mod sequence;
 
 pub use append::{
@@ -32,5 +33,6 @@ pub use control::{ControlType, EndTxnMarker};
 pub use error::BatchError;
 pub use header::{Attributes, BatchHeader, BatchView, Batches, TimestampType, batches, validate};
 pub use patch::{TimestampPatch, set_log_append_time, set_max_timestamp, stamp};
+pub use read_committed::AbortFilter;
 pub use records::{Header, Headers, Record, RecordFault, Records};
 pub use sequence::increment_sequence;

@@ -6,16 +6,17 @@
 //! an empty batch is kept.
 //!
 //! A tombstone (null value) is retained for `delete.retention.ms` after compaction first sees it.
-//! The resulting delete horizon is written into the batch, in place of its base timestamp.
+//! The resulting delete horizon is written into the batch, in place of its base timestamp. A
+//! transaction marker expires the same way, once no batch of its transaction is left.
 
 use record::varint::{write_i32, write_i64};
 use record::{
-    Attributes, BatchError, BatchHeader, BatchView, Codec, Compressor, Decompressor, Record,
-    TimestampType, layout,
+    Attributes, BatchError, BatchHeader, BatchView, Codec, Compressor, Decompressor, EndTxnMarker,
+    Record, TimestampType, layout,
 };
 
 use super::OffsetMap;
-use crate::log::AbortedTransaction;
+use super::transactions::{AbortedBatches, UnusedMarkers};
 
 const DELETE_HORIZON_BIT: i16 = 0x40;
 
@@ -29,10 +30,23 @@ pub enum Kept {
     Nothing,
 }
 
+impl Kept {
+    /// Whether any record remains of the batch with this header.
+    pub fn has_records(&self, header: &BatchHeader) -> bool {
+        match self {
+            Kept::All => header.records_count > 0,
+            Kept::Rewritten(batch) => batch.len() > layout::RECORDS,
+            Kept::Nothing => false,
+        }
+    }
+}
+
 /// Applies the compaction rules to a sequence of batches.
 pub struct BatchFilter<'a> {
     map: &'a OffsetMap,
-    aborted: &'a [AbortedTransaction],
+    aborted: &'a AbortedBatches,
+    markers: UnusedMarkers,
+    markers_needed_from: i64,
     now_ms: i64,
     delete_retention_ms: i64,
     keeps_tombstones: bool,
@@ -41,16 +55,18 @@ pub struct BatchFilter<'a> {
 }
 
 impl<'a> BatchFilter<'a> {
-    /// `aborted` must list all aborted transactions in the batches to be filtered.
+    /// A filter for consecutive batches. It retains all markers.
     pub fn new(
         map: &'a OffsetMap,
-        aborted: &'a [AbortedTransaction],
+        aborted: &'a AbortedBatches,
         now_ms: i64,
         delete_retention_ms: i64,
     ) -> BatchFilter<'a> {
         BatchFilter {
             map,
             aborted,
+            markers: UnusedMarkers::default(),
+            markers_needed_from: 0,
             now_ms,
             delete_retention_ms,
             keeps_tombstones: false,
@@ -64,15 +80,9 @@ impl<'a> BatchFilter<'a> {
         self.keeps_tombstones = true;
     }
 
-    /// Whether the batch belongs to an aborted transaction.
-    pub fn is_aborted(header: &BatchHeader, aborted: &[AbortedTransaction]) -> bool {
-        header.is_transactional()
-            && !header.is_control()
-            && aborted.iter().any(|transaction| {
-                transaction.producer_id == header.producer_id
-                    && transaction.first_offset <= header.base_offset
-                    && header.base_offset < transaction.last_offset
-            })
+    /// Lets unused markers before `offset` expire. The batches must begin at the start of the log.
+    pub fn remove_markers_before(&mut self, offset: i64) {
+        self.markers_needed_from = offset.min(self.map.end_offset());
     }
 
     /// Filters the single batch in `bytes`. With `keep_header`, an empty batch is kept even if no
@@ -80,11 +90,18 @@ impl<'a> BatchFilter<'a> {
     pub fn apply(&mut self, bytes: &[u8], keep_header: bool) -> Result<Kept, BatchError> {
         let batch = BatchView::parse(bytes)?;
         let header = batch.header;
-        if header.is_control() {
-            return Ok(Kept::All);
+        let is_marker = header.is_control();
+        if !is_marker {
+            self.markers.accept_data(&header);
+        } else if header.records_count > 0 {
+            let is_unused =
+                EndTxnMarker::of(bytes).is_some() && self.markers.accept_marker(&header);
+            if !is_unused || header.base_offset >= self.markers_needed_from {
+                return Ok(Kept::All);
+            }
         }
         let codec = header.attributes.codec()?;
-        let is_aborted = Self::is_aborted(&header, self.aborted);
+        let is_aborted = self.aborted.contains(&header);
         let horizon = header.attributes.has_delete_horizon().then_some(header.base_timestamp);
         let mut kept = Vec::new();
         let mut has_tombstone = false;
@@ -94,10 +111,18 @@ impl<'a> BatchFilter<'a> {
             let is_retained = !is_aborted && {
                 let retains_tombstone =
                     self.keeps_tombstones || horizon.is_none_or(|horizon| self.now_ms < horizon);
-                is_retained(self.map, records.offset_of(&record), &record, retains_tombstone)
+                match is_marker {
+                    true => retains_tombstone,
+                    false => is_retained(
+                        self.map,
+                        records.offset_of(&record),
+                        &record,
+                        retains_tombstone,
+                    ),
+                }
             };
             if is_retained {
-                has_tombstone |= record.value.is_none();
+                has_tombstone |= is_marker || record.value.is_none();
                 kept.push((record_timestamp(&header, &record), record));
             }
         }
@@ -214,6 +239,7 @@ mod tests {
     use record::{BatchBuilder, ProducerFields};
 
     use super::*;
+    use crate::log::AbortedTransaction;
 
     type KeyValue<'a> = (&'a str, Option<&'a str>);
 
@@ -264,7 +290,9 @@ mod tests {
         for codec in Codec::ALL {
             let bytes = batch(10, codec, &[("a", Some("1")), ("b", Some("2")), ("a", Some("3"))]);
             let map = map(&[("a", 12), ("b", 20)], 30);
-            let kept = BatchFilter::new(&map, &[], 5000, 100).apply(&bytes, false).unwrap();
+            let kept = BatchFilter::new(&map, &AbortedBatches::default(), 5000, 100)
+                .apply(&bytes, false)
+                .unwrap();
             let Kept::Rewritten(rewritten) = kept else { panic!("{kept:?}") };
             assert_eq!(records(&rewritten), [(12, 1002, "a".to_owned(), Some("3".to_owned()))]);
             let (old, new) =
@@ -280,9 +308,15 @@ mod tests {
     fn a_batch_of_newest_records_is_not_touched() {
         let bytes = batch(10, Codec::Lz4, &[("a", Some("1")), ("b", Some("2"))]);
         let map = map(&[("a", 10), ("b", 11)], 30);
-        assert_eq!(BatchFilter::new(&map, &[], 0, 0).apply(&bytes, false), Ok(Kept::All));
+        assert_eq!(
+            BatchFilter::new(&map, &AbortedBatches::default(), 0, 0).apply(&bytes, false),
+            Ok(Kept::All)
+        );
         let nothing = map_before(10);
-        assert_eq!(BatchFilter::new(&nothing, &[], 0, 0).apply(&bytes, false), Ok(Kept::All));
+        assert_eq!(
+            BatchFilter::new(&nothing, &AbortedBatches::default(), 0, 0).apply(&bytes, false),
+            Ok(Kept::All)
+        );
     }
 
     fn map_before(end: i64) -> OffsetMap {
@@ -293,7 +327,8 @@ mod tests {
     fn a_superseded_batch_is_removed_or_kept_as_an_empty_batch() {
         let bytes = batch(10, Codec::Gzip, &[("a", Some("1")), ("b", Some("2"))]);
         let map = map(&[("a", 20), ("b", 21)], 30);
-        let mut filter = BatchFilter::new(&map, &[], 0, 0);
+        let aborted = AbortedBatches::default();
+        let mut filter = BatchFilter::new(&map, &aborted, 0, 0);
         assert_eq!(filter.apply(&bytes, false), Ok(Kept::Nothing));
         let Ok(Kept::Rewritten(header)) = filter.apply(&bytes, true) else { panic!("no header") };
         let parsed = record::validate(&header).unwrap();
@@ -307,7 +342,9 @@ mod tests {
     fn a_tombstone_is_retained_until_its_delete_horizon() {
         let bytes = batch(10, Codec::None, &[("a", None), ("b", Some("2"))]);
         let map = map(&[("a", 10), ("b", 11)], 30);
-        let first = BatchFilter::new(&map, &[], 5000, 100).apply(&bytes, false).unwrap();
+        let first = BatchFilter::new(&map, &AbortedBatches::default(), 5000, 100)
+            .apply(&bytes, false)
+            .unwrap();
         let Kept::Rewritten(marked) = first else { panic!("{first:?}") };
         let header = record::validate(&marked).unwrap();
         assert!(header.attributes.has_delete_horizon());
@@ -315,8 +352,13 @@ mod tests {
         let kept = records(&marked);
         assert_eq!(kept[0], (10, 1000, "a".to_owned(), None));
         assert_eq!(kept[1], (11, 1001, "b".to_owned(), Some("2".to_owned())));
-        assert_eq!(BatchFilter::new(&map, &[], 5099, 100).apply(&marked, false), Ok(Kept::All));
-        let later = BatchFilter::new(&map, &[], 5100, 100).apply(&marked, false).unwrap();
+        assert_eq!(
+            BatchFilter::new(&map, &AbortedBatches::default(), 5099, 100).apply(&marked, false),
+            Ok(Kept::All)
+        );
+        let later = BatchFilter::new(&map, &AbortedBatches::default(), 5100, 100)
+            .apply(&marked, false)
+            .unwrap();
         let Kept::Rewritten(later) = later else { panic!("{later:?}") };
         assert_eq!(records(&later), [(11, 1001, "b".to_owned(), Some("2".to_owned()))]);
     }
@@ -325,10 +367,13 @@ mod tests {
     fn a_tombstone_with_unlimited_retention_is_never_removed() {
         let bytes = batch(10, Codec::None, &[("a", None)]);
         let map = map(&[("a", 10)], 30);
-        let first = BatchFilter::new(&map, &[], 5000, i64::MAX).apply(&bytes, false).unwrap();
+        let first = BatchFilter::new(&map, &AbortedBatches::default(), 5000, i64::MAX)
+            .apply(&bytes, false)
+            .unwrap();
         let Kept::Rewritten(marked) = first else { panic!("{first:?}") };
         assert_eq!(records(&marked), [(10, 1000, "a".to_owned(), None)]);
-        let later = BatchFilter::new(&map, &[], i64::MAX - 1, i64::MAX).apply(&marked, false);
+        let later = BatchFilter::new(&map, &AbortedBatches::default(), i64::MAX - 1, i64::MAX)
+            .apply(&marked, false);
         assert_eq!(later, Ok(Kept::All));
     }
 
@@ -347,7 +392,8 @@ mod tests {
             last_stable_offset: 12,
         };
         let map = map(&[], 30);
-        let mut filter = BatchFilter::new(&map, std::slice::from_ref(&aborted), 0, 0);
+        let aborted = AbortedBatches::new(&[aborted]);
+        let mut filter = BatchFilter::new(&map, &aborted, 0, 0);
         assert_eq!(filter.apply(&bytes, false), Ok(Kept::Nothing));
         let marker = record::EndTxnMarker { commit: false, coordinator_epoch: 1 };
         let marker = marker.batch(5, 1, 1).unwrap();

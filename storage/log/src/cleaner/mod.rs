@@ -6,10 +6,12 @@
 //!
 //! The rules are those of Kafka's `Cleaner`, `MemoryRecords.filterTo` and `SkimpyOffsetMap`, with
 //! two differences: the map holds whole keys instead of their MD5, so that keys never collide, and
-//! transaction markers are always retained.
+//! a transaction marker is retained while another replica may need it.
 
 mod batch_filter;
 mod offset_map;
+mod transactions;
 
 pub use batch_filter::{BatchFilter, Kept};
 pub use offset_map::OffsetMap;
+pub use transactions::AbortedBatches;

@@ -125,6 +125,8 @@ impl<'a> SegmentWriter<'a> {
             bytes: u64::from(active.log_bytes),
             max_timestamp: Some(active.last_time_entry),
             written_ms: now_ms,
+            txn_index_bytes: active.txn_index_bytes.into(),
+            is_end_verified: true,
         };
         inner.closed.as_mut().expect("the log is prepared").push(closed);
         inner.state.closed_bytes += closed.bytes;

@@ -16,6 +16,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use record::{BatchError, BatchView, Decompressor, layout};
 
+use super::aborted::TxnIndexReader;
 use super::append::SegmentWriter;
 use super::error::LogError;
 use super::file_names::FileKind;
@@ -26,11 +27,27 @@ use super::replacement::SegmentSwap;
 use super::segment_scan::SegmentScan;
 use super::timestamps::TimeSearch;
 use super::txn_index::AbortedTransaction;
-use crate::cleaner::{BatchFilter, Kept, OffsetMap};
+use crate::cleaner::{AbortedBatches, BatchFilter, Kept, OffsetMap};
 
 const READ_BYTES: usize = 1 << 20;
 /// Leaves room below the format's limit of 2 GiB for batches that grow when they are rewritten.
 const MERGED_BYTES_MAX: u64 = 7 << 28;
+
+/// What a compaction must leave for the sake of transactions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct CompactionBounds {
+    /// Records from this offset on are not touched. Every transaction before it has ended, and is
+    /// in the transaction index if it was aborted.
+    pub stable_offset: i64,
+    /// Markers from this offset on are retained, because another replica may still need them.
+    pub markers_needed_from: i64,
+}
+
+impl CompactionBounds {
+    /// For a log without open transactions or other replicas.
+    pub const NONE: CompactionBounds =
+        CompactionBounds { stable_offset: i64::MAX, markers_needed_from: i64::MAX };
+}
 
 /// The result of a compaction.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -98,13 +115,12 @@ impl Log {
         inner.checkpointed_base < inner.state.active.base_offset
     }
 
-    /// Compacts the closed segments. Records at or after `stable_offset` are not touched, because
-    /// their transactions may be open. `map_bytes_max` bounds the memory for keys; keys that do not
-    /// fit are left for the next call. Reads and appends continue meanwhile.
+    /// Compacts the closed segments within `bounds`. `map_bytes_max` bounds the memory for keys;
+    /// keys that do not fit are left for the next call. Reads and appends continue meanwhile.
     pub async fn compact(
         &self,
         now_ms: i64,
-        stable_offset: i64,
+        bounds: CompactionBounds,
         map_bytes_max: usize,
     ) -> Result<Compacted, LogError> {
         let _maintenance = self.maintenance.acquire(1).await;
@@ -116,10 +132,9 @@ impl Log {
             TimeSearch::of(self).largest_timestamps().await?;
         }
         loop {
-            match Compactor::of(self).compact_cleanable(now_ms, stable_offset, map_bytes_max).await
-            {
-                Err(error)
-                    if error.is_corruption() && Compactor::of(self).mark_uncleanable(&error) => {}
+            let compactor = Compactor::of(self);
+            match compactor.compact_cleanable(now_ms, bounds, map_bytes_max).await {
+                Err(error) if error.is_corruption() && compactor.mark_uncleanable(&error) => {}
                 compacted => return compacted,
             }
         }
@@ -149,22 +164,25 @@ impl<'a> Compactor<'a> {
     async fn compact_cleanable(
         self,
         now_ms: i64,
-        stable_offset: i64,
+        bounds: CompactionBounds,
         map_bytes_max: usize,
     ) -> Result<Compacted, LogError> {
-        let segments = self.log.inner.borrow().compactible(stable_offset, now_ms);
+        let segments = self.log.inner.borrow().compactible(bounds.stable_offset, now_ms);
         let (segments, is_corrupt) = self.log.inner.borrow().after_corruption(segments);
         let Some(last) = segments.last() else { return Ok(Compacted::default()) };
         let end_offset = self.log.inner.borrow().segment_after(last.base_offset).unwrap_or(0);
         let start = segments[0].base_offset;
-        let aborted = self.log.aborted_transactions(start, end_offset).await?;
-        let map = self.build_map(&segments, end_offset, &aborted, map_bytes_max).await?;
+        let aborted = TxnIndexReader::of(self.log).aborted_from(|| start, end_offset).await?;
+        let aborted_batches = AbortedBatches::new(&aborted);
+        let map = self.build_map(&segments, end_offset, &aborted_batches, map_bytes_max).await?;
         let active_since_ms = now_ms.saturating_sub(self.log.config().producer_id_expiration_ms);
         let producers = self.scan_producers(&segments, &aborted, active_since_ms).await?;
         let delete_retention_ms = self.log.config().delete_retention_ms;
-        let mut filter = BatchFilter::new(&map, &aborted, now_ms, delete_retention_ms);
+        let mut filter = BatchFilter::new(&map, &aborted_batches, now_ms, delete_retention_ms);
         if is_corrupt {
             filter.keep_tombstones();
+        } else {
+            filter.remove_markers_before(bounds.markers_needed_from);
         }
         let mut compacted = Compacted { cleaned_offset: map.end_offset(), ..Compacted::default() };
         let mut rest =
@@ -203,7 +221,7 @@ impl<'a> Compactor<'a> {
         self,
         segments: &[ClosedSegment],
         end_offset: i64,
-        aborted: &[AbortedTransaction],
+        aborted: &AbortedBatches,
         map_bytes_max: usize,
     ) -> Result<OffsetMap, LogError> {
         let mut map = OffsetMap::new(map_bytes_max);
@@ -218,7 +236,7 @@ impl<'a> Compactor<'a> {
                 if is_new && map.is_full() {
                     return Ok(map);
                 }
-                if is_new && !header.is_control() && !BatchFilter::is_aborted(&header, aborted) {
+                if is_new && !header.is_control() && !aborted.contains(&header) {
                     collect_keys(&bytes, &mut decompressor, &mut map)
                         .map_err(|error| scan.corrupt(error.to_string()))?;
                 }
@@ -244,14 +262,23 @@ impl<'a> Compactor<'a> {
         let mut cleaned = Cleaned::create(self.log, base).await?;
         let interval = self.log.config().index_interval_bytes;
         let (mut count, mut changed) = (0, false);
-        let end_offset = loop {
+        loop {
             let end_offset = self.log.inner.borrow().end_of(&segments[count]);
             let mut scan = self.scan_closed(&segments[count]).await?;
             let mut removed_last = None;
             while let Some((header, bytes)) = scan.next_verified().await? {
                 let keep_header = producers.get(&header.producer_id) == Some(&header.base_offset);
                 let kept = filter.apply(&bytes, keep_header);
-                match kept.map_err(|error| scan.corrupt(error.to_string()))? {
+                let kept = kept.map_err(|error| scan.corrupt(error.to_string()))?;
+                // An entry lives as long as its marker: consumers need both or neither.
+                if header.is_control()
+                    && kept.has_records(&header)
+                    && let Ok(at) =
+                        aborted.binary_search_by_key(&header.base_offset, |it| it.last_offset)
+                {
+                    aborted[at].push_to(&mut cleaned.indexes.txn_index);
+                }
+                match kept {
                     Kept::Nothing if header.next_offset() >= end_offset => {
                         removed_last = Some(bytes)
                     }
@@ -271,23 +298,13 @@ impl<'a> Compactor<'a> {
                 let kept = kept.map_err(|error| scan.corrupt(error.to_string()))?;
                 changed |= push_kept(&mut cleaned, &bytes, kept, interval).await?;
             }
-            break end_offset;
-        };
+            break;
+        }
         if !changed && count == 1 {
             return Ok((count, None));
         }
-        for entry in aborted.iter().filter(|entry| (base..end_offset).contains(&entry.last_offset))
-        {
-            entry.push_to(&mut cleaned.indexes.txn_index);
-        }
-        Ok((
-            count,
-            Some(
-                SegmentSwap::of(self.log)
-                    .finish_cleaned(cleaned, base, segments[0].written_ms)
-                    .await?,
-            ),
-        ))
+        let swap = SegmentSwap::of(self.log);
+        Ok((count, Some(swap.finish_cleaned(cleaned, base, segments[0].written_ms).await?)))
     }
 }
 

@@ -98,7 +98,14 @@ impl SegmentWriter<'_> {
         fs::write_atomic(&path, PLACEHOLDER).await.map_err(LogError::io("write", &path))?;
         self.log.store.files.close_segment(self.log.id, base_offset);
         let (bytes, written_ms) = (PLACEHOLDER.len() as u64, runtime::time::wall_clock_ms());
-        Ok(ClosedSegment { base_offset, bytes, max_timestamp: None, written_ms })
+        Ok(ClosedSegment {
+            base_offset,
+            bytes,
+            max_timestamp: None,
+            written_ms,
+            txn_index_bytes: 0,
+            is_end_verified: false,
+        })
     }
 
     /// Fails if the log has a placeholder: a timestamp lookup might match a missing record.

@@ -23,6 +23,7 @@ mod missing;
 mod offline;
 mod offset_index;
 mod open_files;
+mod open_transactions;
 mod partition_log;
 mod partition_metadata;
 mod prepare;
@@ -44,16 +45,18 @@ mod sync_together;
 mod time_index;
 mod timestamps;
 mod txn_index;
+mod txn_index_check;
 mod uncleanable;
 
 pub use append::Appended;
-pub use compaction::{Compacted, Dirty};
+pub use compaction::{Compacted, CompactionBounds, Dirty};
 pub use config::LogConfig;
 pub use error::LogError;
 pub use file_names::PARTITION_METADATA;
 pub use leader_epochs::{EpochStart, LeaderEpochs};
 pub use missing::BATCH_OFFSETS_MAX;
 pub use offline::Probe;
+pub use open_transactions::OpenTransactions;
 pub use partition_log::{Log, LogStore, LogStoreOptions};
 pub use partition_metadata::{
     DirOwner, TopicId, owner_of_dir, topic_id_from_file, topic_id_from_text,
@@ -61,7 +64,7 @@ pub use partition_metadata::{
 pub use producer_snapshot::{PRODUCERS_MAX, ProducerEntries, ProducerEntry};
 pub use read::{READ_BYTES_MAX, ReadBatches, ReadRequest};
 pub use removal::{RenameReason, rename_dirs};
-pub use repair::Repair;
+pub use repair::{Repair, RepairChunk};
 pub use resume::ResumePoint;
 pub use retention::Retained;
 pub use scrub::{SCRUB_STEP_BYTES, ScrubStep, SegmentScrub};

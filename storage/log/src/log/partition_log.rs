@@ -112,6 +112,9 @@ pub(super) struct ClosedSegment {
     pub max_timestamp: Option<TimestampOffset>,
     /// The modification time, used in place of a timestamp if the segment has none.
     pub written_ms: i64,
+    pub txn_index_bytes: u64,
+    /// Its last batch is known to end where the next segment begins.
+    pub is_end_verified: bool,
 }
 
 /// The file position at which a sequential reader continues.
@@ -272,6 +275,11 @@ impl Log {
         self.inner.borrow().state.end_offset
     }
 
+    /// The offset below which this log has been compacted.
+    pub fn cleaned_offset(&self) -> i64 {
+        self.inner.borrow().state.cleaned_offset
+    }
+
     /// Bytes of all batches on disk, including those before the log start offset.
     pub fn bytes(&self) -> u64 {
         let inner = self.inner.borrow();
@@ -429,6 +437,12 @@ impl Inner {
     pub fn state_to_checkpoint(&self) -> LogState {
         let log_start_offset = self.state.log_start_offset.max(self.wanted_start);
         LogState { log_start_offset, ..self.state }
+    }
+
+    /// The closed segment with this base offset, if the directory is listed.
+    pub fn closed_segment(&self, base_offset: i64) -> Option<&ClosedSegment> {
+        let closed = self.closed.as_deref()?;
+        closed.binary_search_by_key(&base_offset, |it| it.base_offset).ok().map(|at| &closed[at])
     }
 
     pub fn mark_dirty(&mut self, base_offset: i64, kind: FileKind) {

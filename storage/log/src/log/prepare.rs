@@ -328,6 +328,10 @@ impl<'a> DirRecovery<'a> {
                 bytes: listed.bytes,
                 max_timestamp: None,
                 written_ms: listed.written_ms,
+                txn_index_bytes: listing
+                    .get(&(*base_offset, FileKind::TxnIndex))
+                    .map_or(0, |it| it.bytes),
+                is_end_verified: false,
             })
             .collect();
         let first = closed.first().map_or(active, |segment| segment.base_offset);

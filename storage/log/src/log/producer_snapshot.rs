@@ -105,8 +105,11 @@ impl ProducerEntries {
 
     fn bound(&mut self) {
         if self.entries.len() > PRODUCERS_MAX {
-            let age = |entry: &ProducerEntry| (entry.timestamp, entry.producer_id);
-            let mut ages: Vec<(i64, i64)> = self.entries.values().map(age).collect();
+            // Open transactions are evicted last.
+            let age = |it: &ProducerEntry| {
+                (it.current_txn_first_offset >= 0, it.timestamp, it.producer_id)
+            };
+            let mut ages: Vec<_> = self.entries.values().map(age).collect();
             let oldest_kept = *ages.select_nth_unstable(EVICTION_BATCH).1;
             self.entries.retain(|_, entry| age(entry) >= oldest_kept);
         }

@@ -23,9 +23,17 @@ use runtime::sync::Permit;
 use super::append::SegmentWriter;
 use super::error::LogError;
 use super::partition_log::{ClosedSegment, Log};
-use super::read::SegmentReader;
-use super::replacement::Cleaned;
-use super::replacement::SegmentSwap;
+use super::replacement::{Cleaned, SegmentSwap};
+use super::txn_index::AbortedTransaction;
+
+/// Consecutive batches from another replica.
+#[derive(Debug, Default)]
+pub struct RepairChunk {
+    /// One batch per buffer.
+    pub batches: Vec<Bytes>,
+    /// The transactions that markers among the batches abort, in order.
+    pub aborted: Vec<AbortedTransaction>,
+}
 
 /// A repair in progress. Until it is dropped, compaction waits and retention skips the log.
 #[must_use]
@@ -97,7 +105,7 @@ impl Repair<'_> {
     /// If that checkpoint is missing: recovery would treat a replaced segment as the active one.
     pub async fn run<E: From<LogError>>(
         self,
-        mut source: impl AsyncFnMut(Range<i64>) -> Result<Vec<Bytes>, E>,
+        mut source: impl AsyncFnMut(Range<i64>) -> Result<RepairChunk, E>,
     ) -> Result<u64, E> {
         let (log, mut bytes) = (self.log, 0);
         for (segment, end_offset) in &self.segments {
@@ -142,16 +150,14 @@ impl Repair<'_> {
         &self,
         segment: &ClosedSegment,
         offsets: &mut Range<i64>,
-        source: &mut impl AsyncFnMut(Range<i64>) -> Result<Vec<Bytes>, E>,
+        source: &mut impl AsyncFnMut(Range<i64>) -> Result<RepairChunk, E>,
     ) -> Result<ClosedSegment, E> {
         let (log, base) = (self.log, segment.base_offset);
         let mut fresh = Cleaned::create(log, base).await?;
-        for aborted in SegmentReader::of(log).txn_entries(base).await? {
-            aborted.push_to(&mut fresh.indexes.txn_index);
-        }
         let mut written_to = base;
         'segment: while !offsets.is_empty() {
-            let batches = source(offsets.clone()).await?;
+            let RepairChunk { batches, aborted } = source(offsets.clone()).await?;
+            let mut aborted = aborted.into_iter().peekable();
             if batches.is_empty() {
                 return Err(LogError::Gap { expected: offsets.start, found: offsets.end }.into());
             }
@@ -169,6 +175,9 @@ impl Repair<'_> {
                 }
                 fresh.push(&batch, log.config().index_interval_bytes).await?;
                 written_to = header.next_offset();
+                while let Some(entry) = aborted.next_if(|entry| entry.last_offset < written_to) {
+                    entry.push_to(&mut fresh.indexes.txn_index);
+                }
                 offsets.start = written_to;
             }
         }

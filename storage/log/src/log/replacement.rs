@@ -64,11 +64,17 @@ impl<'a> SegmentSwap<'a> {
         let synced = cleaned.log.sync_data().await;
         synced.map_err(LogError::io("sync", &cleaned.path))?;
         let PendingIndexes { index, time_index, txn_index } = cleaned.indexes;
+        let txn_index_bytes = txn_index.len() as u64;
         for (kind, bytes) in INDEXES.into_iter().zip([index, time_index, txn_index]) {
-            if kind == FileKind::TxnIndex && bytes.is_empty() {
+            let old = self.log.path(base, kind);
+            // An empty transaction index is only needed to replace an existing one.
+            if kind == FileKind::TxnIndex
+                && bytes.is_empty()
+                && !fs::exists(&old).await.map_err(LogError::io("stat", &old))?
+            {
                 continue;
             }
-            let path = with_suffix(&self.log.path(base, kind), CLEANED_SUFFIX);
+            let path = with_suffix(&old, CLEANED_SUFFIX);
             let io = |operation| LogError::io(operation, &path);
             let file = File::open(&path, &OpenOptions::REPLACE).await.map_err(io("create"))?;
             file.write_all_at(0, Bytes::from(bytes)).await.map_err(io("write"))?;
@@ -79,6 +85,8 @@ impl<'a> SegmentSwap<'a> {
             bytes: cleaned.written,
             max_timestamp: Some(cleaned.active.last_time_entry),
             written_ms,
+            txn_index_bytes,
+            is_end_verified: true,
         })
     }
 

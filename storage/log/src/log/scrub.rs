@@ -11,6 +11,7 @@ use std::rc::Rc;
 use bytes::Bytes;
 use runtime::fs::{self, File, OpenOptions};
 
+use super::aborted::TxnIndexReader;
 use super::active_segment::PendingIndexes;
 use super::corruption::read_small;
 use super::error::LogError;
@@ -20,6 +21,7 @@ use super::partition_log::Log;
 use super::read::SegmentReader;
 use super::segment_check::{OffsetCheck, missing_file, missing_offsets};
 use super::segment_scan::SegmentScan;
+use super::txn_index_check::TxnIndexCheck;
 
 /// A step reads about this much, or one batch if that is larger.
 pub const SCRUB_STEP_BYTES: u64 = 128 << 10;
@@ -53,6 +55,7 @@ struct Cursor {
     offsets: OffsetCheck,
     /// Present for a closed segment that is read from its first batch.
     indexes: Option<IndexCheck>,
+    txn_index: TxnIndexCheck,
 }
 
 impl Log {
@@ -118,9 +121,13 @@ impl SegmentScrub<'_> {
             && let Some(header) = cursor.scan.header().await?
         {
             cursor.offsets.accept(&header).map_err(|reason| cursor.scan.corrupt(reason))?;
-            match header.last_offset() < self.offsets.start {
-                true => cursor.scan.skip(&header),
-                false => cursor.scan.verify().await?,
+            if header.last_offset() < self.offsets.start {
+                cursor.scan.skip(&header);
+            } else if let Some((_, batch)) = cursor.scan.next_verified().await? {
+                let checked = cursor.txn_index.accept(&header, &batch);
+                checked.map_err(|reason| {
+                    TxnIndexReader::of(self.log).invalid_txn_index(self.base_offset, reason)
+                })?;
             }
             if let Some(indexes) = &mut cursor.indexes {
                 indexes.accept(&header);
@@ -167,7 +174,11 @@ impl SegmentScrub<'_> {
         let file = Rc::new(file);
         let read_bytes = SCRUB_STEP_BYTES as usize;
         let scan = SegmentScan::new(file.clone(), path, position, self.bytes, read_bytes);
-        Ok(Cursor { file, scan, offsets: OffsetCheck::new(base..self.offsets.end), indexes })
+        let txn_index = TxnIndexCheck::new(
+            TxnIndexReader::of(log).txn_entries(base, self.offsets.clone()).await?,
+        );
+        let offsets = OffsetCheck::new(base..self.offsets.end);
+        Ok(Cursor { file, scan, offsets, indexes, txn_index })
     }
 
     async fn read(&self, kind: FileKind) -> Result<Bytes, LogError> {

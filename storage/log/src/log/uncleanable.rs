@@ -7,20 +7,19 @@
 //! precede the corruption. Normal compaction resumes when the corrupt segment is repaired
 //! (`repair.rs`) or deleted. After a restart the corruption is detected again.
 //!
-//! A transaction index has no checksum and no end marker, so a missing entry can only be detected
-//! from the abort marker in the log. Kafka stops cleaning the whole partition (`LogCleanerManager`,
-//! uncleanable partitions), and does not check the markers.
+//! Kafka stops cleaning the whole partition instead (`LogCleanerManager`, uncleanable partitions).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use record::{BatchHeader, BatchView, ControlType};
+use bytes::Bytes;
 
+use super::aborted::TxnIndexReader;
 use super::compaction::Compactor;
 use super::error::LogError;
-use super::file_names::FileKind;
 use super::partition_log::{ClosedSegment, Inner, Log};
 use super::segment_check::OffsetCheck;
 use super::txn_index::AbortedTransaction;
+use super::txn_index_check::TxnIndexCheck;
 
 impl Log {
     /// The base offset of an existing closed segment that compaction or recovery found corrupt.
@@ -41,33 +40,27 @@ impl Compactor<'_> {
         aborted: &[AbortedTransaction],
         active_since_ms: i64,
     ) -> Result<BTreeMap<i64, i64>, LogError> {
-        let (mut last, mut open) = (BTreeMap::new(), BTreeSet::new());
+        let mut last = BTreeMap::new();
+        let mut index = TxnIndexCheck::new(aborted.to_vec());
         for segment in segments {
             let mut scan = self.scan_closed(segment).await?;
             let end_offset = self.log.inner.borrow().end_of(segment);
             let mut offsets = OffsetCheck::new(segment.base_offset..end_offset);
             while let Some(header) = scan.header().await? {
                 offsets.accept(&header).map_err(|reason| scan.corrupt(reason))?;
-                if header.is_control() {
-                    let end = end_of_transaction(&scan.peek(header.size).await?);
-                    // A producer that wrote no records here has a marker but no index entry.
-                    let has_written = end.is_some() && open.remove(&header.producer_id);
-                    if end == Some(ControlType::Abort)
-                        && has_written
-                        && !is_listed(&header, aborted)
-                    {
-                        return Err(LogError::Corrupt {
-                            file: self.log.path(segment.base_offset, FileKind::TxnIndex),
-                            position: 0,
-                            reason: format!("missing the abort at offset {}", header.base_offset),
-                        });
-                    }
-                } else if header.has_producer_id() {
-                    if header.max_timestamp >= active_since_ms {
-                        last.insert(header.producer_id, header.base_offset);
-                    }
-                    if header.is_transactional() {
-                        open.insert(header.producer_id);
+                let marker = match header.is_control() {
+                    true => scan.peek(header.size).await?,
+                    false => Bytes::new(),
+                };
+                let checked = index.accept(&header, &marker);
+                checked.map_err(|reason| {
+                    TxnIndexReader::of(self.log).invalid_txn_index(segment.base_offset, reason)
+                })?;
+                if header.has_producer_id() && header.max_timestamp >= active_since_ms {
+                    let known = last.entry(header.producer_id).or_insert((-1, -1));
+                    // A marker matters only if it begins an epoch.
+                    if !header.is_control() || header.producer_epoch > known.0 {
+                        *known = (header.producer_epoch, header.base_offset);
                     }
                 }
                 scan.skip(&header);
@@ -75,7 +68,7 @@ impl Compactor<'_> {
             }
             offsets.finish().map_err(|reason| scan.corrupt(reason))?;
         }
-        Ok(last)
+        Ok(last.into_iter().map(|(producer_id, (_, offset))| (producer_id, offset)).collect())
     }
 
     /// Marks the closed segment named by `error` as corrupt. Returns false if the error names no
@@ -112,20 +105,6 @@ impl Inner {
     }
 
     fn is_closed(&self, base: i64) -> bool {
-        let closed = self.closed.as_deref().unwrap_or_default();
-        closed.iter().any(|segment| segment.base_offset == base)
+        self.closed_segment(base).is_some()
     }
-}
-
-/// Whether a control batch commits or aborts a transaction.
-fn end_of_transaction(bytes: &[u8]) -> Option<ControlType> {
-    let record = BatchView::parse(bytes).ok()?.records().ok()?.next()?.ok()?;
-    let control = ControlType::parse(record.key?)?;
-    matches!(control, ControlType::Abort | ControlType::Commit).then_some(control)
-}
-
-fn is_listed(marker: &BatchHeader, aborted: &[AbortedTransaction]) -> bool {
-    aborted.iter().any(|entry| {
-        entry.producer_id == marker.producer_id && entry.last_offset == marker.base_offset
-    })
 }
