@@ -57,6 +57,14 @@ pub enum Anomaly {
     AckedBelowMinInSync { partition: PartitionId, value: u64, op: OpId, copies: u32, wanted: u32 },
     /// The bytes of a record that was read differ from those that were sent.
     Corrupt { partition: PartitionId, offset: i64, reader: OpId },
+    /// One value of a transaction was read, and another, on this partition, is missing.
+    TornTransaction { partition: PartitionId, op: OpId, read: u64, missing: u64 },
+    /// A transaction was still open at the end of the history.
+    HungTransaction { partition: PartitionId, last_stable_offset: i64, high_watermark: i64 },
+    /// Two committed transactions of a group consumed the same input.
+    ProcessedTwice { partition: PartitionId, group: u32, value: u64, first: OpId, second: OpId },
+    /// The committed transactions of a group skipped an input.
+    NotProcessed { partition: PartitionId, group: u32, value: u64 },
     /// Operations of this kind were tried and none ever succeeded: the history proves nothing.
     NeverOk { kind: crate::history::OpKind, tried: usize },
 }
@@ -83,6 +91,10 @@ pub enum AnomalyKind {
     GroupOffsetRegression,
     AckedBelowMinInSync,
     Corrupt,
+    TornTransaction,
+    HungTransaction,
+    ProcessedTwice,
+    NotProcessed,
     NeverOk,
 }
 
@@ -109,6 +121,10 @@ impl Anomaly {
             Self::GroupOffsetRegression { .. } => GroupOffsetRegression,
             Self::AckedBelowMinInSync { .. } => AckedBelowMinInSync,
             Self::Corrupt { .. } => Corrupt,
+            Self::TornTransaction { .. } => TornTransaction,
+            Self::HungTransaction { .. } => HungTransaction,
+            Self::ProcessedTwice { .. } => ProcessedTwice,
+            Self::NotProcessed { .. } => NotProcessed,
             Self::NeverOk { .. } => NeverOk,
         }
     }
@@ -134,6 +150,10 @@ impl Anomaly {
             | Self::LeaderEpochRegression { partition, .. }
             | Self::GroupOffsetRegression { partition, .. }
             | Self::AckedBelowMinInSync { partition, .. }
+            | Self::TornTransaction { partition, .. }
+            | Self::HungTransaction { partition, .. }
+            | Self::ProcessedTwice { partition, .. }
+            | Self::NotProcessed { partition, .. }
             | Self::Corrupt { partition, .. } => Some(*partition),
             Self::NeverOk { .. } => None,
         }

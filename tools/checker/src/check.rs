@@ -7,7 +7,7 @@ use hashbrown::{HashMap, HashSet};
 use crate::anomaly::{Anomaly, AnomalyKind};
 use crate::history::{Assignment, History, OpKind, Outcome, PartitionId};
 use crate::log_order::{PartitionLog, log_order};
-use crate::{observations, polls, writes};
+use crate::{observations, polls, transactions, writes};
 
 /// The guarantees that the workload provides.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -89,7 +89,10 @@ pub fn check_with(history: &History, options: Options) -> Report {
     writes::lost(history, &logs, &seen, &mut out);
     if history.read_to_the_end {
         writes::unseen(history, &logs, &seen, &mut out);
+        transactions::hung(history, &mut out);
     }
+    transactions::torn(history, &logs, &seen, &mut out);
+    transactions::exactly_once(history, &logs, &mut out);
     if let Some(reader) = history.last_reader {
         writes::vanished(history, &logs, reader, &mut out);
     }

@@ -7,8 +7,8 @@
 //! validates both.
 //!
 //! The definitions follow Jepsen's published Kafka workload, except for those that need dependency
-//! cycles between transactions, with additions for offsets, groups and leader epochs. The cost is
-//! linear in the history, apart from one sort of each partition's offsets.
+//! cycles between transactions, with additions for offsets, groups, leader epochs and
+//! exactly-once processing. The cost is linear in the history, apart from sorting offsets.
 //!
 //! Misclassified outcomes make the results wrong. A timeout, a disconnect, an unknown server error
 //! and NOT_LEADER_OR_FOLLOWER are `info`; an authorization error, an invalid topic and a fenced or
@@ -22,6 +22,7 @@ pub mod json;
 mod log_order;
 mod observations;
 mod polls;
+mod transactions;
 mod writes;
 
 pub use anomaly::{Anomaly, AnomalyKind};

@@ -3,3 +3,4 @@
 mod anomalies;
 mod compaction;
 mod lines;
+mod transactions;
