@@ -6,7 +6,7 @@ use cluster::{ChangeError, UnregisterError, VoterChangeError};
 use coordinator::GroupError;
 use protocol::ErrorCode;
 use record::RejectionKind;
-use replica::{AppendError, LookupError, ReadError, SequenceError};
+use replica::{AppendError, LookupError, ReadError, SequenceError, VerifyError};
 use security::ResourceType;
 
 use crate::fetch::SessionError;
@@ -57,6 +57,7 @@ impl KafkaCode for AppendError {
             AppendError::DiskFull | AppendError::Offline => ErrorCode::KafkaStorageError,
             AppendError::Batch(rejection) => rejection.kind().code(),
             AppendError::Sequence(e) => e.code(),
+            AppendError::Unverified(e) => e.code(),
             AppendError::TooLarge { .. } => ErrorCode::RecordListTooLarge,
             AppendError::TimedOut => ErrorCode::RequestTimedOut,
         }
@@ -106,6 +107,22 @@ impl KafkaCode for SequenceError {
         match self {
             SequenceError::StaleEpoch { .. } => ErrorCode::InvalidProducerEpoch,
             SequenceError::OutOfOrder { .. } => ErrorCode::OutOfOrderSequenceNumber,
+            SequenceError::StaleCoordinator { .. } => ErrorCode::TransactionCoordinatorFenced,
+            SequenceError::TransactionOpen => ErrorCode::InvalidTxnState,
+            SequenceError::NotVerified => VerifyError::Unavailable.code(),
+        }
+    }
+}
+
+impl KafkaCode for VerifyError {
+    fn code(&self) -> ErrorCode {
+        match self {
+            VerifyError::Fenced => ErrorCode::InvalidProducerEpoch,
+            VerifyError::ForeignProducer => ErrorCode::InvalidProducerIdMapping,
+            VerifyError::NotInTransaction { is_abortable: true } => ErrorCode::TransactionAbortable,
+            VerifyError::NotInTransaction { is_abortable: false } => ErrorCode::InvalidTxnState,
+            // As in Kafka: every client retries this one, without refreshing its metadata.
+            VerifyError::Unavailable => ErrorCode::NotEnoughReplicas,
         }
     }
 }

@@ -315,7 +315,7 @@ impl ReplicaCopier<'_> {
         let mut copied = CopyBuffer::after(&partition.state.borrow());
         let fetched = self.fetch_copy(peer, &partition, copy, &mut copied, can_wait, pause).await;
         // Store the batches after an error too, so that the next attempt resumes after them.
-        self.shard.replicas.flusher().store_copied(&partition, copied.drain()).await?;
+        self.shard.replicas.flusher().store_copied(&partition, &mut copied).await?;
         fetched?;
         let now_ms = self.shard.replicas.clock_ms();
         let mut state = partition.state.borrow_mut();
@@ -377,7 +377,7 @@ impl ReplicaCopier<'_> {
             };
             charge_throttle(self.shard, id, Side::Follower, bytes);
             if copied.is_enough() {
-                self.shard.replicas.flusher().store_copied(partition, copied.drain()).await?;
+                self.shard.replicas.flusher().store_copied(partition, copied).await?;
             }
             while self.shard.replicas.flusher().is_backlogged() {
                 self.shard.replicas.flusher().room().await;

@@ -67,6 +67,7 @@ mod replica_reads;
 mod services;
 mod shard;
 mod startup;
+mod transaction_peers;
 mod unregistration;
 pub mod upgrade;
 mod voters;

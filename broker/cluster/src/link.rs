@@ -32,12 +32,14 @@ use crate::founding::MetadataLog;
 use crate::left_over_groups::run_group_retirement_loop;
 use crate::liveness::run_heartbeat_loop;
 use crate::messages::{
-    BEGIN_CHANGE, CHANGE_VOTERS, CHECKPOINTED_ENDS, COMMIT_CHANGE, COMPLETE_COPIES, DESCRIBE_GROUP,
-    DESCRIBE_PARTITION, DISK_REPORT, FIND_LEADER, FORMAT_SUPPORT, HEARTBEAT, Heartbeat, JOIN,
-    LEADERS, LOG_START, METADATA_SNAPSHOT, OFFLINE_REPLICAS, QUORUM, RAFT, READ_BATCHES,
-    REASSIGNMENT_PROGRESS, RESUME_POINT, SEAL_PARTITIONS, TRANSFER_LEADERSHIP, decode, encode,
+    ABORTED_TRANSACTIONS, BEGIN_CHANGE, CHANGE_VOTERS, CHECKPOINTED_ENDS, CLEANED_OFFSET,
+    COMMIT_CHANGE, COMPLETE_COPIES, DESCRIBE_GROUP, DESCRIBE_PARTITION, DISK_REPORT, FIND_LEADER,
+    FORMAT_SUPPORT, HEARTBEAT, Heartbeat, JOIN, LEADERS, LOG_START, METADATA_SNAPSHOT,
+    OFFLINE_REPLICAS, QUORUM, RAFT, READ_BATCHES, REASSIGNMENT_PROGRESS, RESUME_POINT,
+    SEAL_PARTITIONS, TRANSFER_LEADERSHIP, decode, encode,
 };
 use crate::shard::ClusterShard;
+use crate::transaction_peers;
 use crate::upgrade::FormatSupport;
 use crate::{offline_announcer, offline_peers};
 
@@ -144,6 +146,8 @@ impl Handler for Receiver {
                     shard.reassignment_calls().handle_reassignment_call(method, body).await
                 }
                 CHECKPOINTED_ENDS => offline_peers::checkpointed_ends(&shard, &body),
+                ABORTED_TRANSACTIONS => transaction_peers::handle_aborted(&shard, body).await,
+                CLEANED_OFFSET => transaction_peers::handle_cleaned_offset(&shard, &body),
                 TRANSFER_LEADERSHIP => shard.leaders().handle_transfer_leadership(&body),
                 other if shard.id != METADATA_SHARD => Err(CallFailure::unknown_method(other)),
                 METADATA_SNAPSHOT => Ok(shard.copier().snapshot_metadata()),

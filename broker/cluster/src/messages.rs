@@ -64,6 +64,11 @@ pub const OFFLINE_REPLICAS: u16 = 50;
 /// Where the checkpointed segments of these partitions end (`offline_peers.rs`).
 pub const CHECKPOINTED_ENDS: u16 = 51;
 
+/// The aborted transactions in a range of offsets (`transaction_peers.rs`).
+pub const ABORTED_TRANSACTIONS: u16 = 150;
+/// How far a replica has compacted a partition: its id; responds with the offset (i64).
+pub const CLEANED_OFFSET: u16 = 151;
+
 /// This node does not lead the metadata group, or cannot handle the call now.
 pub const NOT_CONTROLLER: u16 = 1;
 /// The node cannot be part of this cluster; the reason is a message for the operator.

@@ -11,7 +11,6 @@ use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use context::Sharded;
 use metadata::PartitionId;
 use replica::{CopyBuffer, CopyError, Partition};
@@ -19,7 +18,7 @@ use rpc::PeerId;
 use runtime::Mutant;
 use runtime::task::Class;
 use runtime::time::{Instant, sleep, timeout};
-use storage::log::ReadRequest;
+use storage::log::{ReadRequest, RepairChunk};
 
 use crate::cluster_state::Cluster;
 use crate::replica_reads::{CHUNK_BYTES, ReadBatches};
@@ -180,7 +179,7 @@ impl Repairer<'_> {
         partition: &Partition,
         offsets: Range<i64>,
         source: PeerId,
-    ) -> Result<Vec<Bytes>, CopyError> {
+    ) -> Result<RepairChunk, CopyError> {
         if self.shard.replicas.disk().is_full() {
             return Err(CopyError::NoSpace);
         }
@@ -199,7 +198,11 @@ impl Repairer<'_> {
             return Err(CopyError::Invalid(format!("received no batch for offsets {offsets:?}")));
         }
         sleep(began.elapsed() * PAUSE).await;
-        Ok(copied.drain().into_iter().map(|(_, batch)| batch).collect())
+        let aborted = self.shard.replicas.aborts().for_copy(partition, &copied).await?;
+        Ok(RepairChunk {
+            batches: copied.drain().into_iter().map(|(_, batch)| batch).collect(),
+            aborted,
+        })
     }
 }
 

@@ -12,16 +12,17 @@ use metadata::{
 };
 use raft_group::{Committed, EntryKind, Leadership, LeadershipChange, SnapshotOffer};
 use replica::{
-    ClusterEvents, CopyBuffer, CopyError, ImageSubscriber, OtherReplicas, Partition, ReadError,
-    node_of,
+    AbortQuery, ClusterEvents, CopyBuffer, CopyError, ImageSubscriber, OtherReplicas, Partition,
+    ReadError, node_of,
 };
 use runtime::task::Class;
-use storage::log::{ReadBatches, ReadRequest};
+use storage::log::{AbortedTransaction, ReadBatches, ReadRequest};
 
 use crate::leader_log_start::adopt_leaders_log_starts;
 use crate::offline_announcer::report_offline;
 use crate::offline_peers;
 use crate::shard::ClusterShard;
+use crate::transaction_peers;
 
 impl ImageSubscriber for ClusterShard {
     fn image_installed(self: Rc<Self>, delta: &ImageDelta<'_>) {
@@ -140,6 +141,20 @@ impl OtherReplicas for ClusterShard {
     ) -> LocalBoxFuture<'static, Result<ReadBatches, ReadError>> {
         async move { self.replica_reader().read_from_other_replicas(id, request, failed).await }
             .boxed_local()
+    }
+
+    fn aborted_elsewhere(
+        self: Rc<Self>,
+        id: PartitionId,
+        query: AbortQuery,
+        failed: ReadError,
+    ) -> LocalBoxFuture<'static, Result<Vec<AbortedTransaction>, ReadError>> {
+        async move { transaction_peers::aborted_elsewhere(&self, id, query, failed).await }
+            .boxed_local()
+    }
+
+    fn cleaned_by_peers(self: Rc<Self>, id: PartitionId) -> LocalBoxFuture<'static, i64> {
+        async move { transaction_peers::cleaned_by_peers(&self, id).await }.boxed_local()
     }
 
     fn adopt_leaders_log_starts(

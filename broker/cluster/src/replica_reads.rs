@@ -26,7 +26,7 @@ use crate::shard::ClusterShard;
 /// (benchmark scenario 20).
 pub(crate) const CHUNK_BYTES: usize = 128 << 10;
 /// Timeout for one replica when there are others to try.
-const REPLICA_WAIT_MAX: Duration = Duration::from_secs(2);
+pub(crate) const REPLICA_WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// A request for the batches from an offset on.
 #[derive(Debug, Serialize, Deserialize)]

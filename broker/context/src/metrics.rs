@@ -211,6 +211,12 @@ shard_metrics! {
         fetch_sessions,
         /// Idempotent producer states held, one per producer and partition.
         producer_states,
+        /// Transactions open on partitions led here, one per producer and partition.
+        open_transactions,
+        /// Age in milliseconds of the oldest transaction that is open on a partition led here.
+        open_transaction_age_ms_max,
+        /// Largest distance from last stable offset to high watermark on a partition led here.
+        last_stable_offset_lag_max,
         /// Consumer groups known.
         consumer_groups,
         /// Bytes free on the data directory's file system.

@@ -83,7 +83,9 @@ fn render(metrics: &NodeMetrics, is_ready: bool) -> String {
         registry.register(metric.name, metric.help, ConstCounter::new(total));
     }
     for (at, metric) in first.gauges().into_iter().enumerate() {
-        let total = metrics.shards.iter().map(|s| s.gauges()[at].value).sum::<u64>();
+        let values = metrics.shards.iter().map(|s| s.gauges()[at].value);
+        let total =
+            if metric.name.ends_with("_max") { values.max().unwrap_or(0) } else { values.sum() };
         registry.register(metric.name, metric.help, ConstGauge::new(total as i64));
     }
     register_apis(&mut registry, metrics);
@@ -121,7 +123,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn counters_of_all_shards_are_summed() {
+    fn counters_of_all_shards_are_summed_and_maxima_are_not() {
         let metrics = NodeMetrics::new(2);
         metrics.shards[0].produce_requests.add(3);
         metrics.shards[1].produce_requests.add(4);
@@ -129,9 +131,11 @@ mod tests {
             let apis = shard.apis.get_or_init(|| [ApiMetrics::new("Fetch")].into());
             apis[0].completed(std::time::Duration::from_millis(250));
         }
+        metrics.shards.iter().for_each(|shard| shard.last_stable_offset_lag_max.set(5));
         let text = render(&metrics, true);
         assert!(text.contains("millrace_api_request_seconds_total{api=\"Fetch\"} 0.5"), "{text}");
         assert!(text.contains("millrace_produce_requests_total 7"), "{text}");
+        assert!(text.contains("millrace_last_stable_offset_lag_max 5\n"), "{text}");
         assert!(text.ends_with("# EOF\n"));
     }
 }

@@ -12,7 +12,8 @@ use metadata::RaftGroupId;
 use raft_group::RaftIndex;
 use runtime::Mutant;
 
-use crate::append::{AppendError, AppendPart, AppendResponse, Appended};
+use crate::append::{AppendPart, AppendResponse, Appended};
+use crate::append_error::AppendError;
 use crate::partition::{ProduceJoin, ProduceTicket};
 use crate::replica_acks::ReplicaAcks;
 use crate::shard::{Partition, ReplicaShard};

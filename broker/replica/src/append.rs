@@ -22,17 +22,18 @@ use config::{Durability, TopicConfig};
 use futures_util::future::join_all;
 use metadata::{Offset, PartitionId};
 use raft_group::{ProposeError, WindowFull};
-use record::{BatchRejection, Validated};
+use record::{BatchHeader, BatchRejection, Stored, Validated};
 use runtime::Mutant;
 use runtime::sync::Semaphore;
 use runtime::task::yield_if_needed;
 use runtime::time::{Instant, timeout};
 
 use crate::acknowledgement::Proposal;
+use crate::append_error::{AppendError, Rejected, will_be_retried};
 use crate::append_rules::{is_rejected_by_the_log, validate};
 use crate::entry::{self, ItemKind};
 use crate::offline::access::{check_online_replicas, rejects_as_offline};
-use crate::partition::{AppendOutcome, MissingBatch, ProduceJoin, ProduceTicket, SequenceError};
+use crate::partition::{AppendOutcome, BatchSource, MissingBatch, ProduceJoin, ProduceTicket};
 use crate::partitions::raft_durability;
 use crate::replica_acks::ReplicaAcks;
 use crate::shard::{Partition, ReplicaShard};
@@ -85,68 +86,6 @@ pub struct Appended {
     pub(crate) proposal: Proposal,
 }
 
-/// The reason why an append failed.
-#[derive(Clone, Debug, thiserror::Error)]
-pub enum AppendError {
-    /// The partition is not (or no longer) on this shard.
-    #[error("the partition does not exist here")]
-    UnknownPartition,
-    /// This node is not the leader right now.
-    #[error("this node does not lead the partition")]
-    NotLeader,
-    /// Fewer replicas are in sync than the topic requires (`min.insync.replicas`).
-    #[error("fewer replicas are in sync than min.insync.replicas")]
-    NotEnoughReplicas,
-    /// The batch is committed, but fewer replicas than the topic requires stored it in time.
-    #[error("fewer replicas than min.insync.replicas stored the batch in time")]
-    NotEnoughReplicasAfterAppend,
-    /// The disk is nearly full; retriable.
-    #[error("the data directory's file system is nearly full")]
-    DiskFull,
-    /// This node's replica is offline; retriable.
-    #[error("the replica on this node is offline")]
-    Offline,
-    /// The batch failed validation.
-    #[error(transparent)]
-    Batch(#[from] BatchRejection),
-    /// The batch failed the idempotent producer's sequence or epoch check.
-    #[error(transparent)]
-    Sequence(#[from] SequenceError),
-    /// The batch is larger than the topic's `segment.bytes`.
-    #[error("a batch of {bytes} bytes does not fit into a segment")]
-    TooLarge {
-        /// The size of the batch.
-        bytes: usize,
-    },
-    /// Not committed within the request's timeout; it may still commit later.
-    #[error("the batch was not committed in time")]
-    TimedOut,
-    /// An earlier batch of the same producer was rejected and has not been retried yet.
-    #[error("an earlier batch of the producer was rejected and must be retried first")]
-    TooEarly,
-    /// The shard is at `millrace.producer.ids.max` and has no idle state to evict; retriable.
-    #[error("the broker has too many active idempotent producers (millrace.producer.ids.max)")]
-    TooManyProducers,
-    /// The shard no longer accepts anything.
-    #[error("the node is stopping")]
-    Stopping,
-}
-
-/// A failed append, with the log start offset for the response.
-#[derive(Clone, Debug)]
-pub struct Rejected {
-    /// The reason.
-    pub error: AppendError,
-    /// The log start offset if Kafka's log layer would have rejected the batch, otherwise -1.
-    pub log_start_offset: Offset,
-}
-
-impl From<AppendError> for Rejected {
-    fn from(error: AppendError) -> Rejected {
-        Rejected { error, log_start_offset: Offset::NONE }
-    }
-}
-
 /// The result for one part, with its slot.
 pub type AppendResponse = (u32, Result<Appended, Rejected>);
 
@@ -158,6 +97,7 @@ enum Attempt {
 /// The state shared by the parts of one append request.
 struct Request<'a> {
     origin: Origin,
+    source_of: &'a dyn Fn(&AppendPart) -> BatchSource,
     now_ms: i64,
     producer_clock_ms: i64,
     join: &'a Rc<ProduceJoin>,
@@ -172,16 +112,32 @@ pub struct Appender<'a> {
 impl Appender<'_> {
     /// Appends all parts and, if a timeout is given, waits up to that long for them to commit.
     /// Returns the results in the order of the parts.
-    pub async fn append(
+    pub fn append(
         self,
         parts: Vec<AppendPart>,
         origin: Origin,
+        time_limit: Option<Duration>,
+    ) -> impl Future<Output = Vec<AppendResponse>> {
+        let source = match origin {
+            Origin::Client { .. } => BatchSource::Client,
+            Origin::Coordinator => BatchSource::Coordinator,
+        };
+        self.append_from(parts, origin, move |_| source, time_limit)
+    }
+
+    /// Like [`Appender::append`], with the checks of each part's source.
+    pub(crate) async fn append_from(
+        self,
+        parts: Vec<AppendPart>,
+        origin: Origin,
+        source_of: impl Fn(&AppendPart) -> BatchSource,
         mut time_limit: Option<Duration>,
     ) -> Vec<AppendResponse> {
         let join = ProduceJoin::new();
         let (now_ms, producer_clock_ms) =
             (self.shard.clock_ms(), self.shard.producer_bound.clock_ms());
-        let request = Request { origin, now_ms, producer_clock_ms, join: &join };
+        let request =
+            Request { origin, source_of: &source_of, now_ms, producer_clock_ms, join: &join };
         let mut responses = Vec::with_capacity(parts.len());
         let mut waiting = Vec::new();
         let (began, mut is_late) = ((parts.len() > 1).then(Instant::now), false);
@@ -315,6 +271,18 @@ impl Appender<'_> {
         }
     }
 
+    /// Rejects a part that never reaches `try_append`.
+    pub(crate) fn rejected_early(self, part: &AppendPart, error: AppendError) -> Rejected {
+        self.note_missing(part);
+        Rejected { log_start_offset: Offset::NONE, ..self.rejected(part, error) }
+    }
+
+    fn note_missing(self, part: &AppendPart) {
+        if let Some(missing) = part.missing {
+            self.shard.rejected.borrow_mut().note(part.partition, missing, Instant::now());
+        }
+    }
+
     fn rejected(self, part: &AppendPart, error: AppendError) -> Rejected {
         if will_be_retried(&error) {
             self.shard.retries().record_rejected(part);
@@ -335,10 +303,9 @@ impl Appender<'_> {
         part: &AppendPart,
         request: &Request<'_>,
     ) -> Result<Attempt, AppendError> {
-        let origin = request.origin;
-        if let Some(missing) = part.missing {
-            self.shard.rejected.borrow_mut().note(part.partition, missing, Instant::now());
-        }
+        let (origin, source) = (request.origin, (request.source_of)(part));
+        let is_marker = matches!(source, BatchSource::Marker { .. });
+        self.note_missing(part);
         let partition = partition.ok_or_else(|| self.absent_partition_error(part.partition))?;
         if rejects_as_offline(self.shard, &partition) {
             return Err(AppendError::Offline);
@@ -351,33 +318,41 @@ impl Appender<'_> {
             return Err(AppendError::DiskFull);
         }
         let config = partition.state.borrow().config.clone();
-        let all = matches!(origin, Origin::Client { all: true, .. });
+        let all = is_marker || matches!(origin, Origin::Client { all: true, .. });
         let replica_acks = self.shard.acknowledger().required_replica_acks(
             partition.state.borrow().group,
             &config,
             all,
         )?;
+        if is_marker {
+            let header = BatchHeader::parse(&part.records).map_err(BatchRejection::Corrupt)?;
+            let validated = Validated { header, stored: Stored::AsSent };
+            let replica_acks = replica_acks.filter(|acks| *acks != ReplicaAcks::Held);
+            return self.place(&partition, &config, part, &validated, replica_acks, request);
+        }
         let validated = validate(self.shard, &part.records, &config, origin, request.now_ms)?;
         let bytes = validated.bytes(&part.records).len();
         if bytes as u64 > config.segment_bytes {
             return Err(AppendError::TooLarge { bytes });
         }
-        self.shard.producers().admit_producer(&partition, &validated.header)?;
-        self.place(&partition, &config, &part.records, &validated, replica_acks, request)
+        if origin != Origin::Coordinator {
+            self.shard.producers().admit_producer(&partition, &validated.header)?;
+        }
+        self.place(&partition, &config, part, &validated, replica_acks, request)
     }
 
     fn place(
         self,
         partition: &Rc<Partition>,
         config: &TopicConfig,
-        sent: &Bytes,
+        part: &AppendPart,
         validated: &Validated,
         replica_acks: Option<ReplicaAcks>,
         request: &Request<'_>,
     ) -> Result<Attempt, AppendError> {
-        let memory = config.durability == Durability::Memory;
+        let memory = config.durability == Durability::Memory && !validated.header.is_control();
         let mut state = partition.state.borrow_mut();
-        let stored = validated.bytes(sent);
+        let stored = validated.bytes(&part.records);
         if !self.shard.leadership().bind_metadata(partition, state.group)? {
             return Ok(Attempt::NoRoom);
         }
@@ -402,7 +377,7 @@ impl Appender<'_> {
             return Err(AppendError::TooEarly);
         }
         let known = state.producers.len();
-        let outcome = state.propose(batch, request.producer_clock_ms)?;
+        let outcome = state.propose(batch, (request.source_of)(part), request.producer_clock_ms)?;
         self.shard.rejected.borrow_mut().record_appended(partition.id, batch);
         if state.producers.len() > known {
             self.shard.producers().producer_added();
@@ -454,26 +429,6 @@ impl Appender<'_> {
             log_start_offset: Offset(log_start_offset),
             proposal,
         }))
-    }
-}
-
-/// Whether the batch is not in the log and the client will retry it.
-fn will_be_retried(error: &AppendError) -> bool {
-    match error {
-        AppendError::UnknownPartition
-        | AppendError::NotLeader
-        | AppendError::NotEnoughReplicas
-        | AppendError::TooManyProducers
-        | AppendError::Offline
-        | AppendError::DiskFull => true,
-        // The earlier batch is already recorded.
-        AppendError::TooEarly
-        | AppendError::NotEnoughReplicasAfterAppend
-        | AppendError::Batch(_)
-        | AppendError::Sequence(_)
-        | AppendError::TooLarge { .. }
-        | AppendError::TimedOut
-        | AppendError::Stopping => false,
     }
 }
 

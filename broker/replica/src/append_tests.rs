@@ -12,7 +12,8 @@ use raft_group::{Leadership, LeadershipChange, Term};
 use record::BatchBuilder;
 
 use crate::LookupError;
-use crate::append::{AppendError, AppendPart, AppendResponse, Origin};
+use crate::append::{AppendPart, AppendResponse, Origin};
+use crate::append_error::AppendError;
 use crate::fixture::{Bench, MIB, TOPIC, on_a_shard, reassigned_away};
 
 type Responses = Pin<Box<dyn Future<Output = Vec<AppendResponse>>>>;

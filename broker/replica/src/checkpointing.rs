@@ -225,6 +225,7 @@ impl Checkpointer<'_> {
         for (name, log) in &checkpoint.logs {
             if let Some(partition) = parse_log_name(name).and_then(|id| self.shard.partition(id)) {
                 partition.flush_log().mark_checkpointed(&log.state);
+                partition.state.borrow_mut().release_aborted(log.state.end_offset);
                 self.shard.retention().follow_log_start(&partition);
             }
         }

@@ -17,7 +17,7 @@ use config::NodeConfig;
 use metadata::Image;
 use record::BatchHeader;
 use runtime::task::{self, Class};
-use storage::log::LogError;
+use storage::log::{CompactionBounds, LogError};
 
 use crate::checkpointing::CheckpointFailure;
 use crate::settings::sleep_for_setting;
@@ -125,7 +125,7 @@ impl Compactor<'_> {
             {
                 return Ok(());
             }
-            (state.config.min_cleanable_dirty_ratio, state.last_stable_offset())
+            (state.config.min_cleanable_dirty_ratio, state.flushed_stable_offset())
         };
         let now_ms = self.shard.clock_ms();
         let dirty = partition.log.dirty(now_ms).await?;
@@ -133,7 +133,13 @@ impl Compactor<'_> {
         if dirty.bytes == 0 || !is_due {
             return Ok(());
         }
-        let compacted = partition.log.compact(now_ms, stable_offset, MAP_BYTES_MAX).await?;
+        let markers_needed_from = match self.shard.has_other_replicas(partition.id) {
+            _ if self.shard.image().reassignment_of(partition.id).is_some() => 0,
+            true => self.shard.events().cleaned_by_peers(partition.id).await,
+            false => i64::MAX,
+        };
+        let bounds = CompactionBounds { stable_offset, markers_needed_from };
+        let compacted = partition.log.compact(now_ms, bounds, MAP_BYTES_MAX).await?;
         let freed = compacted.bytes_before.saturating_sub(compacted.bytes_after);
         self.shard.metrics.compacted_bytes.add(freed);
         if compacted.segments_before > 0 {

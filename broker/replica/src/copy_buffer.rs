@@ -1,7 +1,10 @@
 //! Buffers the batches that were copied from another replica until they are written.
 
+use std::ops::Range;
+
 use bytes::Bytes;
-use record::{BatchBuilder, BatchError, BatchHeader, BatchView};
+use record::{BatchBuilder, BatchError, BatchHeader, BatchView, EndTxnMarker};
+use storage::log::{AbortedTransaction, OpenTransactions};
 
 use crate::partition::PartitionState;
 
@@ -20,18 +23,24 @@ pub struct CopyBuffer {
     epoch: i32,
     batches: Vec<(BatchHeader, Bytes)>,
     bytes: usize,
+    /// The open transactions at `end`, if those at the start of the copy are known.
+    open: Option<OpenTransactions>,
+    /// The index entries that follow from `open`.
+    derived: Vec<AbortedTransaction>,
 }
 
 impl CopyBuffer {
     /// An empty buffer that starts at the partition's high watermark.
     pub fn after(state: &PartitionState) -> CopyBuffer {
         let epoch = state.epochs.latest().map_or(0, |latest| latest.epoch);
-        CopyBuffer::at(state.high_watermark(), epoch)
+        let open = Some(state.transactions.open().clone());
+        CopyBuffer { open, ..CopyBuffer::at(state.high_watermark(), epoch) }
     }
 
     /// An empty buffer that starts at offset `end`, in leader epoch `epoch`.
     pub fn at(end: i64, epoch: i32) -> CopyBuffer {
-        CopyBuffer { end, written: end, epoch, batches: Vec::new(), bytes: 0 }
+        let (batches, derived) = Default::default();
+        CopyBuffer { end, written: end, epoch, batches, bytes: 0, open: None, derived }
     }
 
     /// Appends the whole batches of `bytes` that are below `limit` and not yet present.
@@ -73,7 +82,24 @@ impl CopyBuffer {
         self.end = header.last_offset() + 1;
         self.epoch = header.partition_leader_epoch;
         self.bytes += batch.len();
+        self.derived.extend(self.open.as_mut().and_then(|open| open.apply(&header, &batch)));
         self.batches.push((header, batch));
+    }
+
+    /// The offsets from the first to the last abort marker among the batches.
+    pub(crate) fn abort_markers(&self) -> Option<Range<i64>> {
+        let is_abort = |(header, batch): &&(BatchHeader, Bytes)| {
+            header.is_control() && EndTxnMarker::of(batch).is_some_and(|marker| !marker.commit)
+        };
+        let (first, _) = self.batches.iter().find(is_abort)?;
+        let (last, _) = self.batches.iter().rfind(is_abort)?;
+        Some(first.base_offset..last.next_offset())
+    }
+
+    /// The index entries of those markers according to this replica's own state. They are wrong if
+    /// an earlier copy skipped corrupt batches of the same transactions.
+    pub(crate) fn derived_aborts(&self) -> Option<&[AbortedTransaction]> {
+        self.open.is_some().then_some(&self.derived)
     }
 
     /// Leader epoch of the last batch.
@@ -89,6 +115,7 @@ impl CopyBuffer {
     /// Removes and returns the batches to write.
     pub fn drain(&mut self) -> Vec<(BatchHeader, Bytes)> {
         (self.bytes, self.written) = (0, self.end);
+        self.derived.clear();
         std::mem::take(&mut self.batches)
     }
 }

@@ -9,8 +9,9 @@ use std::rc::Rc;
 use futures_util::future::LocalBoxFuture;
 use metadata::{ImageDelta, NodeId, OfflineSet, PartitionId, RaftGroupId};
 use raft_group::{Committed, LeadershipChange, SnapshotOffer};
-use storage::log::{ReadBatches, ReadRequest};
+use storage::log::{AbortedTransaction, ReadBatches, ReadRequest};
 
+use crate::aborted::AbortQuery;
 use crate::copy_buffer::CopyBuffer;
 use crate::copy_error::CopyError;
 use crate::read::ReadError;
@@ -59,6 +60,15 @@ pub trait OtherReplicas {
         request: ReadRequest,
         failed: ReadError,
     ) -> LocalBoxFuture<'static, Result<ReadBatches, ReadError>>;
+    /// The aborted transactions according to another replica; returns `failed` if none knows them.
+    fn aborted_elsewhere(
+        self: Rc<Self>,
+        id: PartitionId,
+        query: AbortQuery,
+        failed: ReadError,
+    ) -> LocalBoxFuture<'static, Result<Vec<AbortedTransaction>, ReadError>>;
+    /// The offset below which all other replicas are known to have compacted the partition.
+    fn cleaned_by_peers(self: Rc<Self>, id: PartitionId) -> LocalBoxFuture<'static, i64>;
     /// Schedules the leader's log start offset for the next checkpoint of each partition.
     fn adopt_leaders_log_starts(
         self: Rc<Self>,

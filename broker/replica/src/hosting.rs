@@ -63,6 +63,7 @@ impl GroupHost<'_> {
         task::spawn(Class::Latency, commit).detach();
         self.shard.retention().run_retention();
         self.shard.compactor().run_compaction();
+        self.shard.transactions().run_gauges();
         crate::scrubber::Scrubber::spawn(self.shard);
     }
 

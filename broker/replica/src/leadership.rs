@@ -32,7 +32,7 @@ use runtime::Mutant;
 use runtime::time::{Instant, sleep, timeout};
 use storage::wal::FRAME_ALIGNMENT;
 
-use crate::append::AppendError;
+use crate::append_error::AppendError;
 use crate::apply::apply_entry;
 use crate::shard::{Partition, ReplicaShard};
 

@@ -5,8 +5,10 @@
 //! knows no sockets: it reaches the cluster through the traits in `events.rs`.
 #![forbid(unsafe_code)]
 
+mod aborted;
 mod acknowledgement;
 mod append;
+mod append_error;
 mod append_rules;
 #[cfg(test)]
 mod append_tests;
@@ -49,10 +51,13 @@ mod settings;
 mod shard;
 mod stored_read;
 mod stray_dirs;
+mod transaction_writer;
 mod watch;
 
+pub use aborted::{AbortLookup, AbortQuery};
 pub use acknowledgement::Acknowledger;
-pub use append::{AppendError, AppendPart, AppendResponse, Appended, Appender, Origin, Rejected};
+pub use append::{AppendPart, AppendResponse, Appended, Appender, Origin};
+pub use append_error::{AppendError, Rejected, VerifyError};
 pub use apply::Applier;
 pub use checkpointing::{CheckpointFailure, Checkpointer, keep_newer, newest_logs};
 pub use cluster_member::ClusterMember;
@@ -68,7 +73,7 @@ pub use log_start::{DeleteRecordsError, LogStartProposer};
 pub use lookups::{FoundOffset, LookupError, OffsetLookup, timestamp};
 pub use missing_range::store_missing;
 pub use offline::OfflineTransitions;
-pub use partition::{ActiveProducer, ProducerStates, SequenceError};
+pub use partition::{ActiveProducer, ProducerStates, SequenceError, TxnGuard};
 pub use partitions::ImageInstaller;
 pub use producer_bound::ProducerLimiter;
 pub use read::{PartitionReader, Read, ReadError, ReadLimits, ReadPart, ReadResult};
@@ -80,4 +85,5 @@ pub use segment_flush::Flusher;
 pub use segments::{LogOpener, RecoveredLog};
 pub use shard::{Partition, Raft, ReplicaShard};
 pub use stray_dirs::{ReassignedDirs, StrayDirs};
+pub use transaction_writer::{TransactionWriter, TxnMarker, TxnProducer};
 pub use watch::{WatchId, Watcher};

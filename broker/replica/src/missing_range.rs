@@ -32,7 +32,12 @@ pub async fn store_missing(
     }
     partition.log.append_missing(gap.base_offset..gap.next_offset()).await?;
     let now_ms = shard.clock_ms();
-    let freed = partition.state.borrow_mut().commit_stored([gap], gap.next_offset(), now_ms);
+    let freed = partition.state.borrow_mut().commit_stored(
+        [(gap, &[][..])],
+        &[],
+        gap.next_offset(),
+        now_ms,
+    );
     shard.tail_shrank(freed);
     shard.segment_flush.schedule_checkpoint();
     Ok(true)

@@ -14,7 +14,7 @@ use context::LogRateLimiter;
 use record::BatchHeader;
 use runtime::time::{Instant, wall_clock_ms};
 
-use crate::append::AppendError;
+use crate::append_error::AppendError;
 use crate::partition::ProducerBudget;
 use crate::shard::{Partition, ReplicaShard};
 
@@ -153,7 +153,7 @@ impl ProducerLimiter<'_> {
     }
 
     fn evict_producers(self, partition: &Partition, before_ms: i64) -> usize {
-        let evicted = partition.state.borrow_mut().producers.expire(before_ms);
+        let evicted = partition.state.borrow_mut().producers.evict(before_ms);
         if evicted > 0 {
             // The log's own table, for Kafka's snapshot files, ages by client timestamps.
             partition.log.evict_all_producers(self.shard.clock_ms());

@@ -20,7 +20,7 @@ use metadata::{LeaderEpoch, NodeId, Offset, PartitionId};
 use record::BatchHeader;
 use runtime::Mutant;
 use runtime::time::Instant;
-use storage::log::{LogError, ReadBatches, ReadRequest};
+use storage::log::{AbortedTransaction, LogError, ReadBatches, ReadRequest};
 
 use crate::offline::access::rejects_as_offline;
 use crate::partition::{PartitionState, ReadStart};
@@ -76,6 +76,8 @@ pub struct Read {
     pub log_start_offset: Offset,
     /// Whole batches, in order.
     pub records: Vec<Bytes>,
+    /// With `read_committed`, the aborted transactions among `records`.
+    pub aborted: Vec<AbortedTransaction>,
     /// Total size of `records`.
     pub bytes: usize,
     /// Set if the client's log is not a prefix of ours: the last common epoch and its end offset.
@@ -171,7 +173,7 @@ impl PartitionReader<'_> {
             return Err(ReadError::Storage);
         }
         let bytes_max = part.bytes_max.unwrap_or(0).min(left);
-        let (mut read, limit) = {
+        let (mut read, limit, start) = {
             let state = partition.state.borrow();
             if !state.leads && (state.is_adding || !limits.from_any_replica) {
                 return Err(ReadError::NotLeader);
@@ -206,14 +208,12 @@ impl PartitionReader<'_> {
                     self.shard.metrics.tail_cache_hits.add(1);
                     read.bytes = bytes;
                     read.has_more = end_offset(&read.records).is_none_or(|end| end < limit);
-                    return Ok(read);
                 }
-                ReadStart::Segments => {}
+                ReadStart::Segments => read.has_more = true,
             }
-            (read, limit)
+            (read, limit, start)
         };
-        read.has_more = true;
-        if bytes_max > 0 || first {
+        if start == ReadStart::Segments && (bytes_max > 0 || first) {
             let request = ReadRequest {
                 offset: part.offset.0,
                 bytes_max,
@@ -224,6 +224,13 @@ impl PartitionReader<'_> {
             read.has_more = stored.has_more();
             read.records = stored.finish();
             read.bytes = read.records.iter().map(Bytes::len).sum();
+        }
+        if limits.read_committed
+            && partition.state.borrow().transactions.may_have_aborts_from(part.offset.0)
+        {
+            // Boxed to keep the future of every fetch small.
+            let aborted = self.shard.aborts().for_fetch(&partition, part.offset.0, &read.records);
+            read.aborted = Box::pin(aborted).await?;
         }
         Ok(read)
     }
@@ -343,6 +350,7 @@ fn empty_read(state: &PartitionState) -> Read {
         last_stable_offset: Offset(state.last_stable_offset()),
         log_start_offset: Offset(state.log_start_offset()),
         records: Vec::new(),
+        aborted: Vec::new(),
         bytes: 0,
         diverging: None,
         preferred: None,

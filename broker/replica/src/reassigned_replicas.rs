@@ -262,7 +262,9 @@ mod tests {
             batch.push(1_000, None, Some(b"v"), &[]).unwrap();
             let batch = Bytes::copy_from_slice(batch.finish().unwrap());
             let header = BatchHeader::parse(&batch).unwrap();
-            shard.flusher().store_copied(&replacement, vec![(header, batch)]).await.unwrap();
+            let mut copied = crate::CopyBuffer::at(header.base_offset, 0);
+            copied.take(&batch, i64::MAX).unwrap();
+            shard.flusher().store_copied(&replacement, &mut copied).await.unwrap();
             assert_eq!(replacement.log.end_offset(), 6);
         });
     }

@@ -83,6 +83,7 @@ impl<K: Copy + Eq + Hash> RejectedBatches<K> {
     /// Whether an earlier batch of this producer was rejected and has not been retried.
     pub(crate) fn hold_back(&mut self, partition: K, batch: &BatchHeader) -> bool {
         !self.entries.is_empty()
+            && !batch.is_control()
             && !Mutant::GapBehindARefusal.is_on()
             && self.hold_back_at(partition, batch, Instant::now())
     }
@@ -99,7 +100,7 @@ impl<K: Copy + Eq + Hash> RejectedBatches<K> {
 
     /// Clears the producer's entry if `batch`, which is now in the log, supersedes it.
     pub(crate) fn record_appended(&mut self, partition: K, batch: &BatchHeader) {
-        if self.entries.is_empty() {
+        if self.entries.is_empty() || batch.is_control() {
             return;
         }
         let key = (partition, batch.producer_id);

@@ -250,7 +250,8 @@ mod tests {
             let shard = &bench.shard;
             let partition = &shard.owned()[0];
             fill(&partition.log).await;
-            let mut compaction = Box::pin(partition.log.compact(0, i64::MAX, 1 << 20));
+            let mut compaction =
+                Box::pin(partition.log.compact(0, storage::log::CompactionBounds::NONE, 1 << 20));
             assert!(waits(&mut compaction).await);
             let time_limit = Duration::from_secs(60);
             let checked = time::timeout(time_limit, shard.retention().advance_log_starts()).await;

@@ -24,6 +24,8 @@ use runtime::time::{self, Instant};
 use storage::log::LogError;
 
 use crate::checkpointing::CheckpointFailure;
+use crate::copy_buffer::CopyBuffer;
+use crate::copy_error::CopyError;
 use crate::offline::backfill_spills;
 use crate::pace::{Pace, is_throttled, pause_after_write};
 use crate::shard::{Partition, ReplicaShard};
@@ -193,8 +195,10 @@ impl Flusher<'_> {
     pub async fn store_copied(
         self,
         partition: &Rc<Partition>,
-        batches: Vec<(BatchHeader, Bytes)>,
-    ) -> Result<(), LogError> {
+        copied: &mut CopyBuffer,
+    ) -> Result<(), CopyError> {
+        let aborted = self.shard.aborts().for_copy(partition, copied).await?;
+        let batches = copied.drain();
         if batches.is_empty() {
             return Ok(());
         }
@@ -204,12 +208,13 @@ impl Flusher<'_> {
         }
         let (headers, batches): (Vec<BatchHeader>, Vec<Bytes>) = batches.into_iter().unzip();
         let log = partition.flush_log();
-        let stored = log.append(&batches, &[]).await;
+        let stored = log.append(&batches, &aborted).await;
         // The append may have stored only some of the batches.
         let end = log.end_offset();
         let headers = headers.iter().take_while(|batch| batch.last_offset() < end);
+        let written = headers.zip(batches.iter().map(|batch| &batch[..]));
         let now_ms = self.shard.producer_bound.clock_ms();
-        let freed = partition.state.borrow_mut().commit_stored(headers, end, now_ms);
+        let freed = partition.state.borrow_mut().commit_stored(written, &aborted, end, now_ms);
         self.shard.producers().bound_copied_producers(partition);
         self.shard.tail_shrank(freed);
         self.shard.segment_flush.schedule_checkpoint();
@@ -224,7 +229,7 @@ impl Flusher<'_> {
                 } else if error.is_file_failure() {
                     self.shard.offline().take_offline(partition, &error);
                 }
-                Err(error)
+                Err(error.into())
             }
         }
     }
@@ -410,7 +415,8 @@ impl Flusher<'_> {
                 otherwise[layout::PARTITION_LEADER_EPOCH] ^= 1;
                 batches[0] = otherwise.into();
             }
-            if let Err(error) = log.append(&batches, &[]).await {
+            let aborted = partition.state.borrow().transactions.aborted_among(&batches);
+            if let Err(error) = log.append(&batches, &aborted).await {
                 return self.shard.offline().contain_failure(partition, error);
             }
             partition.state.borrow_mut().mark_flushed(log.end_offset());

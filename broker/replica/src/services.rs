@@ -3,12 +3,18 @@
 use std::rc::Rc;
 
 use crate::{
-    Acknowledger, Appender, Checkpointer, Compactor, DiskSpace, Flusher, GroupHost, ImageInstaller,
-    LeaderTracker, LogOpener, LogStartProposer, OfflineTransitions, OffsetLookup, PartitionReader,
-    ProducerLimiter, ReassignedReplicas, ReplicaShard, Retention, RetryTracker, StrayDirs, Watcher,
+    AbortLookup, Acknowledger, Appender, Checkpointer, Compactor, DiskSpace, Flusher, GroupHost,
+    ImageInstaller, LeaderTracker, LogOpener, LogStartProposer, OfflineTransitions, OffsetLookup,
+    PartitionReader, ProducerLimiter, ReassignedReplicas, ReplicaShard, Retention, RetryTracker,
+    StrayDirs, TransactionWriter, Watcher,
 };
 
 impl ReplicaShard {
+    /// Looks up aborted transactions.
+    pub fn aborts(self: &Rc<Self>) -> AbortLookup<'_> {
+        AbortLookup { shard: self }
+    }
+
     /// Decides when a batch may be acknowledged.
     pub fn acknowledger(self: &Rc<Self>) -> Acknowledger<'_> {
         Acknowledger { shard: self }
@@ -102,6 +108,11 @@ impl ReplicaShard {
     /// Removes directories that belong to no partition.
     pub fn strays(self: &Rc<Self>) -> StrayDirs<'_> {
         StrayDirs { shard: self }
+    }
+
+    /// Begins and ends transactions on partitions.
+    pub fn transactions(self: &Rc<Self>) -> TransactionWriter<'_> {
+        TransactionWriter { shard: self }
     }
 
     /// Notifies waiting fetches of updates.

@@ -36,6 +36,7 @@ use crate::replica_acks::ReplicaAckWaiters;
 use crate::retention::RetentionQueue;
 use crate::segment_flush::SegmentFlush;
 use crate::segments::{self, OpenerState};
+use crate::transaction_writer::VerificationQueues;
 use crate::watch::Watches;
 
 /// The most bytes that one batch may decompress to during validation.
@@ -117,6 +118,7 @@ pub struct ReplicaShard {
     pub(crate) replica_acks: RefCell<ReplicaAckWaiters>,
     pub(crate) retention: RetentionQueue,
     pub(crate) segment_flush: SegmentFlush,
+    pub(crate) verifications: VerificationQueues,
     pub(crate) watches: Watches,
 }
 
@@ -165,6 +167,7 @@ impl ReplicaShard {
             replica_acks: RefCell::default(),
             retention: RetentionQueue::default(),
             segment_flush: SegmentFlush::default(),
+            verifications: VerificationQueues::default(),
             watches: Watches::default(),
             node,
         })

@@ -3,9 +3,6 @@
 //!
 //! A duplicate partition appears once in the response; otherwise a small request could cause an
 //! arbitrarily large response.
-//!
-//! No producer has an open transaction, so the transaction start offset and coordinator epoch are
-//! -1, as Kafka reports for idempotent producers.
 
 use std::collections::BTreeSet;
 
@@ -79,6 +76,6 @@ fn producer(active: ActiveProducer) -> ProducerState {
         .with_producer_epoch(i32::from(active.epoch))
         .with_last_sequence(active.last_sequence)
         .with_last_timestamp(active.last_timestamp)
-        .with_coordinator_epoch(-1)
-        .with_current_txn_start_offset(-1)
+        .with_coordinator_epoch(active.coordinator_epoch)
+        .with_current_txn_start_offset(active.transaction_start.unwrap_or(-1))
 }

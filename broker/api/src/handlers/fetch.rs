@@ -10,7 +10,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use metadata::TopicId;
-use protocol::fetch::{DivergingEpoch, FetchRequestView, FetchResponseWriter, PartitionData};
+use protocol::fetch::{
+    AbortedTransaction, DivergingEpoch, FetchRequestView, FetchResponseWriter, PartitionData,
+};
 use protocol::produce::CurrentLeader;
 use protocol::{ErrorCode, Uuid};
 use replica::{Read, ReadLimits, ReadPart};
@@ -328,12 +330,16 @@ fn write_partition(
         }
     };
     let was_read = read.diverging.is_none() && read.preferred.is_none();
+    let aborted = read.aborted.iter();
+    let aborted: Vec<_> = aborted
+        .map(|it| AbortedTransaction { producer_id: it.producer_id, first_offset: it.first_offset })
+        .collect();
     writer.partition(&PartitionData {
         high_watermark: read.high_watermark.0,
         last_stable_offset: read.last_stable_offset.0,
         log_start_offset: read.log_start_offset.0,
         // Null if nothing was read, as in Kafka.
-        aborted_transactions: (committed && was_read).then_some(&[][..]),
+        aborted_transactions: (committed && was_read).then_some(&aborted[..]),
         preferred_read_replica: read.preferred.map_or(-1, |node| node.0),
         records: &read.records,
         diverging_epoch: read

@@ -67,7 +67,7 @@ fn a_compaction_gap_may_overlap_records_that_arrived_as_entries() {
         let partition = bench.shard.partition(ID).unwrap();
         let gap = replica::without_records(0, 5, 0);
         let gap = BatchHeader::parse(&gap).unwrap();
-        partition.state.borrow_mut().commit_stored([&gap], 5, 0);
+        partition.state.borrow_mut().commit_stored([(&gap, &[][..])], &[], 5, 0);
         assert_eq!(partition.state.borrow().high_watermark(), 5);
     });
 }

@@ -18,7 +18,7 @@ pub(super) const KEYS: &[Key] = &[
     int("transaction.state.log.segment.bytes").default("104857600").valid(AtLeast(1)).high()
         .no_effect(TRANSACTIONS),
     boolean("transaction.partition.verification.enable").default("true").low().dynamic()
-        .no_effect(TRANSACTIONS),
+        .applied("Checks that a partition was added to a transaction before the first write."),
     int("producer.id.expiration.ms").default("86400000").valid(AtLeast(1)).low().dynamic()
         .applied("The state of an idle producer expires after this time."),
     int("producer.id.expiration.check.interval.ms").default("600000").valid(AtLeast(1)).low().internal()

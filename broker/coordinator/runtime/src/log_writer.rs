@@ -97,6 +97,7 @@ fn as_failure(error: &AppendError) -> AppendFailure {
         }
         AppendError::Batch(_)
         | AppendError::Sequence(_)
+        | AppendError::Unverified(_)
         | AppendError::DiskFull
         | AppendError::Offline
         | AppendError::NotEnoughReplicas

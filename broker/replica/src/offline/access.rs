@@ -4,7 +4,8 @@ use std::rc::Rc;
 
 use storage::log::{ReadBatches, ReadRequest};
 
-use crate::append::{AppendError, Origin};
+use crate::append::Origin;
+use crate::append_error::AppendError;
 use crate::read::ReadError;
 use crate::shard::{Partition, ReplicaShard};
 

@@ -109,9 +109,14 @@ async fn copy_cached(partition: &Partition) -> Result<(), LogError> {
         if batches.is_empty() {
             break;
         }
-        partition.flush_log().append(&batches, &[]).await?;
+        spill(partition, &batches).await?;
     }
     Ok(())
+}
+
+async fn spill(partition: &Partition, batches: &[Bytes]) -> Result<(), LogError> {
+    let aborted = partition.state.borrow().transactions.aborted_among(batches);
+    partition.flush_log().append(batches, &aborted).await.map(drop)
 }
 
 async fn scan_wal(shard: &Rc<ReplicaShard>, selectors: &mut Selectors) -> Result<(), LogError> {
@@ -154,7 +159,7 @@ async fn write_selected(selectors: &mut Selectors) -> Result<(), LogError> {
     for (partition, selector) in selectors.values_mut() {
         let batches = std::mem::take(&mut selector.selected);
         if !batches.is_empty() && partition.is_offline() {
-            partition.flush_log().append(&batches, &[]).await?;
+            spill(partition, &batches).await?;
         }
     }
     Ok(())

@@ -191,8 +191,9 @@ async fn extend(shard: &Rc<ReplicaShard>, partition: &Partition) -> Result<(), C
                 shard.events().fetch_from_peers(partition.id, &mut copied, spill_start).await?;
         }
     }
+    let aborted = shard.aborts().for_copy(partition, &copied).await?;
     let batches: Vec<_> = copied.drain().into_iter().map(|(_, batch)| batch).collect();
-    log.append(&batches, &[]).await?;
+    log.append(&batches, &aborted).await?;
     if let Some(until) = corrupt_until {
         tracing::error!(
             dir = %log.dir().display(), offsets = ?(copied.end..until),

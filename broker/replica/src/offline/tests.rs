@@ -12,7 +12,8 @@ use storage::checkpoint::Checkpoint;
 
 use super::OfflineCheckpoint;
 use super::rebuild::rebuild;
-use crate::append::{AppendError, AppendPart, Origin};
+use crate::append::{AppendPart, Origin};
+use crate::append_error::AppendError;
 use crate::fixture::{Bench, TOPIC, on_a_shard};
 use crate::shard::Partition;
 

@@ -2,13 +2,18 @@
 //!
 //! Owned by the shard that hosts the partition's Raft group. All state changes are synchronous.
 
+mod admission;
 mod partition_state;
+mod producer;
 mod producer_budget;
 mod producer_state;
 mod tail_cache;
+mod transactions;
 mod waiters;
 
+pub use admission::{BatchSource, TxnGuard};
 pub use partition_state::{AppendOutcome, PartitionState, ReadStart, StoredLog};
+pub use producer::{ActiveProducer, SequenceError};
 pub use producer_budget::ProducerBudget;
-pub use producer_state::{ActiveProducer, MissingBatch, ProducerStates, SequenceError};
+pub use producer_state::{MissingBatch, ProducerStates};
 pub use waiters::{FetchSignal, ProduceJoin, ProduceTicket};

@@ -5,7 +5,7 @@
 //! effects.
 //!
 //! Invariants (checked in release builds):
-//! - `log_start_offset <= high_watermark <= log_end_offset`
+//! - `log_start_offset <= last_stable_offset <= high_watermark <= log_end_offset`
 //! - `destaged_end <= high_watermark`
 //! - The tail cache ends at the high watermark.
 //! - The leader epoch never decreases.
@@ -15,14 +15,15 @@ use std::sync::Arc;
 use bytes::Bytes;
 use config::TopicConfig;
 use metadata::{PartitionId, RaftGroupId};
-use record::BatchHeader;
+use record::{BatchHeader, EndTxnMarker};
 use runtime::Mutant;
-use storage::log::LeaderEpochs;
+use storage::log::{AbortedTransaction, LeaderEpochs};
 
-use super::producer_state::{
-    BatchSequence, MissingBatch, ProducerStates, SequenceCheck, SequenceError,
-};
+use super::admission::{self, BatchSource};
+use super::producer::{BatchSequence, SequenceCheck, SequenceError};
+use super::producer_state::{MissingBatch, ProducerStates};
 use super::tail_cache::{TailBatch, TailCache};
+use super::transactions::Transactions;
 use super::waiters::Waiters;
 
 /// The result of proposing a batch.
@@ -80,6 +81,8 @@ pub struct PartitionState {
     pub leader_epoch: i32,
     /// Idempotent producer state, including batches that are proposed but not committed.
     pub producers: ProducerStates,
+    /// Open and recently aborted transactions, as of the high watermark.
+    pub transactions: Transactions,
     /// Committed batches that have not been evicted.
     pub tail: TailCache,
     /// The start offset of each leader epoch.
@@ -122,6 +125,7 @@ impl PartitionState {
             group,
             config,
             leader_epoch,
+            transactions: Transactions::new(&producers, end),
             producers,
             tail: TailCache::default(),
             epochs,
@@ -161,7 +165,9 @@ impl PartitionState {
 
     /// The last stable offset, which equals the high watermark while no transaction is open.
     pub fn last_stable_offset(&self) -> i64 {
-        self.high_watermark
+        let unstable = self.transactions.open().first_unstable_offset();
+        let unstable = unstable.filter(|_| !Mutant::OpenTransactionIsStable.is_on());
+        unstable.map_or(self.high_watermark, |offset| offset.max(self.log_start_offset))
     }
 
     /// The offset the next batch gets.
@@ -177,43 +183,43 @@ impl PartitionState {
     /// Whether the batch's outcome is independent of earlier rejected batches: it is the next batch
     /// of a known producer, a duplicate, or from a fenced epoch.
     pub fn continues(&self, batch: &BatchHeader) -> bool {
-        let (first, last) = (batch.base_sequence, batch.last_sequence());
-        let checked = self.producers.check(batch.producer_id, batch.producer_epoch, first, last);
-        match checked {
+        match self.producers.check(batch) {
             Ok(SequenceCheck::Append) => self.producers.knows(batch.producer_id),
-            Ok(SequenceCheck::Duplicate(_)) | Err(SequenceError::StaleEpoch { .. }) => true,
             Err(SequenceError::OutOfOrder { .. }) => false,
+            Ok(SequenceCheck::Duplicate(_)) | Err(_) => true,
         }
     }
 
-    /// Checks a batch's sequence and, if the batch is new, assigns it the next offsets.
+    /// Checks a batch against the state of its producer and, if the batch is new, assigns it the
+    /// next offsets.
     ///
     /// # Errors
     /// [`SequenceError`]. The state is unchanged in that case.
     pub fn propose(
         &mut self,
         batch: &BatchHeader,
+        source: BatchSource,
         now_ms: i64,
     ) -> Result<AppendOutcome, SequenceError> {
-        if batch.has_producer_id() {
-            let (first, last) = (batch.base_sequence, batch.last_sequence());
-            let check =
-                self.producers.check(batch.producer_id, batch.producer_epoch, first, last)?;
-            if let SequenceCheck::Duplicate(b) = check {
-                return Ok(AppendOutcome::Duplicate(b));
-            }
+        if batch.has_producer_id()
+            && let SequenceCheck::Duplicate(original) =
+                admission::check(&self.producers, batch, source, self.leader_epoch)?
+        {
+            return Ok(AppendOutcome::Duplicate(original));
         }
-        let base_offset = self.log_end_offset;
-        let last_offset = base_offset + i64::from(batch.last_offset_delta);
-        self.remember(batch, base_offset, now_ms);
-        self.log_end_offset = last_offset + 1;
-        Ok(AppendOutcome::Appended { base_offset, last_offset })
+        let batch = BatchHeader { base_offset: self.log_end_offset, ..*batch };
+        self.remember(&batch, source, now_ms);
+        self.log_end_offset = batch.next_offset();
+        Ok(AppendOutcome::Appended {
+            base_offset: batch.base_offset,
+            last_offset: batch.last_offset(),
+        })
     }
 
     /// Applies a committed batch, in log order, and makes it readable. Returns false if the batch
     /// is already in the segments (a replay after a restart).
     pub fn commit(&mut self, batch: &BatchHeader, bytes: Bytes, now_ms: i64) -> bool {
-        let is_new = self.advance(batch, now_ms);
+        let is_new = self.advance(batch, &bytes, now_ms);
         if is_new {
             let (base_offset, last_offset) = (batch.base_offset, batch.last_offset());
             self.tail.push(TailBatch { base_offset, last_offset, bytes });
@@ -226,12 +232,17 @@ impl PartitionState {
     /// unflushed batches. Returns the bytes freed.
     pub fn commit_stored<'a>(
         &mut self,
-        batches: impl IntoIterator<Item = &'a BatchHeader>,
+        batches: impl IntoIterator<Item = (&'a BatchHeader, &'a [u8])>,
+        aborted: &[AbortedTransaction],
         end: i64,
         now_ms: i64,
     ) -> usize {
-        for batch in batches {
-            self.advance(batch, now_ms);
+        let start = self.high_watermark;
+        for (batch, bytes) in batches {
+            self.advance(batch, bytes, now_ms);
+        }
+        if self.high_watermark > start {
+            self.transactions.copied(start..self.high_watermark, aborted);
         }
         self.mark_flushed(end);
         match self.tail.is_dirty() {
@@ -240,7 +251,7 @@ impl PartitionState {
         }
     }
 
-    fn advance(&mut self, batch: &BatchHeader, now_ms: i64) -> bool {
+    fn advance(&mut self, batch: &BatchHeader, bytes: &[u8], now_ms: i64) -> bool {
         let (base_offset, last_offset) = (batch.base_offset, batch.last_offset());
         if last_offset < self.high_watermark {
             return false;
@@ -257,9 +268,17 @@ impl PartitionState {
             self.id
         );
         if last_offset >= self.log_end_offset {
-            self.remember(batch, base_offset, now_ms);
+            let source = match batch.is_control().then(|| EndTxnMarker::of(bytes)).flatten() {
+                // Guards exist only on a leader, so `bumps_epoch` has no effect here.
+                Some(EndTxnMarker { coordinator_epoch, .. }) => {
+                    BatchSource::Marker { coordinator_epoch, bumps_epoch: true }
+                }
+                None => BatchSource::Client,
+            };
+            self.remember(batch, source, now_ms);
             self.log_end_offset = last_offset + 1;
         }
+        self.transactions.apply(batch, bytes);
         self.epochs.assign(batch.partition_leader_epoch, base_offset);
         self.high_watermark = last_offset + 1;
         true
@@ -307,6 +326,7 @@ impl PartitionState {
     /// keeps its own state, which also covers batches in flight.
     pub fn adopt_producers(&mut self, end: i64, producers: ProducerStates) {
         if !self.leads && self.high_watermark == end && self.log_end_offset == end {
+            self.transactions.adopt(&producers);
             self.producers = producers;
         }
     }
@@ -317,6 +337,7 @@ impl PartitionState {
         if self.leads || self.log_end_offset >= end {
             return None;
         }
+        self.transactions.copied(self.high_watermark..end, &[]);
         (self.high_watermark, self.log_end_offset, self.flushed_end) = (end, end, end);
         Some(self.tail.clear())
     }
@@ -395,6 +416,7 @@ impl PartitionState {
         let end = end.min(self.high_watermark);
         self.flushed_end = self.flushed_end.max(end);
         self.tail.mark_flushed(end);
+        self.producers.release_undo(end);
     }
 
     /// Finds where `offset` is read from; cache hits are pushed to `out`. `limit` is exclusive.
@@ -418,18 +440,16 @@ impl PartitionState {
         }
     }
 
-    fn remember(&mut self, batch: &BatchHeader, base_offset: i64, now_ms: i64) {
-        if !batch.has_producer_id() {
-            return;
+    /// Records a batch, which has its offsets, in the state of its producer.
+    fn remember(&mut self, batch: &BatchHeader, source: BatchSource, now_ms: i64) {
+        match source {
+            BatchSource::Marker { coordinator_epoch, bumps_epoch } => {
+                self.producers.end_transaction(batch, coordinator_epoch, !bumps_epoch, now_ms);
+            }
+            _ if batch.has_producer_id() && !batch.is_control() => {
+                self.producers.append(batch, self.high_watermark, now_ms);
+            }
+            _ => {}
         }
-        let sequence = BatchSequence {
-            first_sequence: batch.base_sequence,
-            last_sequence: batch.last_sequence(),
-            base_offset,
-            last_offset: base_offset + i64::from(batch.last_offset_delta),
-            timestamp: batch.max_timestamp,
-        };
-        let (id, epoch) = (batch.producer_id, batch.producer_epoch);
-        self.producers.append(id, epoch, sequence, self.high_watermark, now_ms);
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use record::BatchHeader;
+use runtime::Mutant;
 
 use crate::log::AbortedTransaction;
 
@@ -26,6 +27,7 @@ impl AbortedBatches {
         let mut later = self.first_offsets.range((id, offset)..=(id, i64::MAX));
         header.is_transactional()
             && !header.is_control()
+            && !Mutant::CleanerKeepsAborted.is_on()
             && later.next().is_some_and(|(_, first_offset)| *first_offset <= offset)
     }
 }
