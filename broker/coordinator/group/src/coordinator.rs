@@ -18,6 +18,7 @@ pub struct GroupCoordinator {
     pub(crate) settings: Arc<Settings>,
     pub(crate) groups: BTreeMap<Arc<str>, Group>,
     pub(crate) offsets_count: usize,
+    pub(crate) groups_by_topic: crate::topic_index::TopicIndex,
     /// Memory used by offsets, as counted against [`Settings::offsets_bytes_max`].
     pub(crate) offsets_bytes: usize,
     /// Memory used by the members of all groups; valid once loading has finished.
@@ -54,6 +55,7 @@ impl GroupCoordinator {
             settings,
             groups: BTreeMap::new(),
             offsets_count: 0,
+            groups_by_topic: Default::default(),
             offsets_bytes: 0,
             members_bytes: 0,
             members_bytes_elsewhere: 0,
@@ -169,6 +171,11 @@ impl GroupCoordinator {
         }
         assert_eq!(offsets_bytes, self.offsets_bytes, "memory of offsets");
         assert_eq!(offsets, self.offsets_count, "counted offsets");
+        self.groups_by_topic.assert_holds(
+            self.groups
+                .iter()
+                .flat_map(|(id, group)| group.offsets.topics().map(move |(topic, _)| (topic, id))),
+        );
         assert_eq!(members_bytes, self.members_bytes, "memory of the members of all groups");
         let stats = self.stats();
         let timers_max = stats.members + stats.pending_members + 2 * self.groups.len() + 1;

@@ -113,9 +113,10 @@ impl GroupCoordinator {
             deleted.entry(topic).or_default().push(topic_id);
         }
         let mut deleted_offsets = Vec::new();
-        for (id, group) in &self.groups {
-            for (topic, committed) in group.offsets.topics() {
-                let Some(topic_ids) = deleted.get(&**topic) else { continue };
+        for (name, topic_ids) in &deleted {
+            for (topic, id) in self.groups_by_topic.of(name) {
+                let committed = self.groups.get(id).and_then(|group| group.offsets.topic(topic));
+                let Some(committed) = committed else { continue };
                 let is_deleted = |offset: &CommittedOffset| {
                     topic_ids.iter().any(|topic_id| offset.is_of_topic(topic_id))
                 };

@@ -32,6 +32,7 @@ mod static_member;
 mod subscription;
 mod sync;
 mod timer;
+mod topic_index;
 
 pub use coordinator::{GroupCoordinator, Stats};
 pub use coordinator_core::{

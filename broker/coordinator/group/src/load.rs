@@ -128,6 +128,9 @@ impl GroupCoordinator {
         let entry = self.groups.get_mut(group)?;
         self.offsets_bytes += offset_bytes(group, &offset);
         let previous = entry.offsets.put(topic, partition, offset);
+        if previous.is_none() {
+            self.groups_by_topic.insert(entry.offsets.name_of(topic)?, &entry.classic.id);
+        }
         self.offsets_count += usize::from(previous.is_none());
         self.offsets_bytes -= previous.as_ref().map_or(0, |old| offset_bytes(group, old));
         previous
@@ -139,7 +142,11 @@ impl GroupCoordinator {
         topic: &str,
         partition: i32,
     ) -> Option<CommittedOffset> {
-        let removed = self.groups.get_mut(group)?.offsets.remove(topic, partition);
+        let offsets = &mut self.groups.get_mut(group)?.offsets;
+        let removed = offsets.remove(topic, partition);
+        if removed.is_some() && offsets.topic(topic).is_none() {
+            self.groups_by_topic.remove(topic, group);
+        }
         self.offsets_count -= usize::from(removed.is_some());
         self.offsets_bytes -= removed.as_ref().map_or(0, |old| offset_bytes(group, old));
         removed

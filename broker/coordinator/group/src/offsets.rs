@@ -41,6 +41,11 @@ impl Offsets {
         self.topics.get(topic)
     }
 
+    /// The stored name of a topic that has offsets.
+    pub(crate) fn name_of(&self, topic: &str) -> Option<&Arc<str>> {
+        self.topics.get_key_value(topic).map(|(name, _)| name)
+    }
+
     pub(crate) fn topics(
         &self,
     ) -> impl Iterator<Item = (&Arc<str>, &BTreeMap<i32, CommittedOffset>)> {
