@@ -1,6 +1,8 @@
 //! The topics of an image, with the indexes that spare their readers a walk over all of them.
 //!
-//! All maps are persistent B-trees: a clone shares them, and a change copies one path of each.
+//! All maps are persistent: a clone shares them, and a change copies one path of each. Lookups are
+//! on the produce and fetch path and use hash maps, because a persistent B-tree is slower than
+//! `std`'s. The hash maps are never iterated, so their order cannot affect a simulation.
 //!
 //! Invariant: every index describes exactly the topics in `by_id`. Only `Topics::replace` writes.
 
@@ -8,7 +10,9 @@ use std::ops::{Bound, RangeInclusive};
 use std::sync::Arc;
 
 use config::{BrokerValues, TopicConfig, TopicOverrides};
-use imbl::{OrdMap, OrdSet};
+use imbl::shared_ptr::DefaultSharedPtr;
+use imbl::{GenericHashMap, OrdMap, OrdSet};
+use runtime::collections::BuildHasher;
 
 use crate::delta::{TopicChange, changed_entries};
 use crate::group_partitions::GroupPartitions;
@@ -42,12 +46,16 @@ impl Version {
     }
 }
 
+type Lookup<K> = GenericHashMap<K, Version, BuildHasher, DefaultSharedPtr>;
+
 /// All live topics.
 #[derive(Clone, Debug)]
 pub(crate) struct Topics {
     by_name: OrdMap<Arc<str>, Version>,
-    /// Keyed by [`TopicId::as_u128`]: integers compare faster than bytes, on every fetch.
+    /// Keyed by [`TopicId::as_u128`]: integers compare and hash faster than bytes.
     by_id: OrdMap<u128, Version>,
+    name_lookup: Lookup<Arc<str>>,
+    id_lookup: Lookup<u128>,
     pub(crate) by_group: GroupPartitions,
     /// Compacted topics by their `max.compaction.lag.ms`.
     compaction_lags: OrdSet<(i64, TopicId)>,
@@ -61,6 +69,8 @@ impl Topics {
         Topics {
             by_name: OrdMap::new(),
             by_id: OrdMap::new(),
+            name_lookup: Lookup::default(),
+            id_lookup: Lookup::default(),
             by_group: GroupPartitions::default(),
             compaction_lags: OrdSet::new(),
             default_config: Arc::new(TopicConfig::resolve(&TopicOverrides::default(), &defaults)),
@@ -69,11 +79,11 @@ impl Topics {
     }
 
     pub(crate) fn by_name(&self, name: &str) -> Option<&Arc<Topic>> {
-        self.by_name.get(name).map(Version::visit)
+        self.name_lookup.get(name).map(Version::visit)
     }
 
     pub(crate) fn by_id(&self, id: TopicId) -> Option<&Arc<Topic>> {
-        self.by_id.get(&id.as_u128()).map(Version::visit)
+        self.id_lookup.get(&id.as_u128()).map(Version::visit)
     }
 
     /// All topics, by name.
@@ -139,19 +149,24 @@ impl Topics {
     }
 
     fn replace(&mut self, id: TopicId, after: Option<Arc<Topic>>) {
-        let before = match &after {
-            Some(topic) => self.by_id.insert(id.as_u128(), Version(topic.clone())),
-            None => self.by_id.remove(&id.as_u128()),
-        };
-        let before = before.map(|version| version.0);
+        let before = self.by_id(id).cloned();
+        if after.is_none() {
+            self.by_id.remove(&id.as_u128());
+            self.id_lookup.remove(&id.as_u128());
+        }
         if let Some(topic) = &before {
             if after.as_ref().is_none_or(|after| after.name != topic.name) {
                 self.by_name.remove(&topic.name);
+                self.name_lookup.remove(&topic.name);
             }
             self.compaction_lags.remove(&(topic.config.max_compaction_lag_ms, id));
         }
         if let Some(topic) = &after {
-            self.by_name.insert(topic.name.clone(), Version(topic.clone()));
+            let version = || Version(topic.clone());
+            self.by_id.insert(id.as_u128(), version());
+            self.id_lookup.insert(id.as_u128(), version());
+            self.by_name.insert(topic.name.clone(), version());
+            self.name_lookup.insert(topic.name.clone(), version());
             if topic.config.cleanup_policy.compact {
                 self.compaction_lags.insert((topic.config.max_compaction_lag_ms, id));
             }

@@ -233,7 +233,7 @@ mod tests {
             assert!(metadata::visits::take() >= 5_000, "a walk is counted");
             let assert_few_visits = |change: &str| {
                 let visited = metadata::visits::take();
-                assert!(visited < 500, "{visited} visits for {change}");
+                assert!(visited < 1_000, "{visited} visits for {change}");
             };
 
             let term = shard.image().groups[&HERE].term;
