@@ -79,9 +79,8 @@ impl<T> Metric<T> {
         Metric { name, help: help.trim().trim_end_matches('.').to_owned(), value }
     }
 
-    /// The server's metric names are descriptive enough to serve as help texts.
-    fn of_network((name, value): (&'static str, T)) -> Metric<T> {
-        Metric::new(name, &name.replace('_', " "), value)
+    fn of_network((name, help, value): (&'static str, &str, T)) -> Metric<T> {
+        Metric::new(name, help, value)
     }
 }
 

@@ -49,18 +49,24 @@ impl CloseReason {
     }
 
     pub(crate) const KINDS: usize = 10;
-    /// The names of the counters, in the order of [`CloseReason::kind`].
-    pub(crate) const METRICS: [&'static str; Self::KINDS] = [
-        "closed_by_client",
-        "closed_by_socket_error",
-        "closed_for_frame",
-        "closed_for_header",
-        "closed_by_service",
-        "closed_for_partial_frame",
-        "closed_for_idling",
-        "closed_for_slow_reading",
-        "closed_by_stop",
-        "closed_by_abandoning",
+    /// The names and help texts of the counters, in the order of [`CloseReason::kind`].
+    pub(crate) const METRICS: [(&'static str, &'static str); Self::KINDS] = [
+        ("closed_by_client", "Connections that the client closed"),
+        ("closed_by_socket_error", "Connections closed after a socket error"),
+        ("closed_for_frame", "Connections closed for an invalid frame size or another protocol"),
+        ("closed_for_header", "Connections closed for an invalid request header"),
+        ("closed_by_service", "Connections closed by request handling, as for a malformed request"),
+        (
+            "closed_for_partial_frame",
+            "Connections closed with a request still incomplete at its deadline",
+        ),
+        ("closed_for_idling", "Connections closed after connections.max.idle.ms without traffic"),
+        (
+            "closed_for_slow_reading",
+            "Connections closed because the client did not read its responses",
+        ),
+        ("closed_by_stop", "Connections drained and closed at shutdown"),
+        ("closed_by_abandoning", "Connections dropped when the shutdown grace period expired"),
     ];
 
     pub(crate) fn kind(&self) -> usize {

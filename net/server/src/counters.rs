@@ -57,30 +57,58 @@ impl Counters {
         self.closed[kind.kind()].get()
     }
 
-    /// The counters, with their metric names.
-    pub fn counters(&self) -> Vec<(&'static str, u64)> {
+    /// The counters, with their metric names and help texts.
+    pub fn counters(&self) -> Vec<(&'static str, &'static str, u64)> {
         let mut all = vec![
-            ("connections_accepted", self.accepted.get()),
-            ("connections_refused_by_node_limit", self.refused_by_node_limit.get()),
-            ("connections_refused_by_address_limit", self.refused_by_address_limit.get()),
-            ("connections_delayed", self.accepts_delayed.get()),
-            ("accept_errors", self.accept_errors.get()),
-            ("network_bytes_in", self.bytes_in.get()),
-            ("network_bytes_out", self.bytes_out.get()),
-            ("connection_mutes", self.mutes.get()),
+            ("connections_accepted", "Client connections accepted", self.accepted.get()),
+            (
+                "connections_refused_by_node_limit",
+                "Connections rejected by max.connections or the open file limit",
+                self.refused_by_node_limit.get(),
+            ),
+            (
+                "connections_refused_by_address_limit",
+                "Connections rejected by max.connections.per.ip or its overrides",
+                self.refused_by_address_limit.get(),
+            ),
+            (
+                "connections_delayed",
+                "Times that a listener paused for max.connection.creation.rate",
+                self.accepts_delayed.get(),
+            ),
+            (
+                "accept_errors",
+                "Failed attempts to accept a client connection",
+                self.accept_errors.get(),
+            ),
+            ("network_bytes_in", "Bytes read from client connections", self.bytes_in.get()),
+            ("network_bytes_out", "Bytes written to client connections", self.bytes_out.get()),
+            (
+                "connection_mutes",
+                "Times that a connection was muted after a throttled response",
+                self.mutes.get(),
+            ),
         ];
         let closed = CloseReason::METRICS.iter().zip(&self.closed);
-        all.extend(closed.map(|(name, count)| (*name, count.get())));
+        all.extend(closed.map(|(&(name, help), count)| (name, help, count.get())));
         all
     }
 
-    /// The gauges, with their metric names.
-    pub fn gauges(&self) -> Vec<(&'static str, u64)> {
+    /// The gauges, with their metric names and help texts.
+    pub fn gauges(&self) -> Vec<(&'static str, &'static str, u64)> {
         vec![
-            ("connections", self.connections.get()),
-            ("calls_in_flight", self.calls_in_flight.get()),
-            ("request_bytes", self.request_bytes.get()),
-            ("unsent_bytes", self.unsent_bytes.get()),
+            ("connections", "Open client connections", self.connections.get()),
+            (
+                "calls_in_flight",
+                "Client requests that have started and not yet completed",
+                self.calls_in_flight.get(),
+            ),
+            (
+                "request_bytes",
+                "Request bytes in memory, limited per shard by millrace.request.memory.bytes",
+                self.request_bytes.get(),
+            ),
+            ("unsent_bytes", "Response bytes not yet written to a socket", self.unsent_bytes.get()),
         ]
     }
 
