@@ -1,7 +1,7 @@
 //! Compares Millrace with Apache Kafka: load generator, scenarios, interleaved runs, report.
 //!
 //! A single process pins itself to the load CPU and starts brokers on the broker CPUs. See
-//! README.md for the rules and the scenarios, and `cargo xtask bench --help` for the options.
+//! `docs/benchmarks.md` for the method and scenarios, and `cargo xtask bench --help` for options.
 
 #![allow(
     clippy::disallowed_methods,
@@ -34,7 +34,7 @@ use clap::{Parser, ValueEnum};
 
 use interleave::Plan;
 use scenarios::{OWN, SHARED, Settings};
-use systems::{Departure, Durability, Place, System};
+use systems::{Departure, Durability, KafkaThreads, Place, System};
 
 #[derive(Clone, Copy, ValueEnum)]
 enum Side {
@@ -110,6 +110,9 @@ struct Args {
     /// Compare this system with itself, to find the noise below which no difference may be claimed
     #[arg(long)]
     against_itself: Option<Side>,
+    /// The sizes of Kafka's thread pools
+    #[arg(long, default_value = "fitted")]
+    kafka_threads: KafkaThreads,
     /// Durabilities to run
     #[arg(long, value_delimiter = ',', default_value = "synced,memory")]
     durability: Vec<Level>,
@@ -151,6 +154,7 @@ fn main() -> Result<()> {
         address: SocketAddr::from(([127, 0, 0, 1], args.port)),
         broker_cpus: args.broker_cpus.clone(),
         nodes: args.nodes,
+        kafka_threads: args.kafka_threads,
     };
     let quick = args.quick;
     let settings = Settings {
@@ -191,7 +195,7 @@ fn compare_systems(args: &Args, place: Place, settings: Settings) -> Result<()> 
     }
     let mut conditions = report::Conditions {
         facts: host::facts(&place.dir),
-        systems: sides.iter().map(|s| s.describe(place.nodes)).collect(),
+        systems: sides.iter().map(|s| s.describe(&place)).collect(),
         seconds: settings.seconds,
         warm_up: settings.warm_up,
         pairs: args.blocks.unwrap_or(if settings.quick { 1 } else { 8 }),

@@ -1,4 +1,4 @@
-//! The scenarios, numbered as in README.md.
+//! The scenarios, numbered as in `docs/benchmarks.md`.
 
 mod catch_up;
 mod cold_start;

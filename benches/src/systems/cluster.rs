@@ -24,6 +24,7 @@ pub struct Place {
     pub broker_cpus: String,
     /// Nodes of a system, and replicas of every partition.
     pub nodes: u16,
+    pub kafka_threads: kafka::KafkaThreads,
 }
 
 /// How a node is taken down.
@@ -84,7 +85,7 @@ impl Cluster {
         let mut running = testkit::Cluster::default();
         for member in &members {
             match system {
-                System::Kafka => kafka::format(member, &members)?,
+                System::Kafka => kafka::format(member, &members, place.kafka_threads)?,
                 System::Millrace => millrace::format(member, &members)?,
             }
             let command = command(system, member, &place.broker_cpus, members.len())?;

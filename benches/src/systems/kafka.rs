@@ -14,9 +14,24 @@ const VERSION: &str = "4.3.1";
 const CLUSTER_ID: &str = "MkU3OEVBNTcwNTJENDM2Qg";
 const JVM: &str = "-server -XX:+UseG1GC -XX:MaxGCPauseMillis=20 \
                    -XX:InitiatingHeapOccupancyPercent=35 -XX:+ExplicitGCInvokesConcurrent";
-/// Thread counts tuned for one CPU, where the defaults (3 and 8) cause more context switches and
-/// lower throughput.
-const THREADS: &str = "num.network.threads=1\nnum.io.threads=2\n";
+
+/// The sizes of Kafka's thread pools. Which is faster depends on the load.
+#[derive(Clone, Copy, Debug, clap::ValueEnum)]
+pub enum KafkaThreads {
+    /// One network thread and two request threads, for one CPU
+    Fitted,
+    /// Kafka's defaults: three network threads and eight request threads
+    Default,
+}
+
+impl KafkaThreads {
+    fn properties(self) -> &'static str {
+        match self {
+            KafkaThreads::Fitted => "num.network.threads=1\nnum.io.threads=2\n",
+            KafkaThreads::Default => "",
+        }
+    }
+}
 
 fn own_dir() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("kafka")
@@ -58,12 +73,17 @@ pub fn fetch() -> Result<PathBuf> {
     Ok(libs)
 }
 
-pub fn describe(nodes: usize) -> String {
+pub fn describe(nodes: usize, threads: KafkaThreads) -> String {
     let java = Command::new("java").arg("-version").output();
     let java =
         java.map(|out| String::from_utf8_lossy(&out.stderr).lines().next().map(str::to_owned));
     let java = java.ok().flatten().unwrap_or_default();
-    let threads = THREADS.replace('\n', " ");
+    let threads = match threads {
+        KafkaThreads::Fitted => {
+            format!("fitted threads: {}", threads.properties().trim_end().replace('\n', " "))
+        }
+        KafkaThreads::Default => "default threads".to_owned(),
+    };
     let options = jvm_options(nodes);
     format!("Apache Kafka {VERSION} (KRaft, {nodes} node(s)), {java}, {options}, {threads}")
 }
@@ -81,13 +101,15 @@ pub fn java(main: &str, options: &str) -> Result<Command> {
     Ok(command)
 }
 
-pub fn format(member: &Member, members: &[Member]) -> Result<()> {
+pub fn format(member: &Member, members: &[Member], threads: KafkaThreads) -> Result<()> {
     if member.data().join("meta.properties").exists() {
         return Ok(());
     }
     std::fs::create_dir_all(member.data())?;
     let properties = member.kafka_properties(&testkit::voters(members));
-    member.configure(&(properties + &testkit::internal_topics(members.len(), 1) + THREADS))?;
+    member.configure(
+        &(properties + &testkit::internal_topics(members.len(), 1) + threads.properties()),
+    )?;
     let output = java("kafka.tools.StorageTool", "-Xmx256m -XX:+UseSerialGC")?
         .args(["format", "-t", CLUSTER_ID, "-c"])
         .arg(member.config_file())

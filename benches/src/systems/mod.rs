@@ -5,7 +5,7 @@ mod kafka;
 mod millrace;
 
 pub use cluster::{Cluster, Departure, Place};
-pub use kafka::java as kafka_tool;
+pub use kafka::{KafkaThreads, java as kafka_tool};
 
 use std::process::Command;
 
@@ -56,10 +56,10 @@ impl System {
     }
 
     /// Version and start-up settings, for the report.
-    pub fn describe(self, nodes: u16) -> String {
+    pub fn describe(self, place: &Place) -> String {
         match self {
-            System::Kafka => kafka::describe(nodes.into()),
-            System::Millrace => millrace::describe(nodes.into()),
+            System::Kafka => kafka::describe(place.nodes.into(), place.kafka_threads),
+            System::Millrace => millrace::describe(place.nodes.into()),
         }
     }
 }
