@@ -8,7 +8,7 @@
 //! Runs on every shard. Shards share nothing; only [`RecoveredGroup`] moves between them. The crate
 //! knows neither topics nor sockets: messages to other replicas go through [`Transport`].
 //!
-//! `raft/README.md` describes the components, their rules, and what replication requires.
+//! `docs/internals/raft.md` describes the components, their rules, and what replication requires.
 
 mod apply;
 mod byte_reader;
