@@ -37,6 +37,8 @@ pub enum RecordError {
     UnknownVersion { what: &'static str, version: i16, highest: i16 },
     #[error("{what} has invalid length {length}")]
     BadLength { what: &'static str, length: i64 },
+    #[error("{what} has unknown state {state}")]
+    UnknownState { what: &'static str, state: i16 },
     #[error("{what} is not UTF-8")]
     NotUtf8 { what: &'static str },
 }
