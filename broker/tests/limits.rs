@@ -58,10 +58,10 @@ fn unknown_apis_and_versions_close_the_connection_and_only_api_versions_responds
         assert!(response.is_empty(), "{api_key} in version {version}: {response:?}");
     }
     // Kafka's inter-node APIs: LeaderAndIsr, StopReplica, UpdateMetadata, ControlledShutdown,
-    // WriteTxnMarkers, Vote, BeginQuorumEpoch, EndQuorumEpoch, AlterPartition, Envelope,
+    // Vote, BeginQuorumEpoch, EndQuorumEpoch, AlterPartition, Envelope,
     // FetchSnapshot, BrokerRegistration, BrokerHeartbeat, AllocateProducerIds,
     // AssignReplicasToDirs, and the share group state APIs.
-    let between_nodes = [4, 5, 6, 7, 27, 52, 53, 54, 56, 58, 59, 62, 63, 67, 70, 73, 82];
+    let between_nodes = [4, 5, 6, 7, 52, 53, 54, 56, 58, 59, 62, 63, 67, 70, 73, 82];
     for api_key in between_nodes.into_iter().chain(83..=87) {
         for version in 0..3 {
             let response = sent_until_closed(&node, &frame(api_key, version, &[0; 64]));
@@ -407,20 +407,6 @@ fn a_group_takes_no_more_members_than_group_max_size() {
         joins.into_iter().map(|join| join.join().expect("the thread does not panic")).collect();
     let full = ErrorCode::GroupMaxSizeReached.code();
     assert!(codes.iter().filter(|code| **code == full).count() >= 3, "{codes:?}");
-}
-
-#[test]
-fn init_producer_id_with_a_transactional_id_is_rejected() {
-    let data = tempfile::tempdir().unwrap();
-    let node = Node::start(data.path(), 1, &[]);
-    let mut connection = node.connect();
-    for id in 0..100 {
-        let request = InitProducerIdRequest::default()
-            .with_transactional_id(Some(TransactionalId(text(&format!("tx-{id}")))))
-            .with_transaction_timeout_ms(60_000);
-        let response = connection.call(&request).expect("a response");
-        assert_ne!(response.error_code, ErrorCode::None.code());
-    }
 }
 
 #[test]

@@ -42,4 +42,5 @@ mod restart;
 mod running;
 mod small_volume;
 mod surroundings;
+mod transaction_coordinator;
 mod upgrade;

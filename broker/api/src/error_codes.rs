@@ -4,6 +4,8 @@
 
 use cluster::{ChangeError, UnregisterError, VoterChangeError};
 use coordinator::GroupError;
+use coordinator_runtime::MarkerError;
+use coordinator_transaction::TransactionError;
 use protocol::ErrorCode;
 use record::RejectionKind;
 use replica::{AppendError, LookupError, ReadError, SequenceError, VerifyError};
@@ -71,6 +73,10 @@ impl KafkaCode for GroupError {
             GroupError::OffsetMetadataTooLarge => ErrorCode::OffsetMetadataTooLarge,
             GroupError::CoordinatorLoadInProgress => ErrorCode::CoordinatorLoadInProgress,
             GroupError::CoordinatorNotAvailable => ErrorCode::CoordinatorNotAvailable,
+            GroupError::InvalidProducerEpoch => ErrorCode::InvalidProducerEpoch,
+            GroupError::InvalidProducerIdMapping => ErrorCode::InvalidProducerIdMapping,
+            GroupError::TransactionAbortable => ErrorCode::TransactionAbortable,
+            GroupError::TransactionCoordinatorFenced => ErrorCode::TransactionCoordinatorFenced,
             GroupError::NotCoordinator => ErrorCode::NotCoordinator,
             GroupError::IllegalGeneration => ErrorCode::IllegalGeneration,
             GroupError::InconsistentGroupProtocol => ErrorCode::InconsistentGroupProtocol,
@@ -139,6 +145,48 @@ impl KafkaCode for ReadError {
             ReadError::Storage => ErrorCode::KafkaStorageError,
             ReadError::Corrupt => ErrorCode::CorruptMessage,
             ReadError::NegativeLimit => ErrorCode::UnknownServerError,
+        }
+    }
+}
+
+impl KafkaCode for TransactionError {
+    fn code(&self) -> ErrorCode {
+        match self {
+            TransactionError::InvalidTransactionalId | TransactionError::TooManyPartitions => {
+                ErrorCode::InvalidRequest
+            }
+            TransactionError::InvalidTransactionTimeout => ErrorCode::InvalidTransactionTimeout,
+            TransactionError::InvalidProducerIdMapping => ErrorCode::InvalidProducerIdMapping,
+            TransactionError::ProducerFenced => ErrorCode::ProducerFenced,
+            TransactionError::InvalidTxnState => ErrorCode::InvalidTxnState,
+            TransactionError::ConcurrentTransactions => ErrorCode::ConcurrentTransactions,
+            TransactionError::TransactionalIdNotFound => ErrorCode::TransactionalIdNotFound,
+            TransactionError::CoordinatorLoadInProgress => ErrorCode::CoordinatorLoadInProgress,
+            TransactionError::NotCoordinator => ErrorCode::NotCoordinator,
+            TransactionError::MemoryLimitReached | TransactionError::CoordinatorNotAvailable => {
+                ErrorCode::CoordinatorNotAvailable
+            }
+        }
+    }
+}
+
+/// Clients from before KIP-588 get INVALID_PRODUCER_EPOCH instead of PRODUCER_FENCED.
+pub fn transaction_code(error: TransactionError, knows_producer_fenced: bool) -> ErrorCode {
+    match error {
+        TransactionError::ProducerFenced if !knows_producer_fenced => {
+            ErrorCode::InvalidProducerEpoch
+        }
+        error => error.code(),
+    }
+}
+
+impl KafkaCode for MarkerError {
+    fn code(&self) -> ErrorCode {
+        match self {
+            MarkerError::NotLeader => ErrorCode::NotLeaderOrFollower,
+            MarkerError::Unavailable => ErrorCode::RequestTimedOut,
+            MarkerError::ProducerFenced => ErrorCode::InvalidProducerEpoch,
+            MarkerError::CoordinatorFenced => ErrorCode::TransactionCoordinatorFenced,
         }
     }
 }

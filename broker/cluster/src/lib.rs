@@ -30,7 +30,7 @@
 //!   disks;
 //! - `left_over_groups.rs`: retiring groups without partitions;
 //! - `link.rs`: the Raft transport between shards, and the peer listener;
-//! - `messages.rs`: the peer protocol's messages.
+//! - `messages.rs`: the peer protocol's messages; `peer_calls.rs`: the calls of the layers above.
 #![forbid(unsafe_code)]
 
 mod catch_up;
@@ -55,6 +55,7 @@ mod messages;
 mod metadata_writer;
 mod offline_announcer;
 mod offline_peers;
+mod peer_calls;
 mod peer_disks;
 pub mod predecessor;
 mod producer_ids;
@@ -79,6 +80,7 @@ pub use isr_monitor::IsrTracker;
 pub use leaders::GroupLeaders;
 pub use link::{PeerLink, PeerTransport};
 pub use metadata_writer::{Change, ChangeError, Controller, MetadataWriter};
+pub use peer_calls::{PeerCall, PeerCalls};
 pub use peer_disks::DiskReports;
 pub use producer_ids::next_producer_id;
 pub use quorum::{QuorumMonitor, QuorumReport, ReplicaReport};

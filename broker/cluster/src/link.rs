@@ -136,6 +136,9 @@ impl Handler for Receiver {
         let Some(shard) = self.shard.upgrade() else {
             return Box::pin(async move { Err(CallFailure::unknown_method(method)) });
         };
+        if let Some(serve) = shard.peer_methods.get(method) {
+            return serve(shard, body);
+        }
         Box::pin(async move {
             match method {
                 DESCRIBE_GROUP => shard.copier().describe_group(&body),

@@ -4,11 +4,16 @@ use std::rc::Rc;
 
 use crate::{
     ChangeLeases, ClusterFormation, ClusterShard, Controller, DiskReports, GroupLeaders,
-    IsrTracker, PeerLink, QuorumMonitor, ReassignmentCalls, ReassignmentCopier, ReassignmentDriver,
-    Registration, Repairer, ReplicaCopier, ReplicaReader, Startup, Voters,
+    IsrTracker, PeerCalls, PeerLink, QuorumMonitor, ReassignmentCalls, ReassignmentCopier,
+    ReassignmentDriver, Registration, Repairer, ReplicaCopier, ReplicaReader, Startup, Voters,
 };
 
 impl ClusterShard {
+    /// Calls the leaders of partitions for the layers above.
+    pub fn calls(self: &Rc<Self>) -> PeerCalls<'_> {
+        PeerCalls { shard: self }
+    }
+
     /// Changes the metadata and publishes its images.
     pub fn controller(self: &Rc<Self>) -> Controller<'_> {
         Controller { shard: self }

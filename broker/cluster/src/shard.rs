@@ -12,6 +12,7 @@ use runtime::shards::ShardId;
 use crate::cluster_state::Cluster;
 use crate::metadata_writer::MetadataWriter;
 use crate::offline_announcer::OfflineReports;
+use crate::peer_calls::PeerMethods;
 use crate::producer_ids::ProducerIdBlock;
 
 /// A shard's access to the metadata log and to other nodes.
@@ -28,6 +29,7 @@ pub struct ClusterShard {
     pub replicas: Rc<ReplicaShard>,
     pub(crate) raft: Rc<Raft>,
     pub(crate) producer_id_block: ProducerIdBlock,
+    pub(crate) peer_methods: PeerMethods,
     pub(crate) offline_reports: OfflineReports,
     /// Rate-limits the log line about invalid Raft messages.
     pub(crate) rejected_message_log: LogRateLimiter,
@@ -47,6 +49,7 @@ impl ClusterShard {
             replicas: replicas.clone(),
             raft: replicas.raft.clone(),
             producer_id_block: ProducerIdBlock::default(),
+            peer_methods: PeerMethods::default(),
             offline_reports: OfflineReports::default(),
             rejected_message_log: LogRateLimiter::default(),
             metadata_writer: writes_metadata.then(|| MetadataWriter::new(replicas.image(), 0)),

@@ -15,6 +15,7 @@ use crate::listeners::{self, Listener};
 use crate::loader::Loader;
 use crate::quorum::{self, Quorum};
 use crate::topic_config::Durability;
+use crate::transaction_config::TransactionConfig;
 use crate::warning::Warning;
 use crate::working_range;
 
@@ -162,6 +163,7 @@ pub struct NodeConfig {
     pub offsets_retention_check_interval: Duration,
     /// An offset commit that is not durable by then fails; it may still become durable later.
     pub offsets_commit_timeout: Duration,
+    pub transactions: TransactionConfig,
     pub limits: Limits,
     /// The text of every key, for `DescribeConfigs` and for resolving topics.
     pub values: BrokerValues,
@@ -255,6 +257,7 @@ impl NodeConfig {
             offsets_retention: Duration::from_secs(60 * v.number("offsets.retention.minutes")),
             offsets_retention_check_interval: v.millis("offsets.retention.check.interval.ms"),
             offsets_commit_timeout: v.millis("offsets.commit.timeout.ms"),
+            transactions: TransactionConfig::read(|name| v.int(name)),
             limits,
             values: values.clone(),
         };

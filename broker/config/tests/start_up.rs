@@ -41,8 +41,6 @@ fn kafkas_stock_file_starts_a_node_unchanged() {
         "num.recovery.threads.per.data.dir",
         "share.coordinator.state.topic.min.isr",
         "share.coordinator.state.topic.replication.factor",
-        "transaction.state.log.min.isr",
-        "transaction.state.log.replication.factor",
     ];
     assert_eq!(warned, expected);
 }

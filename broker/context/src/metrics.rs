@@ -161,6 +161,12 @@ shard_metrics! {
         isr_expands,
         /// Times that producers had to wait for a lagging in-sync replica.
         replica_backpressure_waits,
+        /// Transactions that coordinators on this node committed.
+        transactions_committed,
+        /// Transactions that coordinators on this node aborted, for any reason.
+        transactions_aborted,
+        /// Transactions that coordinators on this node aborted because they timed out.
+        transactions_timed_out,
         /// Checkpoints written.
         checkpoints,
         /// Segments removed by retention.
@@ -216,6 +222,8 @@ shard_metrics! {
         open_transaction_age_ms_max,
         /// Largest distance from last stable offset to high watermark on a partition led here.
         last_stable_offset_lag_max,
+        /// Transactional ids coordinated by this node.
+        transactional_ids,
         /// Consumer groups known.
         consumer_groups,
         /// Bytes free on the data directory's file system.

@@ -88,8 +88,12 @@ impl Shard {
         if let Some(running) = running {
             let timeout = self.node.config.stop_timeout;
             // The coordinators' pending appends may be blocked by a full disk.
-            let groups = runtime::time::timeout(timeout, self.groups.clone().close());
-            let _ = futures_util::future::join(running.stop(timeout), groups).await;
+            let close = futures_util::future::join(
+                self.groups.clone().close(),
+                self.transactions.clone().close(),
+            );
+            let coordinators = runtime::time::timeout(timeout, close);
+            let _ = futures_util::future::join(running.stop(timeout), coordinators).await;
         }
     }
 }

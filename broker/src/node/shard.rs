@@ -8,7 +8,7 @@ use api::ApiShard;
 use cluster::ClusterShard;
 use cluster::PeerTransport;
 use context::{NodeContext, Router, ShardMetrics, Sharded};
-use coordinator_runtime::GroupShard;
+use coordinator_runtime::{GroupShard, TransactionShard, start_transactions};
 use metadata::Image;
 use replica::ReplicaShard;
 use runtime::shards::ShardId;
@@ -28,6 +28,7 @@ pub struct Shard {
     pub replicas: Rc<ReplicaShard>,
     pub cluster: Rc<ClusterShard>,
     pub groups: Rc<GroupShard>,
+    pub transactions: Rc<TransactionShard>,
     pub api: Rc<ApiShard>,
     /// The listeners, between binding them and accepting connections.
     pub bound_server: RefCell<Option<Server>>,
@@ -39,6 +40,7 @@ impl Shard {
         let replicas = ReplicaShard::new(&router, node, wal);
         let cluster = ClusterShard::new(&replicas);
         let groups = GroupShard::new(&cluster);
+        let transactions = start_transactions(&cluster);
         let api = ApiShard::new(&groups);
         let shard = router.register(Shard {
             id: replicas.id,
@@ -49,6 +51,7 @@ impl Shard {
             replicas,
             cluster,
             groups,
+            transactions,
             api,
             bound_server: RefCell::new(None),
         });
@@ -56,6 +59,7 @@ impl Shard {
         // Lower layers first: a coordinator that starts for an image may call the peers that it names.
         shard.replicas.subscribe(&shard.cluster);
         shard.replicas.subscribe(&shard.groups);
+        shard.replicas.subscribe(&shard.transactions);
         shard.replicas.subscribe(&shard);
         shard
     }

@@ -4,6 +4,7 @@
 //! the guard first. Encoding produces complete frames. This module adds the versions that
 //! `kafka-protocol` 0.18 lacks: ListOffsets 11 (same layout as 10), DescribeLogDirs 5
 //! ([`crate::log_dirs`]), OffsetCommit and OffsetFetch requests 10 ([`crate::offset_requests`]),
+//! WriteTxnMarkers 2 ([`crate::txn_markers_request`]; its response has the layout of version 1),
 //! and AddRaftVoter 1 ([`crate::raft_voter_request`]; its response has the layout of version 0).
 
 use bytes::{BufMut, Bytes, BytesMut};
@@ -16,6 +17,7 @@ use crate::header::RequestHeader;
 use crate::log_dirs;
 use crate::offset_requests;
 use crate::raft_voter_request;
+use crate::txn_markers_request;
 use crate::wire::WireError;
 
 /// A rejected request body. The connection is closed.
@@ -62,6 +64,7 @@ pub trait ApiResponse: Sized {
 fn library_version(api: ApiKey, version: i16) -> i16 {
     match (api, version) {
         (ApiKey::ListOffsets, 11) => 10,
+        (ApiKey::WriteTxnMarkers, 2) => 1,
         (ApiKey::DescribeLogDirs, 5) => 4,
         (ApiKey::AddRaftVoter, 1) => 0,
         _ => version,
@@ -153,6 +156,12 @@ messages! {
     DeleteTopics, DeleteTopicsRequest, DeleteTopicsResponse;
     DeleteRecords, DeleteRecordsRequest, DeleteRecordsResponse;
     InitProducerId, InitProducerIdRequest, InitProducerIdResponse;
+    AddPartitionsToTxn, AddPartitionsToTxnRequest, AddPartitionsToTxnResponse;
+    AddOffsetsToTxn, AddOffsetsToTxnRequest, AddOffsetsToTxnResponse;
+    EndTxn, EndTxnRequest, EndTxnResponse;
+    TxnOffsetCommit, TxnOffsetCommitRequest, TxnOffsetCommitResponse;
+    DescribeTransactions, DescribeTransactionsRequest, DescribeTransactionsResponse;
+    ListTransactions, ListTransactionsRequest, ListTransactionsResponse;
     OffsetForLeaderEpoch, OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse;
     DescribeConfigs, DescribeConfigsRequest, DescribeConfigsResponse;
     CreatePartitions, CreatePartitionsRequest, CreatePartitionsResponse;
@@ -254,6 +263,28 @@ impl ApiRequest for OffsetFetchRequest {
             return encode_with_library(Self::API, self, out, version);
         }
         offset_requests::encode_fetch(self, out);
+        Ok(())
+    }
+}
+
+response!(WriteTxnMarkers, WriteTxnMarkersResponse);
+
+impl ApiRequest for WriteTxnMarkersRequest {
+    const API: ApiKey = ApiKey::WriteTxnMarkers;
+    type Response = WriteTxnMarkersResponse;
+
+    fn decode_body(body: Bytes, version: i16) -> Result<Self, DecodeError> {
+        if version < txn_markers_request::TRANSACTION_VERSION_FROM {
+            return decode_with_library(Self::API, body, version);
+        }
+        Ok(txn_markers_request::decode(&body)?)
+    }
+
+    fn encode_body(&self, out: &mut BytesMut, version: i16) -> Result<(), EncodeError> {
+        if version < txn_markers_request::TRANSACTION_VERSION_FROM {
+            return encode_with_library(Self::API, self, out, version);
+        }
+        txn_markers_request::encode(self, out);
         Ok(())
     }
 }

@@ -23,6 +23,7 @@ mod header;
 mod log_dirs;
 mod offset_requests;
 mod raft_voter_request;
+pub mod txn_markers_request;
 
 pub use api::{ApiKey, ApiVersionRange, SUPPORTED, is_served, served_range};
 pub use codec::{

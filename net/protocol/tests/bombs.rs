@@ -245,6 +245,13 @@ fn decode_any(api: ApiKey, version: i16, body: Bytes) {
         DeleteTopics: DeleteTopicsRequest;
         DeleteRecords: DeleteRecordsRequest;
         InitProducerId: InitProducerIdRequest;
+        AddPartitionsToTxn: AddPartitionsToTxnRequest;
+        AddOffsetsToTxn: AddOffsetsToTxnRequest;
+        EndTxn: EndTxnRequest;
+        TxnOffsetCommit: TxnOffsetCommitRequest;
+        DescribeTransactions: DescribeTransactionsRequest;
+        ListTransactions: ListTransactionsRequest;
+        WriteTxnMarkers: WriteTxnMarkersRequest;
         OffsetForLeaderEpoch: OffsetForLeaderEpochRequest;
         DescribeConfigs: DescribeConfigsRequest;
         AlterConfigs: AlterConfigsRequest;

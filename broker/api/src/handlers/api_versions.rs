@@ -13,7 +13,8 @@ const SOFTWARE_NAME_FROM: i16 = 3;
 
 /// The features of this node with their finalized levels. Clients act on `transaction.version`
 /// alone; Kafka's other features gate APIs that are not advertised.
-pub(super) fn features(format: FormatVersion) -> [Feature; 2] {
+pub(super) fn features(format: FormatVersion) -> [Feature; 3] {
+    let transaction_version = if format >= FormatVersion::V3 { 2 } else { 0 };
     [
         Feature { name: "metadata.version", min_level: 7, max_level: 30, finalized_level: 30 },
         Feature {
@@ -21,6 +22,12 @@ pub(super) fn features(format: FormatVersion) -> [Feature; 2] {
             min_level: FormatVersion::V1.0.into(),
             max_level: FormatVersion::LATEST.0.into(),
             finalized_level: format.0.into(),
+        },
+        Feature {
+            name: "transaction.version",
+            min_level: 0,
+            max_level: 2,
+            finalized_level: transaction_version,
         },
     ]
 }
@@ -31,7 +38,7 @@ pub async fn handle(ctx: RequestContext, request: ApiVersionsRequest) -> ApiVers
     if ctx.version() >= SOFTWARE_NAME_FROM && !names.iter().all(|name| is_software_name(name)) {
         return ApiVersionsResponse::default().with_error_code(ErrorCode::InvalidRequest.code());
     }
-    // The format version is the only level that changes, and it only grows: it serves as the epoch.
+    // All levels follow from the format version, which only grows: it serves as the epoch.
     let format = ctx.metadata().format_version();
     let mut response = response(ctx.version(), &features(format), i64::from(format.0) - 1);
     response.api_keys.retain(|api| table::is_advertised(api.api_key));

@@ -1,41 +1,52 @@
-//! InitProducerId (key 22): ids for idempotent producers (KIP-98, KIP-360).
+//! InitProducerId (key 22): ids and epochs for producers (KIP-98, KIP-360).
 //!
 //! A producer without a transactional id always gets a new id with epoch 0, regardless of its
-//! previous one. A request with a transactional id gets UNSUPPORTED_VERSION, which clients report
-//! immediately instead of retrying.
+//! previous one. With a transactional id, the request goes to that id's coordinator.
 
+use coordinator_core::Producer;
+use coordinator_transaction::{self as txn, Reply};
 use protocol::ErrorCode;
 use protocol::messages::{InitProducerIdRequest, InitProducerIdResponse, ProducerId};
 
-use crate::error_codes::KafkaCode;
+use crate::error_codes::{KafkaCode, transaction_code};
 use crate::request_context::{Operation, RequestContext};
+
+/// First version whose clients know PRODUCER_FENCED.
+const PRODUCER_FENCED_FROM: i16 = 4;
 
 /// Handles an InitProducerId request.
 pub async fn handle(ctx: RequestContext, request: InitProducerIdRequest) -> InitProducerIdResponse {
-    let is_valid = (request.producer_id.0 == -1) == (request.producer_epoch == -1);
-    if let Some(id) = &request.transactional_id {
-        return reject(match ctx.transactional_id(Operation::Write, id) {
-            Err(denied) => denied.code(),
-            Ok(id) if id.is_empty() || !is_valid => ErrorCode::InvalidRequest,
-            Ok(_) => ErrorCode::UnsupportedVersion,
-        });
-    }
-    match ctx.idempotent_producer() {
-        Err(denied) => reject(denied.code()),
-        Ok(_) if !is_valid => reject(ErrorCode::InvalidRequest),
-        Ok(producer) => match producer.next_id().await {
-            Ok(id) => InitProducerIdResponse::default()
-                .with_producer_id(ProducerId(id))
-                .with_producer_epoch(0),
-            // Older Java clients treat any other error as fatal (KAFKA-14417).
-            Err(_) => reject(ErrorCode::CoordinatorLoadInProgress),
-        },
-    }
+    let (code, producer) = match init(&ctx, &request).await {
+        Ok(producer) => (ErrorCode::None, producer),
+        Err(code) => (code, Producer { id: -1, epoch: -1 }),
+    };
+    InitProducerIdResponse::default()
+        .with_error_code(code.code())
+        .with_producer_id(ProducerId(producer.id))
+        .with_producer_epoch(producer.epoch)
 }
 
-fn reject(error: ErrorCode) -> InitProducerIdResponse {
-    InitProducerIdResponse::default()
-        .with_error_code(error.code())
-        .with_producer_id(ProducerId(-1))
-        .with_producer_epoch(-1)
+async fn init(
+    ctx: &RequestContext,
+    request: &InitProducerIdRequest,
+) -> Result<Producer, ErrorCode> {
+    let expected = match (request.producer_id.0, request.producer_epoch) {
+        (-1, -1) => Ok(None),
+        (-1, _) | (_, -1) => Err(ErrorCode::InvalidRequest),
+        (id, epoch) => Ok(Some(Producer { id, epoch })),
+    };
+    let Some(id) = &request.transactional_id else {
+        let producer = ctx.idempotent_producer().map_err(|denied| denied.code())?;
+        expected?;
+        // Older Java clients treat any other error as fatal (KAFKA-14417).
+        let id = producer.next_id().await.map_err(|_| ErrorCode::CoordinatorLoadInProgress)?;
+        return Ok(Producer { id, epoch: 0 });
+    };
+    let transaction = ctx.transaction(Operation::Write, id).map_err(|denied| denied.code())?;
+    let (timeout_ms, expected) = (request.transaction_timeout_ms, expected?);
+    match transaction.operate(txn::Operation::InitProducerId { timeout_ms, expected }).await {
+        Ok(Reply::Producer(producer)) => Ok(producer),
+        Ok(other) => unreachable!("{other:?} is not a producer"),
+        Err(error) => Err(transaction_code(error, ctx.version() >= PRODUCER_FENCED_FROM)),
+    }
 }

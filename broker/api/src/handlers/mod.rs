@@ -23,6 +23,7 @@ pub mod offset_for_leader_epoch;
 pub mod produce;
 pub mod raft_voters;
 pub mod topics;
+pub mod transactions;
 pub mod unregister_broker;
 pub mod update_features;
 

@@ -18,12 +18,14 @@ use protocol::produce::{
 };
 use protocol::{ErrorCode, Uuid};
 use record::BatchHeader;
-use replica::{AppendError, AppendPart, Appended, Origin, Rejected};
+use replica::{AppendError, AppendPart, Appended, Origin, Rejected, VerifyError};
 use server::Reply;
 
 use super::leader_hints::LeaderHints;
 use crate::error_codes::KafkaCode;
-use crate::request_context::{AuthorizedTopic, ByShard, MetadataView, Operation, RequestContext};
+use crate::request_context::{
+    Authorized, AuthorizedTopic, ByShard, MetadataView, Operation, RequestContext,
+};
 
 /// From this version on topics are named by their ids.
 const IDS_FROM: i16 = 13;
@@ -47,11 +49,19 @@ pub async fn handle(ctx: RequestContext, body: Bytes) -> Reply {
         Ok(request) => request,
         Err(e) => return Reply::close(e.to_string()),
     };
-    let (mut outcomes, parts) = plan(&ctx, &request);
+    let transaction = transaction_of(&ctx, &request);
+    let (mut outcomes, parts) = plan(&ctx, &request, transaction.as_ref().err().copied());
     let wait = request.acks != 0;
     let timeout = wait.then(|| Duration::from_millis(request.timeout_ms.max(0) as u64));
     let origin = Origin::Client { api_version: ctx.version(), all: request.acks == -1 };
-    for (slot, result) in ctx.append(parts, origin, timeout).await {
+    let results = match transaction {
+        // Boxed to keep the future of every produce small.
+        Ok(Some((id, producer))) => {
+            Box::pin(ctx.append_in_transaction(id, producer, parts, origin, timeout)).await
+        }
+        _ => ctx.append(parts, origin, timeout).await,
+    };
+    for (slot, result) in results {
         outcomes[slot as usize] = Outcome::Done(result);
     }
     let metrics = ctx.metrics();
@@ -83,16 +93,14 @@ fn invalid_acks_error(records: &[u8], api_version: i16) -> ErrorCode {
     }
 }
 
-/// Whether a batch belongs to a transaction.
-fn is_transactional_batch(batch: &[u8]) -> bool {
-    BatchHeader::parse_prefix(batch).is_ok_and(|header| header.is_transactional())
-}
-
-fn plan(ctx: &RequestContext, request: &ProduceRequestView) -> (Vec<Outcome>, ByShard<AppendPart>) {
+fn plan(
+    ctx: &RequestContext,
+    request: &ProduceRequestView,
+    rejected: Option<ErrorCode>,
+) -> (Vec<Outcome>, ByShard<AppendPart>) {
     let view = ctx.metadata();
     let mut outcomes = Vec::with_capacity(request.partition_count());
     let mut parts = ByShard::default();
-    let rejected = reject_request(ctx, request);
     let mut named = Named::default();
     for topic in request.topics() {
         let found = find_topic(&view, ctx, topic.name, topic.topic_id);
@@ -158,17 +166,27 @@ impl Named {
     }
 }
 
-/// Errors that apply to every partition of the request.
-fn reject_request(ctx: &RequestContext, request: &ProduceRequestView) -> Option<ErrorCode> {
-    let mut records = request.topics().flat_map(|topic| topic.partitions());
-    let is_transactional =
-        records.any(|of| of.records.is_some_and(|records| is_transactional_batch(&records)));
+/// The transactional id of a request with transactional batches, and their producer id and epoch.
+type Transaction<'a> = (Authorized<&'a str>, (i64, i16));
+
+/// An error applies to every partition of the request.
+fn transaction_of<'a>(
+    ctx: &RequestContext,
+    request: &'a ProduceRequestView,
+) -> Result<Option<Transaction<'a>>, ErrorCode> {
+    let batches = request.topics().flat_map(|topic| topic.partitions()).filter_map(|it| it.records);
+    let headers = batches.filter_map(|batch| BatchHeader::parse_prefix(&batch).ok());
+    let mut producers =
+        headers.filter(BatchHeader::is_transactional).map(|it| (it.producer_id, it.producer_epoch));
+    let Some(first) = producers.next() else { return Ok(None) };
     // As in `KafkaApis.handleProduceRequest`: transactional records need an authorized id.
-    let id = request.transactional_id();
-    if is_transactional && id.is_none_or(|id| ctx.transactional_id(Operation::Write, id).is_err()) {
-        return Some(ErrorCode::TransactionalIdAuthorizationFailed);
+    let id =
+        request.transactional_id().and_then(|id| ctx.transactional_id(Operation::Write, id).ok());
+    let id = id.ok_or(ErrorCode::TransactionalIdAuthorizationFailed)?;
+    match producers.all(|producer| producer == first) {
+        true => Ok(Some((id, first))),
+        false => Err(ErrorCode::InvalidProducerIdMapping),
     }
-    id.map(|_| ErrorCode::InvalidTxnState)
 }
 
 fn find_topic<'a>(
@@ -234,8 +252,14 @@ fn write_partition(
     let log_start_offset = log_start_offset.0;
     let failure = PartitionOutcome::failure(index, error.code());
     let failure = PartitionOutcome { log_start_offset, current_leader, ..failure };
-    if matches!(error, AppendError::TooManyProducers) {
-        // The error code alone would suggest a replication problem.
+    if matches!(
+        error,
+        AppendError::TooManyProducers
+            | AppendError::Unverified(
+                VerifyError::Unavailable | VerifyError::NotInTransaction { is_abortable: false }
+            )
+    ) {
+        // The error code alone would be misleading.
         let message = error.to_string();
         return writer.partition(&PartitionOutcome { error_message: Some(&message), ..failure });
     }

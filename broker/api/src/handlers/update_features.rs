@@ -138,7 +138,7 @@ mod tests {
             ("metadata.version", level - 1, UNSAFE_DOWNGRADE),
             ("metadata.version", level + 1, UPGRADE),
             ("metadata.version", level, 0),
-            ("transaction.version", 0, UPGRADE),
+            ("transaction.version", 2, UPGRADE),
             ("transaction.version", -1, UPGRADE),
         ] {
             let rejected = respond_to(feature, level, kind, 2);

@@ -76,6 +76,11 @@ impl Group<'_> {
         self.shard.groups.call_coordinator_deferred(self.id, request, held).await
     }
 
+    /// The index of the group's `__consumer_offsets` partition, once the topic exists.
+    pub fn offsets_partition(&self) -> Option<i32> {
+        Some(self.shard.groups.placement_of(self.id)?.id.index)
+    }
+
     /// The node that coordinates the group, or `None` while that is unknown.
     pub fn coordinator(&self) -> Option<NodeId> {
         self.shard.groups.coordinator_leader(self.id)

@@ -14,6 +14,8 @@ mod metadata_view;
 mod partitions;
 mod request;
 mod topic;
+mod transaction;
+mod transactional_produce;
 
 pub use authorized::{Authorized, Denied};
 pub use cluster::Cluster;
@@ -22,3 +24,4 @@ pub use partitions::{ByShard, Partition};
 pub use request::RequestContext;
 pub use security::{Operation, Resource};
 pub use topic::{AuthorizedTopic, PartitionState};
+pub use transaction::Transaction;

@@ -28,7 +28,7 @@ pub struct Partition {
 
 /// Work for authorized partitions, by owning shard. Almost always there is one shard, so this is a
 /// list instead of a map.
-pub struct ByShard<P>(Vec<(ShardId, Vec<P>)>);
+pub struct ByShard<P>(pub(super) Vec<(ShardId, Vec<P>)>);
 
 impl<P> Default for ByShard<P> {
     fn default() -> Self {

@@ -15,7 +15,6 @@ pub const TLS: &str = "TLS is not part of this release; a listener that uses it 
 pub const TOKENS: &str = "delegation tokens are not part of this release";
 pub const AUTHORIZER: &str = "this release has no authorizer, so access would not be checked";
 pub const POLICY: &str = "Millrace does not load Java classes, so the policy would not be enforced";
-pub const TRANSACTIONS: &str = "transactions are not part of this release";
 pub const CONSUMER_PROTOCOL: &str = "this release serves the classic group protocol only";
 pub const SHARE: &str = "share groups are not part of this release";
 pub const STREAMS: &str = "streams groups are not part of this release";

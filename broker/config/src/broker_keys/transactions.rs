@@ -1,22 +1,24 @@
 //! Transactions and producer ids.
 //! Names, types, defaults and validators are those of Kafka 4.3.1 (class `KafkaConfig`).
 
-use super::reasons::{PACED, TRANSACTIONS};
+use super::reasons::PACED;
 use crate::key::{Key, boolean, int, short};
 use crate::validator::Validator::AtLeast;
+
+const NO_BACKOFF: &str = "requests wait in the coordinator for the previous transaction";
 
 #[rustfmt::skip]
 pub(super) const KEYS: &[Key] = &[
     int("transaction.state.log.min.isr").default("2").valid(AtLeast(1)).high()
-        .no_effect(TRANSACTIONS),
+        .applied("Set on a new `__transaction_state`, whose records always wait for a majority."),
     int("transaction.state.log.load.buffer.size").default("5242880").valid(AtLeast(1)).high()
-        .no_effect(TRANSACTIONS),
+        .no_effect("a coordinator loads its partition in reads of 1 MiB"),
     short("transaction.state.log.replication.factor").default("3").valid(AtLeast(1)).high()
-        .no_effect(TRANSACTIONS),
+        .applied("Replicas of `__transaction_state`; fewer while the cluster has fewer nodes."),
     int("transaction.state.log.num.partitions").default("50").valid(AtLeast(1)).high()
-        .no_effect(TRANSACTIONS),
+        .applied("Partitions of a new `__transaction_state`."),
     int("transaction.state.log.segment.bytes").default("104857600").valid(AtLeast(1)).high()
-        .no_effect(TRANSACTIONS),
+        .applied("`segment.bytes` of a new `__transaction_state`."),
     boolean("transaction.partition.verification.enable").default("true").low().dynamic()
         .applied("Checks that a partition was added to a transaction before the first write."),
     int("producer.id.expiration.ms").default("86400000").valid(AtLeast(1)).low().dynamic()
@@ -24,17 +26,17 @@ pub(super) const KEYS: &[Key] = &[
     int("producer.id.expiration.check.interval.ms").default("600000").valid(AtLeast(1)).low().internal()
         .no_effect(PACED),
     int("transactional.id.expiration.ms").default("604800000").valid(AtLeast(1)).high()
-        .no_effect(TRANSACTIONS),
+        .applied("A transactional id without an open transaction expires after this time."),
     int("transaction.max.timeout.ms").default("900000").valid(AtLeast(1)).high()
-        .no_effect(TRANSACTIONS),
+        .applied("The highest `transaction.timeout.ms` that a producer may use."),
     int("transaction.abort.timed.out.transaction.cleanup.interval.ms").default("10000").valid(AtLeast(1)).low()
-        .no_effect(TRANSACTIONS),
+        .applied("Interval of the check that aborts timed-out transactions."),
     int("transaction.remove.expired.transaction.cleanup.interval.ms").default("3600000").valid(AtLeast(1)).low()
-        .no_effect(TRANSACTIONS),
+        .applied("Interval of the check that removes expired transactional ids."),
     boolean("transaction.two.phase.commit.enable").default("false").low()
-        .no_effect(TRANSACTIONS),
+        .no_effect("two-phase commit (KIP-939) is not supported"),
     int("add.partitions.to.txn.retry.backoff.max.ms").default("100").valid(AtLeast(0)).high()
-        .no_effect(TRANSACTIONS),
+        .no_effect(NO_BACKOFF),
     int("add.partitions.to.txn.retry.backoff.ms").default("20").valid(AtLeast(1)).high()
-        .no_effect(TRANSACTIONS),
+        .no_effect(NO_BACKOFF),
 ];

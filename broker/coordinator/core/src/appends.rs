@@ -6,7 +6,7 @@
 
 use std::collections::VecDeque;
 
-use crate::{Append, Effects, Record, RequestToken, Ticket};
+use crate::{Append, AppendKind, Effects, Record, RequestToken, Ticket};
 
 /// One append that is not committed yet, with completion `C`, undo entries `U` and responses `R`.
 #[derive(Debug)]
@@ -47,10 +47,22 @@ impl<C, U, R> Appends<C, U, R> {
         undo: Vec<U>,
         effects: &mut Effects<R, Call>,
     ) -> Ticket {
+        self.push_as(AppendKind::Plain, records, completion, undo, effects)
+    }
+
+    /// Issues an append of any kind.
+    pub fn push_as<Call>(
+        &mut self,
+        kind: AppendKind,
+        records: Vec<Record>,
+        completion: C,
+        undo: Vec<U>,
+        effects: &mut Effects<R, Call>,
+    ) -> Ticket {
         self.issued += 1;
         let ticket = Ticket(self.issued);
         self.pending.push_back(PendingAppend { ticket, completion, undo, deferred: Vec::new() });
-        effects.appends.push(Append { ticket, records });
+        effects.appends.push(Append { ticket, records, kind });
         ticket
     }
 

@@ -1,6 +1,6 @@
 //! The inputs and outputs of a coordinator.
 
-use crate::Record;
+use crate::{Marker, Producer, Record};
 
 /// Identifies a pending request to the runtime; opaque to the coordinator.
 #[derive(Copy, Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -33,6 +33,10 @@ pub enum AppendFailure {
     NotLeader,
     /// The records are larger than the topic allows.
     TooLarge,
+    /// The partition knows a higher epoch of the append's producer.
+    ProducerFenced,
+    /// The partition has a marker from a newer transaction coordinator.
+    CoordinatorFenced,
 }
 
 /// Records to be written as one batch.
@@ -40,6 +44,17 @@ pub enum AppendFailure {
 pub struct Append {
     pub ticket: Ticket,
     pub records: Vec<Record>,
+    pub kind: AppendKind,
+}
+
+/// How an append relates to transactions.
+#[derive(Copy, Clone, Debug, PartialEq, Eq)]
+pub enum AppendKind {
+    Plain,
+    /// The records belong to the producer's open transaction.
+    Transactional(Producer),
+    /// The append has no records and writes a marker.
+    Marker(Marker),
 }
 
 /// The actions that the runtime must perform. Empty vectors do not allocate.

@@ -17,6 +17,16 @@ pub struct Producer {
     pub epoch: i16,
 }
 
+/// Ends a producer's transaction on one partition.
+#[derive(Copy, Clone, Debug, PartialEq, Eq)]
+pub struct Marker {
+    pub producer: Producer,
+    pub is_commit: bool,
+    pub coordinator_epoch: i32,
+    /// The marker's epoch is higher than that of the transaction's records (KIP-890).
+    pub bumps_epoch: bool,
+}
+
 /// One record of the log during loading.
 #[derive(Copy, Clone, Debug)]
 pub struct ReplayedRecord<'a> {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::group::Group;
+use crate::pending_offsets::{OffsetKey, Pending};
 use crate::{CommittedOffset, Protocol, Response};
 
 pub(crate) type Appends = coordinator_core::Appends<Completion, Undo, Response>;
@@ -41,6 +42,13 @@ pub(crate) struct StaticMemberStored {
 /// Describes how to roll back one in-memory change.
 #[derive(Debug)]
 pub(crate) enum Undo {
-    Offset { group: Arc<str>, topic: Arc<str>, partition: i32, previous: Option<CommittedOffset> },
+    Offset {
+        group: Arc<str>,
+        topic: Arc<str>,
+        partition: i32,
+        previous: Option<CommittedOffset>,
+        pending: Pending,
+    },
+    Pending(OffsetKey, Pending),
     GroupRemoved(Box<Group>),
 }

@@ -1,5 +1,7 @@
 //! OffsetCommit, the coordinator's most frequent request.
 
+use coordinator_core::{AppendKind, Producer};
+
 use crate::appends::{Completion, Undo};
 use crate::group::Group;
 use crate::load::offset_bytes;
@@ -17,8 +19,14 @@ const OFFSETS_MAX: usize = 50_000;
 const METADATA_BYTES_MAX: usize = i16::MAX as usize;
 
 impl GroupCoordinator {
-    pub(crate) fn commit_offsets(&mut self, token: RequestToken, request: OffsetCommitRequest) {
-        if let Err(error) = self.validate_commit(&request) {
+    /// Commits offsets, or adds them to the verified transaction of `producer`.
+    pub(crate) fn commit_offsets(
+        &mut self,
+        token: RequestToken,
+        request: OffsetCommitRequest,
+        producer: Option<Producer>,
+    ) {
+        if let Err(error) = self.validate_commit(&request, producer.is_some()) {
             return self.respond(token, Response::OffsetCommit(all_failed(request, error)));
         }
         let partitions: usize = request.topics.iter().map(|topic| topic.partitions.len()).sum();
@@ -55,34 +63,52 @@ impl GroupCoordinator {
                     expire_timestamp_ms,
                     topic_id: topic.topic_id,
                 };
-                if !self.has_room_for_offset(&request.group_id, &topic.name, index, &offset) {
+                if !self.has_room_for_offset(
+                    &request.group_id,
+                    &topic.name,
+                    index,
+                    &offset,
+                    producer.is_some(),
+                ) {
                     outcomes.push((index, Some(GroupError::InvalidCommitOffsetSize)));
                     continue;
                 }
                 outcomes.push((index, None));
                 writer.offset(&request.group_id, &topic.name, index, &offset);
+                if let Some(producer) = producer {
+                    let key = (request.group_id.clone(), topic.name.clone(), index);
+                    let pending = self.put_pending_offset(key.clone(), producer.id, offset);
+                    undo.push(Undo::Pending(key, pending));
+                    continue;
+                }
                 let previous = self.put_offset(&request.group_id, &topic.name, index, offset);
                 undo.push(Undo::Offset {
                     group: request.group_id.clone(),
                     topic: topic.name.clone(),
                     partition: index,
                     previous,
+                    pending: self.pending_offsets.take(&request.group_id, &topic.name, index),
                 });
             }
             results.push(TopicResult { name: topic.name.clone(), partitions: outcomes });
         }
         if !writer.records.is_empty() {
             let effects = &mut self.effects;
-            self.appends.push(writer.records, Completion::Nothing, undo, effects);
+            let kind = producer.map_or(AppendKind::Plain, AppendKind::Transactional);
+            self.appends.push_as(kind, writer.records, Completion::Nothing, undo, effects);
         }
         self.respond_committed(token, Response::OffsetCommit(results));
     }
 
     /// Members of the current generation may commit; non-members only while the group is empty.
-    fn validate_commit(&self, request: &OffsetCommitRequest) -> Result<(), GroupError> {
+    fn validate_commit(
+        &self,
+        request: &OffsetCommitRequest,
+        is_transactional: bool,
+    ) -> Result<(), GroupError> {
         match self.groups.get(&request.group_id) {
             _ if is_too_long(&request.group_id) => Err(GroupError::InvalidGroupId),
-            Some(group) => group.validate_commit(request),
+            Some(group) => group.validate_commit(request, is_transactional),
             None if request.generation < 0 => Ok(()),
             None if request.supports_group_id_not_found => Err(GroupError::GroupIdNotFound),
             None => Err(GroupError::IllegalGeneration),
@@ -97,12 +123,21 @@ impl GroupCoordinator {
         topic: &str,
         partition: i32,
         new: &CommittedOffset,
+        is_transactional: bool,
     ) -> bool {
         let known = self.groups.get(group);
         let old = known.and_then(|known| known.offsets.topic(topic)?.get(&partition));
         let old_bytes = old.map_or(0, |old| offset_bytes(group, old));
         let new_bytes = offset_bytes(group, new);
         let settings = &self.settings;
+        // Pending offsets are stored beside the committed ones, and have the same limits again.
+        let pending = &self.pending_offsets;
+        if is_transactional
+            && (pending.count >= settings.offsets_max
+                || pending.bytes + new_bytes > settings.offsets_bytes_max)
+        {
+            return false;
+        }
         let fits = new_bytes <= old_bytes
             || self.offsets_bytes + new_bytes - old_bytes <= settings.offsets_bytes_max;
         let is_countable = old.is_some() || self.offsets_count < settings.offsets_max;
@@ -121,7 +156,11 @@ impl GroupCoordinator {
 }
 
 impl Group {
-    fn validate_commit(&self, request: &OffsetCommitRequest) -> Result<(), GroupError> {
+    pub(crate) fn validate_commit(
+        &self,
+        request: &OffsetCommitRequest,
+        is_transactional: bool,
+    ) -> Result<(), GroupError> {
         let classic = &self.classic;
         let is_non_member =
             request.generation < 0 && request.member_id.is_empty() && request.instance_id.is_none();
@@ -129,7 +168,8 @@ impl Group {
             return Ok(());
         }
         if is_non_member {
-            return Err(GroupError::UnknownMemberId);
+            // Producers before KIP-447 name no member.
+            return if is_transactional { Ok(()) } else { Err(GroupError::UnknownMemberId) };
         }
         classic.validate_member(&request.member_id, request.instance_id.as_deref())?;
         if request.generation != classic.generation {
@@ -137,13 +177,15 @@ impl Group {
         }
         match classic.state {
             // The member knows its generation but has no assignment yet.
-            GroupState::CompletingRebalance => Err(GroupError::RebalanceInProgress),
+            GroupState::CompletingRebalance if !is_transactional => {
+                Err(GroupError::RebalanceInProgress)
+            }
             _ => Ok(()),
         }
     }
 }
 
-fn all_failed(request: OffsetCommitRequest, error: GroupError) -> Vec<TopicResult> {
+pub(crate) fn all_failed(request: OffsetCommitRequest, error: GroupError) -> Vec<TopicResult> {
     let failed = |topic: crate::OffsetCommitTopic| TopicResult {
         partitions: topic.partitions.iter().map(|p| (p.partition, Some(error))).collect(),
         name: topic.name,

@@ -6,10 +6,12 @@ use std::sync::Arc;
 use crate::appends::{Appends, Completion, Undo};
 use crate::group::{Context, Group};
 use crate::load::offset_bytes;
+use crate::pending_offsets::PendingOffsets;
 use crate::timer::{Deadlines, Timer};
+use crate::transactional::Verifications;
 use crate::{
-    AppendFailure, Clock, Effects, Event, GroupError, GroupState, JoinGroupResponse, Record,
-    Request, RequestToken, Response, Settings, SyncGroupResponse, Ticket,
+    AppendFailure, CallResult, Clock, Effects, Event, GroupError, GroupState, JoinGroupResponse,
+    Record, Request, RequestToken, Response, Settings, SyncGroupResponse, Ticket,
 };
 
 /// The state machine; see the crate's documentation for the contract.
@@ -17,6 +19,8 @@ use crate::{
 pub struct GroupCoordinator {
     pub(crate) settings: Arc<Settings>,
     pub(crate) groups: BTreeMap<Arc<str>, Group>,
+    pub(crate) pending_offsets: PendingOffsets,
+    pub(crate) verifications: Verifications,
     pub(crate) offsets_count: usize,
     pub(crate) groups_by_topic: crate::topic_index::TopicIndex,
     /// Memory used by offsets, as counted against [`Settings::offsets_bytes_max`].
@@ -54,6 +58,8 @@ impl GroupCoordinator {
         GroupCoordinator {
             settings,
             groups: BTreeMap::new(),
+            pending_offsets: PendingOffsets::default(),
+            verifications: Verifications::new(),
             offsets_count: 0,
             groups_by_topic: Default::default(),
             offsets_bytes: 0,
@@ -76,7 +82,9 @@ impl GroupCoordinator {
             Event::Tick => self.fire_timers(),
             Event::Appended(ticket) => self.committed(ticket),
             Event::AppendFailed(ticket, failure) => self.failed(ticket, failure),
-            Event::CallCompleted(result) => match result {},
+            Event::CallCompleted(CallResult::TransactionVerified(token, error)) => {
+                self.transaction_verified(token, error)
+            }
         }
         std::mem::take(&mut self.effects)
     }
@@ -124,6 +132,7 @@ impl GroupCoordinator {
 
     /// Drops the deferred responses whose requests are no longer awaited.
     pub fn retain_responses(&mut self, is_waited_for: impl Fn(RequestToken) -> bool) {
+        self.verifications.retain(|token, _| is_waited_for(*token));
         self.appends.retain_responses(is_waited_for);
     }
 
@@ -192,7 +201,11 @@ impl GroupCoordinator {
             Request::SyncGroup(request) => self.sync_group(token, request),
             Request::Heartbeat(request) => self.heartbeat(token, &request),
             Request::LeaveGroup(request) => self.leave_group(token, request),
-            Request::OffsetCommit(request) => self.commit_offsets(token, request),
+            Request::OffsetCommit(request) => self.commit_offsets(token, request, None),
+            Request::TxnOffsetCommit(transaction, request) => {
+                self.verify_transaction(token, transaction, request)
+            }
+            Request::WriteMarker(marker) => self.write_marker(token, marker),
             Request::OffsetFetch(request) => self.fetch_offsets(token, request),
             Request::OffsetDelete(request) => self.delete_offsets(token, request),
             Request::ListGroups(request) => self.list_groups(token, &request),
@@ -270,14 +283,14 @@ impl GroupCoordinator {
 
     fn undo(&mut self, undo: Undo) {
         match undo {
-            Undo::Offset { group, topic, partition, previous } => match previous {
-                Some(offset) => {
-                    self.put_offset(&group, &topic, partition, offset);
-                }
-                None => {
-                    self.remove_offset(&group, &topic, partition);
-                }
-            },
+            Undo::Offset { group, topic, partition, previous, pending } => {
+                match previous {
+                    Some(offset) => self.put_offset(&group, &topic, partition, offset),
+                    None => self.remove_offset(&group, &topic, partition),
+                };
+                self.pending_offsets.replace((group, topic, partition), pending);
+            }
+            Undo::Pending(key, pending) => drop(self.pending_offsets.replace(key, pending)),
             Undo::GroupRemoved(removed) => {
                 // If the group has been recreated in the meantime, keep the new one.
                 self.groups.entry(removed.classic.id.clone()).or_insert(*removed);

@@ -125,6 +125,12 @@ impl GroupCoordinator {
                     .extend(partitions.map(|(index, _)| (id.clone(), topic.clone(), *index)));
             }
         }
+        for (key, pending) in self.pending_offsets.iter() {
+            let mut topic_ids = deleted.get(&*key.1).into_iter().flatten();
+            if topic_ids.any(|id| pending.iter().all(|(_, offset)| offset.is_of_topic(id))) {
+                deleted_offsets.push(key.clone());
+            }
+        }
         let mut tombstones = Tombstones::default();
         for (id, topic, partition) in deleted_offsets {
             if let Some(undo) = self.take_offset(&id, &topic, partition) {
@@ -143,6 +149,7 @@ impl GroupCoordinator {
             .offsets
             .topics()
             .flat_map(|(topic, offsets)| offsets.keys().map(|p| (topic.clone(), *p)))
+            .chain(self.pending_offsets.keys_of_group(id).map(|key| (key.1.clone(), key.2)))
             .collect();
         for (topic, partition) in offsets {
             if let Some(undo) = self.take_offset(id, &topic, partition) {

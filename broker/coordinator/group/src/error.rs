@@ -10,6 +10,14 @@ pub enum GroupError {
     UnknownServerError,
     #[error("committed metadata is too long")]
     OffsetMetadataTooLarge,
+    #[error("the producer epoch is not the current one")]
+    InvalidProducerEpoch,
+    #[error("the producer id is not assigned to the transactional id")]
+    InvalidProducerIdMapping,
+    #[error("the group's partition does not belong to the open transaction")]
+    TransactionAbortable,
+    #[error("the marker comes from a deposed transaction coordinator")]
+    TransactionCoordinatorFenced,
     #[error("the coordinator is loading its partition")]
     CoordinatorLoadInProgress,
     #[error("the coordinator is temporarily unable to write")]
@@ -50,6 +58,8 @@ impl From<AppendFailure> for GroupError {
             AppendFailure::NotAvailable => GroupError::CoordinatorNotAvailable,
             AppendFailure::NotLeader => GroupError::NotCoordinator,
             AppendFailure::TooLarge => GroupError::UnknownServerError,
+            AppendFailure::ProducerFenced => GroupError::InvalidProducerEpoch,
+            AppendFailure::CoordinatorFenced => GroupError::TransactionCoordinatorFenced,
         }
     }
 }

@@ -31,11 +31,14 @@ impl GroupCoordinator {
         let mut tombstones = Tombstones::default();
         for id in self.groups.keys().cloned().collect::<Vec<_>>() {
             for (topic, partition) in self.expired_offsets(&id) {
-                if let Some(undo) = self.take_offset(&id, &topic, partition) {
+                if !self.pending_offsets.contains(&id, &topic, partition)
+                    && let Some(undo) = self.take_offset(&id, &topic, partition)
+                {
                     tombstones.offset(&id, &topic, partition, undo);
                 }
             }
-            if self.groups.get(&id).is_some_and(is_removable) {
+            let has_pending = self.pending_offsets.keys_of_group(&id).next().is_some();
+            if !has_pending && self.groups.get(&id).is_some_and(is_removable) {
                 self.remove_group(&id, &mut tombstones);
             }
         }

@@ -1,7 +1,9 @@
 //! OffsetFetch.
 //!
-//! The response is deferred until everything in it is committed, so the request's `require_stable`
-//! flag makes no difference here.
+//! The response is deferred until everything in it is committed to the log. With `require_stable`,
+//! a partition that has an offset in an open transaction is reported as unstable.
+
+use std::collections::BTreeSet;
 
 use crate::group::Group;
 use crate::{
@@ -12,10 +14,18 @@ use crate::{
 impl GroupCoordinator {
     pub(crate) fn fetch_offsets(&mut self, token: RequestToken, request: OffsetFetchRequest) {
         let group = self.groups.get(&request.group_id);
-        let topics = match request.topics {
+        let mut topics: Vec<FetchedTopic> = match request.topics {
             Some(topics) => topics.into_iter().map(|topic| fetch_topic(group, topic)).collect(),
             None => group.map(fetch_all).unwrap_or_default(),
         };
+        for FetchedTopic { name, partitions, unstable } in &mut topics {
+            for (partition, offset) in partitions.iter_mut().filter(|_| request.require_stable) {
+                if self.pending_offsets.contains(&request.group_id, name, *partition) {
+                    unstable.insert(*partition);
+                    *offset = None;
+                }
+            }
+        }
         let response = OffsetFetchResponse { error: None, topics };
         self.respond_committed(token, Response::OffsetFetch(response));
     }
@@ -30,6 +40,7 @@ fn fetch_topic(group: Option<&Group>, topic: OffsetFetchTopic) -> FetchedTopic {
     FetchedTopic {
         partitions: topic.partitions.iter().map(|partition| fetch(*partition)).collect(),
         name: topic.name,
+        unstable: BTreeSet::new(),
     }
 }
 
@@ -39,6 +50,7 @@ fn fetch_all(group: &Group) -> Vec<FetchedTopic> {
         .topics()
         .map(|(name, partitions)| FetchedTopic {
             name: name.clone(),
+            unstable: BTreeSet::new(),
             partitions: partitions
                 .iter()
                 .map(|(partition, offset)| (*partition, Some(offset.clone())))

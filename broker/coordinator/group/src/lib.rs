@@ -22,6 +22,7 @@ mod machine;
 mod member;
 mod membership;
 mod offsets;
+mod pending_offsets;
 mod protocols;
 mod rebalance;
 pub mod record;
@@ -33,6 +34,7 @@ mod subscription;
 mod sync;
 mod timer;
 mod topic_index;
+mod transactional;
 
 pub use coordinator::{GroupCoordinator, Stats};
 pub use coordinator_core::{
@@ -45,3 +47,4 @@ pub use offsets::CommittedOffset;
 pub use request::*;
 pub use response::*;
 pub use settings::Settings;
+pub use transactional::TransactionRef;

@@ -19,9 +19,11 @@ impl GroupCoordinator {
                 Some(value) => {
                     let offset = OffsetValue::read(value)?;
                     self.put_offset(group, topic, partition, offset);
+                    self.pending_offsets.take(group, topic, partition);
                 }
                 None => {
                     self.remove_offset(group, topic, partition);
+                    self.pending_offsets.take(group, topic, partition);
                     self.drop_if_unbacked(group);
                 }
             },
@@ -105,6 +107,7 @@ impl GroupCoordinator {
     fn drop_if_unbacked(&mut self, id: &str) {
         let is_unbacked = |group: &Group| {
             group.offsets.is_empty()
+                && self.pending_offsets.keys_of_group(&group.classic.id).next().is_none()
                 && group.classic.protocol_type.is_none()
                 && group.classic.state_timestamp_ms.is_none()
         };
@@ -152,19 +155,21 @@ impl GroupCoordinator {
         removed
     }
 
-    /// Removes an offset and returns the undo entry, if the offset existed.
+    /// Removes an offset and those pending for it, and returns the undo entry if any existed.
     pub(crate) fn take_offset(
         &mut self,
         group: &Arc<str>,
         topic: &Arc<str>,
         partition: i32,
     ) -> Option<Undo> {
-        let previous = self.remove_offset(group, topic, partition)?;
-        Some(Undo::Offset {
+        let previous = self.remove_offset(group, topic, partition);
+        let pending = self.pending_offsets.take(group, topic, partition);
+        (previous.is_some() || !pending.is_empty()).then(|| Undo::Offset {
             group: group.clone(),
             topic: topic.clone(),
             partition,
-            previous: Some(previous),
+            previous,
+            pending,
         })
     }
 }

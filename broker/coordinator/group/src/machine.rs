@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use coordinator_core::{
-    Clock, ClusterMetadata, MetadataDelta, RecordError, ReplayedRecord, RequestPolicy,
+    Clock, ClusterMetadata, MetadataDelta, Producer, RecordError, ReplayedRecord, RequestPolicy,
     RequestToken, StateMachine,
 };
 
-use crate::{GroupCoordinator, Request, Response};
+use crate::{GroupCoordinator, GroupError, Request, Response, TransactionRef};
 
 /// An input to the group coordinator.
 pub type Event = coordinator_core::Event<Request, CallResult>;
@@ -15,13 +15,18 @@ pub type Event = coordinator_core::Event<Request, CallResult>;
 /// The actions that the runtime must perform for the group coordinator.
 pub type Effects = coordinator_core::Effects<Response, Call>;
 
-/// The outbound calls of the group coordinator. Classic groups make none.
+/// The outbound calls of the group coordinator.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Call {}
+pub enum Call {
+    /// Asks the transaction coordinator to verify or add this coordinator's partition.
+    VerifyTransaction(RequestToken, TransactionRef),
+}
 
 /// The outcome of a [`Call`].
 #[derive(Clone, Debug, PartialEq)]
-pub enum CallResult {}
+pub enum CallResult {
+    TransactionVerified(RequestToken, Option<GroupError>),
+}
 
 impl StateMachine for GroupCoordinator {
     type Request = Request;
@@ -43,6 +48,9 @@ impl StateMachine for GroupCoordinator {
             Request::OffsetCommit(_) | Request::OffsetDelete(_) | Request::DeleteGroups(_) => {
                 RequestPolicy { may_append: true, ..timed }
             }
+            Request::TxnOffsetCommit(..) | Request::WriteMarker(_) => {
+                RequestPolicy { may_append: true, ..timed }
+            }
             // If another node has become the coordinator, the offsets in memory may be stale, and a
             // member would consume records again that were committed there.
             Request::OffsetFetch(_) => RequestPolicy { confirms_leadership: true, ..timed },
@@ -51,7 +59,14 @@ impl StateMachine for GroupCoordinator {
     }
 
     fn replay(&mut self, record: ReplayedRecord<'_>) -> Result<bool, RecordError> {
-        GroupCoordinator::replay(self, record.key, record.value)
+        match record.producer {
+            Some(producer) => self.replay_transactional(producer.id, record.key, record.value),
+            None => GroupCoordinator::replay(self, record.key, record.value),
+        }
+    }
+
+    fn end_marker(&mut self, producer: Producer, is_commit: bool) {
+        self.end_transaction(producer.id, is_commit);
     }
 
     fn finish_load(&mut self, clock: Clock) -> Effects {

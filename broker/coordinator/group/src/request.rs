@@ -4,6 +4,9 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use coordinator_core::Marker;
+
+use crate::TransactionRef;
 
 /// A request for the coordinator that owns its group (or groups).
 #[derive(Clone, Debug)]
@@ -13,6 +16,9 @@ pub enum Request {
     Heartbeat(HeartbeatRequest),
     LeaveGroup(LeaveGroupRequest),
     OffsetCommit(OffsetCommitRequest),
+    /// Responds like `OffsetCommit`.
+    TxnOffsetCommit(TransactionRef, OffsetCommitRequest),
+    WriteMarker(Marker),
     OffsetFetch(OffsetFetchRequest),
     OffsetDelete(OffsetDeleteRequest),
     ListGroups(ListGroupsRequest),
@@ -135,6 +141,8 @@ pub struct OffsetCommitPartition {
 #[derive(Clone, Debug)]
 pub struct OffsetFetchRequest {
     pub group_id: Arc<str>,
+    /// Whether partitions with pending transactional offsets are reported as unstable (KIP-447).
+    pub require_stable: bool,
     /// `None` asks for all topics of the group.
     pub topics: Option<Vec<OffsetFetchTopic>>,
 }

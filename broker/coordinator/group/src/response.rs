@@ -1,5 +1,6 @@
 //! Responses as plain values; `error: None` is Kafka's NONE.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -14,6 +15,7 @@ pub enum Response {
     Heartbeat(Option<GroupError>),
     LeaveGroup(LeaveGroupResponse),
     OffsetCommit(Vec<TopicResult>),
+    WriteMarker(Option<GroupError>),
     OffsetFetch(OffsetFetchResponse),
     OffsetDelete(OffsetDeleteResponse),
     ListGroups(ListGroupsResponse),
@@ -82,6 +84,8 @@ pub struct FetchedTopic {
     pub name: Arc<str>,
     /// `None` where nothing is committed: offset -1, epoch -1, empty metadata.
     pub partitions: Vec<(i32, Option<CommittedOffset>)>,
+    /// The partitions that get UNSTABLE_OFFSET_COMMIT instead of an offset.
+    pub unstable: BTreeSet<i32>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -180,6 +184,7 @@ impl Response {
                 }
                 Response::OffsetCommit(topics)
             }
+            Response::WriteMarker(_) => Response::WriteMarker(Some(error)),
             Response::OffsetFetch(_) => Response::OffsetFetch(OffsetFetchResponse {
                 error: Some(error),
                 topics: Vec::new(),

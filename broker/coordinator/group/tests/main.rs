@@ -3,5 +3,6 @@
 mod bounds;
 mod golden;
 mod interleavings;
+mod transactional;
 mod transcripts;
 mod world;

@@ -108,7 +108,11 @@ impl Script {
                 self.ask(client, Request::OffsetCommit(commit));
             }
             ["offsets"] => {
-                let request = OffsetFetchRequest { group_id: GROUP.into(), topics: None };
+                let request = OffsetFetchRequest {
+                    group_id: GROUP.into(),
+                    topics: None,
+                    require_stable: false,
+                };
                 self.ask("offsets", Request::OffsetFetch(request));
             }
             ["describe"] => self.ask("describe", Request::DescribeGroups(vec![GROUP.into()])),
@@ -251,6 +255,7 @@ fn text(bytes: &[u8]) -> String {
 
 fn show(response: &Response) -> String {
     match response {
+        Response::WriteMarker(error) => format!("{error:?}"),
         Response::JoinGroup(r) => match r.error {
             Some(error) => format!("{error:?} id={:?}", r.member_id),
             None => {

@@ -4,9 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use config::NodeConfig;
-use coordinator::{Call, CallResult, GroupCoordinator, GroupError, Settings};
+use coordinator::{Call, CallResult, GroupCoordinator, GroupError, Settings, TransactionRef};
+use replica::VerifyError;
 
-use crate::{CallContext, Coordinator, CoordinatorRuntime, RuntimeError, TopicSettings};
+use crate::{
+    CallContext, Coordinator, CoordinatorRuntime, RuntimeError, TopicSettings, verify_partitions,
+};
 
 /// The topic that stores groups and committed offsets.
 pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
@@ -48,14 +51,37 @@ impl Coordinator for GroupCoordinator {
         }))
     }
 
-    async fn perform(_context: CallContext<Self>, call: Call) -> CallResult {
-        match call {}
+    async fn perform(context: CallContext<Self>, call: Call) -> CallResult {
+        match call {
+            Call::VerifyTransaction(token, transaction) => {
+                CallResult::TransactionVerified(token, verify(&context, &transaction).await.err())
+            }
+        }
     }
 
     fn publish_metrics(runtime: &GroupShard) {
         let groups: usize = runtime.inspect(GroupCoordinator::groups).into_iter().sum();
         runtime.metrics.consumer_groups.set(groups as u64);
     }
+}
+
+/// Verifies that the coordinator's partition belongs to a transaction, or adds it.
+async fn verify(
+    context: &CallContext<GroupCoordinator>,
+    transaction: &TransactionRef,
+) -> Result<(), GroupError> {
+    let TransactionRef { transactional_id, producer, adds_partition } = transaction;
+    let (cluster, producer) = (&context.runtime.cluster, (producer.id, producer.epoch));
+    let partitions = vec![(OFFSETS_TOPIC.to_owned(), context.partition.index)];
+    let results =
+        verify_partitions(cluster, transactional_id, producer, partitions, *adds_partition).await;
+    results.into_iter().collect::<Result<(), _>>().map_err(|error| match error {
+        VerifyError::Fenced => GroupError::InvalidProducerEpoch,
+        VerifyError::ForeignProducer => GroupError::InvalidProducerIdMapping,
+        VerifyError::NotInTransaction { .. } => GroupError::TransactionAbortable,
+        // Clients retry this one without looking up the group's coordinator again.
+        VerifyError::Unavailable => GroupError::CoordinatorLoadInProgress,
+    })
 }
 
 impl From<RuntimeError> for GroupError {

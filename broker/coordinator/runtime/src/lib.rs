@@ -2,8 +2,8 @@
 //!
 //! Every shard has one [`CoordinatorRuntime`] per type of [`Coordinator`]. A coordinator's state
 //! machine lives on the shard that leads its partition of the type's internal topic, and the
-//! runtime performs its effects. `groups` connects the group state machine; no other module of the
-//! runtime knows a particular coordinator.
+//! runtime performs its effects. `groups` and `transactions` each connect one state machine; the
+//! other modules are generic.
 //!
 //! Source: Kafka's `CoordinatorRuntime` and `GroupCoordinatorService`.
 #![forbid(unsafe_code)]
@@ -20,8 +20,13 @@ mod log_writer;
 mod outbox;
 mod replay;
 mod topic_replication;
+mod transactions;
 
 pub use crate::coordinator::{CallContext, Coordinator, RuntimeError, TopicSettings};
 pub use coordinator_runtime::CoordinatorRuntime;
 pub use groups::{GroupShard, OFFSETS_TOPIC};
 pub use topic_replication::run_topic_replication_loop;
+pub use transactions::{
+    MarkerError, TRANSACTIONS_TOPIC, TransactionShard, start_transactions, verify_partitions,
+    write_local_markers,
+};

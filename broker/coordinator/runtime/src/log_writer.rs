@@ -11,13 +11,14 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use context::Sharded;
-use coordinator_core::{Append, AppendFailure, Event};
-use replica::{AppendError, AppendPart, Origin, Rejected};
+use coordinator_core::{Append, AppendFailure, AppendKind, Event};
+use replica::{AppendError, AppendPart, Appended, Origin, Rejected, SequenceError};
 use runtime::Mutant;
 use runtime::task::Class;
 
 use crate::coordinator_shard::CoordinatorShard;
 use crate::outbox::Batch;
+use crate::transactions::to_txn_marker;
 use crate::{Coordinator, CoordinatorRuntime};
 
 /// Appends never time out. A record becomes durable or the node fails; giving up earlier would let
@@ -44,19 +45,14 @@ impl<S: Coordinator> CoordinatorShard<S> {
     /// Writes until nothing is queued.
     async fn write(self: Rc<Self>, shard: Rc<CoordinatorRuntime<S>>) {
         while let Some(batch) = self.next_batch(&shard) {
-            let (partition, records) = (self.partition, batch.bytes);
-            let part = AppendPart { slot: 0, partition, records, missing: None };
-            let wait = Some(UNTIL_DURABLE).filter(|_| !Mutant::CommitBeforeDurable.is_on());
-            let appended = shard.replicas.appender().append(vec![part], Origin::Coordinator, wait);
-            let results = self.unless_closed(appended).await;
-            match results.into_iter().flatten().next() {
-                Some((_, Ok(appended))) => {
+            match self.unless_closed(self.append(&shard, &batch)).await.flatten() {
+                Some(Ok(appended)) => {
                     self.modify(|machine| machine.appended_at(batch.first, appended.base_offset.0));
                     self.handle(&shard, Event::Appended(batch.last));
                 }
-                Some((_, Err(Rejected { error, .. }))) => {
+                Some(Err(Rejected { error, .. })) => {
                     tracing::warn!(
-                        topic = S::TOPIC, partition = partition.index, %error,
+                        topic = S::TOPIC, partition = self.partition.index, %error,
                         "coordinator append failed"
                     );
                     self.outbox.borrow_mut().clear();
@@ -67,6 +63,22 @@ impl<S: Coordinator> CoordinatorShard<S> {
         }
         self.writing.set(false);
         self.changed.notify_waiters();
+    }
+
+    async fn append(
+        &self,
+        shard: &CoordinatorRuntime<S>,
+        batch: &Batch,
+    ) -> Option<Result<Appended, Rejected>> {
+        let (partition, replicas) = (self.partition, &shard.replicas);
+        if let AppendKind::Marker(marker) = batch.kind {
+            let markers = vec![(partition, to_txn_marker(marker))];
+            return replicas.transactions().write_markers(markers, UNTIL_DURABLE).await.pop();
+        }
+        let part = AppendPart { slot: 0, partition, records: batch.bytes.clone(), missing: None };
+        let wait = Some(UNTIL_DURABLE).filter(|_| !Mutant::CommitBeforeDurable.is_on());
+        let mut results = replicas.appender().append(vec![part], Origin::Coordinator, wait).await;
+        results.pop().map(|(_, result)| result)
     }
 
     fn next_batch(&self, shard: &CoordinatorRuntime<S>) -> Option<Batch> {
@@ -88,6 +100,10 @@ fn as_failure(error: &AppendError) -> AppendFailure {
     match error {
         AppendError::UnknownPartition | AppendError::NotLeader | AppendError::Stopping => {
             AppendFailure::NotLeader
+        }
+        AppendError::Sequence(SequenceError::StaleEpoch { .. }) => AppendFailure::ProducerFenced,
+        AppendError::Sequence(SequenceError::StaleCoordinator { .. }) => {
+            AppendFailure::CoordinatorFenced
         }
         AppendError::TooLarge { .. } => AppendFailure::TooLarge,
         AppendError::Batch(rejection)

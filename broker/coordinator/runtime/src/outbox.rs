@@ -8,8 +8,8 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use coordinator_core::{Append, Record, Ticket};
-use record::BatchBuilder;
+use coordinator_core::{Append, AppendKind, Record, Ticket};
+use record::{BatchBuilder, ProducerFields};
 
 /// Size limit of a batch, unless the topic's is lower. A larger append gets its own batch.
 const BATCH_BYTES_MAX: usize = 256 << 10;
@@ -29,6 +29,8 @@ pub(crate) struct Outbox {
 pub(crate) struct Batch {
     pub(crate) first: Ticket,
     pub(crate) last: Ticket,
+    pub(crate) kind: AppendKind,
+    /// Empty for a marker.
     pub(crate) bytes: Bytes,
 }
 
@@ -59,14 +61,24 @@ impl Outbox {
         self.bytes = 0;
     }
 
-    /// Removes as many of the oldest appends as fit in one batch.
+    /// Removes as many of the oldest appends as fit in one batch. Only plain appends share one.
     pub(crate) fn next_batch(&mut self, topic_bytes_max: usize, now_ms: i64) -> Option<Batch> {
         let bytes_max = BATCH_BYTES_MAX.min(topic_bytes_max);
-        let first = self.queue.front()?.ticket;
+        let Append { ticket: first, kind, .. } = *self.queue.front()?;
         let mut last = first;
         let mut batch = BatchBuilder::new();
+        if let AppendKind::Transactional(producer) = kind {
+            let fields = ProducerFields {
+                producer_id: producer.id,
+                producer_epoch: producer.epoch,
+                base_sequence: 0,
+            };
+            batch = batch.producer(fields).transactional(true);
+        }
         let has_room = |batch: &BatchBuilder, append: &Append| {
-            batch.is_empty() || batch.size() + bytes_at_most(append) <= bytes_max
+            let is_plain = kind == AppendKind::Plain && append.kind == AppendKind::Plain;
+            append.ticket == first
+                || (is_plain && batch.size() + bytes_at_most(append) <= bytes_max)
         };
         while let Some(append) = self.queue.pop_front_if(|append| has_room(&batch, append)) {
             last = append.ticket;
@@ -74,7 +86,7 @@ impl Outbox {
             add(&mut batch, &append, now_ms);
         }
         let bytes = batch.finish().map(Bytes::copy_from_slice).unwrap_or_default();
-        Some(Batch { first, last, bytes })
+        Some(Batch { first, last, kind, bytes })
     }
 }
 
@@ -110,7 +122,7 @@ mod tests {
     fn append(ticket: u64, value_bytes: usize) -> Append {
         let value = Some(Bytes::from(vec![b'v'; value_bytes]));
         let record = Record { key: Bytes::from_static(b"key"), value };
-        Append { ticket: Ticket(ticket), records: vec![record] }
+        Append { ticket: Ticket(ticket), records: vec![record], kind: AppendKind::Plain }
     }
 
     fn tickets(batch: &Batch) -> (u64, u64) {
@@ -133,6 +145,19 @@ mod tests {
             assert_eq!((next, outbox.is_empty()), (21, true));
             assert!(outbox.next_batch(topic_bytes_max, 5).is_none());
         }
+    }
+
+    #[test]
+    fn an_append_of_a_transaction_gets_its_own_batch() {
+        let kind = AppendKind::Transactional(coordinator_core::Producer { id: 7, epoch: 1 });
+        let mut appends: Vec<_> = (1..=6).map(|ticket| append(ticket, 10)).collect();
+        (appends[2].kind, appends[3].kind) = (kind, kind);
+        let mut outbox = Outbox::default();
+        outbox.push(appends, usize::MAX);
+        let batches = [(); 4].map(|()| outbox.next_batch(usize::MAX, 5).expect("more"));
+        assert_eq!(batches.each_ref().map(tickets), [(1, 2), (3, 3), (4, 4), (5, 6)]);
+        let header = record::BatchHeader::parse_prefix(&batches[1].bytes).expect("a batch");
+        assert_eq!((header.is_transactional(), header.producer_id), (true, 7));
     }
 
     #[test]

@@ -305,7 +305,6 @@ impl StateMachine for TransactionCoordinator {
             Event::Appended(ticket) => self.on_appended(ticket),
             Event::AppendFailed(ticket, failure) => self.on_append_failed(ticket, failure),
             Event::CallCompleted(result) => self.on_call_completed(result),
-            Event::TopicsDeleted(_) => {}
         }
         std::mem::take(&mut self.effects)
     }

@@ -80,7 +80,7 @@ proptest! {
         }
         (scenario.world.holds_log, scenario.world.holds_markers) = (false, false);
         scenario.world.commit_log();
-        scenario.world.wait(60_000);
+        scenario.world.wait(120_000);
         scenario.receive();
         prop_assert_eq!(scenario.world.coordinator.stats().open_transactions, 0);
         for (producer, partition) in &scenario.added {

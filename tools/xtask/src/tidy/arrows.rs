@@ -19,6 +19,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("security", &[]),
     ("coordinator_core", &[]),
     ("coordinator", &["coordinator_core"]),
+    ("coordinator_transaction", &["coordinator_core"]),
     ("checker", &[]),
     ("xtask", &[]),
     ("server", &["protocol", "runtime"]),
@@ -56,6 +57,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
         "coordinator_runtime",
         &[
             "coordinator_core",
+            "coordinator_transaction",
             "coordinator",
             "cluster",
             "replica",
@@ -73,6 +75,8 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
         "api",
         &[
             "security",
+            "coordinator_core",
+            "coordinator_transaction",
             "coordinator_runtime",
             "coordinator",
             "cluster",
@@ -153,6 +157,7 @@ const SHARD_CRATES: &[&str] = &[
     "security",
     "coordinator",
     "coordinator_core",
+    "coordinator_transaction",
     "metadata",
     "context",
     "replica",

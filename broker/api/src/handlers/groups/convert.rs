@@ -20,7 +20,7 @@ pub(super) fn nullable_text(wire: &Option<StrBytes>) -> Option<Arc<str>> {
 }
 
 /// Converts a string for a response.
-pub(super) fn wire(text: &str) -> StrBytes {
+pub(crate) fn wire(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
 }
 
@@ -32,7 +32,7 @@ pub(super) fn group_id(text: &str) -> GroupId {
     GroupId(wire(text))
 }
 
-pub(super) fn topic_name(text: &str) -> TopicName {
+pub(crate) fn topic_name(text: &str) -> TopicName {
     TopicName(wire(text))
 }
 
@@ -53,7 +53,7 @@ const CONCURRENT_QUERIES_MAX: usize = 100;
 
 /// Queries each item with bounded concurrency and returns the results in order. Yields between
 /// rounds, so that a request for very many groups does not starve the shard's other connections.
-pub(super) async fn query_each<T, A, F>(
+pub(crate) async fn query_each<T, A, F>(
     items: impl IntoIterator<Item = T>,
     ask: impl Fn(T) -> F,
 ) -> Vec<A>

@@ -1,8 +1,7 @@
-//! FindCoordinator (key 10): which node coordinates a group.
+//! FindCoordinator (key 10): which node coordinates a group or a transactional id.
 //!
-//! The first request creates `__consumer_offsets` and responds once every shard knows the topic, so
-//! clients need not retry. Transactions are not supported yet, so a lookup of a transaction
-//! coordinator gets a non-retriable error.
+//! The first request creates the coordinators' internal topic and responds once every shard knows
+//! it, so clients need not retry.
 
 use metadata::NodeId;
 use protocol::ErrorCode;
@@ -35,6 +34,13 @@ pub async fn handle(
         && let Err(error) = ctx.ensure_offsets_topic().await
     {
         tracing::warn!(%error, "failed to create the offsets topic");
+    }
+    if request.key_type == KEY_TYPE_TRANSACTION
+        && ctx.has_transactions()
+        && keys.iter().any(|key| ctx.allows(Operation::Describe, Resource::transactional_id(key)))
+        && let Err(error) = ctx.ensure_transactions_topic().await
+    {
+        tracing::warn!(%error, "failed to create the transaction state topic");
     }
     ctx.wait_leaders_confirmed().await;
     if ctx.version() >= BATCHED_FROM {
@@ -75,15 +81,21 @@ fn coordinator(key: &str, found: Found) -> Coordinator {
 
 fn find(ctx: &RequestContext, key_type: i8, key: &str) -> Found {
     let deny = |denied: Denied| (denied.code(), denied.message());
-    if key_type == KEY_TYPE_TRANSACTION {
-        ctx.transactional_id(Operation::Describe, key).map_err(deny)?;
-    }
-    if key_type != KEY_TYPE_GROUP {
-        return Err((ErrorCode::InvalidRequest, "only group coordinators are supported"));
-    }
-    let group = ctx.group(Operation::Describe, key).map_err(deny)?;
+    let leader = match key_type {
+        KEY_TYPE_GROUP => ctx.group(Operation::Describe, key).map_err(deny)?.coordinator(),
+        KEY_TYPE_TRANSACTION => {
+            let transaction = ctx.transaction(Operation::Describe, key).map_err(deny)?;
+            if !ctx.has_transactions() {
+                let reason =
+                    "transactions need millrace.format.version 3; finish the upgrade of all nodes";
+                return Err((ErrorCode::CoordinatorNotAvailable, reason));
+            }
+            transaction.coordinator()
+        }
+        _ => return Err((ErrorCode::InvalidRequest, "the key type is not supported")),
+    };
     let unavailable = (ErrorCode::CoordinatorNotAvailable, "the coordinator is not available");
-    let (view, leader) = (ctx.metadata(), group.coordinator().ok_or(unavailable)?);
+    let (view, leader) = (ctx.metadata(), leader.ok_or(unavailable)?);
     let node = view.node(leader).filter(|node| !node.fenced).ok_or(unavailable)?;
     let (host, port) = node.endpoint(&ctx.connection.listener).ok_or(unavailable)?;
     Ok((leader, host.to_owned(), port))

@@ -4,7 +4,7 @@
 //! topics and partitions exist, resolving topic ids) happen here; the coordinator makes all
 //! decisions about groups.
 
-mod convert;
+pub(super) mod convert;
 pub mod delete_groups;
 pub mod describe_groups;
 pub mod find_coordinator;
@@ -16,3 +16,4 @@ pub mod offset_commit;
 pub mod offset_delete;
 pub mod offset_fetch;
 pub mod sync_group;
+pub mod txn_offset_commit;

@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 
-use coordinator::{Request, Response, TopicResult};
+use coordinator::{Request, Response, TopicResult, TransactionRef};
 use protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
@@ -30,6 +30,15 @@ const RETENTION_VERSIONS: std::ops::RangeInclusive<i16> = 2..=4;
 
 /// Handles an OffsetCommit request.
 pub async fn handle(ctx: RequestContext, request: OffsetCommitRequest) -> OffsetCommitResponse {
+    commit(&ctx, request, None).await
+}
+
+/// Commits offsets, or adds them to a transaction.
+pub(super) async fn commit(
+    ctx: &RequestContext,
+    request: OffsetCommitRequest,
+    transaction: Option<TransactionRef>,
+) -> OffsetCommitResponse {
     let group = match ctx.group(Operation::Read, &request.group_id) {
         Ok(group) => group,
         Err(denied) => {
@@ -60,7 +69,10 @@ pub async fn handle(ctx: RequestContext, request: OffsetCommitRequest) -> Offset
         supports_group_id_not_found: version >= GROUP_ID_NOT_FOUND_FROM,
         topics: queries,
     };
-    let submitted = group.call(Request::OffsetCommit(query)).await;
+    let submitted = match transaction {
+        Some(transaction) => group.call(Request::TxnOffsetCommit(transaction, query)).await,
+        None => group.call(Request::OffsetCommit(query)).await,
+    };
     let results: Result<Vec<TopicResult>, ErrorCode> = match submitted {
         Ok(Response::OffsetCommit(results)) => Ok(results),
         Ok(other) => unexpected_response(&other),
@@ -114,7 +126,10 @@ fn query(
     })
 }
 
-fn reject(topic: &OffsetCommitRequestTopic, error: ErrorCode) -> OffsetCommitResponseTopic {
+pub(super) fn reject(
+    topic: &OffsetCommitRequestTopic,
+    error: ErrorCode,
+) -> OffsetCommitResponseTopic {
     let partitions = topic.partitions.iter().map(|p| partition(p.partition_index, error));
     at(&topic.name, topic.topic_id, partitions.collect())
 }

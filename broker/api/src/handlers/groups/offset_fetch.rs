@@ -13,7 +13,7 @@ use protocol::messages::offset_fetch_response::{
     OffsetFetchResponseTopic, OffsetFetchResponseTopics,
 };
 use protocol::messages::{OffsetFetchRequest, OffsetFetchResponse};
-use protocol::{StrBytes, Uuid};
+use protocol::{ErrorCode, StrBytes, Uuid};
 
 use super::convert::{query_each, text, topic_name, unexpected_response, wire};
 use crate::error_codes::KafkaCode;
@@ -32,7 +32,8 @@ pub async fn handle(ctx: RequestContext, request: OffsetFetchRequest) -> OffsetF
         let mut seen = BTreeSet::new();
         let mut groups = request.groups;
         groups.retain(|group| seen.insert(group.group_id.clone()));
-        let groups = query_each(groups, |group| fetch_group(&ctx, group)).await;
+        let groups =
+            query_each(groups, |group| fetch_group(&ctx, group, request.require_stable)).await;
         return OffsetFetchResponse::default().with_groups(groups);
     }
     let topics = request.topics.map(|topics| {
@@ -46,7 +47,7 @@ pub async fn handle(ctx: RequestContext, request: OffsetFetchRequest) -> OffsetF
     let requested = topics.clone();
     let group =
         OffsetFetchRequestGroup::default().with_group_id(request.group_id).with_topics(topics);
-    let fetched = fetch_group(&ctx, group).await;
+    let fetched = fetch_group(&ctx, group, request.require_stable).await;
     as_single(ctx.version(), fetched, requested)
 }
 
@@ -93,6 +94,7 @@ fn as_single(
 async fn fetch_group(
     ctx: &RequestContext,
     request: OffsetFetchRequestGroup,
+    require_stable: bool,
 ) -> OffsetFetchResponseGroup {
     let response = OffsetFetchResponseGroup::default().with_group_id(request.group_id.clone());
     let group = match ctx.group(Operation::Describe, &request.group_id) {
@@ -106,8 +108,11 @@ async fn fetch_group(
     });
     let known =
         requested.as_ref().map(|topics| topics.iter().filter_map(RequestedTopic::query).collect());
-    let query =
-        coordinator::OffsetFetchRequest { group_id: text(&request.group_id), topics: known };
+    let query = coordinator::OffsetFetchRequest {
+        group_id: text(&request.group_id),
+        require_stable,
+        topics: known,
+    };
     let fetched = match group.call(Request::OffsetFetch(query)).await {
         Ok(Response::OffsetFetch(fetched)) => fetched,
         Ok(other) => unexpected_response(&other),
@@ -173,10 +178,7 @@ impl RequestedTopic {
             .with_name(self.topic.name)
             .with_topic_id(self.topic.topic_id);
         let partitions = match self.known {
-            Ok(_) => {
-                let fetched = fetched.next().map(|topic| topic.partitions).unwrap_or_default();
-                fetched.iter().map(partition_response).collect()
-            }
+            Ok(_) => fetched.next().as_ref().map(partition_responses).unwrap_or_default(),
             Err(error) => {
                 let failed = |index: &i32| {
                     partition_response(&(*index, None)).with_error_code(error.code().code())
@@ -195,13 +197,24 @@ fn listed_topic(
     topic: coordinator::FetchedTopic,
     by_id: bool,
 ) -> Option<OffsetFetchResponseTopics> {
-    let response = OffsetFetchResponseTopics::default()
-        .with_partitions(topic.partitions.iter().map(partition_response).collect());
+    let response =
+        OffsetFetchResponseTopics::default().with_partitions(partition_responses(&topic));
     if by_id {
         let known = view.topic(Operation::Describe, &topic.name).ok()?;
         return Some(response.with_topic_id(Uuid::from_bytes(known.id.0)));
     }
     Some(response.with_name(topic_name(&topic.name)))
+}
+
+fn partition_responses(topic: &coordinator::FetchedTopic) -> Vec<OffsetFetchResponsePartitions> {
+    let responses =
+        topic.partitions.iter().map(|fetched| match topic.unstable.contains(&fetched.0) {
+            true => {
+                partition_response(fetched).with_error_code(ErrorCode::UnstableOffsetCommit.code())
+            }
+            false => partition_response(fetched),
+        });
+    responses.collect()
 }
 
 fn partition_response(

@@ -4,7 +4,7 @@
 //! as in Kafka's `AutoTopicCreationManager`.
 
 use config::NodeConfig;
-use coordinator_runtime::OFFSETS_TOPIC;
+use coordinator_runtime::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use metadata::Image;
 use protocol::StrBytes;
 use protocol::messages::CreateTopicsRequest;
@@ -37,7 +37,12 @@ async fn create(ctx: &RequestContext, mut names: Vec<Authorized<String>>) {
     {
         tracing::debug!(%error, "failed to auto-create the offsets topic");
     }
-    names.retain(|name| **name != OFFSETS_TOPIC);
+    if names.iter().any(|name| **name == TRANSACTIONS_TOPIC)
+        && let Err(error) = ctx.ensure_transactions_topic().await
+    {
+        tracing::debug!(%error, "failed to auto-create the transaction state topic");
+    }
+    names.retain(|name| **name != OFFSETS_TOPIC && **name != TRANSACTIONS_TOPIC);
     let topics = names.into_iter().map(|name| name.map(|name| topic(ctx.config(), &name)));
     let node = ctx.node();
     let create = move |image: &Image, topics| {
@@ -75,16 +80,6 @@ fn topic(config: &NodeConfig, name: &str) -> CreatableTopic {
             .with_configs(configs.collect())
     };
     match name {
-        "__transaction_state" => of_coordinator(
-            "transaction.state.log",
-            vec![
-                ("cleanup.policy", "compact".to_owned()),
-                ("compression.type", "uncompressed".to_owned()),
-                ("min.insync.replicas", text("transaction.state.log.min.isr")),
-                ("segment.bytes", text("transaction.state.log.segment.bytes")),
-                ("unclean.leader.election.enable", "false".to_owned()),
-            ],
-        ),
         "__share_group_state" => of_coordinator(
             "share.coordinator.state.topic",
             vec![

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use coordinator::*;
+use coordinator_core::{AppendKind, ReplayedRecord};
 use coordinator_core::{ClusterMetadata, MetadataDelta, StateMachine, StaticMetadata};
 
 /// Wall-clock time at monotonic 0; a round number keeps test timestamps readable.
@@ -16,6 +17,10 @@ pub struct World {
     pub now_ms: i64,
     /// Committed records, in order.
     pub log: Vec<Record>,
+    /// Committed appends, in order.
+    batches: Vec<Append>,
+    /// Outbound calls that are not completed yet.
+    pub calls: Vec<Call>,
     /// Appends that are not committed yet.
     pub in_flight: Vec<Append>,
     /// Whether appends are committed immediately.
@@ -34,6 +39,8 @@ impl World {
             settings,
             now_ms: 0,
             log: Vec::new(),
+            batches: Vec::new(),
+            calls: Vec::new(),
             in_flight: Vec::new(),
             commits_at_once: true,
             responses: Vec::new(),
@@ -77,6 +84,7 @@ impl World {
     pub fn take(&mut self, effects: Effects) {
         self.responses.extend(effects.responses);
         self.in_flight.extend(effects.appends);
+        self.calls.extend(effects.calls);
         if self.commits_at_once {
             self.commit();
         }
@@ -87,6 +95,7 @@ impl World {
         while !self.in_flight.is_empty() {
             let appends = std::mem::take(&mut self.in_flight);
             let ticket = appends.last().expect("not empty").ticket;
+            self.batches.extend_from_slice(&appends);
             self.log.extend(appends.into_iter().flat_map(|append| append.records));
             let effects = self.coordinator.handle(Event::Appended(ticket), self.clock());
             self.responses.extend(effects.responses);
@@ -115,9 +124,20 @@ impl World {
     /// A coordinator built from the log alone.
     pub fn replayed(&self) -> GroupCoordinator {
         let mut coordinator = GroupCoordinator::new(self.settings.clone());
-        for record in &self.log {
-            let known = coordinator.replay(&record.key, record.value.as_deref());
-            assert_eq!(known, Ok(true), "our own records are readable");
+        for batch in &self.batches {
+            let producer = match batch.kind {
+                AppendKind::Plain => None,
+                AppendKind::Transactional(producer) => Some(producer),
+                AppendKind::Marker(marker) => {
+                    coordinator.end_marker(marker.producer, marker.is_commit);
+                    continue;
+                }
+            };
+            for Record { key, value } in &batch.records {
+                let record = ReplayedRecord { offset: 0, producer, key, value: value.as_deref() };
+                let known = StateMachine::replay(&mut coordinator, record);
+                assert_eq!(known, Ok(true), "our own records are readable");
+            }
         }
         coordinator
     }
@@ -190,7 +210,8 @@ pub fn commit(group: &str, member: &str, generation: i32, offset: i64) -> Offset
 
 /// Everything committed in a group.
 pub fn offsets_of(world: &mut World, group: &str) -> BTreeMap<(String, i32), i64> {
-    let request = OffsetFetchRequest { group_id: Arc::from(group), topics: None };
+    let request =
+        OffsetFetchRequest { group_id: Arc::from(group), topics: None, require_stable: false };
     let Response::OffsetFetch(response) = world.ask(Request::OffsetFetch(request)) else {
         panic!("expected an OffsetFetch response")
     };

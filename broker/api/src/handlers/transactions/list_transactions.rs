@@ -1,0 +1,93 @@
+//! ListTransactions (key 66): the transactional ids that this node coordinates (KIP-664, KIP-994,
+//! KIP-1152).
+
+use std::collections::BTreeSet;
+
+use coordinator_transaction::{ListFilter, TransactionState as State};
+use protocol::messages::list_transactions_response::TransactionState;
+use protocol::messages::{ListTransactionsRequest, ListTransactionsResponse, ProducerId};
+use protocol::{ErrorCode, StrBytes};
+use regex_automata::dfa::{Automaton, StartKind, dense};
+use regex_automata::nfa::thompson;
+use regex_automata::{Anchored, Input};
+use regex_syntax::hir::{Hir, Look};
+
+use crate::error_codes::KafkaCode;
+use crate::handlers::groups::convert::wire;
+use crate::request_context::RequestContext;
+
+/// States that Kafka has only in memory. They are valid filters that match nothing.
+const TRANSIENT_STATES: [&str; 2] = ["Dead", "PrepareEpochFence"];
+/// Limits on a pattern and on each stage of its compilation, which runs on the shard.
+const PATTERN_BYTES_MAX: usize = 1 << 10;
+const AUTOMATON_BYTES_MAX: usize = 2 << 20;
+
+/// Handles a ListTransactions request.
+pub async fn handle(
+    ctx: RequestContext,
+    request: ListTransactionsRequest,
+) -> ListTransactionsResponse {
+    let response = ListTransactionsResponse::default();
+    let pattern = request.transactional_id_pattern.as_deref().filter(|it| !it.is_empty());
+    let pattern = match pattern.map(compile) {
+        Some(None) => return response.with_error_code(ErrorCode::InvalidRegularExpression.code()),
+        compiled => compiled.flatten(),
+    };
+    let mut names: BTreeSet<StrBytes> = request.state_filters.into_iter().collect();
+    let has_states = !names.is_empty();
+    let states =
+        State::ALL.into_iter().filter(|it| names.remove(&StrBytes::from_static_str(it.name())));
+    let producer_ids: BTreeSet<i64> = request.producer_id_filters.iter().map(|id| id.0).collect();
+    let filter = ListFilter {
+        states: has_states.then(|| states.collect()),
+        producer_ids: Some(producer_ids).filter(|ids| !ids.is_empty()),
+        duration_ms: Some(request.duration_filter).filter(|ms| *ms >= 0),
+    };
+    names.retain(|name| !TRANSIENT_STATES.contains(&name.as_str()));
+    let mut listings = match ctx.list_transactions(filter).await {
+        Ok(listings) => listings,
+        Err(error) => return response.with_error_code(error.code().code()),
+    };
+    listings.retain(|it| pattern.as_ref().is_none_or(|dfa| is_match(dfa, &it.transactional_id)));
+    let states = listings.iter().map(|listing| {
+        TransactionState::default()
+            .with_transactional_id(wire(&listing.transactional_id).into())
+            .with_producer_id(ProducerId(listing.producer_id))
+            .with_transaction_state(StrBytes::from_static_str(listing.state.name()))
+    });
+    response
+        .with_unknown_state_filters(names.into_iter().collect())
+        .with_transaction_states(states.collect())
+}
+
+/// Compiles a pattern that must match a whole id; `None` if it is invalid or too large.
+fn compile(pattern: &str) -> Option<dense::DFA<Vec<u32>>> {
+    let pattern = Some(pattern).filter(|it| it.len() <= PATTERN_BYTES_MAX)?;
+    let whole = Hir::concat(vec![regex_syntax::parse(pattern).ok()?, Hir::look(Look::End)]);
+    let limit = Some(AUTOMATON_BYTES_MAX);
+    let config = thompson::Config::new().nfa_size_limit(limit);
+    let config = config.which_captures(thompson::WhichCaptures::None);
+    let nfa = thompson::Compiler::new().configure(config).build_from_hir(&whole).ok()?;
+    let config = dense::Config::new().start_kind(StartKind::Anchored);
+    let config = config.dfa_size_limit(limit).determinize_size_limit(limit);
+    dense::Builder::new().configure(config).build_from_nfa(&nfa).ok()
+}
+
+fn is_match(dfa: &dense::DFA<Vec<u32>>, id: &str) -> bool {
+    matches!(dfa.try_search_fwd(&Input::new(id).anchored(Anchored::Yes)), Ok(Some(_)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pattern_matches_whole_ids_and_is_bounded() {
+        let dfa = compile("a|ab|app-.").expect("a valid pattern");
+        let matched = ["a", "ab", "app-é", "abc", "xa", "app-12"].map(|id| is_match(&dfa, id));
+        assert_eq!(matched, [true, true, true, false, false, false]);
+        for pattern in ["[", "a)(b", "(a{1000}){1000}", &"a".repeat(2_000)] {
+            assert!(compile(pattern).is_none(), "{pattern}");
+        }
+    }
+}

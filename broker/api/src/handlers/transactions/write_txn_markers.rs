@@ -1,0 +1,89 @@
+//! WriteTxnMarkers (key 27). Coordinators use a peer call instead; operators send this request to
+//! abort a hanging transaction (KIP-664).
+
+use std::collections::BTreeSet;
+
+use coordinator_core::{Marker, Producer};
+use coordinator_transaction::Protocol;
+use protocol::ErrorCode;
+use protocol::messages::write_txn_markers_request::WritableTxnMarker;
+use protocol::messages::write_txn_markers_response::{
+    WritableTxnMarkerPartitionResult, WritableTxnMarkerResult, WritableTxnMarkerTopicResult,
+};
+use protocol::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
+use protocol::txn_markers_request::transaction_version;
+
+use crate::error_codes::KafkaCode;
+use crate::request_context::{Operation, RequestContext, Resource};
+
+/// Handles a WriteTxnMarkers request. Its markers are written one after the other.
+pub async fn handle(
+    ctx: RequestContext,
+    request: WriteTxnMarkersRequest,
+) -> WriteTxnMarkersResponse {
+    let operation = match ctx.allows(Operation::Alter, Resource::CLUSTER) {
+        true => Operation::Alter,
+        false => Operation::ClusterAction,
+    };
+    let permitted = match ctx.cluster(operation) {
+        Err(denied) => Err(denied.code()),
+        Ok(_) if !ctx.has_transactions() => Err(ErrorCode::UnsupportedVersion),
+        Ok(_) => Ok(operation),
+    };
+    let mut results = Vec::with_capacity(request.markers.len());
+    for marker in request.markers {
+        let mut codes = write(&ctx, permitted, &marker).await.into_iter();
+        let topics = marker.topics.into_iter().map(|topic| {
+            let partitions = topic.partition_indexes.iter().zip(&mut codes).map(|(index, code)| {
+                WritableTxnMarkerPartitionResult::default()
+                    .with_partition_index(*index)
+                    .with_error_code(code.code())
+            });
+            let partitions = partitions.collect();
+            WritableTxnMarkerTopicResult::default()
+                .with_name(topic.name)
+                .with_partitions(partitions)
+        });
+        let result = WritableTxnMarkerResult::default().with_producer_id(marker.producer_id);
+        results.push(result.with_topics(topics.collect()));
+        runtime::task::yield_if_needed().await;
+    }
+    WriteTxnMarkersResponse::default().with_markers(results)
+}
+
+/// Returns an error code per partition. `permitted` is the client's operation on the cluster.
+async fn write(
+    ctx: &RequestContext,
+    permitted: Result<Operation, ErrorCode>,
+    request: &WritableTxnMarker,
+) -> Vec<ErrorCode> {
+    let marker = Marker {
+        producer: Producer { id: request.producer_id.0, epoch: request.producer_epoch },
+        is_commit: request.transaction_result,
+        coordinator_epoch: request.coordinator_epoch,
+        bumps_epoch: transaction_version(request) >= Protocol::EpochBump as i8,
+    };
+    let view = permitted.map(|operation| ctx.metadata().or_on_cluster(operation));
+    let (mut rejections, mut markers, mut seen) = (Vec::new(), Vec::new(), BTreeSet::new());
+    for topic in &request.topics {
+        let found = view.as_ref().map_err(|code| *code).and_then(|view| {
+            view.topic(Operation::Write, &topic.name).map_err(|error| error.code())
+        });
+        for index in &topic.partition_indexes {
+            let added = found.and_then(|topic| {
+                let partition =
+                    topic.partition(*index).ok_or(ErrorCode::UnknownTopicOrPartition)?;
+                if marker.producer.id < 0 || marker.producer.epoch < 0 || !seen.insert(partition.id)
+                {
+                    return Err(ErrorCode::InvalidRequest);
+                }
+                markers.push((partition, marker));
+                Ok(())
+            });
+            rejections.push(added.err());
+        }
+    }
+    let written = ctx.write_markers(markers).await.into_iter();
+    let mut written = written.map(|it| it.map_or_else(|error| error.code(), |()| ErrorCode::None));
+    rejections.into_iter().filter_map(|rejection| rejection.or_else(|| written.next())).collect()
+}

@@ -1,0 +1,117 @@
+//! Access to transactional ids, through their coordinators, and to transaction markers.
+
+use std::rc::Rc;
+use std::sync::Arc;
+
+use cluster::ChangeError;
+use context::Sharded;
+use coordinator_core::Marker;
+use coordinator_runtime::{MarkerError, TransactionShard, write_local_markers};
+use coordinator_transaction::{self as txn, ListFilter, Listing, Reply, Request, TransactionError};
+use futures_util::future::join_all;
+use metadata::{FormatVersion, NodeId};
+use security::{Operation, Resource};
+
+use super::{Authorized, Cluster, Denied, Partition, RequestContext};
+use crate::shard::ApiShard;
+
+/// A transactional id, which need not exist.
+pub struct Transaction<'a> {
+    coordinators: Rc<TransactionShard>,
+    id: &'a str,
+}
+
+fn coordinators(shard: &ApiShard) -> Rc<TransactionShard> {
+    shard.router().service()
+}
+
+impl RequestContext {
+    /// Checks an operation on a transactional id.
+    pub fn transaction<'a>(
+        &self,
+        operation: Operation,
+        id: &'a str,
+    ) -> Result<Authorized<Transaction<'a>>, Denied> {
+        let id = self.transactional_id(operation, id)?;
+        Ok(id.map(|id| Transaction { coordinators: coordinators(&self.shard), id }))
+    }
+
+    /// Whether every node supports transactions.
+    pub fn has_transactions(&self) -> bool {
+        self.shard.image().format_version() >= FormatVersion::V3
+    }
+
+    /// Creates the topic of the transaction coordinators, unless it exists.
+    pub async fn ensure_transactions_topic(&self) -> Result<(), ChangeError> {
+        coordinators(&self.shard).ensure_topic().await
+    }
+
+    /// The transactional ids on this node that pass `filter` and that the client may describe.
+    pub async fn list_transactions(
+        &self,
+        filter: ListFilter,
+    ) -> Result<Vec<Listing>, TransactionError> {
+        let (shard, request) = (coordinators(&self.shard), Request::List(Arc::new(filter)));
+        let calls = shard.shards().map(|to| {
+            let request = request.clone();
+            shard.on(to, move |there| async move { there.call_local_coordinators(request).await })
+        });
+        let mut listings = Vec::new();
+        for response in join_all(calls).await.into_iter().flatten() {
+            match response.flatten() {
+                Ok(Reply::Listed(listed)) => listings.extend(listed),
+                Ok(other) => unreachable!("{other:?} is not a list of transactions"),
+                // The partition has moved to another node, which lists it.
+                Err(TransactionError::NotCoordinator) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        listings.retain(|it| {
+            self.allows(Operation::Describe, Resource::transactional_id(&it.transactional_id))
+        });
+        Ok(listings)
+    }
+
+    /// Writes markers to partitions that this node leads. The results are in the order given.
+    pub async fn write_markers(
+        &self,
+        markers: Vec<(Authorized<Partition>, Marker)>,
+    ) -> Vec<Result<(), MarkerError>> {
+        self.scatter(markers, write_local_markers).await
+    }
+}
+
+impl<'a> Transaction<'a> {
+    /// Any transactional id, for a client that acts as a node of the cluster.
+    pub fn of_cluster(cluster: &Cluster<'_>, id: &'a str) -> Authorized<Transaction<'a>> {
+        Authorized(Transaction { coordinators: coordinators(cluster.shard()), id })
+    }
+
+    /// Runs an operation in the id's coordinator.
+    pub async fn operate(&self, operation: txn::Operation) -> txn::Response {
+        self.call(Request::Operate(self.id.into(), operation)).await
+    }
+
+    /// The id's producer and its current or last transaction.
+    pub async fn describe(&self) -> Result<txn::Transaction, TransactionError> {
+        match self.call(Request::Describe(self.id.into())).await? {
+            Reply::Described(transaction) => Ok(transaction),
+            other => unreachable!("{other:?} is not a transaction"),
+        }
+    }
+
+    /// The node that coordinates the id, or `None` while that is unknown.
+    pub fn coordinator(&self) -> Option<NodeId> {
+        self.coordinators.coordinator_leader(self.id)
+    }
+
+    async fn call(&self, request: Request) -> txn::Response {
+        if self.id.is_empty() {
+            return Err(TransactionError::InvalidTransactionalId);
+        }
+        if self.coordinators.image().format_version() < FormatVersion::V3 {
+            return Err(TransactionError::CoordinatorNotAvailable);
+        }
+        self.coordinators.call_coordinator(self.id, request).await.flatten()
+    }
+}
