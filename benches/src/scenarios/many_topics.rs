@@ -1,6 +1,6 @@
 //! Scenario 30: the broker's CPU time for one metadata change, by the number of existing topics.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 
@@ -14,6 +14,8 @@ const COUNTS: [i32; 3] = [1_000, 10_000, 100_000];
 const COUNTS_QUICK: [i32; 2] = [1_000, 10_000];
 /// A round creates, alters and deletes this many topics, one per request.
 const TOPICS_PER_ROUND: usize = 100;
+/// Longer than the checkpoint interval: the checkpoint of the initial topics is not measured.
+const PAUSE_AFTER_SETUP: Duration = Duration::from_secs(15);
 
 type Change = fn(&mut Admin, usize) -> Result<()>;
 const CHANGES: [(&str, Change); 3] = [
@@ -49,6 +51,7 @@ fn measure(
 ) -> Result<Sample> {
     let mut admin = cluster.ready()?;
     admin.create_numbered(&Vec::from_iter(0..count), |_| vec![])?;
+    std::thread::sleep(PAUSE_AFTER_SETUP);
     let pids = cluster.pids();
     let (start, began) = (Snapshot::take(&pids, &place.dir), Instant::now());
     let (mut cpu_s, mut changes) = ([0.0; CHANGES.len()], 0);

@@ -1,5 +1,7 @@
 //! Blocking requests about many topics of one partition each.
 
+use std::time::{Duration, Instant};
+
 use anyhow::{Result, ensure};
 use protocol::StrBytes;
 use protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
@@ -16,6 +18,9 @@ use super::Admin;
 
 const TOPICS_PER_REQUEST: usize = 1_000;
 const TIMEOUT_MS: i32 = 120_000;
+const TOPIC_ALREADY_EXISTS: i16 = 36;
+const NOT_CONTROLLER: i16 = 41;
+const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 const TOPIC_RESOURCE: i8 = 2;
 
 /// The leader of a partition; `node` is -1 if there is none.
@@ -53,12 +58,30 @@ impl Admin {
             let request = CreateTopicsRequest::default()
                 .with_topics(numbers.iter().map(creatable).collect())
                 .with_timeout_ms(TIMEOUT_MS);
-            for topic in self.call(4, &request)?.topics {
-                let (code, message) = (topic.error_code, &topic.error_message);
-                ensure!(code == 0, "creating {:?}: error {code} {message:?}", topic.name);
-            }
+            self.create_with_retries(&request)?;
         }
         Ok(())
+    }
+
+    /// Retries while the controller changes, as clients do. A failed attempt may have taken effect.
+    fn create_with_retries(&mut self, request: &CreateTopicsRequest) -> Result<()> {
+        let (began, mut is_retry) = (Instant::now(), false);
+        loop {
+            let exists = |code| code == 0 || is_retry && code == TOPIC_ALREADY_EXISTS;
+            let topics = self.call(4, request)?.topics;
+            let Some(failed) = topics.iter().find(|topic| !exists(topic.error_code)) else {
+                return Ok(());
+            };
+            let (code, message) = (failed.error_code, &failed.error_message);
+            let has_time = began.elapsed() < Duration::from_millis(TIMEOUT_MS as u64);
+            ensure!(
+                code == NOT_CONTROLLER && has_time,
+                "creating {:?}: error {code} {message:?}",
+                failed.name
+            );
+            is_retry = true;
+            std::thread::sleep(RETRY_BACKOFF);
+        }
     }
 
     /// Overrides `retention.ms` of a numbered topic.
