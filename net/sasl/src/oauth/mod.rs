@@ -1,0 +1,12 @@
+//! OAUTHBEARER (RFC 7628) with signed JSON Web Tokens (RFC 7519) and a JSON Web Key Set (RFC 7517).
+//!
+//! Only asymmetric signatures are accepted: never `none`, and never an HMAC, whose key would be the
+//! public key. Source: Kafka's `BrokerJwtValidator` (KIP-768).
+
+mod key_set;
+mod server;
+mod token;
+
+pub use key_set::{InvalidKeySet, KeySet};
+pub use server::Server;
+pub use token::{TokenError, Validator};
