@@ -40,6 +40,7 @@ mod removal;
 mod replication;
 mod restart;
 mod running;
+mod security;
 mod small_volume;
 mod surroundings;
 mod transaction_coordinator;

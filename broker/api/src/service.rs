@@ -4,7 +4,7 @@
 use std::rc::Rc;
 
 use protocol::{ApiKey, RequestHeader};
-use security::Identity;
+use security::{Identity, Principal};
 use server::{ConnectionInfo, Pipelining, Reply, Request, Service};
 
 use crate::request_context::RequestContext;
@@ -23,9 +23,14 @@ impl KafkaService {
         Rc::new(KafkaService { shard, anonymous: Rc::new(Identity::anonymous()) })
     }
 
-    /// Who the client of a connection is. No listener authenticates its clients.
-    fn identity(&self, _connection: &ConnectionInfo) -> Rc<Identity> {
-        self.anonymous.clone()
+    /// Who the client of a connection is.
+    fn identity(&self, connection: &ConnectionInfo) -> Rc<Identity> {
+        let convert = |login: &server::Identity| Identity {
+            roles: login.groups.iter().map(|group| Principal::role(group)).collect(),
+            via_token: login.token_id.is_some(),
+            ..Identity::new(Principal::user(&login.name))
+        };
+        connection.authenticated_as(convert).unwrap_or_else(|| self.anonymous.clone())
     }
 
     /// Rejects an unsupported API or version. Like Kafka, closes the connection, except for

@@ -283,6 +283,9 @@ impl PeerLink<'_> {
         let options = rpc::Options::new(me.0, directory, self.shard.id, self.shard.count as u16);
         let receiver = Rc::new(Receiver { shard: Rc::downgrade(self.shard) });
         let peers = Rc::new(Peers::new(options, receiver));
+        if let Some(security) = self.shard.peer_security.get() {
+            peers.set_security(security.clone());
+        }
         if let Some(id) = cluster_bytes(&identity.cluster_id) {
             peers.set_cluster_id(id);
         }

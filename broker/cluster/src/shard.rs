@@ -27,6 +27,8 @@ pub struct ClusterShard {
     pub metrics: Arc<ShardMetrics>,
     /// The layer below.
     pub replicas: Rc<ReplicaShard>,
+    /// TLS and SCRAM for peer connections; set before the cluster starts, if they are configured.
+    pub peer_security: OnceCell<Rc<dyn rpc::Security>>,
     pub(crate) raft: Rc<Raft>,
     pub(crate) producer_id_block: ProducerIdBlock,
     pub(crate) peer_methods: PeerMethods,
@@ -47,6 +49,7 @@ impl ClusterShard {
             node: replicas.node.clone(),
             metrics: replicas.metrics.clone(),
             replicas: replicas.clone(),
+            peer_security: OnceCell::new(),
             raft: replicas.raft.clone(),
             producer_id_block: ProducerIdBlock::default(),
             peer_methods: PeerMethods::default(),

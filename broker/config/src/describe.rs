@@ -11,6 +11,7 @@ use crate::broker_values::BrokerValues;
 use crate::group_config::GroupOverrides;
 use crate::group_keys::{broker_key_of_group, group_keys};
 use crate::key::{Key, KeyType, Meaning};
+use crate::security_protocol::is_listener_security_key;
 use crate::topic_config::TopicConfig;
 use crate::topic_keys::{broker_key_of_topic, topic_keys};
 use crate::topic_overrides::TopicOverrides;
@@ -85,8 +86,10 @@ impl BrokerValues {
     fn describe_key(&self, name: &str) -> ConfigEntry {
         let base = name.strip_prefix("listener.name.").and_then(|rest| rest.split_once('.'));
         let key = broker_key(name).or_else(|| broker_key(base?.1));
-        // The node does not use such a value, so it is probably a secret meant for a plug-in.
-        let is_unused = |key: &Key| key.meaning != Meaning::Applied || key.name != name;
+        // Such a value is probably a secret: it is about security, or meant for a plug-in.
+        let is_unused = |key: &Key| {
+            key.meaning != Meaning::Applied || key.name != name || is_listener_security_key(name)
+        };
         let is_provided = self.placeholder(name).is_some();
         let sensitive = key.is_none_or(|key| key.is_sensitive() || is_provided && is_unused(key));
         let value = self.get(name).map(|text| match key.map(|key| Value::parse(key, text)) {

@@ -10,6 +10,7 @@ use crate::broker_keys::{broker_key, reasons};
 use crate::broker_values::{BrokerValues, key_without_prefix};
 use crate::error::InvalidConfig;
 use crate::key::{Key, Meaning};
+use crate::security_protocol::is_listener_security_key;
 use crate::value::Value;
 use crate::warning::Warning;
 use crate::{rules, working_range};
@@ -74,6 +75,7 @@ fn warning(name: &str, text: &str) -> Option<Warning> {
     let reason = match key_without_prefix(name) {
         None => reasons::UNKNOWN,
         Some(Key { meaning: Meaning::NoEffect(reason) | Meaning::Rejected(reason), .. }) => reason,
+        Some(key) if is_listener_security_key(key.name) => return None,
         Some(_) if broker_key(name).is_none() => reasons::PER_LISTENER,
         Some(_) if name == "config.providers" => reasons::PROVIDERS_IN_FILE,
         Some(key) => return working_range::warning(name, &Value::parse(key, text).ok()?),

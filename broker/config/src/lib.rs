@@ -29,6 +29,7 @@ mod properties;
 mod providers;
 mod quorum;
 mod rules;
+mod security_protocol;
 mod throttled_replicas;
 mod topic_config;
 mod topic_keys;
@@ -56,6 +57,7 @@ pub use node_config::{CpuLatency, Limits, LogFormat, NodeConfig, Realtime, WalBa
 pub use properties::{PropertiesError, Property, decode_properties, parse_properties};
 pub use providers::{PlaceholderError, ProviderSource};
 pub use quorum::{Quorum, Voter};
+pub use security_protocol::{PeerListener, SecurityProtocol};
 pub use throttled_replicas::ThrottledReplicas;
 pub use topic_config::{CleanupPolicy, CompressionType, Durability, TimestampType, TopicConfig};
 pub use topic_keys::{topic_key, topic_keys};

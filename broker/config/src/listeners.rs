@@ -2,14 +2,14 @@
 //!
 //! The controller listeners of a combined-roles Kafka file are recognized by
 //! `controller.listener.names` and omitted: they serve no clients, and `quorum.rs` handles them.
-//! Invariant: every listener has a unique name and uses PLAINTEXT, the only protocol of this
-//! release.
+//! Invariant: every listener has a unique name and a security protocol.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv6Addr};
 
 use crate::broker_values::BrokerValues;
 use crate::error::ConfigError;
+use crate::security_protocol::SecurityProtocol;
 
 /// A bind address or an advertised address. An empty host means every interface when binding, and
 /// the machine's host name when advertising.
@@ -52,11 +52,20 @@ pub struct Listener {
 
 const LISTENERS: &str = "listeners";
 const ADVERTISED: &str = "advertised.listeners";
+const INTER_BROKER: &str = "inter.broker.listener.name";
 const PROTOCOLS: &str = "listener.security.protocol.map";
 
 pub(crate) fn resolve(values: &BrokerValues) -> Result<Vec<Listener>, ConfigError> {
     let controllers = upper(values.list("controller.listener.names"));
-    let protocols = protocol_map(values, &controllers)?;
+    let protocols = protocols(values)?;
+    // A typo must not turn the traffic between nodes into plaintext.
+    if let Some(value) = values.text(INTER_BROKER).filter(|name| !name.is_empty())
+        && !protocols.contains_key(&value.to_ascii_uppercase())
+        && values.uses_security()
+    {
+        let reason = format!("{PROTOCOLS} has no entry for {value}");
+        return Err(ConfigError::BadListener { name: INTER_BROKER, value, reason });
+    }
     let mut advertised = BTreeMap::new();
     for (name, endpoint, text) in parse_list(values, ADVERTISED)? {
         if controllers.contains(&name) {
@@ -80,15 +89,8 @@ pub(crate) fn resolve(values: &BrokerValues) -> Result<Vec<Listener>, ConfigErro
         if controllers.contains(&name) {
             continue;
         }
-        match protocols.get(&name).map(String::as_str) {
-            Some("PLAINTEXT") => {}
-            Some(protocol) => {
-                return Err(bad(format!(
-                    "{protocol} is not part of this release, and the node does not fall back to \
-                     plaintext; use a PLAINTEXT listener"
-                )));
-            }
-            None => return Err(bad(format!("{PROTOCOLS} has no entry for {name}"))),
+        if !protocols.contains_key(&name) {
+            return Err(bad(format!("{PROTOCOLS} has no entry for {name}")));
         }
         if listeners.iter().any(|l| l.name == name) {
             return Err(bad("each listener must have a different name".to_owned()));
@@ -123,18 +125,7 @@ pub(crate) fn controller(values: &BrokerValues) -> Result<Option<Endpoint>, Conf
     let controllers = upper(values.list("controller.listener.names"));
     let listeners = parse_list(values, LISTENERS)?;
     let first = listeners.into_iter().find(|(name, ..)| controllers.contains(name));
-    let Some((name, endpoint, value)) = first else { return Ok(None) };
-    let protocols = protocol_map(values, &controllers)?;
-    match protocols.get(&name).filter(|protocol| *protocol != "PLAINTEXT") {
-        None => Ok(Some(endpoint)),
-        Some(protocol) => {
-            let reason = format!(
-                "{protocol} is not part of this release, and traffic between nodes does not fall \
-                 back to plaintext; map {name} to PLAINTEXT"
-            );
-            Err(ConfigError::BadListener { name: LISTENERS, value, reason })
-        }
-    }
+    Ok(first.map(|(_, endpoint, _)| endpoint))
 }
 
 /// The controller listener's entry in `advertised.listeners`.
@@ -152,13 +143,13 @@ fn upper(names: Vec<String>) -> Vec<String> {
     names.into_iter().map(|name| name.to_ascii_uppercase()).collect()
 }
 
-fn protocol_map(
+/// The protocol of each listener name.
+pub(crate) fn protocols(
     values: &BrokerValues,
-    controllers: &[String],
-) -> Result<BTreeMap<String, String>, ConfigError> {
-    let mut map = BTreeMap::new();
+) -> Result<BTreeMap<String, SecurityProtocol>, ConfigError> {
     // Kafka maps controller listeners to PLAINTEXT by default.
-    map.extend(controllers.iter().map(|name| (name.clone(), "PLAINTEXT".to_owned())));
+    let controllers = upper(values.list("controller.listener.names")).into_iter();
+    let mut map: BTreeMap<_, _> = controllers.map(|name| (name, Default::default())).collect();
     let text = values.get(PROTOCOLS).unwrap_or_default();
     for pair in text.split(',').map(str::trim).filter(|pair| !pair.is_empty()) {
         let bad = |reason: &str| ConfigError::BadListener {
@@ -167,10 +158,8 @@ fn protocol_map(
             reason: reason.to_owned(),
         };
         let (name, protocol) = pair.split_once(':').ok_or_else(|| bad("write NAME:PROTOCOL"))?;
-        let protocol = protocol.trim().to_ascii_uppercase();
-        if !["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"].contains(&protocol.as_str()) {
-            return Err(bad("protocols are PLAINTEXT, SSL, SASL_PLAINTEXT and SASL_SSL"));
-        }
+        let protocol = SecurityProtocol::parse(protocol.trim())
+            .ok_or_else(|| bad("protocols are PLAINTEXT, SSL, SASL_PLAINTEXT and SASL_SSL"))?;
         map.insert(name.trim().to_ascii_uppercase(), protocol);
     }
     Ok(map)
@@ -255,11 +244,13 @@ mod tests {
     }
 
     #[test]
-    fn a_tls_or_sasl_listener_is_rejected() {
+    fn every_listener_needs_a_protocol() {
         let text = "listeners=OUTSIDE://:9092\nlistener.security.protocol.map=OUTSIDE:SASL_SSL";
-        let message = listeners(text).unwrap_err().to_string();
-        assert!(message.contains("SASL_SSL is not part of this release"), "{message}");
-        assert!(listeners("listeners=SSL://:9092").is_err());
+        assert!(listeners(text).is_ok() && listeners("listeners=SSL://:9092").is_ok());
+        let between = listeners(&format!("{text}\ninter.broker.listener.name=INSIDE"))
+            .unwrap_err()
+            .to_string();
+        assert!(between.contains("has no entry for INSIDE"), "{between}");
         let unmapped = listeners("listeners=OUTSIDE://:9092").unwrap_err().to_string();
         assert!(unmapped.contains("has no entry for OUTSIDE"), "{unmapped}");
     }

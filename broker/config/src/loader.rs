@@ -13,6 +13,7 @@ use crate::key::{Key, Meaning};
 use crate::node_config::NodeConfig;
 use crate::properties::{Property, parse_properties};
 use crate::providers::{EmptySource, ProviderSource, Providers};
+use crate::security_protocol::is_listener_security_key;
 use crate::unknown_key::UnknownKey;
 use crate::value::Value;
 use crate::warning::Warning;
@@ -50,6 +51,9 @@ struct Findings {
     errors: Vec<ConfigError>,
     warnings: Vec<Warning>,
     unknown: Vec<UnknownKey>,
+    /// The TLS and SASL keys, each with the error of its placeholder, if any. They count only if
+    /// something is secured.
+    security: Vec<(String, Option<ConfigError>)>,
     /// Keys without effect, by reason.
     ignored: BTreeMap<&'static str, Vec<String>>,
 }
@@ -88,6 +92,13 @@ impl Loader<'_> {
             if let Err(error) = self.check_property(&mut findings, &providers, name, value) {
                 let error = findings.explain(error);
                 findings.errors.push(error);
+            }
+        }
+        let is_secured = findings.values.uses_security();
+        for (name, unresolved) in std::mem::take(&mut findings.security) {
+            match is_secured {
+                true => findings.errors.extend(unresolved),
+                false => findings.ignore(&name, reasons::NOTHING_SECURED),
             }
         }
         findings.errors.extend(check_zookeeper(&written).err());
@@ -148,7 +159,9 @@ impl Loader<'_> {
             findings.values.file.insert(name, written);
             return Ok(());
         };
+        let is_security = key.meaning == Meaning::Applied && is_listener_security_key(key.name);
         let ignored = match key.meaning {
+            _ if is_security => None,
             Meaning::NoEffect(reason) => Some(reason),
             Meaning::Applied if broker_key(&name).is_none() => Some(reasons::PER_LISTENER),
             Meaning::Applied | Meaning::Rejected(_) => None,
@@ -160,8 +173,17 @@ impl Loader<'_> {
             Ok(text) => trim(&text).to_owned(),
             // A secret that nothing uses need not exist on this host.
             Err(_) if ignored.is_some() => return Ok(()),
+            Err(error) if is_security => {
+                findings
+                    .security
+                    .push((name.clone(), Some(ConfigError::Placeholder { name, error })));
+                return Ok(());
+            }
             Err(error) => return Err(ConfigError::Placeholder { name, error }),
         };
+        if is_security {
+            findings.security.push((name.clone(), None));
+        }
         if text != written {
             findings.values.placeholders.insert(name.clone(), written);
         }

@@ -44,7 +44,6 @@ fn an_instruction_that_names_a_line_fixes_the_file() {
         "node.id=1\nlog.retention.hour=5",
         "node.id=1\nauthorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
         "node.id=1\ncreate.topic.policy.class.name=com.example.Naming",
-        "node.id=1\nsecurity.inter.broker.protocol=SSL",
         "node.id=1\nreplica.selector.class=com.example.Selector",
         "node.id=1\nlog.dirs=${DATA}",
         "node.id=1\nconfig.providers=v\nconfig.providers.v.class=com.example.Vault",
@@ -82,9 +81,7 @@ fn a_described_remedy_fixes_the_file() {
                    listeners=PLAINTEXT://:9092,C://:9093\n";
     let map = "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,C";
     for (file, advice, (old, new)) in [
-        ("listeners=SSL://:9092", "use a PLAINTEXT listener", ("SSL", "PLAINTEXT")),
-        (&format!("{cluster}{map}:SSL"), "map C to PLAINTEXT", ("SSL", "PLAINTEXT")),
-        (&format!("{cluster}{map}"), "write NAME:PROTOCOL", ("TEXT,C", "TEXT,C:PLAINTEXT")),
+        (format!("{cluster}{map}").as_str(), "write NAME:PROTOCOL", ("TEXT,C", "TEXT,C:PLAINTEXT")),
         (&cluster.replace("9093", "0"), "choose one", (":0", ":9093")),
         ("advertised.listeners=PLAINTEXT://0.0.0.0:9092", "name a host", ("0.0.0.0", "a")),
         ("log.retention.hours=0", "at least 1, or -1", ("=0", "=-1")),

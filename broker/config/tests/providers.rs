@@ -73,6 +73,7 @@ fn a_placeholder_is_never_used_literally() {
         assert!(message.starts_with("log.dirs: ") && message.contains(reason), "{message}");
     }
     assert!(load("ssl.key.password=${env:MISSING}").is_ok(), "the key has no effect");
+    assert!(load("listeners=SSL://:1\nssl.key.password=${env:MISSING}").is_err());
 }
 
 #[test]

@@ -35,7 +35,6 @@ fn kafkas_stock_file_starts_a_node_unchanged() {
     let mut warned: Vec<&str> = warnings.iter().flat_map(|w| &w.keys).map(|k| k.as_str()).collect();
     warned.sort_unstable();
     let expected = [
-        "inter.broker.listener.name",
         "num.io.threads",
         "num.network.threads",
         "num.recovery.threads.per.data.dir",
@@ -142,16 +141,18 @@ fn a_setting_without_effect_produces_a_warning() {
 }
 
 #[test]
-fn secure_peer_protocols_are_rejected_instead_of_falling_back_to_plaintext() {
+fn traffic_between_nodes_has_the_protocol_of_the_controller_listener() {
     let cluster = "node.id=1\ncontroller.quorum.voters=1@a:1,2@b:1,3@c:1\n\
                    listeners=PLAINTEXT://:9092,CONTROLLER://:1\n\
                    controller.listener.names=CONTROLLER\n";
     let map = "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:";
     assert!(NodeConfig::from_properties(&format!("{cluster}{map}PLAINTEXT")).is_ok());
     for protocol in ["SSL", "SASL_SSL", "SASL_PLAINTEXT"] {
-        assert!(error(&format!("{cluster}{map}{protocol}")).contains(protocol));
-        let between = format!("node.id=1\nsecurity.inter.broker.protocol={protocol}");
-        assert!(error(&between).contains("is plaintext"));
+        let (node, _) = NodeConfig::from_properties(&format!("{cluster}{map}{protocol}")).unwrap();
+        assert_eq!(
+            Some(node.values.peer_listener().protocol),
+            config::SecurityProtocol::parse(protocol)
+        );
     }
 }
 

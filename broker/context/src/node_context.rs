@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
+use authentication::{NodeAuthentication, SettingError};
 use config::NodeConfig;
 use metadata::NodeId;
 use server::ConnectionLimits;
@@ -41,6 +42,7 @@ pub struct NodeContext {
     pub descriptors: OnceLock<Descriptors>,
     /// Set once shard 0 has opened the data directory.
     space: OnceLock<SpacePlan>,
+    authentication: OnceLock<NodeAuthentication>,
     /// Called once, on shard 0, when the node is ready.
     pub on_ready: fn(&NodeContext),
 }
@@ -67,8 +69,22 @@ impl NodeContext {
             failure: OnceLock::new(),
             descriptors: OnceLock::new(),
             space: OnceLock::new(),
+            authentication: OnceLock::new(),
             on_ready,
         })
+    }
+
+    /// Reads the key stores and other security files. Blocks; call it before the shards start.
+    pub fn load_authentication(&self) -> Result<(), SettingError> {
+        let _ = self.authentication.set(NodeAuthentication::load(&self.config)?);
+        Ok(())
+    }
+
+    /// The TLS and SASL configuration. It is loaded now if it was not before, so that a secured
+    /// listener is never served without it.
+    pub fn authentication(&self) -> &NodeAuthentication {
+        let load = || NodeAuthentication::load(&self.config).expect("valid security settings");
+        self.authentication.get_or_init(load)
     }
 
     /// Applies the file descriptor budget.

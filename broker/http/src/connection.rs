@@ -3,6 +3,7 @@
 use std::cell::Cell;
 use std::convert::Infallible;
 use std::rc::Rc;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
@@ -11,8 +12,11 @@ use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout_at};
+use tokio_rustls::TlsAcceptor;
+use tokio_rustls::rustls::ServerConfig;
 
 use crate::Limits;
 
@@ -25,6 +29,11 @@ pub type Response = hyper::Response<Bytes>;
 pub trait Handler: Send + 'static {
     /// The response to one request.
     fn respond(&self, request: Request) -> impl Future<Output = Response>;
+
+    /// The TLS configuration for the next connection, or `None` for plain HTTP.
+    fn tls(&self) -> Option<Arc<ServerConfig>> {
+        None
+    }
 }
 
 /// When a connection was accepted or its last request head arrived.
@@ -33,6 +42,23 @@ pub(crate) type LastActive = Rc<Cell<Instant>>;
 /// Serves requests until the client leaves, the connection fails or its deadline passes.
 pub(crate) async fn run(
     stream: TcpStream,
+    handler: &impl Handler,
+    limits: Limits,
+    last_active: LastActive,
+) {
+    let Some(config) = handler.tls() else {
+        return serve_requests(stream, handler, limits, last_active).await;
+    };
+    let deadline = last_active.get() + limits.connection_timeout;
+    match timeout_at(deadline, TlsAcceptor::from(config).accept(stream)).await {
+        Ok(Ok(stream)) => serve_requests(stream, handler, limits, last_active).await,
+        Ok(Err(error)) => tracing::debug!(%error, "TLS handshake on the HTTP port failed"),
+        Err(_) => {}
+    }
+}
+
+async fn serve_requests(
+    stream: impl AsyncRead + AsyncWrite + Unpin,
     handler: &impl Handler,
     limits: Limits,
     last_active: LastActive,

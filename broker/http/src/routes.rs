@@ -8,16 +8,18 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
-use crate::header::{CONTENT_TYPE, HeaderValue};
+use crate::header::{AUTHORIZATION, CONTENT_TYPE, HeaderValue, WWW_AUTHENTICATE};
 use crate::{Handler, Limits, Request, Response, StatusCode};
+use authentication::CertificateExpiry;
 use context::ApiMetrics;
 use context::{NodeContext, NodeMetrics};
 use hdrhistogram::Histogram;
 use prometheus_client::encoding::text::encode;
 use prometheus_client::metrics::counter::{ConstCounter, Counter};
 use prometheus_client::metrics::family::Family;
-use prometheus_client::metrics::gauge::ConstGauge;
+use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::registry::{Registry, Unit};
+use tokio_rustls::rustls::ServerConfig;
 
 use crate::latency_buckets::LatencyBuckets;
 use crate::readiness;
@@ -50,9 +52,20 @@ impl Handler for Routes {
     async fn respond(&self, request: Request) -> Response {
         let text = |status, body: &str| response(status, PLAIN_TEXT, body.to_owned());
         let not_ready = || readiness::reasons(self.node.is_ready(), &self.node.metrics);
+        let authentication = self.node.authentication();
+        let credentials = request.headers().get(AUTHORIZATION).map(HeaderValue::as_bytes);
+        let is_probe = matches!(request.uri().path(), "/health" | "/ready");
+        if !is_probe && !authentication.allows_http(credentials) {
+            let mut response =
+                text(StatusCode::UNAUTHORIZED, "log in as one of millrace.http.users\n");
+            let challenge = HeaderValue::from_static("Basic realm=\"millrace\"");
+            response.headers_mut().insert(WWW_AUTHENTICATE, challenge);
+            return response;
+        }
         match request.uri().path() {
             "/metrics" => {
-                let all = render(&self.node.metrics, not_ready().is_empty());
+                let all =
+                    render(&self.node.metrics, not_ready().is_empty(), &authentication.expiries());
                 response(StatusCode::OK, OPEN_METRICS, all)
             }
             "/health" => text(StatusCode::OK, "ok\n"),
@@ -62,6 +75,10 @@ impl Handler for Routes {
             },
             _ => text(StatusCode::NOT_FOUND, "try /metrics, /health or /ready\n"),
         }
+    }
+
+    fn tls(&self) -> Option<Arc<ServerConfig>> {
+        self.node.authentication().http_tls()
     }
 }
 
@@ -73,7 +90,7 @@ fn response(status: StatusCode, content_type: &'static str, body: String) -> Res
 }
 
 /// Renders OpenMetrics text: counters, gauges and latencies summed over shards, and replica health.
-fn render(metrics: &NodeMetrics, is_ready: bool) -> String {
+fn render(metrics: &NodeMetrics, is_ready: bool, expiries: &[CertificateExpiry]) -> String {
     let mut registry = Registry::with_prefix("millrace");
     let Some(first) = metrics.shards.first() else {
         return String::new();
@@ -101,6 +118,20 @@ fn render(metrics: &NodeMetrics, is_ready: bool) -> String {
         }
         let buckets = LatencyBuckets::of(&all);
         registry.register_with_unit(metric.name, metric.help, Unit::Seconds, buckets);
+    }
+    let family = Family::<[(&str, String); 2], Gauge>::default();
+    for CertificateExpiry { listener, store, unix_seconds } in expiries {
+        let labels = [("listener", listener.clone()), ("store", (*store).to_owned())];
+        family.get_or_create(&labels).set(*unix_seconds);
+    }
+    if !expiries.is_empty() {
+        let help = "When the first certificate of a key store or trust store expires";
+        registry.register_with_unit(
+            "tls_certificate_expiry_timestamp",
+            help,
+            Unit::Seconds,
+            family,
+        );
     }
     let mut out = String::new();
     let _ = encode(&mut out, &registry);
@@ -132,7 +163,7 @@ mod tests {
             apis[0].completed(std::time::Duration::from_millis(250));
         }
         metrics.shards.iter().for_each(|shard| shard.last_stable_offset_lag_max.set(5));
-        let text = render(&metrics, true);
+        let text = render(&metrics, true, &[]);
         assert!(text.contains("millrace_api_request_seconds_total{api=\"Fetch\"} 0.5"), "{text}");
         assert!(text.contains("millrace_produce_requests_total 7"), "{text}");
         assert!(text.contains("millrace_last_stable_offset_lag_max 5\n"), "{text}");

@@ -26,7 +26,7 @@ enum Command {
     /// Check this host and report what to change before running a broker on it.
     Check(CheckArgs),
     #[command(flatten)]
-    Client(cli::Command),
+    Client(Box<cli::Command>),
 }
 
 #[derive(clap::Args)]
@@ -44,6 +44,10 @@ pub(super) struct DevArgs {
     /// Number of shards (threads) of each node; default: one per CPU.
     #[arg(long)]
     pub shards: Option<usize>,
+    /// Use TLS, a SCRAM login and ACLs: creates certificates and a user, and prints the client
+    /// settings.
+    #[arg(long)]
+    pub secure: bool,
     /// Set any key of server.properties, as in `--set log.retention.ms=60000`; repeatable.
     #[arg(long = "set", value_name = "KEY=VALUE")]
     pub set: Vec<String>,
@@ -112,7 +116,7 @@ pub fn run() -> ExitCode {
         Command::Check(args) => {
             check::report(&check::inspect(&args.data), args.output == Output::Json)
         }
-        Command::Client(command) => cli::run(command),
+        Command::Client(command) => cli::run(*command),
     };
     logs::flush();
     ExitCode::from(u8::try_from(code).unwrap_or(1))

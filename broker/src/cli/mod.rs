@@ -4,6 +4,7 @@ mod args;
 mod check;
 mod config_file;
 mod data_directory;
+mod dev_security;
 mod free_ports;
 mod log_queue;
 mod logs;

@@ -14,11 +14,13 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use client::Security;
 use rustix::process::{Pid, Signal, kill_process};
 use signal_hook::consts::{SIGCHLD, SIGHUP, SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
 
 use super::args::DevArgs;
+use super::dev_security::{self, DevSecurity};
 use super::run_node::{ORDINARY, escape, holds_one_node, reject_unrelated_files, report_failure};
 
 /// Offset of a node's peer port from its client port. With the usual client ports, the result stays
@@ -57,12 +59,14 @@ fn run(args: DevArgs) -> Result<i32, String> {
         }
         None => (std::env::temp_dir().join(format!("millrace-dev-{}", std::process::id())), true),
     };
+    let security = args.secure.then(|| DevSecurity::prepare(&dir, args.port)).transpose()?;
+    let client = security.as_ref().map(DevSecurity::client).transpose()?.unwrap_or_default();
     let hangup = (!runtime::signal::ignores_hangup()).then_some(SIGHUP);
     let mut signals = Signals::new([SIGINT, SIGTERM, SIGCHLD].into_iter().chain(hangup))
         .map_err(|e| format!("failed to install signal handlers: {e}"))?;
     let mut running = Vec::new();
     for node in 1..=args.nodes {
-        match start(&args, &dir, node, &ports) {
+        match start(&args, &dir, node, &ports, security.as_ref()) {
             Ok(started) => running.push(started),
             Err(message) => {
                 stop(&running);
@@ -78,7 +82,7 @@ fn run(args: DevArgs) -> Result<i32, String> {
         ));
     }
     let addresses: Vec<String> = ports.iter().map(|port| format!("127.0.0.1:{port}")).collect();
-    let ready = announce(addresses, &dir);
+    let ready = announce(addresses, client, &dir);
     let mut code = 0;
     while !running.is_empty() {
         for signal in signals.wait() {
@@ -112,7 +116,7 @@ fn run(args: DevArgs) -> Result<i32, String> {
 
 /// Prints the ready line once a topic can have a replica on each node. A separate thread waits for
 /// that, while this one watches the processes. The returned flag is set when the line is printed.
-fn announce(addresses: Vec<String>, dir: &Path) -> Arc<AtomicBool> {
+fn announce(addresses: Vec<String>, security: Security, dir: &Path) -> Arc<AtomicBool> {
     let ready = Arc::new(AtomicBool::new(false));
     let ready_flag = ready.clone();
     let line = format!(
@@ -122,7 +126,7 @@ fn announce(addresses: Vec<String>, dir: &Path) -> Arc<AtomicBool> {
         addresses.len()
     );
     std::thread::spawn(move || {
-        if cli::wait_for_nodes(&addresses, addresses.len(), None).is_ok() {
+        if cli::wait_for_nodes(&addresses, &security, addresses.len(), None).is_ok() {
             ready_flag.store(true, Ordering::Relaxed);
             cli::print_line(line);
         }
@@ -151,12 +155,18 @@ fn ports(first: u16, nodes: u16) -> Result<Vec<u16>, String> {
     }
 }
 
-fn start(args: &DevArgs, dir: &Path, node: u16, ports: &[u16]) -> Result<Running, String> {
+fn start(
+    args: &DevArgs,
+    dir: &Path,
+    node: u16,
+    ports: &[u16],
+    security: Option<&DevSecurity>,
+) -> Result<Running, String> {
     let home = dir.join(format!("node-{node}"));
     let file = home.join("server.properties");
     let cannot = |e: std::io::Error| format!("cannot write {}: {e}", file.display());
     fs::create_dir_all(&home).map_err(cannot)?;
-    fs::write(&file, properties(args, &home, node, ports)).map_err(cannot)?;
+    fs::write(&file, properties(args, &home, node, ports, security)).map_err(cannot)?;
     let program = std::env::current_exe().map_err(|e| format!("cannot find this program: {e}"))?;
     let mut command = Command::new(program);
     // A node's own ready line is discarded, because it does not mean that the cluster is ready.
@@ -167,7 +177,15 @@ fn start(args: &DevArgs, dir: &Path, node: u16, ports: &[u16]) -> Result<Running
     Ok(Running { node, file, process })
 }
 
-fn properties(args: &DevArgs, home: &Path, node: u16, ports: &[u16]) -> String {
+fn properties(
+    args: &DevArgs,
+    home: &Path,
+    node: u16,
+    ports: &[u16],
+    security: Option<&DevSecurity>,
+) -> String {
+    let (listener, peers) =
+        if args.secure { (dev_security::LISTENER, "SSL") } else { ("PLAINTEXT", "PLAINTEXT") };
     let port = ports[usize::from(node) - 1];
     let peer = |port: u16| port + PEER_PORT_DISTANCE;
     let voters: Vec<String> =
@@ -175,16 +193,17 @@ fn properties(args: &DevArgs, home: &Path, node: u16, ports: &[u16]) -> String {
     let replicas = ports.len().min(3);
     let mut text = format!(
         "process.roles=broker,controller\nnode.id={node}\ncontroller.quorum.voters={voters}\n\
-         listeners=PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{peer}\n\
-         advertised.listeners=PLAINTEXT://127.0.0.1:{port}\n\
+         listeners={listener}://127.0.0.1:{port},CONTROLLER://127.0.0.1:{peer}\n\
+         advertised.listeners={listener}://127.0.0.1:{port}\n\
          controller.listener.names=CONTROLLER\n\
-         listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT\n\
+         listener.security.protocol.map=CONTROLLER:{peers},{listener}:{listener}\n\
          default.replication.factor={replicas}\noffsets.topic.replication.factor={replicas}\n\
          log.dirs={data}\nmillrace.log.level=warn\n{ORDINARY}\n",
         voters = voters.join(","),
         peer = peer(port),
         data = escape(&home.join("data")),
     );
+    text.extend(security.map(DevSecurity::node_properties));
     if let Some(shards) = args.shards {
         text.push_str(&format!("millrace.shards={shards}\n"));
     }

@@ -15,6 +15,7 @@ use runtime::shards;
 use rustix::process::{Signal, set_parent_process_death_signal};
 
 use super::args::{DevArgs, StartArgs};
+use super::dev_security::{self, DevSecurity};
 use super::{check, config_file, free_ports, logs};
 use crate::node;
 
@@ -52,10 +53,15 @@ pub fn dev(args: DevArgs) -> i32 {
         },
         None => (std::env::temp_dir().join(format!("millrace-dev-{}", std::process::id())), true),
     };
+    let security = match args.secure.then(|| DevSecurity::prepare(&dir, args.port)).transpose() {
+        Ok(security) => security,
+        Err(message) => return report_failure(&message),
+    };
+    let listener = if args.secure { dev_security::LISTENER } else { "PLAINTEXT" };
     let mut text = format!(
         "node.id=1\nprocess.roles=broker,controller\n\
-         listeners=PLAINTEXT://127.0.0.1:{port}\n\
-         advertised.listeners=PLAINTEXT://127.0.0.1:{port}\n\
+         listeners={listener}://127.0.0.1:{port}\n\
+         advertised.listeners={listener}://127.0.0.1:{port}\n\
          controller.listener.names=CONTROLLER\n\
          offsets.topic.replication.factor=1\ntransaction.state.log.replication.factor=1\n\
          transaction.state.log.min.isr=1\nshare.coordinator.state.topic.replication.factor=1\n\
@@ -63,6 +69,7 @@ pub fn dev(args: DevArgs) -> i32 {
         port = args.port
     );
     text.push_str(&format!("log.dirs={}\n", escape(&dir)));
+    text.extend(security.map(|security| security.node_properties()));
     if let Some(shards) = args.shards {
         text.push_str(&format!("millrace.shards={shards}\n"));
     }
@@ -176,6 +183,7 @@ fn run(config: NodeConfig) -> Result<(), String> {
     let addresses = Addresses::resolve_blocking(&config).map_err(|e| e.to_string())?;
     free_ports::wait_until_free(&addresses).map_err(|e| e.to_string())?;
     let context = NodeContext::new(config, shards, announce);
+    context.load_authentication().map_err(|e| e.to_string())?;
     share_descriptors(&context, &options);
     if let Some(metrics) = &context.addresses.get_or_init(|| addresses).metrics {
         http_server::serve_node(metrics.address, context.clone())?;

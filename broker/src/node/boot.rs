@@ -370,6 +370,7 @@ async fn coordinate_boot(
     if shard.node.is_recovering_alone.load(Ordering::Relaxed) {
         lost_majority::complete(shard).await?;
     }
+    super::security::start_refreshing(shard).await;
     let opened = shard.shards().map(|to| {
         let bound = bound.clone();
         shard.on(to, move |there| async move { there.open_listeners(bound) })

@@ -7,6 +7,7 @@ mod boot;
 mod connection_limits;
 mod foreign_data;
 mod lost_majority;
+mod security;
 mod serving;
 mod shard;
 mod stream_count;

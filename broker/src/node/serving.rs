@@ -75,7 +75,13 @@ impl Shard {
             self.bind(&bound)?;
         }
         let server = self.bound_server.take();
-        if let Some(server) = server {
+        if let Some(mut server) = server {
+            for Listener { name, .. } in &bound {
+                let accounts = super::security::accounts(&self);
+                if let Some(authenticator) = self.node.authentication().listener(name, accounts) {
+                    server.secure(name, authenticator);
+                }
+            }
             let running = server.start(KafkaService::new(self.api.clone()));
             let _ = self.metrics.network.set(running.counters());
             self.api.server.replace(Some(running));

@@ -17,6 +17,7 @@ use server::Server;
 use storage::wal::Wal;
 
 use super::connection_limits::resolve_connection_overrides;
+use super::security;
 
 /// The services of one core. It owns them; they reach the layers above through weak references.
 pub struct Shard {
@@ -55,6 +56,9 @@ impl Shard {
             api,
             bound_server: RefCell::new(None),
         });
+        if let Some(peers) = shard.node.authentication().peers(security::accounts(&shard)) {
+            shard.cluster.peer_security.get_or_init(|| peers);
+        }
         shard.replicas.connect(&shard.cluster);
         // Lower layers first: a coordinator that starts for an image may call the peers that it names.
         shard.replicas.subscribe(&shard.cluster);

@@ -151,6 +151,8 @@ messages! {
     SyncGroup, SyncGroupRequest, SyncGroupResponse;
     DescribeGroups, DescribeGroupsRequest, DescribeGroupsResponse;
     ListGroups, ListGroupsRequest, ListGroupsResponse;
+    SaslHandshake, SaslHandshakeRequest, SaslHandshakeResponse;
+    SaslAuthenticate, SaslAuthenticateRequest, SaslAuthenticateResponse;
     ApiVersions, ApiVersionsRequest, ApiVersionsResponse;
     CreateTopics, CreateTopicsRequest, CreateTopicsResponse;
     DeleteTopics, DeleteTopicsRequest, DeleteTopicsResponse;

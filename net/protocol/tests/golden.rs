@@ -63,6 +63,8 @@ fn what_kafka_wrote_is_read_and_written_again_byte_for_byte() {
             SyncGroup: SyncGroupRequest, SyncGroupResponse;
             DescribeGroups: DescribeGroupsRequest, DescribeGroupsResponse;
             ListGroups: ListGroupsRequest, ListGroupsResponse;
+            SaslHandshake: SaslHandshakeRequest, SaslHandshakeResponse;
+            SaslAuthenticate: SaslAuthenticateRequest, SaslAuthenticateResponse;
             ApiVersions: ApiVersionsRequest, ApiVersionsResponse;
             CreateTopics: CreateTopicsRequest, CreateTopicsResponse;
             DeleteTopics: DeleteTopicsRequest, DeleteTopicsResponse;

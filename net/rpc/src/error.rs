@@ -96,6 +96,9 @@ pub enum CloseReason {
     /// The handler could not decode a message.
     #[error("bad message: {0}")]
     Message(#[from] BadMessage),
+    /// The TLS handshake or the SCRAM login failed.
+    #[error("authentication failed: {0}")]
+    Security(String),
 }
 
 impl CloseReason {
@@ -103,8 +106,8 @@ impl CloseReason {
     /// count, because a killed process can leave one.
     pub fn is_misbehaviour(&self) -> bool {
         let cut = matches!(self, CloseReason::Frame(FrameError::Cut));
-        use CloseReason::{Frame, Message, Rejected, Unread};
-        !cut && matches!(self, Rejected(_) | Frame(_) | Message(_) | Unread)
+        use CloseReason::{Frame, Message, Rejected, Security, Unread};
+        !cut && matches!(self, Rejected(_) | Frame(_) | Message(_) | Security(_) | Unread)
     }
 }
 

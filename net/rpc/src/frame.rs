@@ -16,8 +16,8 @@ use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use runtime::fs::{AlignedBuf, SLAB_BYTES, SlabRemainders};
-use runtime::net::TcpStream;
 use runtime::time::{Instant, timeout};
+use transport::Stream;
 
 use crate::{CloseReason, FrameError};
 
@@ -219,7 +219,7 @@ impl FrameReader {
     }
 
     /// Reserves space and reads the available bytes. Never reads past the end of a large body.
-    async fn read(&mut self, stream: &TcpStream) -> std::io::Result<usize> {
+    async fn read(&mut self, stream: &Stream) -> std::io::Result<usize> {
         self.make_room();
         match (&mut self.large, &self.header) {
             (Some(large), Some(header)) => {
@@ -234,7 +234,7 @@ impl FrameReader {
     /// whenever bytes arrive.
     pub async fn next(
         &mut self,
-        stream: &TcpStream,
+        stream: &Stream,
         read_timeout: Duration,
         last_heard: &Cell<Option<Instant>>,
     ) -> Result<Frame, CloseReason> {

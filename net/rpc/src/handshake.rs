@@ -1,12 +1,14 @@
 //! Both sides of the handshake on a stream.
 
 use std::io;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use runtime::net::{TcpStream, resolve};
 use runtime::shards::ShardId;
 use runtime::time::timeout;
+use transport::Stream;
 
 use crate::hello::{GREETING_BYTES, Greeting, HELLO_BYTES, Hello, MAGIC, Reply, VERSIONS};
 use crate::shared::Shared;
@@ -14,7 +16,7 @@ use crate::{CloseReason, Rejection};
 
 /// A connection whose peer has accepted the hello, with any bytes received after the reply.
 pub(crate) struct Connected {
-    pub stream: TcpStream,
+    pub stream: Stream,
     pub leftover: BytesMut,
     pub reply: Reply,
 }
@@ -43,13 +45,15 @@ pub(crate) async fn dial(host: &str, port: u16, limit: Duration) -> Result<TcpSt
 pub(crate) async fn initiate_handshake(
     shared: &Shared,
     stream: TcpStream,
+    host: &str,
     wanted_node: i32,
     wanted_shard: ShardId,
     one_call: bool,
 ) -> Result<Connected, CloseReason> {
-    let mut leftover = BytesMut::new();
+    let (mut stream, mut leftover) = (Stream::plain(stream), BytesMut::new());
     let greeting = read_block::<GREETING_BYTES>(&stream, &mut leftover).await?;
     let greeting = Greeting::decode(&greeting).map_err(CloseReason::Rejected)?;
+    Box::pin(shared.policy().upgrade(&mut stream, &mut leftover, host, greeting.layers)).await?;
     let hello = Hello {
         versions: VERSIONS,
         nonce: greeting.nonce,
@@ -69,14 +73,24 @@ pub(crate) async fn initiate_handshake(
 /// reply, unless the peer speaks another protocol.
 pub(crate) async fn greet(
     shared: &Shared,
-    stream: &TcpStream,
+    stream: &mut Stream,
     leftover: &mut BytesMut,
+    address: SocketAddr,
 ) -> Result<Hello, CloseReason> {
-    stream.set_nodelay(true)?;
-    let greeting = Greeting { versions: VERSIONS, nonce: runtime::random::u64() };
+    let policy = shared.policy();
+    let greeting =
+        Greeting { versions: VERSIONS, layers: policy.layers(), nonce: runtime::random::u64() };
     stream.write_all(&mut vec![Bytes::copy_from_slice(&greeting.encode())]).await?;
+    let mut admitted = Ok(());
+    if let Some(security) = shared.security.get() {
+        let accepted = Box::pin(policy.accept(&**security, stream, leftover, address)).await;
+        if let Err(CloseReason::Security(reason)) = &accepted {
+            security.record_failure(address, reason);
+        }
+        admitted = accepted?;
+    }
     let block = read_block::<HELLO_BYTES>(stream, leftover).await?;
-    let validated = Hello::decode(&block).and_then(|hello| {
+    let validated = admitted.and_then(|()| Hello::decode(&block)).and_then(|hello| {
         if hello.nonce != greeting.nonce {
             return Err(Rejection::Replayed);
         }
@@ -99,17 +113,20 @@ pub(crate) async fn greet(
 /// Sends the reply to a hello.
 pub(crate) async fn reply(
     shared: &Shared,
-    stream: &TcpStream,
+    stream: &Stream,
     result: Result<u16, Rejection>,
 ) -> io::Result<()> {
-    let reply = Reply { result, identity: shared.identity() };
+    let mut reply = Reply { result, identity: shared.identity() };
+    if matches!(result, Err(Rejection::Unsecured | Rejection::NotAuthorized)) {
+        (reply.identity.cluster, reply.identity.directory) = Default::default();
+    }
     stream.write_all(&mut vec![Bytes::copy_from_slice(&reply.encode())]).await
 }
 
 /// Reads one handshake block, leaving later bytes in `buffer`. A stream that does not start with
 /// the magic is rejected at its first wrong byte.
 async fn read_block<const N: usize>(
-    stream: &TcpStream,
+    stream: &Stream,
     buffer: &mut BytesMut,
 ) -> Result<[u8; N], CloseReason> {
     loop {

@@ -1,7 +1,8 @@
 //! The handshake: three fixed-size little-endian blocks that precede the first frame.
 //!
 //! ```text
-//! acceptor   greeting  16  magic, min and max version (u16 each), nonce (u64)
+//! acceptor   greeting  16  magic, min version (u16), max version (u8), security layers (u8),
+//!                          nonce (u64)
 //! initiator  hello    128  magic, versions (u16, u16), greeting's nonce (u64), cluster id (16),
 //!                          directory id (16), node (i32), shard (u16), shard count (u16),
 //!                          wanted node (i32, -1: any), wanted shard (u16), flags (u16),
@@ -11,8 +12,8 @@
 //! ```
 //!
 //! Each connection has a fresh nonce, so a recorded hello cannot open another one. This protects
-//! against accidents and replays, but not against an eavesdropper; that needs TLS, which would wrap
-//! the stream before the greeting. Reserved bytes are ignored but covered by the checksum.
+//! against accidents and replays, but not against an eavesdropper; that needs TLS, which starts
+//! after the greeting (`security.rs`). Reserved bytes are ignored but covered by the checksum.
 
 use runtime::shards::ShardId;
 
@@ -38,6 +39,8 @@ pub(crate) const NO_CLUSTER: [u8; 16] = [0; 16];
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Greeting {
     pub versions: (u16, u16),
+    /// The security layers that the acceptor offers.
+    pub layers: u8,
     pub nonce: u64,
 }
 
@@ -116,7 +119,7 @@ impl Greeting {
         let mut block = [0; GREETING_BYTES];
         block[..4].copy_from_slice(&MAGIC);
         block[4..6].copy_from_slice(&self.versions.0.to_le_bytes());
-        block[6..8].copy_from_slice(&self.versions.1.to_le_bytes());
+        block[6..8].copy_from_slice(&[self.versions.1 as u8, self.layers]);
         block[8..].copy_from_slice(&self.nonce.to_le_bytes());
         block
     }
@@ -125,8 +128,8 @@ impl Greeting {
         if block[..4] != MAGIC {
             return Err(Rejection::WrongMagic);
         }
-        let versions = (u16_at(block, 4), u16_at(block, 6));
-        Ok(Greeting { versions, nonce: u64::from_le_bytes(array(block, 8)) })
+        let versions = (u16_at(block, 4), u16::from(block[6]));
+        Ok(Greeting { versions, layers: block[7], nonce: u64::from_le_bytes(array(block, 8)) })
     }
 }
 
@@ -267,7 +270,7 @@ mod tests {
 
     #[test]
     fn the_three_blocks_read_back_as_written() {
-        let greeting = Greeting { versions: (1, 7), nonce: u64::MAX - 3 };
+        let greeting = Greeting { versions: (1, 7), layers: 3, nonce: u64::MAX - 3 };
         assert_eq!(Greeting::decode(&greeting.encode()), Ok(greeting));
         assert_eq!(Hello::decode(&hello().encode()), Ok(hello()));
         for result in [Ok(1), Err(Rejection::ForeignCluster)] {

@@ -7,10 +7,11 @@ use std::rc::Rc;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use futures_lite::future::or;
-use runtime::net::{DetachedStream, TcpStream};
+use runtime::net::TcpStream;
 use runtime::shards::ShardId;
 use runtime::task::{Class, spawn, yield_if_needed};
 use runtime::time::timeout;
+use transport::{DetachedStream, Stream};
 
 use crate::frame::{Frame, FrameKind, FrameReader, OutFrame, body_bytes};
 use crate::handshake::{greet, reply};
@@ -66,7 +67,10 @@ async fn greet_and_route(
     transfer: TransferFn,
 ) {
     let mut leftover = BytesMut::new();
-    let greeted = greet(shared, &stream, &mut leftover);
+    // A failure means that the peer has disconnected, which the greeting reports.
+    let _ = stream.set_nodelay(true);
+    let mut stream = Stream::plain(stream);
+    let greeted = greet(shared, &mut stream, &mut leftover, address);
     let hello = match timeout(shared.options.hello_timeout, greeted).await {
         Ok(Ok(hello)) => hello,
         Ok(Err(ended)) => return log_end(shared, address, &ended),
@@ -91,12 +95,12 @@ async fn greet_and_route(
 /// Adopts a connection whose hello another shard has read.
 pub(crate) fn adopt_transferred(shared: &Rc<Shared>, transferred: TransferredConnection) {
     let TransferredConnection { stream, leftover, hello, address } = transferred;
-    adopt(shared, TcpStream::attach(stream), leftover, hello, address);
+    adopt(shared, Stream::attach(stream), leftover, hello, address);
 }
 
 fn adopt(
     shared: &Rc<Shared>,
-    stream: TcpStream,
+    stream: Stream,
     leftover: BytesMut,
     hello: Hello,
     address: SocketAddr,
@@ -145,7 +149,7 @@ fn log_end(shared: &Shared, address: SocketAddr, ended: &CloseReason) {
 
 async fn serve(
     shared: &Rc<Shared>,
-    stream: TcpStream,
+    stream: Stream,
     leftover: BytesMut,
     hello: &Hello,
     verdict: Result<u16, Rejection>,

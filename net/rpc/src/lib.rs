@@ -31,10 +31,11 @@
 //! - A peer that violates the protocol is disconnected, is logged at most once a minute per address
 //!   ([`Rejection`]), and costs no more memory than it sent.
 //!
-//! The crate needs only an ordered byte stream, so TLS can wrap it (`handshake.rs`).
+//! With [`Peers::set_security`], connections use TLS, SCRAM or both (`security.rs`).
 
 mod error;
 mod frame;
+mod fuzzing;
 mod handler;
 mod handshake;
 mod hello;
@@ -45,10 +46,12 @@ mod outbox;
 mod peers;
 mod rejection;
 mod rejection_log;
+mod security;
 mod shared;
 
 pub use error::{BadMessage, CallError, CallFailure, CloseReason, FrameError, SendError};
 pub use frame::Body;
+pub use fuzzing::decode_arbitrary;
 pub use handler::{Handler, HandlerFuture, PeerId};
 pub use inbound::TransferredConnection;
 pub use options::{
@@ -57,3 +60,4 @@ pub use options::{
 };
 pub use peers::{NodeAddress, NodeState, Peers, Stats};
 pub use rejection::Rejection;
+pub use security::{Policy, Security};

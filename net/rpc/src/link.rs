@@ -12,9 +12,9 @@ use std::time::Duration;
 
 use bytes::{Buf, Bytes};
 use futures_lite::future::or;
-use runtime::net::TcpStream;
 use runtime::sync::oneshot;
 use runtime::time::{Instant, sleep_until, timeout};
+use transport::Stream;
 
 use crate::frame::{Body, Frame, FrameKind, FrameReader, OutFrame};
 use crate::handshake::{Connected, dial, initiate_handshake};
@@ -157,8 +157,9 @@ impl Link {
     ) -> Result<Connected, CloseReason> {
         let limit = shared.options.connect_timeout;
         let stream = dial(host, *port, limit).await?;
-        let hello = initiate_handshake(shared, stream, self.peer.node, self.peer.shard, false);
-        timeout(limit, hello).await.map_err(|_| CloseReason::ConnectTimeout)?
+        let hello =
+            initiate_handshake(shared, stream, host, self.peer.node, self.peer.shard, false);
+        timeout(shared.handshake_timeout(), hello).await.map_err(|_| CloseReason::ConnectTimeout)?
     }
 
     /// Writes and reads until the connection ends.
@@ -255,7 +256,7 @@ impl Link {
 /// Writes the outbox's frames, and heartbeats while it is empty.
 pub(crate) async fn write_frames(
     outbox: &Outbox,
-    stream: &TcpStream,
+    stream: &Stream,
     heartbeat_interval: Duration,
     wanted: impl Fn(u64) -> bool,
 ) -> CloseReason {

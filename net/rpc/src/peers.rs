@@ -88,6 +88,11 @@ impl Peers {
         Peers { shared: Rc::new(Shared::new(options, handler)), links: RefCell::default() }
     }
 
+    /// Secures all connections. Call it at most once, before the first connection.
+    pub fn set_security(&self, security: Rc<dyn crate::Security>) {
+        assert!(self.shared.security.set(security).is_ok(), "security is set once");
+    }
+
     /// Sets the cluster id once it is known, and closes connections to other clusters.
     pub fn set_cluster_id(&self, cluster: [u8; 16]) {
         self.shared.cluster.set(cluster);
@@ -189,8 +194,8 @@ impl Peers {
             ended => CallError::Unreachable(ended.to_string()),
         };
         let stream = dial(host, port, options.connect_timeout).await.map_err(unreachable)?;
-        let hello = initiate_handshake(&self.shared, stream, ANY_NODE, ShardId(0), true);
-        let connected = timeout(options.connect_timeout, hello).await;
+        let hello = initiate_handshake(&self.shared, stream, host, ANY_NODE, ShardId(0), true);
+        let connected = timeout(self.shared.handshake_timeout(), hello).await;
         let connected =
             connected.unwrap_or(Err(CloseReason::ConnectTimeout)).map_err(unreachable)?;
         let lost = |ended: CloseReason| CallError::Lost(ended.to_string());

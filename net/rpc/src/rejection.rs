@@ -28,12 +28,19 @@ pub enum Rejection {
     TooManyConnections,
     #[error("it did not send its hello in time")]
     HelloTimeout,
+    #[error(
+        "only one side uses TLS or SCRAM; configure the same on all nodes, or set \
+         millrace.peer.security.optional=true during a rolling change"
+    )]
+    Unsecured,
+    #[error("its principal may not act as a node; add it to super.users")]
+    NotAuthorized,
     /// A code that only a newer version knows.
     #[error("the peer sent unknown rejection code {0}")]
     Other(u16),
 }
 
-const CODES: [(u16, Rejection); 12] = [
+const CODES: [(u16, Rejection); 14] = [
     (1, Rejection::WrongMagic),
     (2, Rejection::BadHello),
     (3, Rejection::NoCommonVersion),
@@ -46,6 +53,8 @@ const CODES: [(u16, Rejection); 12] = [
     (10, Rejection::TooManyConnections),
     (11, Rejection::HelloTimeout),
     (12, Rejection::OtherDirectory),
+    (13, Rejection::Unsecured),
+    (14, Rejection::NotAuthorized),
 ];
 
 impl Rejection {

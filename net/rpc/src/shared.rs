@@ -1,8 +1,9 @@
 //! State shared by the connection tasks of one shard.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::time::Duration;
 
 use runtime::task::Task;
 use runtime::time::Instant;
@@ -10,11 +11,12 @@ use runtime::time::Instant;
 use crate::hello::{Identity, NO_CLUSTER};
 use crate::peers::NodeAddress;
 use crate::rejection_log::RejectionLog;
-use crate::{Handler, Options, PeerId, Rejection};
+use crate::{Handler, Options, PeerId, Policy, Rejection, Security};
 
 pub(crate) struct Shared {
     pub options: Options,
     pub handler: Rc<dyn Handler>,
+    pub security: OnceCell<Rc<dyn Security>>,
     pub cluster: Cell<[u8; 16]>,
     pub nodes: RefCell<BTreeMap<i32, Rc<Node>>>,
     /// Addresses that are dialled before those of `nodes`.
@@ -51,6 +53,7 @@ impl Shared {
         Shared {
             options,
             handler,
+            security: OnceCell::new(),
             cluster: Cell::new(NO_CLUSTER),
             nodes: RefCell::default(),
             preferred: RefCell::default(),
@@ -59,6 +62,18 @@ impl Shared {
             inbound: RefCell::default(),
             greeting: RefCell::default(),
             numbers: Cell::new(0),
+        }
+    }
+
+    pub fn policy(&self) -> Policy {
+        self.security.get().map(|security| security.policy()).unwrap_or_default()
+    }
+
+    /// The initiator's limit for the handshake, which takes longer with TLS or SCRAM.
+    pub fn handshake_timeout(&self) -> Duration {
+        match self.security.get() {
+            None => self.options.connect_timeout,
+            Some(_) => self.options.hello_timeout,
         }
     }
 

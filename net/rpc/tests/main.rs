@@ -4,4 +4,5 @@
 mod faults;
 mod hostile;
 mod peers;
+mod secured;
 mod support;

@@ -53,3 +53,21 @@ pub async fn yield_now() {
 pub async fn yield_if_needed() {
     world::task::yield_if_needed().await;
 }
+
+/// Runs a computation of milliseconds, such as a signature, on the shard's low-priority compute
+/// thread, so that it does not delay other tasks. Computations run one at a time, in order. If the
+/// future is dropped before `f` starts, `f` never runs.
+pub async fn compute<R: Send + 'static>(f: impl FnOnce() -> R + Send + 'static) -> R {
+    #[cfg(not(simulation))]
+    return world::blocking::compute(f).await;
+    #[cfg(simulation)]
+    return f();
+}
+
+/// Runs `f`, which may block for seconds, on a thread of its own.
+pub async fn blocking<R: Send + 'static>(f: impl FnOnce() -> R + Send + 'static) -> R {
+    #[cfg(not(simulation))]
+    return world::blocking::run_on_new_thread(f).await;
+    #[cfg(simulation)]
+    return f();
+}

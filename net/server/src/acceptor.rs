@@ -2,22 +2,25 @@
 
 use std::{future::Future, net::SocketAddr, rc::Rc, sync::Arc, time::Duration};
 
+use bytes::Bytes;
 use runtime::{
     net::{TcpListener, TcpStream},
     task::{Class, spawn},
     time::{Instant, sleep},
 };
 use tracing::{error, warn};
+use transport::Stream;
 
 use crate::{
     accept_rate::AcceptRate,
+    authenticator::Authenticator,
     connection::Connection,
     connection_info::ConnectionInfo,
     connection_limits::{ConnectionLimits, Rejection},
+    login_gate::LoginGate,
     request_queue::RequestSlots,
     service::{Reply, Request, Service},
     shard_state::ShardState,
-    transport::Transport,
 };
 
 /// The pause after a failed `accept`, usually for lack of descriptors, so that some can close.
@@ -28,6 +31,8 @@ pub struct Acceptor<S, C, F> {
     pub shard: Rc<ShardState>,
     pub limits: Arc<ConnectionLimits>,
     pub name: Rc<str>,
+    /// `None` on a plaintext listener.
+    pub authenticator: Option<Rc<dyn Authenticator>>,
     pub service: Rc<S>,
     pub start: Rc<C>,
     pub slots: Rc<RequestSlots<F>>,
@@ -73,15 +78,23 @@ where
         let _ = stream.set_keepalive(true);
         let options = &self.shard.options;
         let _ = stream.set_buffer_sizes(options.send_buffer_bytes, options.receive_buffer_bytes);
+        let mut transport = Stream::plain(stream);
+        if let Some(config) = self.authenticator.as_ref().and_then(|it| it.tls())
+            && let Err(error) = transport.accept_tls(config, Bytes::new())
+        {
+            return error!(listener = %self.name, "cannot start a TLS session: {error}");
+        }
         self.shard.counters.accepted.add(1);
         let (id, deadlines) = self.shard.enter();
+        let info = ConnectionInfo::new(id, Rc::clone(&self.name), peer);
         let connection = Connection {
             shard: Rc::clone(&self.shard),
             service: Rc::clone(&self.service),
             start: Rc::clone(&self.start),
-            info: ConnectionInfo::new(id, Rc::clone(&self.name), peer),
+            gate: LoginGate::new(&self.shard, &info, &deadlines, self.authenticator.clone()),
+            info,
             deadlines,
-            transport: Transport::Plain(stream),
+            transport,
             admission,
             slots: Rc::clone(&self.slots),
         };

@@ -29,6 +29,12 @@ pub enum CloseReason {
     Stopped,
     #[error("the shutdown grace period expired")]
     Abandoned,
+    #[error("{method} authentication failed: {reason}")]
+    Authentication { method: &'static str, reason: String },
+    #[error("the client did not log in within millrace.login.timeout.ms")]
+    LoginTimeout,
+    #[error("the SASL session expired, and the client did not re-authenticate")]
+    SessionExpired,
 }
 
 impl CloseReason {
@@ -38,17 +44,26 @@ impl CloseReason {
             CloseReason::Frame(_)
             | CloseReason::Header(_)
             | CloseReason::Service(_)
+            | CloseReason::Authentication { .. }
+            | CloseReason::SessionExpired
             | CloseReason::Stopped => true,
             CloseReason::Client
             | CloseReason::Socket(_)
             | CloseReason::PartialFrame { .. }
             | CloseReason::Idle { .. }
             | CloseReason::SlowReader { .. }
+            | CloseReason::LoginTimeout
             | CloseReason::Abandoned => false,
         }
     }
 
-    pub(crate) const KINDS: usize = 10;
+    /// Whether the reason points to a misconfigured client, which an operator needs to know.
+    pub(crate) fn is_client_mistake(&self) -> bool {
+        use CloseReason::{Authentication, Frame, LoginTimeout, SessionExpired};
+        matches!(self, Frame(_) | Authentication { .. } | LoginTimeout | SessionExpired)
+    }
+
+    pub(crate) const KINDS: usize = 13;
     /// The names and help texts of the counters, in the order of [`CloseReason::kind`].
     pub(crate) const METRICS: [(&'static str, &'static str); Self::KINDS] = [
         ("closed_by_client", "Connections that the client closed"),
@@ -67,6 +82,18 @@ impl CloseReason {
         ),
         ("closed_by_stop", "Connections drained and closed at shutdown"),
         ("closed_by_abandoning", "Connections dropped when the shutdown grace period expired"),
+        (
+            "closed_for_failed_authentication",
+            "Connections closed after a failed TLS handshake or login",
+        ),
+        (
+            "closed_for_login_timeout",
+            "Connections closed after millrace.login.timeout.ms without a login",
+        ),
+        (
+            "closed_for_expired_session",
+            "Connections closed for a request after their SASL session expired",
+        ),
     ];
 
     pub(crate) fn kind(&self) -> usize {
@@ -81,6 +108,9 @@ impl CloseReason {
             CloseReason::SlowReader { .. } => 7,
             CloseReason::Stopped => 8,
             CloseReason::Abandoned => 9,
+            CloseReason::Authentication { .. } => 10,
+            CloseReason::LoginTimeout => 11,
+            CloseReason::SessionExpired => 12,
         }
     }
 }

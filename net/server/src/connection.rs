@@ -12,7 +12,6 @@
 use std::{
     cell::{Cell, RefCell},
     future::{Future, poll_fn},
-    io,
     pin::pin,
     rc::Rc,
     task::{Context, Poll, ready},
@@ -26,6 +25,7 @@ use runtime::{
     time::{Instant, sleep_until},
 };
 use tracing::{debug, warn};
+use transport::Stream;
 
 use crate::{
     byte_budget::{Account, SMALL_BYTES_MAX, Want},
@@ -35,13 +35,14 @@ use crate::{
     deadlines::ConnectionDeadlines,
     frame::LENGTH_BYTES,
     linger::linger,
+    login_gate::LoginGate,
     read_buffer::ReadBuffer,
     request_queue::{RequestQueue, RequestSlots},
     request_waker::RequestWaker,
     responses::ResponseQueue,
     service::{Pipelining, Reply, Request, Service},
     shard_state::ShardState,
-    transport::Transport,
+    write_batch::write_batch,
 };
 
 /// Rounds before the task yields to the shard's other tasks, and requests per round.
@@ -58,7 +59,8 @@ pub struct Connection<S, C, F> {
     pub start: Rc<C>,
     pub info: Rc<ConnectionInfo>,
     pub deadlines: Rc<ConnectionDeadlines>,
-    pub transport: Transport,
+    pub transport: Stream,
+    pub gate: LoginGate,
     pub admission: Admission,
     pub slots: Rc<RequestSlots<F>>,
 }
@@ -147,7 +149,11 @@ where
     /// The reading half. Sets `reading_ended` when it ends; started requests still get responses.
     async fn read_requests(&self) {
         let mut buffer = ReadBuffer::default();
+        let mut begun = self.connection.gate.begin(&self.connection.transport).await.err();
         let reason = loop {
+            if let Some(reason) = begun.take() {
+                break reason;
+            }
             if let Err(reason) = self.start_requests(&mut buffer).await {
                 break reason;
             }
@@ -174,10 +180,10 @@ where
 
     /// Starts each complete request in `buffer` as soon as it is allowed to.
     async fn start_requests(&self, buffer: &mut ReadBuffer) -> Result<(), CloseReason> {
-        let Connection { shard, deadlines, .. } = &self.connection;
+        let Connection { shard, deadlines, gate, .. } = &self.connection;
         let received = deadlines.active.get();
         let mut started = 0;
-        while let Some(frame) = buffer.split(&shard.splitter)? {
+        while let Some(frame) = buffer.split(&gate.splitter())? {
             deadlines.partial_frame.set(None);
             self.account.end_overdraft();
             self.start_request(frame.freeze(), received).await?;
@@ -192,12 +198,13 @@ where
     }
 
     async fn start_request(&self, frame: Bytes, received: Instant) -> Result<(), CloseReason> {
-        let Connection { shard, service, start, info, .. } = &self.connection;
+        let Connection { shard, service, start, info, gate, .. } = &self.connection;
         let request_bytes = frame.len() + LENGTH_BYTES;
-        let pipelining = match frame.first_chunk() {
-            Some(api_key) => service.pipelining(i16::from_be_bytes(*api_key)),
-            None => Pipelining::Barrier,
-        };
+        let api_key = frame.first_chunk().map(|api_key| i16::from_be_bytes(*api_key));
+        if gate.intercepts(api_key, received) {
+            return Box::pin(self.log_in(frame)).await;
+        }
+        let pipelining = api_key.map_or(Pipelining::Barrier, |api_key| service.pipelining(api_key));
         let may_wait_long = pipelining == Pipelining::Barrier;
         let mut body = match may_wait_long && frame.len() <= COPIED_REQUEST_BYTES_MAX {
             true => Bytes::copy_from_slice(&frame),
@@ -221,6 +228,18 @@ where
         .await;
         self.queue_responses();
         Ok(())
+    }
+
+    /// Passes a frame to the login gate, as a barrier.
+    async fn log_in(&self, frame: Bytes) -> Result<(), CloseReason> {
+        self.may_start(Pipelining::Barrier).await;
+        let _permit = self.account.issue_permit(frame.len() + LENGTH_BYTES);
+        let (response, verdict) = self.connection.gate.handle(frame).await;
+        if let Some(response) = response {
+            self.requests.borrow_mut().push_completed(Reply::frame(response));
+            self.queue_responses();
+        }
+        verdict
     }
 
     /// Waits until a request of this kind may be started.
@@ -249,8 +268,8 @@ where
 
     /// Reads once, when data and memory are available. Returns 0 at the end of the stream.
     async fn receive(&self, buffer: &mut ReadBuffer) -> Result<usize, CloseReason> {
-        let Connection { shard, deadlines, transport, .. } = &self.connection;
-        match buffer.want(&shard.splitter)? {
+        let Connection { shard, deadlines, transport, gate, .. } = &self.connection;
+        match buffer.want(&gate.splitter())? {
             None => self.set_partial_frame(buffer),
             Some(want @ Want::Fresh) => self.may_take(want).await,
             Some(want @ Want::Growth(growth)) => {
@@ -388,14 +407,15 @@ where
 
     /// The writing half. Ends the connection.
     async fn write_responses(&self) -> CloseReason {
-        let Connection { shard, deadlines, .. } = &self.connection;
+        let Connection { shard, deadlines, transport, .. } = &self.connection;
         let mut batch = Vec::new();
         loop {
             if let Err(reason) = poll_fn(|_| self.poll_responses()).await {
                 return reason;
             }
             let bytes = self.responses.borrow_mut().take_batch(&mut batch);
-            if let Err(error) = self.write(&mut batch).await {
+            if let Err(error) = write_batch(transport, deadlines, &self.responses, &mut batch).await
+            {
                 return error.into();
             }
             self.count_sent(bytes);
@@ -406,33 +426,6 @@ where
                 yield_if_needed().await;
             }
             self.progress.set(true);
-        }
-    }
-
-    /// Writes all of `batch`. If the client stalls, its responses are copied: otherwise each small
-    /// slice could pin a whole cache slab for as long as a slow consumer takes.
-    async fn write(&self, batch: &mut Vec<Bytes>) -> io::Result<()> {
-        let Connection { deadlines, transport, .. } = &self.connection;
-        let mut is_detached = false;
-        deadlines.stalled.set(false);
-        loop {
-            let written = {
-                let mut writing = pin!(transport.write_all(batch));
-                poll_fn(|cx| match writing.as_mut().poll(cx) {
-                    Poll::Pending if deadlines.stalled.take() => Poll::Ready(None),
-                    polled => polled.map(Some),
-                })
-                .await
-            };
-            if let Some(written) = written {
-                return written;
-            }
-            if !std::mem::replace(&mut is_detached, true) {
-                batch.iter_mut().for_each(|part| *part = Bytes::copy_from_slice(part));
-            }
-            while self.responses.borrow_mut().detach_next() {
-                yield_if_needed().await;
-            }
         }
     }
 
@@ -462,7 +455,7 @@ where
         }
         shard.counters.count_closed(reason);
         match reason {
-            CloseReason::Frame(_) if shard.may_log() => {
+            _ if reason.is_client_mistake() && shard.may_log() => {
                 warn!(peer = %info.peer, listener = %info.listener, "closed: {reason}");
             }
             _ => debug!(peer = %info.peer, listener = %info.listener, "closed: {reason}"),

@@ -1,11 +1,18 @@
 //! The information that a service has about a request's connection.
 //!
 //! One per connection, shared by reference count with the requests in flight. Owned by the shard
-//! that accepted the connection. An authenticated principal would be stored here.
+//! that accepted the connection.
 
-use std::{cell::Cell, net::SocketAddr, rc::Rc};
+use std::{
+    any::Any,
+    cell::{Cell, RefCell},
+    net::SocketAddr,
+    rc::Rc,
+};
 
 use runtime::{sync::Notify, time::Instant};
+
+use crate::identity::Identity;
 
 /// Identifies a connection; never reused within a shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -19,6 +26,10 @@ pub struct ConnectionInfo {
     /// The client's address.
     pub peer: SocketAddr,
     pub accepted: Instant,
+    /// `None` until the client has authenticated.
+    identity: RefCell<Option<Rc<Identity>>>,
+    /// The service's own form of `identity`.
+    converted: RefCell<Option<Rc<dyn Any>>>,
     gone: Cell<bool>,
     gone_notify: Notify,
 }
@@ -30,9 +41,27 @@ impl ConnectionInfo {
             listener,
             peer,
             accepted: Instant::now(),
+            identity: RefCell::default(),
+            converted: RefCell::default(),
             gone: Cell::new(false),
             gone_notify: Notify::new(),
         })
+    }
+
+    /// The authenticated client in the service's own form, or `None` for an anonymous one.
+    /// `convert` runs once per login; re-authentication may change the groups, but not the name.
+    pub fn authenticated_as<T: 'static>(
+        &self,
+        convert: impl FnOnce(&Identity) -> T,
+    ) -> Option<Rc<T>> {
+        let identity = self.identity()?;
+        let mut converted = self.converted.borrow_mut();
+        let converted = converted.get_or_insert_with(|| Rc::new(convert(&identity)));
+        Some(Rc::clone(converted).downcast().expect("a service converts to one type"))
+    }
+
+    pub(crate) fn identity(&self) -> Option<Rc<Identity>> {
+        self.identity.borrow().clone()
     }
 
     /// True once the client has disconnected or the connection is closing. Running requests
@@ -47,6 +76,11 @@ impl ConnectionInfo {
         while !self.gone.get() {
             self.gone_notify.notified().await;
         }
+    }
+
+    pub(crate) fn set_identity(&self, identity: Identity) {
+        self.identity.replace(Some(Rc::new(identity)));
+        self.converted.take();
     }
 
     pub(crate) fn set_gone(&self) {

@@ -39,6 +39,8 @@ pub struct Counters {
     pub bytes_out: Count,
     /// Times a connection was muted by a throttled response.
     pub mutes: Count,
+    /// Successful logins by certificate or SASL, including re-authentications.
+    pub authentications: Count,
     closed: [Count; CloseReason::KINDS],
     /// Gauge: open connections.
     pub connections: Count,
@@ -80,6 +82,11 @@ impl Counters {
                 "accept_errors",
                 "Failed attempts to accept a client connection",
                 self.accept_errors.get(),
+            ),
+            (
+                "authentications",
+                "Successful logins by certificate or SASL",
+                self.authentications.get(),
             ),
             ("network_bytes_in", "Bytes read from client connections", self.bytes_in.get()),
             ("network_bytes_out", "Bytes written to client connections", self.bytes_out.get()),

@@ -35,6 +35,8 @@ pub struct ConnectionDeadlines {
     /// When the partial frame's first byte arrived, and how many bytes have arrived. `None` if
     /// there is no partial frame, or while the shard itself has paused reading.
     pub partial_frame: Cell<Option<(Instant, usize)>>,
+    /// The deadline of the login in progress.
+    pub login: Cell<Option<Instant>>,
     /// Requests in progress.
     pub requests: Cell<usize>,
     /// Bytes of responses not yet written to the socket.
@@ -53,6 +55,7 @@ impl ConnectionDeadlines {
             active: Cell::new(now),
             last_write: Cell::new(now),
             partial_frame: Cell::new(None),
+            login: Cell::new(None),
             requests: Cell::new(0),
             unsent: Cell::new(0),
             stalled: Cell::new(false),
@@ -111,6 +114,9 @@ impl ConnectionDeadlines {
         timeouts: &Timeouts,
         pressure: Pressure,
     ) -> Option<CloseReason> {
+        if self.login.get().is_some_and(|deadline| now >= deadline) {
+            return Some(CloseReason::LoginTimeout);
+        }
         let waited = now.saturating_duration_since(self.active.get());
         if let Some((begun, bytes)) = self.partial_frame.get() {
             let since_begun = now.saturating_duration_since(begun);

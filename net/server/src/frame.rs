@@ -33,18 +33,37 @@ pub enum FrameError {
          so the client's security.protocol must be PLAINTEXT too"
     )]
     Tls,
+    #[error(
+        "this is a TLS handshake; the listener is SASL_PLAINTEXT, \
+         so the client's security.protocol must be SASL_PLAINTEXT too"
+    )]
+    TlsOnSaslPlaintext,
+    #[error("frame length {length} before the login is above {key} = {frame_bytes_max}")]
+    TooLargeBeforeLogin { length: usize, key: &'static str, frame_bytes_max: usize },
 }
 
 /// Finds frames at the front of a buffer.
 #[derive(Clone, Copy, Debug)]
 pub struct FrameSplitter {
     frame_bytes_max: usize,
+    /// The key that sets the limit, while the client has not logged in.
+    login_key: Option<&'static str>,
 }
 
 impl FrameSplitter {
     /// Frames longer than `frame_bytes_max` (without their length field) are rejected.
-    pub fn new(frame_bytes_max: usize) -> FrameSplitter {
-        FrameSplitter { frame_bytes_max }
+    pub const fn new(frame_bytes_max: usize) -> FrameSplitter {
+        FrameSplitter { frame_bytes_max, login_key: None }
+    }
+
+    /// The splitter for the frames before the SASL handshake.
+    pub(crate) fn before_login(frame_bytes_max: usize) -> FrameSplitter {
+        FrameSplitter { frame_bytes_max, login_key: Some("millrace.login.frame.max.bytes") }
+    }
+
+    /// The splitter for the messages of a SASL mechanism.
+    pub(crate) fn during_login(frame_bytes_max: usize) -> FrameSplitter {
+        FrameSplitter { frame_bytes_max, login_key: Some("sasl.server.max.receive.size") }
     }
 
     /// Takes the first frame, without its length field, out of `buffer`; `None` if it is not yet
@@ -75,10 +94,13 @@ impl FrameSplitter {
     fn oversize_error(&self, field: [u8; LENGTH_BYTES], length: usize) -> FrameError {
         const VERBS: [&[u8; LENGTH_BYTES]; 7] =
             [b"GET ", b"POST", b"PUT ", b"HEAD", b"OPTI", b"DELE", b"PRI "];
-        match field {
-            verb if VERBS.contains(&&verb) => FrameError::Http,
-            [0x16, 0x03, 0..=4, _] => FrameError::Tls,
-            _ => FrameError::TooLarge { length, frame_bytes_max: self.frame_bytes_max },
+        let frame_bytes_max = self.frame_bytes_max;
+        match (field, self.login_key) {
+            (verb, _) if VERBS.contains(&&verb) => FrameError::Http,
+            ([0x16, 0x03, 0..=4, _], None) => FrameError::Tls,
+            ([0x16, 0x03, 0..=4, _], Some(_)) => FrameError::TlsOnSaslPlaintext,
+            (_, None) => FrameError::TooLarge { length, frame_bytes_max },
+            (_, Some(key)) => FrameError::TooLargeBeforeLogin { length, key, frame_bytes_max },
         }
     }
 }
@@ -87,7 +109,7 @@ impl FrameSplitter {
 mod tests {
     use super::*;
 
-    const SPLITTER: FrameSplitter = FrameSplitter { frame_bytes_max: 1000 };
+    const SPLITTER: FrameSplitter = FrameSplitter::new(1000);
 
     fn split(bytes: &[u8]) -> Result<Option<BytesMut>, FrameError> {
         SPLITTER.split(&mut BytesMut::from(bytes))

@@ -4,12 +4,14 @@
 //!
 //! Bind a [`Server`], start it with a [`Service`], and stop it. The sans-I/O parts (`frame`,
 //! `read_buffer`, `request_queue`, `responses`, `byte_budget`, `deadlines`, `accept_rate`,
-//! `connection_limits`) have unit tests; `connection` drives them on a socket.
+//! `connection_limits`) have unit tests; `connection` drives them on a socket. On a listener with an
+//! [`Authenticator`], `login_gate` runs TLS and SASL before the service sees a request.
 //!
 //! Source: Kafka's `SocketServer`, `Processor`, `Selector` and `ConnectionQuotas`.
 
 mod accept_rate;
 mod acceptor;
+mod authenticator;
 mod byte_budget;
 mod close_reason;
 mod connection;
@@ -18,23 +20,28 @@ mod connection_limits;
 mod counters;
 mod deadlines;
 mod frame;
+mod identity;
 mod linger;
+mod login_gate;
 mod options;
 mod read_buffer;
 mod request_queue;
 mod request_waker;
 mod responses;
+mod sasl_session;
 mod server;
 mod service;
 mod shard_state;
-mod transport;
+mod write_batch;
 
+pub use authenticator::{Authenticator, LoginLimits};
 pub use byte_budget::MemoryPermit;
 pub use close_reason::CloseReason;
 pub use connection_info::{ConnectionId, ConnectionInfo};
 pub use connection_limits::{ConnectionLimits, Rejection};
 pub use counters::{Count, Counters};
 pub use frame::{FrameError, FrameSplitter};
+pub use identity::Identity;
 pub use options::{Listener, Options};
 pub use server::{BindError, RunningServer, Server};
 pub use service::{Pipelining, Reply, Request, Service};

@@ -12,15 +12,16 @@ use std::{
 
 use bytes::BytesMut;
 use runtime::{task::yield_if_needed, time::timeout};
+use transport::Stream;
 
-use crate::{deadlines::ConnectionDeadlines, shard_state::ShardState, transport::Transport};
+use crate::{deadlines::ConnectionDeadlines, shard_state::ShardState};
 
 /// How long a client that keeps sending has to notice the close.
 const LINGER: Duration = Duration::from_secs(1);
 const READ_BYTES: usize = 4 << 10;
 
 /// Waits for the client to close, then shuts the socket down.
-pub async fn linger(shard: &ShardState, deadlines: &ConnectionDeadlines, transport: &Transport) {
+pub async fn linger(shard: &ShardState, deadlines: &ConnectionDeadlines, transport: &Stream) {
     let drain = drain(|into, cx| {
         deadlines.set_waker(cx);
         match shard.is_abandoned() {

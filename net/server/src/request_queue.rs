@@ -106,6 +106,11 @@ impl<F: Future<Output = Reply>> RequestQueue<F> {
         self.requests.push_back(request);
     }
 
+    /// Queues a response that the server made itself.
+    pub fn push_completed(&mut self, reply: Reply) {
+        self.requests.push_back(PendingRequest::Completed(reply));
+    }
+
     /// Polls the running requests.
     pub fn poll(&mut self, cx: &mut Context<'_>) {
         let RequestQueue { requests, slots, running, .. } = self;

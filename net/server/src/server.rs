@@ -1,6 +1,6 @@
 //! The server of one shard: listening sockets, the deadline sweeper, and shutdown.
 
-use std::{io, net::SocketAddr, rc::Rc, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, io, net::SocketAddr, rc::Rc, sync::Arc, time::Duration};
 
 use runtime::{
     net::TcpListener,
@@ -10,6 +10,7 @@ use runtime::{
 
 use crate::{
     acceptor::Acceptor,
+    authenticator::Authenticator,
     connection_info::ConnectionInfo,
     connection_limits::ConnectionLimits,
     counters::Counters,
@@ -33,6 +34,7 @@ pub struct Server {
     shard: Rc<ShardState>,
     limits: Arc<ConnectionLimits>,
     sockets: Vec<(Rc<str>, TcpListener, SocketAddr)>,
+    authenticators: BTreeMap<String, Rc<dyn Authenticator>>,
 }
 
 impl Server {
@@ -56,7 +58,17 @@ impl Server {
             })
         });
         let sockets = sockets.collect::<Result<_, _>>()?;
-        Ok(Server { shard: ShardState::new(options), limits, sockets })
+        Ok(Server {
+            shard: ShardState::new(options),
+            limits,
+            sockets,
+            authenticators: BTreeMap::new(),
+        })
+    }
+
+    /// Makes the clients of `listener` pass TLS or SASL, as `authenticator` decides.
+    pub fn secure(&mut self, listener: &str, authenticator: Rc<dyn Authenticator>) {
+        self.authenticators.insert(listener.to_owned(), authenticator);
     }
 
     /// The bound listeners, in their original order, with the actual ports.
@@ -87,6 +99,7 @@ impl Server {
             let acceptor = Acceptor {
                 shard: Rc::clone(&self.shard),
                 limits: Arc::clone(&self.limits),
+                authenticator: self.authenticators.get(&*name).cloned(),
                 name,
                 service: Rc::clone(&service),
                 start: Rc::clone(&start),

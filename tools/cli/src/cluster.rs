@@ -92,7 +92,7 @@ pub fn run(command: Command) -> Result<()> {
         Command::Wait { timeout, connect } => {
             let addresses: Vec<String> = connect.bootstrap.split(',').map(str::to_owned).collect();
             let (nodes, wait_max) = (addresses.len(), Duration::from_secs(timeout));
-            wait_for_nodes(&addresses, nodes, Some(wait_max))
+            wait_for_nodes(&addresses, &connect.security.load()?, nodes, Some(wait_max))
                 .map_err(|sentence| anyhow!(sentence))?;
             done(connect.output, &format!("{nodes} nodes are alive"), &json!({ "alive": nodes }))
         }

@@ -1,6 +1,7 @@
 //! The top-level commands and their shared options.
 
 use crate::output::note;
+use crate::security_flags::SecurityFlags;
 use crate::{cluster, consume, group, produce, topic};
 use clap::{Args, Subcommand, ValueEnum};
 use client::Client;
@@ -38,6 +39,8 @@ pub struct Connect {
     /// How results are printed
     #[arg(short, long, value_enum, default_value = "table")]
     pub output: Output,
+    #[command(flatten)]
+    pub security: SecurityFlags,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -48,7 +51,7 @@ pub enum Output {
 
 impl Connect {
     pub fn client(&self) -> anyhow::Result<Client> {
-        Ok(Client::connect(&self.bootstrap)?)
+        Ok(Client::connect_with(&self.bootstrap, &self.security.load()?)?)
     }
 }
 

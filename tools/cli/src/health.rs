@@ -9,6 +9,7 @@ use crate::output::{json, lines};
 use anyhow::{Result, bail};
 use client::{
     Client, ClientError, Connection, DiskSpace, ErrorCode, Node, PartitionStatus, Registered,
+    Security,
 };
 use serde_json::{Value, json};
 use std::thread;
@@ -48,9 +49,10 @@ struct Problem {
 }
 
 pub fn run(args: &Args) -> Result<()> {
+    let security = args.connect.security.load()?;
     let began = Instant::now();
     let (seen, problems) = loop {
-        let (seen, problems) = match observe(&args.connect.bootstrap) {
+        let (seen, problems) = match observe(&args.connect.bootstrap, &security) {
             Ok(seen) => {
                 let problems = problems_in(&seen);
                 (seen, problems)
@@ -74,8 +76,8 @@ pub fn run(args: &Args) -> Result<()> {
     printed
 }
 
-fn observe(bootstrap: &str) -> Result<Observation, ClientError> {
-    let mut client = Client::connect(bootstrap)?;
+fn observe(bootstrap: &str, security: &Security) -> Result<Observation, ClientError> {
+    let mut client = Client::connect_with(bootstrap, security)?;
     let (has_majority, controllers) = match client.dedicated_controllers() {
         Err(error) if error.code() == Some(ErrorCode::NotLeaderOrFollower) => (false, Vec::new()),
         controllers => (true, controllers?),
@@ -90,7 +92,7 @@ fn observe(bootstrap: &str) -> Result<Observation, ClientError> {
             partitions[at].replicas.retain(|node| !moving.adding.contains(node));
         }
     }
-    let (unreachable, low_on_space) = probe_all(&client.live_nodes()?);
+    let (unreachable, low_on_space) = probe_all(&client.live_nodes()?, security);
     Ok(Observation {
         has_majority,
         nodes: registered.len() + controllers.len(),
@@ -107,10 +109,10 @@ fn not_alive(nodes: &[Registered]) -> Vec<i32> {
 
 /// The nodes that do not respond, and those that are low on disk space. Connects to all of them in
 /// parallel, since each one that hangs costs a timeout.
-fn probe_all(nodes: &[Node]) -> (Vec<i32>, Vec<i32>) {
+fn probe_all(nodes: &[Node], security: &Security) -> (Vec<i32>, Vec<i32>) {
     let (mut unreachable, mut low_on_space) = (Vec::new(), Vec::new());
     thread::scope(|scope| {
-        let probe = |node: &Node| Connection::open(&node.address)?.disk_space();
+        let probe = |node: &Node| Connection::open_with(&node.address, security)?.disk_space();
         let probes: Vec<_> = nodes.iter().map(|node| scope.spawn(move || probe(node))).collect();
         for (node, probe) in nodes.iter().zip(probes) {
             match probe.join() {

@@ -20,6 +20,7 @@ mod output;
 mod plan;
 mod produce;
 mod remove;
+mod security_flags;
 mod start_position;
 mod text_line;
 mod topic;

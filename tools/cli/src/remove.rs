@@ -110,7 +110,7 @@ fn connect_excluding(client: &mut Client, node: i32) -> Result<Client> {
         bail!("node {node} cannot be removed: no other node is alive");
     }
     let addresses: Vec<String> = others.into_iter().map(|other| other.address).collect();
-    Ok(Client::connect(&addresses.join(","))?)
+    Ok(Client::connect_with(&addresses.join(","), client.security())?)
 }
 
 fn has_replicas(client: &mut Client, node: i32) -> Result<bool> {

@@ -3,7 +3,7 @@
 //! A node serves as soon as it is registered. Creating a topic with three replicas needs three live
 //! nodes in the metadata of whichever node gets the request, so every node is polled.
 
-use client::Client;
+use client::{Client, Security};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
@@ -13,14 +13,15 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// names a node that does not.
 pub fn wait_for_nodes(
     addresses: &[String],
+    security: &Security,
     nodes: usize,
     timeout: Option<Duration>,
 ) -> Result<(), String> {
     let begin = Instant::now();
     for address in addresses {
-        while !knows(address, nodes) {
+        while let Err(reason) = check(address, security, nodes) {
             if timeout.is_some_and(|timeout| begin.elapsed() > timeout) {
-                return Err(format!("{address} does not report {nodes} live nodes"));
+                return Err(format!("{address} does not report {nodes} live nodes: {reason}"));
             }
             sleep(POLL_INTERVAL);
         }
@@ -28,7 +29,10 @@ pub fn wait_for_nodes(
     Ok(())
 }
 
-fn knows(address: &str, nodes: usize) -> bool {
-    let live = Client::connect(address).and_then(|mut client| client.live_nodes());
-    live.is_ok_and(|live| live.len() >= nodes)
+fn check(address: &str, security: &Security, nodes: usize) -> Result<(), String> {
+    let live = Client::connect_with(address, security).and_then(|mut client| client.live_nodes());
+    match live.map_err(|error| error.to_string())?.len() {
+        live if live >= nodes => Ok(()),
+        live => Err(format!("it reports {live}")),
+    }
 }

@@ -5,6 +5,7 @@
 
 use crate::connection::Connection;
 use crate::error::ClientError;
+use crate::security::Security;
 use protocol::messages::metadata_request::MetadataRequestTopic;
 use protocol::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
 use protocol::messages::{FindCoordinatorRequest, MetadataRequest, MetadataResponse, TopicName};
@@ -26,22 +27,29 @@ pub struct Client {
     connections: BTreeMap<String, Connection>,
     /// Node id to address, from the last metadata.
     addresses: BTreeMap<i32, String>,
+    security: Security,
 }
 
 impl Client {
     /// Connects to the first of the comma-separated addresses that responds.
     pub fn connect(bootstrap: &str) -> Result<Self, ClientError> {
+        Self::connect_with(bootstrap, &Security::default())
+    }
+
+    /// Like [`Self::connect`], with TLS and a login on every connection as `security` says.
+    pub fn connect_with(bootstrap: &str, security: &Security) -> Result<Self, ClientError> {
         let addresses = bootstrap.split(',').map(str::trim).filter(|address| !address.is_empty());
         let addresses: Vec<String> = addresses.map(str::to_owned).collect();
         let mut last = ClientError::Address { address: bootstrap.to_owned() };
         for home in &addresses {
-            match Connection::open(home) {
+            match Connection::open_with(home, security) {
                 Ok(connection) => {
                     return Ok(Self {
                         home: home.clone(),
                         connections: BTreeMap::from([(home.clone(), connection)]),
                         addresses: BTreeMap::new(),
                         bootstrap: addresses,
+                        security: security.clone(),
                     });
                 }
                 // This address has never responded, so it may not be a broker.
@@ -50,6 +58,11 @@ impl Client {
             }
         }
         Err(last)
+    }
+
+    /// The settings that this client's connections use.
+    pub fn security(&self) -> &Security {
+        &self.security
     }
 
     /// A connection to any node: the same node until its connection breaks, then the first other
@@ -75,7 +88,8 @@ impl Client {
 
     fn at(&mut self, address: &str) -> Result<&mut Connection, ClientError> {
         if self.connections.get(address).is_none_or(Connection::is_broken) {
-            self.connections.insert(address.to_owned(), Connection::open(address)?);
+            self.connections
+                .insert(address.to_owned(), Connection::open_with(address, &self.security)?);
         }
         Ok(self.connections.get_mut(address).expect("inserted above"))
     }

@@ -1,13 +1,16 @@
 //! A connection to one node, with at most one request in flight.
 
 use crate::error::ClientError;
+use crate::login::log_in;
+use crate::security::Security;
+use crate::socket::Socket;
 use bytes::{Bytes, BytesMut};
 use protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 use protocol::{ApiKey, ApiRequest, ApiResponse, ErrorCode, RequestHeader, StrBytes};
 use std::collections::BTreeMap;
-use std::io::{ErrorKind, Read, Write};
+use std::io::ErrorKind;
 use std::net::{TcpStream, ToSocketAddrs};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 const CLIENT_ID: &str = "millrace-cli";
 /// Applies to connecting and to the first response, so that a hung node does not block trying the
@@ -20,30 +23,48 @@ const RESPONSE_BYTES_MAX: i32 = 512 * 1024 * 1024;
 
 pub struct Connection {
     address: String,
-    stream: TcpStream,
+    stream: Socket,
     correlation_id: i32,
     /// API key to the versions that the node serves.
     served: BTreeMap<i16, (i16, i16)>,
     /// A response is missing or incomplete, so further bytes cannot be matched to a request.
     is_broken: bool,
+    /// When to stop using the connection, shortly before its SASL session expires.
+    renew_at: Option<Instant>,
 }
 
 impl Connection {
     /// Connects and learns which versions the node serves.
     pub fn open(address: &str) -> Result<Self, ClientError> {
+        Self::open_with(address, &Security::default())
+    }
+
+    /// Like [`Self::open`], with TLS and a login as `security` says.
+    pub fn open_with(address: &str, security: &Security) -> Result<Self, ClientError> {
         let stream = connect(address)?;
         let timeouts = stream.set_read_timeout(Some(CONNECT_TIMEOUT));
         let timeouts = timeouts.and_then(|()| stream.set_write_timeout(Some(RESPONSE_TIMEOUT)));
         timeouts.and_then(|()| stream.set_nodelay(true)).map_err(|cause| broken(address, cause))?;
+        let mut stream = Socket::plain(stream);
+        if let Some(config) = security.tls.clone() {
+            let failed = |cause| ClientError::Tls { address: address.to_owned(), cause };
+            stream.start_tls(config, address).map_err(failed)?;
+        }
         let mut connection = Self {
             address: address.to_owned(),
             stream,
             correlation_id: 0,
             served: BTreeMap::new(),
             is_broken: false,
+            renew_at: None,
         };
         connection.learn_versions()?;
-        let timeout_set = connection.stream.set_read_timeout(Some(RESPONSE_TIMEOUT));
+        if let Some(credentials) = &security.credentials {
+            let began = Instant::now();
+            let lifetime = log_in(&mut connection, address, credentials)?;
+            connection.renew_at = lifetime.and_then(|lifetime| began.checked_add(lifetime / 5 * 4));
+        }
+        let timeout_set = connection.stream.tcp.set_read_timeout(Some(RESPONSE_TIMEOUT));
         timeout_set.map_err(|cause| broken(address, cause))?;
         Ok(connection)
     }
@@ -74,7 +95,7 @@ impl Connection {
 
     /// Whether the connection can no longer be used.
     pub(crate) fn is_broken(&self) -> bool {
-        self.is_broken
+        self.is_broken || self.renew_at.is_some_and(|at| Instant::now() >= at)
     }
 
     /// The highest version up to `limit` that the node and this client know.
@@ -189,6 +210,8 @@ fn broken(address: &str, cause: std::io::Error) -> ClientError {
             ClientError::Closed { address }
         }
         ErrorKind::WouldBlock | ErrorKind::TimedOut => ClientError::Silent { address },
+        // With TLS 1.3, a rejected client certificate is reported after the handshake.
+        ErrorKind::InvalidData => ClientError::Tls { address, cause },
         _ => ClientError::Broken { address, cause },
     }
 }
@@ -200,6 +223,7 @@ fn decode<T: ApiResponse>(frame: Bytes, version: i16) -> Result<T, ClientError> 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::io::{Read, Write};
     use std::net::TcpListener;
 
     fn open_error(response: &'static [u8]) -> ClientError {

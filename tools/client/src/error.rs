@@ -18,7 +18,9 @@ pub enum ClientError {
          nodes: check its log"
     )]
     Silent { address: String },
-    #[error("{address} closed the connection; check the broker's log")]
+    #[error(
+        "{address} closed the connection; check the broker's log, and whether the listener requires a SASL login"
+    )]
     Closed { address: String },
     #[error("{address} closed the connection; does it speak the Kafka protocol without TLS there?")]
     NoBroker { address: String },
@@ -50,6 +52,14 @@ pub enum ClientError {
     Decode(#[from] DecodeError),
     #[error("the request cannot be encoded: {0}")]
     Encode(#[from] EncodeError),
+    #[error(transparent)]
+    Setting(#[from] tls::SettingError),
+    #[error(
+        "TLS with {address} failed ({cause}); check the certificates, and that the listener uses TLS"
+    )]
+    Tls { address: String, cause: std::io::Error },
+    #[error("log in to {address}: {cause}")]
+    Login { address: String, cause: sasl::client::ServerError },
 }
 
 impl ClientError {

@@ -1,4 +1,4 @@
-//! A minimal blocking Kafka client on plain sockets, for the CLI and the tools.
+//! A minimal blocking Kafka client with TLS and SASL, for the CLI and the tools.
 //!
 //! A [`Client`] keeps one connection per node and uses the highest API versions that both sides
 //! support. A call returns a complete result, or an error that says what happened and what to do.
@@ -12,11 +12,14 @@ mod connection;
 mod disk_space;
 mod error;
 mod groups;
+mod login;
 mod membership;
 #[cfg(test)]
 mod mock_cluster;
 mod placement;
 mod reading;
+mod security;
+mod socket;
 mod topics;
 mod writing;
 
@@ -30,5 +33,6 @@ pub use placement::{Assigned, Node, PartitionStatus, Reassigned};
 pub use protocol::ErrorCode;
 pub use reading::{ReadRecord, Reader, Start};
 pub use record::Codec;
+pub use security::Security;
 pub use topics::{NewTopic, Partition, Topic, TopicConfig, TopicDescription};
 pub use writing::{NewRecord, Writer};

@@ -13,12 +13,14 @@
 pub mod address;
 mod cluster;
 pub mod http;
+mod kdc;
 mod member;
 mod node;
 mod process;
 mod wait;
 
 pub use cluster::{Cluster, wait_until_registered};
+pub use kdc::Kdc;
 pub use member::{Member, internal_topics, voters};
 pub use node::{KAFKA_READY, MILLRACE_READY, Node, exit_reason};
 pub use process::{Process, stop_children_when_interrupted};

@@ -6,6 +6,7 @@
 
 use crate::step;
 use anyhow::{Result, bail};
+use std::path::Path;
 use std::process::Stdio;
 
 /// A program that must be on the PATH, and the package that provides it.
@@ -20,6 +21,13 @@ const NEEDS: [Need; 3] = [
     Need { programs: &["make"], package: "make", why: "liburing is built with it" },
     Need { programs: &["git"], package: "git", why: "it lists the repository's files" },
 ];
+
+/// The Kerberos test's programs, in Debian's packages. Its daemons are in `/usr/sbin`.
+const KERBEROS: Need = Need {
+    programs: &["MIT Kerberos or kcat"],
+    package: "krb5-kdc krb5-admin-server krb5-user libsasl2-modules-gssapi-mit kcat",
+    why: "the GSSAPI test logs in with them",
+};
 
 /// Package managers with their arguments for a non-interactive install.
 const MANAGERS: [(&str, &[&str]); 5] = [
@@ -45,6 +53,12 @@ pub fn prepare() -> Result<()> {
     check_limits()
 }
 
+/// Installs what the broker's GSSAPI test needs.
+pub fn prepare_kerberos() -> Result<()> {
+    let has_daemons = on_path("kadmin.local") || Path::new("/usr/sbin/kadmin.local").exists();
+    if has_daemons && on_path("kinit") && on_path("kcat") { Ok(()) } else { install(&KERBEROS) }
+}
+
 pub fn on_path(program: &str) -> bool {
     let path = std::env::var_os("PATH").unwrap_or_default();
     std::env::split_paths(&path).any(|dir| dir.join(program).is_file())
@@ -63,7 +77,9 @@ fn install(need: &Need) -> Result<()> {
     if *manager == "apt-get" {
         step::must(step::command("apt-get").args(["update", "-q"]))?;
     }
-    step::must(step::command(manager).args(*args).arg(package))
+    let mut install = step::command(manager);
+    install.env("DEBIAN_FRONTEND", "noninteractive");
+    step::must(install.args(*args).args(package.split(' ')))
 }
 
 pub fn is_root() -> Result<bool> {

@@ -13,6 +13,7 @@ mod bench;
 mod chaos;
 mod ci;
 mod compat;
+mod fuzz;
 mod generate;
 mod host;
 mod proto_doc;
@@ -49,6 +50,8 @@ enum Command {
     Chaos(Passed),
     /// Whole nodes under seeded faults in virtual time
     Sim(sim::Args),
+    /// Run the parsers' fuzz targets under libFuzzer
+    Fuzz(fuzz::Args),
     /// Load scenarios against Millrace and Apache Kafka
     #[command(disable_help_flag = true)]
     Bench(Passed),
@@ -74,6 +77,7 @@ fn main() -> ExitCode {
         Command::Compat(passed) => compat::run(&passed.args),
         Command::Chaos(passed) => chaos::run(&passed.args),
         Command::Sim(args) => sim::run(&args),
+        Command::Fuzz(args) => fuzz::run(&args),
         Command::Bench(passed) => bench::run(&passed.args),
         Command::Generate(args) => generate::run(&args),
         Command::Upgrade(args) => upgrade::run(&args),

@@ -23,6 +23,12 @@ pub struct Args {
 
 pub fn run(args: &Args) -> Result<bool> {
     host::prepare()?;
+    // Without Kerberos one test fails; the others can still run.
+    if wanted(args, "millrace")
+        && let Err(error) = host::prepare_kerberos()
+    {
+        eprintln!("xtask: {error:#}");
+    }
     let mut tally = Tally::default();
     tally.run(&mut real(args))?;
     let simulated: Vec<&str> =

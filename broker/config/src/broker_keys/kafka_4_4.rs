@@ -1,6 +1,6 @@
 //! The broker keys that Kafka 4.4.0 adds, with its types, defaults and validators.
 
-use super::reasons::{CONSUMER_PROTOCOL, DECOMPRESSED, SASL, SHARE, STREAMS, TIERED};
+use super::reasons::{CONSUMER_PROTOCOL, DECOMPRESSED, SHARE, STREAMS, TIERED};
 use crate::key::{Key, boolean, class, int, list, long, string};
 use crate::validator::Validator::{AtLeast, Between};
 
@@ -41,7 +41,7 @@ pub(super) const KEYS: &[Key] = &[
     int("max.decompressed.message.bytes").default("2147483639").valid(Between(1, 2_147_483_639)).dynamic().since_kafka_4_4()
         .no_effect(DECOMPRESSED),
     boolean("sasl.oauthbearer.allow.unverified.audience").default("false").since_kafka_4_4()
-        .no_effect(SASL),
+        .applied("Whether a token may name any audience while sasl.oauthbearer.expected.audience is empty."),
     boolean("sasl.oauthbearer.allow.unverified.issuer").default("false").since_kafka_4_4()
-        .no_effect(SASL),
+        .no_effect("the issuer is checked exactly if sasl.oauthbearer.expected.issuer is set"),
 ];

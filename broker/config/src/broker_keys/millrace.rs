@@ -1,7 +1,6 @@
 //! Millrace's own keys. Sizes are bytes, times carry their unit in the name.
 
-use super::reasons::LOGIN;
-use crate::key::{Key, boolean, int, long, string};
+use crate::key::{Key, boolean, int, long, password, string};
 use crate::validator::Validator::{AtLeast, Between, OneOf};
 
 #[rustfmt::skip]
@@ -53,9 +52,19 @@ pub(super) const KEYS: &[Key] = &[
     string("millrace.log.level").default("info").low()
         .applied("Log level as a tracing filter, such as info or warn,broker=debug."),
     int("millrace.login.timeout.ms").default("10000").valid(AtLeast(1))
-        .no_effect(LOGIN),
+        .applied("Maximum time from accepting a connection to the end of its TLS handshake and SASL login."),
     int("millrace.login.frame.max.bytes").default("65536").valid(AtLeast(1024))
-        .no_effect(LOGIN),
+        .applied("Maximum size of a request before the SASL handshake."),
+    string("millrace.jaas.file")
+        .applied("A JAAS file with a KafkaServer context; unset: the file that -Djava.security.auth.login.config names in KAFKA_OPTS."),
+    string("millrace.oauth.groups.claim.name")
+        .applied("The claim of an OAuth token that lists the roles of its subject, such as groups or realm_access.roles; unset for none."),
+    boolean("millrace.peer.security.optional").default("false")
+        .applied("Whether this node also connects to and accepts nodes that do not use TLS or SCRAM. Set it only while a running cluster turns them on or off."),
+    boolean("millrace.http.tls").default("false")
+        .applied("Whether the HTTP port uses TLS, with the listener.name.http.ssl.* keys or else the ssl.* keys."),
+    password("millrace.http.users")
+        .applied("name:password pairs, separated by commas. If set, every HTTP route except /health and /ready requires Basic authentication."),
     int("millrace.frame.timeout.ms").default("30000").valid(AtLeast(1))
         .applied("Maximum time to receive a request frame after its first byte."),
     int("millrace.connection.requests.max").default("64").valid(AtLeast(1))

@@ -7,11 +7,13 @@ pub const REQUEST_BUDGET: &str = "requests in flight are bounded per shard by \
                                   millrace.request.memory.bytes";
 pub const PURGATORY: &str = "delayed requests wait at their partitions and leave nothing to purge";
 pub const TIERED: &str = "tiered storage is not part of this release";
-pub const SASL: &str = "SASL is not part of this release; a listener that uses it is rejected";
-pub const LOGIN: &str = "no listener in this release requires authentication";
+pub const NOTHING_SECURED: &str = "no listener uses TLS or SASL";
+pub const JAVA_TLS: &str = "TLS comes from rustls, not from a Java security provider";
+pub const SASL_CLIENT: &str = "a node verifies tickets and tokens, but never requests them";
+pub const SCOPE: &str = "token scopes are not used for authorization";
+pub const KEY_SET_RETRY: &str = "a failed refresh of the key set is retried every 10 seconds";
 pub const JITTER: &str = "one task per shard rolls segments sequentially, so there is no burst \
     to spread out";
-pub const TLS: &str = "TLS is not part of this release; a listener that uses it is rejected";
 pub const TOKENS: &str = "delegation tokens are not part of this release";
 pub const AUTHORIZER: &str = "this release has no authorizer, so access would not be checked";
 pub const POLICY: &str = "Millrace does not load Java classes, so the policy would not be enforced";
@@ -35,9 +37,6 @@ pub const OPEN_WHEN_READY: &str = "all listeners open when the node is ready, an
 pub const JOINING: &str = "a node waits for its cluster indefinitely and logs what it waits for";
 pub const LINKS: &str = "nodes communicate over Millrace's own RPC, which has its own timeouts \
     and buffers";
-pub const PEER_LISTENER: &str = "traffic between nodes uses the controller listener or \
-    millrace.peer.listener";
-pub const PLAINTEXT_PEERS: &str = "traffic between nodes is plaintext in this release";
 pub const PUSH_REPLICATION: &str = "leaders push new records to their followers immediately; \
     followers do not fetch";
 pub const COMMIT_INDEX: &str = "high watermarks are recorded in the WAL and its checkpoints";

@@ -2,8 +2,8 @@
 //! Names, types, defaults and validators are those of Kafka 4.3.1 (class `KafkaConfig`).
 
 use super::reasons::{
-    BY_MAJORITY, COMMIT_INDEX, CONTROLLED_SHUTDOWN, LINKS, NO_WINDOWS, PEER_LISTENER,
-    PREFERRED_LEADER, PUSH_REPLICATION, THREADS,
+    BY_MAJORITY, COMMIT_INDEX, CONTROLLED_SHUTDOWN, LINKS, NO_WINDOWS, PREFERRED_LEADER,
+    PUSH_REPLICATION, THREADS,
 };
 use crate::key::{Key, boolean, int, long, string};
 use crate::validator::Validator::AtLeast;
@@ -43,7 +43,7 @@ pub(super) const KEYS: &[Key] = &[
     boolean("unclean.leader.election.enable").default("false").high().dynamic()
         .no_effect(BY_MAJORITY),
     string("inter.broker.listener.name")
-        .no_effect(PEER_LISTENER),
+        .applied("The listener whose security settings apply between nodes, if they are stronger than those of the controller listener."),
     string("replica.selector.class")
         .applied("With org.apache.kafka.common.replica.RackAwareReplicaSelector, consumers that set client.rack read from a replica in that rack. Custom Java classes cannot be loaded."),
     int("min.insync.replicas").default("1").valid(AtLeast(1)).high().dynamic()

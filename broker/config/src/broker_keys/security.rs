@@ -1,7 +1,7 @@
 //! TLS, SASL, delegation tokens and authorisation.
 //! Names, types, defaults and validators are those of Kafka 4.3.1 (class `KafkaConfig`).
 
-use super::reasons::{AUTHORIZER, PLAINTEXT_PEERS, SASL, TLS, TOKENS};
+use super::reasons::{AUTHORIZER, JAVA_TLS, KEY_SET_RETRY, SASL_CLIENT, SCOPE, TOKENS};
 use crate::key::{Key, boolean, class, double, int, list, long, password, short, string};
 use crate::validator::Validator::{AtLeast, Between, OneOf, OneOfIgnoringCase};
 
@@ -10,159 +10,159 @@ pub(super) const KEYS: &[Key] = &[
     string("authorizer.class.name").default("").low()
         .rejected(AUTHORIZER),
     string("sasl.mechanism.controller.protocol").default("GSSAPI").high()
-        .no_effect(SASL),
+        .applied("The mechanism whose JAAS username and password nodes use on a SASL controller listener: SCRAM-SHA-512, SCRAM-SHA-256 or PLAIN."),
     int("connection.failed.authentication.delay.ms").default("100").valid(AtLeast(0)).low()
-        .no_effect(SASL),
+        .applied("How long a failed login waits before its response is sent and its connection is closed."),
     string("security.inter.broker.protocol").default("PLAINTEXT").valid(OneOf(&["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"]))
-        .rejected(PLAINTEXT_PEERS),
+        .applied("The protocol of the inter-broker listener, if inter.broker.listener.name is not set."),
     long("connections.max.reauth.ms").default("0")
-        .no_effect(SASL),
+        .applied("The longest SASL session before the client must authenticate again; 0 for no limit other than the expiry of its token."),
     int("sasl.server.max.receive.size").default("524288")
-        .no_effect(SASL),
+        .applied("Maximum size of a SASL message."),
     string("security.providers").low()
-        .no_effect(TLS),
+        .no_effect(JAVA_TLS),
     class("principal.builder.class").default("org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder").dynamic()
-        .no_effect(SASL),
+        .applied("Only Kafka's default is supported; another class stops the start of a secured listener."),
     string("ssl.client.auth").default("none").valid(OneOf(&["required", "requested", "none"])).dynamic()
-        .no_effect(TLS),
+        .applied("Whether clients must (required) or may (requested) present a certificate. A SASL_SSL listener uses only the key with its listener prefix."),
     string("ssl.principal.mapping.rules").default("DEFAULT").low()
-        .no_effect(TLS),
+        .applied("Rules that map the subject of a client certificate to a principal name."),
     boolean("ssl.allow.dn.changes").default("false").low()
-        .no_effect(TLS),
+        .applied("Whether a dynamic config change may install a certificate with another subject."),
     boolean("ssl.allow.san.changes").default("false").low()
-        .no_effect(TLS),
+        .applied("Whether a dynamic config change may install a certificate that lacks a current subject alternative name."),
     string("ssl.protocol").default("TLSv1.3").dynamic()
-        .no_effect(TLS),
+        .no_effect(JAVA_TLS),
     string("ssl.provider").dynamic()
-        .no_effect(TLS),
+        .no_effect(JAVA_TLS),
     list("ssl.enabled.protocols").default("TLSv1.2,TLSv1.3").dynamic()
-        .no_effect(TLS),
+        .applied("The TLS versions to offer, of TLSv1.2 and TLSv1.3."),
     string("ssl.keystore.type").default("JKS").dynamic()
-        .no_effect(TLS),
+        .applied("JKS, PKCS12 or PEM. The format is detected from the content."),
     string("ssl.keystore.location").dynamic()
-        .no_effect(TLS),
+        .applied("The file with the private key and its certificate chain. It is reloaded when it changes."),
     password("ssl.keystore.password").dynamic()
-        .no_effect(TLS),
+        .applied("The password of the key store."),
     password("ssl.key.password").dynamic()
-        .no_effect(TLS),
+        .applied("The password of the private key; unset: that of the key store."),
     password("ssl.keystore.key").dynamic()
-        .no_effect(TLS),
+        .applied("The private key as PEM text."),
     password("ssl.keystore.certificate.chain").dynamic()
-        .no_effect(TLS),
+        .applied("The certificate chain as PEM text."),
     string("ssl.truststore.type").default("JKS").dynamic()
-        .no_effect(TLS),
+        .applied("JKS, PKCS12 or PEM. The format is detected from the content."),
     string("ssl.truststore.location").dynamic()
-        .no_effect(TLS),
+        .applied("The file with the trusted certificates; unset: those of the host. It is reloaded when it changes."),
     password("ssl.truststore.password").dynamic()
-        .no_effect(TLS),
+        .applied("The password of the trust store."),
     password("ssl.truststore.certificates").dynamic()
-        .no_effect(TLS),
+        .applied("The trusted certificates as PEM text."),
     string("ssl.keymanager.algorithm").default("SunX509").dynamic()
-        .no_effect(TLS),
+        .no_effect(JAVA_TLS),
     string("ssl.trustmanager.algorithm").default("PKIX").dynamic()
-        .no_effect(TLS),
+        .no_effect(JAVA_TLS),
     string("ssl.endpoint.identification.algorithm").default("https").low().dynamic()
-        .no_effect(TLS),
+        .applied("https checks that the certificate of another node names its host; empty disables the check."),
     string("ssl.secure.random.implementation").low().dynamic()
-        .no_effect(TLS),
+        .no_effect(JAVA_TLS),
     list("ssl.cipher.suites").default("").dynamic()
-        .no_effect(TLS),
+        .applied("The cipher suites to offer, by IANA name; empty for all supported ones."),
     class("ssl.engine.factory.class").low().dynamic()
-        .no_effect(TLS),
+        .applied("Only Kafka's default is supported; another class stops the start of a TLS listener."),
     string("sasl.mechanism.inter.broker.protocol").default("GSSAPI").dynamic()
-        .no_effect(SASL),
+        .applied("Like sasl.mechanism.controller.protocol, for nodes that use the settings of the inter-broker listener."),
     list("sasl.enabled.mechanisms").default("GSSAPI").dynamic()
-        .no_effect(SASL),
+        .applied("The mechanisms of a SASL listener, of PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER and GSSAPI."),
     class("sasl.server.callback.handler.class")
-        .no_effect(SASL),
+        .applied("Only Kafka's own handlers are supported; another class stops the start of a SASL listener."),
     list("sasl.kerberos.principal.to.local.rules").default("DEFAULT").dynamic()
-        .no_effect(SASL),
+        .applied("Rules that map a Kerberos principal to a principal name."),
     password("sasl.jaas.config").dynamic()
-        .no_effect(SASL),
+        .applied("The JAAS login module of a mechanism, with the prefix listener.name.<listener>.<mechanism>."),
     class("sasl.client.callback.handler.class")
-        .no_effect(SASL),
+        .no_effect(SASL_CLIENT),
     class("sasl.login.class")
-        .no_effect(SASL),
+        .no_effect(SASL_CLIENT),
     class("sasl.login.callback.handler.class")
-        .no_effect(SASL),
+        .no_effect(SASL_CLIENT),
     string("sasl.kerberos.service.name").dynamic()
-        .no_effect(SASL),
+        .no_effect(SASL_CLIENT),
     string("sasl.kerberos.kinit.cmd").default("/usr/bin/kinit").dynamic()
-        .no_effect(SASL),
+        .no_effect(SASL_CLIENT),
     double("sasl.kerberos.ticket.renew.window.factor").default("0.8").dynamic()
-        .no_effect(SASL),
+        .no_effect(SASL_CLIENT),
     double("sasl.kerberos.ticket.renew.jitter").default("0.05").dynamic()
-        .no_effect(SASL),
+        .no_effect(SASL_CLIENT),
     long("sasl.kerberos.min.time.before.relogin").default("60000").dynamic()
-        .no_effect(SASL),
+        .no_effect(SASL_CLIENT),
     double("sasl.login.refresh.window.factor").default("0.8").dynamic()
-        .no_effect(SASL),
+        .no_effect(SASL_CLIENT),
     double("sasl.login.refresh.window.jitter").default("0.05").dynamic()
-        .no_effect(SASL),
+        .no_effect(SASL_CLIENT),
     short("sasl.login.refresh.min.period.seconds").default("60").dynamic()
-        .no_effect(SASL),
+        .no_effect(SASL_CLIENT),
     short("sasl.login.refresh.buffer.seconds").default("300").dynamic()
-        .no_effect(SASL),
+        .no_effect(SASL_CLIENT),
     int("sasl.login.connect.timeout.ms").low()
-        .no_effect(SASL),
+        .no_effect(SASL_CLIENT),
     int("sasl.login.read.timeout.ms").low()
-        .no_effect(SASL),
+        .no_effect(SASL_CLIENT),
     long("sasl.login.retry.backoff.max.ms").default("10000").low()
-        .no_effect(SASL),
+        .no_effect(SASL_CLIENT),
     long("sasl.login.retry.backoff.ms").default("100").low()
-        .no_effect(SASL),
+        .no_effect(SASL_CLIENT),
     class("sasl.oauthbearer.jwt.retriever.class").default("org.apache.kafka.common.security.oauthbearer.DefaultJwtRetriever")
-        .no_effect(SASL),
+        .no_effect(SASL_CLIENT),
     class("sasl.oauthbearer.jwt.validator.class").default("org.apache.kafka.common.security.oauthbearer.DefaultJwtValidator")
-        .no_effect(SASL),
+        .applied("Only Kafka's own validators are supported; another class stops the start of a SASL listener."),
     string("sasl.oauthbearer.scope")
-        .no_effect(SASL),
+        .no_effect(SASL_CLIENT),
     string("sasl.oauthbearer.client.credentials.client.id")
-        .no_effect(SASL),
+        .no_effect(SASL_CLIENT),
     password("sasl.oauthbearer.client.credentials.client.secret")
-        .no_effect(SASL),
+        .no_effect(SASL_CLIENT),
     string("sasl.oauthbearer.assertion.algorithm").default("RS256").valid(OneOfIgnoringCase(&["ES256", "RS256"]))
-        .no_effect(SASL),
+        .no_effect(SASL_CLIENT),
     string("sasl.oauthbearer.assertion.claim.aud")
-        .no_effect(SASL),
+        .no_effect(SASL_CLIENT),
     int("sasl.oauthbearer.assertion.claim.exp.seconds").default("300").valid(Between(0, 86_400)).low()
-        .no_effect(SASL),
+        .no_effect(SASL_CLIENT),
     string("sasl.oauthbearer.assertion.claim.iss")
-        .no_effect(SASL),
+        .no_effect(SASL_CLIENT),
     boolean("sasl.oauthbearer.assertion.claim.jti.include").default("false")
-        .no_effect(SASL),
+        .no_effect(SASL_CLIENT),
     int("sasl.oauthbearer.assertion.claim.nbf.seconds").default("60").valid(Between(0, 3_600)).low()
-        .no_effect(SASL),
+        .no_effect(SASL_CLIENT),
     string("sasl.oauthbearer.assertion.claim.sub")
-        .no_effect(SASL),
+        .no_effect(SASL_CLIENT),
     string("sasl.oauthbearer.assertion.file")
-        .no_effect(SASL),
+        .no_effect(SASL_CLIENT),
     string("sasl.oauthbearer.assertion.private.key.file")
-        .no_effect(SASL),
+        .no_effect(SASL_CLIENT),
     password("sasl.oauthbearer.assertion.private.key.passphrase")
-        .no_effect(SASL),
+        .no_effect(SASL_CLIENT),
     string("sasl.oauthbearer.assertion.template.file")
-        .no_effect(SASL),
+        .no_effect(SASL_CLIENT),
     string("sasl.oauthbearer.scope.claim.name").default("scope").low()
-        .no_effect(SASL),
+        .no_effect(SCOPE),
     string("sasl.oauthbearer.sub.claim.name").default("sub").low()
-        .no_effect(SASL),
+        .applied("The claim that holds the principal name."),
     string("sasl.oauthbearer.token.endpoint.url")
-        .no_effect(SASL),
+        .no_effect(SASL_CLIENT),
     string("sasl.oauthbearer.jwks.endpoint.url")
-        .no_effect(SASL),
+        .applied("The https: or file: URL of the keys that sign OAuth tokens. OAUTHBEARER requires it."),
     long("sasl.oauthbearer.jwks.endpoint.refresh.ms").default("3600000").low()
-        .no_effect(SASL),
+        .applied("How often the signing keys are fetched again. An unknown key id causes an earlier fetch."),
     long("sasl.oauthbearer.jwks.endpoint.retry.backoff.ms").default("100").low()
-        .no_effect(SASL),
+        .no_effect(KEY_SET_RETRY),
     long("sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms").default("10000").low()
-        .no_effect(SASL),
+        .no_effect(KEY_SET_RETRY),
     int("sasl.oauthbearer.clock.skew.seconds").default("30").low()
-        .no_effect(SASL),
+        .applied("The tolerance for the expiry and start times of a token."),
     list("sasl.oauthbearer.expected.audience").default("").high()
-        .no_effect(SASL),
+        .applied("A token must name one of these audiences; if empty, it must name none."),
     string("sasl.oauthbearer.expected.issuer").high()
-        .no_effect(SASL),
+        .applied("The issuer that a token must name."),
     password("delegation.token.secret.key")
         .no_effect(TOKENS),
     long("delegation.token.max.lifetime.ms").default("604800000").valid(AtLeast(1))

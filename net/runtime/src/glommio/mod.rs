@@ -10,7 +10,7 @@
 //! in addition to glommio's three.
 
 #[path = "../linux/blocking.rs"]
-mod blocking;
+pub mod blocking;
 #[path = "../linux/commit_thread.rs"]
 mod commit_thread;
 #[path = "../linux/completion.rs"]

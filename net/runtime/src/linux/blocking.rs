@@ -1,4 +1,5 @@
-//! A shard's threads for blocking calls: one for the disk, one for DNS, and one per long call.
+//! A shard's threads for blocking calls: one for the disk, one for DNS, one for cryptography, and
+//! one per long call.
 //!
 //! DNS has its own thread because an unresponsive name server blocks a lookup for seconds, which
 //! would delay file operations, including the creation of the next WAL file.
@@ -13,18 +14,22 @@ use super::shard::Shard;
 
 type Job = Box<dyn FnOnce() + Send>;
 
+/// The compute thread may share a pinned shard's core, and then gets about a tenth of it.
+const COMPUTE_NICE: i32 = 10;
+
 /// The helper threads of one shard. The essential ones start with the shard, so that a thread limit
 /// fails the startup and never a running node.
 pub(super) struct Threads {
     pub commit: CommitThread,
     helper: HelperThread,
     resolver: OnceCell<HelperThread>,
+    compute: OnceCell<HelperThread>,
 }
 
 impl Threads {
     pub fn start() -> io::Result<Threads> {
         let (commit, helper) = (CommitThread::start()?, HelperThread::start("helper")?);
-        Ok(Threads { commit, helper, resolver: OnceCell::new() })
+        Ok(Threads { commit, helper, resolver: OnceCell::new(), compute: OnceCell::new() })
     }
 
     /// Blocks until writes whose futures were dropped have completed; called at shard shutdown.
@@ -37,6 +42,18 @@ impl Threads {
             let _ = self.resolver.set(HelperThread::start("resolver")?);
         }
         Ok(self.resolver.get().expect("set just now"))
+    }
+
+    /// The compute thread, or the helper thread if none can be started.
+    fn compute(&self) -> &HelperThread {
+        if self.compute.get().is_none()
+            && let Ok(thread) = HelperThread::start("compute")
+        {
+            // SAFETY: the call takes no pointers. On Linux it changes only the calling thread.
+            thread.queue(|| _ = unsafe { libc::setpriority(libc::PRIO_PROCESS, 0, COMPUTE_NICE) });
+            let _ = self.compute.set(thread);
+        }
+        self.compute.get().unwrap_or(&self.helper)
     }
 }
 
@@ -82,11 +99,20 @@ pub(super) async fn look_up<R: Send + 'static>(
     Ok(completion.await)
 }
 
+/// Runs `f` on the compute thread. If the future is dropped before `f` starts, `f` never runs.
+pub async fn compute<R: Send + 'static>(f: impl FnOnce() -> R + Send + 'static) -> R {
+    let (completer, completion) = completion_pair();
+    Shard::current().threads.compute().queue(move || {
+        if completer.is_awaited() {
+            completer.complete(f());
+        }
+    });
+    completion.await
+}
+
 /// Runs `f`, which may take seconds, on a new thread, or on the helper thread if none can be
 /// started. If the future is dropped, `f` still runs.
-pub(super) async fn run_on_new_thread<R: Send + 'static>(
-    f: impl FnOnce() -> R + Send + 'static,
-) -> R {
+pub async fn run_on_new_thread<R: Send + 'static>(f: impl FnOnce() -> R + Send + 'static) -> R {
     let Ok(thread) = HelperThread::start("helper") else { return run(f).await };
     let (completer, completion) = completion_pair();
     thread.queue(move || completer.complete(f()));

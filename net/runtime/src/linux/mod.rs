@@ -19,7 +19,7 @@ pub mod start;
 pub mod task;
 pub mod time;
 
-mod blocking;
+pub mod blocking;
 mod commit_thread;
 mod completion;
 mod cpu_latency;

@@ -14,9 +14,10 @@ use std::{
 use bytes::{Buf, Bytes, BytesMut};
 use runtime::{net::TcpStream, sync::Notify, time::sleep};
 use server::{
-    ConnectionInfo, ConnectionLimits, Counters, Listener, Options, Pipelining, Reply, Request,
-    RunningServer, Server, Service,
+    Authenticator, ConnectionInfo, ConnectionLimits, Counters, Listener, Options, Pipelining,
+    Reply, Request, RunningServer, Server, Service,
 };
+use transport::{ClientConfig, Stream};
 
 /// The service's behaviour, by API key.
 #[derive(Clone, Copy, Debug)]
@@ -38,6 +39,8 @@ pub enum Api {
     UntilGone,
     /// Echoes, and stores its waker in `left_waker`.
     KeepWaker,
+    /// Echoes; has the key of ApiVersions, which is allowed before the login.
+    Versions = 18,
 }
 
 #[derive(Default)]
@@ -137,9 +140,24 @@ impl Fixture {
     }
 
     pub fn open_with(options: Options, limits: Arc<ConnectionLimits>) -> Fixture {
+        Self::start(options, limits, None)
+    }
+
+    pub fn secured(options: Options, authenticator: Rc<dyn Authenticator>) -> Fixture {
+        Self::start(options, ConnectionLimits::with_defaults(), Some(authenticator))
+    }
+
+    fn start(
+        options: Options,
+        limits: Arc<ConnectionLimits>,
+        authenticator: Option<Rc<dyn Authenticator>>,
+    ) -> Fixture {
         let address = "127.0.0.1:0".parse().expect("an address");
         let listeners = [Listener { name: "PLAINTEXT".into(), address }];
-        let server = Server::bind(options, limits, &listeners).expect("a free port");
+        let mut server = Server::bind(options, limits, &listeners).expect("a free port");
+        if let Some(authenticator) = authenticator {
+            server.secure("PLAINTEXT", authenticator);
+        }
         let address = server.listeners()[0].address;
         let service = Rc::<Gated>::default();
         let server = server.start(Rc::clone(&service));
@@ -152,14 +170,19 @@ impl Fixture {
 }
 
 pub struct Client {
-    stream: TcpStream,
+    stream: Stream,
     buffer: BytesMut,
 }
 
 impl Client {
     pub async fn connect(address: SocketAddr) -> Client {
         let stream = TcpStream::connect(address).await.expect("the server listens");
-        Client { stream, buffer: BytesMut::new() }
+        Client { stream: Stream::plain(stream), buffer: BytesMut::new() }
+    }
+
+    pub async fn start_tls(&mut self, config: Arc<ClientConfig>) {
+        self.stream.connect_tls(config, "127.0.0.1").expect("a valid name");
+        self.stream.handshake().await.expect("the certificates match");
     }
 
     pub async fn send(&self, api: Api, id: i32, body: &[u8]) {
@@ -173,13 +196,16 @@ impl Client {
 
     /// The next response's correlation id and body; `None` if the server closed the connection.
     pub async fn receive(&mut self) -> Option<(i32, Bytes)> {
+        self.receive_frame().await.map(|mut frame| (frame.get_i32(), frame))
+    }
+
+    pub async fn receive_frame(&mut self) -> Option<Bytes> {
         loop {
             if let Some(length) = self.buffer.first_chunk().map(|b| u32::from_be_bytes(*b) as usize)
                 && self.buffer.len() >= 4 + length
             {
                 self.buffer.advance(4);
-                let mut frame = self.buffer.split_to(length).freeze();
-                return Some((frame.get_i32(), frame));
+                return Some(self.buffer.split_to(length).freeze());
             }
             match self.stream.read(&mut self.buffer).await {
                 Ok(0) | Err(_) => return None,

@@ -5,5 +5,6 @@ mod harness;
 mod bad_input;
 mod deadlines;
 mod limits;
+mod login;
 mod order;
 mod stop;

@@ -23,7 +23,7 @@ use protocol::messages::{
 use protocol::{ErrorCode, StrBytes};
 
 use super::api_error::ApiError;
-use super::{client_metrics, overrides, resource};
+use super::{client_metrics, listener_security, overrides, resource};
 use crate::error_codes::KafkaCode;
 use crate::request_context::{Operation, RequestContext};
 
@@ -174,9 +174,10 @@ fn wire(api_error: Option<ApiError>) -> (i16, Option<StrBytes>) {
 
 async fn alter(
     ctx: &RequestContext,
-    requested: Vec<AlterResource>,
+    mut requested: Vec<AlterResource>,
     validate_only: bool,
 ) -> Vec<AlterResult> {
+    listener_security::validate(ctx, &mut requested).await;
     let (mut authorized, mut denied) = (Vec::new(), Vec::new());
     for requested in requested {
         let (kind, name) = (requested.kind, requested.name.clone());

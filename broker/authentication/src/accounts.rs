@@ -1,0 +1,17 @@
+//! What authentication needs from the rest of a shard.
+
+use std::net::{IpAddr, SocketAddr};
+
+use sasl::scram::{Hash, Lookup};
+
+/// The shard's view of users, permissions and the audit log.
+pub trait Accounts {
+    /// Looks up SCRAM users and delegation tokens in the metadata as it is now.
+    fn scram(&self, hash: Hash) -> Lookup;
+
+    /// Whether this principal may act as a node of the cluster.
+    fn may_act_as_node(&self, name: &str, address: IpAddr) -> bool;
+
+    /// Audits a login with the principal's name, or a failure with its reason.
+    fn audit(&self, listener: &str, peer: SocketAddr, method: &str, outcome: Result<&str, &str>);
+}

@@ -1,0 +1,221 @@
+//! The reloadable security of one port: a client listener, the peer port or the HTTP port.
+//!
+//! Invariant: the snapshot is always a complete, valid configuration. A reload that fails keeps it.
+
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, RwLock};
+use std::time::{Duration, SystemTime};
+
+use config::{BrokerValues, SecurityProtocol};
+use sasl::Mechanism;
+use server::LoginLimits;
+use tls::rustls::{ClientConfig, ServerConfig};
+use tls::{Certificate, Context, SettingError, Settings};
+use tracing::{error, info};
+
+use crate::CertificateRules;
+use crate::mechanisms::{self, Caches, Verifier};
+use crate::peers::PeerLogin;
+use crate::scope::Scope;
+
+const NO_PANIC: &str = "no panic while locked";
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Role {
+    Clients,
+    /// `is_alone`: the node is the only configured voter, so it can run without peers.
+    Peers {
+        mechanism_key: &'static str,
+        is_alone: bool,
+    },
+    Http,
+}
+
+/// What an endpoint is; constant while the node runs.
+pub(crate) struct Port {
+    /// The listener whose `listener.name.` keys apply.
+    pub listener: String,
+    pub protocol: SecurityProtocol,
+    pub role: Role,
+}
+
+pub(crate) struct Endpoint {
+    pub port: Port,
+    current: RwLock<Arc<Snapshot>>,
+    /// The inputs of the last load, whether or not it succeeded.
+    inputs: Mutex<Inputs>,
+}
+
+pub(crate) struct Snapshot {
+    pub tls: Option<Tls>,
+    pub rules: CertificateRules,
+    pub verifiers: Vec<(Mechanism, Verifier)>,
+    pub peer_login: Option<PeerLogin>,
+    pub limits: LoginLimits,
+}
+
+pub(crate) struct Tls {
+    pub context: Context,
+    pub server: Arc<ServerConfig>,
+    /// Only for peers.
+    pub client: Option<Arc<ClientConfig>>,
+}
+
+/// Everything whose change calls for a reload.
+#[derive(PartialEq)]
+struct Inputs {
+    keys: Vec<(String, String)>,
+    files: Vec<Option<(SystemTime, u64)>>,
+}
+
+impl Endpoint {
+    pub fn load(port: Port, values: &BrokerValues, caches: &Caches) -> Result<Self, SettingError> {
+        let inputs = Mutex::new(port.inputs(values));
+        Ok(Endpoint { current: RwLock::new(Arc::new(port.load(values, caches)?)), inputs, port })
+    }
+
+    pub fn current(&self) -> Arc<Snapshot> {
+        Arc::clone(&self.current.read().expect(NO_PANIC))
+    }
+
+    /// Reloads if a key or a file has changed. The inputs are read first, so a file that changes
+    /// during the load is loaded again next time.
+    pub fn refresh(&self, values: &BrokerValues, caches: &Caches) {
+        let (inputs, mut last) = (self.port.inputs(values), self.inputs.lock().expect(NO_PANIC));
+        if inputs == *last {
+            return;
+        }
+        *last = inputs;
+        let listener = &self.port.listener;
+        match self.port.load(values, caches) {
+            Ok(snapshot) => {
+                *self.current.write().expect(NO_PANIC) = Arc::new(snapshot);
+                info!(listener, "reloaded the security configuration");
+            }
+            Err(error) => {
+                error!(
+                    listener,
+                    "failed to reload; the previous security configuration stays: {error}"
+                );
+            }
+        }
+    }
+
+    /// Checks a dynamic change from `before` to `after` without applying it.
+    pub fn validate(
+        &self,
+        before: &BrokerValues,
+        after: &BrokerValues,
+        caches: &Caches,
+    ) -> Result<(), SettingError> {
+        let listener = &self.port.listener;
+        if before.security_values(listener) == after.security_values(listener) {
+            return Ok(());
+        }
+        let (old, new) = (self.current(), self.port.load(after, caches)?);
+        let (Some(old), Some(new)) = (&old.tls, &new.tls) else { return Ok(()) };
+        let require =
+            |key: &str, what: &str, is_kept: fn(&Certificate<'_>, &Certificate<'_>) -> bool| {
+                let mut old = old.context.own_certificates();
+                let is_kept =
+                    old.all(|old| new.context.own_certificates().any(|new| is_kept(&old, &new)));
+                match is_kept || after.get(key).is_some_and(|it| it.eq_ignore_ascii_case("true")) {
+                    true => Ok(()),
+                    false => Err(SettingError::new(
+                        key,
+                        format!("is false, and the new key store {what}"),
+                    )),
+                }
+            };
+        require("ssl.allow.dn.changes", "has another subject", |old, new| {
+            old.subject() == new.subject()
+        })?;
+        require("ssl.allow.san.changes", "lacks a subject alternative name", |old, new| {
+            old.alternative_names.iter().all(|name| new.alternative_names.contains(name))
+        })
+    }
+}
+
+impl Port {
+    fn tls_settings(&self, scope: Scope<'_>) -> Settings {
+        // As in Kafka, the node-wide ssl.client.auth is for listeners without another login.
+        let has_own_login = self.protocol.sasl || self.role == Role::Http;
+        Settings::collect(|name| match name {
+            "ssl.client.auth" if has_own_login => scope.prefixed(name),
+            _ => scope.get(name),
+        })
+    }
+
+    fn inputs(&self, values: &BrokerValues) -> Inputs {
+        let scope = Scope { values, listener: &self.listener };
+        let mut files: Vec<PathBuf> = self.tls_settings(scope).files().map(PathBuf::from).collect();
+        if self.protocol.sasl {
+            files.extend(mechanisms::files(scope));
+        }
+        let stamp = |path: PathBuf| {
+            let metadata = path.metadata().ok()?;
+            Some((metadata.modified().ok()?, metadata.len()))
+        };
+        let files = files.into_iter().map(stamp).collect();
+        Inputs { keys: values.security_values(&self.listener), files }
+    }
+
+    fn load(&self, values: &BrokerValues, caches: &Caches) -> Result<Snapshot, SettingError> {
+        let scope = Scope { values, listener: &self.listener };
+        Scope::reject_custom_class(scope.get("principal.builder.class"))?;
+        let rules = scope.get("ssl.principal.mapping.rules").expect("the key has a default");
+        let millis = |name| Duration::from_millis(Scope::number(scope.get(name)));
+        let mut snapshot = Snapshot {
+            tls: self.protocol.tls.then(|| self.load_tls(scope)).transpose()?,
+            rules: CertificateRules::parse(&rules.value).map_err(|error| rules.error(error))?,
+            verifiers: Vec::new(),
+            peer_login: None,
+            limits: LoginLimits {
+                timeout: millis("millrace.login.timeout.ms"),
+                frame_bytes_max: Scope::number(scope.get("millrace.login.frame.max.bytes")),
+                sasl_frame_bytes_max: Scope::number(scope.get("sasl.server.max.receive.size")),
+                failure_delay: millis("connection.failed.authentication.delay.ms"),
+                sessions_max: Vec::new(),
+            },
+        };
+        match self.role {
+            Role::Clients if self.protocol.sasl => {
+                snapshot.verifiers = Verifier::load_all(scope, caches)?;
+                for (mechanism, _) in &snapshot.verifiers {
+                    let ms =
+                        Scope::number(scope.of_mechanism(*mechanism, "connections.max.reauth.ms"));
+                    snapshot
+                        .limits
+                        .sessions_max
+                        .extend((ms > 0).then(|| (*mechanism, Duration::from_millis(ms))));
+                }
+            }
+            Role::Peers { mechanism_key, is_alone } if self.protocol.sasl => {
+                snapshot.peer_login = Some(PeerLogin::load(scope, mechanism_key, is_alone)?);
+            }
+            _ => {}
+        }
+        Ok(snapshot)
+    }
+
+    fn load_tls(&self, scope: Scope<'_>) -> Result<Tls, SettingError> {
+        Scope::reject_custom_class(scope.get("ssl.engine.factory.class"))?;
+        let context = self.tls_settings(scope).load()?;
+        let client =
+            matches!(self.role, Role::Peers { .. }).then(|| context.client()).transpose()?;
+        Ok(Tls { server: context.server()?, client, context })
+    }
+}
+
+impl Snapshot {
+    /// The principal name of a verified certificate.
+    pub fn certificate_name(&self, certificate: &[u8]) -> Result<String, String> {
+        let subject = Certificate::parse(certificate).and_then(|certificate| certificate.subject());
+        self.name_of(&subject.map_err(|error| format!("certificate subject: {error}"))?)
+    }
+
+    pub fn name_of(&self, subject: &str) -> Result<String, String> {
+        let unmatched = || format!("no rule of ssl.principal.mapping.rules matches {subject:?}");
+        self.rules.apply(subject).ok_or_else(unmatched)
+    }
+}

@@ -1,0 +1,198 @@
+//! All secured endpoints of a node.
+
+use std::fmt;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use config::{BrokerValues, NodeConfig, SecurityProtocol};
+use sasl::plain::Users;
+use server::Authenticator;
+use tls::SettingError;
+use tls::rustls::ServerConfig;
+use tracing::warn;
+
+use crate::Accounts;
+use crate::endpoint::{Endpoint, Port, Role};
+use crate::listener::ListenerAuthenticator;
+use crate::mechanisms::Caches;
+use crate::peers::PeerSecurity;
+
+const HTTP_USERS: &str = "millrace.http.users";
+const PEERS_OPTIONAL: &str = "millrace.peer.security.optional";
+
+/// The TLS and SASL configuration of a node. The default secures nothing.
+#[derive(Default)]
+pub struct NodeAuthentication {
+    endpoints: Vec<Arc<Endpoint>>,
+    caches: Caches,
+    http_users: Option<Users>,
+    is_peer_security_optional: bool,
+}
+
+/// Omits the contents, which include secrets.
+impl fmt::Debug for NodeAuthentication {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("NodeAuthentication").finish_non_exhaustive()
+    }
+}
+
+/// When the first certificate of a store expires.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct CertificateExpiry {
+    pub listener: String,
+    /// `key` or `trust`.
+    pub store: &'static str,
+    pub unix_seconds: i64,
+}
+
+impl NodeAuthentication {
+    /// Reads all stores, keytabs and key sets. Does no I/O if nothing is secured.
+    pub fn load(config: &NodeConfig) -> Result<NodeAuthentication, SettingError> {
+        let values = &config.values;
+        let is_true = |key| values.get(key).is_some_and(|it| it.eq_ignore_ascii_case("true"));
+        let mut ports = Vec::new();
+        for listener in &config.listeners {
+            let protocol = values.security_protocol(&listener.name).expect("a validated listener");
+            ports.push(Port { listener: listener.name.clone(), protocol, role: Role::Clients });
+        }
+        if config.quorum.is_clustered() {
+            let peers = values.peer_listener();
+            let is_alone = match &config.quorum.voters[..] {
+                [] => config.quorum.standalone,
+                voters => voters.iter().all(|voter| voter.node_id == config.node_id),
+            };
+            if !peers.protocol.is_secured() && ports.iter().any(|port| port.protocol.is_secured()) {
+                warn!(
+                    "the peer port is not secured, so anyone who reaches it can act as a node; map the controller listener to SSL or SASL_SSL"
+                );
+            }
+            let role = Role::Peers { mechanism_key: peers.mechanism_key, is_alone };
+            ports.push(Port { listener: peers.name, protocol: peers.protocol, role });
+        }
+        let protocol = SecurityProtocol { tls: is_true("millrace.http.tls"), sasl: false };
+        ports.push(Port { listener: "HTTP".to_owned(), protocol, role: Role::Http });
+        let mut node = NodeAuthentication {
+            http_users: values
+                .get(HTTP_USERS)
+                .filter(|it| !it.is_empty())
+                .map(users)
+                .transpose()?,
+            is_peer_security_optional: is_true(PEERS_OPTIONAL),
+            ..NodeAuthentication::default()
+        };
+        for port in ports.into_iter().filter(|port| port.protocol.is_secured()) {
+            node.endpoints.push(Arc::new(Endpoint::load(port, values, &node.caches)?));
+        }
+        node.warn_about_open_peer_port(values);
+        Ok(node)
+    }
+
+    fn warn_about_open_peer_port(&self, values: &BrokerValues) {
+        let Some(Endpoint { port, .. }) = self.peer_endpoint().map(|it| &**it) else { return };
+        let client_auth = values.listener_value(&port.listener, "ssl.client.auth");
+        if self.is_peer_security_optional {
+            warn!(
+                "{PEERS_OPTIONAL} admits unauthenticated nodes; remove it once every node is secured"
+            );
+        } else if !port.protocol.sasl && client_auth.is_none_or(|(_, mode)| mode != "required") {
+            let listener = port.listener.to_lowercase();
+            warn!(
+                "nodes are not authenticated; set listener.name.{listener}.ssl.client.auth=required"
+            );
+        }
+    }
+
+    fn peer_endpoint(&self) -> Option<&Arc<Endpoint>> {
+        self.endpoints.iter().find(|it| matches!(it.port.role, Role::Peers { .. }))
+    }
+
+    /// Whether there is anything for [`Self::refresh`] to do.
+    pub fn has_endpoints(&self) -> bool {
+        !self.endpoints.is_empty()
+    }
+
+    /// Reloads the endpoints whose keys or files have changed, and the key sets that are due.
+    /// Blocks. Open connections keep what they negotiated.
+    pub fn refresh(&self, values: &BrokerValues, now_ms: i64) {
+        self.endpoints.iter().for_each(|endpoint| endpoint.refresh(values, &self.caches));
+        self.caches.key_sources.refresh(now_ms);
+    }
+
+    /// Checks that a dynamic change from `before` to `after` would load. Blocks.
+    pub fn validate(
+        &self,
+        before: &BrokerValues,
+        after: &BrokerValues,
+    ) -> Result<(), SettingError> {
+        self.endpoints.iter().try_for_each(|it| it.validate(before, after, &self.caches))
+    }
+
+    /// One shard's authenticator for a client listener; `None` if that is PLAINTEXT.
+    pub fn listener(
+        &self,
+        name: &str,
+        accounts: Rc<dyn Accounts>,
+    ) -> Option<Rc<dyn Authenticator>> {
+        let mut clients = self.endpoints.iter().filter(|it| it.port.role == Role::Clients);
+        let endpoint = Arc::clone(clients.find(|endpoint| endpoint.port.listener == name)?);
+        Some(Rc::new(ListenerAuthenticator { endpoint, accounts }))
+    }
+
+    /// One shard's security for peer connections; `None` if they are plaintext.
+    pub fn peers(&self, accounts: Rc<dyn Accounts>) -> Option<Rc<dyn rpc::Security>> {
+        let endpoint = Arc::clone(self.peer_endpoint()?);
+        Some(Rc::new(PeerSecurity {
+            endpoint,
+            accounts,
+            is_optional: self.is_peer_security_optional,
+        }))
+    }
+
+    /// The TLS configuration of the HTTP port, if it has one.
+    pub fn http_tls(&self) -> Option<Arc<ServerConfig>> {
+        let endpoint = self.endpoints.iter().find(|endpoint| endpoint.port.role == Role::Http)?;
+        endpoint.current().tls.as_ref().map(|tls| Arc::clone(&tls.server))
+    }
+
+    /// Whether a request with this `Authorization` header may use the protected HTTP routes.
+    pub fn allows_http(&self, authorization: Option<&[u8]>) -> bool {
+        let Some(users) = &self.http_users else { return true };
+        let verify = || {
+            let (scheme, encoded) = str::from_utf8(authorization?).ok()?.split_once(' ')?;
+            let pair = String::from_utf8(STANDARD.decode(encoded.trim()).ok()?).ok()?;
+            let (user, password) = pair.split_once(':')?;
+            users.verify(user, password).ok().filter(|()| scheme.eq_ignore_ascii_case("basic"))
+        };
+        verify().is_some()
+    }
+
+    /// The expiry of each store in use.
+    pub fn expiries(&self) -> Vec<CertificateExpiry> {
+        let mut expiries = Vec::new();
+        for endpoint in &self.endpoints {
+            let Some(tls) = &endpoint.current().tls else { continue };
+            let stores = [
+                ("key", tls.context.key_store_expiry()),
+                ("trust", tls.context.trust_store_expiry()),
+            ];
+            expiries.extend(stores.into_iter().filter_map(|(store, expiry)| {
+                let listener = endpoint.port.listener.clone();
+                Some(CertificateExpiry { listener, store, unix_seconds: expiry? })
+            }));
+        }
+        // The peer port may use the settings of a client listener.
+        expiries.sort();
+        expiries.dedup_by(|a, b| (&a.listener, a.store) == (&b.listener, b.store));
+        expiries
+    }
+}
+
+fn users(text: &str) -> Result<Users, SettingError> {
+    let pairs =
+        text.split(',').map(|pair| pair.trim().split_once(':').filter(|it| !it.1.is_empty()));
+    let invalid =
+        || SettingError::new(HTTP_USERS, "write name:password pairs, separated by commas");
+    Ok(Users::new(pairs.collect::<Option<Vec<_>>>().ok_or_else(invalid)?))
+}

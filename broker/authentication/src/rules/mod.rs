@@ -1,0 +1,8 @@
+//! Rules that turn an authenticated name into a principal's name.
+
+mod certificate;
+mod kerberos;
+mod pattern;
+
+pub use certificate::CertificateRules;
+pub use kerberos::KerberosRules;

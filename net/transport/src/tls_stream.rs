@@ -1,0 +1,243 @@
+//! Drives a rustls connection on a shard's socket.
+//!
+//! Invariants: an idle connection holds no buffer of ours, since ciphertext is read into one buffer
+//! per shard; `received` is at most `READ_BYTES_MAX` and `unsent` about `WRITE_BYTES_MAX` long.
+//! rustls validates alerts and records; a missing close_notify is the end of the stream, because
+//! the protocols above delimit their own frames.
+
+use std::cell::{Cell, RefCell};
+use std::io::{self, BufRead, IoSlice, Write};
+use std::pin::pin;
+use std::task::{Context, Poll, Waker, ready};
+
+use bytes::{Buf, BufMut, Bytes, BytesMut};
+use runtime::net::TcpStream;
+use runtime::task::{compute, yield_if_needed};
+use rustls::Connection;
+
+const READ_BYTES_MIN: usize = 4 << 10;
+const READ_BYTES_MAX: usize = 128 << 10;
+/// Plaintext that is encrypted for one write.
+const WRITE_BYTES_MAX: usize = 128 << 10;
+/// The content types that can start a handshake.
+const ALERT: u8 = 0x15;
+const HANDSHAKE: u8 = 0x16;
+
+thread_local! {
+    static CIPHERTEXT: RefCell<BytesMut> = RefCell::new(BytesMut::with_capacity(READ_BYTES_MAX));
+}
+
+/// Why a TLS handshake failed.
+#[derive(Debug, thiserror::Error)]
+pub enum HandshakeError {
+    #[error("the peer closed the connection during the TLS handshake")]
+    Closed,
+    #[error("the peer sent plaintext instead of a TLS handshake")]
+    Plaintext,
+    #[error("TLS handshake failed: {0}")]
+    Tls(#[from] rustls::Error),
+    #[error(transparent)]
+    Io(#[from] io::Error),
+}
+
+pub(crate) struct TlsSession {
+    /// `None` while the handshake runs, and after it has failed.
+    connection: RefCell<Option<Connection>>,
+    /// Ciphertext that rustls has not taken yet.
+    received: RefCell<Bytes>,
+    /// Ciphertext that the socket has not taken yet.
+    unsent: Cell<Vec<Bytes>>,
+}
+
+impl TlsSession {
+    pub fn new(mut connection: Connection, received: Bytes) -> Box<TlsSession> {
+        connection.set_buffer_limit(None);
+        let (connection, received) = (RefCell::new(Some(connection)), RefCell::new(received));
+        Box::new(TlsSession { connection, received, unsent: Cell::default() })
+    }
+
+    pub async fn handshake(&self, socket: &TcpStream) -> Result<Option<Vec<u8>>, HandshakeError> {
+        let mut connection = self.connection.take().ok_or(HandshakeError::Closed)?;
+        let mut received = self.received.take();
+        let mut is_first = true;
+        loop {
+            socket.write_all(&mut vec![take_output(&mut connection, 0)]).await?;
+            if !connection.is_handshaking() {
+                break;
+            }
+            if received.is_empty() {
+                let mut buffer = BytesMut::with_capacity(READ_BYTES_MIN);
+                if socket.read(&mut buffer).await? == 0 {
+                    return Err(HandshakeError::Closed);
+                }
+                received = buffer.freeze();
+            }
+            if std::mem::take(&mut is_first) && ![ALERT, HANDSHAKE].contains(&received[0]) {
+                return Err(HandshakeError::Plaintext);
+            }
+            let processed;
+            (connection, received, processed) = compute(move || {
+                let mut input = &received[..];
+                let processed = process(&mut connection, &mut input);
+                let rest = Bytes::copy_from_slice(input);
+                (connection, rest, processed)
+            })
+            .await;
+            if let Err(error) = processed {
+                // The alert tells the peer what is wrong.
+                let _ = socket.write_all(&mut vec![take_output(&mut connection, 0)]).await;
+                return Err(error);
+            }
+        }
+        let certificate = connection.peer_certificates().and_then(<[_]>::first);
+        let certificate = certificate.map(|certificate| certificate.to_vec());
+        self.received.replace(received);
+        self.connection.replace(Some(connection));
+        Ok(certificate)
+    }
+
+    pub fn poll_read(
+        &self,
+        socket: &TcpStream,
+        buffer: &mut impl BufMut,
+        cx: &mut Context<'_>,
+    ) -> Poll<io::Result<usize>> {
+        let mut connection = self.connection.borrow_mut();
+        let Some(connection) = connection.as_mut() else {
+            // Lets a lingering close drain the socket; the bytes are discarded.
+            return pin!(socket.read_into(buffer)).poll(cx);
+        };
+        let mut received = self.received.borrow_mut();
+        let mut input = &received[..];
+        let decrypted = decrypt(connection, &mut input, buffer);
+        *received = Bytes::copy_from_slice(input);
+        if let Some(count) = decrypted? {
+            return Poll::Ready(Ok(count));
+        }
+        CIPHERTEXT.with_borrow_mut(|ciphertext| {
+            // Enough reads for the largest record; a peer that sends records without data yields.
+            for _ in 0..8 {
+                ciphertext.clear();
+                let wanted = buffer.remaining_mut().clamp(READ_BYTES_MIN, READ_BYTES_MAX);
+                let mut limited = (&mut *ciphertext).limit(wanted);
+                if ready!(pin!(socket.read_into(&mut limited)).poll(cx))? == 0 {
+                    return Poll::Ready(Ok(0));
+                }
+                let mut input = &ciphertext[..];
+                if let Some(count) = decrypt(connection, &mut input, buffer)? {
+                    *received = Bytes::copy_from_slice(input);
+                    return Poll::Ready(Ok(count));
+                }
+            }
+            cx.waker().wake_by_ref();
+            Poll::Pending
+        })
+    }
+
+    pub async fn write_all(&self, socket: &TcpStream, segments: &mut Vec<Bytes>) -> io::Result<()> {
+        let mut unsent = Unsent { segments: self.unsent.take(), home: &self.unsent };
+        socket.write_all(&mut unsent.segments).await?;
+        while !segments.is_empty() {
+            unsent.segments.push(self.encrypt(segments)?);
+            socket.write_all(&mut unsent.segments).await?;
+            if !segments.is_empty() {
+                yield_if_needed().await;
+            }
+        }
+        Ok(())
+    }
+
+    /// Encrypts and removes up to `WRITE_BYTES_MAX` bytes from the front of `segments`.
+    fn encrypt(&self, segments: &mut Vec<Bytes>) -> io::Result<Bytes> {
+        let mut connection = self.connection.borrow_mut();
+        let connection = connection.as_mut().ok_or(io::ErrorKind::NotConnected)?;
+        let (mut slices, mut room) = (Vec::new(), WRITE_BYTES_MAX);
+        for segment in segments.iter() {
+            let taken = segment.len().min(room);
+            slices.push(IoSlice::new(&segment[..taken]));
+            room -= taken;
+            if room == 0 {
+                break;
+            }
+        }
+        let written = connection.writer().write_vectored(&slices)?;
+        let mut left = written;
+        segments.retain_mut(|segment| {
+            let taken = segment.len().min(left);
+            segment.advance(taken);
+            left -= taken;
+            !segment.is_empty()
+        });
+        Ok(take_output(connection, written))
+    }
+
+    /// Sends close_notify if the socket takes it at once.
+    pub fn notify_close(&self, socket: &TcpStream) {
+        let mut unsent = self.unsent.take();
+        if let Some(connection) = self.connection.borrow_mut().as_mut() {
+            connection.send_close_notify();
+            unsent.push(take_output(connection, 0));
+        }
+        let _ = pin!(socket.write_all(&mut unsent)).poll(&mut Context::from_waker(Waker::noop()));
+    }
+}
+
+/// Keeps the ciphertext of a cancelled write for the next one.
+struct Unsent<'a> {
+    segments: Vec<Bytes>,
+    home: &'a Cell<Vec<Bytes>>,
+}
+
+impl Drop for Unsent<'_> {
+    fn drop(&mut self) {
+        self.home.set(std::mem::take(&mut self.segments));
+    }
+}
+
+/// Passes the front of `input` to rustls.
+fn process(connection: &mut Connection, input: &mut &[u8]) -> Result<(), HandshakeError> {
+    if connection.read_tls(input)? == 0 {
+        return Err(HandshakeError::Closed);
+    }
+    connection.process_new_packets()?;
+    Ok(())
+}
+
+/// Decrypts `input` until `buffer` is full. Returns the number of bytes, 0 after close_notify, or
+/// `None` if all input is consumed and more is needed.
+fn decrypt(
+    connection: &mut Connection,
+    input: &mut &[u8],
+    buffer: &mut impl BufMut,
+) -> io::Result<Option<usize>> {
+    let mut count = 0;
+    while buffer.has_remaining_mut() {
+        let mut reader = connection.reader();
+        match reader.fill_buf() {
+            Ok([]) => return Ok(Some(count)),
+            Ok(plaintext) => {
+                let taken = plaintext.len().min(buffer.remaining_mut());
+                buffer.put_slice(&plaintext[..taken]);
+                reader.consume(taken);
+                count += taken;
+            }
+            Err(error) if error.kind() != io::ErrorKind::WouldBlock => return Err(error),
+            Err(_) if input.is_empty() => break,
+            Err(_) => {
+                connection.read_tls(input)?;
+                let invalid = |error| io::Error::new(io::ErrorKind::InvalidData, error);
+                connection.process_new_packets().map_err(invalid)?;
+            }
+        }
+    }
+    Ok((count > 0).then_some(count))
+}
+
+/// The records that rustls has queued, for about `plaintext_bytes` of data.
+fn take_output(connection: &mut Connection, plaintext_bytes: usize) -> Bytes {
+    let mut output = Vec::with_capacity(plaintext_bytes + plaintext_bytes / 256 + 64);
+    while connection.wants_write() {
+        connection.write_tls(&mut output).expect("writing to a vector succeeds");
+    }
+    output.into()
+}

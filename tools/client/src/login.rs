@@ -1,0 +1,42 @@
+//! The client's side of SaslHandshake and SaslAuthenticate.
+
+use std::time::Duration;
+
+use protocol::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
+use protocol::{ErrorCode, StrBytes};
+use sasl::client::Credentials;
+
+use crate::connection::Connection;
+use crate::error::ClientError;
+
+/// Logs in, and returns the session's lifetime if it has one.
+pub(crate) fn log_in(
+    connection: &mut Connection,
+    address: &str,
+    credentials: &Credentials,
+) -> Result<Option<Duration>, ClientError> {
+    let what = || format!("log in to {address}");
+    let name = credentials.mechanism().name();
+    let request = SaslHandshakeRequest::default().with_mechanism(StrBytes::from_static_str(name));
+    let response = connection.call(&request)?;
+    let enabled: Vec<&str> = response.mechanisms.iter().map(|name| name.as_str()).collect();
+    let reason = match response.error_code == ErrorCode::IllegalSaslState.code() {
+        true => "the listener does not use SASL".to_owned(),
+        false => format!("{name} is not enabled; the listener has {}", enabled.join(", ")),
+    };
+    ClientError::check(what, response.error_code, Some(&reason))?;
+    let (mut client, mut message) = credentials.start();
+    loop {
+        let request = SaslAuthenticateRequest::default().with_auth_bytes(message.into());
+        let response = connection.call(&request)?;
+        ClientError::check(what, response.error_code, response.error_message.as_deref())?;
+        let next = client.respond(&response.auth_bytes);
+        match next.map_err(|cause| ClientError::Login { address: address.to_owned(), cause })? {
+            Some(next) => message = next,
+            None => {
+                let lifetime_ms = u64::try_from(response.session_lifetime_ms).ok();
+                return Ok(lifetime_ms.filter(|ms| *ms > 0).map(Duration::from_millis));
+            }
+        }
+    }
+}

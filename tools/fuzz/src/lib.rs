@@ -1,0 +1,10 @@
+//! Fuzz targets for the parsers of bytes from clients, peers and files.
+//!
+//! `cargo xtask fuzz` runs them under libFuzzer (`libfuzzer/`). This crate's test runs seeded
+//! mutations of the same seeds in every gate.
+
+mod security;
+mod targets;
+mod wire;
+
+pub use targets::{TARGETS, Target};

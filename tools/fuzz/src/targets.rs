@@ -1,0 +1,63 @@
+//! The list of targets.
+
+use crate::{security, wire};
+
+/// A parser under test.
+pub struct Target {
+    pub name: &'static str,
+    /// Parses one input, and returns whether it was accepted. A panic is a finding.
+    pub run: fn(&[u8]) -> bool,
+    /// Valid inputs to start from.
+    pub seeds: fn() -> Vec<Vec<u8>>,
+}
+
+pub const TARGETS: [Target; 8] = [
+    Target { name: "guard", run: wire::guard, seeds: || wire::requests(None) },
+    Target { name: "produce", run: wire::produce, seeds: || wire::requests(Some(0)) },
+    Target { name: "fetch", run: wire::fetch, seeds: || wire::requests(Some(1)) },
+    Target { name: "batch", run: wire::batch, seeds: wire::batches },
+    Target {
+        name: "peer",
+        run: |input| rpc::decode_arbitrary(input) > 0,
+        seeds: wire::peer_frames,
+    },
+    Target { name: "sasl", run: security::sasl, seeds: security::sasl_messages },
+    Target { name: "jaas", run: security::jaas, seeds: security::jaas_texts },
+    Target { name: "keystore", run: security::key_store, seeds: security::key_stores },
+];
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+    use proptest::sample::Index;
+    use proptest::test_runner::{RngSeed, TestRunner};
+
+    use super::TARGETS;
+
+    #[test]
+    fn seeds_are_accepted_and_their_mutations_never_panic() {
+        for target in TARGETS {
+            let seeds = (target.seeds)();
+            assert!(seeds.iter().any(|seed| (target.run)(seed)), "{}", target.name);
+            let config = ProptestConfig {
+                cases: 1000,
+                rng_seed: RngSeed::Fixed(1),
+                failure_persistence: None,
+                ..Default::default()
+            };
+            let inputs = (
+                any::<Index>(),
+                prop::collection::vec(any::<(Index, u8)>(), 1..4),
+                any::<Option<Index>>(),
+            );
+            let result = TestRunner::new(config).run(&inputs, |(seed, edits, cut)| {
+                let mut input = seed.get(&seeds).clone();
+                edits.into_iter().for_each(|(at, byte)| *at.get_mut(&mut input) = byte);
+                input.truncate(cut.map_or(usize::MAX, |cut| cut.index(input.len())));
+                (target.run)(&input);
+                Ok(())
+            });
+            result.unwrap_or_else(|error| panic!("{}: {error}", target.name));
+        }
+    }
+}
