@@ -1,5 +1,6 @@
 //! WriteTxnMarkers request version 2, which `kafka-protocol` 0.18 lacks. Each marker has a new
-//! field, the transaction version. The decoded marker keeps it among its unknown tagged fields.
+//! field, the transaction version. The decoded request keeps one byte per marker in a single unknown
+//! tagged field, because a map per marker would exceed the guard's estimate of memory.
 //!
 //! The guard has already validated the body; see [`crate::offset_requests`].
 
@@ -15,13 +16,13 @@ use crate::wire::{Reader, WireError, WriteWire};
 /// First version with `TransactionVersion`.
 pub(crate) const TRANSACTION_VERSION_FROM: i16 = 2;
 
-/// Where a marker keeps its transaction version. No tag on the wire is negative.
+/// Where a request keeps its transaction versions. No tag on the wire is negative.
 const TRANSACTION_VERSION_TAG: i32 = -1;
 
-/// The level of `transaction.version` under which a marker's transaction ended.
-pub fn transaction_version(marker: &WritableTxnMarker) -> i8 {
-    let field = marker.unknown_tagged_fields.get(&TRANSACTION_VERSION_TAG);
-    field.and_then(|bytes| bytes.first()).map_or(0, |byte| byte.cast_signed())
+/// The level of `transaction.version` under which the transaction of marker `index` ended.
+pub fn transaction_version(request: &WriteTxnMarkersRequest, index: usize) -> i8 {
+    let field = request.unknown_tagged_fields.get(&TRANSACTION_VERSION_TAG);
+    field.and_then(|bytes| bytes.get(index)).map_or(0, |byte| byte.cast_signed())
 }
 
 pub(crate) fn decode(body: &Bytes) -> Result<WriteTxnMarkersRequest, WireError> {
@@ -29,6 +30,7 @@ pub(crate) fn decode(body: &Bytes) -> Result<WriteTxnMarkersRequest, WireError> 
     let mut out = WriteTxnMarkersRequest::default();
     let markers = r.array_len(true)?;
     out.markers.reserve_exact(markers);
+    let mut versions = Vec::with_capacity(markers);
     for _ in 0..markers {
         let mut marker = WritableTxnMarker::default()
             .with_producer_id(r.i64()?.into())
@@ -44,20 +46,18 @@ pub(crate) fn decode(body: &Bytes) -> Result<WriteTxnMarkersRequest, WireError> 
             r.skip_tagged_fields()?;
         }
         marker.coordinator_epoch = r.i32()?;
-        let version = body.slice_ref(r.take(1)?);
-        if version[0] != 0 {
-            marker.unknown_tagged_fields.insert(TRANSACTION_VERSION_TAG, version);
-        }
+        versions.push(r.i8()?.cast_unsigned());
         r.skip_tagged_fields()?;
         out.markers.push(marker);
     }
     r.skip_tagged_fields()?;
+    out.unknown_tagged_fields.insert(TRANSACTION_VERSION_TAG, versions.into());
     Ok(out)
 }
 
 pub(crate) fn encode(request: &WriteTxnMarkersRequest, out: &mut BytesMut) {
     out.put_array_len(true, Some(request.markers.len()));
-    for marker in &request.markers {
+    for (index, marker) in request.markers.iter().enumerate() {
         out.put_i64(marker.producer_id.0);
         out.put_i16(marker.producer_epoch);
         out.put_u8(marker.transaction_result.into());
@@ -69,7 +69,7 @@ pub(crate) fn encode(request: &WriteTxnMarkersRequest, out: &mut BytesMut) {
             out.put_no_tags(true);
         }
         out.put_i32(marker.coordinator_epoch);
-        out.put_i8(transaction_version(marker));
+        out.put_i8(transaction_version(request, index));
         out.put_no_tags(true);
     }
     out.put_no_tags(true);

@@ -31,9 +31,10 @@ pub async fn handle(
         Ok(_) => Ok(operation),
     };
     let mut results = Vec::with_capacity(request.markers.len());
-    for marker in request.markers {
-        let mut codes = write(&ctx, permitted, &marker).await.into_iter();
-        let topics = marker.topics.into_iter().map(|topic| {
+    for (index, marker) in request.markers.iter().enumerate() {
+        let bumps_epoch = transaction_version(&request, index) >= Protocol::EpochBump as i8;
+        let mut codes = write(&ctx, permitted, marker, bumps_epoch).await.into_iter();
+        let topics = marker.topics.iter().map(|topic| {
             let partitions = topic.partition_indexes.iter().zip(&mut codes).map(|(index, code)| {
                 WritableTxnMarkerPartitionResult::default()
                     .with_partition_index(*index)
@@ -41,7 +42,7 @@ pub async fn handle(
             });
             let partitions = partitions.collect();
             WritableTxnMarkerTopicResult::default()
-                .with_name(topic.name)
+                .with_name(topic.name.clone())
                 .with_partitions(partitions)
         });
         let result = WritableTxnMarkerResult::default().with_producer_id(marker.producer_id);
@@ -56,12 +57,13 @@ async fn write(
     ctx: &RequestContext,
     permitted: Result<Operation, ErrorCode>,
     request: &WritableTxnMarker,
+    bumps_epoch: bool,
 ) -> Vec<ErrorCode> {
     let marker = Marker {
         producer: Producer { id: request.producer_id.0, epoch: request.producer_epoch },
         is_commit: request.transaction_result,
         coordinator_epoch: request.coordinator_epoch,
-        bumps_epoch: transaction_version(request) >= Protocol::EpochBump as i8,
+        bumps_epoch,
     };
     let view = permitted.map(|operation| ctx.metadata().or_on_cluster(operation));
     let (mut rejections, mut markers, mut seen) = (Vec::new(), Vec::new(), BTreeSet::new());
