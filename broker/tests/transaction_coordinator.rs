@@ -3,10 +3,10 @@
 
 use client::Connection;
 use protocol::ErrorCode::{
-    self, InvalidProducerEpoch, InvalidProducerIdMapping, InvalidRegularExpression,
-    InvalidTxnState, OperationNotAttempted, ProducerFenced, TopicAuthorizationFailed,
-    TransactionAbortable, TransactionCoordinatorFenced, UnknownTopicOrPartition,
-    UnstableOffsetCommit,
+    self, CoordinatorNotAvailable, InvalidProducerEpoch, InvalidProducerIdMapping,
+    InvalidRegularExpression, InvalidTxnState, OperationNotAttempted, ProducerFenced,
+    TopicAuthorizationFailed, TransactionAbortable, TransactionCoordinatorFenced,
+    UnknownTopicOrPartition, UnstableOffsetCommit,
 };
 use protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
 use protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
@@ -183,6 +183,15 @@ fn stable(to: &mut Connection, partition: i32) -> (i64, usize) {
     })
 }
 
+/// The finalized level of `transaction.version`.
+fn transaction_version(to: &mut Connection) -> Option<i16> {
+    let request = ApiVersionsRequest::default()
+        .with_client_software_name(text("test"))
+        .with_client_software_version(text("1"));
+    let features = call(to, &request, 4).finalized_features;
+    features.iter().find(|it| *it.name == *"transaction.version").map(|it| it.max_version_level)
+}
+
 fn start(data: &tempfile::TempDir, settings: &[&str]) -> (Node, Connection) {
     let node = Node::start(data.path(), 2, &[&FEW_PARTITIONS, settings].concat());
     let mut to = node.connect();
@@ -234,13 +243,6 @@ fn epochs_fence_late_writes_old_producers_and_timed_out_transactions() {
     let (node, mut connection) = start(&data, &[interval]);
     create(&node, "t", 2, &[]);
     let to = &mut connection;
-    let versions = ApiVersionsRequest::default()
-        .with_client_software_name(text("test"))
-        .with_client_software_version(text("1"));
-    let features = call(to, &versions, 4).finalized_features;
-    assert!(
-        features.iter().any(|it| *it.name == *"transaction.version" && it.max_version_level == 2)
-    );
     let first = Producer::init(to, EPOCH_BUMP, 600_000);
     assert_eq!((first.write(to, "t", 0), first.commit_offset(to, 1)), (OK, OK));
     let second = first.end(to, true).expect("the commit");
@@ -321,4 +323,27 @@ fn a_transaction_spans_the_nodes_and_outlives_its_coordinator() {
     }
     assert_eq!(offset(&mut cluster.connect(coordinator(&cluster, GROUP))), Ok(7));
     assert_eq!(cluster.metric(second, "transactions_committed_total"), 1);
+}
+
+#[test]
+fn transactions_wait_for_their_format_version() {
+    let data = tempfile::tempdir().unwrap();
+    let manual = "millrace.format.auto.finalize=false";
+    let node = Node::start(data.path(), 1, &[FEW_PARTITIONS[0], manual]);
+    create(&node, "t", 1, &[]);
+    let to = &mut node.connect();
+    let find = FindCoordinatorRequest::default().with_key(text("x")).with_key_type(TRANSACTION);
+    assert_eq!(known(call(to, &find, 3).error_code), CoordinatorNotAvailable);
+    let producer = Producer { id: ProducerId(0), epoch: 0, versions: EPOCH_BUMP };
+    assert_eq!(producer.add(to, "t", &[0]), [CoordinatorNotAvailable]);
+    assert_eq!((producer.write(to, "t", 0), transaction_version(to)), (InvalidTxnState, None));
+
+    let update = update_features_request::FeatureUpdateKey::default()
+        .with_feature(text("millrace.format.version"))
+        .with_max_version_level(3);
+    let finalize = UpdateFeaturesRequest::default().with_feature_updates(vec![update]);
+    assert_eq!(call(to, &finalize, 2).error_code, 0);
+    assert_eq!(retry(|| known(call(to, &find, 3).error_code)), OK);
+    let producer = Producer::init(to, EPOCH_BUMP, 600_000);
+    assert_eq!((producer.write(to, "t", 0), transaction_version(to)), (OK, Some(2)));
 }

@@ -31,8 +31,6 @@ pub(crate) struct Entry {
 pub struct Stats {
     pub transactional_ids: usize,
     pub open_transactions: usize,
-    /// Wall-clock start time of the oldest open transaction.
-    pub oldest_start_ms: Option<i64>,
 }
 
 #[derive(Debug, Default)]
@@ -91,11 +89,7 @@ impl Table {
     }
 
     pub(crate) fn stats(&self) -> Stats {
-        Stats {
-            transactional_ids: self.entries.len(),
-            open_transactions: self.open.len(),
-            oldest_start_ms: self.open.first().map(|(start_ms, _)| *start_ms),
-        }
+        Stats { transactional_ids: self.entries.len(), open_transactions: self.open.len() }
     }
 
     pub(crate) fn list(&self, filter: &ListFilter, now_ms: i64) -> Vec<Listing> {
