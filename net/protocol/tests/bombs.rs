@@ -240,6 +240,8 @@ fn decode_any(api: ApiKey, version: i16, body: Bytes) {
         SyncGroup: SyncGroupRequest;
         DescribeGroups: DescribeGroupsRequest;
         ListGroups: ListGroupsRequest;
+        SaslHandshake: SaslHandshakeRequest;
+        SaslAuthenticate: SaslAuthenticateRequest;
         ApiVersions: ApiVersionsRequest;
         CreateTopics: CreateTopicsRequest;
         DeleteTopics: DeleteTopicsRequest;
