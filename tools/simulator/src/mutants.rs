@@ -116,20 +116,26 @@ pub const ALL: &[MutantSpec] = &[
         .with(&[Feature::FailingPartition, Feature::Progress]),
     in_cluster(Mutant::FullDiskDropsCommits, "a full follower drops every entry over 1 KiB")
         .with(&[Feature::FullDisks]),
-    in_cluster(Mutant::OpenTransactionIsStable, "the last stable offset is the high watermark"),
-    in_cluster(Mutant::OpenTransactionsForgotten, "checkpoints and copies lose open transactions"),
+    in_cluster(Mutant::OpenTransactionIsStable, "the last stable offset is the high watermark")
+        .with(&[Feature::Transactions]),
+    in_cluster(Mutant::OpenTransactionsForgotten, "checkpoints and copies lose open transactions")
+        .with(&[Feature::Transactions]),
     in_cluster(
         Mutant::UncommittedMarkerKept,
         "a deposed leader keeps the effect of uncommitted markers",
-    ),
+    )
+    .with(&[Feature::Transactions]),
     in_cluster(
         Mutant::TransactionNotVerified,
         "a batch opens a transaction without asking its coordinator",
-    ),
-    in_cluster(Mutant::AbortsNotIndexed, "a flush writes no transaction index"),
-    in_cluster(Mutant::CopyForgetsAborts, "copied and repaired segments have no transaction index"),
+    )
+    .with(&[Feature::Transactions]),
+    in_cluster(Mutant::AbortsNotIndexed, "a flush writes no transaction index")
+        .with(&[Feature::Transactions]),
+    in_cluster(Mutant::CopyForgetsAborts, "copied and repaired segments have no transaction index")
+        .with(&[Feature::Transactions]),
     in_cluster(Mutant::CleanerKeepsAborted, "aborted records supersede committed ones")
-        .with(&[Feature::Compaction]),
+        .with(&[Feature::Transactions, Feature::Compaction]),
 ];
 
 /// The result of hunting a mutant.

@@ -394,12 +394,11 @@ pub fn build(values: &[u64], producer: ProducerFields, bytes_max: u64) -> Bytes 
 
 /// Like [`build`], with a key for each value for which `key` returns one.
 pub fn build_keyed(
+    mut batch: BatchBuilder,
     values: &[u64],
     key: impl Fn(u64) -> Option<u64>,
-    producer: ProducerFields,
     bytes_max: u64,
 ) -> Bytes {
-    let mut batch = BatchBuilder::new().producer(producer);
     for value in values {
         let (key, value) = (key(*value).map(u64::to_be_bytes), payload(*value, bytes_max));
         let pushed =

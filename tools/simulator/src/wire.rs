@@ -38,7 +38,17 @@ impl Connection {
 
     /// Sends a request and waits for its response.
     pub async fn call<T: ApiRequest>(&mut self, request: &T) -> Result<T::Response, Lost> {
-        let header = self.header(T::API);
+        self.call_up_to(request, i16::MAX).await
+    }
+
+    /// Like [`Connection::call`], in `version_max` at most.
+    pub async fn call_up_to<T: ApiRequest>(
+        &mut self,
+        request: &T,
+        version_max: i16,
+    ) -> Result<T::Response, Lost> {
+        let mut header = self.header(T::API);
+        header.api_version = header.api_version.min(version_max);
         let frame = protocol::encode_request(&header, request)
             .unwrap_or_else(|cause| panic!("{:?} cannot be encoded: {cause}", T::API));
         self.send(vec![frame]).await?;

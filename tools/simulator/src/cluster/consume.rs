@@ -1,6 +1,7 @@
 //! Consumers that follow leader changes.
 
 use super::client::Client;
+use super::features::Feature;
 use super::partition_view::EARLIEST;
 use super::topic_kind::TopicKind;
 use super::{Cluster, TopicPartition, retention};
@@ -8,9 +9,10 @@ use crate::shared::{RETRY_PAUSE, payload, text, topic_name};
 use checker::{Assignment, Observation, OpId, OpKind, Outcome};
 use protocol::ErrorCode;
 use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use protocol::messages::fetch_response::PartitionData;
 use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use protocol::messages::{BrokerId, FetchRequest, ListOffsetsRequest};
-use record::Records;
+use record::{AbortFilter, Records};
 use runtime::time::sleep;
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -39,6 +41,8 @@ pub struct Reader {
     preferred: BTreeMap<TopicPartition, usize>,
     /// The log start offset last reported, by partition, node and incarnation of the node.
     starts: BTreeMap<(TopicPartition, usize, usize), i64>,
+    /// The offsets and values of the last response.
+    fetched: Vec<(i64, u64)>,
 }
 
 impl Reader {
@@ -51,6 +55,7 @@ impl Reader {
             rack: String::new(),
             preferred: BTreeMap::new(),
             starts: BTreeMap::new(),
+            fetched: Vec::new(),
         }
     }
 
@@ -86,7 +91,24 @@ impl Reader {
         }
     }
 
-    /// Fetches once from the leader or preferred replica; returns the high watermark on success.
+    /// The offsets and values of the first records from `offset` on; none if a few polls find none.
+    pub async fn read_at(&mut self, at: &TopicPartition, offset: i64) -> Vec<(i64, u64)> {
+        // After a seek, this is a new consumer in the history.
+        self.process = self.client.cluster.process();
+        self.next.insert(at.clone(), offset);
+        self.fetched.clear();
+        for _ in 0..3 {
+            if self.poll(at).await.is_some_and(|end| end <= self.next[at])
+                || !self.fetched.is_empty()
+            {
+                break;
+            }
+        }
+        std::mem::take(&mut self.fetched)
+    }
+
+    /// Fetches once from the leader or preferred replica. On success, returns the offset up to which
+    /// the partition can be read.
     async fn poll(&mut self, at: &TopicPartition) -> Option<i64> {
         let cluster = self.client.cluster.clone();
         let leader = self.client.leader(at).await;
@@ -102,7 +124,9 @@ impl Reader {
             .with_partition_max_bytes(1 + cluster.below(100_000) as i32);
         let topic =
             FetchTopic::default().with_topic(topic_name(&at.0)).with_partitions(vec![requested]);
+        let read_committed = cluster.has(Feature::Transactions);
         let request = FetchRequest::default()
+            .with_isolation_level(read_committed.into())
             .with_replica_id(BrokerId(-1))
             .with_max_wait_ms(100)
             .with_min_bytes(1)
@@ -136,7 +160,7 @@ impl Reader {
             self.check_log_start_monotonic(at, target, incarnation, response.log_start_offset);
         }
         self.check_log_start_allowed(at, response.log_start_offset);
-        self.take(op, at, &response.records.clone().unwrap_or_default());
+        self.take(op, at, response);
         cluster.end(op, Outcome::Ok);
         if preferred.is_some() {
             cluster.mark("records were read from a follower");
@@ -146,7 +170,7 @@ impl Reader {
         }
         let known = cluster.ends.borrow().get(at).copied().unwrap_or(0);
         cluster.ends.borrow_mut().insert(at.clone(), known.max(response.high_watermark));
-        Some(response.high_watermark)
+        Some(if read_committed { response.last_stable_offset } else { response.high_watermark })
     }
 
     async fn handle_error(&mut self, at: &TopicPartition, offset: i64, code: i16) {
@@ -258,12 +282,15 @@ impl Reader {
     }
 
     /// Adds the fetched records to the history.
-    fn take(&mut self, op: OpId, at: &TopicPartition, bytes: &[u8]) {
+    fn take(&mut self, op: OpId, at: &TopicPartition, response: &PartitionData) {
         let cluster = self.client.cluster.clone();
         let mut history = cluster.history.borrow_mut();
         let partition = history.partition(&format!("{}-{}", at.0, at.1));
         let next = self.next.entry(at.clone()).or_default();
-        for batch in record::batches(bytes) {
+        let aborted = response.aborted_transactions.iter().flatten();
+        let mut filter = AbortFilter::new(aborted.map(|it| (it.producer_id.0, it.first_offset)));
+        self.fetched.clear();
+        for batch in record::batches(response.records.as_deref().unwrap_or_default()) {
             let Ok(batch) = batch else { break };
             if batch.verify_crc().is_err() {
                 let offset = batch.header.base_offset;
@@ -276,6 +303,9 @@ impl Reader {
             if records.clone().count() as i64 != *next - from.min(batch.header.base_offset) {
                 cluster.mark("a consumer skipped compacted records");
             }
+            if !filter.is_visible(&batch) {
+                continue;
+            }
             for read in records.clone() {
                 let read = read.expect("a record of a whole batch");
                 let offset = records.offset_of(&read);
@@ -285,7 +315,10 @@ impl Reader {
                 let value = read.value.unwrap_or_default();
                 let number = value.first_chunk().map(|n| u64::from_be_bytes(*n));
                 match number.filter(|n| payload(*n, cluster.plan.value_bytes) == value) {
-                    Some(number) => history.read(op, partition, offset, number),
+                    Some(number) => {
+                        history.read(op, partition, offset, number);
+                        self.fetched.push((offset, number));
+                    }
                     None => history.observe(op, Observation::Corrupt { partition, offset }),
                 }
             }

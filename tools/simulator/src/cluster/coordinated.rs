@@ -1,4 +1,4 @@
-//! A client of a group coordinator: finds the coordinator, follows it when it moves, and checks
+//! A client of a coordinator: finds the coordinator, follows it when it moves, and checks
 //! that offset fetches return what was committed.
 
 use super::client::Client;
@@ -45,19 +45,33 @@ impl Committed {
 
 pub struct Coordinated {
     client: Client,
+    /// The group, or the transactional id.
     group: String,
+    key_type: i8,
+    version_max: i16,
     coordinator: Option<usize>,
 }
 
 impl Coordinated {
     pub fn new(cluster: &Rc<Cluster>, group: &str) -> Coordinated {
-        Coordinated { client: Client::new(cluster), group: group.to_owned(), coordinator: None }
+        let (client, group) = (Client::new(cluster), group.to_owned());
+        Coordinated { client, group, key_type: 0, version_max: i16::MAX, coordinator: None }
+    }
+
+    /// A client of the transaction coordinator of `id`.
+    pub fn for_transactions(cluster: &Rc<Cluster>, id: &str) -> Coordinated {
+        Coordinated { key_type: 1, ..Coordinated::new(cluster, id) }
+    }
+
+    /// Limits the versions of the requests to the coordinator.
+    pub fn up_to_version(self, version_max: i16) -> Coordinated {
+        Coordinated { version_max, ..self }
     }
 
     async fn coordinator(&mut self) -> Option<usize> {
         if self.coordinator.is_none() {
             let request = FindCoordinatorRequest::default()
-                .with_key_type(0)
+                .with_key_type(self.key_type)
                 .with_coordinator_keys(vec![text(&self.group)]);
             let response = self.client.send_to_any(&request).await;
             let found = response.coordinators.first()?;
@@ -97,7 +111,8 @@ impl Coordinated {
         wait_max: Duration,
     ) -> Option<R::Response> {
         let connection = self.client.connection(node).await.ok()?;
-        let response = timeout(wait_max, connection.call(request)).await.ok().and_then(Result::ok);
+        let call = connection.call_up_to(request, self.version_max);
+        let response = timeout(wait_max, call).await.ok().and_then(Result::ok);
         if response.is_none() {
             self.client.disconnect(node);
         }
@@ -157,7 +172,10 @@ impl Coordinated {
     }
 
     /// The committed offsets of partitions, -1 where there is none; `None` on a retriable error.
-    async fn committed(&mut self, of: &[TopicPartition]) -> Result<Option<Vec<i64>>, FatalError> {
+    pub async fn committed(
+        &mut self,
+        of: &[TopicPartition],
+    ) -> Result<Option<Vec<i64>>, FatalError> {
         let request = requests::committed(&self.group, of);
         let code = |response: &OffsetFetchResponse| {
             let group = &response.groups[0];

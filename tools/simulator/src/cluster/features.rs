@@ -33,6 +33,8 @@ pub enum Feature {
     WalTail,
     /// A replica restarts far behind, and the next one stops at once
     LaggingReplica,
+    /// Read-process-write transactions; consumers read with `read_committed`
+    Transactions,
     /// Check: partitions with a healthy majority accept writes during faults
     Progress,
     /// Check: members of the ISR have the acknowledged records
@@ -48,7 +50,7 @@ impl Feature {
     fn percent(self) -> u64 {
         match self {
             Feature::Progress | Feature::Isr | Feature::Watermarks | Feature::Complete => 100,
-            Feature::Scrubber => 50,
+            Feature::Scrubber | Feature::Transactions => 50,
             Feature::Retention | Feature::Compaction | Feature::Memory => 30,
             Feature::BitRot | Feature::LaggingReplica => 25,
             Feature::FailingPartition | Feature::WalTail => 20,

@@ -412,6 +412,9 @@ impl Plan {
         if self.has(Feature::ProducerBound) {
             properties.push(("millrace.producer.ids.max", 2 + self.choice("producers", 10)));
         }
+        if self.has(Feature::Transactions) {
+            properties.push(("transaction.state.log.num.partitions", 2));
+        }
         if self.has(Feature::Scrubber) {
             properties.push(("millrace.scrub.interval.ms", 2_000 + self.choice("scrubber", 6_000)));
         }

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use checker::{OpId, OpKind, Outcome};
 use protocol::produce::{ProducePart, encode_produce_request};
 use protocol::{ApiKey, ErrorCode, Uuid};
-use record::ProducerFields;
+use record::{BatchBuilder, ProducerFields};
 use runtime::time::{Instant, sleep, timeout};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -163,8 +163,9 @@ impl Producer {
             *sequence += values.len() as i32;
         }
         let kind = TopicKind::of(&at.0);
+        let batch = BatchBuilder::new().producer(fields);
         let records =
-            build_keyed(&values, |value| kind.key(value), fields, cluster.plan.value_bytes);
+            build_keyed(batch, &values, |value| kind.key(value), cluster.plan.value_bytes);
         cluster.ledger.borrow_mut().entry(at.clone()).or_default().sent_bytes +=
             records.len() as u64;
         let op = cluster.begin(self.process, OpKind::Send);

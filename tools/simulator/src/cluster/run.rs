@@ -9,7 +9,7 @@ use super::{
     churn, client, committer, consume, elect, faults, liveness, member, produce, raft_rules,
     reassign, replicas, rot, unregistered, voters,
 };
-use super::{complete, full_disks, lagging, wal_tail, workloads};
+use super::{complete, full_disks, lagging, transactions, wal_tail, workloads};
 use crate::scenario::Verdict;
 use crate::shared::TopicPartition;
 use checker::{AnomalyKind, HistoryBuilder, OpId, OpKind, Outcome};
@@ -233,6 +233,7 @@ async fn live(cluster: Rc<Cluster>) -> Result<(), String> {
         faults::heal(&cluster).await;
         liveness::wait_for_leaders(&cluster).await?;
     }
+    transactions::wait_until_ended(&cluster).await?;
     liveness::read_everything(&cluster).await?;
     liveness::check_last_batches(&cluster).await?;
     liveness::wait_for_reassignments(&cluster).await?;

@@ -84,6 +84,11 @@ impl TopicKind {
             TopicKind::Compacted => {
                 configs.push(("cleanup.policy", "compact".to_owned()));
                 configs.push(("min.cleanable.dirty.ratio", "0.1".to_owned()));
+                if plan.has(Feature::Transactions) {
+                    // Markers expire within a run.
+                    configs
+                        .push(("delete.retention.ms", plan.choice("markers", 2_000).to_string()));
+                }
             }
             TopicKind::Memory => configs.push(("millrace.durability", "memory".to_owned())),
         }

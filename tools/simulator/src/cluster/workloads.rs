@@ -3,7 +3,7 @@
 use super::features::Feature;
 use super::produce::Producer;
 use super::topic_kind::TopicKind;
-use super::{Cluster, TopicPartition, isr, retention, watermarks};
+use super::{Cluster, TopicPartition, isr, retention, transactions, watermarks};
 use runtime::task::{Class, Task, spawn};
 use runtime::time::sleep;
 use std::rc::Rc;
@@ -30,6 +30,7 @@ pub fn start_clients(cluster: &Rc<Cluster>) -> Vec<Task<()>> {
     if cluster.has(Feature::ProducerBound) {
         tasks.push(spawn(Class::Latency, short_lived_producers(cluster.clone())));
     }
+    tasks.extend(transactions::start_clients(cluster));
     tasks
 }
 

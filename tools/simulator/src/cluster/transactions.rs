@@ -1,0 +1,118 @@
+//! Feature `transactions`: read-process-write clients on the partitions that other producers write
+//! to. Consumers read with `read_committed`, and after healing every transaction must end.
+
+use super::client::Client;
+use super::coordinated::Coordinated;
+use super::features::Feature;
+use super::partition_view::LATEST;
+use super::topic_kind::TopicKind;
+use super::{Cluster, TopicPartition, processor};
+use crate::shared::{RETRY_PAUSE, topic_name};
+use checker::{Observation, OpKind, Outcome};
+use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use protocol::messages::{BrokerId, ListOffsetsRequest};
+use runtime::task::{Class, Task, spawn};
+use runtime::time::{Instant, sleep, timeout};
+use std::rc::Rc;
+use std::time::Duration;
+
+const TRANSACTIONAL_IDS: [&str; 3] = ["txn0", "txn1", "txn2"];
+/// Instances per transactional id, which bounds the cost of a run.
+const INSTANCES_MAX: usize = 12;
+/// The longest transaction timeout, the interval of its check, and some slack.
+const END_TIMEOUT: Duration = Duration::from_secs(40);
+
+/// The tasks end when the run is quiet.
+pub fn start_clients(cluster: &Rc<Cluster>) -> Vec<Task<()>> {
+    let ids = TRANSACTIONAL_IDS.into_iter().filter(|_| cluster.has(Feature::Transactions));
+    ids.map(|id| spawn(Class::Latency, restart_instances(cluster.clone(), id))).collect()
+}
+
+/// A partition that may hold transactions. A power cut may tear a transaction on a `memory` topic,
+/// and the retention check counts only the bytes of other producers.
+pub fn any_partition(cluster: &Cluster) -> TopicPartition {
+    loop {
+        let at = cluster.any_partition();
+        if !cluster.plan.is_volatile(&at) && TopicKind::of(&at.0) != TopicKind::Retained {
+            return at;
+        }
+    }
+}
+
+/// Starts one instance after another. Some start while their predecessor still runs.
+async fn restart_instances(cluster: Rc<Cluster>, id: &str) {
+    let (input, mut zombies) = (any_partition(&cluster), Vec::new());
+    for _ in 0..INSTANCES_MAX {
+        let instance = processor::run_instance(cluster.clone(), id.to_owned(), input.clone());
+        let instance = spawn(Class::Latency, instance);
+        match cluster.below(4) {
+            0 => zombies.push(instance),
+            _ => instance.await,
+        }
+        if cluster.quiet.get() {
+            break;
+        }
+        sleep(Duration::from_millis(cluster.below(2_000))).await;
+    }
+    for zombie in zombies {
+        zombie.await;
+    }
+}
+
+/// Waits until no transaction is open on a partition or holds offsets of a group. The checker
+/// reports partitions where one stays open.
+pub async fn wait_until_ended(cluster: &Rc<Cluster>) -> Result<(), String> {
+    if !cluster.has(Feature::Transactions) {
+        return Ok(());
+    }
+    let (partitions, deadline) =
+        (cluster.partitions.borrow().clone(), Instant::now() + END_TIMEOUT);
+    let mut client = Client::new(cluster);
+    for at in &partitions {
+        while !is_stable(&mut client, at).await && Instant::now() < deadline {
+            client.forget_leaders();
+            sleep(4 * RETRY_PAUSE).await;
+        }
+    }
+    for id in TRANSACTIONAL_IDS {
+        let mut group = Coordinated::new(cluster, id);
+        let stable = async { while let Ok(None) = group.committed(&partitions).await {} };
+        let stable = timeout(END_TIMEOUT, stable).await;
+        stable.map_err(|_| format!("group {id} has unstable offsets after healing"))?;
+    }
+    Ok(())
+}
+
+async fn is_stable(client: &mut Client, at: &TopicPartition) -> bool {
+    let (Some(end), Some(stable)) =
+        (end_offset(client, at, 0).await, end_offset(client, at, 1).await)
+    else {
+        return false;
+    };
+    let cluster = &client.cluster;
+    let op = cluster.begin(cluster.process(), OpKind::Observe);
+    let mut history = cluster.history.borrow_mut();
+    let partition = history.partition(&format!("{}-{}", at.0, at.1));
+    history.observe(op, Observation::HighWatermark { partition, offset: end });
+    history.observe(op, Observation::LastStableOffset { partition, offset: stable });
+    drop(history);
+    cluster.end(op, Outcome::Ok);
+    stable >= end
+}
+
+async fn end_offset(client: &mut Client, at: &TopicPartition, isolation_level: i8) -> Option<i64> {
+    let partition = ListOffsetsPartition::default()
+        .with_partition_index(at.1)
+        .with_current_leader_epoch(-1)
+        .with_timestamp(LATEST);
+    let topic =
+        ListOffsetsTopic::default().with_name(topic_name(&at.0)).with_partitions(vec![partition]);
+    let request = ListOffsetsRequest::default()
+        .with_replica_id(BrokerId(-1))
+        .with_isolation_level(isolation_level)
+        .with_topics(vec![topic]);
+    let leader = client.leader(at).await;
+    let response = client.send_request(leader, &request).await.ok()?;
+    let found = &response.topics[0].partitions[0];
+    (found.error_code == 0).then_some(found.offset)
+}
