@@ -2,7 +2,7 @@
 
 use crate::output::note;
 use crate::security_flags::SecurityFlags;
-use crate::{cluster, consume, group, produce, topic};
+use crate::{cluster, consume, group, produce, topic, txn};
 use clap::{Args, Subcommand, ValueEnum};
 use client::Client;
 use std::io::ErrorKind;
@@ -19,6 +19,9 @@ pub enum Command {
     /// List and describe consumer groups
     #[command(subcommand)]
     Group(group::Command),
+    /// List, describe and abort transactions
+    #[command(subcommand)]
+    Txn(txn::Command),
     /// Check the cluster and manage replica placement
     #[command(subcommand)]
     Cluster(cluster::Command),
@@ -62,6 +65,7 @@ pub fn run(command: Command) -> i32 {
         Command::Produce(args) => produce::run(args),
         Command::Consume(args) => consume::run(args),
         Command::Group(command) => group::run(command),
+        Command::Txn(command) => txn::run(command),
         Command::Cluster(command) => cluster::run(command),
     };
     match done {
@@ -113,6 +117,10 @@ mod tests {
             "millrace produce t --key-separator : --null NULL --codec zstd --header a=b",
             "millrace consume t --from 2026-01-01T00:00:00Z --count 5 -o json",
             "millrace consume t --partition 1 --from 17",
+            "millrace consume t --isolation read_committed",
+            "millrace txn list --topic t",
+            "millrace txn abort x",
+            "millrace txn abort --topic t --partition 0 --start-offset 5",
             "millrace group list",
             "millrace group describe g -o table",
         ] {
@@ -126,6 +134,9 @@ mod tests {
             "millrace topic",
             "millrace topic create",
             "millrace produce t --codec rar",
+            "millrace txn abort",
+            "millrace txn abort --topic t",
+            "millrace txn abort x --topic t --partition 0 --start-offset 5",
             "millrace consume t --from soon",
             "millrace consume t --from 2024-02-31",
         ] {

@@ -3,7 +3,7 @@
 use crate::command::{Connect, Output};
 use crate::start_position;
 use anyhow::Result;
-use client::{ReadRecord, Start};
+use client::{Isolation, ReadRecord, Start};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::io::{BufWriter, Write};
@@ -23,13 +23,31 @@ pub struct Args {
     /// Keep waiting for new records until Ctrl-C; implied by `--from end`
     #[arg(short = 'F', long)]
     follow: bool,
+    /// Which transactional records to print
+    #[arg(long, value_enum, default_value = "read_uncommitted", value_name = "LEVEL")]
+    isolation: IsolationLevel,
     #[command(flatten)]
     connect: Connect,
 }
 
+#[derive(Clone, Copy, Debug, clap::ValueEnum)]
+#[value(rename_all = "snake_case")]
+enum IsolationLevel {
+    /// All records, including those of open and aborted transactions
+    #[value(alias = "read-uncommitted")]
+    ReadUncommitted,
+    /// No aborted records, and nothing after the oldest open transaction
+    #[value(alias = "read-committed")]
+    ReadCommitted,
+}
+
 pub fn run(args: Args) -> Result<()> {
     let mut client = args.connect.client()?;
-    let mut reader = client.reader(&args.topic, args.partition, args.from)?;
+    let isolation = match args.isolation {
+        IsolationLevel::ReadUncommitted => Isolation::ReadUncommitted,
+        IsolationLevel::ReadCommitted => Isolation::ReadCommitted,
+    };
+    let mut reader = client.isolated_reader(&args.topic, args.partition, args.from, isolation)?;
     // Starting from the end only makes sense when following.
     let follow = args.follow || args.from == Start::End;
     let mut left = args.count.unwrap_or(u64::MAX);

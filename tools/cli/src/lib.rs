@@ -1,5 +1,5 @@
-//! The client commands of the `millrace` program: topics, produce, consume, groups and replica
-//! placement.
+//! The client commands of the `millrace` program: topics, produce, consume, groups, transactions
+//! and replica placement.
 //!
 //! The broker's main embeds [`Command`] among its own commands and passes it to [`run`]. Results go
 //! to standard output as tables or JSON. Errors and progress go to standard error, so that the
@@ -24,6 +24,7 @@ mod security_flags;
 mod start_position;
 mod text_line;
 mod topic;
+mod txn;
 mod wait;
 
 pub use command::{Command, run};

@@ -17,6 +17,7 @@ use std::time::{Duration, Instant};
 const RETRY_TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 const GROUP_KEY: i8 = 0;
+const TRANSACTION_KEY: i8 = 1;
 
 pub struct Client {
     /// The addresses that the caller gave; nodes may advertise different ones.
@@ -172,10 +173,27 @@ impl Client {
 
     /// The node that coordinates a group.
     pub(crate) fn coordinator(&mut self, group: &str) -> Result<&mut Connection, ClientError> {
-        let key = StrBytes::from_string(group.to_owned());
-        let request = FindCoordinatorRequest::default().with_key_type(GROUP_KEY);
+        self.find_coordinator(GROUP_KEY, "group", group)
+    }
+
+    /// The node that coordinates a transactional id.
+    pub(crate) fn transaction_coordinator(
+        &mut self,
+        id: &str,
+    ) -> Result<&mut Connection, ClientError> {
+        self.find_coordinator(TRANSACTION_KEY, "transactional id", id)
+    }
+
+    fn find_coordinator(
+        &mut self,
+        key_type: i8,
+        noun: &str,
+        id: &str,
+    ) -> Result<&mut Connection, ClientError> {
+        let key = StrBytes::from_string(id.to_owned());
+        let request = FindCoordinatorRequest::default().with_key_type(key_type);
         let address = retry(|| {
-            let what = || format!("find the coordinator of group {group}");
+            let what = || format!("find the coordinator of {noun} {id}");
             let connection = self.any()?;
             let batched =
                 connection.version_up_to(protocol::ApiKey::FindCoordinator, i16::MAX)? >= 4;

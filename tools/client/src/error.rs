@@ -42,6 +42,8 @@ pub enum ClientError {
     NoPartition { topic: String, partition: i32, partitions: usize },
     #[error("group {group} does not exist; `millrace group list` shows those that do")]
     NoGroup { group: String },
+    #[error("transactional id {id} does not exist; `millrace txn list` shows those that do")]
+    NoTransactionalId { id: String },
     #[error("partition {partition} of topic {topic} has no leader now; try again")]
     NoLeader { topic: String, partition: i32 },
     #[error("partition {partition} of {topic} contains invalid records: {cause}")]

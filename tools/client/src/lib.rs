@@ -21,6 +21,7 @@ mod reading;
 mod security;
 mod socket;
 mod topics;
+mod transactions;
 mod writing;
 
 pub use client::Client;
@@ -31,8 +32,9 @@ pub use groups::{CommittedOffset, Group, GroupDescription, GroupMember};
 pub use membership::{Registered, Voter};
 pub use placement::{Assigned, Node, PartitionStatus, Reassigned};
 pub use protocol::ErrorCode;
-pub use reading::{ReadRecord, Reader, Start};
+pub use reading::{Isolation, ReadRecord, Reader, Start};
 pub use record::Codec;
 pub use security::Security;
 pub use topics::{NewTopic, Partition, Topic, TopicConfig, TopicDescription};
+pub use transactions::{OpenTransaction, Transaction, TransactionDescription};
 pub use writing::{NewRecord, Writer};

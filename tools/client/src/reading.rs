@@ -7,7 +7,7 @@ use bytes::Bytes;
 use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use protocol::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
 use protocol::messages::{BrokerId, FetchRequest};
-use record::{BatchError, BatchView, Decompressor, Records};
+use record::{AbortFilter, BatchError, BatchView, Decompressor, Records};
 use std::collections::BTreeMap;
 
 /// The wait for new records, summed over all leaders.
@@ -33,6 +33,15 @@ pub enum Start {
     Time(i64),
 }
 
+/// Which transactional records a reader gets. The values are those of the protocol.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Isolation {
+    /// All of them.
+    ReadUncommitted = 0,
+    /// Those of committed transactions. The log ends at the oldest open transaction.
+    ReadCommitted = 1,
+}
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReadRecord {
     pub partition: i32,
@@ -49,6 +58,7 @@ pub struct Reader<'a> {
     topic: MetadataResponseTopic,
     /// The next offset of each partition being read.
     next: Offsets,
+    isolation: Isolation,
     decompressor: Decompressor,
 }
 
@@ -60,19 +70,31 @@ impl Client {
         partition: Option<i32>,
         start: Start,
     ) -> Result<Reader<'_>, ClientError> {
+        self.isolated_reader(topic, partition, start, Isolation::ReadUncommitted)
+    }
+
+    /// Like [`Client::reader`], at an isolation level.
+    pub fn isolated_reader(
+        &mut self,
+        topic: &str,
+        partition: Option<i32>,
+        start: Start,
+        isolation: Isolation,
+    ) -> Result<Reader<'_>, ClientError> {
         let (found, next) = retry(|| {
             let mut found = self.look_up(topic, false)?;
             if let Some(partition) = partition {
                 check_partition(&found, partition)?;
                 found.partitions.retain(|has| has.partition_index == partition);
             }
-            let next = self.offsets_from(&found, start)?;
+            let next = self.offsets_from(&found, start, isolation)?;
             Ok((found, next))
         })?;
         Ok(Reader {
             client: self,
             topic: found,
             next,
+            isolation,
             decompressor: Decompressor::new(BATCH_BYTES_MAX),
         })
     }
@@ -81,12 +103,13 @@ impl Client {
         &mut self,
         topic: &MetadataResponseTopic,
         start: Start,
+        isolation: Isolation,
     ) -> Result<Offsets, ClientError> {
-        let ends = self.offsets(topic, LATEST)?;
+        let ends = self.offsets(topic, LATEST, isolation)?;
         let found = match start {
             Start::End => return Ok(ends),
-            Start::Beginning | Start::Offset(_) => self.offsets(topic, EARLIEST)?,
-            Start::Time(time) => self.offsets(topic, time)?,
+            Start::Beginning | Start::Offset(_) => self.offsets(topic, EARLIEST, isolation)?,
+            Start::Time(time) => self.offsets(topic, time, isolation)?,
         };
         let place = |(partition, found): (i32, i64)| {
             let end = ends.get(&partition).copied().unwrap_or(found);
@@ -118,7 +141,7 @@ impl Reader<'_> {
     /// The current end offsets of the partitions.
     pub fn ends(&mut self) -> Result<BTreeMap<i32, i64>, ClientError> {
         retry(|| {
-            let ends = self.client.offsets(&self.topic, LATEST);
+            let ends = self.client.offsets(&self.topic, LATEST, self.isolation);
             self.client.refresh_leaders(&mut self.topic, &ends);
             ends
         })
@@ -170,6 +193,7 @@ impl Reader<'_> {
         let topic = self.topic.name.clone().unwrap_or_default().to_string();
         let request = FetchRequest::default()
             .with_replica_id(BrokerId(-1))
+            .with_isolation_level(self.isolation as i8)
             .with_max_wait_ms(wait_ms)
             .with_min_bytes(1)
             .with_max_bytes(RESPONSE_BYTES)
@@ -184,7 +208,9 @@ impl Reader<'_> {
             let partition = found.partition_index;
             ClientError::check(|| format!("read {topic}-{partition}"), found.error_code, None)?;
             let bytes = found.records.unwrap_or_default();
-            let unpacked = self.unpack(partition, &bytes, records);
+            let aborted = found.aborted_transactions.into_iter().flatten();
+            let filter = AbortFilter::new(aborted.map(|it| (it.producer_id.0, it.first_offset)));
+            let unpacked = self.unpack(partition, &bytes, filter, records);
             unpacked.map_err(|cause| ClientError::Records {
                 topic: topic.clone(),
                 partition,
@@ -200,6 +226,7 @@ impl Reader<'_> {
         &mut self,
         partition: i32,
         bytes: &Bytes,
+        mut filter: AbortFilter,
         records: &mut Vec<ReadRecord>,
     ) -> Result<(), BatchError> {
         let Some(next) = self.next.get_mut(&partition) else {
@@ -213,7 +240,7 @@ impl Reader<'_> {
             };
             batch.verify_crc()?;
             let header = batch.header;
-            if !header.is_control() {
+            if filter.is_visible(&batch) {
                 read_batch(&batch, &mut self.decompressor, partition, *next, records)?;
             }
             *next = (*next).max(header.next_offset());

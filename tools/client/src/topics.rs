@@ -2,6 +2,7 @@
 
 use crate::client::{Client, by_leader, name, retry};
 use crate::error::ClientError;
+use crate::reading::Isolation;
 use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use protocol::messages::delete_topics_request::DeleteTopicState;
 use protocol::messages::describe_configs_request::DescribeConfigsResource;
@@ -159,8 +160,8 @@ impl Client {
                 }
                 let mut led = found.clone();
                 led.partitions.retain(|partition| partition.leader_id.0 == leader);
-                starts.extend(self.offsets(&led, EARLIEST)?);
-                ends.extend(self.offsets(&led, LATEST)?);
+                starts.extend(self.offsets(&led, EARLIEST, Isolation::ReadUncommitted)?);
+                ends.extend(self.offsets(&led, LATEST, Isolation::ReadUncommitted)?);
             }
             Ok((found, starts, ends))
         })
@@ -197,6 +198,7 @@ impl Client {
         &mut self,
         topic: &MetadataResponseTopic,
         timestamp: i64,
+        isolation: Isolation,
     ) -> Result<Offsets, ClientError> {
         let topic_name = topic.name.clone().unwrap_or_default();
         let ask = |partition: &MetadataResponsePartition| {
@@ -212,6 +214,7 @@ impl Client {
                 .with_partitions(partitions);
             let request = ListOffsetsRequest::default()
                 .with_replica_id(BrokerId(-1))
+                .with_isolation_level(isolation as i8)
                 .with_topics(vec![requested]);
             let response = self.node(leader)?.call(&request)?;
             for found in response.topics.iter().flat_map(|topic| &topic.partitions) {

@@ -1,0 +1,193 @@
+//! `millrace txn list|describe|abort`.
+
+use crate::command::{Connect, Output};
+use crate::output::{done, json, lines, table};
+use crate::start_position;
+use anyhow::{Result, bail};
+use clap::Subcommand;
+use client::{Client, OpenTransaction, Transaction, TransactionDescription};
+use serde_json::json;
+
+const ONGOING: &str = "Ongoing";
+
+#[derive(Debug, Subcommand)]
+pub enum Command {
+    /// List the transactional ids, or the transactions that are open on a topic
+    List {
+        /// List the transactions that are open on this topic, including hanging ones
+        #[arg(long)]
+        topic: Option<String>,
+        #[command(flatten)]
+        connect: Connect,
+    },
+    /// Show the state and the partitions of a transactional id
+    Describe {
+        #[arg(value_name = "TRANSACTIONAL_ID")]
+        id: String,
+        #[command(flatten)]
+        connect: Connect,
+    },
+    /// Abort the open transaction of an id and fence its producer, or abort a hanging transaction
+    Abort {
+        #[arg(value_name = "TRANSACTIONAL_ID", required_unless_present = "topic")]
+        id: Option<String>,
+        /// The topic of a hanging transaction, as `txn list --topic` shows it
+        #[arg(long, conflicts_with = "id", requires_all = ["partition", "start_offset"])]
+        topic: Option<String>,
+        /// The partition of the hanging transaction
+        #[arg(short, long, requires = "topic")]
+        partition: Option<i32>,
+        /// The first offset of the hanging transaction
+        #[arg(long, requires = "topic")]
+        start_offset: Option<i64>,
+        #[command(flatten)]
+        connect: Connect,
+    },
+}
+
+pub fn run(command: Command) -> Result<()> {
+    match command {
+        Command::List { topic: None, connect } => {
+            print_list(&connect.client()?.transactions()?, connect.output)
+        }
+        Command::List { topic: Some(topic), connect } => list_open(&topic, &connect),
+        Command::Describe { id, connect } => {
+            print_description(&connect.client()?.describe_transaction(&id)?, connect.output)
+        }
+        Command::Abort { id, topic, partition, start_offset, connect } => {
+            match (id, topic, partition.zip(start_offset)) {
+                (Some(id), ..) => abort(&id, &connect),
+                (None, Some(topic), Some((partition, offset))) => {
+                    abort_hanging(&topic, partition, offset, &connect)
+                }
+                _ => bail!("name a transactional id, or --topic, --partition and --start-offset"),
+            }
+        }
+    }
+}
+
+fn print_list(all: &[Transaction], output: Output) -> Result<()> {
+    if output == Output::Json {
+        let value = |it: &Transaction| json!({"transactional_id": it.id, "state": it.state, "producer_id": it.producer_id});
+        return json(&all.iter().map(value).collect());
+    }
+    let row = |it: &Transaction| vec![it.id.clone(), it.state.clone(), it.producer_id.to_string()];
+    table(&["transactional-id", "state", "producer"], all.iter().map(row))
+}
+
+fn print_description(it: &TransactionDescription, output: Output) -> Result<()> {
+    if output == Output::Json {
+        let partition =
+            |(topic, index): &(String, i32)| json!({"topic": topic, "partition": index});
+        return json(&json!({
+            "transactional_id": it.id,
+            "state": it.state,
+            "producer_id": it.producer_id,
+            "producer_epoch": it.producer_epoch,
+            "timeout_ms": it.timeout_ms,
+            "start_time": it.start_time_ms,
+            "partitions": it.partitions.iter().map(partition).collect::<Vec<_>>(),
+        }));
+    }
+    let TransactionDescription { id, state, producer_id, producer_epoch, timeout_ms, .. } = it;
+    let started = it.start_time_ms.map_or("-".to_owned(), start_position::show);
+    lines([
+        format!("transactional id {id}, state {state}, started {started}"),
+        format!("producer {producer_id}, epoch {producer_epoch}, timeout {timeout_ms} ms"),
+    ])?;
+    if it.partitions.is_empty() {
+        return Ok(());
+    }
+    lines([""])?;
+    let rows = it.partitions.iter().map(|(topic, index)| vec![topic.clone(), index.to_string()]);
+    table(&["topic", "partition"], rows)
+}
+
+/// The transactional id whose coordinator will end `open`; `None` if the transaction hangs.
+fn owner(
+    client: &mut Client,
+    all: &[Transaction],
+    topic: &str,
+    open: &OpenTransaction,
+) -> Result<Option<String>> {
+    let Some(listed) = all.iter().find(|it| it.producer_id == open.producer_id) else {
+        return Ok(None);
+    };
+    let described = client.describe_transaction(&listed.id)?;
+    let is_known = described.partitions.contains(&(topic.to_owned(), open.partition));
+    Ok(is_known.then_some(described.id))
+}
+
+/// The open transactions with their owners. One that ends during the lookup is left out, or it
+/// would appear to hang.
+fn open_with_owners(
+    client: &mut Client,
+    topic: &str,
+    partition: Option<i32>,
+) -> Result<Vec<(OpenTransaction, Option<String>)>> {
+    let (open, all) = (client.open_transactions(topic, partition)?, client.transactions()?);
+    let mut found = Vec::new();
+    for open in open {
+        found.push((open, owner(client, &all, topic, &open)?));
+    }
+    let still_open = client.open_transactions(topic, partition)?;
+    let place = |it: &OpenTransaction| (it.partition, it.start_offset);
+    found.retain(|(open, _)| still_open.binary_search_by_key(&place(open), place).is_ok());
+    Ok(found)
+}
+
+fn list_open(topic: &str, connect: &Connect) -> Result<()> {
+    let found = open_with_owners(&mut connect.client()?, topic, None)?.into_iter();
+    if connect.output == Output::Json {
+        let values = found.map(|(open, id)| {
+            json!({
+                "partition": open.partition,
+                "start_offset": open.start_offset,
+                "producer_id": open.producer_id,
+                "last_timestamp": open.last_timestamp_ms,
+                "hanging": id.is_none(),
+                "transactional_id": id,
+            })
+        });
+        return json(&values.collect());
+    }
+    let rows = found.map(|(open, id)| {
+        vec![
+            open.partition.to_string(),
+            open.start_offset.to_string(),
+            open.producer_id.to_string(),
+            start_position::show(open.last_timestamp_ms),
+            id.unwrap_or_else(|| "(hanging)".to_owned()),
+        ]
+    });
+    table(&["partition", "start-offset", "producer", "last-record", "transactional-id"], rows)
+}
+
+fn abort(id: &str, connect: &Connect) -> Result<()> {
+    let mut client = connect.client()?;
+    let described = client.describe_transaction(id)?;
+    if described.state != ONGOING {
+        bail!("{id} has no transaction to abort: its state is {}", described.state);
+    }
+    client.fence_producer(&described)?;
+    let sentence = format!("fenced the producer of {id}, which aborts its open transaction");
+    done(connect.output, &sentence, &json!({"transactional_id": id, "fenced": true}))
+}
+
+fn abort_hanging(topic: &str, partition: i32, start_offset: i64, connect: &Connect) -> Result<()> {
+    let mut client = connect.client()?;
+    let found = open_with_owners(&mut client, topic, Some(partition))?;
+    let place = format!("offset {start_offset} of {topic}-{partition}");
+    match found.into_iter().find(|(open, _)| open.start_offset == start_offset) {
+        None => {
+            bail!("no open transaction starts at {place}; see `millrace txn list --topic {topic}`")
+        }
+        Some((_, Some(id))) => bail!(
+            "the transaction at {place} is not hanging; abort it on all its partitions with \
+             `millrace txn abort {id}`"
+        ),
+        Some((open, None)) => client.abort_on_partition(topic, &open)?,
+    }
+    let value = json!({"topic": topic, "partition": partition, "start_offset": start_offset});
+    done(connect.output, &format!("aborted the transaction at {place}"), &value)
+}

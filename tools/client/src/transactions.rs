@@ -1,0 +1,201 @@
+//! Transactions, for operators: list, describe and abort.
+
+use crate::client::{Client, by_leader, check_partition, name, retry};
+use crate::error::ClientError;
+use protocol::messages::describe_producers_request::TopicRequest;
+use protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
+use protocol::messages::{
+    DescribeProducersRequest, DescribeTransactionsRequest, InitProducerIdRequest,
+    ListTransactionsRequest, TransactionalId, WriteTxnMarkersRequest,
+};
+use protocol::{ErrorCode, StrBytes};
+
+/// A transactional id, as its coordinator lists it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Transaction {
+    pub id: String,
+    pub producer_id: i64,
+    pub state: String,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TransactionDescription {
+    pub id: String,
+    pub producer_id: i64,
+    pub producer_epoch: i16,
+    pub state: String,
+    pub timeout_ms: i32,
+    /// When the current or last transaction began, in milliseconds since 1970.
+    pub start_time_ms: Option<i64>,
+    /// The topics and partitions of the current transaction.
+    pub partitions: Vec<(String, i32)>,
+}
+
+/// A transaction that is open on a partition, as the partition's leader reports it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct OpenTransaction {
+    pub partition: i32,
+    pub start_offset: i64,
+    pub producer_id: i64,
+    pub producer_epoch: i16,
+    /// The timestamp of its last record, in milliseconds since 1970.
+    pub last_timestamp_ms: i64,
+    coordinator_epoch: i32,
+}
+
+impl Client {
+    /// All transactional ids, sorted. Each node lists those that it coordinates.
+    pub fn transactions(&mut self) -> Result<Vec<Transaction>, ClientError> {
+        let mut all = retry(|| {
+            let mut all = Vec::new();
+            for node in self.metadata()?.brokers {
+                let response =
+                    self.node(node.node_id.0)?.call(&ListTransactionsRequest::default())?;
+                ClientError::check(|| "list transactions".to_owned(), response.error_code, None)?;
+                all.extend(response.transaction_states.into_iter().map(|listed| Transaction {
+                    id: listed.transactional_id.to_string(),
+                    producer_id: listed.producer_id.0,
+                    state: listed.transaction_state.to_string(),
+                }));
+            }
+            Ok(all)
+        })?;
+        all.sort_by(|a, b| a.id.cmp(&b.id));
+        Ok(all)
+    }
+
+    pub fn describe_transaction(
+        &mut self,
+        id: &str,
+    ) -> Result<TransactionDescription, ClientError> {
+        let request = DescribeTransactionsRequest::default().with_transactional_ids(vec![key(id)]);
+        let found = retry(|| {
+            let response = self.transaction_coordinator(id)?.call(&request)?;
+            let found = response.transaction_states.into_iter().next();
+            let found =
+                found.filter(|it| it.error_code != ErrorCode::TransactionalIdNotFound.code());
+            let found =
+                found.ok_or_else(|| ClientError::NoTransactionalId { id: id.to_owned() })?;
+            ClientError::check(|| format!("describe transaction {id}"), found.error_code, None)?;
+            Ok(found)
+        })?;
+        let mut partitions = Vec::new();
+        for topic in &found.topics {
+            partitions
+                .extend(topic.partitions.iter().map(|index| (topic.topic.to_string(), *index)));
+        }
+        partitions.sort();
+        Ok(TransactionDescription {
+            id: id.to_owned(),
+            producer_id: found.producer_id.0,
+            producer_epoch: found.producer_epoch,
+            state: found.transaction_state.to_string(),
+            timeout_ms: found.transaction_timeout_ms,
+            start_time_ms: Some(found.transaction_start_time_ms).filter(|time| *time >= 0),
+            partitions,
+        })
+    }
+
+    /// Fences the producer of an existing transactional id, which aborts its open transaction on
+    /// all partitions. Returns when the markers are written.
+    pub fn fence_producer(
+        &mut self,
+        described: &TransactionDescription,
+    ) -> Result<(), ClientError> {
+        let id = &described.id;
+        let request = InitProducerIdRequest::default()
+            .with_transactional_id(Some(key(id)))
+            .with_transaction_timeout_ms(described.timeout_ms);
+        retry(|| {
+            let response = self.transaction_coordinator(id)?.call(&request)?;
+            ClientError::check(|| format!("abort transaction {id}"), response.error_code, None)
+        })
+    }
+
+    /// The transactions that are open on a topic, or on one of its partitions, by partition and
+    /// start offset.
+    pub fn open_transactions(
+        &mut self,
+        topic: &str,
+        partition: Option<i32>,
+    ) -> Result<Vec<OpenTransaction>, ClientError> {
+        let mut open = retry(|| {
+            let mut found = self.look_up(topic, false)?;
+            if let Some(partition) = partition {
+                check_partition(&found, partition)?;
+                found.partitions.retain(|it| it.partition_index == partition);
+            }
+            let mut open = Vec::new();
+            for (leader, partitions) in by_leader(&found, |it| it.partition_index)? {
+                open.extend(self.open_on_leader(leader, topic, partitions)?);
+            }
+            Ok(open)
+        })?;
+        open.sort_by_key(|it| (it.partition, it.start_offset));
+        Ok(open)
+    }
+
+    fn open_on_leader(
+        &mut self,
+        leader: i32,
+        topic: &str,
+        partitions: Vec<i32>,
+    ) -> Result<Vec<OpenTransaction>, ClientError> {
+        let asked =
+            TopicRequest::default().with_name(name(topic)).with_partition_indexes(partitions);
+        let request = DescribeProducersRequest::default().with_topics(vec![asked]);
+        let mut open = Vec::new();
+        for found in self.node(leader)?.call(&request)?.topics.iter().flat_map(|it| &it.partitions)
+        {
+            let partition = found.partition_index;
+            let what = || format!("describe the producers of {topic}-{partition}");
+            ClientError::check(what, found.error_code, None)?;
+            let producers =
+                found.active_producers.iter().filter(|it| it.current_txn_start_offset >= 0);
+            open.extend(producers.map(|producer| OpenTransaction {
+                partition,
+                start_offset: producer.current_txn_start_offset,
+                producer_id: producer.producer_id.0,
+                producer_epoch: producer.producer_epoch as i16,
+                last_timestamp_ms: producer.last_timestamp,
+                coordinator_epoch: producer.coordinator_epoch,
+            }));
+        }
+        Ok(open)
+    }
+
+    /// Writes an abort marker to one partition, without the coordinator. Only for a hanging
+    /// transaction: if its coordinator still commits it, the transaction is torn.
+    pub fn abort_on_partition(
+        &mut self,
+        topic: &str,
+        open: &OpenTransaction,
+    ) -> Result<(), ClientError> {
+        let partition = open.partition;
+        let target = WritableTxnMarkerTopic::default()
+            .with_name(name(topic))
+            .with_partition_indexes(vec![partition]);
+        let marker = WritableTxnMarker::default()
+            .with_producer_id(open.producer_id.into())
+            .with_producer_epoch(open.producer_epoch)
+            .with_coordinator_epoch(open.coordinator_epoch.max(0))
+            .with_topics(vec![target]);
+        let request = WriteTxnMarkersRequest::default().with_markers(vec![marker]);
+        let mut found = self.topic(topic, false)?;
+        found.partitions.retain(|it| it.partition_index == partition);
+        // Not retried: a second marker could end the producer's next transaction.
+        for leader in by_leader(&found, |_| ())?.into_keys() {
+            let response = self.node(leader)?.call_up_to(&request, 1)?;
+            let topics = response.markers.iter().flat_map(|marker| &marker.topics);
+            for result in topics.flat_map(|topic| &topic.partitions) {
+                let what = || format!("abort the transaction on {topic}-{partition}");
+                ClientError::check(what, result.error_code, None)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+fn key(id: &str) -> TransactionalId {
+    TransactionalId(StrBytes::from_string(id.to_owned()))
+}
