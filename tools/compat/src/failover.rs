@@ -116,7 +116,7 @@ impl Victim<'_> {
 }
 
 /// Waits for the next event that matches `wanted`, skipping others.
-fn wait_for(process: &Process, what: &str, wanted: impl Fn(&Event) -> bool) -> Result<Event> {
+pub fn wait_for(process: &Process, what: &str, wanted: impl Fn(&Event) -> bool) -> Result<Event> {
     let end = Instant::now() + TIMEOUT;
     loop {
         match process.line(Duration::from_millis(100)) {

@@ -43,6 +43,9 @@ pub struct Abilities {
     /// Whether it has an idempotent producer.
     #[serde(default)]
     pub idempotent: bool,
+    /// Whether it has a transactional producer.
+    #[serde(default)]
+    pub transactions: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]

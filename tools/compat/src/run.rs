@@ -8,7 +8,8 @@ use crate::node::Brokers;
 use crate::outcome::{Kind, Outcome, Report};
 use crate::scenarios::{self, Bench};
 use crate::{
-    cluster_tools, differential, failover, matrix, own_client, quick_start, segment_files, tools,
+    cluster_tools, debezium, differential, exactly_once, failover, matrix, own_client, quick_start,
+    segment_files, tools, transaction_tools,
 };
 use anyhow::{Context, Result};
 use std::collections::VecDeque;
@@ -22,8 +23,21 @@ enum Suite {
     List { name: &'static str, title: &'static str, run: fn(&Suites, &mut Report) -> Result<()> },
 }
 
+const EXACTLY_ONCE: Suite = Suite::List {
+    name: "exactly-once",
+    title: "Exactly once under kill -9",
+    run: exactly_once::run,
+};
+
 /// Suites for a single node: its segment files and the everyday tools.
-const LISTS: [Suite; 4] = [
+const LISTS: [Suite; 7] = [
+    EXACTLY_ONCE,
+    Suite::List { name: "debezium", title: "Debezium", run: debezium::run },
+    Suite::List {
+        name: "transaction-tools",
+        title: "Tools for transactions",
+        run: transaction_tools::run,
+    },
     Suite::List { name: "millrace-client", title: "`millrace` as a client", run: own_client::run },
     Suite::List {
         name: "kafka-tools",
@@ -35,7 +49,8 @@ const LISTS: [Suite; 4] = [
 ];
 
 /// Suites for a cluster.
-const CLUSTER_LISTS: [Suite; 3] = [
+const CLUSTER_LISTS: [Suite; 4] = [
+    EXACTLY_ONCE,
     Suite::List { name: "millrace-client", title: "`millrace` as a client", run: own_client::run },
     Suite::List {
         name: "kafka-tools",
@@ -53,7 +68,7 @@ const CLUSTER_LISTS: [Suite; 3] = [
 pub struct Suites {
     pub brokers: Brokers,
     pub jars: Jars,
-    cache: Cache,
+    pub cache: Cache,
 }
 
 impl Suite {

@@ -7,6 +7,7 @@ use crate::membership;
 use crate::node::Node;
 use crate::outcome::Report;
 use crate::program::{Abilities, Program, Record};
+use crate::transactions;
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use serde_json::json;
 use std::collections::BTreeMap;
@@ -39,7 +40,7 @@ const ALONE: [&str; 20] = [
 /// All scenarios in the order of the matrix.
 pub fn names(nodes: usize) -> Vec<&'static str> {
     let dying: &[&str] = if nodes > 1 { &failover::NAMES } else { &[] };
-    [&ALONE, dying].concat()
+    [&ALONE[..], &transactions::NAMES, dying].concat()
 }
 
 const CODECS: [&str; 4] = ["gzip", "snappy", "lz4", "zstd"];
@@ -113,6 +114,7 @@ pub fn run(bench: &Bench<'_>, report: &mut Report) {
     membership::run(bench, report);
     membership::assignors(bench, &abilities, report);
     report.note(compacted::NAME, prepared.and_then(|()| compacted::check(bench)));
+    transactions::run(bench, &abilities, report);
 }
 
 /// Runs a scenario for an optional feature. It is absent if the library lacks the feature, and

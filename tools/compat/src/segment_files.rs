@@ -100,7 +100,7 @@ fn partition_folders(data: &Path) -> Result<Vec<PathBuf>> {
         .collect()
 }
 
-fn files(partitions: &[PathBuf], ends: &[&str]) -> Result<Vec<PathBuf>> {
+pub fn files(partitions: &[PathBuf], ends: &[&str]) -> Result<Vec<PathBuf>> {
     let mut files = Vec::new();
     for partition in partitions {
         for entry in fs::read_dir(partition)? {
@@ -114,7 +114,7 @@ fn files(partitions: &[PathBuf], ends: &[&str]) -> Result<Vec<PathBuf>> {
     Ok(files)
 }
 
-fn dump_log(suites: &Suites, files: &[PathBuf], more: &[&str]) -> Result<String> {
+pub fn dump_log(suites: &Suites, files: &[PathBuf], more: &[&str]) -> Result<String> {
     let list = files.iter().map(|file| file.to_string_lossy()).collect::<Vec<_>>().join(",");
     let mut dump = suites.jars.java("org.apache.kafka.tools.DumpLogSegments");
     let output = dump

@@ -52,6 +52,25 @@ def produce(req):
     emit("done")
 
 
+def transact(req: dict) -> None:
+    """kcat runs one transaction: it commits at the end of its input and aborts on a signal."""
+    args = ["-P", "-t", req["topic"], "-K", "\x1f", "-X", f"transactional.id={req['transactional_id']}"]
+    for first in range(req["first"], req["first"] + req["count"], req["chunk"]):
+        run = kcat(req, *args, stdin=subprocess.PIPE)
+        run.stdin.write("".join(f"k{i}\x1fv{i}\n" for i in range(first, first + req["chunk"])).encode())
+        # kcat reads whole blocks and skips empty lines.
+        run.stdin.write(b"\n" * 8192)
+        run.stdin.flush()
+        emit("sent")
+        if sys.stdin.readline().strip() == "commit":
+            finish(run)
+        else:
+            run.terminate()
+            run.stdin.close()
+            run.wait()
+        emit("done")
+
+
 def finish(run):
     run.stdin.close()
     if run.wait():
@@ -106,7 +125,7 @@ def member(req):
 
 def codecs(_req):
     # kcat itself cannot follow an incremental rebalance
-    emit("codecs", codecs=["gzip", "snappy", "lz4", "zstd"], assignors=["range", "roundrobin"], idempotent=True)
+    emit("codecs", codecs=["gzip", "snappy", "lz4", "zstd"], assignors=["range", "roundrobin"], idempotent=True, transactions=True)
 
 
 if __name__ == "__main__":

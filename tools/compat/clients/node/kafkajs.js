@@ -104,6 +104,21 @@ const commands = {
     emit('done');
   },
 
+  /** @returns {Promise<void>} */
+  async transact() {
+    const producer = kafka.producer({ transactionalId: request.transactional_id, idempotent: true, maxInFlightRequests: 1 });
+    await producer.connect();
+    const input = require('readline').createInterface({ input: process.stdin })[Symbol.asyncIterator]();
+    for (const all = records(); all.length > 0; ) {
+      const transaction = await producer.transaction();
+      await transaction.send({ topic: request.topic, messages: all.splice(0, request.chunk) });
+      emit('sent');
+      await ((await input.next()).value === 'commit' ? transaction.commit() : transaction.abort());
+      emit('done');
+    }
+    await producer.disconnect();
+  },
+
   async consume() {
     const consumer = kafka.consumer({ groupId: `made-up-${process.pid}-${Date.now()}` });
     await consumer.connect();
@@ -146,7 +161,7 @@ const commands = {
   },
 
   async codecs() {
-    emit('codecs', { codecs: ['gzip', 'snappy', 'lz4', 'zstd'], idempotent: true });
+    emit('codecs', { codecs: ['gzip', 'snappy', 'lz4', 'zstd'], idempotent: true, transactions: true });
   },
 };
 

@@ -37,6 +37,20 @@ async def produce(req):
     driver.emit("done")
 
 
+async def transact(req: dict) -> None:
+    async with AIOKafkaProducer(
+        bootstrap_servers=req["bootstrap"], transactional_id=req["transactional_id"]
+    ) as producer:
+        for records in driver.transactions(req):
+            await producer.begin_transaction()
+            for key, value, _headers, _timestamp in records:
+                await producer.send_and_wait(req["topic"], value=value, key=key)
+            if await asyncio.to_thread(driver.should_commit):
+                await producer.commit_transaction()
+            else:
+                await producer.abort_transaction()
+
+
 def emit_message(message):
     driver.emit_record(
         message.partition, message.offset, message.key, message.value, message.timestamp, message.headers
@@ -44,7 +58,7 @@ def emit_message(message):
 
 
 async def consume(req):
-    async with AIOKafkaConsumer(bootstrap_servers=req["bootstrap"]) as consumer:
+    async with AIOKafkaConsumer(bootstrap_servers=req["bootstrap"], isolation_level=driver.isolation_level(req)) as consumer:
         await consumer._client.force_metadata_update()
         partitions = [TopicPartition(req["topic"], p) for p in consumer.partitions_for_topic(req["topic"]) or ()]
         consumer.assign(partitions)
@@ -93,7 +107,7 @@ async def member(req):
 
 
 async def codecs(_req):
-    driver.emit("codecs", codecs=["gzip", "snappy", "lz4", "zstd"], assignors=list(ASSIGNORS), idempotent=True)
+    driver.emit("codecs", codecs=["gzip", "snappy", "lz4", "zstd"], assignors=list(ASSIGNORS), idempotent=True, transactions=True)
 
 
 if __name__ == "__main__":

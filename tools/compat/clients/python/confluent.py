@@ -36,6 +36,20 @@ def produce(req):
     driver.emit("done")
 
 
+def transact(req: dict) -> None:
+    producer = Producer({"bootstrap.servers": req["bootstrap"], "transactional.id": req["transactional_id"]})
+    producer.init_transactions()
+    for records in driver.transactions(req):
+        producer.begin_transaction()
+        for key, value, _headers, _timestamp in records:
+            producer.produce(req["topic"], value=value, key=key)
+        producer.flush()
+        if driver.should_commit():
+            producer.commit_transaction()
+        else:
+            producer.abort_transaction()
+
+
 def emit_message(message):
     if message.error():
         raise SystemExit(str(message.error()))
@@ -94,7 +108,7 @@ def member(req):
 def codecs(_req):
     # librdkafka's own set
     assignors = ["range", "roundrobin", "cooperative-sticky"]
-    driver.emit("codecs", codecs=["gzip", "snappy", "lz4", "zstd"], assignors=assignors, idempotent=True)
+    driver.emit("codecs", codecs=["gzip", "snappy", "lz4", "zstd"], assignors=assignors, idempotent=True, transactions=True)
 
 
 if __name__ == "__main__":

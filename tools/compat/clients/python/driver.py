@@ -4,6 +4,8 @@
 import json
 import sys
 import threading
+from collections.abc import Iterator
+from typing import Any
 
 
 def request():
@@ -40,6 +42,24 @@ def chunks(req):
         yield everything[start : start + size]
         # The caller has waited for the chunk's acknowledgements.
         emit("sent")
+
+
+def transactions(req: dict[str, Any]) -> Iterator[list[Any]]:
+    """Yields the records of each transaction of `transact`."""
+    everything, size = list(records(req)), req["chunk"]
+    for start in range(0, len(everything), size):
+        yield everything[start : start + size]
+        emit("done")
+
+
+def should_commit() -> bool:
+    """Reports that a transaction's records are sent, and reads how it ends."""
+    emit("sent")
+    return sys.stdin.readline().strip() == "commit"
+
+
+def isolation_level(req: dict[str, Any]) -> str:
+    return "read_committed" if req.get("read_committed") else "read_uncommitted"
 
 
 def emit_record(partition, offset, key, value, timestamp, headers):

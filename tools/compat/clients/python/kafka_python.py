@@ -31,6 +31,21 @@ def produce(req):
     driver.emit("done")
 
 
+def transact(req: dict) -> None:
+    producer = KafkaProducer(bootstrap_servers=req["bootstrap"], transactional_id=req["transactional_id"])
+    producer.init_transactions()
+    for records in driver.transactions(req):
+        producer.begin_transaction()
+        for key, value, _headers, _timestamp in records:
+            producer.send(req["topic"], value=value, key=key)
+        producer.flush()
+        if driver.should_commit():
+            producer.commit_transaction()
+        else:
+            producer.abort_transaction()
+    producer.close()
+
+
 def emit_message(message):
     driver.emit_record(
         message.partition, message.offset, message.key, message.value, message.timestamp, message.headers
@@ -38,7 +53,7 @@ def emit_message(message):
 
 
 def consume(req):
-    consumer = KafkaConsumer(bootstrap_servers=req["bootstrap"])
+    consumer = KafkaConsumer(bootstrap_servers=req["bootstrap"], isolation_level=driver.isolation_level(req))
     partitions = [TopicPartition(req["topic"], p) for p in consumer.partitions_for_topic(req["topic"])]
     consumer.assign(partitions)
     if req["from"] == "beginning":
@@ -84,7 +99,7 @@ def member(req):
 
 
 def codecs(_req):
-    driver.emit("codecs", codecs=["gzip", "snappy", "lz4", "zstd"], assignors=list(ASSIGNORS), idempotent=True)
+    driver.emit("codecs", codecs=["gzip", "snappy", "lz4", "zstd"], assignors=list(ASSIGNORS), idempotent=True, transactions=True)
 
 
 if __name__ == "__main__":

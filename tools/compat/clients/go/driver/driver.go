@@ -34,6 +34,9 @@ type Request struct {
 	Chunk      int             `json:"chunk"`
 	Idempotent bool            `json:"idempotent"`
 	From       json.RawMessage `json:"from"`
+
+	TransactionalID string `json:"transactional_id"`
+	ReadCommitted   bool   `json:"read_committed"`
 }
 
 // FromTime returns the time at which reading starts, or false to start at the beginning.
@@ -98,6 +101,18 @@ func (r Request) EachChunk(send func([]Record) error) {
 	}
 }
 
+// EachTransaction passes each Chunk of records to send, which begins a transaction, and then calls
+// end with the decision from the next line of input.
+func (r Request) EachTransaction(send func([]Record) error, end func(commit bool) error) {
+	input := bufio.NewScanner(os.Stdin)
+	for chunk := range slices.Chunk(r.Records(), r.Chunk) {
+		Must(send(chunk))
+		Emit("sent", nil)
+		Must(end(input.Scan() && input.Text() == "commit"))
+		Emit("done", nil)
+	}
+}
+
 var output sync.Mutex
 
 // Emit prints one line.
@@ -153,7 +168,8 @@ func Run(codecs, assignors []string, idempotent bool, commands map[string]func(R
 	var request Request
 	Must(json.Unmarshal([]byte(os.Args[1]), &request))
 	if request.Command == "codecs" {
-		Emit("codecs", map[string]any{"codecs": codecs, "assignors": assignors, "idempotent": idempotent})
+		_, transactions := commands["transact"]
+		Emit("codecs", map[string]any{"codecs": codecs, "assignors": assignors, "idempotent": idempotent, "transactions": transactions})
 		return
 	}
 	commands[request.Command](request)

@@ -48,10 +48,11 @@ public final class Driver {
         switch (driver.request.path("command").asText()) {
             case "create" -> driver.create();
             case "produce" -> driver.produce();
+            case "transact" -> driver.transact();
             case "consume" -> driver.consume();
             case "member" -> driver.member();
             case "codecs" -> emit("codecs", line -> line.putPOJO("codecs", List.of("gzip", "snappy", "lz4", "zstd"))
-                .putPOJO("assignors", List.copyOf(ASSIGNORS.keySet())).put("idempotent", true));
+                .putPOJO("assignors", List.copyOf(ASSIGNORS.keySet())).put("idempotent", true).put("transactions", true));
             default -> throw new IllegalArgumentException(args[0]);
         }
         System.exit(0);
@@ -108,6 +109,33 @@ public final class Driver {
         emit("done", line -> { });
     }
 
+    private void transact() throws Exception {
+        Properties config = config();
+        config.put("transactional.id", request.get("transactional_id").asText());
+        // Several tools inspect an open transaction, which takes minutes on a loaded machine.
+        config.put("transaction.timeout.ms", "600000");
+        int first = request.get("first").asInt();
+        int chunk = request.get("chunk").asInt();
+        var input = new BufferedReader(new InputStreamReader(System.in));
+        try (var producer = new KafkaProducer<>(config, new ByteArraySerializer(), new ByteArraySerializer())) {
+            producer.initTransactions();
+            for (int next = first; next < first + request.get("count").asInt(); next += chunk) {
+                producer.beginTransaction();
+                for (int i = next; i < next + chunk; i++) {
+                    producer.send(record(i));
+                }
+                producer.flush();
+                emit("sent", line -> { });
+                if ("commit".equals(input.readLine())) {
+                    producer.commitTransaction();
+                } else {
+                    producer.abortTransaction();
+                }
+                emit("done", line -> { });
+            }
+        }
+    }
+
     private ProducerRecord<byte[], byte[]> record(int i) {
         String value = "v" + i;
         value += ".".repeat(Math.max(0, request.path("size").asInt() - value.length()));
@@ -125,7 +153,11 @@ public final class Driver {
     }
 
     private void consume() {
-        try (var consumer = consumer(config())) {
+        Properties config = config();
+        if (request.path("read_committed").asBoolean()) {
+            config.put("isolation.level", "read_committed");
+        }
+        try (var consumer = consumer(config)) {
             List<TopicPartition> partitions = new ArrayList<>();
             consumer.partitionsFor(topic).forEach(found -> partitions.add(new TopicPartition(topic, found.partition())));
             consumer.assign(partitions);

@@ -46,12 +46,14 @@ fn main() -> Done {
     match request.text("command") {
         "create" => create(&request),
         "produce" => produce(&request),
+        "transact" => transact(&request),
         "consume" => consume(&request),
         "member" => member(&request),
         "codecs" => {
             emit(json!({
                 "event": "codecs", "codecs": ["gzip", "snappy", "lz4", "zstd"],
                 "assignors": ["range", "roundrobin", "cooperative-sticky"], "idempotent": true,
+                "transactions": true,
             }));
             Ok(())
         }
@@ -148,6 +150,36 @@ fn produce(request: &Request) -> Done {
         emit(json!({"event": "sent"}));
     }
     emit(json!({"event": "done"}));
+    Ok(())
+}
+
+fn transact(request: &Request) -> Done {
+    let failed = Arc::new(AtomicBool::new(false));
+    let producer: ThreadedProducer<Deliveries> = request
+        .config()
+        .set("transactional.id", request.text("transactional_id"))
+        .create_with_context(Deliveries(failed.clone()))?;
+    producer.init_transactions(TIMEOUT)?;
+    let (first, chunk) = (request.number("first"), request.number("chunk"));
+    for start in (first..first + request.number("count")).step_by(usize::try_from(chunk)?) {
+        producer.begin_transaction()?;
+        for i in start..start + chunk {
+            let (key, value) = (format!("k{i}"), format!("v{i}"));
+            let record = BaseRecord::to(request.text("topic")).key(&key);
+            producer
+                .send(record.payload(&value))
+                .map_err(|(error, _)| error)?;
+        }
+        deliver(&producer, &failed)?;
+        emit(json!({"event": "sent"}));
+        let mut end = String::new();
+        std::io::stdin().read_line(&mut end)?;
+        match end.trim() {
+            "commit" => producer.commit_transaction(TIMEOUT)?,
+            _ => producer.abort_transaction(TIMEOUT)?,
+        }
+        emit(json!({"event": "done"}));
+    }
     Ok(())
 }
 

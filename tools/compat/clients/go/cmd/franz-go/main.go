@@ -53,6 +53,21 @@ func produce(r driver.Request) {
 	})
 }
 
+func transact(r driver.Request) {
+	client := client(r, kgo.TransactionalID(r.TransactionalID))
+	defer client.Close()
+	r.EachTransaction(func(chunk []driver.Record) error {
+		driver.Must(client.BeginTransaction())
+		var records []*kgo.Record
+		for _, record := range chunk {
+			records = append(records, &kgo.Record{Topic: r.Topic, Key: record.Key, Value: record.Value})
+		}
+		return client.ProduceSync(background, records...).FirstErr()
+	}, func(commit bool) error {
+		return client.EndTransaction(background, kgo.TransactionEndTry(commit))
+	})
+}
+
 func emit(record *kgo.Record) {
 	read := driver.Record{Key: record.Key, Value: record.Value, Time: record.Timestamp}
 	for _, header := range record.Headers {
@@ -66,7 +81,11 @@ func consume(r driver.Request) {
 	if from, timed := r.FromTime(); timed {
 		start = kgo.NewOffset().AfterMilli(from.UnixMilli())
 	}
-	client := client(r, kgo.ConsumeTopics(r.Topic), kgo.ConsumeResetOffset(start))
+	isolation := kgo.ReadUncommitted()
+	if r.ReadCommitted {
+		isolation = kgo.ReadCommitted()
+	}
+	client := client(r, kgo.ConsumeTopics(r.Topic), kgo.ConsumeResetOffset(start), kgo.FetchIsolationLevel(isolation))
 	defer client.Close()
 	for left := r.Count; left > 0; {
 		fetches := client.PollRecords(background, left)
@@ -114,6 +133,6 @@ func member(r driver.Request) {
 
 func main() {
 	driver.Run([]string{"gzip", "snappy", "lz4", "zstd"}, slices.Collect(maps.Keys(balancers)), true, map[string]func(driver.Request){
-		"create": create, "produce": produce, "consume": consume, "member": member,
+		"create": create, "produce": produce, "consume": consume, "member": member, "transact": transact,
 	})
 }

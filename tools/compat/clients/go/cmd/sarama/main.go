@@ -58,6 +58,32 @@ func produce(r driver.Request) {
 	driver.Must(producer.Close())
 }
 
+func transact(r driver.Request) {
+	config := config()
+	config.Producer.Transaction.ID = r.TransactionalID
+	config.Producer.Idempotent = true
+	config.Producer.RequiredAcks = sarama.WaitForAll
+	config.Net.MaxOpenRequests = 1
+	producer, err := sarama.NewSyncProducer(r.Servers(), config)
+	driver.Must(err)
+	r.EachTransaction(func(chunk []driver.Record) error {
+		driver.Must(producer.BeginTxn())
+		var messages []*sarama.ProducerMessage
+		for _, record := range chunk {
+			messages = append(messages, &sarama.ProducerMessage{
+				Topic: r.Topic, Key: sarama.ByteEncoder(record.Key), Value: sarama.ByteEncoder(record.Value),
+			})
+		}
+		return producer.SendMessages(messages)
+	}, func(commit bool) error {
+		if commit {
+			return producer.CommitTxn()
+		}
+		return producer.AbortTxn()
+	})
+	driver.Must(producer.Close())
+}
+
 func emit(message *sarama.ConsumerMessage) {
 	read := driver.Record{Key: message.Key, Value: message.Value, Time: message.Timestamp}
 	for _, header := range message.Headers {
@@ -67,7 +93,11 @@ func emit(message *sarama.ConsumerMessage) {
 }
 
 func consume(r driver.Request) {
-	client, err := sarama.NewClient(r.Servers(), config())
+	config := config()
+	if r.ReadCommitted {
+		config.Consumer.IsolationLevel = sarama.ReadCommitted
+	}
+	client, err := sarama.NewClient(r.Servers(), config)
 	driver.Must(err)
 	consumer, err := sarama.NewConsumerFromClient(client)
 	driver.Must(err)
@@ -141,6 +171,6 @@ func member(r driver.Request) {
 
 func main() {
 	driver.Run([]string{"gzip", "snappy", "lz4", "zstd"}, slices.Collect(maps.Keys(strategies)), true, map[string]func(driver.Request){
-		"create": create, "produce": produce, "consume": consume, "member": member,
+		"create": create, "produce": produce, "consume": consume, "member": member, "transact": transact,
 	})
 }
