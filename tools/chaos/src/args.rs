@@ -39,6 +39,9 @@ pub struct Args {
     /// Shards of each node
     #[arg(long, default_value_t = 2)]
     pub shards: u32,
+    /// Add a transactional read-process-write client per library; consumers read committed
+    #[arg(long)]
+    pub transactions: bool,
     /// Run without the Java clients
     #[arg(long)]
     pub no_java: bool,

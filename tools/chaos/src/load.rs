@@ -82,6 +82,7 @@ struct Running {
 pub struct Load {
     bootstrap: String,
     partitions: u32,
+    transactions: bool,
     clients: Clients,
     recorder: Arc<Recorder>,
     running: Vec<Running>,
@@ -99,7 +100,17 @@ impl Load {
         out: &Path,
     ) -> Self {
         let (partitions, out) = (args.partitions, out.to_path_buf());
-        Self { bootstrap, partitions, clients, recorder, running: Vec::new(), roles: 0, out }
+        let transactions = args.transactions;
+        Self {
+            bootstrap,
+            partitions,
+            transactions,
+            clients,
+            recorder,
+            running: Vec::new(),
+            roles: 0,
+            out,
+        }
     }
 
     fn process_number(&mut self) -> u32 {
@@ -110,7 +121,7 @@ impl Load {
     fn start(&self, name: &'static str, words: &[OsString], roles: Value) -> Result<Running> {
         let request = json!({
             "bootstrap": self.bootstrap, "topic": TOPIC, "partitions": self.partitions,
-            "size": SIZE, "roles": roles,
+            "size": SIZE, "transactions": self.transactions, "roles": roles,
         });
         let (program, args) = words.split_first().context("an empty command")?;
         let mut command = Command::new(program);
@@ -138,12 +149,16 @@ impl Load {
         let share = rate / libraries.len() as u64;
         for (name, words) in &libraries {
             let [producer, consumer, member] = [(); 3].map(|()| self.process_number());
-            let roles = json!([
-                {"role": "producer", "process": producer, "rate": share},
-                {"role": "consumer", "process": consumer},
-                {"role": "member", "process": member, "group": GROUP},
-            ]);
-            let running = self.start(name, words, roles)?;
+            let mut roles = vec![
+                json!({"role": "producer", "process": producer, "rate": share}),
+                json!({"role": "consumer", "process": consumer}),
+                json!({"role": "member", "process": member, "group": GROUP}),
+            ];
+            if self.transactions {
+                let (process, input) = (self.process_number(), self.roles % self.partitions);
+                roles.push(json!({"role": "processor", "process": process, "input": input}));
+            }
+            let running = self.start(name, words, roles.into())?;
             self.running.push(running);
         }
         Ok(())

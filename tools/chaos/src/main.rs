@@ -19,6 +19,7 @@ mod load;
 mod membership;
 mod network;
 mod node;
+mod open_transactions;
 mod recorder;
 mod report;
 mod run;

@@ -115,6 +115,7 @@ fn settings(args: &Args, member: &Member) -> String {
         "broker.session.timeout.ms=3000\n\
          default.replication.factor=3\nmin.insync.replicas=2\n\
          offsets.topic.replication.factor=3\noffsets.topic.num.partitions=6\n\
+         transaction.state.log.num.partitions=6\n\
          log.segment.bytes=1048576\nlog.retention.ms=-1\n\
          auto.create.topics.enable=false\n\
          millrace.durability={durability}\n\

@@ -19,6 +19,7 @@ struct State {
     programs: u64,
     unknown: u64,
     failed: u64,
+    transactions: [u64; 3],
 }
 
 pub struct Recorder {
@@ -37,6 +38,8 @@ pub struct Counts {
     pub acknowledged: u64,
     pub unknown: u64,
     pub failed: u64,
+    /// Transactions that committed, were aborted, and have an unknown outcome.
+    pub transactions: [u64; 3],
 }
 
 impl Recorder {
@@ -49,6 +52,7 @@ impl Recorder {
             programs: 0,
             unknown: 0,
             failed: 0,
+            transactions: [0; 3],
         };
         Ok(Self { path: path.to_path_buf(), state: Mutex::new(state) })
     }
@@ -79,6 +83,9 @@ impl Recorder {
             }
             (EventOp::Send, EventType::Info) => state.unknown += 1,
             (EventOp::Send, EventType::Fail) => state.failed += 1,
+            (EventOp::Transaction, EventType::Ok) => state.transactions[0] += 1,
+            (EventOp::Transaction, EventType::Fail) => state.transactions[1] += 1,
+            (EventOp::Transaction, EventType::Info) => state.transactions[2] += 1,
             (EventOp::Poll, EventType::Ok) => state.timeline.read(event.reads.len(), event.time),
             _ => {}
         }
@@ -88,7 +95,12 @@ impl Recorder {
     pub fn counts(&self) -> Counts {
         let state = self.lock();
         let acknowledged = state.timeline.total_acknowledged();
-        Counts { acknowledged, unknown: state.unknown, failed: state.failed }
+        Counts {
+            acknowledged,
+            unknown: state.unknown,
+            failed: state.failed,
+            transactions: state.transactions,
+        }
     }
 
     pub fn begin_slot(&self) {

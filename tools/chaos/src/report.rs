@@ -25,6 +25,8 @@ pub struct Run<'a> {
     /// Producers that hit a fatal error and restarted; not a failure by itself.
     pub notes: &'a [String],
     pub unknown: u64,
+    /// Committed, aborted and unknown.
+    pub transactions: [u64; 3],
     pub flushes: &'a [u64],
 }
 
@@ -54,6 +56,13 @@ impl Run<'_> {
             metrics.ops,
             self.flushes
         );
+        if args.transactions {
+            let [committed, aborted, unknown] = self.transactions;
+            let _ = writeln!(
+                text,
+                "{committed} transactions committed, {aborted} aborted, {unknown} with unknown outcome"
+            );
+        }
         for (name, count, median, worst) in self.timeline.gaps() {
             let _ = writeln!(
                 text,
@@ -204,6 +213,7 @@ mod tests {
             notes: &[],
             unknown: 0,
             flushes: &[3],
+            transactions: [0; 3],
         };
         assert!(!run.passed());
         let folder = tempfile::tempdir().unwrap();

@@ -6,7 +6,7 @@ use crate::load::{Clients, Load};
 use crate::recorder::{Recorder, now};
 use crate::report::Run;
 use crate::schedule::{self, Step};
-use crate::{sandbox, verdict};
+use crate::{open_transactions, sandbox, verdict};
 use anyhow::Result;
 use signal_hook::consts::{SIGINT, SIGTERM};
 use std::path::{Path, PathBuf};
@@ -140,6 +140,12 @@ impl Running<'_> {
     fn conclude(mut self, seed: u64, out: &Path) -> Result<bool> {
         println!("{:>6} s  final read", self.began.elapsed().as_secs());
         let notes = self.load.finish();
+        if self.args.transactions
+            && let Err(error) =
+                open_transactions::wait_until_ended(&self.cluster.bootstrap(), &self.recorder)
+        {
+            self.fail(format!("{error:#}"));
+        }
         let read = self.load.read_all();
         let came_through = read.is_ok();
         if let Err(error) = read {
@@ -158,6 +164,7 @@ impl Running<'_> {
             failures: &self.cluster.failures,
             notes: &notes,
             unknown: counts.unknown,
+            transactions: counts.transactions,
             flushes: &self.cluster.flushes(),
         };
         run.write(out)?;

@@ -46,10 +46,11 @@ public final class Load {
     private static final long READ_TIMEOUT_NS = TimeUnit.SECONDS.toNanos(180);
 
     private static JsonNode request;
-    private static String topic;
-    private static int partitions;
+    static String topic;
+    static int partitions;
     private static long size;
-    private static volatile boolean stopped;
+    private static boolean transactions;
+    static volatile boolean stopped;
 
     private Load() { }
 
@@ -57,6 +58,7 @@ public final class Load {
         request = JSON.readTree(args[0]);
         topic = request.path("topic").asText();
         partitions = request.path("partitions").asInt();
+        transactions = request.path("transactions").asBoolean();
         size = request.path("size").asLong();
         Thread input = new Thread(() -> {
             try {
@@ -87,6 +89,7 @@ public final class Load {
             switch (role.path("role").asText()) {
                 case "create" -> create(role.path("replicas").asInt());
                 case "producer" -> produce(process, role.path("rate").asLong());
+                case "processor" -> new Processor(process, role.path("input").asInt()).run();
                 case "consumer" -> follow(process);
                 case "member" -> beMember(process, role.path("group").asText());
                 case "reader" -> readAll(process);
@@ -101,18 +104,18 @@ public final class Load {
 
     // History events.
 
-    private record Op(long id, long process, String op) {
+    record Op(long id, long process, String op) {
         void end(String outcome, ObjectNode more) {
             emit(this, outcome, now(), more);
         }
     }
 
-    private static long now() {
+    static long now() {
         Instant now = Instant.now();
         return now.getEpochSecond() * 1_000_000_000L + now.getNano();
     }
 
-    private static Op begin(long process, String name, long time, ObjectNode more) {
+    static Op begin(long process, String name, long time, ObjectNode more) {
         Op op = new Op(NEXT_OP.getAndIncrement(), process, name);
         emit(op, "invoke", time, more);
         return op;
@@ -128,11 +131,11 @@ public final class Load {
         }
     }
 
-    private static ObjectNode none() {
+    static ObjectNode none() {
         return JSON.createObjectNode();
     }
 
-    private static String name(int partition) {
+    static String name(int partition) {
         return topic + "-" + partition;
     }
 
@@ -142,7 +145,7 @@ public final class Load {
         return more;
     }
 
-    private static byte[] payload(long value) {
+    static byte[] payload(long value) {
         int length = (int) (16 + (value * 2_654_435_761L & 0xffff_ffffL) % size);
         ByteBuffer bytes = ByteBuffer.allocate(length).putLong(value);
         for (int i = 8; i < length; i++) {
@@ -153,7 +156,7 @@ public final class Load {
 
     // The roles.
 
-    private static Properties config() {
+    static Properties config() {
         Properties config = new Properties();
         config.put("bootstrap.servers", request.path("bootstrap").asText());
         config.put("reconnect.backoff.ms", "50");
@@ -224,11 +227,12 @@ public final class Load {
         }
     }
 
-    private static KafkaConsumer<byte[], byte[]> consumer(String group) {
+    static KafkaConsumer<byte[], byte[]> consumer(String group) {
         Properties config = config();
         config.put("group.id", group);
         config.put("enable.auto.commit", "false");
         config.put("auto.offset.reset", "earliest");
+        config.put("isolation.level", transactions ? "read_committed" : "read_uncommitted");
         config.put("fetch.max.wait.ms", "100");
         config.put("session.timeout.ms", "10000");
         config.put("heartbeat.interval.ms", "2000");
@@ -298,8 +302,9 @@ public final class Load {
         try {
             ObjectNode more = none();
             ArrayNode told = more.putArray("told");
+            String kind = transactions ? "last_stable_offset" : "high_watermark";
             consumer.endOffsets(all(), Duration.ofMillis(500)).forEach((partition, end) ->
-                told.addObject().putArray("high_watermark").add(name(partition.partition())).add(end));
+                told.addObject().putArray(kind).add(name(partition.partition())).add(end));
             op.end("ok", more);
         } catch (KafkaException error) {
             op.end("info", none());
@@ -397,7 +402,8 @@ public final class Load {
                 if (!next.isEmpty()) {
                     moved = System.nanoTime();
                 }
-                left.entrySet().removeIf(end -> next.getOrDefault(end.getKey(), 0L) >= end.getValue());
+                // The position also passes markers, which are never returned.
+                left.entrySet().removeIf(end -> consumer.position(new TopicPartition(topic, end.getKey())) >= end.getValue());
                 if (System.nanoTime() - moved > READ_TIMEOUT_NS) {
                     throw new IllegalStateException("timed out reading these partitions to the end: " + left);
                 }

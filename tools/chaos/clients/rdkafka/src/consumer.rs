@@ -130,10 +130,8 @@ fn ask_watermark(job: &Job, consumer: &Reader, process: u64, partition: i32) {
     match consumer.fetch_watermarks(&job.topic, partition, Duration::from_millis(500)) {
         Ok((start, end)) => {
             let name = job.partition_name(partition);
-            op.end(
-                "ok",
-                &json!({"told": [{"high_watermark": [name, end]}, {"log_start": [name, start]}]}),
-            );
+            let kind = if job.transactions { "last_stable_offset" } else { "high_watermark" };
+            op.end("ok", &json!({"told": [{kind: [name, end]}, {"log_start": [name, start]}]}));
         }
         Err(_) => op.end("info", &json!({})),
     }
@@ -251,7 +249,14 @@ pub fn read_all(job: &Job, process: u64) -> Done {
         if !next.is_empty() {
             moved = Instant::now();
         }
-        ends.retain(|partition, end| next.get(partition).is_none_or(|next| next < end));
+        // The position also passes markers, which are never returned.
+        for position in consumer.position()?.elements() {
+            if let (Offset::Offset(next), Some(end)) = (position.offset(), ends.get(&position.partition())) {
+                if next >= *end {
+                    ends.remove(&position.partition());
+                }
+            }
+        }
         if moved.elapsed() > READ_TIMEOUT {
             return Err(format!("timed out reading partitions to the end: {ends:?}").into());
         }

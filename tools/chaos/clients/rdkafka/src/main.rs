@@ -5,6 +5,7 @@
 
 mod consumer;
 mod history;
+mod processor;
 mod producer;
 
 use rdkafka::admin::{AdminClient, AdminOptions, NewTopic, TopicReplication};
@@ -28,6 +29,8 @@ pub struct Job {
     pub topic: String,
     pub partitions: i32,
     pub size: u64,
+    /// Whether the run has transactions, so that consumers see the last stable offset as the end.
+    pub transactions: bool,
     /// Set when standard input ends.
     pub stop: Arc<AtomicBool>,
 }
@@ -52,6 +55,10 @@ impl Job {
         format!("{}-{partition}", self.topic)
     }
 
+    pub fn partition_of(&self, value: u64) -> i32 {
+        (value % u64::from(self.partitions.unsigned_abs())) as i32
+    }
+
     /// All bytes of the record with this value.
     pub fn payload(&self, value: u64) -> Vec<u8> {
         let length = 16 + value.wrapping_mul(2_654_435_761) % (1 << 32) % self.size;
@@ -70,6 +77,7 @@ fn main() -> Done {
         topic: text("topic"),
         partitions: i32::try_from(request["partitions"].as_i64().ok_or("no partitions")?)?,
         size: request["size"].as_u64().ok_or("no size")?,
+        transactions: request["transactions"] == true,
         stop: Arc::new(AtomicBool::new(false)),
     };
     let stop = job.stop.clone();
@@ -99,6 +107,7 @@ fn play(job: &Job, role: &Value) -> Done {
     match role["role"].as_str().unwrap_or_default() {
         "create" => create(job, i32::try_from(number("replicas")?)?),
         "producer" => producer::run(job, process(role), number("rate")?),
+        "processor" => processor::run(job, process(role), i32::try_from(number("input")?)?),
         "consumer" => consumer::follow(job, process(role)),
         "member" => {
             let group = role["group"].as_str().ok_or("a member without a group")?;

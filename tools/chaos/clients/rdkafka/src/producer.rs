@@ -94,7 +94,7 @@ pub fn run(job: &Job, first_process: u64, rate: u64) -> Done {
 }
 
 fn send(job: &Job, producer: &ThreadedProducer<Deliveries>, process: u64, value: u64) {
-    let partition = (value % u64::from(job.partitions.unsigned_abs())) as i32;
+    let partition = job.partition_of(value);
     let name = job.partition_name(partition);
     let more = json!({"sends": [[name, value, null]]});
     let op = history::begin(process, "send", history::now(), &more);
