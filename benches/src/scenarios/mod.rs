@@ -15,6 +15,7 @@ mod paced;
 mod ping;
 mod rejoin;
 mod stage;
+mod transactions;
 mod unbatched;
 mod warm_up;
 

@@ -72,6 +72,15 @@ impl Admin {
         }
     }
 
+    /// Sends a frame without waiting for its response.
+    pub(super) fn send(&mut self, frame: &[u8]) -> Result<()> {
+        Ok(self.stream.write_all(frame)?)
+    }
+
+    pub(super) fn receive(&mut self) -> Result<Bytes> {
+        read_frame(&mut self.stream)
+    }
+
     pub(super) fn call<T: ApiRequest>(&mut self, version: i16, request: &T) -> Result<T::Response> {
         let header = super::header::header(T::API, version, 1);
         self.stream.write_all(&protocol::encode_request(&header, request)?)?;

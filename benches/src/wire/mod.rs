@@ -8,9 +8,11 @@ mod connection;
 mod fetch;
 mod header;
 mod produce;
+mod transactions;
 
 pub use admin::Admin;
 pub use bulk_topics::Leader;
 pub use connection::Connection;
 pub use fetch::{FetchPosition, encode_fetch, parse_fetch};
 pub use produce::{PartitionBatch, encode_produce, parse_produce};
+pub use transactions::TransactionalProducer;
