@@ -53,7 +53,8 @@ fn read_committed(cluster: &Cluster, node: usize, end: i64) -> PartitionData {
 /// The output of a client command, or its error message.
 fn millrace(cluster: &Cluster, words: &str) -> Result<String, String> {
     let mut command = Command::new(binary());
-    let output = command.args(words.split(' ')).args(["-b", &cluster.bootstrap()]).output().unwrap();
+    let output =
+        command.args(words.split(' ')).args(["-b", &cluster.bootstrap()]).output().unwrap();
     let printed = |bytes| String::from_utf8(bytes).unwrap();
     if output.status.success() { Ok(printed(output.stdout)) } else { Err(printed(output.stderr)) }
 }
@@ -84,13 +85,15 @@ fn a_hanging_transaction_holds_back_every_replica_until_an_operator_aborts_it() 
     let listed = millrace(&cluster, "txn list --topic t").unwrap();
     assert!(listed.contains("(hanging)") && listed.contains("7000"), "{listed}");
 
-    let abort = |offset| millrace(&cluster, &format!("txn abort --topic t -p 0 --start-offset {offset}"));
+    let abort =
+        |offset| millrace(&cluster, &format!("txn abort --topic t -p 0 --start-offset {offset}"));
     assert!(abort(0).unwrap_err().contains("no open transaction starts at offset 0 of t-0"));
     abort(1).unwrap();
     for node in 0..3 {
         let data = read_committed(&cluster, node, 4);
         let aborted = data.aborted_transactions.unwrap();
-        let aborted: Vec<_> = aborted.iter().map(|it| (it.producer_id.0, it.first_offset)).collect();
+        let aborted: Vec<_> =
+            aborted.iter().map(|it| (it.producer_id.0, it.first_offset)).collect();
         assert_eq!((data.last_stable_offset, aborted), (4, vec![(PRODUCER_ID, 1)]), "node {node}");
     }
     assert_eq!(consume("read_committed"), "before\nafter\n");

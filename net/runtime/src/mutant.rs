@@ -28,6 +28,7 @@ macro_rules! mutants {
 }
 
 mutants! {
+    AbortedOffsetsCommitted = "aborted-offsets-committed",
     AbortsNotIndexed = "aborts-not-indexed",
     AcknowledgedBeforeDurable = "acknowledged-before-durable",
     AnswersOutOfOrder = "answers-out-of-order",
@@ -36,6 +37,7 @@ mutants! {
     CleanerKeepsAborted = "cleaner-keeps-aborted",
     CommitBeforeDurable = "commit-before-durable",
     CommittedWithoutMajority = "committed-without-majority",
+    CompleteBeforeMarkers = "complete-before-markers",
     CopyForgetsAborts = "copy-forgets-aborts",
     CopyForgetsProducers = "copy-forgets-producers",
     CorruptionTakenForTheEnd = "corruption-taken-for-the-end",
@@ -54,6 +56,7 @@ mutants! {
     LostEntriesNotFetched = "lost-entries-not-fetched",
     LostLeadAcknowledges = "lost-lead-acknowledges",
     LostLeadKeepsItsTail = "lost-lead-keeps-its-tail",
+    MarkersNotResumed = "markers-not-resumed",
     MemoryNotStaged = "memory-not-staged",
     MetadataNotWaitedFor = "metadata-not-waited-for",
     MinInSyncNotWaitedFor = "min-in-sync-not-waited-for",
@@ -82,6 +85,7 @@ mutants! {
     TransactionNotVerified = "transaction-not-verified",
     TwoMembersOnOnePartition = "two-members-on-one-partition",
     UncommittedMarkerKept = "uncommitted-marker-kept",
+    UnstableOffsetsFetched = "unstable-offsets-fetched",
     VoteBeforeDurable = "vote-before-durable",
     VoteForgotten = "vote-forgotten",
     WalErrorIgnored = "wal-error-ignored",

@@ -1,7 +1,6 @@
 //! A Kafka Connect worker in distributed mode, with one exactly-once source connector.
 
 use crate::node::Node;
-use testkit::address::free_port;
 use crate::process::Process;
 use crate::run::Suites;
 use crate::wait;
@@ -12,6 +11,7 @@ use std::net::TcpStream;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
+use testkit::address::free_port;
 
 const MAIN: &str = "org.apache.kafka.connect.cli.ConnectDistributed";
 const CONVERTER: &str = "org.apache.kafka.connect.json.JsonConverter";

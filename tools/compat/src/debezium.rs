@@ -5,7 +5,6 @@ use crate::clients;
 use crate::connect::Worker;
 use crate::exactly_once::{Pipeline, survives_kills};
 use crate::node::fresh_folder;
-use testkit::address::free_port;
 use crate::outcome::Report;
 use crate::process::Process;
 use crate::run::Suites;
@@ -19,6 +18,7 @@ use std::os::unix::fs::{MetadataExt, chown};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use testkit::address::free_port;
 
 const VERSIONS: &str = "/usr/lib/postgresql";
 /// PostgreSQL refuses to run as root.

@@ -136,6 +136,20 @@ pub const ALL: &[MutantSpec] = &[
         .with(&[Feature::Transactions]),
     in_cluster(Mutant::CleanerKeepsAborted, "aborted records supersede committed ones")
         .with(&[Feature::Transactions, Feature::Compaction]),
+    in_cluster(Mutant::AbortedOffsetsCommitted, "an abort marker commits the pending offsets")
+        .with(&[Feature::Transactions]),
+    in_cluster(
+        Mutant::CompleteBeforeMarkers,
+        "a transaction is recorded as complete before its markers are written",
+    )
+    .with(&[Feature::Transactions]),
+    in_cluster(
+        Mutant::MarkersNotResumed,
+        "a new coordinator writes no markers for prepared transactions",
+    )
+    .with(&[Feature::Transactions]),
+    in_cluster(Mutant::UnstableOffsetsFetched, "OffsetFetch ignores require_stable")
+        .with(&[Feature::Transactions]),
 ];
 
 /// The result of hunting a mutant.

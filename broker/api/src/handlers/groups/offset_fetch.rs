@@ -110,7 +110,7 @@ async fn fetch_group(
         requested.as_ref().map(|topics| topics.iter().filter_map(RequestedTopic::query).collect());
     let query = coordinator::OffsetFetchRequest {
         group_id: text(&request.group_id),
-        require_stable,
+        require_stable: require_stable && !runtime::Mutant::UnstableOffsetsFetched.is_on(),
         topics: known,
     };
     let fetched = match group.call(Request::OffsetFetch(query)).await {

@@ -9,6 +9,8 @@ use coordinator_transaction::{
     Call, CallResult, EndCause, Markers, Protocol, Settings, TransactionCoordinator,
     TransactionError,
 };
+use runtime::Mutant;
+use runtime::task::{self, Class};
 
 use super::markers::{WriteMarkers, deliver_markers};
 use super::verification::VerifyPartitions;
@@ -75,7 +77,13 @@ impl Coordinator for TransactionCoordinator {
                     coordinator_epoch: context.leader_epoch,
                     bumps_epoch: markers.protocol == Protocol::EpochBump,
                 };
-                deliver_markers(&runtime.cluster, marker, &markers.partitions).await;
+                let (cluster, partitions) = (runtime.cluster.clone(), markers.partitions);
+                let delivery = async move { deliver_markers(&cluster, marker, &partitions).await };
+                if Mutant::CompleteBeforeMarkers.is_on() {
+                    task::spawn(Class::Background, delivery).detach();
+                } else if !(Mutant::MarkersNotResumed.is_on() && markers.cause.is_none()) {
+                    delivery.await;
+                }
                 CallResult::MarkersWritten(markers.transactional_id)
             }
             Call::ConfirmLeadership(token, response) => {

@@ -17,6 +17,7 @@ use futures_util::future::{join, join_all};
 use metadata::{Image, PartitionId, PartitionPlacement, TopicId};
 use replica::{AppendError, ReplicaShard, SequenceError, TxnMarker};
 use rpc::PeerId;
+use runtime::Mutant;
 use runtime::time::{Instant, sleep};
 use serde::{Deserialize, Serialize};
 
@@ -181,6 +182,8 @@ async fn write_offsets_marker(
     marker: Marker,
 ) -> Result<(), MarkerError> {
     let groups: Rc<GroupShard> = replicas.router().service();
+    let is_commit = marker.is_commit || Mutant::AbortedOffsetsCommitted.is_on();
+    let marker = Marker { is_commit, ..marker };
     let error = match groups.call_partition(replicas.id, index, Request::WriteMarker(marker)).await
     {
         Ok(Response::WriteMarker(None)) => return Ok(()),

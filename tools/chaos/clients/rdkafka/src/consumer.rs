@@ -251,7 +251,9 @@ pub fn read_all(job: &Job, process: u64) -> Done {
         }
         // The position also passes markers, which are never returned.
         for position in consumer.position()?.elements() {
-            if let (Offset::Offset(next), Some(end)) = (position.offset(), ends.get(&position.partition())) {
+            if let (Offset::Offset(next), Some(end)) =
+                (position.offset(), ends.get(&position.partition()))
+            {
                 if next >= *end {
                     ends.remove(&position.partition());
                 }

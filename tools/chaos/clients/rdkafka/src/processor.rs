@@ -34,7 +34,10 @@ pub fn run(job: &Job, process: u64, input: i32) -> Done {
     let mut numbers = 0..;
     while !job.stopped() {
         let ended = Processor::start(job, process, input).and_then(|processor| {
-            numbers.by_ref().take_while(|_| !job.stopped()).try_for_each(|it| processor.transact(it))
+            numbers
+                .by_ref()
+                .take_while(|_| !job.stopped())
+                .try_for_each(|it| processor.transact(it))
         });
         if let Err(error) = ended {
             eprintln!("processor {process} restarts: {error}");
@@ -79,7 +82,8 @@ impl Processor<'_> {
         while reads.len() < INPUT_MAX {
             let wait = if reads.is_empty() { POLL } else { Duration::ZERO };
             let Some(Ok(message)) = self.consumer.poll(wait) else { break };
-            let value = message.payload().and_then(|it| it.first_chunk()).map(|it| u64::from_be_bytes(*it));
+            let value =
+                message.payload().and_then(|it| it.first_chunk()).map(|it| u64::from_be_bytes(*it));
             reads.push(json!([name, message.offset(), value]));
             next = Some(message.offset() + 1);
         }
@@ -110,7 +114,9 @@ impl Processor<'_> {
         for value in values {
             let payload = self.job.payload(value);
             let record = BaseRecord::<(), [u8]>::to(&self.job.topic).payload(&payload);
-            self.producer.send(record.partition(self.job.partition_of(value))).map_err(|(error, _)| error)?;
+            self.producer
+                .send(record.partition(self.job.partition_of(value)))
+                .map_err(|(error, _)| error)?;
         }
         self.producer.flush(TIMEOUT)?;
         let Some(next) = next else { return Ok(()) };

@@ -68,11 +68,7 @@ fn emit(line: Value) {
 fn create(request: &Request) -> Done {
     let admin: AdminClient<_> = request.config().create()?;
     let partitions = i32::try_from(request.number("partitions"))?;
-    let topic = NewTopic::new(
-        request.text("topic"),
-        partitions,
-        TopicReplication::Fixed(-1),
-    );
+    let topic = NewTopic::new(request.text("topic"), partitions, TopicReplication::Fixed(-1));
     let created = admin.create_topics([&topic], &AdminOptions::new());
     for result in futures_executor::block_on(created)? {
         result.map_err(|(topic, code)| format!("{topic}: {code}"))?;
@@ -126,19 +122,12 @@ fn produce(request: &Request) -> Done {
         let mut value = format!("v{i}");
         // A format width cannot be used: it is limited to 65 535.
         value.push_str(&".".repeat(size.saturating_sub(value.len())));
-        let mut record = BaseRecord::to(request.text("topic"))
-            .key(&key)
-            .payload(&value);
+        let mut record = BaseRecord::to(request.text("topic")).key(&key).payload(&value);
         if request.0["headers"] == true {
             let n = format!("h{i}");
-            let headers = OwnedHeaders::new().insert(Header {
-                key: "n",
-                value: Some(&n),
-            });
-            record = record.headers(headers.insert(Header {
-                key: "bin",
-                value: Some(&[0x00, 0xff]),
-            }));
+            let headers = OwnedHeaders::new().insert(Header { key: "n", value: Some(&n) });
+            record =
+                record.headers(headers.insert(Header { key: "bin", value: Some(&[0x00, 0xff]) }));
         }
         if request.number("timestamp") != 0 {
             record = record.timestamp(request.number("timestamp") + i);
@@ -166,9 +155,7 @@ fn transact(request: &Request) -> Done {
         for i in start..start + chunk {
             let (key, value) = (format!("k{i}"), format!("v{i}"));
             let record = BaseRecord::to(request.text("topic")).key(&key);
-            producer
-                .send(record.payload(&value))
-                .map_err(|(error, _)| error)?;
+            producer.send(record.payload(&value)).map_err(|(error, _)| error)?;
         }
         deliver(&producer, &failed)?;
         emit(json!({"event": "sent"}));
@@ -194,11 +181,7 @@ fn deliver(producer: &ThreadedProducer<Deliveries>, failed: &AtomicBool) -> Done
 fn emit_message(message: &BorrowedMessage<'_>) {
     let value = String::from_utf8_lossy(message.payload().unwrap_or_default()).into_owned();
     let mut headers = Map::new();
-    for header in message
-        .headers()
-        .into_iter()
-        .flat_map(|headers| headers.iter())
-    {
+    for header in message.headers().into_iter().flat_map(|headers| headers.iter()) {
         let bytes = header.value.unwrap_or_default();
         let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
         headers.insert(header.key.to_owned(), hex.into());
@@ -231,9 +214,7 @@ fn consume(request: &Request) -> Done {
     let found = metadata.topics().first().ok_or("no such topic")?;
     let mut partitions = TopicPartitionList::new();
     for partition in found.partitions() {
-        let start = request.0["from"]
-            .as_i64()
-            .map_or(Offset::Beginning, Offset::Offset);
+        let start = request.0["from"].as_i64().map_or(Offset::Beginning, Offset::Offset);
         partitions.add_partition_offset(topic, partition.id(), start)?;
     }
     if request.0["from"].is_i64() {
@@ -274,9 +255,7 @@ impl ConsumerContext for Assignments {
 
 fn member(request: &Request) -> Done {
     let mut config = request.config();
-    config
-        .set("group.id", request.text("group"))
-        .set("auto.offset.reset", "earliest");
+    config.set("group.id", request.text("group")).set("auto.offset.reset", "earliest");
     if !request.text("assignor").is_empty() {
         config.set("partition.assignment.strategy", request.text("assignor"));
     }
