@@ -134,6 +134,10 @@ impl TransactionalProducer {
 
     /// Sends a batch of the transaction that has ended, once. Returns whether it was accepted.
     pub async fn send_late(&mut self, op: OpId, at: &TopicPartition) -> bool {
+        // Where the transaction has records, it stays open and accepts batches until its marker.
+        if self.previous.sequences.contains_key(at) {
+            return false;
+        }
         self.session = self.previous.clone();
         let (_, batch) = self.next_batch(op, at);
         matches!(self.produce(at, &batch).await, Ok((Some(ErrorCode::None), _)))
