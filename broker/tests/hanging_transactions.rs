@@ -80,8 +80,11 @@ fn a_hanging_transaction_holds_back_every_replica_until_an_operator_aborts_it() 
     eventually("the lag in the leader's metrics", || {
         (cluster.metric(cluster.leader("t", 0), "last_stable_offset_lag_max") == 2).then_some(())
     });
-    let consume = |level| millrace(&cluster, &format!("consume t --isolation {level}")).unwrap();
-    assert_eq!(consume("read_committed"), "before\n");
+    let consume = |level| -> Vec<String> {
+        let printed = millrace(&cluster, &format!("consume t --isolation {level}")).unwrap();
+        printed.lines().map(|line| line.rsplit('\t').next().unwrap().to_owned()).collect()
+    };
+    assert_eq!(consume("read_committed"), ["before"]);
     let listed = millrace(&cluster, "txn list --topic t").unwrap();
     assert!(listed.contains("(hanging)") && listed.contains("7000"), "{listed}");
 
@@ -96,6 +99,6 @@ fn a_hanging_transaction_holds_back_every_replica_until_an_operator_aborts_it() 
             aborted.iter().map(|it| (it.producer_id.0, it.first_offset)).collect();
         assert_eq!((data.last_stable_offset, aborted), (4, vec![(PRODUCER_ID, 1)]), "node {node}");
     }
-    assert_eq!(consume("read_committed"), "before\nafter\n");
-    assert_eq!(consume("read_uncommitted"), "before\nhanging\nafter\n");
+    assert_eq!(consume("read_committed"), ["before", "after"]);
+    assert_eq!(consume("read_uncommitted"), ["before", "hanging", "after"]);
 }
