@@ -4,7 +4,7 @@
 //! generated from it, and connections reject anything not in it. A test compares it with Kafka
 //! 4.3's own table in `tests/data/apis.tsv`.
 
-pub use kafka_protocol::messages::ApiKey;
+pub use crate::generated::ApiKey;
 
 /// The supported versions of one API.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -7,12 +7,13 @@
 //! - The response header never has tagged fields.
 
 use bytes::Bytes;
+use kafka_protocol::messages::ApiVersionsResponse;
 use kafka_protocol::messages::api_versions_response::{
     ApiVersion, FinalizedFeatureKey, SupportedFeatureKey,
 };
-use kafka_protocol::messages::{ApiKey, ApiVersionsResponse};
 use kafka_protocol::protocol::StrBytes;
 
+use crate::ApiKey;
 use crate::api::{SUPPORTED, served_range};
 use crate::codec::{EncodeError, encode_response_as};
 use crate::error_code::ErrorCode;

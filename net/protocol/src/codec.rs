@@ -8,13 +8,13 @@
 //! and AddRaftVoter 1 ([`crate::raft_voter_request`]; its response has the layout of version 0).
 
 use bytes::{BufMut, Bytes, BytesMut};
-use kafka_protocol::messages::*;
 use kafka_protocol::protocol::{Decodable, Encodable};
 
 use crate::api;
 use crate::guard::{self, GuardError};
 use crate::header::RequestHeader;
 use crate::log_dirs;
+use crate::messages::*;
 use crate::offset_requests;
 use crate::raft_voter_request;
 use crate::txn_markers_request;
@@ -180,6 +180,15 @@ messages! {
     UpdateFeatures, UpdateFeaturesRequest, UpdateFeaturesResponse;
     UnregisterBroker, UnregisterBrokerRequest, UnregisterBrokerResponse;
     RemoveRaftVoter, RemoveRaftVoterRequest, RemoveRaftVoterResponse;
+    ConsumerGroupHeartbeat, ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse;
+    ConsumerGroupDescribe, ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse;
+    GetTelemetrySubscriptions, GetTelemetrySubscriptionsRequest, GetTelemetrySubscriptionsResponse;
+    PushTelemetry, PushTelemetryRequest, PushTelemetryResponse;
+    ListConfigResources, ListConfigResourcesRequest, ListConfigResourcesResponse;
+    ShareGroupHeartbeat, ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse;
+    ShareGroupDescribe, ShareGroupDescribeRequest, ShareGroupDescribeResponse;
+    AlterShareGroupOffsets, AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse;
+    DeleteShareGroupOffsets, DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse;
     DescribeCluster, DescribeClusterRequest, DescribeClusterResponse;
     DescribeProducers, DescribeProducersRequest, DescribeProducersResponse;
     DescribeTopicPartitions, DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse;

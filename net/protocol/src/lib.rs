@@ -15,12 +15,15 @@ pub mod codec;
 pub mod fetch;
 pub mod guard;
 pub mod matrix;
+pub mod messages;
 pub mod produce;
 pub mod wire;
 
 mod error_code;
+mod generated;
 mod header;
 mod log_dirs;
+mod message;
 mod offset_requests;
 mod raft_voter_request;
 pub mod txn_markers_request;
@@ -33,6 +36,6 @@ pub use codec::{
 pub use error_code::ErrorCode;
 pub use guard::GuardError;
 pub use header::{HeaderError, RequestHeader};
-pub use kafka_protocol::messages;
 pub use kafka_protocol::protocol::StrBytes;
+pub use message::{Records, encode_share_fetch_response};
 pub use uuid::Uuid;

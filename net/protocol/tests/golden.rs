@@ -93,6 +93,20 @@ fn what_kafka_wrote_is_read_and_written_again_byte_for_byte() {
             UnregisterBroker: UnregisterBrokerRequest, UnregisterBrokerResponse;
             AddRaftVoter: AddRaftVoterRequest, AddRaftVoterResponse;
             RemoveRaftVoter: RemoveRaftVoterRequest, RemoveRaftVoterResponse;
+            ConsumerGroupHeartbeat: ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse;
+            ConsumerGroupDescribe: ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse;
+            GetTelemetrySubscriptions: GetTelemetrySubscriptionsRequest, GetTelemetrySubscriptionsResponse;
+            PushTelemetry: PushTelemetryRequest, PushTelemetryResponse;
+            ListConfigResources: ListConfigResourcesRequest, ListConfigResourcesResponse;
+            ShareGroupHeartbeat: ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse;
+            ShareGroupDescribe: ShareGroupDescribeRequest, ShareGroupDescribeResponse;
+            AlterShareGroupOffsets: AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse;
+            DeleteShareGroupOffsets: DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse;
+            ShareFetch: ShareFetchRequest, ShareFetchResponse;
+            ShareAcknowledge: ShareAcknowledgeRequest, ShareAcknowledgeResponse;
+            StreamsGroupHeartbeat: StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse;
+            StreamsGroupDescribe: StreamsGroupDescribeRequest, StreamsGroupDescribeResponse;
+            DescribeShareGroupOffsets: DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse;
             DescribeCluster: DescribeClusterRequest, DescribeClusterResponse;
             DescribeProducers: DescribeProducersRequest, DescribeProducersResponse;
             DescribeTopicPartitions: DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse;
@@ -154,5 +168,18 @@ fn unknown_tagged_fields_are_removed_and_the_rest_is_unchanged() {
         tagged.extend([2, 0x7e, 3, b'x', b'y', b'z', 0x7f, 0]);
         let canonical = guard::check(key, version, tagged.into()).unwrap();
         assert_eq!(canonical, body, "{key} {version}");
+    }
+}
+
+#[test]
+fn a_share_fetch_response_with_attached_records_has_kafkas_bytes() {
+    for (api_key, api_version, _, body) in golden().into_iter().filter(|g| g.0 == 78 && !g.2) {
+        let response = ShareFetchResponse::decode_body(body.clone(), api_version).unwrap();
+        let header =
+            protocol::RequestHeader { api_key, api_version, correlation_id: 7, client_id: None };
+        let chunks = protocol::encode_share_fetch_response(&header, &response);
+        let records = &response.responses[0].partitions[0].records.0[0];
+        assert_eq!(chunks[1].as_ptr(), records.as_ptr(), "the records were copied");
+        assert_eq!(chunks.concat()[4..], [&[0, 0, 0, 7, 0], &body[..]].concat());
     }
 }

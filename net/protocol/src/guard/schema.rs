@@ -149,7 +149,7 @@ mod tests {
 
     #[test]
     fn the_sizes_of_elements_cover_the_structs_that_are_decoded() {
-        use kafka_protocol::messages::*;
+        use crate::messages::*;
         let structs = elements! {
             0 13: produce_request::TopicProduceData, produce_request::PartitionProduceData;
             1 18: fetch_request::FetchTopic, fetch_request::FetchPartition,
@@ -187,6 +187,14 @@ mod tests {
             47 0: offset_delete_request::OffsetDeleteRequestTopic,
                 offset_delete_request::OffsetDeleteRequestPartition;
             75 0: describe_topic_partitions_request::TopicRequest;
+            78 2: share_fetch_request::FetchTopic, share_fetch_request::FetchPartition,
+                share_fetch_request::AcknowledgementBatch, i8,
+                share_fetch_request::ForgottenTopic, i32;
+            79 2: share_acknowledge_request::AcknowledgeTopic,
+                share_acknowledge_request::AcknowledgePartition,
+                share_acknowledge_request::AcknowledgementBatch, i8;
+            90 1: describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup,
+                describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestTopic, i32;
         };
         for (key, version, actual) in structs {
             let schema = Schema::of_request(key, version).unwrap();
