@@ -36,6 +36,7 @@ pub const METRICS: &[Metric] = &[
     lower("visible p99.9", "us"),
     higher("transactions/s", "1/s"),
     lower("CPU per transaction", "us"),
+    lower("stable after", "ms"),
     higher("records/s", "1/s"),
     higher("requests/s", "1/s"),
     higher("MB/s in", "MB/s"),

@@ -20,6 +20,7 @@ mod failing_disk;
 mod formation;
 mod full_disk;
 mod full_disks_in_a_cluster;
+mod group_protocols;
 mod hanging_transactions;
 mod health;
 mod hosts;

@@ -6,16 +6,20 @@
 //! sent meanwhile (no coordinated omission).
 
 mod batch_maker;
+mod committer;
 mod consumer;
 mod engine;
+mod group_member;
 mod open_loop;
 mod payload;
 mod recorder;
 mod saturate;
 
 pub use batch_maker::{BatchTemplate, ProducerIdentity};
+pub use committer::Committer;
 pub use consumer::Consumer;
 pub use engine::{Agent, Engine};
+pub use group_member::{GroupMember, GroupProgress};
 pub use open_loop::{OpenLoop, OpenLoopProducer};
 pub use payload::Payload;
 pub use recorder::{Recorder, Window};

@@ -5,6 +5,7 @@ mod cold_start;
 mod curve;
 mod failover;
 mod fan_out;
+mod groups;
 mod ingest;
 mod list;
 mod many_groups;

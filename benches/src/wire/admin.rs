@@ -13,8 +13,8 @@ use protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use protocol::messages::metadata_request::MetadataRequestTopic;
 use protocol::messages::{
-    ApiVersionsRequest, CreatePartitionsRequest, CreateTopicsRequest, InitProducerIdRequest,
-    MetadataRequest, TopicName,
+    ApiVersionsRequest, CreatePartitionsRequest, CreateTopicsRequest, FindCoordinatorRequest,
+    InitProducerIdRequest, MetadataRequest, TopicName,
 };
 use protocol::{ApiRequest, StrBytes};
 use record::BatchBuilder;
@@ -47,7 +47,7 @@ pub struct PartitionState {
     pub in_sync: usize,
 }
 
-fn text(text: &str) -> StrBytes {
+pub fn text(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
 }
 
@@ -201,6 +201,20 @@ impl Admin {
     }
 
     /// A fresh idempotent producer id with its epoch.
+    /// The address of a group's coordinator, once it has one.
+    pub fn coordinator(&mut self, group: &str) -> Result<SocketAddr> {
+        let request = FindCoordinatorRequest::default().with_key(text(group));
+        let deadline = Instant::now() + LEADERS_WITHIN;
+        while Instant::now() < deadline {
+            let found = self.call(3, &request)?;
+            if found.error_code == 0 {
+                return Ok(format!("{}:{}", found.host, found.port).parse()?);
+            }
+            std::thread::sleep(Duration::from_millis(50));
+        }
+        bail!("group {group} has no coordinator")
+    }
+
     pub fn init_producer_id(&mut self) -> Result<(i64, i16)> {
         let start = Instant::now();
         loop {

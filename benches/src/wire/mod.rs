@@ -4,14 +4,16 @@
 
 mod admin;
 mod bulk_topics;
+mod calls;
 mod connection;
 mod fetch;
 mod header;
 mod produce;
 mod transactions;
 
-pub use admin::Admin;
+pub use admin::{Admin, text};
 pub use bulk_topics::Leader;
+pub use calls::{parse_response, send_request};
 pub use connection::Connection;
 pub use fetch::{FetchPosition, encode_fetch, parse_fetch};
 pub use produce::{PartitionBatch, encode_produce, parse_produce};

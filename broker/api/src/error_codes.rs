@@ -91,6 +91,15 @@ impl KafkaCode for GroupError {
             GroupError::InvalidCommitOffsetSize => ErrorCode::InvalidCommitOffsetSize,
             GroupError::FencedInstanceId => ErrorCode::FencedInstanceId,
             GroupError::GroupSubscribedToTopic => ErrorCode::GroupSubscribedToTopic,
+            GroupError::InvalidRequest => ErrorCode::InvalidRequest,
+            GroupError::UnsupportedVersion => ErrorCode::UnsupportedVersion,
+            GroupError::FencedMemberEpoch => ErrorCode::FencedMemberEpoch,
+            GroupError::StaleMemberEpoch => ErrorCode::StaleMemberEpoch,
+            GroupError::UnreleasedInstanceId => ErrorCode::UnreleasedInstanceId,
+            GroupError::UnsupportedAssignor => ErrorCode::UnsupportedAssignor,
+            GroupError::InvalidRegularExpression => ErrorCode::InvalidRegularExpression,
+            GroupError::StreamsInvalidTopology => ErrorCode::StreamsInvalidTopology,
+            GroupError::StreamsInvalidTopologyEpoch => ErrorCode::StreamsInvalidTopologyEpoch,
         }
     }
 }

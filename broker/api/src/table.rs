@@ -109,9 +109,15 @@ api_table! {
     UnregisterBroker => decoded(unregister_broker::handle),
     DescribeTransactions => decoded(transactions::describe_transactions::handle),
     ListTransactions => decoded(transactions::list_transactions::handle),
+    ConsumerGroupHeartbeat => decoded(groups::modern::consumer::heartbeat),
+    ConsumerGroupDescribe => decoded(groups::modern::consumer::describe),
     DescribeTopicPartitions => decoded(describe_topic_partitions::handle),
+    ShareGroupHeartbeat => decoded(groups::modern::share::heartbeat),
+    ShareGroupDescribe => decoded(groups::modern::share::describe),
     AddRaftVoter => decoded(raft_voters::add),
     RemoveRaftVoter => decoded(raft_voters::remove),
+    StreamsGroupHeartbeat => decoded(groups::modern::streams_heartbeat::handle),
+    StreamsGroupDescribe => decoded(groups::modern::streams_describe::handle),
 }
 
 /// The row of an API, if this node serves it.

@@ -4,36 +4,37 @@
 use crate::key::{Key, boolean, int, list, long, string};
 use crate::validator::Validator::{AtLeast, OneOf, ShareOffsetReset};
 
-const CONSUMER: &str = "This release serves the classic group protocol only.";
+const OFFLOAD: &str = "Assignments are computed on the shard of the group's coordinator.";
 const SHARE: &str = "Share groups are not part of this release.";
-const STREAMS: &str = "Streams groups are not part of this release.";
+const STREAMS: &str =
+    "Streams groups have only the sticky assignor, without warm-up tasks or rack awareness.";
 
 #[rustfmt::skip]
 const KEYS: &[Key] = &[
-    int("consumer.session.timeout.ms").default("45000").valid(AtLeast(1)).no_effect(CONSUMER),
-    int("consumer.heartbeat.interval.ms").default("5000").valid(AtLeast(1)).no_effect(CONSUMER),
-    int("consumer.assignment.interval.ms").default("1000").valid(AtLeast(0)).no_effect(CONSUMER),
-    int("share.session.timeout.ms").default("45000").valid(AtLeast(1)).no_effect(SHARE),
-    int("share.heartbeat.interval.ms").default("5000").valid(AtLeast(1)).no_effect(SHARE),
+    int("consumer.session.timeout.ms").default("45000").valid(AtLeast(1)).applied("A member of a consumer group is removed after this long without a heartbeat."),
+    int("consumer.heartbeat.interval.ms").default("5000").valid(AtLeast(1)).applied("Interval between the heartbeats of a member of a consumer group."),
+    int("consumer.assignment.interval.ms").default("1000").valid(AtLeast(0)).applied("Minimum time between two target assignments of a consumer group."),
+    int("share.session.timeout.ms").default("45000").valid(AtLeast(1)).applied("A member of a share group is removed after this long without a heartbeat."),
+    int("share.heartbeat.interval.ms").default("5000").valid(AtLeast(1)).applied("Interval between the heartbeats of a member of a share group."),
     int("share.record.lock.duration.ms").default("30000").valid(AtLeast(1000)).no_effect(SHARE),
     int("share.delivery.count.limit").default("5").valid(AtLeast(2)).no_effect(SHARE),
     int("share.partition.max.record.locks").default("2000").valid(AtLeast(100)).no_effect(SHARE),
     string("share.auto.offset.reset").default("latest").valid(ShareOffsetReset).no_effect(SHARE),
     string("share.isolation.level").default("read_uncommitted").valid(OneOf(&["read_committed", "read_uncommitted"])).no_effect(SHARE),
     boolean("share.renew.acknowledge.enable").default("true").no_effect(SHARE),
-    int("share.assignment.interval.ms").default("1000").valid(AtLeast(0)).no_effect(SHARE),
-    int("streams.session.timeout.ms").default("45000").valid(AtLeast(1)).no_effect(STREAMS),
-    int("streams.heartbeat.interval.ms").default("5000").valid(AtLeast(1)).no_effect(STREAMS),
-    int("streams.num.standby.replicas").default("0").valid(AtLeast(0)).no_effect(STREAMS),
-    int("streams.initial.rebalance.delay.ms").default("3000").valid(AtLeast(0)).no_effect(STREAMS),
-    int("streams.assignment.interval.ms").default("1000").valid(AtLeast(0)).no_effect(STREAMS),
-    boolean("consumer.assignor.offload.enable").default("true").since_kafka_4_4().no_effect(CONSUMER),
+    int("share.assignment.interval.ms").default("1000").valid(AtLeast(0)).applied("Minimum time between two target assignments of a share group."),
+    int("streams.session.timeout.ms").default("45000").valid(AtLeast(1)).applied("A member of a streams group is removed after this long without a heartbeat."),
+    int("streams.heartbeat.interval.ms").default("5000").valid(AtLeast(1)).applied("Interval between the heartbeats of a member of a streams group."),
+    int("streams.num.standby.replicas").default("0").valid(AtLeast(0)).applied("Standby replicas of each stateful task of a streams group."),
+    int("streams.initial.rebalance.delay.ms").default("3000").valid(AtLeast(0)).applied("How long the first assignment of an empty streams group waits for more members."),
+    int("streams.assignment.interval.ms").default("1000").valid(AtLeast(0)).applied("Minimum time between two target assignments of a streams group."),
+    boolean("consumer.assignor.offload.enable").default("true").since_kafka_4_4().no_effect(OFFLOAD),
     boolean("errors.deadletterqueue.copy.record.enable").default("false").since_kafka_4_4().no_effect(SHARE),
     string("errors.deadletterqueue.topic.name").default("").since_kafka_4_4().no_effect(SHARE),
-    boolean("share.assignor.offload.enable").default("true").since_kafka_4_4().no_effect(SHARE),
+    boolean("share.assignor.offload.enable").default("true").since_kafka_4_4().no_effect(OFFLOAD),
     long("streams.acceptable.recovery.lag").default("10000").valid(AtLeast(0)).since_kafka_4_4().no_effect(STREAMS),
     string("streams.assignor.name").since_kafka_4_4().no_effect(STREAMS),
-    boolean("streams.assignor.offload.enable").default("true").since_kafka_4_4().no_effect(STREAMS),
+    boolean("streams.assignor.offload.enable").default("true").since_kafka_4_4().no_effect(OFFLOAD),
     int("streams.num.warmup.replicas").default("2").valid(AtLeast(0)).since_kafka_4_4().no_effect(STREAMS),
     list("streams.rack.aware.assignment.tags").default("").low().since_kafka_4_4().no_effect(STREAMS),
     int("streams.task.offset.interval.ms").default("60000").valid(AtLeast(1)).since_kafka_4_4().no_effect(STREAMS),

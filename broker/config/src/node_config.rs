@@ -155,6 +155,8 @@ pub struct NodeConfig {
     pub group_max_session_timeout_ms: i32,
     pub group_initial_rebalance_delay_ms: i32,
     pub group_size_max: usize,
+    /// `group.coordinator.rebalance.protocols`
+    pub group_protocols: Vec<String>,
     pub offsets_topic_partitions: i32,
     pub offsets_topic_replication_factor: i16,
     pub offsets_topic_segment_bytes: i32,
@@ -250,6 +252,7 @@ impl NodeConfig {
             group_max_session_timeout_ms: v.int("group.max.session.timeout.ms"),
             group_initial_rebalance_delay_ms: v.int("group.initial.rebalance.delay.ms"),
             group_size_max: v.size("group.max.size"),
+            group_protocols: values.list("group.coordinator.rebalance.protocols"),
             offsets_topic_partitions: v.int("offsets.topic.num.partitions"),
             offsets_topic_replication_factor: v.int("offsets.topic.replication.factor") as i16,
             offsets_topic_segment_bytes: v.int("offsets.topic.segment.bytes"),

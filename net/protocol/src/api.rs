@@ -75,9 +75,15 @@ pub const SUPPORTED: &[ApiVersionRange] = &[
     api(ApiKey::UnregisterBroker, 0, 0, 0),
     api(ApiKey::DescribeTransactions, 0, 0, 0),
     api(ApiKey::ListTransactions, 0, 2, 0),
+    api(ApiKey::ConsumerGroupHeartbeat, 0, 1, 0),
+    api(ApiKey::ConsumerGroupDescribe, 0, 1, 0),
     api(ApiKey::DescribeTopicPartitions, 0, 0, 0),
+    api(ApiKey::ShareGroupHeartbeat, 1, 1, 0),
+    api(ApiKey::ShareGroupDescribe, 1, 1, 0),
     api(ApiKey::AddRaftVoter, 0, 1, 0),
     api(ApiKey::RemoveRaftVoter, 0, 0, 0),
+    api(ApiKey::StreamsGroupHeartbeat, 0, 0, 0),
+    api(ApiKey::StreamsGroupDescribe, 0, 0, 0),
 ];
 
 /// The version range of `api_key`, if this node supports the API.

@@ -16,7 +16,7 @@ pub enum Command {
     Produce(produce::Args),
     /// Read records
     Consume(consume::Args),
-    /// List and describe consumer groups
+    /// List and describe groups of every type
     #[command(subcommand)]
     Group(group::Command),
     /// List, describe and abort transactions

@@ -9,7 +9,7 @@ use serde_json::json;
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// List all consumer groups
+    /// List all classic, consumer, share and streams groups
     List {
         #[command(flatten)]
         connect: Connect,
@@ -34,14 +34,16 @@ pub fn run(command: Command) -> Result<()> {
 fn print_list(groups: &[Group], output: Output) -> Result<()> {
     if output == Output::Json {
         let values = groups.iter().map(|group| {
-            json!({"group": group.id, "state": group.state, "protocol_type": group.protocol_type})
+            json!({"group": group.id, "state": group.state, "protocol_type": group.protocol_type, "group_type": group.group_type})
         });
         return json(&values.collect());
     }
-    let rows = groups
-        .iter()
-        .map(|group| vec![group.id.clone(), group.state.clone(), group.protocol_type.clone()]);
-    table(&["group", "state", "type"], rows)
+    let rows = groups.iter().map(|group| {
+        [&group.id, &group.state, &group.protocol_type, &group.group_type]
+            .map(|text| dash_if_empty(text).to_owned())
+            .to_vec()
+    });
+    table(&["group", "state", "type", "protocol"], rows)
 }
 
 fn print_description(group: &GroupDescription, output: Output) -> Result<()> {
@@ -49,7 +51,10 @@ fn print_description(group: &GroupDescription, output: Output) -> Result<()> {
         return json(&as_json(group));
     }
     let (id, state, assignor) = (&group.id, &group.state, dash_if_empty(&group.protocol));
-    lines([format!("group {id}, state {state}, assignor {assignor}")])?;
+    lines([format!(
+        "group {id}, state {state}, assignor {assignor}, protocol {}",
+        group.group_type
+    )])?;
     if !group.members.is_empty() {
         lines([""])?;
         let rows = group.members.iter().map(|member| {
@@ -110,6 +115,7 @@ fn as_json(group: &GroupDescription) -> serde_json::Value {
         "group": group.id,
         "state": group.state,
         "protocol_type": group.protocol_type,
+        "group_type": group.group_type,
         "assignor": group.protocol,
         "members": members.collect::<Vec<_>>(),
         "offsets": offsets.collect::<Vec<_>>(),

@@ -1,4 +1,4 @@
-//! Consumer groups: list, and describe with committed offsets and lag.
+//! Groups of every type: list, and describe with committed offsets and lag.
 
 use crate::client::{Client, retry};
 use crate::error::ClientError;
@@ -11,13 +11,16 @@ use std::collections::{BTreeMap, BTreeSet};
 const OFFSET_FETCH_BATCHED: i16 = 8;
 const OFFSET_FETCH_BY_NAME_MAX: i16 = 9;
 const DEAD: &str = "Dead";
+const CLASSIC: &str = "classic";
 
 /// Topic and partition, and the offset committed there.
-type Committed = ((String, i32), i64);
+pub(crate) type Committed = ((String, i32), i64);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Group {
     pub id: String,
+    /// `classic`, `consumer`, `share` or `streams`.
+    pub group_type: String,
     pub protocol_type: String,
     pub state: String,
 }
@@ -26,8 +29,10 @@ pub struct Group {
 pub struct GroupDescription {
     pub id: String,
     pub state: String,
+    /// `classic`, `consumer`, `share` or `streams`.
+    pub group_type: String,
     pub protocol_type: String,
-    /// The assignor that the members agreed on.
+    /// The assignor.
     pub protocol: String,
     pub members: Vec<GroupMember>,
     pub offsets: Vec<CommittedOffset>,
@@ -47,7 +52,8 @@ pub struct GroupMember {
 pub struct CommittedOffset {
     pub topic: String,
     pub partition: i32,
-    /// `None` if a member owns the partition but no offset is committed.
+    /// `None` if a member owns the partition but no offset is committed. In a share group this is
+    /// the start offset.
     pub committed: Option<i64>,
     /// `None` if the partition has no leader or the topic is deleted.
     pub end_offset: Option<i64>,
@@ -71,6 +77,10 @@ impl Client {
                 ClientError::check(|| "list groups".to_owned(), response.error_code, None)?;
                 groups.extend(response.groups.into_iter().map(|group| Group {
                     id: group.group_id.to_string(),
+                    group_type: match &*group.group_type {
+                        "" => CLASSIC.to_owned(),
+                        name => name.to_lowercase(),
+                    },
                     protocol_type: group.protocol_type.to_string(),
                     state: group.group_state.to_string(),
                 }));
@@ -83,6 +93,26 @@ impl Client {
 
     pub fn describe_group(&mut self, group: &str) -> Result<GroupDescription, ClientError> {
         let id = GroupId(StrBytes::from_string(group.to_owned()));
+        let mut described = match self.describe_classic_group(&id)? {
+            Some(described) => described,
+            None => self
+                .describe_modern_group(&id)?
+                .ok_or_else(|| ClientError::NoGroup { group: group.to_owned() })?,
+        };
+        let offsets = match described.group_type.as_str() {
+            "share" => self.share_start_offsets(&id)?,
+            _ => retry(|| self.committed(&id))?,
+        };
+        described.offsets = self.group_offsets(offsets, &described.members)?;
+        Ok(described)
+    }
+
+    /// A classic group without its offsets, or `None` if the group is missing or of another type.
+    fn describe_classic_group(
+        &mut self,
+        id: &GroupId,
+    ) -> Result<Option<GroupDescription>, ClientError> {
+        let group = id.0.as_str();
         let request = DescribeGroupsRequest::default().with_groups(vec![id.clone()]);
         let response = retry(|| {
             let response = self.coordinator(group)?.call(&request)?;
@@ -92,11 +122,10 @@ impl Client {
             }
             Ok(response)
         })?;
-        let missing = || ClientError::NoGroup { group: group.to_owned() };
-        let described = response.groups.into_iter().next().ok_or_else(missing)?;
+        let Some(described) = response.groups.into_iter().next() else { return Ok(None) };
         if described.error_code != ErrorCode::None.code() || described.group_state.as_str() == DEAD
         {
-            return Err(missing());
+            return Ok(None);
         }
         let members: Vec<GroupMember> = described
             .members
@@ -109,21 +138,21 @@ impl Client {
                 assigned: assignment(&member.member_assignment),
             })
             .collect();
-        let offsets = self.group_offsets(id, &members)?;
-        Ok(GroupDescription {
+        Ok(Some(GroupDescription {
+            group_type: CLASSIC.to_owned(),
             id: group.to_owned(),
             state: described.group_state.to_string(),
             protocol_type: described.protocol_type.to_string(),
             protocol: described.protocol_data.to_string(),
             members,
-            offsets,
-        })
+            offsets: Vec::new(),
+        }))
     }
 
     /// One entry for each partition that has a committed offset or an owner.
     fn group_offsets(
         &mut self,
-        id: GroupId,
+        offsets: Vec<Committed>,
         members: &[GroupMember],
     ) -> Result<Vec<CommittedOffset>, ClientError> {
         let mut committed: BTreeMap<(String, i32), Option<i64>> = BTreeMap::new();
@@ -132,11 +161,7 @@ impl Client {
             .flat_map(|member| member.assigned.iter().map(|owned| (owned, member.id.as_str())))
             .collect();
         committed.extend(owners.keys().map(|owned| ((*owned).clone(), None)));
-        committed.extend(
-            retry(|| self.committed(&id))?
-                .into_iter()
-                .map(|(partition, offset)| (partition, Some(offset))),
-        );
+        committed.extend(offsets.into_iter().map(|(partition, offset)| (partition, Some(offset))));
         let topics: BTreeSet<String> = committed.keys().map(|(topic, _)| topic.clone()).collect();
         let mut ends = BTreeMap::new();
         for topic in topics {

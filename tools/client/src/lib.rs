@@ -16,6 +16,7 @@ mod login;
 mod membership;
 #[cfg(test)]
 mod mock_cluster;
+mod modern_groups;
 mod placement;
 mod reading;
 mod security;

@@ -22,6 +22,7 @@ mod debezium;
 mod differential;
 mod exactly_once;
 mod failover;
+pub mod group_protocols;
 pub mod jars;
 mod matrix;
 mod membership;

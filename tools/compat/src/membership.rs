@@ -10,7 +10,7 @@ use crate::process::{Line, Process};
 use crate::program::{Abilities, Event, Record, last_line, parse};
 use crate::scenarios::{Bench, has_numbers, if_able};
 use anyhow::{Result, bail, ensure};
-use serde_json::json;
+use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::{Duration, Instant};
@@ -34,12 +34,12 @@ struct Member {
 }
 
 impl Member {
-    fn start(bench: &Bench<'_>, topic: &str, assignor: Option<&str>) -> Result<Self> {
+    fn start(bench: &Bench<'_>, topic: &str, options: &Value) -> Result<Self> {
         let mut request = json!({
             "command": "member", "bootstrap": bench.node.bootstrap, "topic": topic, "group": format!("{topic}-group"),
         });
-        if let Some(assignor) = assignor {
-            request["assignor"] = json!(assignor);
+        for (name, value) in options.as_object().into_iter().flatten() {
+            request[name] = value.clone();
         }
         let process = bench.program.start(&request)?;
         Ok(Self {
@@ -127,7 +127,7 @@ fn all_seen(members: &[&mut Member], mut numbers: Range<i64>) -> bool {
 }
 
 pub fn run(bench: &Bench<'_>, report: &mut Report) {
-    let mut group = match Group::start(bench, "group", None) {
+    let mut group = match Group::start(bench, "group", json!({})) {
         Ok(group) => group,
         Err(error) => {
             report.note(NAMES[0], Err(error));
@@ -151,7 +151,7 @@ pub fn assignors(bench: &Bench<'_>, abilities: &Result<Abilities>, report: &mut 
 }
 
 fn share_by(bench: &Bench<'_>, assignor: &str) -> Result<()> {
-    let mut group = Group::start(bench, assignor, Some(assignor.to_owned()))?;
+    let mut group = Group::start(bench, assignor, json!({"assignor": assignor}))?;
     group.join()?;
     group.rebalance()?;
     group.leave()?;
@@ -161,10 +161,36 @@ fn share_by(bench: &Bench<'_>, assignor: &str) -> Result<()> {
     }
 }
 
+/// The whole lifecycle but for the crash. `inspect` runs while the group has two members.
+pub fn lifecycle(
+    bench: &Bench<'_>,
+    purpose: &str,
+    options: Value,
+    inspect: impl FnOnce() -> Result<()>,
+) -> Result<()> {
+    let mut group = Group::start(bench, purpose, options)?;
+    group.join()?;
+    group.rebalance()?;
+    inspect()?;
+    group.leave()?;
+    group.resume()
+}
+
+/// A member of the consumer protocol joins a classic group, and leaves it again.
+pub fn migrate(bench: &Bench<'_>) -> Result<()> {
+    let mut group = Group::start(bench, "migrated", json!({}))?;
+    group.join()?;
+    group.options = json!({"protocol": "consumer"});
+    group.rebalance()?;
+    group.leave()?;
+    group.resume()
+}
+
 struct Group<'a> {
     bench: &'a Bench<'a>,
     topic: String,
-    assignor: Option<String>,
+    /// Further fields of the `member` command.
+    options: Value,
     /// How many records were sent.
     sent: i64,
     first: Option<Member>,
@@ -172,14 +198,14 @@ struct Group<'a> {
 }
 
 impl<'a> Group<'a> {
-    fn start(bench: &'a Bench<'a>, purpose: &str, assignor: Option<String>) -> Result<Self> {
+    fn start(bench: &'a Bench<'a>, purpose: &str, options: Value) -> Result<Self> {
         let topic = bench.topic(purpose);
         bench.create(&topic, PARTITIONS.len() as i32)?;
-        Ok(Self { bench, topic, assignor, sent: 0, first: None, second: None })
+        Ok(Self { bench, topic, options, sent: 0, first: None, second: None })
     }
 
     fn member(&self) -> Result<Member> {
-        Member::start(self.bench, &self.topic, self.assignor.as_deref())
+        Member::start(self.bench, &self.topic, &self.options)
     }
 
     fn send(&mut self) -> Result<Range<i64>> {

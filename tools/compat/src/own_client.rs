@@ -11,9 +11,9 @@ use std::time::{Duration, Instant};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-struct Shell<'a> {
-    suites: &'a Suites,
-    bootstrap: String,
+pub struct Shell<'a> {
+    pub suites: &'a Suites,
+    pub bootstrap: String,
 }
 
 type Check = (&'static str, fn(&Shell<'_>) -> Result<()>);
@@ -62,7 +62,7 @@ impl Shell<'_> {
         Ok(output)
     }
 
-    fn json(&self, words: &str) -> Result<Value> {
+    pub fn json(&self, words: &str) -> Result<Value> {
         let output = self.run(&format!("{words} -o json"), "")?;
         serde_json::from_str(&output).with_context(|| format!("`{words}` printed: {output}"))
     }

@@ -8,6 +8,7 @@ use crate::run::Suites;
 use anyhow::{Result, bail};
 use std::collections::BTreeSet;
 use std::fs;
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 const TIMEOUT: Duration = Duration::from_secs(120);
@@ -22,7 +23,10 @@ const COUNTS: [&str; 8] =
 pub fn run(suites: &Suites, report: &mut Report) -> Result<()> {
     let mut node = suites.brokers.fresh()?;
     report.note("Connect, from a file to a file", copy_a_file(suites, &node));
-    report.note("Streams, counting words", count_words(suites, &node));
+    report.note(
+        "Streams, counting words",
+        WordCount::run(suites, &node, "classic").and_then(WordCount::stop),
+    );
     node.check_alive()
 }
 
@@ -71,19 +75,32 @@ fn copy_a_file(suites: &Suites, node: &Node) -> Result<()> {
     Ok(fs::remove_dir_all(folder)?)
 }
 
-fn count_words(suites: &Suites, node: &Node) -> Result<()> {
-    let folder = fresh_folder()?;
-    let mut command = suites.jars.java("WordCount");
-    let streams = Process::start(command.arg(&node.bootstrap).arg(&folder))?;
-    let mut missing = BTreeSet::from(COUNTS);
-    let end = Instant::now() + TIMEOUT;
-    while !missing.is_empty() {
-        match streams.line(POLL_INTERVAL) {
-            Line::Text(line) => drop(missing.remove(line.as_str())),
-            Line::NotYet if Instant::now() < end => {}
-            _ => bail!("counts {missing:?} are missing: {}", streams.exit_reason()),
+/// A running Kafka Streams application.
+pub struct WordCount {
+    process: Process,
+    folder: PathBuf,
+}
+
+impl WordCount {
+    /// Starts the application with a `group.protocol`, and waits until it has counted all words.
+    pub fn run(suites: &Suites, node: &Node, protocol: &str) -> Result<WordCount> {
+        let folder = fresh_folder()?;
+        let mut command = suites.jars.java("WordCount");
+        let process = Process::start(command.arg(&node.bootstrap).arg(&folder).arg(protocol))?;
+        let mut missing = BTreeSet::from(COUNTS);
+        let end = Instant::now() + TIMEOUT;
+        while !missing.is_empty() {
+            match process.line(POLL_INTERVAL) {
+                Line::Text(line) => drop(missing.remove(line.as_str())),
+                Line::NotYet if Instant::now() < end => {}
+                _ => bail!("counts {missing:?} are missing: {}", process.exit_reason()),
+            }
         }
+        Ok(WordCount { process, folder })
     }
-    drop(streams);
-    Ok(fs::remove_dir_all(folder)?)
+
+    pub fn stop(self) -> Result<()> {
+        drop(self.process);
+        Ok(fs::remove_dir_all(self.folder)?)
+    }
 }

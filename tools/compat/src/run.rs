@@ -8,8 +8,8 @@ use crate::node::Brokers;
 use crate::outcome::{Kind, Outcome, Report};
 use crate::scenarios::{self, Bench};
 use crate::{
-    cluster_tools, debezium, differential, exactly_once, failover, matrix, own_client, quick_start,
-    segment_files, tools, transaction_tools,
+    cluster_tools, debezium, differential, exactly_once, failover, group_protocols, matrix,
+    own_client, quick_start, segment_files, tools, transaction_tools,
 };
 use anyhow::{Context, Result};
 use std::collections::VecDeque;
@@ -27,6 +27,12 @@ const EXACTLY_ONCE: Suite = Suite::List {
     name: "exactly-once",
     title: "Exactly once under kill -9",
     run: exactly_once::run,
+};
+
+const GROUP_PROTOCOLS: Suite = Suite::List {
+    name: "group-protocols",
+    title: "Consumer and streams protocols",
+    run: group_protocols::run,
 };
 
 /// Suites for a single node: its segment files and the everyday tools.
@@ -116,6 +122,7 @@ fn run_client(client: &Client, suites: &Suites, report: &mut Report) -> Result<(
 fn chosen(args: &Args) -> Vec<Suite> {
     // Start the lists first: they take the longest.
     let lists = if args.nodes > 1 { CLUSTER_LISTS.to_vec() } else { LISTS.to_vec() };
+    let lists = lists.into_iter().chain([GROUP_PROTOCOLS]);
     let all = lists.into_iter().chain(CLIENTS.iter().map(Suite::Client));
     all.filter(|suite| {
         args.only.is_empty() || args.only.iter().any(|only| suite.name().contains(only.as_str()))

@@ -132,7 +132,7 @@ pub const CLUSTER: &str = "org.apache.kafka.tools.ClusterTool";
 /// Tools that do not take `--bootstrap-server` as their first argument.
 const NAMES_SERVER_ITSELF: [&str; 2] = [PERFORMANCE, CLUSTER];
 pub const TOPICS: &str = "org.apache.kafka.tools.TopicCommand";
-const GROUPS: &str = "org.apache.kafka.tools.consumer.group.ConsumerGroupCommand";
+pub const GROUPS: &str = "org.apache.kafka.tools.consumer.group.ConsumerGroupCommand";
 const CONSUMER: &str = "org.apache.kafka.tools.consumer.ConsoleConsumer";
 pub const CONFIGS: &str = "kafka.admin.ConfigCommand";
 const OFFSETS: &str = "org.apache.kafka.tools.GetOffsetShell";

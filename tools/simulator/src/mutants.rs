@@ -60,6 +60,24 @@ pub const ALL: &[MutantSpec] = &[
     mutant(Mutant::AnswersOutOfOrder, "a response that is ready overtakes others"),
     mutant(Mutant::TwoMembersOnOnePartition, "all members of a group get the same assignment"),
     in_cluster(Mutant::CommitBeforeDurable, "the next coordinator lacks an acknowledged commit"),
+    in_cluster(Mutant::NewPartitionsIgnored, "a group does not notice new topics and partitions")
+        .with(&[Feature::ModernGroups]),
+    in_cluster(Mutant::RemovalKeepsEpoch, "the partitions of a removed member are not reassigned")
+        .with(&[Feature::ModernGroups]),
+    in_cluster(
+        Mutant::RevocationNotAwaited,
+        "a partition counts as revoked before its owner confirms",
+    )
+    .with(&[Feature::ModernGroups]),
+    in_cluster(Mutant::StaleEpochCommits, "offsets are committed with any member epoch")
+        .with(&[Feature::ModernGroups]),
+    in_cluster(Mutant::UnreleasedPartitionAssigned, "a member gets a partition that another holds")
+        .with(&[Feature::ModernGroups]),
+    in_cluster(
+        Mutant::UnreleasedPartitionForgotten,
+        "a member never gets a partition that it waited for",
+    )
+    .with(&[Feature::ModernGroups]),
     in_cluster(Mutant::StraysStay, "stray directories of deleted topics are kept"),
     in_cluster(Mutant::ReplicasDiffer, "a replica has another leader epoch in its segments"),
     in_cluster(Mutant::CommittedWithoutMajority, "a leader commits entries that only it has"),

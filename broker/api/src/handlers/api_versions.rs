@@ -12,9 +12,12 @@ use crate::table;
 const SOFTWARE_NAME_FROM: i16 = 3;
 
 /// The features of this node with their finalized levels. Clients act on `transaction.version`
-/// alone; Kafka's other features gate APIs that are not advertised.
-pub(super) fn features(format: FormatVersion) -> [Feature; 3] {
-    let transaction_version = if format >= FormatVersion::V3 { 2 } else { 0 };
+/// alone. The levels that gate APIs follow the format version.
+pub(super) fn features(format: FormatVersion) -> [Feature; 6] {
+    let since_v3 = |name, max_level| {
+        let finalized_level = if format >= FormatVersion::V3 { max_level } else { 0 };
+        Feature { name, min_level: 0, max_level, finalized_level }
+    };
     [
         Feature { name: "metadata.version", min_level: 7, max_level: 30, finalized_level: 30 },
         Feature {
@@ -23,12 +26,10 @@ pub(super) fn features(format: FormatVersion) -> [Feature; 3] {
             max_level: FormatVersion::LATEST.0.into(),
             finalized_level: format.0.into(),
         },
-        Feature {
-            name: "transaction.version",
-            min_level: 0,
-            max_level: 2,
-            finalized_level: transaction_version,
-        },
+        since_v3("transaction.version", 2),
+        since_v3("group.version", 1),
+        since_v3("share.version", 2),
+        since_v3("streams.version", 1),
     ]
 }
 

@@ -1,16 +1,14 @@
 //! Consumer, share and streams groups and their internal topics.
 //! Names, types, defaults and validators are those of Kafka 4.3.1 (class `KafkaConfig`).
 
-use super::reasons::{
-    CONSUMER_PROTOCOL, COORDINATOR_LOG, OFFSETS_AS_COMMITTED, PURGATORY, SHARE, STREAMS, THREADS,
-};
+use super::reasons::{COORDINATOR_LOG, OFFSETS_AS_COMMITTED, PURGATORY, SHARE, THREADS};
 use crate::key::{Key, int, list, long, short, string};
 use crate::validator::Validator::{AtLeast, Between, EachOneOf, OneOfIgnoringCase};
 
 #[rustfmt::skip]
 pub(super) const KEYS: &[Key] = &[
     list("group.coordinator.rebalance.protocols").default("classic,consumer,streams").valid(EachOneOf(&["consumer", "classic", "share", "streams"]))
-        .no_effect(CONSUMER_PROTOCOL),
+        .applied("The group protocols that the node serves. Share groups are always served."),
     int("group.coordinator.threads").default("4").valid(AtLeast(1)).high()
         .no_effect(THREADS),
     int("group.coordinator.background.threads").default("2").valid(AtLeast(1)).high()
@@ -46,81 +44,81 @@ pub(super) const KEYS: &[Key] = &[
     int("group.max.size").default("2147483647").valid(AtLeast(1))
         .applied("Maximum number of members in a classic group."),
     int("group.consumer.session.timeout.ms").default("45000").valid(AtLeast(1))
-        .no_effect(CONSUMER_PROTOCOL),
+        .applied("A member of a consumer group is removed after this long without a heartbeat."),
     int("group.consumer.min.session.timeout.ms").default("45000").valid(AtLeast(1))
-        .no_effect(CONSUMER_PROTOCOL),
+        .applied("Lowest consumer.session.timeout.ms that a group may be given."),
     int("group.consumer.max.session.timeout.ms").default("60000").valid(AtLeast(1))
-        .no_effect(CONSUMER_PROTOCOL),
+        .applied("Highest consumer.session.timeout.ms that a group may be given."),
     int("group.consumer.heartbeat.interval.ms").default("5000").valid(AtLeast(1))
-        .no_effect(CONSUMER_PROTOCOL),
+        .applied("Interval between the heartbeats of a member of a consumer group."),
     int("group.consumer.min.heartbeat.interval.ms").default("5000").valid(AtLeast(1))
-        .no_effect(CONSUMER_PROTOCOL),
+        .applied("Lowest consumer.heartbeat.interval.ms that a group may be given."),
     int("group.consumer.max.heartbeat.interval.ms").default("15000").valid(AtLeast(1))
-        .no_effect(CONSUMER_PROTOCOL),
+        .applied("Highest consumer.heartbeat.interval.ms that a group may be given."),
     int("group.consumer.max.size").default("2147483647").valid(AtLeast(1))
-        .no_effect(CONSUMER_PROTOCOL),
+        .applied("Maximum number of members in a consumer group."),
     list("group.consumer.assignors").default("uniform,range")
-        .no_effect(CONSUMER_PROTOCOL),
+        .applied("The assignors that consumer groups may use, out of uniform and range; the first is the default. Other classes are ignored."),
     string("group.consumer.migration.policy").default("bidirectional").valid(OneOfIgnoringCase(&["DISABLED", "DOWNGRADE", "UPGRADE", "BIDIRECTIONAL"]))
-        .no_effect(CONSUMER_PROTOCOL),
+        .applied("Whether a classic group with members may become a consumer group (upgrade) and the reverse (downgrade)."),
     int("group.consumer.assignment.interval.ms").default("1000").valid(AtLeast(0)).dynamic()
-        .no_effect(CONSUMER_PROTOCOL),
+        .applied("Minimum time between two target assignments of a consumer group."),
     int("group.consumer.min.assignment.interval.ms").default("0").valid(AtLeast(0))
-        .no_effect(CONSUMER_PROTOCOL),
+        .applied("Lowest consumer.assignment.interval.ms that a group may be given."),
     int("group.consumer.max.assignment.interval.ms").default("15000").valid(AtLeast(0))
-        .no_effect(CONSUMER_PROTOCOL),
+        .applied("Highest consumer.assignment.interval.ms that a group may be given."),
     int("group.consumer.regex.refresh.interval.ms").default("600000").valid(AtLeast(10_000)).internal()
-        .no_effect(CONSUMER_PROTOCOL),
+        .applied("Longest time until a change of ACLs affects a subscription by regular expression."),
     int("group.share.session.timeout.ms").default("45000").valid(AtLeast(1))
-        .no_effect(SHARE),
+        .applied("A member of a share group is removed after this long without a heartbeat."),
     int("group.share.min.session.timeout.ms").default("45000").valid(AtLeast(1))
-        .no_effect(SHARE),
+        .applied("Lowest share.session.timeout.ms that a group may be given."),
     int("group.share.max.session.timeout.ms").default("60000").valid(AtLeast(1))
-        .no_effect(SHARE),
+        .applied("Highest share.session.timeout.ms that a group may be given."),
     int("group.share.heartbeat.interval.ms").default("5000").valid(AtLeast(1))
-        .no_effect(SHARE),
+        .applied("Interval between the heartbeats of a member of a share group."),
     int("group.share.min.heartbeat.interval.ms").default("5000").valid(AtLeast(1))
-        .no_effect(SHARE),
+        .applied("Lowest share.heartbeat.interval.ms that a group may be given."),
     int("group.share.max.heartbeat.interval.ms").default("15000").valid(AtLeast(1))
-        .no_effect(SHARE),
+        .applied("Highest share.heartbeat.interval.ms that a group may be given."),
     int("group.share.max.size").default("200").valid(Between(1, 1_000))
-        .no_effect(SHARE),
+        .applied("Maximum number of members in a share group."),
     list("group.share.assignors").default("simple")
-        .no_effect(SHARE),
+        .no_effect("share groups always use the simple assignor"),
     int("group.share.assignment.interval.ms").default("1000").valid(AtLeast(0)).dynamic()
-        .no_effect(SHARE),
+        .applied("Minimum time between two target assignments of a share group."),
     int("group.share.min.assignment.interval.ms").default("0").valid(AtLeast(0))
-        .no_effect(SHARE),
+        .applied("Lowest share.assignment.interval.ms that a group may be given."),
     int("group.share.max.assignment.interval.ms").default("15000").valid(AtLeast(0))
-        .no_effect(SHARE),
+        .applied("Highest share.assignment.interval.ms that a group may be given."),
     int("group.share.initialize.retry.interval.ms").default("30000").valid(AtLeast(1)).low().internal()
-        .no_effect(SHARE),
+        .no_effect("share state is created by the first fetch, so there is no initialization to retry"),
     int("group.streams.session.timeout.ms").default("45000").valid(AtLeast(1))
-        .no_effect(STREAMS),
+        .applied("A member of a streams group is removed after this long without a heartbeat."),
     int("group.streams.min.session.timeout.ms").default("45000").valid(AtLeast(1))
-        .no_effect(STREAMS),
+        .applied("Lowest streams.session.timeout.ms that a group may be given."),
     int("group.streams.max.session.timeout.ms").default("60000").valid(AtLeast(1))
-        .no_effect(STREAMS),
+        .applied("Highest streams.session.timeout.ms that a group may be given."),
     int("group.streams.heartbeat.interval.ms").default("5000").valid(AtLeast(1))
-        .no_effect(STREAMS),
+        .applied("Interval between the heartbeats of a member of a streams group."),
     int("group.streams.min.heartbeat.interval.ms").default("5000").valid(AtLeast(1))
-        .no_effect(STREAMS),
+        .applied("Lowest streams.heartbeat.interval.ms that a group may be given."),
     int("group.streams.max.heartbeat.interval.ms").default("15000").valid(AtLeast(1))
-        .no_effect(STREAMS),
+        .applied("Highest streams.heartbeat.interval.ms that a group may be given."),
     int("group.streams.max.size").default("2147483647").valid(AtLeast(1))
-        .no_effect(STREAMS),
+        .applied("Maximum number of members in a streams group."),
     int("group.streams.num.standby.replicas").default("0").valid(AtLeast(0))
-        .no_effect(STREAMS),
+        .applied("Standby replicas of each stateful task of a streams group."),
     int("group.streams.max.standby.replicas").default("2").valid(AtLeast(0))
-        .no_effect(STREAMS),
+        .applied("Highest streams.num.standby.replicas that a group may be given."),
     int("group.streams.initial.rebalance.delay.ms").default("3000").valid(AtLeast(0))
-        .no_effect(STREAMS),
+        .applied("How long the first assignment of an empty streams group waits for more members."),
     int("group.streams.assignment.interval.ms").default("1000").valid(AtLeast(0)).dynamic()
-        .no_effect(STREAMS),
+        .applied("Minimum time between two target assignments of a streams group."),
     int("group.streams.min.assignment.interval.ms").default("0").valid(AtLeast(0))
-        .no_effect(STREAMS),
+        .applied("Lowest streams.assignment.interval.ms that a group may be given."),
     int("group.streams.max.assignment.interval.ms").default("15000").valid(AtLeast(0))
-        .no_effect(STREAMS),
+        .applied("Highest streams.assignment.interval.ms that a group may be given."),
     int("group.share.delivery.count.limit").default("5").valid(Between(2, 10))
         .no_effect(SHARE),
     int("group.share.max.delivery.count.limit").default("10").valid(Between(5, 25))

@@ -1,6 +1,6 @@
 //! The broker keys that Kafka 4.4.0 adds, with its types, defaults and validators.
 
-use super::reasons::{CONSUMER_PROTOCOL, DECOMPRESSED, SHARE, STREAMS, TIERED};
+use super::reasons::{DECOMPRESSED, OFFLOAD, SHARE, STREAMS, TIERED};
 use crate::key::{Key, boolean, class, int, list, long, string};
 use crate::validator::Validator::{AtLeast, Between};
 
@@ -11,15 +11,15 @@ pub(super) const KEYS: &[Key] = &[
     string("errors.deadletterqueue.topic.name.prefix").default("dlq.").dynamic().since_kafka_4_4()
         .no_effect(SHARE),
     boolean("group.consumer.assignor.offload.enable").default("true").dynamic().since_kafka_4_4()
-        .no_effect(CONSUMER_PROTOCOL),
+        .no_effect(OFFLOAD),
     boolean("group.share.assignor.offload.enable").default("true").dynamic().since_kafka_4_4()
-        .no_effect(SHARE),
+        .no_effect(OFFLOAD),
     string("group.share.dlq.manager.class.name").default("org.apache.kafka.server.share.dlq.DefaultShareGroupDLQManager").since_kafka_4_4()
         .no_effect(SHARE),
     long("group.streams.acceptable.recovery.lag").default("10000").valid(AtLeast(0)).since_kafka_4_4()
         .no_effect(STREAMS),
     boolean("group.streams.assignor.offload.enable").default("true").dynamic().since_kafka_4_4()
-        .no_effect(STREAMS),
+        .no_effect(OFFLOAD),
     list("group.streams.assignors").default("sticky").since_kafka_4_4()
         .no_effect(STREAMS),
     int("group.streams.max.warmup.replicas").default("20").valid(AtLeast(0)).since_kafka_4_4()

@@ -17,9 +17,10 @@ pub const JITTER: &str = "one task per shard rolls segments sequentially, so the
 pub const TOKENS: &str = "delegation tokens are not part of this release";
 pub const AUTHORIZER: &str = "this release has no authorizer, so access would not be checked";
 pub const POLICY: &str = "Millrace does not load Java classes, so the policy would not be enforced";
-pub const CONSUMER_PROTOCOL: &str = "this release serves the classic group protocol only";
+pub const OFFLOAD: &str = "assignments are computed on the shard of the group's coordinator";
 pub const SHARE: &str = "share groups are not part of this release";
-pub const STREAMS: &str = "streams groups are not part of this release";
+pub const STREAMS: &str = "streams groups have only the sticky assignor, without warm-up tasks, \
+    rack awareness or topology descriptions";
 pub const COORDINATOR_LOG: &str = "a coordinator runs on the shard that owns its partition and \
     shares that shard's WAL and write batching";
 pub const FLUSH: &str = "syncing is controlled by millrace.durability: data is synced before it \

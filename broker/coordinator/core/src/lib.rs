@@ -15,6 +15,7 @@ mod effects;
 pub mod fields;
 mod machine;
 mod metadata;
+mod mutant;
 mod partitioner;
 mod record;
 
@@ -26,3 +27,5 @@ pub use machine::{EffectsOf, EventOf, RequestPolicy, StateMachine};
 pub use metadata::{ClusterMetadata, MetadataDelta, StaticMetadata, TopicMetadata};
 pub use partitioner::partition_of;
 pub use record::{Marker, Producer, Record, RecordError, ReplayedRecord};
+#[cfg(mutants)]
+pub use runtime::Mutant;

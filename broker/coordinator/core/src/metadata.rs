@@ -25,6 +25,9 @@ pub trait ClusterMetadata: Debug {
 
     /// The value of a dynamic config of a group, if one is set.
     fn group_config(&self, group_id: &str, key: &str) -> Option<&str>;
+
+    /// The current value of a broker config, including dynamic changes.
+    fn broker_config(&self, key: &str) -> Option<&str>;
 }
 
 /// The changes since the previous [`ClusterMetadata`].
@@ -61,5 +64,9 @@ impl ClusterMetadata for StaticMetadata {
 
     fn group_config(&self, group_id: &str, key: &str) -> Option<&str> {
         self.group_configs.get(group_id)?.get(key).map(String::as_str)
+    }
+
+    fn broker_config(&self, _key: &str) -> Option<&str> {
+        None
     }
 }

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::group::Group;
+use crate::group::{ClassicGroup, Group};
 use crate::pending_offsets::{OffsetKey, Pending};
-use crate::{CommittedOffset, Protocol, Response};
+use crate::{Change, CommittedOffset, GroupType, Protocol, Response};
 
 pub(crate) type Appends = coordinator_core::Appends<Completion, Undo, Response>;
 
@@ -51,4 +51,12 @@ pub(crate) enum Undo {
     },
     Pending(OffsetKey, Pending),
     GroupRemoved(Box<Group>),
+    /// The inverses of changes to a modern group, oldest first.
+    Modern {
+        group: Arc<str>,
+        group_type: GroupType,
+        inverses: Vec<Change>,
+    },
+    /// A modern group took the place of this classic group.
+    ClassicReplaced(Box<ClassicGroup>),
 }

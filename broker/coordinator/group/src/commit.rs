@@ -161,6 +161,9 @@ impl Group {
         request: &OffsetCommitRequest,
         is_transactional: bool,
     ) -> Result<(), GroupError> {
+        if let Some(modern) = &self.modern {
+            return modern.validate_commit(request, is_transactional);
+        }
         let classic = &self.classic;
         let is_non_member =
             request.generation < 0 && request.member_id.is_empty() && request.instance_id.is_none();

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use coordinator_core::{ClusterMetadata, StaticMetadata};
+
 use crate::appends::{Appends, Completion, Undo};
 use crate::group::{Context, Group};
 use crate::load::offset_bytes;
@@ -10,8 +12,8 @@ use crate::pending_offsets::PendingOffsets;
 use crate::timer::{Deadlines, Timer};
 use crate::transactional::Verifications;
 use crate::{
-    AppendFailure, CallResult, Clock, Effects, Event, GroupError, GroupState, JoinGroupResponse,
-    Record, Request, RequestToken, Response, Settings, SyncGroupResponse, Ticket,
+    AppendFailure, CallResult, Clock, Effects, Event, GroupError, GroupState, Record, Request,
+    RequestToken, Response, Settings, Ticket,
 };
 
 /// The state machine; see the crate's documentation for the contract.
@@ -35,6 +37,9 @@ pub struct GroupCoordinator {
     pub(crate) clock: Clock,
     pub(crate) effects: Effects,
     pub(crate) loaded: bool,
+    pub(crate) metadata: Arc<dyn ClusterMetadata>,
+    /// Counts the metadata changes that affected topics.
+    pub(crate) topics_version: i64,
 }
 
 /// Counts of a coordinator's state, for metrics and limits.
@@ -70,6 +75,8 @@ impl GroupCoordinator {
             clock: Clock::default(),
             effects: Effects::default(),
             loaded: false,
+            metadata: Arc::new(StaticMetadata::default()),
+            topics_version: 0,
         }
     }
 
@@ -109,12 +116,7 @@ impl GroupCoordinator {
             }
         }
         for group in self.groups.values_mut() {
-            let classic = &mut group.classic;
-            for id in classic.members.keys().cloned().collect::<Vec<_>>() {
-                let failed = || JoinGroupResponse::failed(id.clone(), error);
-                classic.respond_to_join(&id, &mut self.effects, failed);
-                classic.respond_to_sync(&id, &mut self.effects, SyncGroupResponse::failed(error));
-            }
+            group.fail_parked_requests(error, &mut self.effects);
         }
         self.effects
     }
@@ -152,10 +154,15 @@ impl GroupCoordinator {
         for group in self.groups.values() {
             stats.members += group.classic.members.len();
             stats.pending_members += group.classic.pending_joins.len();
-            match group.classic.state {
+            stats.members += group.modern.as_ref().map_or(0, |modern| modern.members.len());
+            match group.state() {
                 GroupState::Empty => stats.groups_empty += 1,
-                GroupState::PreparingRebalance => stats.groups_preparing_rebalance += 1,
-                GroupState::CompletingRebalance => stats.groups_completing_rebalance += 1,
+                GroupState::PreparingRebalance | GroupState::NotReady | GroupState::Assigning => {
+                    stats.groups_preparing_rebalance += 1
+                }
+                GroupState::CompletingRebalance | GroupState::Reconciling => {
+                    stats.groups_completing_rebalance += 1
+                }
                 GroupState::Stable => stats.groups_stable += 1,
                 GroupState::Dead | GroupState::Unknown => {
                     unreachable!("dead groups are never stored")
@@ -169,7 +176,11 @@ impl GroupCoordinator {
     pub fn assert_invariants(&self) {
         let (mut offsets, mut offsets_bytes, mut members_bytes) = (0, 0, 0);
         for (id, group) in &self.groups {
-            members_bytes += group.classic.members_bytes;
+            members_bytes += group.members_bytes();
+            if let Some(modern) = &group.modern {
+                assert!(!group.has_classic_group(), "group {id} has two types");
+                modern.assert_invariants();
+            }
             assert_eq!(*id, group.classic.id);
             group.classic.assert_invariants();
             for (_, partitions) in group.offsets.topics() {
@@ -211,6 +222,11 @@ impl GroupCoordinator {
             Request::ListGroups(request) => self.list_groups(token, &request),
             Request::DescribeGroups(group_ids) => self.describe_groups(token, group_ids),
             Request::DeleteGroups(group_ids) => self.delete_groups(token, group_ids),
+            Request::GroupHeartbeat(request) => self.group_heartbeat(token, *request),
+            Request::DescribeGroup(id, group_type) => self.describe_group(token, &id, group_type),
+            Request::CheckShareGroup { group_id, create } => {
+                self.check_share_group(token, &group_id, create)
+            }
         }
     }
 
@@ -227,6 +243,9 @@ impl GroupCoordinator {
                     self.with_group(&group, |group, cx| {
                         group.classic.on_session_timer(&member, cx);
                     });
+                }
+                Timer::Member { group, member } => {
+                    self.with_group(&group, |group, cx| group.on_member_timer(&member, cx));
                 }
                 Timer::Retention => self.expire_offsets(),
             }
@@ -295,6 +314,20 @@ impl GroupCoordinator {
                 // If the group has been recreated in the meantime, keep the new one.
                 self.groups.entry(removed.classic.id.clone()).or_insert(*removed);
             }
+            Undo::Modern { group: id, group_type, inverses } => {
+                self.groups.entry(id.clone()).or_insert_with(|| Group::new(id.clone(), None));
+                self.with_group(&id, |group, cx| group.roll_back(group_type, inverses, cx));
+                self.drop_if_unbacked(&id);
+            }
+            Undo::ClassicReplaced(classic) => {
+                let id = classic.id.clone();
+                self.groups.entry(id.clone()).or_insert_with(|| Group::new(id.clone(), None));
+                self.with_group(&id, |group, cx| {
+                    group.clear_classic(cx);
+                    group.classic = *classic;
+                    group.resume_classic(cx);
+                });
+            }
         }
     }
 
@@ -311,10 +344,13 @@ impl GroupCoordinator {
             deadlines: &mut self.deadlines,
             appends: &mut self.appends,
             effects: &mut self.effects,
+            metadata: &*self.metadata,
+            topics_version: self.topics_version,
+            shard_members_bytes: self.members_bytes + self.members_bytes_elsewhere,
         };
-        let before = group.classic.members_bytes;
+        let before = group.members_bytes();
         let result = f(group, &mut cx);
-        self.members_bytes = self.members_bytes - before + group.classic.members_bytes;
+        self.members_bytes = self.members_bytes - before + group.members_bytes();
         Some(result)
     }
 

@@ -7,7 +7,7 @@ use crate::appends::Undo;
 use crate::group::Group;
 use crate::record::RecordWriter;
 use crate::{
-    CommittedOffset, GroupCoordinator, GroupError, GroupState, OffsetDeleteRequest,
+    CommittedOffset, GroupCoordinator, GroupError, GroupState, GroupType, OffsetDeleteRequest,
     OffsetDeleteResponse, Record, RequestToken, Response, TopicResult,
 };
 
@@ -57,7 +57,7 @@ impl GroupCoordinator {
         let mut tombstones = Tombstones::default();
         let mut results = Vec::with_capacity(group_ids.len());
         for id in group_ids {
-            let outcome = match self.groups.get(&id).map(|group| group.classic.state) {
+            let outcome = match self.groups.get(&id).map(Group::state) {
                 None => Err(GroupError::GroupIdNotFound),
                 Some(GroupState::Empty) => {
                     self.remove_group(&id, &mut tombstones);
@@ -76,6 +76,9 @@ impl GroupCoordinator {
         let rejection = match self.groups.get(id) {
             _ if id.is_empty() => Some(GroupError::InvalidGroupId),
             None => Some(GroupError::GroupIdNotFound),
+            Some(group) if group.group_type() == GroupType::Share => {
+                Some(GroupError::GroupIdNotFound)
+            }
             Some(Group { classic, .. }) => {
                 let is_in_use = classic.state != GroupState::Empty;
                 (is_in_use && !classic.uses_consumer_protocol())
@@ -90,7 +93,7 @@ impl GroupCoordinator {
         let mut topics = Vec::with_capacity(request.topics.len());
         for (name, partitions) in request.topics {
             let is_subscribed =
-                self.groups.get(id).is_some_and(|group| group.classic.is_subscribed_to(&name));
+                self.groups.get(id).is_some_and(|group| group.is_subscribed_to(&name));
             let error = is_subscribed.then_some(GroupError::GroupSubscribedToTopic);
             if !is_subscribed {
                 for partition in &partitions {
@@ -156,7 +159,10 @@ impl GroupCoordinator {
                 tombstones.offset(id, &topic, partition, undo);
             }
         }
-        self.with_group(id, |group, cx| group.classic.clear_timers(cx.deadlines));
+        self.with_group(id, |group, cx| {
+            group.classic.clear_timers(cx.deadlines);
+            group.remove_modern(cx);
+        });
         if let Some(group) = self.groups.remove(id) {
             tombstones.group(group);
         }

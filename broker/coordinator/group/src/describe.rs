@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::group::ClassicGroup;
+use crate::group::{ClassicGroup, Group};
 use crate::{
     DescribedGroup, GroupCoordinator, GroupError, GroupState, ListGroupsRequest,
     ListGroupsResponse, ListedGroup, RequestToken, Response,
@@ -10,30 +10,29 @@ use crate::{
 
 impl GroupCoordinator {
     pub(crate) fn list_groups(&mut self, token: RequestToken, request: &ListGroupsRequest) {
-        let matches_filter = |classic: &ClassicGroup| {
-            let name = classic.state.name();
+        let matches_filter = |listed: &ListedGroup| {
+            let name = listed.state.name();
             request.states.is_empty()
                 || request.states.iter().any(|filter| filter.trim().eq_ignore_ascii_case(name))
         };
-        let groups = self
-            .groups
-            .values()
-            .map(|group| &group.classic)
-            .filter(|classic| matches_filter(classic))
-            .map(|classic| ListedGroup {
-                group_id: classic.id.clone(),
-                protocol_type: protocol_type(classic),
-                state: classic.state,
-            })
-            .collect();
+        let listed = |group: &Group| ListedGroup {
+            group_id: group.classic.id.clone(),
+            protocol_type: match &group.modern {
+                Some(modern) => modern.group_type.name().into(),
+                None => protocol_type(&group.classic),
+            },
+            state: group.state(),
+            group_type: group.group_type(),
+        };
+        let groups = self.groups.values().map(listed).filter(matches_filter).collect();
         let response = ListGroupsResponse { error: None, groups };
         self.respond_committed(token, Response::ListGroups(response));
     }
 
     pub(crate) fn describe_groups(&mut self, token: RequestToken, group_ids: Vec<Arc<str>>) {
         let describe = |id: Arc<str>| match self.groups.get(&id) {
-            Some(group) => describe(&group.classic),
-            None => DescribedGroup::failed(id, GroupState::Dead, GroupError::GroupIdNotFound),
+            Some(group) if group.modern.is_none() => describe(&group.classic),
+            _ => DescribedGroup::failed(id, GroupState::Dead, GroupError::GroupIdNotFound),
         };
         let groups = group_ids.into_iter().map(describe).collect();
         self.respond_committed(token, Response::DescribeGroups(groups));

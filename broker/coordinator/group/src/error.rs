@@ -50,6 +50,24 @@ pub enum GroupError {
     InvalidCommitOffsetSize,
     #[error("a member subscribes to the topic")]
     GroupSubscribedToTopic,
+    #[error("the request is malformed")]
+    InvalidRequest,
+    #[error("the request version cannot carry a member epoch")]
+    UnsupportedVersion,
+    #[error("the member epoch is not the current one; abandon the assignment and rejoin")]
+    FencedMemberEpoch,
+    #[error("the member epoch is not the current one; retry after the next heartbeat")]
+    StaleMemberEpoch,
+    #[error("another member still uses the instance id")]
+    UnreleasedInstanceId,
+    #[error("the assignor is not enabled")]
+    UnsupportedAssignor,
+    #[error("the regular expression is invalid")]
+    InvalidRegularExpression,
+    #[error("the topology is invalid")]
+    StreamsInvalidTopology,
+    #[error("the topology epoch is invalid")]
+    StreamsInvalidTopologyEpoch,
 }
 
 impl From<AppendFailure> for GroupError {

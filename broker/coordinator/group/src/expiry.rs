@@ -1,8 +1,9 @@
 //! Expiration of offsets (KIP-211) and removal of groups with no members or offsets left.
 //!
 //! An offset expires `offsets.retention.minutes` after:
-//! - its group became empty;
-//! - its commit, in a stable consumer group where no member subscribes to the topic;
+//! - its classic group became empty;
+//! - its commit, in a stable classic group where no member subscribes to the topic;
+//! - its commit, in a consumer or streams group where no member subscribes to the topic;
 //! - its commit, in a group that only stores offsets.
 //!
 //! A retention time set by the client counts from the commit.
@@ -12,7 +13,7 @@ use std::sync::Arc;
 use crate::delete::Tombstones;
 use crate::group::{ClassicGroup, Group};
 use crate::timer::Timer;
-use crate::{CommittedOffset, GroupCoordinator, GroupState};
+use crate::{CommittedOffset, GroupCoordinator, GroupState, GroupType};
 
 /// The start of an offset's retention period.
 #[derive(Copy, Clone)]
@@ -46,7 +47,7 @@ impl GroupCoordinator {
     }
 
     fn expired_offsets(&self, id: &str) -> Vec<(Arc<str>, i32)> {
-        let Some(Group { classic, offsets }) = self.groups.get(id) else {
+        let Some(group @ Group { classic, offsets, .. }) = self.groups.get(id) else {
             return Vec::new();
         };
         let Some(base) = retention_base(classic) else {
@@ -62,7 +63,7 @@ impl GroupCoordinator {
         };
         offsets
             .topics()
-            .filter(|(topic, _)| !classic.is_subscribed_to(topic))
+            .filter(|(topic, _)| !group.is_subscribed_to(topic))
             .flat_map(|(topic, offsets)| {
                 let expired = offsets.iter().filter(|(_, offset)| is_expired(offset));
                 expired.map(|(partition, _)| (topic.clone(), *partition))
@@ -87,8 +88,10 @@ fn retention_base(classic: &ClassicGroup) -> Option<Base> {
     }
 }
 
+/// A share group stays until it is deleted, because its state is stored elsewhere.
 fn is_removable(group: &Group) -> bool {
     group.offsets.is_empty()
-        && group.classic.state == GroupState::Empty
+        && group.group_type() != GroupType::Share
+        && group.state() == GroupState::Empty
         && group.classic.pending_joins.is_empty()
 }

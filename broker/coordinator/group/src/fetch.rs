@@ -14,6 +14,11 @@ use crate::{
 impl GroupCoordinator {
     pub(crate) fn fetch_offsets(&mut self, token: RequestToken, request: OffsetFetchRequest) {
         let group = self.groups.get(&request.group_id);
+        let modern = group.and_then(|group| group.modern.as_deref());
+        if let Some(Err(error)) = modern.map(|modern| modern.validate_fetch(&request)) {
+            let failed = OffsetFetchResponse { error: Some(error), topics: Vec::new() };
+            return self.respond_committed(token, Response::OffsetFetch(failed));
+        }
         let mut topics: Vec<FetchedTopic> = match request.topics {
             Some(topics) => topics.into_iter().map(|topic| fetch_topic(group, topic)).collect(),
             None => group.map(fetch_all).unwrap_or_default(),

@@ -1,4 +1,5 @@
-//! A group: its members and generation (classic protocol) and its committed offsets.
+//! A group: its members and generation (classic protocol), or a modern group in their place, and
+//! its committed offsets.
 //!
 //! Owned by the [`crate::GroupCoordinator`] of its partition. This file holds the state and the
 //! operations that keep it consistent; the rebalance phases are in `join`, `rebalance`, `sync` and
@@ -16,19 +17,21 @@ use std::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use coordinator_core::ClusterMetadata;
 use coordinator_core::Session;
 
 use crate::appends::Appends;
 use crate::member::{Member, distinct_names, pending_bytes};
+use crate::modern::ModernGroup;
 use crate::offsets::Offsets;
 use crate::record::{GroupValue, RecordWriter};
 use crate::timer::{Deadlines, Timer};
 use crate::{
-    Clock, Effects, GroupError, JoinGroupResponse, Protocol, RequestToken, Response, Settings,
-    SyncGroupResponse, Ticket,
+    Clock, Effects, GroupError, JoinGroupResponse, Protocol, ProtocolSettings, RequestToken,
+    Response, Settings, SyncGroupResponse, Ticket,
 };
 
-/// The state of a classic group.
+/// The state of a group of any type.
 #[derive(Copy, Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum GroupState {
     /// The group has no members but may have offsets.
@@ -38,6 +41,12 @@ pub enum GroupState {
     /// Waiting for the leader's assignment.
     CompletingRebalance,
     Stable,
+    /// A streams group whose topics are not in place.
+    NotReady,
+    /// A modern group whose target assignment is out of date.
+    Assigning,
+    /// A modern group whose members are converging on the target assignment.
+    Reconciling,
     /// The group does not exist.
     Dead,
     /// The coordinator could not determine the state.
@@ -52,6 +61,9 @@ impl GroupState {
             GroupState::PreparingRebalance => "PreparingRebalance",
             GroupState::CompletingRebalance => "CompletingRebalance",
             GroupState::Stable => "Stable",
+            GroupState::NotReady => "NotReady",
+            GroupState::Assigning => "Assigning",
+            GroupState::Reconciling => "Reconciling",
             GroupState::Dead => "Dead",
             GroupState::Unknown => "",
         }
@@ -80,11 +92,24 @@ pub(crate) struct Context<'a> {
     pub(crate) deadlines: &'a mut Deadlines,
     pub(crate) appends: &'a mut Appends,
     pub(crate) effects: &'a mut Effects,
+    pub(crate) metadata: &'a dyn ClusterMetadata,
+    /// Changes whenever a topic is created, deleted or gains partitions.
+    pub(crate) topics_version: i64,
+    /// Memory of the members of all groups on the shard, before this operation.
+    pub(crate) shard_members_bytes: usize,
+}
+
+impl Context<'_> {
+    pub(crate) fn config(&self, group: &ModernGroup) -> ProtocolSettings {
+        self.settings.of_group(&group.id, group.group_type, self.metadata)
+    }
 }
 
 #[derive(Debug)]
 pub(crate) struct Group {
+    /// Blank while `modern` is set.
     pub(crate) classic: ClassicGroup,
+    pub(crate) modern: Option<Box<ModernGroup>>,
     pub(crate) offsets: Offsets,
 }
 
@@ -118,6 +143,8 @@ pub(crate) struct ClassicGroup {
     pub(crate) sync_timer: Option<i64>,
     /// The in-flight append that holds the leader's assignment for this generation.
     pub(crate) storing_assignment: Option<Ticket>,
+    /// Set until [`Group::resume_classic`] if the assignment is known to be incomplete.
+    pub(crate) needs_rebalance: bool,
 }
 
 impl Group {
@@ -144,8 +171,22 @@ impl Group {
                 join_timer: None,
                 sync_timer: None,
                 storing_assignment: None,
+                needs_rebalance: false,
             },
+            modern: None,
             offsets: Offsets::default(),
+        }
+    }
+
+    /// Memory of the members, as counted against [`Settings::members_bytes_max`].
+    pub(crate) fn members_bytes(&self) -> usize {
+        self.classic.members_bytes + self.modern.as_ref().map_or(0, |modern| modern.bytes)
+    }
+
+    pub(crate) fn is_subscribed_to(&self, topic: &str) -> bool {
+        match &self.modern {
+            Some(modern) => modern.is_subscribed_to(topic),
+            None => self.classic.is_subscribed_to(topic),
         }
     }
 }
@@ -170,7 +211,7 @@ impl ClassicGroup {
             PreparingRebalance => matches!(self.state, Empty | CompletingRebalance | Stable),
             CompletingRebalance | Empty => self.state == PreparingRebalance,
             Stable => self.state == CompletingRebalance,
-            Dead | Unknown => false,
+            _ => false,
         };
         assert!(valid, "group {} cannot go from {} to {state}", self.id, self.state);
         self.previous_state = self.state;
@@ -428,7 +469,7 @@ impl ClassicGroup {
             GroupState::PreparingRebalance => {
                 assert!(self.join_timer.is_some(), "{id} is rebalancing without a join timer");
             }
-            GroupState::Dead | GroupState::Unknown => panic!("dead group {id} is still stored"),
+            state => panic!("classic group {id} is in state {state:?}"),
         }
     }
 

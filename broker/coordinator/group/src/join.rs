@@ -12,17 +12,24 @@ use coordinator_core::Session;
 
 use crate::group::{ClassicGroup, Context, Group};
 use crate::member::Member;
+use crate::modern::consumer::classic_member;
 use crate::request::is_too_long;
 use crate::timer::Timer;
 use crate::{
-    GroupCoordinator, GroupError, GroupState, JoinGroupRequest, JoinGroupResponse, Protocol,
-    RequestToken, Response, Settings,
+    GroupCoordinator, GroupError, GroupState, GroupType, JoinGroupRequest, JoinGroupResponse,
+    Protocol, RequestToken, Response, Settings,
 };
 
 impl GroupCoordinator {
     pub(crate) fn join_group(&mut self, token: RequestToken, mut request: JoinGroupRequest) {
         let is_unknown_member = request.member_id.is_empty();
-        let is_new_group = !self.groups.contains_key(&request.group_id);
+        let existing = self.groups.get(&request.group_id);
+        let modern = existing.and_then(|group| group.modern.as_deref());
+        // An empty consumer or streams group gives way to a new classic group.
+        let is_replaced =
+            modern.is_some_and(|it| it.members.is_empty() && it.group_type != GroupType::Share);
+        let is_modern = modern.is_some() && !is_replaced;
+        let is_new_group = existing.is_none() || is_replaced;
         let settings = &self.settings;
         let session_timeouts = settings.session_timeout_ms_min..=settings.session_timeout_ms_max;
         let rejection = if request.group_id.is_empty() || is_too_long(&request.group_id) {
@@ -33,7 +40,7 @@ impl GroupCoordinator {
             Some(GroupError::InvalidSessionTimeout)
         } else if is_new_group && !is_unknown_member {
             Some(GroupError::UnknownMemberId)
-        } else if is_new_group && self.groups.len() >= settings.groups_max {
+        } else if existing.is_none() && self.groups.len() >= settings.groups_max {
             Some(GroupError::GroupMaxSizeReached)
         } else {
             None
@@ -43,15 +50,21 @@ impl GroupCoordinator {
             return self.respond(token, Response::JoinGroup(failed));
         }
         let id = request.group_id.clone();
-        if is_new_group {
-            let group = Group::new(id.clone(), Some(self.clock.wall_ms));
-            self.groups.insert(id.clone(), group);
+        if is_modern {
+            let join =
+                |group: &mut Group, cx: &mut Context<'_>| classic_member::join(group, &request, cx);
+            let joined = self.with_group(&id, join).expect("the group exists");
+            return self.respond_committed(token, Response::JoinGroup(joined));
         }
-        let shard_members_bytes = self.members_bytes + self.members_bytes_elsewhere;
+        self.groups.entry(id.clone()).or_insert_with(|| Group::new(id.clone(), None));
         let has_room = self.with_group(&id, |group, cx| {
+            if is_new_group {
+                group.remove_modern(cx);
+                group.classic.state_timestamp_ms = Some(cx.clock.wall_ms);
+            }
             let mut admission = Admission::of(&mut group.classic);
             if !admission.has_room_for(&request.member_id, cx.settings.group_size_max)
-                || !admission.has_memory_for(&request, shard_members_bytes, cx.settings)
+                || !admission.has_memory_for(&request, cx.shard_members_bytes, cx.settings)
             {
                 admission.reject_over_limit(token, &request.member_id, cx);
                 return false;
@@ -68,7 +81,7 @@ impl GroupCoordinator {
             }
             true
         });
-        if is_new_group && has_room == Some(false) {
+        if is_new_group && !is_replaced && has_room == Some(false) {
             self.groups.remove(&id);
         }
     }
@@ -127,7 +140,7 @@ impl<'a> Admission<'a> {
             GroupState::CompletingRebalance | GroupState::Stable => {
                 member.is_some() || self.group.members.len() < group_size_max
             }
-            GroupState::Empty | GroupState::Dead | GroupState::Unknown => true,
+            _ => true,
         }
     }
 
@@ -225,7 +238,7 @@ impl<'a> Admission<'a> {
                 );
                 self.group.rebalance_or_complete_join(cx);
             }
-            GroupState::Empty | GroupState::Dead | GroupState::Unknown => {
+            _ => {
                 cx.reject_join(token, member_id, GroupError::UnknownMemberId);
             }
         }

@@ -1,13 +1,15 @@
-//! The classic consumer group coordinator and its committed offsets, as a pure state machine.
+//! The group coordinator as a pure state machine: classic groups, consumer, share and streams
+//! groups (in `modern`), and committed offsets.
 //!
 //! There is one [`GroupCoordinator`] per `__consumer_offsets` partition, on the shard that leads
 //! the partition. It implements [`coordinator_core::StateMachine`], which has the contract with the
 //! runtime.
 //!
-//! Semantics and record formats follow Apache Kafka 4.3 (the classic part of
-//! `GroupMetadataManager`, `ClassicGroup`, `OffsetMetadataManager`; KIP-62, 211, 345, 394, 814).
+//! Semantics and record formats follow Apache Kafka 4.3 (`GroupMetadataManager`, `ClassicGroup`,
+//! `OffsetMetadataManager`; KIP-62, 211, 345, 394, 814, 848, 932, 1071).
 
 mod appends;
+mod assignor;
 mod commit;
 mod coordinator;
 mod delete;
@@ -21,11 +23,13 @@ mod load;
 mod machine;
 mod member;
 mod membership;
+mod modern;
 mod offsets;
 mod pending_offsets;
 mod protocols;
 mod rebalance;
 pub mod record;
+mod replacement;
 mod request;
 mod response;
 mod settings;
@@ -43,8 +47,9 @@ pub use coordinator_core::{
 pub use error::GroupError;
 pub use group::GroupState;
 pub use machine::{Call, CallResult, Effects, Event};
+pub use modern::*;
 pub use offsets::CommittedOffset;
 pub use request::*;
 pub use response::*;
-pub use settings::Settings;
+pub use settings::{ProtocolSettings, Settings};
 pub use transactional::TransactionRef;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crate::appends::Undo;
 use crate::group::Group;
 use crate::member::Member;
-use crate::record::{GroupValue, OffsetValue, RecordKey};
+use crate::record::{GroupValue, ModernRecord, OffsetValue, RecordKey};
 use crate::timer::Timer;
 use crate::{Clock, CommittedOffset, Effects, GroupCoordinator, GroupState, RecordError};
 
@@ -31,7 +31,10 @@ impl GroupCoordinator {
                 Some(value) => self.replay_group(group, GroupValue::read(value)?),
                 None => self.replay_group_tombstone(group),
             },
-            RecordKey::Other { .. } => return Ok(false),
+            RecordKey::Other { .. } => match ModernRecord::read(key, value)? {
+                Some(record) => self.replay_modern(record),
+                None => return Ok(false),
+            },
         }
         Ok(true)
     }
@@ -40,20 +43,17 @@ impl GroupCoordinator {
     pub fn finish_load(&mut self, clock: Clock) -> Effects {
         self.loaded = true;
         self.clock = clock;
-        self.members_bytes = self.groups.values().map(|group| group.classic.members_bytes).sum();
+        self.members_bytes = self.groups.values().map(Group::members_bytes).sum();
         let interval_ms = self.settings.offsets_retention_check_interval_ms.max(1);
         self.deadlines.arm(clock.monotonic_ms.saturating_add(interval_ms), Timer::Retention);
-        let with_members =
-            self.groups.iter().filter(|(_, group)| !group.classic.members.is_empty());
-        for id in with_members.map(|(id, _)| id.clone()).collect::<Vec<_>>() {
-            self.with_group(&id, |group, cx| {
-                let classic = &mut group.classic;
-                for member_id in classic.members.keys().cloned().collect::<Vec<_>>() {
-                    classic.refresh_session(&member_id, cx);
-                }
-                if classic.members.len() > cx.settings.group_size_max {
-                    classic.prepare_rebalance(cx);
-                }
+        let active = self
+            .groups
+            .iter()
+            .filter(|(_, group)| group.modern.is_some() || !group.classic.members.is_empty());
+        for id in active.map(|(id, _)| id.clone()).collect::<Vec<_>>() {
+            self.with_group(&id, |group, cx| match group.modern {
+                Some(_) => group.resume_modern(cx),
+                None => group.resume_classic(cx),
             });
         }
         std::mem::take(&mut self.effects)
@@ -66,6 +66,8 @@ impl GroupCoordinator {
         let classic = &mut fresh.classic;
         classic.generation = value.generation;
         classic.protocol_name = value.protocol_name;
+        // Only the downgrade of an unsettled consumer group stores members without a leader.
+        classic.needs_rebalance = value.leader.is_none() && !value.members.is_empty();
         classic.leader = value.leader;
         let protocol_name = classic.protocol_name.clone().unwrap_or_else(|| Arc::from(""));
         for member in &value.members {
@@ -93,23 +95,19 @@ impl GroupCoordinator {
     /// Removes the group's members. Its offsets have their own tombstones.
     fn replay_group_tombstone(&mut self, id: &str) {
         if let Some(group) = self.groups.get_mut(id) {
-            let keeps_offsets = !group.offsets.is_empty();
-            let id = group.classic.id.clone();
-            group.classic = Group::new(id.clone(), None).classic;
-            if !keeps_offsets {
-                self.groups.remove(&id);
-            }
+            group.classic = Group::new(group.classic.id.clone(), None).classic;
+            self.drop_if_unbacked(id);
         }
     }
 
     /// A group that only ever stored offsets has no group record and is removed with its last
     /// offset.
-    fn drop_if_unbacked(&mut self, id: &str) {
+    pub(crate) fn drop_if_unbacked(&mut self, id: &str) {
         let is_unbacked = |group: &Group| {
             group.offsets.is_empty()
+                && group.modern.is_none()
+                && !group.has_classic_group()
                 && self.pending_offsets.keys_of_group(&group.classic.id).next().is_none()
-                && group.classic.protocol_type.is_none()
-                && group.classic.state_timestamp_ms.is_none()
         };
         if self.groups.get(id).is_some_and(is_unbacked) {
             self.groups.remove(id);

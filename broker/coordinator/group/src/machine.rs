@@ -45,6 +45,12 @@ impl StateMachine for GroupCoordinator {
             }
             Request::SyncGroup(_) => RequestPolicy { may_append: true, ..untimed },
             Request::Heartbeat(_) => untimed,
+            Request::GroupHeartbeat(_) => {
+                RequestPolicy { may_append: true, uses_shared_memory: true, ..timed }
+            }
+            Request::CheckShareGroup { create, .. } => {
+                RequestPolicy { may_append: *create, ..timed }
+            }
             Request::OffsetCommit(_) | Request::OffsetDelete(_) | Request::DeleteGroups(_) => {
                 RequestPolicy { may_append: true, ..timed }
             }
@@ -54,7 +60,10 @@ impl StateMachine for GroupCoordinator {
             // If another node has become the coordinator, the offsets in memory may be stale, and a
             // member would consume records again that were committed there.
             Request::OffsetFetch(_) => RequestPolicy { confirms_leadership: true, ..timed },
-            Request::LeaveGroup(_) | Request::ListGroups(_) | Request::DescribeGroups(_) => timed,
+            Request::LeaveGroup(_)
+            | Request::ListGroups(_)
+            | Request::DescribeGroup(..)
+            | Request::DescribeGroups(_) => timed,
         }
     }
 
@@ -75,11 +84,18 @@ impl StateMachine for GroupCoordinator {
 
     fn on_metadata(
         &mut self,
-        _metadata: &Arc<dyn ClusterMetadata>,
+        metadata: &Arc<dyn ClusterMetadata>,
         delta: &MetadataDelta,
         clock: Clock,
     ) -> Effects {
         self.clock = clock;
+        self.metadata = metadata.clone();
+        if *delta != MetadataDelta::default() {
+            self.topics_version += 1;
+        }
+        if delta.is_initial {
+            self.restart_modern_sessions();
+        }
         if !delta.deleted_topics.is_empty() {
             self.delete_topics(&delta.deleted_topics);
         }

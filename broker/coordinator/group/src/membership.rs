@@ -1,9 +1,10 @@
 //! Heartbeat, LeaveGroup and session expiration.
 
 use crate::group::{ClassicGroup, Context};
+use crate::modern::consumer::classic_member;
 use crate::timer::Timer;
 use crate::{
-    GroupCoordinator, GroupError, GroupState, HeartbeatRequest, JoinGroupResponse,
+    GroupCoordinator, GroupError, GroupState, GroupType, HeartbeatRequest, JoinGroupResponse,
     LeaveGroupRequest, LeaveGroupResponse, LeftMember, MemberIdentity, RequestToken, Response,
 };
 
@@ -12,7 +13,10 @@ impl GroupCoordinator {
         let outcome = match request.group_id.is_empty() {
             true => Err(GroupError::InvalidGroupId),
             false => self
-                .with_group(&request.group_id, |group, cx| group.classic.heartbeat(request, cx))
+                .with_group(&request.group_id, |group, cx| match group.group_type() {
+                    GroupType::Consumer => classic_member::heartbeat(group, request, cx),
+                    _ => group.classic.heartbeat(request, cx),
+                })
                 .unwrap_or(Err(GroupError::UnknownMemberId)),
         };
         self.respond(token, Response::Heartbeat(outcome.err()));
@@ -25,10 +29,10 @@ impl GroupCoordinator {
             let failed = LeaveGroupResponse { error, members: Vec::new() };
             return self.respond(token, Response::LeaveGroup(failed));
         }
-        let members = match self.groups.contains_key(&id) {
-            true => self.with_group(&id, |group, cx| group.classic.leave(&request.members, cx)),
-            false => None,
-        };
+        let members = self.with_group(&id, |group, cx| match group.group_type() {
+            GroupType::Consumer => classic_member::leave(group, &request.members, cx),
+            _ => group.classic.leave(&request.members, cx),
+        });
         let unknown = |member: &MemberIdentity| left(member, Some(GroupError::UnknownMemberId));
         let members =
             members.unwrap_or_else(|| request.members.iter().map(unknown).collect::<Vec<_>>());

@@ -8,6 +8,8 @@ use coordinator_core::Marker;
 
 use crate::TransactionRef;
 
+use crate::{GroupHeartbeatRequest, GroupType};
+
 /// A request for the coordinator that owns its group (or groups).
 #[derive(Clone, Debug)]
 pub enum Request {
@@ -24,6 +26,14 @@ pub enum Request {
     ListGroups(ListGroupsRequest),
     DescribeGroups(Vec<Arc<str>>),
     DeleteGroups(Vec<Arc<str>>),
+    GroupHeartbeat(Box<GroupHeartbeatRequest>),
+    /// Describes a consumer, share or streams group.
+    DescribeGroup(Arc<str>, GroupType),
+    /// Asks whether a share group is empty. With `create`, a missing group is created.
+    CheckShareGroup {
+        group_id: Arc<str>,
+        create: bool,
+    },
 }
 
 /// The longest string that can be stored: a record's `i16` length, minus room for the suffix of a
@@ -143,6 +153,10 @@ pub struct OffsetFetchRequest {
     pub group_id: Arc<str>,
     /// Whether partitions with pending transactional offsets are reported as unstable (KIP-447).
     pub require_stable: bool,
+    /// From version 9, a member of a consumer or streams group identifies itself.
+    pub member_id: Option<Arc<str>>,
+    /// -1 without a member.
+    pub member_epoch: i32,
     /// `None` asks for all topics of the group.
     pub topics: Option<Vec<OffsetFetchTopic>>,
 }

@@ -5,7 +5,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::{CommittedOffset, GroupError, GroupState};
+use crate::{
+    CommittedOffset, GroupDescription, GroupError, GroupHeartbeatResponse, GroupState, GroupType,
+    RegexTopics, Rejection,
+};
 
 /// The response to the request of the same name.
 #[derive(Clone, Debug, PartialEq)]
@@ -21,6 +24,11 @@ pub enum Response {
     ListGroups(ListGroupsResponse),
     DescribeGroups(Vec<DescribedGroup>),
     DeleteGroups(Vec<(Arc<str>, Option<GroupError>)>),
+    GroupHeartbeat(Result<Box<GroupHeartbeatResponse>, Rejection>),
+    /// The heartbeat had no effect, and must be repeated with the topics that match.
+    ResolveRegex(RegexTopics),
+    DescribeGroup(Result<GroupDescription, Rejection>),
+    CheckShareGroup(Result<bool, GroupError>),
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -106,6 +114,7 @@ pub struct ListedGroup {
     /// Empty for a group that only stores offsets.
     pub protocol_type: Arc<str>,
     pub state: GroupState,
+    pub group_type: GroupType,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -208,6 +217,11 @@ impl Response {
                 }
                 Response::DeleteGroups(groups)
             }
+            Response::GroupHeartbeat(_) | Response::ResolveRegex(_) => {
+                Response::GroupHeartbeat(Err(error.into()))
+            }
+            Response::DescribeGroup(_) => Response::DescribeGroup(Err(error.into())),
+            Response::CheckShareGroup(_) => Response::CheckShareGroup(Err(error)),
         }
     }
 }

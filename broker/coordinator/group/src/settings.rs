@@ -4,7 +4,13 @@
 //! an explicit limit, far above what healthy clients need. State that is already in the log is
 //! always loaded, even if it exceeds the limits.
 
-/// The `group.*` and `offsets.*` keys that apply to classic groups.
+use std::sync::Arc;
+
+use coordinator_core::ClusterMetadata;
+
+use crate::GroupType;
+
+/// The `group.*` and `offsets.*` keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Settings {
     /// `group.initial.rebalance.delay.ms`
@@ -35,6 +41,35 @@ pub struct Settings {
     pub offsets_retention_ms: i64,
     /// `offsets.retention.check.interval.ms`
     pub offsets_retention_check_interval_ms: i64,
+    pub consumer: ProtocolSettings,
+    pub share: ProtocolSettings,
+    pub streams: ProtocolSettings,
+    /// `group.consumer.assignors`; the first is the default.
+    pub consumer_assignors: Vec<Arc<str>>,
+    /// Whether `group.consumer.migration.policy` lets a classic group become a consumer group.
+    pub allows_upgrade: bool,
+    /// Whether it lets a consumer group become a classic group.
+    pub allows_downgrade: bool,
+    /// `group.consumer.regex.refresh.interval.ms`
+    pub regex_refresh_interval_ms: i64,
+}
+
+/// The `group.consumer.*`, `group.share.*` or `group.streams.*` keys. They are looked up in the
+/// cluster metadata at each use, so [`Settings`] holds only their defaults.
+#[derive(Copy, Clone, Debug, PartialEq, Eq)]
+pub struct ProtocolSettings {
+    /// `session.timeout.ms`
+    pub session_timeout_ms: i32,
+    /// `heartbeat.interval.ms`
+    pub heartbeat_interval_ms: i32,
+    /// `assignment.interval.ms`
+    pub assignment_interval_ms: i32,
+    /// `max.size`
+    pub size_max: usize,
+    /// `num.standby.replicas`, of streams groups
+    pub standby_replicas: i32,
+    /// `initial.rebalance.delay.ms`, of streams groups
+    pub initial_rebalance_delay_ms: i32,
 }
 
 impl Settings {
@@ -42,10 +77,54 @@ impl Settings {
     pub const MEMBER_BYTES: usize = 512;
     /// Approximate memory overhead per protocol of a member, excluding its name and metadata.
     pub const PROTOCOL_BYTES: usize = 128;
+
+    /// The settings of one modern group: its own configs, else the broker's, else the defaults.
+    pub(crate) fn of_group(
+        &self,
+        group_id: &str,
+        group_type: GroupType,
+        metadata: &dyn ClusterMetadata,
+    ) -> ProtocolSettings {
+        let defaults = match group_type {
+            GroupType::Classic | GroupType::Consumer => self.consumer,
+            GroupType::Share => self.share,
+            GroupType::Streams => self.streams,
+        };
+        let mut key = format!("group.{}.", group_type.name());
+        let prefix_length = key.len();
+        let mut get = |suffix: &str, default: i32| {
+            key.replace_range(prefix_length.., suffix);
+            let of_group = metadata.group_config(group_id, &key["group.".len()..]);
+            let text = of_group.or_else(|| metadata.broker_config(&key));
+            text.and_then(|text| text.trim().parse().ok()).unwrap_or(default)
+        };
+        let (replicas, delay_ms) = (defaults.standby_replicas, defaults.initial_rebalance_delay_ms);
+        let is_streams = group_type == GroupType::Streams;
+        ProtocolSettings {
+            session_timeout_ms: get("session.timeout.ms", defaults.session_timeout_ms),
+            heartbeat_interval_ms: get("heartbeat.interval.ms", defaults.heartbeat_interval_ms),
+            assignment_interval_ms: get("assignment.interval.ms", defaults.assignment_interval_ms),
+            size_max: get("max.size", defaults.size_max as i32) as usize,
+            standby_replicas: if is_streams { get("num.standby.replicas", replicas) } else { 0 },
+            initial_rebalance_delay_ms: if is_streams {
+                get("initial.rebalance.delay.ms", delay_ms)
+            } else {
+                0
+            },
+        }
+    }
 }
 
 impl Default for Settings {
     fn default() -> Self {
+        let protocol = ProtocolSettings {
+            session_timeout_ms: 45_000,
+            heartbeat_interval_ms: 5_000,
+            assignment_interval_ms: 1_000,
+            size_max: i32::MAX as usize,
+            standby_replicas: 0,
+            initial_rebalance_delay_ms: 3_000,
+        };
         Settings {
             initial_rebalance_delay_ms: 3_000,
             new_member_join_timeout_ms: 5 * 60 * 1000,
@@ -61,6 +140,13 @@ impl Default for Settings {
             offset_metadata_max: 4096,
             offsets_retention_ms: 7 * 24 * 60 * 60 * 1000,
             offsets_retention_check_interval_ms: 600_000,
+            consumer: protocol,
+            share: ProtocolSettings { size_max: 200, ..protocol },
+            streams: protocol,
+            consumer_assignors: vec!["uniform".into(), "range".into()],
+            allows_upgrade: true,
+            allows_downgrade: true,
+            regex_refresh_interval_ms: 600_000,
         }
     }
 }

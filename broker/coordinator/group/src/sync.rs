@@ -11,8 +11,9 @@ use bytes::Bytes;
 
 use crate::appends::Completion;
 use crate::group::{ClassicGroup, Context};
+use crate::modern::consumer::classic_member;
 use crate::{
-    GroupCoordinator, GroupError, GroupState, RequestToken, Response, SyncGroupRequest,
+    GroupCoordinator, GroupError, GroupState, GroupType, RequestToken, Response, SyncGroupRequest,
     SyncGroupResponse, Ticket,
 };
 
@@ -23,7 +24,13 @@ impl GroupCoordinator {
             return self.respond(token, Response::SyncGroup(failed));
         }
         let id = request.group_id.clone();
-        let known = self.with_group(&id, |group, cx| group.classic.sync(token, request, cx));
+        let known = self.with_group(&id, |group, cx| match group.group_type() {
+            GroupType::Consumer => {
+                let synced = Response::SyncGroup(classic_member::sync(group, &request, cx));
+                cx.appends.respond(token, synced, cx.effects);
+            }
+            _ => group.classic.sync(token, request, cx),
+        });
         if known.is_none() {
             let failed = SyncGroupResponse::failed(GroupError::UnknownMemberId);
             self.respond(token, Response::SyncGroup(failed));

@@ -13,6 +13,8 @@ pub(crate) enum Timer {
     Sync(Arc<str>),
     /// The session of a member or pending member may have expired.
     Session { group: Arc<str>, member: Arc<str> },
+    /// The session or rebalance timeout of a member of a modern group may have expired.
+    Member { group: Arc<str>, member: Arc<str> },
     /// The periodic check for expired offsets is due.
     Retention,
 }
@@ -21,5 +23,10 @@ impl Timer {
     /// Builds the timer of a member's session on demand.
     pub(crate) fn session(group: &Arc<str>, member: &Arc<str>) -> impl Fn() -> Timer {
         || Timer::Session { group: group.clone(), member: member.clone() }
+    }
+
+    /// Builds the timer of a modern group's member on demand.
+    pub(crate) fn member(group: &Arc<str>, member: &Arc<str>) -> impl Fn() -> Timer {
+        || Timer::Member { group: group.clone(), member: member.clone() }
     }
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use crate::world;
 use crate::world::World;
 
-fn hex(text: &str) -> Vec<u8> {
+pub fn hex(text: &str) -> Vec<u8> {
     let digits: Vec<u8> = text.bytes().filter(u8::is_ascii_hexdigit).collect();
     let byte = |pair: &[u8]| u8::from_str_radix(std::str::from_utf8(pair).unwrap(), 16).unwrap();
     digits.chunks(2).map(byte).collect()
@@ -194,7 +194,7 @@ fn truncated_or_unknown_records_are_errors_or_skipped_and_never_panic() {
         assert!(RecordKey::read(&hex(OFFSET_KEY)[..cut]).is_err(), "truncated at {cut}");
     }
     let mut coordinator = GroupCoordinator::new(Arc::default());
-    assert_eq!(coordinator.replay(&hex("0003 0001 67"), None), Ok(false));
+    assert_eq!(coordinator.replay(&hex("0063 0001 67"), None), Ok(false));
 }
 
 #[test]

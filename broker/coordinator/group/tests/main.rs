@@ -3,6 +3,7 @@
 mod bounds;
 mod golden;
 mod interleavings;
+mod modern;
 mod transactional;
 mod transcripts;
 mod world;

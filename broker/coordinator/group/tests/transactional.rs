@@ -46,6 +46,8 @@ fn end(world: &mut World, producer: i64, is_commit: bool) {
 fn fetch(world: &mut World) -> (Option<i64>, bool) {
     let topic = OffsetFetchTopic { name: "t".into(), topic_id: [7; 16], partitions: vec![0] };
     let request = OffsetFetchRequest {
+        member_id: None,
+        member_epoch: -1,
         group_id: Arc::from("g"),
         topics: Some(vec![topic]),
         require_stable: true,

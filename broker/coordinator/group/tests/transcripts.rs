@@ -110,6 +110,8 @@ impl Script {
             ["offsets"] => {
                 let request = OffsetFetchRequest {
                     group_id: GROUP.into(),
+                    member_id: None,
+                    member_epoch: -1,
                     topics: None,
                     require_stable: false,
                 };
@@ -253,7 +255,7 @@ fn text(bytes: &[u8]) -> String {
     format!("{:?}", String::from_utf8_lossy(bytes))
 }
 
-fn show(response: &Response) -> String {
+pub fn show(response: &Response) -> String {
     match response {
         Response::WriteMarker(error) => format!("{error:?}"),
         Response::JoinGroup(r) => match r.error {
@@ -332,6 +334,7 @@ fn show(response: &Response) -> String {
             )
         }
         Response::DeleteGroups(groups) => show_error(groups[0].1),
+        other => format!("{other:?}"),
     }
 }
 
@@ -345,7 +348,7 @@ fn show_topics(topics: &[TopicResult]) -> String {
     shown.join(", ")
 }
 
-fn show_record(record: &Record) -> String {
+pub fn show_record(record: &Record) -> String {
     use coordinator::record::{GroupValue, OffsetValue, RecordKey};
     match (RecordKey::read(&record.key).unwrap(), &record.value) {
         (RecordKey::Offset { topic, partition, .. }, None) => format!("{topic}-{partition} gone"),
@@ -363,28 +366,33 @@ fn show_record(record: &Record) -> String {
     }
 }
 
-fn check(name: &str, expected: &str) {
-    let actual = Script::run(expected);
+/// Compares a transcript with what its commands produce now. `path` is relative to `tests`.
+pub fn check(path: &str, expected: &str, actual: String) {
     if std::env::var_os("UPDATE_TRANSCRIPTS").is_some() {
-        let path = format!("{}/tests/transcripts/{name}.txt", env!("CARGO_MANIFEST_DIR"));
+        let path = format!("{}/tests/{path}", env!("CARGO_MANIFEST_DIR"));
         #[allow(clippy::disallowed_methods, reason = "a test that rewrites its own expectation")]
         std::fs::write(path, actual).unwrap();
     } else {
-        assert_eq!(actual, expected, "transcript {name}");
+        assert_eq!(actual, expected, "transcript {path}");
     }
 }
 
+/// Defines a test for each named file in `transcripts`, which is beside the calling file, in the
+/// directory `$parent` of `tests`.
 macro_rules! transcripts {
-    ($($name:ident),* $(,)?) => {$(
+    ($run:path, $parent:literal; $($name:ident),* $(,)?) => {$(
         #[test]
         fn $name() {
-            let name = stringify!($name);
-            check(name, include_str!(concat!("transcripts/", stringify!($name), ".txt")));
+            let expected = include_str!(concat!("transcripts/", stringify!($name), ".txt"));
+            let path = concat!($parent, "/transcripts/", stringify!($name), ".txt");
+            crate::transcripts::check(path, expected, $run(expected));
         }
     )*};
 }
+pub(crate) use transcripts;
 
 transcripts!(
+    Script::run, ".";
     one_member_joins_works_and_leaves,
     the_initial_delay_is_extended_while_members_join,
     a_second_member_rebalances_the_group,

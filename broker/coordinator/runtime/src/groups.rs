@@ -39,6 +39,11 @@ impl Coordinator for GroupCoordinator {
 
     fn create(config: &NodeConfig) -> Self {
         let ms = |duration: Duration| i64::try_from(duration.as_millis()).unwrap_or(i64::MAX);
+        let text = |key| config.values.get(key).unwrap_or_default().trim().to_lowercase();
+        let policy = text("group.consumer.migration.policy");
+        let assignors = config.values.list("group.consumer.assignors");
+        let refresh_ms = text("group.consumer.regex.refresh.interval.ms").parse();
+        let defaults = Settings::default();
         GroupCoordinator::new(Arc::new(Settings {
             initial_rebalance_delay_ms: config.group_initial_rebalance_delay_ms,
             group_size_max: config.group_size_max,
@@ -47,7 +52,11 @@ impl Coordinator for GroupCoordinator {
             offset_metadata_max: config.offset_metadata_bytes_max,
             offsets_retention_ms: ms(config.offsets_retention),
             offsets_retention_check_interval_ms: ms(config.offsets_retention_check_interval),
-            ..Settings::default()
+            consumer_assignors: assignors.into_iter().map(Arc::from).collect(),
+            allows_upgrade: matches!(&*policy, "upgrade" | "bidirectional"),
+            allows_downgrade: matches!(&*policy, "downgrade" | "bidirectional"),
+            regex_refresh_interval_ms: refresh_ms.unwrap_or(defaults.regex_refresh_interval_ms),
+            ..defaults
         }))
     }
 

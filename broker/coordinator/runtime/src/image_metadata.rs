@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use coordinator_core::{ClusterMetadata, MetadataDelta, TopicMetadata};
-use metadata::{Image, ImageDelta, Topic, TopicId};
+use metadata::{ConfigResource, Image, ImageDelta, Topic, TopicId};
 
 struct ImageMetadata(Arc<Image>);
 
@@ -45,9 +45,13 @@ impl ClusterMetadata for ImageMetadata {
         Box::new(self.0.topics().map(describe))
     }
 
-    /// The image has no group configs.
-    fn group_config(&self, _group_id: &str, _key: &str) -> Option<&str> {
-        None
+    fn group_config(&self, group_id: &str, key: &str) -> Option<&str> {
+        let overrides = self.0.configs.get(&ConfigResource::Group(group_id.to_owned()))?;
+        overrides.get(key).map(String::as_str)
+    }
+
+    fn broker_config(&self, key: &str) -> Option<&str> {
+        self.0.defaults().get(key)
     }
 }
 

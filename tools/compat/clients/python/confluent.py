@@ -84,6 +84,8 @@ def consume(req):
 
 def member(req):
     config = {"bootstrap.servers": req["bootstrap"], "group.id": req["group"], "auto.offset.reset": "earliest"}
+    if req.get("protocol"):
+        config["group.protocol"] = req["protocol"]
     if req.get("assignor"):
         config["partition.assignment.strategy"] = req["assignor"]
     ended, consumer, owned = driver.end_of_input(), Consumer(config), set()

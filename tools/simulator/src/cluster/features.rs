@@ -35,6 +35,8 @@ pub enum Feature {
     LaggingReplica,
     /// Read-process-write transactions; consumers read with `read_committed`
     Transactions,
+    /// A consumer group (KIP-848), and a share or streams group
+    ModernGroups,
     /// Check: partitions with a healthy majority accept writes during faults
     Progress,
     /// Check: members of the ISR have the acknowledged records
@@ -55,6 +57,8 @@ impl Feature {
             Feature::BitRot | Feature::LaggingReplica => 25,
             Feature::FailingPartition | Feature::WalTail => 20,
             Feature::ProcessCrashes | Feature::ProducerBound | Feature::FullDisks => 15,
+            // Runs only with `--features`, and in the hunts of its mutants.
+            Feature::ModernGroups => 0,
             Feature::SmallVolume => 5,
         }
     }
@@ -115,8 +119,9 @@ mod tests {
     #[test]
     fn every_pair_of_features_occurs_within_the_seeds_of_a_mutant_hunt() {
         let drawn: Vec<Features> = (1..=crate::mutants::SEEDS).map(Features::draw).collect();
-        for one in Feature::value_variants() {
-            for other in Feature::value_variants() {
+        let features = || Feature::value_variants().iter().filter(|it| it.percent() > 0);
+        for one in features() {
+            for other in features() {
                 let together = drawn.iter().any(|run| run.has(*one) && run.has(*other));
                 assert!(together, "{one:?} and {other:?}");
             }

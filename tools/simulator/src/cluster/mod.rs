@@ -24,6 +24,7 @@ mod lasting;
 mod ledger;
 mod liveness;
 mod member;
+mod modern;
 mod partition_view;
 mod plan;
 mod processor;

@@ -406,6 +406,9 @@ impl Plan {
             properties.push(("millrace.disk.reserve.bytes", RESERVE_BYTES));
             properties.push(("millrace.wal.file.bytes", self.wal_file_bytes));
         }
+        if self.has(Feature::ModernGroups) {
+            properties.extend(super::modern::PROPERTIES);
+        }
         if self.has(Feature::Compaction) {
             properties.push(("log.cleaner.backoff.ms", 500 + self.choice("cleaner", 3_000)));
         }

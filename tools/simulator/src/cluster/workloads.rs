@@ -3,7 +3,7 @@
 use super::features::Feature;
 use super::produce::Producer;
 use super::topic_kind::TopicKind;
-use super::{Cluster, TopicPartition, isr, retention, transactions, watermarks};
+use super::{Cluster, TopicPartition, isr, modern, retention, transactions, watermarks};
 use runtime::task::{Class, Task, spawn};
 use runtime::time::sleep;
 use std::rc::Rc;
@@ -24,6 +24,9 @@ pub fn start_clients(cluster: &Rc<Cluster>) -> Vec<Task<()>> {
     let written = kinds.filter(|kind| *kind != TopicKind::Bulk);
     let mut tasks: Vec<_> =
         written.map(|kind| spawn(Class::Latency, produce_to(cluster.clone(), kind))).collect();
+    if cluster.has(Feature::ModernGroups) {
+        tasks.push(spawn(Class::Latency, modern::run(cluster.clone())));
+    }
     if cluster.has(Feature::Retention) {
         tasks.push(spawn(Class::Latency, retention::change_limit(cluster.clone())));
     }

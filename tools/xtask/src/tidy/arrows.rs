@@ -17,7 +17,8 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("record", &[]),
     ("config", &[]),
     ("security", &[]),
-    ("coordinator_core", &[]),
+    // Only with `--cfg mutants`.
+    ("coordinator_core", &["runtime"]),
     ("coordinator", &["coordinator_core"]),
     ("coordinator_transaction", &["coordinator_core"]),
     ("checker", &[]),

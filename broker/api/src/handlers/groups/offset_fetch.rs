@@ -15,7 +15,7 @@ use protocol::messages::offset_fetch_response::{
 use protocol::messages::{OffsetFetchRequest, OffsetFetchResponse};
 use protocol::{ErrorCode, StrBytes, Uuid};
 
-use super::convert::{query_each, text, topic_name, unexpected_response, wire};
+use super::convert::{nullable_text, query_each, text, topic_name, unexpected_response, wire};
 use crate::error_codes::KafkaCode;
 use crate::request_context::{MetadataView, Operation, RequestContext, Resource, TopicError};
 
@@ -111,6 +111,8 @@ async fn fetch_group(
     let query = coordinator::OffsetFetchRequest {
         group_id: text(&request.group_id),
         require_stable: require_stable && !runtime::Mutant::UnstableOffsetsFetched.is_on(),
+        member_id: nullable_text(&request.member_id),
+        member_epoch: request.member_epoch,
         topics: known,
     };
     let fetched = match group.call(Request::OffsetFetch(query)).await {

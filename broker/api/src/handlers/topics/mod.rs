@@ -21,7 +21,8 @@ mod reassignment_tests;
 mod tests;
 
 pub use auto_create::auto_create;
+pub use limits::NEW_PARTITIONS_MAX;
 pub use name::{echoed_name, is_valid_name};
 
 use api_error::ApiError;
-use limits::{NEW_PARTITIONS_MAX, leader_wait_timeout};
+use limits::leader_wait_timeout;

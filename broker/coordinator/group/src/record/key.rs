@@ -21,7 +21,7 @@ pub enum RecordKey<'a> {
     Group {
         group: &'a str,
     },
-    /// A record of another group type.
+    /// A [`super::ModernRecord`], or a record of an unknown type.
     Other {
         kind: i16,
     },

@@ -6,7 +6,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use coordinator::*;
 use coordinator_core::{AppendKind, ReplayedRecord};
-use coordinator_core::{ClusterMetadata, MetadataDelta, StateMachine, StaticMetadata};
+use coordinator_core::{
+    ClusterMetadata, MetadataDelta, StateMachine, StaticMetadata, TopicMetadata,
+};
 
 /// Wall-clock time at monotonic 0; a round number keeps test timestamps readable.
 pub const EPOCH_MS: i64 = 1_000_000;
@@ -15,6 +17,7 @@ pub struct World {
     pub coordinator: GroupCoordinator,
     pub settings: Arc<Settings>,
     pub now_ms: i64,
+    pub metadata: StaticMetadata,
     /// Committed records, in order.
     pub log: Vec<Record>,
     /// Committed appends, in order.
@@ -38,6 +41,7 @@ impl World {
             coordinator: GroupCoordinator::new(settings.clone()),
             settings,
             now_ms: 0,
+            metadata: StaticMetadata::default(),
             log: Vec::new(),
             batches: Vec::new(),
             calls: Vec::new(),
@@ -148,12 +152,51 @@ impl World {
         self.coordinator = self.replayed();
         let effects = self.coordinator.finish_load(self.clock());
         self.take(effects);
+        self.publish(&MetadataDelta { is_initial: true, ..MetadataDelta::default() });
+    }
+
+    /// Creates or grows a topic, or deletes it if `partitions` is 0.
+    pub fn set_topic(&mut self, name: &str, partitions: i32) {
+        let (id, name) = (topic_id(name), Arc::<str>::from(name));
+        let mut delta = MetadataDelta::default();
+        if partitions == 0 {
+            self.metadata.topics.remove(&name);
+            delta.deleted_topics.push((name, id));
+        } else {
+            delta.changed_topics.push(name.clone());
+            self.metadata.topics.insert(name.clone(), TopicMetadata { name, id, partitions });
+        }
+        self.publish(&delta);
+    }
+
+    /// Passes the current metadata to the coordinator.
+    pub fn publish(&mut self, delta: &MetadataDelta) {
+        let metadata: Arc<dyn ClusterMetadata> = Arc::new(self.metadata.clone());
+        let effects = self.coordinator.on_metadata(&metadata, delta, self.clock());
+        self.take(effects);
+    }
+
+    /// Keeps only the last record of each key, and no tombstones. Not for logs with transactions.
+    pub fn compact(&mut self) {
+        let mut seen = std::collections::BTreeSet::new();
+        self.log.reverse();
+        self.log.retain(|record| seen.insert(record.key.clone()) && record.value.is_some());
+        self.log.reverse();
+        let (kind, records) = (AppendKind::Plain, self.log.clone());
+        self.batches = vec![Append { ticket: Ticket(0), kind, records }];
     }
 
     pub fn uuid(&mut self) -> Arc<str> {
         self.uuids += 1;
         Arc::from(self.uuids.to_string())
     }
+}
+
+/// A topic's id is its name, padded with zeros.
+pub fn topic_id(name: &str) -> [u8; 16] {
+    let mut id = [0; 16];
+    id[..name.len()].copy_from_slice(name.as_bytes());
+    id
 }
 
 /// A join of a consumer with the protocols `range` and `roundrobin`.
@@ -210,8 +253,13 @@ pub fn commit(group: &str, member: &str, generation: i32, offset: i64) -> Offset
 
 /// Everything committed in a group.
 pub fn offsets_of(world: &mut World, group: &str) -> BTreeMap<(String, i32), i64> {
-    let request =
-        OffsetFetchRequest { group_id: Arc::from(group), topics: None, require_stable: false };
+    let request = OffsetFetchRequest {
+        group_id: Arc::from(group),
+        member_id: None,
+        member_epoch: -1,
+        topics: None,
+        require_stable: false,
+    };
     let Response::OffsetFetch(response) = world.ask(Request::OffsetFetch(request)) else {
         panic!("expected an OffsetFetch response")
     };

@@ -30,6 +30,7 @@ type Request struct {
 	Headers    bool            `json:"headers"`
 	Timestamp  int64           `json:"timestamp"`
 	Assignor   string          `json:"assignor"`
+	Protocol   string          `json:"protocol"`
 	Replicas   int             `json:"replicas"`
 	Chunk      int             `json:"chunk"`
 	Idempotent bool            `json:"idempotent"`

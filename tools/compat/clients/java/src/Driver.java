@@ -13,11 +13,13 @@ import java.util.Optional;
 import java.util.Properties;
 import java.util.concurrent.Future;
 import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.regex.Pattern;
 import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.clients.admin.NewTopic;
 import org.apache.kafka.clients.consumer.ConsumerRebalanceListener;
 import org.apache.kafka.clients.consumer.ConsumerRecord;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
+import org.apache.kafka.clients.consumer.SubscriptionPattern;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.TopicPartition;
@@ -198,7 +200,10 @@ public final class Driver {
         Properties config = config();
         config.put("group.id", request.get("group").asText());
         config.put("auto.offset.reset", "earliest");
-        if (request.hasNonNull("assignor")) {
+        if (request.hasNonNull("protocol")) {
+            config.put("group.protocol", request.get("protocol").asText());
+            config.put("group.remote.assignor", request.path("assignor").asText("uniform"));
+        } else if (request.hasNonNull("assignor")) {
             config.put("partition.assignment.strategy", ASSIGNORS.get(request.get("assignor").asText()));
         }
         AtomicBoolean ended = new AtomicBoolean();
@@ -213,7 +218,7 @@ public final class Driver {
         input.setDaemon(true);
         input.start();
         try (var consumer = consumer(config)) {
-            consumer.subscribe(List.of(topic), new ConsumerRebalanceListener() {
+            ConsumerRebalanceListener listener = new ConsumerRebalanceListener() {
                 @Override
                 public void onPartitionsRevoked(Collection<TopicPartition> revoked) { }
 
@@ -222,7 +227,12 @@ public final class Driver {
                     emit("assigned", line -> consumer.assignment().stream().map(TopicPartition::partition).sorted()
                         .forEach(line.withArray("partitions")::add));
                 }
-            });
+            };
+            if (request.path("regex").asBoolean()) {
+                consumer.subscribe(new SubscriptionPattern(Pattern.quote(topic) + ".*"), listener);
+            } else {
+                consumer.subscribe(List.of(topic), listener);
+            }
             while (!ended.get()) {
                 consumer.poll(POLL).forEach(Driver::emitRecord);
             }

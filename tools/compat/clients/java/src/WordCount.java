@@ -19,8 +19,8 @@ import org.apache.kafka.streams.kstream.Produced;
 
 /**
  * Counts the words of a few lines with Kafka Streams, using a repartition topic and a state store
- * with a changelog, and prints each count that it writes. Arguments: the bootstrap servers and the
- * state directory.
+ * with a changelog, and prints each count that it writes. Arguments: the bootstrap servers, the
+ * state directory and the group protocol.
  */
 public final class WordCount {
     private static final String LINES = "lines";
@@ -43,6 +43,7 @@ public final class WordCount {
         settings.putAll(servers);
         settings.put("application.id", "word-count");
         settings.put("state.dir", args[1]);
+        settings.put("group.protocol", args[2]);
         settings.put("commit.interval.ms", 200);
         settings.put("default.key.serde", Serdes.StringSerde.class);
         settings.put("default.value.serde", Serdes.StringSerde.class);

@@ -115,6 +115,9 @@ func member(r driver.Request) {
 	if balancer, ok := balancers[r.Assignor]; ok {
 		chosen = append(chosen, kgo.Balancers(balancer))
 	}
+	if r.Protocol == "consumer" {
+		chosen = append(chosen, kgo.ServerSideBalancer())
+	}
 	client := client(r, append(chosen,
 		kgo.ConsumerGroup(r.Group), kgo.ConsumeTopics(r.Topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
 		kgo.OnPartitionsAssigned(change(true)), kgo.OnPartitionsRevoked(change(false)), kgo.OnPartitionsLost(change(false)))...)

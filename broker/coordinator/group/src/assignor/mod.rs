@@ -1,0 +1,20 @@
+//! The server-side assignors: pure functions from subscriptions and the previous target assignment
+//! to the next one.
+//!
+//! They work on indexes instead of names, and all are sticky: an input that is already balanced is
+//! returned unchanged. A previous assignment may be stale or name a partition twice.
+
+mod range;
+mod simple;
+mod spec;
+mod spread;
+mod sticky_tasks;
+#[cfg(test)]
+mod tests;
+mod uniform;
+
+pub(crate) use range::range;
+pub(crate) use simple::simple;
+pub(crate) use spec::{MemberSpec, Partition, Spec};
+pub(crate) use sticky_tasks::{TaskMember, TaskSpec, Tasks, sticky_tasks};
+pub(crate) use uniform::uniform;

@@ -1,0 +1,106 @@
+//! The `uniform` assignor of consumer groups, which evens out the members' partition counts.
+//!
+//! Members keep their partitions, unassigned ones go to the least loaded subscribers, and then
+//! partitions move from the most to the least loaded subscriber of each pool while the two differ
+//! by more than one. With one pool that is the fewest possible moves. With several, a move in one
+//! pool can unbalance another, so the pools are revisited.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BinaryHeap};
+
+use super::spec::Pool;
+use super::{Partition, Spec};
+
+/// Maximum passes over the pools. Each pass only improves the balance, so stopping early is safe.
+const PASSES_MAX: usize = 10;
+
+/// The partitions of one pool, by member. The last partition of a member moves first.
+type Holdings = BTreeMap<usize, Vec<Partition>>;
+
+/// Returns the partitions of each member.
+pub(crate) fn uniform(spec: &Spec) -> Vec<Vec<Partition>> {
+    let mut pools = spec.pools(|_| 0);
+    // Pools with few subscribers have the least choice, so they go first.
+    pools.sort_by_key(|pool| pool.members.len());
+    let mut loads = vec![0; spec.members.len()];
+    let (mut holdings, unassigned): (Vec<_>, Vec<_>) =
+        pools.iter().map(|pool| keep_previous(pool, &mut loads)).unzip();
+    for ((pool, held), unassigned) in pools.iter().zip(&mut holdings).zip(unassigned) {
+        if !unassigned.is_empty() {
+            let mut receivers = Receivers::new(pool, &loads);
+            for partition in unassigned {
+                receivers.assign(partition, held, &mut loads);
+            }
+        }
+    }
+    for _ in 0..PASSES_MAX {
+        let passes = pools.iter().zip(&mut holdings);
+        if passes.map(|(pool, held)| balance(pool, held, &mut loads)).sum::<usize>() == 0 {
+            break;
+        }
+    }
+    let mut assigned = vec![Vec::new(); spec.members.len()];
+    for (member, partitions) in holdings.into_iter().flatten() {
+        assigned[member].extend(partitions);
+    }
+    assigned
+}
+
+/// Returns the previous holdings of a pool and its unassigned partitions.
+fn keep_previous(pool: &Pool, loads: &mut [usize]) -> (Holdings, Vec<Partition>) {
+    let mut is_held = vec![false; pool.partitions.len()];
+    let mut held = Holdings::new();
+    for &(member, position) in &pool.previous {
+        if !std::mem::replace(&mut is_held[position], true) {
+            held.entry(pool.members[member]).or_default().push(pool.partitions[position]);
+            loads[pool.members[member]] += 1;
+        }
+    }
+    // A member that gives up partitions gives up some of every topic.
+    for partitions in held.values_mut() {
+        partitions.sort_unstable_by_key(|(topic, partition)| (*partition, *topic));
+    }
+    let unassigned = pool.partitions.iter().zip(is_held).filter(|(_, is_held)| !is_held);
+    (held, unassigned.map(|(partition, _)| *partition).collect())
+}
+
+/// Balances one pool and returns the number of moves.
+///
+/// Loads converge, so no member both gives and receives, and neither heap needs updates for the
+/// other's moves.
+fn balance(pool: &Pool, held: &mut Holdings, loads: &mut [usize]) -> usize {
+    let mut receivers = Receivers::new(pool, loads);
+    let mut donors: BinaryHeap<_> = held.keys().map(|member| (loads[*member], *member)).collect();
+    let mut moves = 0;
+    while let Some((load, donor)) = donors.pop().filter(|(load, _)| *load > receivers.load() + 1) {
+        if let Some(partition) = held.get_mut(&donor).and_then(Vec::pop) {
+            loads[donor] -= 1;
+            donors.push((load - 1, donor));
+            receivers.assign(partition, held, loads);
+            moves += 1;
+        }
+    }
+    moves
+}
+
+/// The subscribers of a pool, least loaded first.
+struct Receivers(BinaryHeap<Reverse<(usize, usize)>>);
+
+impl Receivers {
+    fn new(pool: &Pool, loads: &[usize]) -> Self {
+        Receivers(pool.members.iter().map(|member| Reverse((loads[*member], *member))).collect())
+    }
+
+    /// The lowest load.
+    fn load(&self) -> usize {
+        self.0.peek().map_or(0, |Reverse((load, _))| *load)
+    }
+
+    fn assign(&mut self, partition: Partition, held: &mut Holdings, loads: &mut [usize]) {
+        let mut least = self.0.peek_mut().expect("a pool has subscribers");
+        let Reverse((load, member)) = &mut *least;
+        *load += 1;
+        loads[*member] += 1;
+        held.entry(*member).or_default().push(partition);
+    }
+}
