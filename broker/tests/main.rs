@@ -7,6 +7,7 @@
 
 mod behaviours;
 mod broken_batches;
+mod client_telemetry;
 mod cluster;
 mod compacted_topics;
 mod config_extremes;
@@ -43,6 +44,7 @@ mod replication;
 mod restart;
 mod running;
 mod security;
+mod share_groups;
 mod small_volume;
 mod surroundings;
 mod transaction_coordinator;

@@ -14,6 +14,7 @@ mod open_loop;
 mod payload;
 mod recorder;
 mod saturate;
+mod share_consumer;
 
 pub use batch_maker::{BatchTemplate, ProducerIdentity};
 pub use committer::Committer;
@@ -24,3 +25,4 @@ pub use open_loop::{OpenLoop, OpenLoopProducer};
 pub use payload::Payload;
 pub use recorder::{Recorder, Window};
 pub use saturate::{Saturate, SaturatingProducer};
+pub use share_consumer::ShareConsumer;

@@ -4,13 +4,13 @@ use anyhow::Result;
 
 use super::{
     Settings, Stage, catch_up, cold_start, curve, failover, fan_out, groups, ingest,
-    many_partitions, many_producers, ping, rejoin, transactions, unbatched,
+    many_partitions, many_producers, ping, rejoin, share_group, transactions, unbatched,
 };
 use crate::sample::Sample;
 use crate::systems::{Durability, Place, System};
 
 /// Scenarios that share the running nodes of a block.
-pub const SHARED: &[u8] = &[1, 2, 3, 4, 5, 6, 9, 12, 13, 17, 18];
+pub const SHARED: &[u8] = &[1, 2, 3, 4, 5, 6, 9, 12, 13, 17, 18, 21];
 /// Scenarios that start their own nodes. Scenarios 14 and 20 need a cluster.
 pub const OWN: &[u8] = &[10, 14, 15, 20, 30, 31];
 const CLUSTER_NODES_MIN: u16 = 3;
@@ -34,6 +34,7 @@ pub fn title(number: u8) -> &'static str {
         17 => "transactions: one 100 B record for each of 1, 16 and 64 partitions",
         18 => "groups: offset commits, and 100 and 1 000 members until they are stable",
         20 => "a replica catches up while 2 000 records of 1 KiB a second come in",
+        21 => "share group: 8 consumers accept a backlog of 100 B records in one partition",
         30 => "many topics: broker CPU for one more topic, a config change and a deletion",
         31 => "many groups: one of seven nodes is killed; time until leaders settle",
         _ => "unknown",
@@ -54,6 +55,7 @@ pub fn run_shared(number: u8, stage: &mut Stage<'_>) -> Result<Vec<Sample>> {
         13 => fan_out::run(stage),
         17 => transactions::run(stage),
         18 => groups::run(stage),
+        21 => share_group::run(stage),
         _ => Ok(vec![]),
     }
 }

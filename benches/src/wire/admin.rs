@@ -81,7 +81,7 @@ impl Admin {
         read_frame(&mut self.stream)
     }
 
-    pub(super) fn call<T: ApiRequest>(&mut self, version: i16, request: &T) -> Result<T::Response> {
+    pub fn call<T: ApiRequest>(&mut self, version: i16, request: &T) -> Result<T::Response> {
         let header = super::header::header(T::API, version, 1);
         self.stream.write_all(&protocol::encode_request(&header, request)?)?;
         let frame = read_frame(&mut self.stream)?;

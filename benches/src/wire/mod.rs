@@ -16,5 +16,6 @@ pub use bulk_topics::Leader;
 pub use calls::{parse_response, send_request};
 pub use connection::Connection;
 pub use fetch::{FetchPosition, encode_fetch, parse_fetch};
+pub use header::header;
 pub use produce::{PartitionBatch, encode_produce, parse_produce};
 pub use transactions::TransactionalProducer;

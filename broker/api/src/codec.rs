@@ -56,7 +56,7 @@ where
 
 /// Request bytes that the decoder ignores are freed immediately instead of being held until the
 /// response.
-fn decode<R: ApiRequest>(
+pub fn decode<R: ApiRequest>(
     ctx: &mut RequestContext,
     body: Bytes,
     permit: &mut MemoryPermit,

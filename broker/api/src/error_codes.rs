@@ -10,6 +10,9 @@ use protocol::ErrorCode;
 use record::RejectionKind;
 use replica::{AppendError, LookupError, ReadError, SequenceError, VerifyError};
 use security::ResourceType;
+use share::ShareGroupError;
+use share_coordinator::AcknowledgeError;
+use telemetry::TelemetryError;
 
 use crate::fetch::SessionError;
 use crate::request_context::{Denied, TopicError};
@@ -138,6 +141,54 @@ impl KafkaCode for VerifyError {
             VerifyError::NotInTransaction { is_abortable: false } => ErrorCode::InvalidTxnState,
             // As in Kafka: every client retries this one, without refreshing its metadata.
             VerifyError::Unavailable => ErrorCode::NotEnoughReplicas,
+        }
+    }
+}
+
+impl KafkaCode for ShareGroupError {
+    fn code(&self) -> ErrorCode {
+        match self {
+            ShareGroupError::Read(error) => error.code(),
+            ShareGroupError::Acknowledge(error) => error.code(),
+            ShareGroupError::NotLoaded => ErrorCode::UnknownTopicOrPartition,
+            ShareGroupError::Fenced => ErrorCode::NotLeaderOrFollower,
+            ShareGroupError::CoordinatorNotAvailable => ErrorCode::CoordinatorNotAvailable,
+            // Java's consumer fails on any more specific code in a fetch.
+            ShareGroupError::InactiveGroup | ShareGroupError::TooManyPartitions => {
+                ErrorCode::UnknownServerError
+            }
+        }
+    }
+}
+
+impl KafkaCode for AcknowledgeError {
+    fn code(&self) -> ErrorCode {
+        match self {
+            Self::Malformed | Self::PastAcquired { .. } => ErrorCode::InvalidRequest,
+            Self::NotHeld { .. } | Self::RenewDisabled => ErrorCode::InvalidRecordState,
+        }
+    }
+}
+
+impl KafkaCode for share_coordinator::SessionError {
+    fn code(&self) -> ErrorCode {
+        match self {
+            Self::NotFound => ErrorCode::ShareSessionNotFound,
+            Self::InvalidEpoch => ErrorCode::InvalidShareSessionEpoch,
+            Self::LimitReached => ErrorCode::ShareSessionLimitReached,
+        }
+    }
+}
+
+impl KafkaCode for TelemetryError {
+    fn code(&self) -> ErrorCode {
+        match self {
+            Self::Throttled => ErrorCode::ThrottlingQuotaExceeded,
+            Self::UnknownSubscription => ErrorCode::UnknownSubscriptionId,
+            Self::UnsupportedCompression => ErrorCode::UnsupportedCompressionType,
+            Self::TooLarge => ErrorCode::TelemetryTooLarge,
+            Self::InvalidPayload => ErrorCode::InvalidRecord,
+            Self::Terminated => ErrorCode::InvalidRequest,
         }
     }
 }

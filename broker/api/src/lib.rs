@@ -1,6 +1,7 @@
 //! The Kafka APIs: decodes requests, calls the layers below and encodes their results.
 #![forbid(unsafe_code)]
 
+mod client_telemetry;
 mod codec;
 mod error_codes;
 mod fetch;

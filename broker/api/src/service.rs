@@ -54,6 +54,10 @@ impl Service for KafkaService {
         }
     }
 
+    fn closed(&self, connection: &ConnectionInfo) {
+        self.shard.share.connection_closed(connection.id.0);
+    }
+
     async fn call(self: Rc<Self>, connection: Rc<ConnectionInfo>, request: Request) -> Reply {
         let Request { header, body, received, permit } = request;
         self.shard.metrics.requests.add(1);

@@ -11,7 +11,9 @@ use metadata::Image;
 use replica::ReplicaShard;
 use runtime::shards::ShardId;
 use server::RunningServer;
+use share::ShareShard;
 
+use crate::client_telemetry::ClientTelemetry;
 use crate::fetch::FetchSessions;
 use crate::handlers::AutoCreations;
 use crate::table::APIS;
@@ -35,6 +37,10 @@ pub struct ApiShard {
     pub cluster: Rc<ClusterShard>,
     /// The group coordinators.
     pub groups: Rc<GroupShard>,
+    /// The share partitions, share sessions and share coordinators.
+    pub share: Rc<ShareShard>,
+    /// Used on shard 0 only.
+    pub(crate) telemetry: RefCell<ClientTelemetry>,
     /// The listeners, while they accept connections.
     pub server: RefCell<Option<RunningServer>>,
     /// Fetch sessions of connections accepted here.
@@ -61,6 +67,8 @@ impl ApiShard {
             replicas: replicas.clone(),
             cluster: groups.cluster.clone(),
             groups: groups.clone(),
+            share: ShareShard::new(groups),
+            telemetry: RefCell::new(ClientTelemetry::new(&replicas.node)),
             server: RefCell::new(None),
             sessions: RefCell::new(FetchSessions::new(sessions_max)),
             response_bytes_reserved: Cell::new(0),

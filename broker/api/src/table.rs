@@ -111,13 +111,21 @@ api_table! {
     ListTransactions => decoded(transactions::list_transactions::handle),
     ConsumerGroupHeartbeat => decoded(groups::modern::consumer::heartbeat),
     ConsumerGroupDescribe => decoded(groups::modern::consumer::describe),
+    GetTelemetrySubscriptions => decoded(self::telemetry::subscriptions),
+    PushTelemetry => decoded(self::telemetry::push),
+    ListConfigResources => decoded(configs::list_config_resources::handle),
     DescribeTopicPartitions => decoded(describe_topic_partitions::handle),
     ShareGroupHeartbeat => decoded(groups::modern::share::heartbeat),
     ShareGroupDescribe => decoded(groups::modern::share::describe),
+    ShareFetch => raw_boxed(self::share::fetch::handle),
+    ShareAcknowledge => decoded(self::share::acknowledge::handle),
     AddRaftVoter => decoded(raft_voters::add),
     RemoveRaftVoter => decoded(raft_voters::remove),
     StreamsGroupHeartbeat => decoded(groups::modern::streams_heartbeat::handle),
     StreamsGroupDescribe => decoded(groups::modern::streams_describe::handle),
+    DescribeShareGroupOffsets => decoded(self::share::describe_offsets::handle),
+    AlterShareGroupOffsets => decoded(self::share::alter_offsets::handle),
+    DeleteShareGroupOffsets => decoded(self::share::delete_offsets::handle),
 }
 
 /// The row of an API, if this node serves it.

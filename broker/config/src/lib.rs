@@ -30,6 +30,7 @@ mod providers;
 mod quorum;
 mod rules;
 mod security_protocol;
+mod share_config;
 mod throttled_replicas;
 mod topic_config;
 mod topic_keys;
@@ -58,6 +59,9 @@ pub use properties::{PropertiesError, Property, decode_properties, parse_propert
 pub use providers::{PlaceholderError, ProviderSource};
 pub use quorum::{Quorum, Voter};
 pub use security_protocol::{PeerListener, SecurityProtocol};
+pub use share_config::{
+    DeadLetterConfig, ShareGroupConfig, ShareNodeConfig, ShareOffsetReset, TelemetryConfig,
+};
 pub use throttled_replicas::ThrottledReplicas;
 pub use topic_config::{CleanupPolicy, CompressionType, Durability, TimestampType, TopicConfig};
 pub use topic_keys::{topic_key, topic_keys};

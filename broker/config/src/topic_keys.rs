@@ -1,7 +1,7 @@
 //! The 33 topic keys of Kafka 4.3.1 (class `LogConfig`), its one internal key, those that
 //! 4.4 adds, and our own `millrace.durability`; with the broker key that each inherits from.
 
-use crate::broker_keys::reasons::{DECOMPRESSED, ONE_LEVEL, SHARE};
+use crate::broker_keys::reasons::{DECOMPRESSED, ONE_LEVEL};
 use crate::key::{Key, boolean, double, int, list, long, string};
 use crate::validator::Validator::{
     AtLeast, Between, BetweenDouble, EachOneOf, GzipLevel, OneOf, ThrottledReplicas,
@@ -83,7 +83,7 @@ const KEYS: &[Key] = &[
     int("internal.segment.bytes").internal()
         .applied("Segment size below the smallest segment.bytes, for tests."),
     boolean("errors.deadletterqueue.group.enable").default("false").since_kafka_4_4()
-        .no_effect(SHARE),
+        .applied("Allows share groups to write dead letters to the topic."),
     int("max.decompressed.message.bytes").default("2147483639").valid(Between(1, 2_147_483_639)).since_kafka_4_4()
         .no_effect(DECOMPRESSED),
     long("remote.copy.lag.bytes").default("-1").valid(AtLeast(-1)).since_kafka_4_4()

@@ -129,9 +129,7 @@ fn throttled_replicas(name: &str, parts: &[String]) -> Option<Failure> {
 }
 
 fn share_offset_reset(value: &str) -> Option<Failure> {
-    let duration = value.strip_prefix("by_duration:");
-    let known = matches!(value, "latest" | "earliest")
-        || duration.is_some_and(|d| d.starts_with('P') && d.len() > 2);
-    (!known)
+    crate::ShareOffsetReset::parse(value)
+        .is_none()
         .then(|| Failure::Value("must be latest, earliest or by_duration:PnDTnHnMn.nS".to_owned()))
 }

@@ -216,8 +216,7 @@ fn a_broker_is_described_as_kafka_describes_it() {
 #[test]
 fn keys_of_unsupported_features_are_marked_as_having_no_effect() {
     for key in broker_keys() {
-        let prefixes = ["remote.", "group.share."];
-        if prefixes.iter().any(|prefix| key.name.starts_with(prefix)) {
+        if key.name.starts_with("remote.") {
             assert!(matches!(key.meaning, Meaning::NoEffect(_)), "{}", key.name);
         }
     }

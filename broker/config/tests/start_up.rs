@@ -39,7 +39,6 @@ fn kafkas_stock_file_starts_a_node_unchanged() {
         "num.network.threads",
         "num.recovery.threads.per.data.dir",
         "share.coordinator.state.topic.min.isr",
-        "share.coordinator.state.topic.replication.factor",
     ];
     assert_eq!(warned, expected);
 }

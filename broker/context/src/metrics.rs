@@ -145,6 +145,22 @@ shard_metrics! {
         fetch_requests,
         /// Bytes of records returned to fetches.
         fetch_bytes,
+        /// Records acquired by members of share groups, including redeliveries.
+        share_records_acquired,
+        /// Records accepted by members of share groups.
+        share_records_accepted,
+        /// Records released by members of share groups.
+        share_records_released,
+        /// Records rejected by members of share groups.
+        share_records_rejected,
+        /// Records whose acquisition lock timed out.
+        share_locks_expired,
+        /// Records written to dead-letter topics.
+        share_dead_letters,
+        /// Records not written because their dead-letter topic is unusable.
+        share_dead_letters_dropped,
+        /// Data points pushed by clients that were dropped at a limit.
+        telemetry_points_dropped,
         /// Partition reads served from the tail cache.
         tail_cache_hits,
         /// Partition reads served from segments.
@@ -194,6 +210,10 @@ shard_metrics! {
         /// Bytes that compaction freed.
         compacted_bytes ;
     gauges:
+        /// Open share sessions.
+        share_sessions,
+        /// Loaded share partitions.
+        share_partitions,
         /// Partitions owned.
         partitions,
         /// Bytes held by tail caches.
@@ -242,6 +262,8 @@ shard_metrics! {
 pub struct NodeMetrics {
     /// In shard order.
     pub shards: Arc<Vec<Arc<ShardMetrics>>>,
+    /// The metrics that clients have pushed.
+    pub client_series: Arc<telemetry::ExportedSeries>,
     /// The image that shard 0 installed last, from which replica health is computed.
     image: Arc<Mutex<Option<Arc<Image>>>>,
 }
@@ -250,7 +272,11 @@ impl NodeMetrics {
     /// Metrics for `count` shards.
     pub fn new(count: usize) -> NodeMetrics {
         let shards = (0..count).map(|_| Arc::new(ShardMetrics::default())).collect();
-        NodeMetrics { shards: Arc::new(shards), image: Arc::default() }
+        NodeMetrics {
+            shards: Arc::new(shards),
+            client_series: Arc::default(),
+            image: Arc::default(),
+        }
     }
 
     /// Records the image that shard 0 has installed.

@@ -134,6 +134,7 @@ fn render(metrics: &NodeMetrics, is_ready: bool, expiries: &[CertificateExpiry])
         );
     }
     let mut out = String::new();
+    metrics.client_series.render(runtime::time::wall_clock_ms(), &mut out);
     let _ = encode(&mut out, &registry);
     out
 }

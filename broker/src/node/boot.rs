@@ -323,6 +323,8 @@ async fn coordinate_boot(
         task::spawn(Class::Background, run_topic_replication_loop(shard.groups.clone())).detach();
         task::spawn(Class::Background, run_topic_replication_loop(shard.transactions.clone()))
             .detach();
+        let share_state = shard.api.share.coordinators.clone();
+        task::spawn(Class::Background, run_topic_replication_loop(share_state)).detach();
     }
     let is_new = shard.cluster.startup().bring_up_metadata().await?;
     let bound = shard.bind_first().await.map_err(BootError::Listen)?;

@@ -77,13 +77,21 @@ pub const SUPPORTED: &[ApiVersionRange] = &[
     api(ApiKey::ListTransactions, 0, 2, 0),
     api(ApiKey::ConsumerGroupHeartbeat, 0, 1, 0),
     api(ApiKey::ConsumerGroupDescribe, 0, 1, 0),
+    api(ApiKey::GetTelemetrySubscriptions, 0, 0, 0),
+    api(ApiKey::PushTelemetry, 0, 0, 0),
+    api(ApiKey::ListConfigResources, 0, 1, 0),
     api(ApiKey::DescribeTopicPartitions, 0, 0, 0),
     api(ApiKey::ShareGroupHeartbeat, 1, 1, 0),
     api(ApiKey::ShareGroupDescribe, 1, 1, 0),
+    api(ApiKey::ShareFetch, 1, 2, 0),
+    api(ApiKey::ShareAcknowledge, 1, 2, 0),
     api(ApiKey::AddRaftVoter, 0, 1, 0),
     api(ApiKey::RemoveRaftVoter, 0, 0, 0),
     api(ApiKey::StreamsGroupHeartbeat, 0, 0, 0),
     api(ApiKey::StreamsGroupDescribe, 0, 0, 0),
+    api(ApiKey::DescribeShareGroupOffsets, 0, 1, 0),
+    api(ApiKey::AlterShareGroupOffsets, 0, 0, 0),
+    api(ApiKey::DeleteShareGroupOffsets, 0, 0, 0),
 ];
 
 /// The version range of `api_key`, if this node supports the API.

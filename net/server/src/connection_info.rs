@@ -26,6 +26,8 @@ pub struct ConnectionInfo {
     /// The client's address.
     pub peer: SocketAddr,
     pub accepted: Instant,
+    /// The software name and version from the client's first ApiVersions request that has them.
+    pub client_software: std::cell::OnceCell<(String, String)>,
     /// `None` until the client has authenticated.
     identity: RefCell<Option<Rc<Identity>>>,
     /// The service's own form of `identity`.
@@ -41,6 +43,7 @@ impl ConnectionInfo {
             listener,
             peer,
             accepted: Instant::now(),
+            client_software: Default::default(),
             identity: RefCell::default(),
             converted: RefCell::default(),
             gone: Cell::new(false),

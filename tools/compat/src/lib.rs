@@ -35,6 +35,7 @@ mod quick_start;
 pub mod run;
 mod scenarios;
 mod segment_files;
+mod share_groups;
 pub mod toolchain;
 mod tools;
 mod transaction_tools;

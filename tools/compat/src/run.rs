@@ -9,7 +9,7 @@ use crate::outcome::{Kind, Outcome, Report};
 use crate::scenarios::{self, Bench};
 use crate::{
     cluster_tools, debezium, differential, exactly_once, failover, group_protocols, matrix,
-    own_client, quick_start, segment_files, tools, transaction_tools,
+    own_client, quick_start, segment_files, share_groups, tools, transaction_tools,
 };
 use anyhow::{Context, Result};
 use std::collections::VecDeque;
@@ -34,6 +34,8 @@ const GROUP_PROTOCOLS: Suite = Suite::List {
     title: "Consumer and streams protocols",
     run: group_protocols::run,
 };
+const SHARE_GROUPS: Suite =
+    Suite::List { name: "share-groups", title: "Share groups", run: share_groups::run };
 
 /// Suites for a single node: its segment files and the everyday tools.
 const LISTS: [Suite; 7] = [
@@ -122,7 +124,7 @@ fn run_client(client: &Client, suites: &Suites, report: &mut Report) -> Result<(
 fn chosen(args: &Args) -> Vec<Suite> {
     // Start the lists first: they take the longest.
     let lists = if args.nodes > 1 { CLUSTER_LISTS.to_vec() } else { LISTS.to_vec() };
-    let lists = lists.into_iter().chain([GROUP_PROTOCOLS]);
+    let lists = lists.into_iter().chain([GROUP_PROTOCOLS, SHARE_GROUPS]);
     let all = lists.into_iter().chain(CLIENTS.iter().map(Suite::Client));
     all.filter(|suite| {
         args.only.is_empty() || args.only.iter().any(|only| suite.name().contains(only.as_str()))

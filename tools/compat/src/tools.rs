@@ -72,7 +72,7 @@ impl Kit<'_> {
         shows(&printed, &[why])
     }
 
-    fn fed(&self, class: &str, args: &[&str], input: &str) -> Result<String> {
+    pub fn fed(&self, class: &str, args: &[&str], input: &str) -> Result<String> {
         let (status, printed) = self.run(class, args, input)?;
         ensure!(status.success(), "{status}: {}", last_line(&printed));
         Ok(printed)
@@ -98,7 +98,7 @@ impl Kit<'_> {
     }
 }
 
-fn read(process: &Process) -> Result<String> {
+pub fn read(process: &Process) -> Result<String> {
     let end = Instant::now() + TIMEOUT;
     let mut output = String::new();
     loop {

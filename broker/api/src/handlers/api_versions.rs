@@ -1,15 +1,17 @@
 //! ApiVersions (key 18): the first request of every connection (KIP-35, KIP-511, KIP-584).
 
 use metadata::FormatVersion;
-use protocol::ErrorCode;
 use protocol::api_versions::{Feature, is_software_name, response};
 use protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
+use protocol::{ApiKey, ErrorCode};
 
 use crate::request_context::RequestContext;
 use crate::table;
 
 /// First version in which a client sends its software name and version.
 const SOFTWARE_NAME_FROM: i16 = 3;
+/// How much of each a connection keeps for matching telemetry subscriptions.
+const SOFTWARE_CHARS_MAX: usize = 128;
 
 /// The features of this node with their finalized levels. Clients act on `transaction.version`
 /// alone. The levels that gate APIs follow the format version.
@@ -39,9 +41,18 @@ pub async fn handle(ctx: RequestContext, request: ApiVersionsRequest) -> ApiVers
     if ctx.version() >= SOFTWARE_NAME_FROM && !names.iter().all(|name| is_software_name(name)) {
         return ApiVersionsResponse::default().with_error_code(ErrorCode::InvalidRequest.code());
     }
+    if ctx.version() >= SOFTWARE_NAME_FROM {
+        let [name, version] = names.map(|it| it.chars().take(SOFTWARE_CHARS_MAX).collect());
+        let _ = ctx.connection.client_software.set((name, version));
+    }
     // All levels follow from the format version, which only grows: it serves as the epoch.
     let format = ctx.metadata().format_version();
     let mut response = response(ctx.version(), &features(format), i64::from(format.0) - 1);
     response.api_keys.retain(|api| table::is_advertised(api.api_key));
+    // As in Kafka without a receiver. librdkafka logs a line for every client that sees these APIs.
+    if !ctx.has_telemetry_subscriptions() {
+        let telemetry = [ApiKey::GetTelemetrySubscriptions as i16, ApiKey::PushTelemetry as i16];
+        response.api_keys.retain(|api| !telemetry.contains(&api.api_key));
+    }
     response
 }

@@ -22,6 +22,8 @@ pub mod metadata;
 pub mod offset_for_leader_epoch;
 pub mod produce;
 pub mod raft_voters;
+pub mod share;
+pub mod telemetry;
 pub mod topics;
 pub mod transactions;
 pub mod unregister_broker;

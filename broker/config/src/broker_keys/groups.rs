@@ -1,7 +1,10 @@
 //! Consumer, share and streams groups and their internal topics.
 //! Names, types, defaults and validators are those of Kafka 4.3.1 (class `KafkaConfig`).
 
-use super::reasons::{COORDINATOR_LOG, OFFSETS_AS_COMMITTED, PURGATORY, SHARE, THREADS};
+use super::reasons::{
+    COORDINATOR_LOG, OFFSETS_AS_COMMITTED, PURGATORY, SHARE_BUILT_IN, SHARE_MAJORITY,
+    SHARE_SNAPSHOTS, THREADS,
+};
 use crate::key::{Key, int, list, long, short, string};
 use crate::validator::Validator::{AtLeast, Between, EachOneOf, OneOfIgnoringCase};
 
@@ -120,53 +123,53 @@ pub(super) const KEYS: &[Key] = &[
     int("group.streams.max.assignment.interval.ms").default("15000").valid(AtLeast(0))
         .applied("Highest streams.assignment.interval.ms that a group may be given."),
     int("group.share.delivery.count.limit").default("5").valid(Between(2, 10))
-        .no_effect(SHARE),
+        .applied("Default of the group config share.delivery.count.limit."),
     int("group.share.max.delivery.count.limit").default("10").valid(Between(5, 25))
-        .no_effect(SHARE),
+        .applied("Upper bound of the group config share.delivery.count.limit."),
     int("group.share.min.delivery.count.limit").default("2").valid(Between(2, 5))
-        .no_effect(SHARE),
+        .applied("Lower bound of the group config share.delivery.count.limit."),
     int("group.share.record.lock.duration.ms").default("30000").valid(Between(1_000, 3_600_000))
-        .no_effect(SHARE),
+        .applied("Default of the group config share.record.lock.duration.ms."),
     int("group.share.min.record.lock.duration.ms").default("15000").valid(Between(1_000, 30_000))
-        .no_effect(SHARE),
+        .applied("Lower bound of the group config share.record.lock.duration.ms."),
     int("group.share.max.record.lock.duration.ms").default("60000").valid(Between(30_000, 3_600_000))
-        .no_effect(SHARE),
+        .applied("Upper bound of the group config share.record.lock.duration.ms."),
     int("group.share.partition.max.record.locks").default("2000").valid(Between(100, 10_000))
-        .no_effect(SHARE),
+        .applied("Default of the group config share.partition.max.record.locks."),
     int("group.share.max.partition.max.record.locks").default("4000").valid(Between(2_000, 10_000))
-        .no_effect(SHARE),
+        .applied("Upper bound of the group config share.partition.max.record.locks."),
     int("group.share.min.partition.max.record.locks").default("100").valid(Between(100, 2_000))
-        .no_effect(SHARE),
+        .applied("Lower bound of the group config share.partition.max.record.locks."),
     int("share.fetch.purgatory.purge.interval.requests").default("1000")
         .no_effect(PURGATORY),
     int("group.share.max.share.sessions").default("2000").valid(AtLeast(1))
-        .no_effect(SHARE),
+        .applied("Maximum share sessions per node."),
     string("group.share.persister.class.name").default("org.apache.kafka.server.share.persister.DefaultStatePersister").internal()
-        .no_effect(SHARE),
+        .no_effect(SHARE_BUILT_IN),
     int("share.coordinator.state.topic.num.partitions").default("50").valid(AtLeast(1)).high()
-        .no_effect(SHARE),
+        .applied("Partitions of __share_group_state."),
     short("share.coordinator.state.topic.replication.factor").default("3").valid(AtLeast(1)).high()
-        .no_effect(SHARE),
+        .applied("Replicas of __share_group_state. With too few nodes it starts with fewer, and is reassigned once enough nodes have joined."),
     short("share.coordinator.state.topic.min.isr").default("2").valid(AtLeast(1)).high()
-        .no_effect(SHARE),
+        .no_effect(SHARE_MAJORITY),
     int("share.coordinator.state.topic.segment.bytes").default("104857600").valid(AtLeast(1)).high()
-        .no_effect(SHARE),
+        .applied("Segment size of __share_group_state."),
     int("share.coordinator.threads").default("1").valid(AtLeast(1))
         .no_effect(THREADS),
     int("share.coordinator.snapshot.update.records.per.snapshot").default("500").valid(Between(0, 500))
-        .no_effect(SHARE),
+        .no_effect(SHARE_SNAPSHOTS),
     int("share.coordinator.load.buffer.size").default("5242880").valid(AtLeast(1)).high()
-        .no_effect(SHARE),
+        .no_effect(COORDINATOR_LOG),
     int("share.coordinator.state.topic.compression.codec").default("0").high()
-        .no_effect(SHARE),
+        .no_effect(COORDINATOR_LOG),
     int("share.coordinator.append.linger.ms").default("-1").valid(AtLeast(-1))
-        .no_effect(SHARE),
+        .no_effect(COORDINATOR_LOG),
     int("share.coordinator.write.timeout.ms").default("5000").valid(AtLeast(1)).high()
-        .no_effect(SHARE),
+        .applied("How long an acknowledgement waits to be stored before it fails."),
     int("share.coordinator.state.topic.prune.interval.ms").default("300000").valid(AtLeast(1)).low().internal()
-        .no_effect(SHARE),
+        .no_effect(SHARE_SNAPSHOTS),
     int("share.coordinator.cold.partition.snapshot.interval.ms").default("300000").valid(AtLeast(1)).low().internal()
-        .no_effect(SHARE),
+        .no_effect(SHARE_SNAPSHOTS),
     int("share.coordinator.cached.buffer.max.bytes").default("1048588").valid(AtLeast(524_288)).dynamic()
-        .no_effect(SHARE),
+        .no_effect(COORDINATOR_LOG),
 ];

@@ -1,21 +1,21 @@
 //! The broker keys that Kafka 4.4.0 adds, with its types, defaults and validators.
 
-use super::reasons::{DECOMPRESSED, OFFLOAD, SHARE, STREAMS, TIERED};
+use super::reasons::{DECOMPRESSED, OFFLOAD, SHARE_BUILT_IN, STREAMS, TIERED};
 use crate::key::{Key, boolean, class, int, list, long, string};
 use crate::validator::Validator::{AtLeast, Between};
 
 #[rustfmt::skip]
 pub(super) const KEYS: &[Key] = &[
     boolean("errors.deadletterqueue.auto.create.topics.enable").default("false").dynamic().since_kafka_4_4()
-        .no_effect(SHARE),
+        .applied("Whether a missing dead-letter topic is created."),
     string("errors.deadletterqueue.topic.name.prefix").default("dlq.").dynamic().since_kafka_4_4()
-        .no_effect(SHARE),
+        .applied("The names of dead-letter topics must begin with this."),
     boolean("group.consumer.assignor.offload.enable").default("true").dynamic().since_kafka_4_4()
         .no_effect(OFFLOAD),
     boolean("group.share.assignor.offload.enable").default("true").dynamic().since_kafka_4_4()
         .no_effect(OFFLOAD),
     string("group.share.dlq.manager.class.name").default("org.apache.kafka.server.share.dlq.DefaultShareGroupDLQManager").since_kafka_4_4()
-        .no_effect(SHARE),
+        .no_effect(SHARE_BUILT_IN),
     long("group.streams.acceptable.recovery.lag").default("10000").valid(AtLeast(0)).since_kafka_4_4()
         .no_effect(STREAMS),
     boolean("group.streams.assignor.offload.enable").default("true").dynamic().since_kafka_4_4()

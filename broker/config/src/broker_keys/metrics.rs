@@ -1,7 +1,7 @@
 //! Metrics, telemetry and quota windows.
 //! Names, types, defaults and validators are those of Kafka 4.3.1 (class `KafkaConfig`).
 
-use super::reasons::{METRICS, QUOTAS, TELEMETRY};
+use super::reasons::{METRICS, QUOTAS};
 use crate::key::{Key, class, int, list, long, string};
 use crate::validator::Validator::AtLeast;
 
@@ -20,7 +20,7 @@ pub(super) const KEYS: &[Key] = &[
     int("kafka.metrics.polling.interval.secs").default("10").valid(AtLeast(1)).low()
         .no_effect(METRICS),
     int("telemetry.max.bytes").default("1048576").valid(AtLeast(1)).low()
-        .no_effect(TELEMETRY),
+        .applied("Maximum size of the metrics that a client pushes at once, before and after decompression."),
     int("quota.window.num").default("11").valid(AtLeast(1)).low()
         .no_effect(QUOTAS),
     int("alter.log.dirs.replication.quota.window.num").default("11").valid(AtLeast(1)).low()

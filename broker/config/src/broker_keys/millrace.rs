@@ -79,6 +79,8 @@ pub(super) const KEYS: &[Key] = &[
         .applied("Idempotent producer states that a shard keeps, one per producer and partition. Near the bound the longest idle are evicted, but none within millrace.producer.retry.window.ms; if none is that idle, new producers get a retriable error."),
     long("millrace.producer.retry.window.ms").default("600000").valid(AtLeast(1))
         .applied("How long after its last batch a producer's state is safe from eviction. Keep it above the delivery.timeout.ms of all clients."),
+    int("millrace.telemetry.series.max").default("10000").valid(AtLeast(0))
+        .applied("Maximum series of client telemetry that a node exports on its metrics port."),
     int("millrace.stop.timeout.ms").default("10000").valid(AtLeast(0))
         .applied("How long a shutdown waits for accepted requests to complete."),
 ];

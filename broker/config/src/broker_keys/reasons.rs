@@ -18,7 +18,9 @@ pub const TOKENS: &str = "delegation tokens are not part of this release";
 pub const AUTHORIZER: &str = "this release has no authorizer, so access would not be checked";
 pub const POLICY: &str = "Millrace does not load Java classes, so the policy would not be enforced";
 pub const OFFLOAD: &str = "assignments are computed on the shard of the group's coordinator";
-pub const SHARE: &str = "share groups are not part of this release";
+pub const SHARE_BUILT_IN: &str = "share state and dead letters are written by the node itself";
+pub const SHARE_MAJORITY: &str = "share state is stored on a majority of its replicas";
+pub const SHARE_SNAPSHOTS: &str = "every change of share state is a snapshot in a compacted topic";
 pub const STREAMS: &str = "streams groups have only the sticky assignor, without warm-up tasks, \
     rack awareness or topology descriptions";
 pub const COORDINATOR_LOG: &str = "a coordinator runs on the shard that owns its partition and \
@@ -55,7 +57,6 @@ pub const OFFSETS_AS_COMMITTED: &str = "committed offsets are stored in small ba
 pub const QUOTAS: &str = "quotas are not part of this release";
 pub const METRICS: &str = "metrics are exposed to Prometheus (millrace.metrics.listen), not to \
     reporter classes";
-pub const TELEMETRY: &str = "client telemetry is not part of this release";
 pub const PLUGIN: &str = "it belongs to a Java class, and Millrace does not load Java classes";
 pub const UNKNOWN: &str = "it is not a known broker key";
 pub const PROVIDERS_IN_FILE: &str = "config providers apply to server.properties only";

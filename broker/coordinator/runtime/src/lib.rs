@@ -19,12 +19,14 @@ mod load;
 mod log_writer;
 mod outbox;
 mod replay;
+mod share_state;
 mod topic_replication;
 mod transactions;
 
 pub use crate::coordinator::{CallContext, Coordinator, RuntimeError, TopicSettings};
 pub use coordinator_runtime::CoordinatorRuntime;
 pub use groups::{GroupShard, OFFSETS_TOPIC};
+pub use share_state::{SHARE_STATE_TOPIC, ShareStateShard};
 pub use topic_replication::run_topic_replication_loop;
 pub use transactions::{
     MarkerError, TRANSACTIONS_TOPIC, TransactionShard, start_transactions, verify_partitions,

@@ -1,6 +1,7 @@
 //! `cargo xtask generate`: writes the files that are derived from other sources, or checks them.
 
 mod guard;
+mod messages;
 mod run;
 mod schemas;
 

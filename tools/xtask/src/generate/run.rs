@@ -3,7 +3,7 @@
 //! tidy checks the sources and the API matrix. The reference pages come from the built binary, so
 //! the broker's tests check them and tidy does not have to build it.
 
-use super::{guard, schemas};
+use super::{guard, messages, schemas};
 use crate::tally::Tally;
 use crate::{proto_doc, step};
 use anyhow::{Context, Result};
@@ -66,7 +66,7 @@ pub fn outdated_sources() -> Result<Vec<String>> {
 /// Path and content of each generated source.
 fn sources() -> Result<Vec<(String, String)>> {
     let schemas = schemas::load()?;
-    Ok(vec![guard::render(&schemas)?])
+    Ok([vec![guard::render(&schemas)?], messages::render(&schemas)?].concat())
 }
 
 fn changed_sources() -> Result<Vec<(String, String)>> {

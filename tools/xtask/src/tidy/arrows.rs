@@ -21,6 +21,24 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("coordinator_core", &["runtime"]),
     ("coordinator", &["coordinator_core"]),
     ("coordinator_transaction", &["coordinator_core"]),
+    ("share_coordinator", &["coordinator_core"]),
+    ("telemetry", &["record"]),
+    (
+        "share",
+        &[
+            "share_coordinator",
+            "coordinator_runtime",
+            "coordinator_core",
+            "coordinator",
+            "cluster",
+            "replica",
+            "context",
+            "metadata",
+            "config",
+            "record",
+            "runtime",
+        ],
+    ),
     ("checker", &[]),
     ("xtask", &[]),
     ("der", &[]),
@@ -42,7 +60,16 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("metadata", &["config", "raft_group", "runtime"]),
     (
         "context",
-        &["authentication", "metadata", "config", "raft_group", "storage", "server", "runtime"],
+        &[
+            "authentication",
+            "telemetry",
+            "metadata",
+            "config",
+            "raft_group",
+            "storage",
+            "server",
+            "runtime",
+        ],
     ),
     (
         "replica",
@@ -66,6 +93,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     (
         "coordinator_runtime",
         &[
+            "share_coordinator",
             "coordinator_core",
             "coordinator_transaction",
             "coordinator",
@@ -84,6 +112,9 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     (
         "api",
         &[
+            "share",
+            "share_coordinator",
+            "telemetry",
             "security",
             "coordinator_core",
             "coordinator_transaction",
@@ -158,6 +189,9 @@ const RING_OWNER: &str = "runtime";
 
 /// Crates with code that runs on a shard.
 const SHARD_CRATES: &[&str] = &[
+    "share",
+    "share_coordinator",
+    "telemetry",
     "runtime",
     "protocol",
     "server",

@@ -1,5 +1,4 @@
-//! Client metrics subscriptions (KIP-714) as configs. They are stored and described, but have no
-//! effect because there is no metrics receiver.
+//! Client metrics subscriptions (KIP-714) as configs. The `telemetry` crate applies them.
 //!
 //! Source: Kafka's `ClientMetricsConfigs`. An invalid selector is INVALID_CONFIG; any other error
 //! is INVALID_REQUEST.
@@ -9,6 +8,7 @@ use std::collections::BTreeMap;
 use config::{AlterOp, Alteration};
 use protocol::ErrorCode;
 use regex_syntax::ast::parse::Parser;
+use telemetry::SELECTORS;
 
 use super::api_error::ApiError;
 
@@ -16,15 +16,6 @@ const INTERVAL: &str = "interval.ms";
 const MATCH: &str = "match";
 const METRICS: &str = "metrics";
 const INTERVAL_MS: std::ops::RangeInclusive<i32> = 100..=3_600_000;
-/// The client attributes that a selector may match.
-const SELECTORS: [&str; 6] = [
-    "client_instance_id",
-    "client_id",
-    "client_software_name",
-    "client_software_version",
-    "client_source_address",
-    "client_source_port",
-];
 const SELECTOR_BYTES_MAX: usize = 64 << 10;
 
 /// Each key with its default and the wire code of its type.
@@ -85,7 +76,7 @@ fn check_selector(selector: &str) -> Result<(), ApiError> {
     match selector.split_once('=') {
         Some((name, pattern)) if SELECTORS.contains(&name.trim()) => {
             let long = pattern.len() > SELECTOR_BYTES_MAX;
-            // Parsed but not compiled: compiling can be slow, and nothing is matched yet.
+            // Parsed but not compiled: this runs while the metadata is locked.
             match !long && Parser::new().parse(pattern.trim()).is_ok() {
                 true => Ok(()),
                 false => invalid(format!("Illegal regular expression in {selector}")),

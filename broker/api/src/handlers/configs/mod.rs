@@ -8,6 +8,7 @@ pub mod alter_configs;
 mod api_error;
 mod client_metrics;
 pub mod describe_configs;
+pub mod list_config_resources;
 mod listener_security;
 pub(super) mod overrides;
 mod resource;

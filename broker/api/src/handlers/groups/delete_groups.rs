@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use coordinator::{Request, Response};
+use coordinator::{GroupError, Request, Response};
 use protocol::messages::delete_groups_response::DeletableGroupResult;
 use protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse};
 
@@ -25,6 +25,14 @@ async fn delete(ctx: &RequestContext, id: &Arc<str>) -> i16 {
         Ok(group) => group,
         Err(denied) => return denied.code().code(),
     };
+    // A share group's offsets go first, so that a crash cannot leave them without their group. Any
+    // other error is for the group coordinator to report.
+    if let Ok(share_group) = ctx.share_group(Operation::Delete, id)
+        && let Err(error @ GroupError::CoordinatorNotAvailable) =
+            share_group.delete_offsets(None).await
+    {
+        return code_of(Some(error));
+    }
     code_of(match group.call(Request::DeleteGroups(vec![id.clone()])).await {
         Ok(Response::DeleteGroups(results)) => results[0].1,
         Ok(other) => unexpected_response(&other),

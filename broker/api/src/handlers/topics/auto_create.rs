@@ -3,12 +3,11 @@
 //! Topics get the broker's defaults. Internal topics get the settings that their coordinators need,
 //! as in Kafka's `AutoTopicCreationManager`.
 
-use config::NodeConfig;
-use coordinator_runtime::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
+use coordinator_runtime::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
 use metadata::Image;
 use protocol::StrBytes;
 use protocol::messages::CreateTopicsRequest;
-use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use protocol::messages::create_topics_request::CreatableTopic;
 use runtime::task::{self, Class};
 
 use super::create_topics::decide;
@@ -42,8 +41,15 @@ async fn create(ctx: &RequestContext, mut names: Vec<Authorized<String>>) {
     {
         tracing::debug!(%error, "failed to auto-create the transaction state topic");
     }
-    names.retain(|name| **name != OFFSETS_TOPIC && **name != TRANSACTIONS_TOPIC);
-    let topics = names.into_iter().map(|name| name.map(|name| topic(ctx.config(), &name)));
+    if names.iter().any(|name| **name == SHARE_STATE_TOPIC)
+        && let Err(error) = ctx.ensure_share_state_topic().await
+    {
+        tracing::debug!(%error, "failed to auto-create the share state topic");
+    }
+    names.retain(|name| {
+        ![OFFSETS_TOPIC, TRANSACTIONS_TOPIC, SHARE_STATE_TOPIC].contains(&name.as_str())
+    });
+    let topics = names.into_iter().map(|name| name.map(|name| topic(&name)));
     let node = ctx.node();
     let create = move |image: &Image, topics| {
         decide(image, &node.config, CreateTopicsRequest::default().with_topics(topics))
@@ -59,37 +65,10 @@ async fn create(ctx: &RequestContext, mut names: Vec<Authorized<String>>) {
     }
 }
 
-fn topic(config: &NodeConfig, name: &str) -> CreatableTopic {
-    let topic = CreatableTopic::default()
+/// A topic with the broker's default partition count and replication factor.
+fn topic(name: &str) -> CreatableTopic {
+    CreatableTopic::default()
         .with_name(StrBytes::from_string(name.to_owned()).into())
         .with_num_partitions(-1)
-        .with_replication_factor(-1);
-    let text = |key: &str| config.values.get(key).unwrap_or_default().to_owned();
-    let of_coordinator = |prefix: &str, configs: Vec<(&'static str, String)>| {
-        let configs = configs.into_iter().map(|(name, value)| {
-            CreatableTopicConfig::default()
-                .with_name(StrBytes::from_static_str(name))
-                .with_value(Some(StrBytes::from_string(value)))
-        });
-        topic
-            .clone()
-            .with_num_partitions(text(&format!("{prefix}.num.partitions")).parse().unwrap_or(-1))
-            .with_replication_factor(
-                text(&format!("{prefix}.replication.factor")).parse().unwrap_or(-1),
-            )
-            .with_configs(configs.collect())
-    };
-    match name {
-        "__share_group_state" => of_coordinator(
-            "share.coordinator.state.topic",
-            vec![
-                ("cleanup.policy", "delete".to_owned()),
-                ("compression.type", "producer".to_owned()),
-                ("retention.ms", "-1".to_owned()),
-                ("min.insync.replicas", text("share.coordinator.state.topic.min.isr")),
-                ("segment.bytes", text("share.coordinator.state.topic.segment.bytes")),
-            ],
-        ),
-        _ => topic,
-    }
+        .with_replication_factor(-1)
 }

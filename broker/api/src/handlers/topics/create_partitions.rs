@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use cluster::Change;
-use coordinator_runtime::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
+use coordinator_runtime::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
 use metadata::{Image, MetadataRecord, PartitionRecord, Placer, Topic};
 use protocol::ErrorCode;
 use protocol::messages::create_partitions_request::CreatePartitionsTopic;
@@ -155,6 +155,10 @@ fn check_count(topic: &Topic, count: i32) -> Result<usize, ApiError> {
         Ok(count) if count > now && *topic.name == *TRANSACTIONS_TOPIC => format!(
             "The topic {TRANSACTIONS_TOPIC} must keep its {now} partition(s): transactional ids \
              are assigned by partition count, so open transactions would no longer be found."
+        ),
+        Ok(count) if count > now && *topic.name == *SHARE_STATE_TOPIC => format!(
+            "The topic {SHARE_STATE_TOPIC} must keep its {now} partition(s): share groups are \
+             assigned by partition count, so their progress would no longer be found."
         ),
         Ok(count) if count > now && count > partitions_max(&topic.name) => format!(
             "The name of topic {} is too long for more than {} partition(s): the name of a \

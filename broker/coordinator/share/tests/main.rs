@@ -1,0 +1,6 @@
+//! The integration tests of the share group state machines.
+
+mod coordinator;
+mod interleavings;
+mod sessions;
+mod transcripts;

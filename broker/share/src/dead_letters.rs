@@ -1,0 +1,128 @@
+//! Writes a share partition's rejected and exhausted records to the group's dead-letter topic
+//! (KIP-1191).
+//!
+//! A record is archived only after its dead letter is acknowledged, so a failure may duplicate a
+//! dead letter but not lose one. Kafka gives up after five attempts. Here only a topic that cannot
+//! take the records without an operator's action makes them be dropped.
+
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cluster::Change;
+use config::DeadLetterConfig;
+use metadata::{Image, MetadataRecord, PartitionId, Topic, TopicId, place_partitions};
+use runtime::task::{self, Class};
+use runtime::time::sleep;
+
+use crate::ShareShard;
+use crate::dead_letter_batch::{self, Letter};
+use crate::hosted::Hosted;
+use crate::leader_call::append;
+
+const ENABLE_KEY: &str = "errors.deadletterqueue.group.enable";
+/// Maximum dead letters in one batch.
+const LETTERS_MAX: usize = 500;
+const TOPIC_NAME_BYTES_MAX: usize = 249;
+const RETRY_PAUSE: Duration = Duration::from_millis(200);
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Why dead letters were not written.
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub(crate) enum Failure {
+    Retriable,
+    /// A retry would fail in the same way, for this reason.
+    Permanent(String),
+}
+
+/// Starts the task that writes the waiting dead letters, unless it is running.
+pub(crate) fn start(hosted: &Rc<Hosted>) {
+    if !hosted.is_writing_dead_letters.replace(true) {
+        task::spawn(Class::Latency, run(hosted.clone())).detach();
+    }
+}
+
+async fn run(hosted: Rc<Hosted>) {
+    let metrics = &hosted.shard.metrics;
+    loop {
+        let waiting = hosted.update(|machine, _| {
+            machine.dead_letters().flat_map(Letter::each_of).take(LETTERS_MAX).collect::<Vec<_>>()
+        });
+        let Some(mut letters) = waiting.filter(|letters| !letters.is_empty()) else { break };
+        match write(&hosted, &mut letters).await {
+            Ok(()) => metrics.share_dead_letters.add(letters.len() as u64),
+            Err(Failure::Retriable) => {
+                sleep(RETRY_PAUSE).await;
+                continue;
+            }
+            Err(Failure::Permanent(reason)) => {
+                metrics.share_dead_letters_dropped.add(letters.len() as u64);
+                if hosted.shard.dead_letter_log.is_due(LOG_INTERVAL) {
+                    let group = &*hosted.group_id;
+                    tracing::error!(?group, ?reason, "dropping the dead letters of a share group");
+                }
+            }
+        }
+        let offsets = letters.iter().map(|letter| (letter.offset, letter.offset));
+        hosted.update(|machine, _| machine.archive(offsets));
+        task::yield_now().await;
+    }
+    hosted.is_writing_dead_letters.set(false);
+}
+
+/// Writes one batch, and truncates `letters` to those in it.
+async fn write(hosted: &Hosted, letters: &mut Vec<Letter>) -> Result<(), Failure> {
+    let unset = || Failure::Permanent("errors.deadletterqueue.topic.name was removed".to_owned());
+    let config = hosted.config().dead_letters.clone().ok_or_else(unset)?;
+    let topic = topic(&hosted.shard, &config).await?;
+    let bytes_max = topic.config.max_message_bytes;
+    let batch = dead_letter_batch::build(hosted, letters, config.copies_record, bytes_max).await?;
+    let index = hosted.id.index % topic.partitions.len() as i32;
+    append(&hosted.shard, PartitionId { topic: topic.id, index }, batch).await
+}
+
+async fn topic(shard: &ShareShard, config: &DeadLetterConfig) -> Result<Arc<Topic>, Failure> {
+    let name = &config.topic;
+    let unusable = |problem: &str| Failure::Permanent(format!("topic {name} {problem}"));
+    if !name.starts_with(&config.topic_prefix) {
+        return Err(unusable("does not begin with errors.deadletterqueue.topic.name.prefix"));
+    }
+    let is_legal = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
+    let is_reserved = name.starts_with("__") || name == "." || name == "..";
+    if is_reserved || name.len() > TOPIC_NAME_BYTES_MAX || !name.chars().all(is_legal) {
+        return Err(unusable("has an invalid name"));
+    }
+    let Some(topic) = shard.replicas.image().topic(name).cloned() else {
+        if !config.auto_creates_topic {
+            return Err(unusable("does not exist; create it"));
+        }
+        create_topic(shard, name.clone()).await;
+        return Err(Failure::Retriable);
+    };
+    match topic.overrides.get(ENABLE_KEY) {
+        Some(value) if value.trim().eq_ignore_ascii_case("true") => Ok(topic),
+        _ => Err(unusable(&format!("does not have {ENABLE_KEY}=true"))),
+    }
+}
+
+/// Creates the topic with the broker's default layout.
+async fn create_topic(shard: &ShareShard, name: String) {
+    let settings = shard.replicas.settings();
+    let partitions = settings.num_partitions as usize;
+    let replicas = settings.default_replication_factor as usize;
+    let topic = TopicId::random();
+    let create = move |image: &Image| {
+        let replicas = replicas.min(image.brokers().count()).max(1);
+        let placed =
+            image.topic(&name).is_none().then(|| place_partitions(image, partitions, replicas));
+        let Some((mut records, partitions)) = placed.flatten() else {
+            return Change { records: Vec::new(), response: () };
+        };
+        let configs = vec![(ENABLE_KEY.to_owned(), "true".to_owned())];
+        records.push(MetadataRecord::CreateTopic { topic, name, partitions, configs });
+        Change { records, response: () }
+    };
+    if let Err(error) = shard.groups.cluster.controller().change_metadata(create).await {
+        tracing::debug!(%error, "failed to create a dead-letter topic; will retry");
+    }
+}

@@ -1,0 +1,152 @@
+//! The operations that share groups need from the leaders of other partitions, on this node or on
+//! another. Each returns its retriable outcome if the leader does not respond.
+//!
+//! Requests and responses cross nodes as postcard, so their variants and fields keep their order.
+
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use cluster::{ClusterShard, PeerCall};
+use context::Sharded;
+use coordinator::GroupError;
+use metadata::{PartitionId, PartitionPlacement};
+use replica::{AppendError, AppendPart, Origin};
+use serde::{Deserialize, Serialize};
+use share_coordinator::{Request, Response, ShareError};
+
+use crate::ShareShard;
+use crate::dead_letters::Failure;
+
+/// Short enough that an acknowledgement can try a new coordinator within its own timeout.
+const CALL_TIMEOUT: Duration = Duration::from_secs(2);
+/// Dead letters are validated like the batches of this Produce version.
+const PRODUCE_VERSION: i16 = 13;
+
+/// Serves the calls of other nodes on this shard.
+pub(crate) fn register(cluster: &Rc<ClusterShard>) {
+    cluster.calls().register::<CoordinatorCall>();
+    cluster.calls().register::<HasMembers>();
+    cluster.calls().register::<HighWatermark>();
+    cluster.calls().register::<Append>();
+}
+
+async fn call<C: PeerCall>(
+    shard: &ShareShard,
+    partition: Option<PartitionPlacement>,
+    call: C,
+) -> Option<C::Response> {
+    let calls = shard.groups.cluster.calls();
+    calls.call(calls.leader_of(&partition?)?, call, CALL_TIMEOUT).await
+}
+
+#[derive(Serialize, Deserialize)]
+struct CoordinatorCall(Request);
+
+impl PeerCall for CoordinatorCall {
+    const METHOD: u16 = 120;
+    type Response = Result<Response, ShareError>;
+
+    async fn serve(self, cluster: Rc<ClusterShard>) -> Self::Response {
+        let shard = cluster.router().service::<ShareShard>();
+        let group_id = self.0.group_id().to_owned();
+        shard.coordinators.call_coordinator(&group_id, self.0).await?
+    }
+}
+
+/// Only a request that creates state creates the state topic. Without the topic, others fail with
+/// [`ShareError::Uninitialized`].
+pub(crate) async fn call_share_coordinator(
+    shard: &Rc<ShareShard>,
+    request: Request,
+) -> Result<Response, ShareError> {
+    if !shard.has_state() {
+        if !matches!(request, Request::Read { initial_offset: Some(_), .. } | Request::Reset { .. })
+        {
+            return Err(ShareError::Uninitialized);
+        }
+        shard.coordinators.ensure_topic().await.map_err(|_| ShareError::CoordinatorNotAvailable)?;
+    }
+    let partition = shard.coordinators.placement_of(request.group_id());
+    call(shard, partition, CoordinatorCall(request))
+        .await
+        .unwrap_or(Err(ShareError::CoordinatorNotAvailable))
+}
+
+#[derive(Serialize, Deserialize)]
+struct HasMembers(String);
+
+impl PeerCall for HasMembers {
+    const METHOD: u16 = 121;
+    type Response = Option<bool>;
+
+    async fn serve(self, cluster: Rc<ClusterShard>) -> Option<bool> {
+        let shard = cluster.router().service::<ShareShard>();
+        let group_id = Arc::from(&*self.0);
+        let request = coordinator::Request::CheckShareGroup { group_id, create: false };
+        match shard.groups.call_coordinator(&self.0, request).await {
+            Ok(coordinator::Response::CheckShareGroup(checked)) => match checked {
+                Ok(is_empty) => Some(!is_empty),
+                Err(GroupError::GroupIdNotFound | GroupError::InvalidGroupId) => Some(false),
+                Err(_) => None,
+            },
+            _ => None,
+        }
+    }
+}
+
+/// Whether a share group exists and has members; `None` if its coordinator is not available.
+pub(crate) async fn has_members(shard: &Rc<ShareShard>, group_id: &str) -> Option<bool> {
+    let Some(partition) = shard.groups.placement_of(group_id) else { return Some(false) };
+    call(shard, Some(partition), HasMembers(group_id.to_owned())).await?
+}
+
+#[derive(Serialize, Deserialize)]
+struct HighWatermark(PartitionId);
+
+impl PeerCall for HighWatermark {
+    const METHOD: u16 = 122;
+    type Response = Option<i64>;
+
+    async fn serve(self, cluster: Rc<ClusterShard>) -> Option<i64> {
+        let shard = cluster.router().service::<ShareShard>();
+        shard.led(self.0).ok().map(|partition| partition.state.borrow().high_watermark())
+    }
+}
+
+pub(crate) async fn high_watermark(shard: &Rc<ShareShard>, id: PartitionId) -> Option<i64> {
+    call(shard, shard.replicas.image().placement_by_id(id), HighWatermark(id)).await?
+}
+
+#[derive(Serialize, Deserialize)]
+struct Append(PartitionId, Vec<u8>);
+
+impl PeerCall for Append {
+    const METHOD: u16 = 123;
+    type Response = Result<(), Failure>;
+
+    async fn serve(self, cluster: Rc<ClusterShard>) -> Self::Response {
+        let shard = cluster.router().service::<ShareShard>();
+        let part = AppendPart { slot: 0, partition: self.0, records: self.1.into(), missing: None };
+        let origin = Origin::Client { api_version: PRODUCE_VERSION, all: true };
+        let mut appended =
+            shard.replicas.appender().append(vec![part], origin, Some(CALL_TIMEOUT)).await;
+        appended.remove(0).1.map(drop).map_err(|rejected| match rejected.error {
+            error @ (AppendError::Batch(_) | AppendError::TooLarge { .. }) => {
+                Failure::Permanent(format!("the topic rejected the batch: {error}"))
+            }
+            _ => Failure::Retriable,
+        })
+    }
+}
+
+/// Appends a batch as a producer with `acks=all` does.
+pub(crate) async fn append(
+    shard: &Rc<ShareShard>,
+    id: PartitionId,
+    batch: Bytes,
+) -> Result<(), Failure> {
+    let partition = shard.replicas.image().placement_by_id(id);
+    call(shard, partition, Append(id, batch.into())).await.unwrap_or(Err(Failure::Retriable))
+}

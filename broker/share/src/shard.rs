@@ -1,0 +1,135 @@
+//! The share group layer of one shard, and the lookups that all its services need.
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+use std::sync::Arc;
+
+use config::{GroupOverrides, ShareGroupConfig, ShareNodeConfig};
+use context::{LogRateLimiter, Router, ShardMetrics, Sharded};
+use coordinator_runtime::{GroupShard, ShareStateShard};
+use metadata::{ConfigResource, PartitionId, TopicId};
+use replica::{Partition, ReadError, ReplicaShard};
+use runtime::shards::ShardId;
+use runtime::time::Instant;
+use share_coordinator::{PartitionKey, ShareSessions};
+
+use crate::hosted::Hosted;
+
+/// A partition and a group id.
+type HostedKey = (PartitionId, Arc<str>);
+
+/// A member of a share group. Its ids are the key of its session and own its locks.
+#[derive(Clone, Debug)]
+pub struct Member {
+    pub group_id: Arc<str>,
+    pub member_id: Arc<str>,
+}
+
+/// The share partitions and share sessions of one shard.
+pub struct ShareShard {
+    /// The share coordinators of this shard.
+    pub coordinators: Rc<ShareStateShard>,
+    pub(crate) groups: Rc<GroupShard>,
+    pub(crate) replicas: Rc<ReplicaShard>,
+    pub(crate) metrics: Arc<ShardMetrics>,
+    pub(crate) config: ShareNodeConfig,
+    pub(crate) hosted: RefCell<BTreeMap<HostedKey, Rc<Hosted>>>,
+    /// Each session has the shard and id of the connection that opened it.
+    pub(crate) sessions: RefCell<ShareSessions<(ShardId, u64)>>,
+    /// This shard's connections that have opened a session.
+    pub(crate) session_connections: RefCell<BTreeSet<u64>>,
+    pub(crate) dead_letter_log: LogRateLimiter,
+    /// Resolved configs by group id, for the image with version `configs_version`. Groups without
+    /// overrides share the entry of the empty id, which bounds the map.
+    configs: RefCell<BTreeMap<String, Rc<ShareGroupConfig>>>,
+    configs_version: Cell<u64>,
+    created: Instant,
+}
+
+impl ShareShard {
+    /// The layer above `groups`. The caller subscribes [`Self::coordinators`] to images.
+    pub fn new(groups: &Rc<GroupShard>) -> Rc<ShareShard> {
+        let replicas = groups.replicas.clone();
+        crate::leader_call::register(&groups.cluster);
+        groups.router().register(ShareShard {
+            coordinators: ShareStateShard::new(&groups.cluster),
+            groups: groups.clone(),
+            metrics: replicas.metrics.clone(),
+            config: ShareNodeConfig::of(&replicas.node.config.values),
+            hosted: RefCell::default(),
+            sessions: RefCell::default(),
+            session_connections: RefCell::default(),
+            dead_letter_log: LogRateLimiter::default(),
+            configs: RefCell::default(),
+            configs_version: Cell::default(),
+            created: Instant::now(),
+            replicas,
+        })
+    }
+
+    /// The effective configs of a group.
+    pub fn group_config(&self, group_id: &str) -> Rc<ShareGroupConfig> {
+        let (image, mut configs) = (self.replicas.image(), self.configs.borrow_mut());
+        if self.configs_version.replace(image.version) != image.version {
+            configs.clear();
+        }
+        let stored = image.configs.get(&ConfigResource::Group(group_id.to_owned()));
+        let key = if stored.is_some() { group_id } else { "" };
+        if let Some(config) = configs.get(key) {
+            return config.clone();
+        }
+        let overrides = GroupOverrides::from_stored(stored.cloned().unwrap_or_default());
+        let config = Rc::new(ShareGroupConfig::resolve(&overrides, image.defaults()));
+        configs.insert(key.to_owned(), config.clone());
+        config
+    }
+
+    /// The clock of acquisition locks.
+    pub(crate) fn now_ms(&self) -> i64 {
+        self.created.elapsed().as_millis() as i64
+    }
+
+    /// The partition, if this shard leads it.
+    pub(crate) fn led(&self, id: PartitionId) -> Result<Rc<Partition>, ReadError> {
+        match self.replicas.partition(id) {
+            Some(partition) if partition.state.borrow().leads => Ok(partition),
+            None if !self.replicas.is_elsewhere(id) => Err(ReadError::UnknownPartition),
+            _ => Err(ReadError::NotLeader),
+        }
+    }
+
+    /// Groups the parts of a request by the shard that owns their partitions, in the order of first
+    /// appearance. A partition that no longer exists goes to this shard, which reports that.
+    pub(crate) fn by_shard<T>(
+        &self,
+        parts: impl IntoIterator<Item = T>,
+        id: impl Fn(&T) -> PartitionId,
+    ) -> Vec<(ShardId, Vec<T>)> {
+        let (image, mut shards) = (self.replicas.image(), Vec::<(ShardId, Vec<T>)>::new());
+        for part in parts {
+            let owner = image.shard_of(id(&part)).unwrap_or(self.replicas.id);
+            match shards.iter_mut().find(|(shard, _)| *shard == owner) {
+                Some((_, parts)) => parts.push(part),
+                None => shards.push((owner, vec![part])),
+            }
+        }
+        shards
+    }
+}
+
+impl Sharded for ShareShard {
+    fn router(&self) -> &Router {
+        self.replicas.router()
+    }
+}
+
+/// Converts a partition's id for the state machines.
+pub fn partition_key(id: PartitionId) -> PartitionKey {
+    PartitionKey { topic_id: id.topic.0, index: id.index }
+}
+
+/// The inverse of [`partition_key`].
+pub fn partition_id(key: PartitionKey) -> PartitionId {
+    PartitionId { topic: TopicId(key.topic_id), index: key.index }
+}

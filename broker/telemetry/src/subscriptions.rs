@@ -1,0 +1,136 @@
+//! Matches clients against the configs of resource type CLIENT_METRICS.
+//!
+//! Source: Kafka's `ClientMetricsConfigs` and `ClientMetricsManager`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use regex_automata::dfa::{Automaton, StartKind, dense};
+use regex_automata::{Anchored, Input, nfa::thompson, util::syntax};
+
+/// The client attributes that the config `match` can select on.
+pub const SELECTORS: [&str; 6] = [
+    "client_instance_id",
+    "client_id",
+    "client_software_name",
+    "client_software_version",
+    "client_source_address",
+    "client_source_port",
+];
+
+const INTERVAL_MS_DEFAULT: i32 = 300_000;
+const ALL_METRICS: &str = "*";
+/// A pattern that compiles to more than this matches no client.
+const PATTERN_BYTES_MAX: usize = 256 << 10;
+
+/// The sender of a request.
+#[derive(Clone, Debug, Default)]
+pub struct Client {
+    /// In Kafka's text form.
+    pub instance_id: String,
+    pub client_id: String,
+    pub software_name: String,
+    pub software_version: String,
+    pub source_address: String,
+    pub source_port: String,
+}
+
+impl Client {
+    /// In the order of [`SELECTORS`].
+    fn attributes(&self) -> [&str; 6] {
+        [
+            &self.instance_id,
+            &self.client_id,
+            &self.software_name,
+            &self.software_version,
+            &self.source_address,
+            &self.source_port,
+        ]
+    }
+}
+
+/// What one client must push: the union of the subscriptions that match it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Subscription {
+    /// A checksum of the other fields, so it is the same on every node.
+    pub id: i32,
+    /// Name prefixes, or only `*`.
+    pub metrics: BTreeSet<String>,
+    pub interval_ms: i32,
+}
+
+impl Subscription {
+    pub(crate) fn includes(&self, name: &str) -> bool {
+        self.metrics.iter().any(|prefix| prefix == ALL_METRICS || name.starts_with(prefix))
+    }
+}
+
+#[derive(Debug)]
+struct Rule {
+    /// Patterns by index in [`SELECTORS`]; all must match.
+    patterns: Vec<(usize, dense::DFA<Vec<u32>>)>,
+    metrics: Vec<String>,
+    interval_ms: i32,
+}
+
+/// The compiled subscriptions of the cluster.
+#[derive(Debug, Default)]
+pub struct Subscriptions(Vec<Rule>);
+
+impl Subscriptions {
+    /// Compiles the validated configs of each subscription.
+    pub fn compile<'a>(configs: impl Iterator<Item = &'a BTreeMap<String, String>>) -> Self {
+        Subscriptions(configs.filter_map(Rule::compile).collect())
+    }
+
+    pub(crate) fn of(&self, client: &Client) -> Subscription {
+        let (mut metrics, mut interval_ms) = (BTreeSet::new(), INTERVAL_MS_DEFAULT);
+        for rule in self.0.iter().filter(|rule| rule.matches(client)) {
+            metrics.extend(rule.metrics.iter().cloned());
+            interval_ms = interval_ms.min(rule.interval_ms);
+        }
+        if metrics.contains(ALL_METRICS) {
+            metrics.retain(|prefix| prefix == ALL_METRICS);
+        }
+        let text = format!("{} {interval_ms} {metrics:?}", client.instance_id);
+        Subscription { id: record::crc32c(text.as_bytes()).cast_signed(), metrics, interval_ms }
+    }
+}
+
+impl Rule {
+    fn compile(configs: &BTreeMap<String, String>) -> Option<Rule> {
+        let list = |key: &str| {
+            let items = configs.get(key).into_iter().flat_map(|text| text.split(','));
+            items.map(str::trim).filter(|item| !item.is_empty())
+        };
+        let mut patterns = BTreeMap::new();
+        for selector in list("match") {
+            let (name, pattern) = selector.split_once('=')?;
+            patterns.insert(SELECTORS.iter().position(|it| *it == name.trim())?, pattern.trim());
+        }
+        let compile = |(index, pattern)| Some((index, compile_pattern(pattern)?));
+        let interval_ms = list("interval.ms").next().and_then(|text| text.parse().ok());
+        Some(Rule {
+            patterns: patterns.into_iter().map(compile).collect::<Option<_>>()?,
+            metrics: list("metrics").map(str::to_owned).collect(),
+            interval_ms: interval_ms.unwrap_or(INTERVAL_MS_DEFAULT),
+        })
+    }
+
+    fn matches(&self, client: &Client) -> bool {
+        self.patterns.iter().all(|(index, pattern)| {
+            let input = Input::new(client.attributes()[*index]).anchored(Anchored::Yes);
+            matches!(pattern.try_search_fwd(&input), Ok(Some(_)))
+        })
+    }
+}
+
+/// As in Java, classes such as `\w` are ASCII, and the pattern must match the whole attribute.
+fn compile_pattern(pattern: &str) -> Option<dense::DFA<Vec<u32>>> {
+    let limit = Some(PATTERN_BYTES_MAX);
+    let config = dense::Config::new().start_kind(StartKind::Anchored);
+    let mut builder = dense::Builder::new();
+    builder.configure(config.dfa_size_limit(limit).determinize_size_limit(limit));
+    builder.syntax(syntax::Config::new().unicode(false).utf8(false));
+    builder.thompson(thompson::Config::new().utf8(false).nfa_size_limit(limit));
+    builder.build(&format!("(?:{pattern})$")).ok()
+}

@@ -1,0 +1,156 @@
+//! Deliveries, sessions, offsets and dead letters on one node with two shards.
+
+use protocol::ErrorCode;
+use protocol::messages::alter_share_group_offsets_request::{
+    AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
+};
+use protocol::messages::delete_share_group_offsets_request::DeleteShareGroupOffsetsRequestTopic;
+use protocol::messages::*;
+use tempfile::TempDir;
+
+use super::consumer::*;
+use crate::node::records::{create, write};
+use crate::node::requests::{alter_broker, delete_records, known, name, text};
+use crate::node::{Node, eventually};
+
+const SETTINGS: [&str; 5] = [
+    "group.share.max.size=3",
+    "offsets.topic.num.partitions=1",
+    "share.coordinator.state.topic.num.partitions=2",
+    "group.share.min.record.lock.duration.ms=1000",
+    "group.share.max.share.sessions=3",
+];
+
+/// A node with 20 records in `t`, and a group that starts at the first of them.
+fn start() -> (TempDir, Node) {
+    let data = tempfile::tempdir().unwrap();
+    let node = Node::start(data.path(), 2, &SETTINGS);
+    create(&node, "t", 1, &[]);
+    write(&node, "t", 0, 20, 2);
+    configure(&mut node.connect(), "share.auto.offset.reset", "earliest");
+    heartbeat(&mut [node.connect()], 0);
+    (data, node)
+}
+
+#[test]
+fn members_share_a_partition_and_accepts_survive_a_crash() {
+    let (data, node) = start();
+    let [mut a, mut b] = ["a", "b"].map(|member| Consumer::new(node.connect(), member));
+    assert_eq!(a.acquire(), [(0, 9, 1)]);
+    assert_eq!(b.acquire(), [(10, 19, 1)]);
+    assert_eq!(b.acknowledge(&[(9, 10, ACCEPT)]), ErrorCode::InvalidRecordState);
+    assert_eq!(b.acknowledge(&[(10, 14, ACCEPT), (15, 15, REJECT)]), ErrorCode::None);
+    assert_eq!(a.acknowledge(&[(0, 1, ACCEPT), (2, 3, RELEASE)]), ErrorCode::None);
+    assert_eq!(b.acquire(), [(2, 3, 2)]);
+    drop(a);
+    assert_eq!(b.acquire(), [(4, 9, 2)], "a disconnect releases the member's records");
+    assert_eq!(b.acknowledge(&[(4, 9, ACCEPT)]), ErrorCode::None);
+    assert_eq!(position(&mut node.connect()), Some((2, 6)));
+
+    node.kill();
+    let node = Node::start(data.path(), 1, &SETTINGS);
+    let mut c = Consumer::new(node.connect(), "c");
+    assert_eq!(c.acquire(), [(2, 3, 2), (16, 19, 1)]);
+    assert_eq!(c.acknowledge(&[(2, 3, ACCEPT), (16, 19, ACCEPT)]), ErrorCode::None);
+    configure(&mut node.connect(), "share.record.lock.duration.ms", "1000");
+    std::thread::scope(|scope| {
+        scope.spawn(|| write(&node, "t", 20, 21, 2));
+        assert_eq!(c.poll(20_000).acquired_records.len(), 1, "a new record ends the wait");
+    });
+    assert_eq!(c.poll(20_000).acquired_records[0].delivery_count, 2, "so does a lock timeout");
+}
+
+#[test]
+fn sessions_are_validated_and_limited() {
+    let (_data, node) = start();
+    let mut members = ["a", "b", "c", "d"].map(|member| Consumer::new(node.connect(), member));
+    let codes = members.each_mut().map(|member| known(member.call().error_code));
+    assert_eq!(codes[2..], [ErrorCode::None, ErrorCode::ShareSessionLimitReached]);
+    let [a, b, _, d] = &mut members;
+    assert_eq!(known(d.call().error_code), ErrorCode::ShareSessionNotFound);
+    a.request.share_session_epoch = 7;
+    assert_eq!(known(a.call().error_code), ErrorCode::InvalidShareSessionEpoch);
+    a.request.share_session_epoch = -1;
+    assert_eq!(known(a.call().error_code), ErrorCode::None);
+    d.request.group_id = Some(text("nobody"));
+    eventually("room for a session", || {
+        d.request.share_session_epoch = 0;
+        (d.call().error_code == 0).then_some(())
+    });
+    let unknown_group = d.poll(20_000);
+    assert_eq!(known(unknown_group.error_code), ErrorCode::UnknownServerError);
+    assert_eq!(b.acknowledge(&[(5, 4, ACCEPT)]), ErrorCode::InvalidRequest);
+    b.request.topics[0].partitions[0].partition_index = 1;
+    let missing = b.call().responses[0].partitions.pop().unwrap();
+    assert_eq!(known(missing.error_code), ErrorCode::UnknownTopicOrPartition);
+}
+
+#[test]
+fn offsets_of_an_empty_group_can_be_reset_and_deleted() {
+    let (_data, node) = start();
+    let mut admin = node.connect();
+    let reset = |offset| {
+        let partition = AlterShareGroupOffsetsRequestPartition::default().with_start_offset(offset);
+        let topic = AlterShareGroupOffsetsRequestTopic::default().with_topic_name(name("t"));
+        let request = AlterShareGroupOffsetsRequest::default().with_group_id(GroupId(text("g")));
+        let request = request.with_topics(vec![topic.with_partitions(vec![partition])]);
+        known(node.connect().call(&request).unwrap().error_code)
+    };
+    let mut stale = Consumer::new(node.connect(), "stale");
+    assert_eq!(stale.acquire(), [(0, 9, 1)]);
+    assert_eq!(stale.acknowledge(&[(0, 4, ACCEPT)]), ErrorCode::None);
+    assert_eq!(reset(2), ErrorCode::NonEmptyGroup);
+    heartbeat(&mut [node.connect()], -1);
+    assert_eq!((reset(2), position(&mut admin)), (ErrorCode::None, Some((2, 18))));
+    // The open session has kept the share partition loaded with its old state.
+    assert_eq!(Consumer::new(node.connect(), "a").acquire(), [(2, 11, 1)]);
+    assert_eq!(stale.acknowledge(&[(5, 9, ACCEPT)]), ErrorCode::InvalidRecordState);
+
+    let topic = DeleteShareGroupOffsetsRequestTopic::default().with_topic_name(name("t"));
+    let delete = DeleteShareGroupOffsetsRequest::default().with_group_id(GroupId(text("g")));
+    let delete = delete.with_topics(vec![topic]);
+    for expected in [ErrorCode::None, ErrorCode::UnknownTopicOrPartition] {
+        assert_eq!(known(admin.call(&delete).unwrap().responses[0].error_code), expected);
+        assert_eq!(position(&mut admin), None);
+    }
+    assert_eq!(reset(0), ErrorCode::None);
+    assert_eq!(delete_records(&mut admin, "t", [0], 15, 30_000), [(ErrorCode::None, 15)]);
+    assert_eq!(Consumer::new(node.connect(), "b").acquire(), [(15, 19, 1)]);
+    let delete = DeleteGroupsRequest::default().with_groups_names(vec![GroupId(text("g"))]);
+    assert_eq!(admin.call(&delete).unwrap().results[0].error_code, 0);
+    assert_eq!(position(&mut admin), None);
+
+    // The records have the timestamp 1000, so a new group finds none that is younger than a day.
+    configure(&mut admin, "share.auto.offset.reset", "by_duration:P1D");
+    heartbeat(&mut [node.connect()], 0);
+    Consumer::new(node.connect(), "c").poll(0);
+    assert_eq!(eventually("a start offset", || position(&mut admin)), (20, 0));
+}
+
+#[test]
+fn rejected_and_exhausted_records_go_to_a_usable_dead_letter_topic() {
+    let (_data, node) = start();
+    let mut admin = node.connect();
+    configure(&mut admin, "errors.deadletterqueue.topic.name", "dlq.t");
+    configure(&mut admin, "errors.deadletterqueue.copy.record.enable", "true");
+    configure(&mut admin, "share.delivery.count.limit", "2");
+    let mut a = Consumer::new(node.connect(), "a");
+    assert_eq!(a.acquire(), [(0, 9, 1)]);
+    assert_eq!(a.acknowledge(&[(0, 0, REJECT)]), ErrorCode::None);
+    let has_moved = |admin: &mut _, to| (position(admin)?.0 == to).then_some(());
+    eventually("the record without a topic to be dropped", || has_moved(&mut admin, 1));
+
+    let auto_create = "errors.deadletterqueue.auto.create.topics.enable";
+    assert_eq!(alter_broker(&node, "", auto_create, "true"), ErrorCode::None);
+    assert_eq!(a.acknowledge(&[(1, 1, REJECT), (2, 2, RELEASE), (3, 9, ACCEPT)]), ErrorCode::None);
+    assert_eq!(a.acquire(), [(2, 2, 2), (10, 18, 1)]);
+    assert_eq!(a.acknowledge(&[(2, 2, RELEASE)]), ErrorCode::None);
+    eventually("the dead letters to be archived", || has_moved(&mut admin, 10));
+    let letters = dead_letters(&mut node.client(), 2);
+    assert_eq!(headers(&letters[0]), "t 0 1 g 1 Offset rejected by client.");
+    assert_eq!(headers(&letters[1]), "t 0 2 g 2 Offset delivery count exceeded the threshold.");
+    assert_eq!(
+        (letters[1].key.clone(), letters[1].value.clone()),
+        (Some("2".into()), Some("2 ".into()))
+    );
+}
