@@ -5,6 +5,7 @@
     reason = "tests of processes live outside the runtime"
 )]
 
+mod access;
 mod behaviours;
 mod broken_batches;
 mod client_telemetry;

@@ -76,7 +76,11 @@ fn encode<T: ApiResponse>(
     mut response: T,
     throttle: ThrottleField<T>,
 ) -> Reply {
-    let throttle_time_ms = throttle(&mut response).map_or(0, |field| *field);
+    let mut throttle_time_ms = ctx.throttle_time_ms();
+    if let Some(field) = throttle(&mut response) {
+        throttle_time_ms = throttle_time_ms.max(*field);
+        *field = throttle_time_ms;
+    }
     match encode_response(&ctx.header, &response) {
         Ok(frame) => ctx.throttled(Reply::frame(frame), throttle_time_ms),
         Err(e) => {

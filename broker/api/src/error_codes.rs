@@ -15,7 +15,7 @@ use share_coordinator::AcknowledgeError;
 use telemetry::TelemetryError;
 
 use crate::fetch::SessionError;
-use crate::request_context::{Denied, TopicError};
+use crate::request_context::{CommitError, Denied, TopicError};
 
 /// An error that maps to a Kafka error code.
 pub trait KafkaCode {
@@ -33,6 +33,17 @@ impl KafkaCode for Denied {
             ResourceType::DelegationToken | ResourceType::User => {
                 ErrorCode::DelegationTokenAuthorizationFailed
             }
+        }
+    }
+}
+
+impl KafkaCode for CommitError {
+    fn code(&self) -> ErrorCode {
+        match self {
+            CommitError::Controller(error) => error.code(),
+            CommitError::Throttled => ErrorCode::ThrottlingQuotaExceeded,
+            CommitError::FormatVersion => ErrorCode::UnsupportedVersion,
+            CommitError::TooLarge => ErrorCode::PolicyViolation,
         }
     }
 }

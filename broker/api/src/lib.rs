@@ -6,6 +6,7 @@ mod codec;
 mod error_codes;
 mod fetch;
 mod handlers;
+mod quota_state;
 mod request_context;
 mod service;
 mod shard;

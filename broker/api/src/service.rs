@@ -1,5 +1,5 @@
 //! The entry point of every request: finds its row in the API table, builds its context, and
-//! measures it.
+//! applies the quotas that hold for every API.
 
 use std::rc::Rc;
 
@@ -56,6 +56,7 @@ impl Service for KafkaService {
 
     fn closed(&self, connection: &ConnectionInfo) {
         self.shard.share.connection_closed(connection.id.0);
+        self.shard.quotas.closed(connection);
     }
 
     async fn call(self: Rc<Self>, connection: Rc<ConnectionInfo>, request: Request) -> Reply {
@@ -68,8 +69,14 @@ impl Service for KafkaService {
         };
         let (shard, identity) = (self.shard.clone(), self.identity(&connection));
         let ctx = RequestContext::new(shard, row, connection, identity, header, received);
-        let reply = table::dispatch(row, ctx, body, permit).await;
+        let Some(delay) = ctx.admit_connection() else {
+            return Reply::close("its address exceeds its connection_creation_rate");
+        };
+        let reply = match ctx.meter() {
+            None => table::dispatch(row, ctx, body, permit).await,
+            Some(meter) => meter.measure(table::dispatch(row, ctx, body, permit)).await,
+        };
         self.shard.api_metrics[row].completed(received.elapsed());
-        reply
+        if delay.is_zero() { reply } else { reply.then_mute(delay) }
     }
 }

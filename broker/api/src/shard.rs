@@ -7,8 +7,8 @@ use std::sync::Arc;
 use cluster::ClusterShard;
 use context::{ApiMetrics, NodeContext, Router, ShardMetrics, Sharded};
 use coordinator_runtime::GroupShard;
-use metadata::Image;
-use replica::ReplicaShard;
+use metadata::{Image, ImageDelta};
+use replica::{ImageSubscriber, ReplicaShard};
 use runtime::shards::ShardId;
 use server::RunningServer;
 use share::ShareShard;
@@ -16,6 +16,7 @@ use share::ShareShard;
 use crate::client_telemetry::ClientTelemetry;
 use crate::fetch::FetchSessions;
 use crate::handlers::AutoCreations;
+use crate::quota_state::QuotaState;
 use crate::table::APIS;
 use crate::unsupported::UnsupportedLog;
 
@@ -48,6 +49,7 @@ pub struct ApiShard {
     /// Bytes reserved for the responses that fetches are currently reading.
     pub(crate) response_bytes_reserved: Cell<usize>,
     pub(crate) auto_creations: AutoCreations,
+    pub(crate) quotas: QuotaState,
     /// On shard 0: rate-limits the log of unsupported requests.
     pub(crate) unsupported: RefCell<UnsupportedLog>,
 }
@@ -73,6 +75,7 @@ impl ApiShard {
             sessions: RefCell::new(FetchSessions::new(sessions_max)),
             response_bytes_reserved: Cell::new(0),
             auto_creations: AutoCreations::default(),
+            quotas: QuotaState::default(),
             unsupported: RefCell::default(),
         })
     }
@@ -86,5 +89,11 @@ impl ApiShard {
 impl Sharded for ApiShard {
     fn router(&self) -> &Router {
         self.replicas.router()
+    }
+}
+
+impl ImageSubscriber for ApiShard {
+    fn image_installed(self: Rc<Self>, delta: &ImageDelta<'_>) {
+        self.quotas.update(delta.image.security().quotas());
     }
 }

@@ -12,6 +12,7 @@
 //! - [`ConfigEntry`] is one entry of a `DescribeConfigs` response.
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests read their tables"))]
 
+mod access;
 mod alter;
 mod broker_keys;
 mod broker_values;
@@ -42,6 +43,7 @@ mod value;
 mod warning;
 mod working_range;
 
+pub use access::{AccessConfig, AuditConfig};
 pub use alter::{AlterOp, Alteration, check_lists, check_shape};
 pub use broker_keys::{broker_key, broker_keys};
 pub use broker_values::BrokerValues;

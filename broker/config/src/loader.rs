@@ -19,14 +19,8 @@ use crate::value::Value;
 use crate::warning::Warning;
 use crate::{rules, working_range};
 
-/// Prefixes under which Kafka passes any key to plug-in classes, and the keys of its authorizer.
-const PLUGIN_PREFIXES: &[&str] = &[
-    "config.providers.",
-    "rsm.config.",
-    "rlmm.config.",
-    "super.users",
-    "allow.everyone.if.no.acl.found",
-];
+/// Prefixes under which Kafka passes any key to plug-in classes.
+const PLUGIN_PREFIXES: &[&str] = &["config.providers.", "rsm.config.", "rlmm.config."];
 
 /// How a file is read.
 #[derive(Clone, Copy)]

@@ -8,6 +8,7 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use crate::access::AccessConfig;
 use crate::broker_values::BrokerValues;
 use crate::connection_overrides::{ConnectionOverrides, IP_OVERRIDES};
 use crate::error::ConfigError;
@@ -167,6 +168,7 @@ pub struct NodeConfig {
     pub offsets_commit_timeout: Duration,
     pub transactions: TransactionConfig,
     pub limits: Limits,
+    pub access: AccessConfig,
     /// The text of every key, for `DescribeConfigs` and for resolving topics.
     pub values: BrokerValues,
 }
@@ -262,6 +264,7 @@ impl NodeConfig {
             offsets_commit_timeout: v.millis("offsets.commit.timeout.ms"),
             transactions: TransactionConfig::read(|name| v.int(name)),
             limits,
+            access: AccessConfig::resolve(&values)?,
             values: values.clone(),
         };
         Ok(config)

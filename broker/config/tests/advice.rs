@@ -42,7 +42,7 @@ fn an_instruction_that_names_a_line_fixes_the_file() {
         "node.id=1\nzookeeper.session.timeout.ms=5",
         "node.id=1\nwibble=1",
         "node.id=1\nlog.retention.hour=5",
-        "node.id=1\nauthorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "node.id=1\nauthorizer.class.name=kafka.security.authorizer.AclAuthorizer",
         "node.id=1\ncreate.topic.policy.class.name=com.example.Naming",
         "node.id=1\nreplica.selector.class=com.example.Selector",
         "node.id=1\nlog.dirs=${DATA}",

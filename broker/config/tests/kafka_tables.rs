@@ -20,6 +20,9 @@ const COMBINED: &str = include_str!("kafka_4_3/combined.properties");
 const OWN_DEFAULTS: [&str; 3] =
     ["max.connections", "max.connections.per.ip", "max.connection.creation.rate"];
 
+/// Defined by Kafka's authorizer instead of its broker.
+const OF_AUTHORIZER: [&str; 2] = ["super.users", "allow.everyone.if.no.acl.found"];
+
 /// Dynamic in Kafka, but read only at startup in Millrace.
 const AT_START: [&str; 2] = ["listeners", "listener.security.protocol.map"];
 
@@ -67,7 +70,7 @@ fn kafka_rows(table: &str) -> BTreeSet<String> {
 fn every_broker_key_has_kafkas_type_default_validator_and_importance() {
     let quota = |key: &&Key| key.internal && key.dynamic || key.name.contains("_");
     let ours = broker_keys().filter(|k| !k.name.starts_with("millrace.") && !quota(k));
-    let ours = ours.filter(|key| !key.since_kafka_4_4);
+    let ours = ours.filter(|key| !key.since_kafka_4_4 && !OF_AUTHORIZER.contains(&key.name));
     let ours: BTreeSet<String> = ours.map(|key| row("broker", key)).collect();
     let kafka = kafka_rows("broker");
     let own = |row: &&String| OWN_DEFAULTS.iter().any(|n| row.starts_with(&format!("broker|{n}|")));

@@ -100,7 +100,7 @@ fn plugin_and_listener_prefixes_are_known() {
                 rsm.config.anything=1\nconfig.providers.unused.class=X\n\
                 super.users=User:admin\nallow.everyone.if.no.acl.found=true";
     let (node, warnings) = NodeConfig::from_properties(file).unwrap();
-    assert_eq!(warnings.iter().map(|w| w.keys.len()).sum::<usize>(), 6);
+    assert_eq!(warnings.iter().map(|w| w.keys.len()).sum::<usize>(), 4);
     let entries = node.values.describe();
     let jaas = entries.iter().find(|e| e.name.ends_with("scram-sha-256.sasl.jaas.config")).unwrap();
     assert!(jaas.sensitive && jaas.value.is_none());
@@ -179,10 +179,18 @@ fn bad_values_missing_ids_and_contradictions_are_rejected() {
 }
 
 #[test]
-fn a_node_configured_with_an_authorizer_does_not_start() {
-    let message = error("node.id=1\nauthorizer.class.name=org.apache.kafka.Standard");
-    assert!(message.contains("this release has no authorizer"), "{message}");
-    assert!(NodeConfig::from_properties("node.id=1\nauthorizer.class.name=").is_ok());
+fn only_the_standard_authorizer_and_valid_users_are_accepted() {
+    let message = error("node.id=1\nauthorizer.class.name=com.example.Ranger");
+    assert!(message.contains("does not load Java classes"), "{message}");
+    let standard = "node.id=1\n\
+        authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n";
+    let file = format!("{standard}super.users=User:CN=a,O=b; Role:ops");
+    let authorizer = NodeConfig::from_properties(&file).unwrap().0.access.authorizer.unwrap();
+    let names: Vec<_> = authorizer.super_users.iter().map(|user| user.as_str()).collect();
+    assert_eq!((names, authorizer.allow_if_no_acl), (vec!["Role:ops", "User:CN=a,O=b"], false));
+    assert!(error(&format!("{standard}super.users=admin")).contains("User:a;User:b"));
+    let message = error("node.id=1\nmillrace.bootstrap.scram.users=PLAIN=[password=hunter2]");
+    assert!(message.contains("entry 1") && !message.contains("hunter2"), "{message}");
 }
 
 fn topic(file: &str, overrides: &[(&str, &str)]) -> TopicConfig {

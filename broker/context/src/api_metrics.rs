@@ -12,14 +12,17 @@ pub struct ApiMetrics {
     requests: Counter,
     request_us: Counter,
     throttle_us: Counter,
+    /// Access checks that failed.
+    pub denials: Counter,
 }
 
 impl ApiMetrics {
     /// Name, without the prefix `millrace_`, and help text of each of [`ApiMetrics::values`].
-    pub const COUNTERS: [(&str, &str); 3] = [
+    pub const COUNTERS: [(&str, &str); 4] = [
         ("api_requests", "Requests completed, by API"),
         ("api_request_seconds", "Time from receiving requests to their responses, by API"),
         ("api_throttle_seconds", "Throttle time that responses imposed on clients, by API"),
+        ("api_denials", "Operations that were not authorized, by API"),
     ];
 
     /// Zeroed counters for the API of this name.
@@ -41,6 +44,12 @@ impl ApiMetrics {
     /// The current values, in the order of [`ApiMetrics::COUNTERS`].
     pub fn values(&self) -> [f64; Self::COUNTERS.len()] {
         let seconds = |us: &Counter| us.get() as f64 / 1e6;
-        [self.requests.get() as f64, seconds(&self.request_us), seconds(&self.throttle_us)]
+        let count = |counter: &Counter| counter.get() as f64;
+        [
+            count(&self.requests),
+            seconds(&self.request_us),
+            seconds(&self.throttle_us),
+            count(&self.denials),
+        ]
     }
 }

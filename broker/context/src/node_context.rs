@@ -6,6 +6,7 @@ use std::sync::{Arc, OnceLock};
 use authentication::{NodeAuthentication, SettingError};
 use config::NodeConfig;
 use metadata::NodeId;
+use security::QuotaBuckets;
 use server::ConnectionLimits;
 
 use crate::addresses::Addresses;
@@ -38,6 +39,8 @@ pub struct NodeContext {
     pub failure: OnceLock<String>,
     /// Connection limits, counted over all shards.
     pub connections: Arc<ConnectionLimits>,
+    /// The usage of client quotas, counted over all shards.
+    pub quota_buckets: QuotaBuckets,
     /// The file descriptor budget. Set before the shards start; if unset, generous defaults apply.
     pub descriptors: OnceLock<Descriptors>,
     /// Set once shard 0 has opened the data directory.
@@ -58,6 +61,7 @@ impl NodeContext {
         );
         Arc::new(NodeContext {
             connections,
+            quota_buckets: QuotaBuckets::default(),
             config,
             metrics: NodeMetrics::new(shards),
             ready: Arc::default(),

@@ -29,7 +29,7 @@ fn every_record_keeps_its_bytes() {
     let (node, topic, index, group) = (NODE, TOPIC, 1, RaftGroupId(7));
     let partition = PartitionRecord { group, epoch_base: -3 };
     let (partitions, configs) = (vec![partition], vec![("k".into(), "v".into())]);
-    let golden: [(MetadataRecord, &[u8]); 24] = [
+    let golden: [(MetadataRecord, &[u8]); 25] = [
         (
             RegisterNode { node, rack: None, endpoints: broker().endpoints },
             b"\x01\x01\x00\x06\x00\x01\x01L\x01P\x01h\xac\x02",
@@ -61,7 +61,8 @@ fn every_record_keeps_its_bytes() {
         (CancelReassignment { topic, index }, b"\x01\x01\x10TTTTTTTTTTTTTTTT\x02"),
         (ExpelNode { node }, b"\x01\x01\x11\x06"),
         (ChangeRaftGroup { group, voters: vec![] }, b"\x01\x01\x12\x07\x00"),
-        (FinalizeFormat { version: FormatVersion::V2 }, b"\x02\x01\x13\x02"),
+        (Security(security::SecurityRecord::HadScramCredentials), b"\x03\x01\x15\x08"),
+ (FinalizeFormat { version: FormatVersion::V2 }, b"\x02\x01\x13\x02"),
         (
             RegisterController(broker()),
             b"\x02\x01\x14\x06\x01\x01r\x01\x01L\x01P\x01h\xac\x02TTTTTTTTTTTTTTTT\x01p\x09\x04\x05\x01",

@@ -19,6 +19,7 @@ use imbl::{OrdMap, OrdSet};
 use raft_group::{EpochBase, Term};
 use runtime::shards::ShardId;
 use runtime::time::Instant;
+use security::SecurityImage;
 
 use crate::format_version::FormatVersion;
 use crate::group_leaders::RaftGroupView;
@@ -64,6 +65,7 @@ pub struct Image {
     /// Partition reassignments in progress.
     pub reassignments: Reassignments,
     format_version: FormatVersion,
+    security: Arc<SecurityImage>,
     pub(crate) topics: Topics,
     /// The defaults without dynamic changes.
     file_defaults: Arc<BrokerValues>,
@@ -144,6 +146,7 @@ impl Image {
             next_producer_id: 0,
             reassignments: Reassignments::default(),
             format_version: FormatVersion::V1,
+            security: Arc::default(),
             topics: Topics::new(defaults.clone()),
             file_defaults: defaults,
         }
@@ -152,6 +155,11 @@ impl Image {
     /// The finalized format version: nothing newer may be written to a log or sent to a peer.
     pub fn format_version(&self) -> FormatVersion {
         self.format_version
+    }
+
+    /// ACLs, roles, credentials, delegation tokens and quotas.
+    pub fn security(&self) -> &SecurityImage {
+        &self.security
     }
 
     /// The broker defaults from the node's config file.
@@ -298,6 +306,7 @@ impl Image {
             }
             MetadataRecord::RegisterBroker(broker) => self.register(broker, true),
             MetadataRecord::RegisterController(node) => self.register(node, false),
+            MetadataRecord::Security(record) => Arc::make_mut(&mut self.security).apply(record),
             MetadataRecord::Fence { node } => self.fence(*node, true),
             MetadataRecord::Unfence { node } => self.fence(*node, false),
             MetadataRecord::RemoveNode { node } => self.remove_node(*node, false),

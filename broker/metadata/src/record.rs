@@ -8,6 +8,7 @@
 //! Encoding: postcard (varint integers, enum variants by position). Variants are only ever
 //! appended, never reordered; a variant that needs another field gets a successor.
 
+use security::SecurityRecord;
 use serde::{Deserialize, Serialize};
 
 use crate::extensions::Extensions;
@@ -157,6 +158,8 @@ pub enum MetadataRecord {
     },
     /// Registers a node that is only a controller: it has no client endpoints and no replicas.
     RegisterController(BrokerRecord),
+    /// Changes ACLs, roles, credentials, delegation tokens or quotas.
+    Security(SecurityRecord),
 }
 
 impl MetadataRecord {
@@ -165,6 +168,7 @@ impl MetadataRecord {
         match self {
             MetadataRecord::FinalizeFormat { version } => *version,
             MetadataRecord::RegisterController(_) => FormatVersion::V2,
+            MetadataRecord::Security(_) => FormatVersion::V3,
             _ => FormatVersion::V1,
         }
     }

@@ -50,6 +50,7 @@ impl Image {
                 .collect();
             out.push(MetadataRecord::AlterConfig { resource: resource.clone(), changes });
         }
+        out.extend(self.security().to_records().into_iter().map(MetadataRecord::Security));
         out.push(MetadataRecord::ProducerIds { next: self.next_producer_id });
         out
     }

@@ -46,6 +46,7 @@ macro_rules! wire_enum {
         }
     };
 }
+pub(crate) use wire_enum;
 
 wire_enum! {
     /// What a principal does to a resource. `All` occurs only in ACLs.

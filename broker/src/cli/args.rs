@@ -5,7 +5,7 @@ use std::process::ExitCode;
 
 use clap::{Parser, Subcommand, ValueEnum};
 
-use super::{check, logs, recover, run_cluster, run_node};
+use super::{audit_log, check, logs, recover, run_cluster, run_node};
 
 /// Millrace: an event-streaming broker that speaks the Apache Kafka protocol.
 #[derive(Parser)]
@@ -118,6 +118,7 @@ pub fn run() -> ExitCode {
         }
         Command::Client(command) => cli::run(*command),
     };
+    audit_log::flush();
     logs::flush();
     ExitCode::from(u8::try_from(code).unwrap_or(1))
 }

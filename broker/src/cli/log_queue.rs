@@ -1,4 +1,4 @@
-//! A bounded queue between the threads that log and the thread that writes standard error.
+//! A bounded queue between the threads that log and the thread that writes a log.
 //!
 //! A log collector that stops reading, or a full disk under the log file, must not stall a shard.
 //! Lines beyond the bound are dropped, and the next write reports how many.
@@ -12,8 +12,6 @@ use std::io::{self, Write};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// Most bytes that wait for the writer.
-const QUEUED_BYTES_MAX: usize = 1 << 20;
 /// Longest that [`LogQueue::flush`] waits.
 const FLUSH_TIMEOUT: Duration = Duration::from_millis(100);
 
@@ -22,6 +20,8 @@ const FLUSH_TIMEOUT: Duration = Duration::from_millis(100);
 pub(super) struct LogQueue {
     state: Mutex<State>,
     changed: Condvar,
+    /// Most bytes that wait for the writer.
+    bytes_max: usize,
 }
 
 #[derive(Default)]
@@ -38,9 +38,10 @@ impl LogQueue {
     /// Starts the writer thread. `dropped_notice` formats the line that reports dropped lines.
     pub(super) fn start(
         mut output: impl Write + Send + 'static,
+        bytes_max: usize,
         dropped_notice: fn(u64) -> String,
     ) -> io::Result<Arc<LogQueue>> {
-        let queue = Arc::<LogQueue>::default();
+        let queue = Arc::new(LogQueue { bytes_max, ..LogQueue::default() });
         let shared = queue.clone();
         let write = move || {
             loop {
@@ -59,7 +60,7 @@ impl LogQueue {
     /// Queues one line, or drops it if the queue is full.
     pub(super) fn push(&self, line: &[u8]) {
         let mut state = self.lock();
-        if state.queued.len() >= QUEUED_BYTES_MAX {
+        if state.queued.len() >= self.bytes_max {
             state.dropped_lines += 1;
         } else {
             state.queued.extend_from_slice(line);
@@ -102,7 +103,7 @@ mod tests {
     fn an_unread_output_blocks_no_caller_and_every_line_is_written_or_counted() {
         const LINES: u64 = 4_000;
         let (reader, writer) = io::pipe().unwrap();
-        let queue = LogQueue::start(writer, |count| format!("dropped {count}\n")).unwrap();
+        let queue = LogQueue::start(writer, 1 << 20, |count| format!("dropped {count}\n")).unwrap();
         let line = "x".repeat(1023) + "\n";
         for _ in 0..LINES {
             queue.push(line.as_bytes());

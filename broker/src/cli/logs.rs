@@ -11,6 +11,8 @@ use tracing_subscriber::fmt::MakeWriter;
 
 use super::log_queue::LogQueue;
 
+const QUEUED_BYTES_MAX: usize = 1 << 20;
+
 static QUEUE: OnceLock<Arc<LogQueue>> = OnceLock::new();
 
 /// Installs the subscriber. `level` is a filter such as `info` or `info,server=debug`. The
@@ -28,7 +30,7 @@ pub fn install(format: LogFormat, level: &str) -> Result<(), String> {
     }
     let filter = EnvFilter::try_new(with_layers(&text)).map_err(|e| invalid(e.to_string()))?;
     let notice = if format == LogFormat::Json { dropped_as_json } else { dropped_as_text };
-    let queue = LogQueue::start(io::stderr(), notice);
+    let queue = LogQueue::start(io::stderr(), QUEUED_BYTES_MAX, notice);
     let _ = QUEUE.set(queue.map_err(|e| format!("cannot start the log thread: {e}"))?);
     // By default the subscriber reports its errors with `eprintln!`, which panics on a closed pipe.
     let builder = tracing_subscriber::fmt().log_internal_errors(false);

@@ -1,6 +1,7 @@
 //! The command line of the `millrace` binary, and its side threads: logs and signals.
 
 mod args;
+mod audit_log;
 mod check;
 mod config_file;
 mod data_directory;

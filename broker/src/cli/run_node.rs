@@ -164,6 +164,7 @@ fn run_text(
 
 fn run(config: NodeConfig) -> Result<(), String> {
     let _lock = lock(&config.data_dir)?;
+    super::audit_log::install(&config.access.audit)?;
     let cpus = std::thread::available_parallelism().map_or(1, usize::from);
     let shards = if config.shards == 0 { cpus } else { config.shards };
     let options = shards::Options {

@@ -389,6 +389,7 @@ async fn coordinate_boot(
         task::spawn(Class::Background, predecessor::watch(shard.cluster.clone(), is_new)).detach();
     }
     start_disk_monitor(&shard.replicas);
+    super::credentials::start(shard).await;
     Ok(())
 }
 

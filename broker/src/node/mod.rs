@@ -5,6 +5,7 @@
 
 mod boot;
 mod connection_limits;
+mod credentials;
 mod foreign_data;
 mod lost_majority;
 mod security;

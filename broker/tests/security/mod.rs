@@ -6,3 +6,4 @@ mod oauth;
 mod peers;
 mod reload;
 mod site;
+mod tokens;

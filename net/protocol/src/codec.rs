@@ -166,6 +166,20 @@ messages! {
     ListTransactions, ListTransactionsRequest, ListTransactionsResponse;
     OffsetForLeaderEpoch, OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse;
     DescribeConfigs, DescribeConfigsRequest, DescribeConfigsResponse;
+    DescribeAcls, DescribeAclsRequest, DescribeAclsResponse;
+    CreateAcls, CreateAclsRequest, CreateAclsResponse;
+    DeleteAcls, DeleteAclsRequest, DeleteAclsResponse;
+    CreateDelegationToken, CreateDelegationTokenRequest, CreateDelegationTokenResponse;
+    RenewDelegationToken, RenewDelegationTokenRequest, RenewDelegationTokenResponse;
+    ExpireDelegationToken, ExpireDelegationTokenRequest, ExpireDelegationTokenResponse;
+    DescribeDelegationToken, DescribeDelegationTokenRequest,
+        DescribeDelegationTokenResponse;
+    DescribeClientQuotas, DescribeClientQuotasRequest, DescribeClientQuotasResponse;
+    AlterClientQuotas, AlterClientQuotasRequest, AlterClientQuotasResponse;
+    DescribeUserScramCredentials, DescribeUserScramCredentialsRequest,
+        DescribeUserScramCredentialsResponse;
+    AlterUserScramCredentials, AlterUserScramCredentialsRequest,
+        AlterUserScramCredentialsResponse;
     CreatePartitions, CreatePartitionsRequest, CreatePartitionsResponse;
     DeleteGroups, DeleteGroupsRequest, DeleteGroupsResponse;
     AlterConfigs, AlterConfigsRequest, AlterConfigsResponse;

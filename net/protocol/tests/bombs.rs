@@ -257,6 +257,17 @@ fn decode_any(api: ApiKey, version: i16, body: Bytes) {
         OffsetForLeaderEpoch: OffsetForLeaderEpochRequest;
         DescribeConfigs: DescribeConfigsRequest;
         AlterConfigs: AlterConfigsRequest;
+        DescribeAcls: DescribeAclsRequest;
+        CreateAcls: CreateAclsRequest;
+        DeleteAcls: DeleteAclsRequest;
+        CreateDelegationToken: CreateDelegationTokenRequest;
+        RenewDelegationToken: RenewDelegationTokenRequest;
+        ExpireDelegationToken: ExpireDelegationTokenRequest;
+        DescribeDelegationToken: DescribeDelegationTokenRequest;
+        DescribeClientQuotas: DescribeClientQuotasRequest;
+        AlterClientQuotas: AlterClientQuotasRequest;
+        DescribeUserScramCredentials: DescribeUserScramCredentialsRequest;
+        AlterUserScramCredentials: AlterUserScramCredentialsRequest;
         CreatePartitions: CreatePartitionsRequest;
         DeleteGroups: DeleteGroupsRequest;
         IncrementalAlterConfigs: IncrementalAlterConfigsRequest;

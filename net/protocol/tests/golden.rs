@@ -80,6 +80,17 @@ fn what_kafka_wrote_is_read_and_written_again_byte_for_byte() {
             OffsetForLeaderEpoch: OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse;
             DescribeConfigs: DescribeConfigsRequest, DescribeConfigsResponse;
             AlterConfigs: AlterConfigsRequest, AlterConfigsResponse;
+            DescribeAcls: DescribeAclsRequest, DescribeAclsResponse;
+            CreateAcls: CreateAclsRequest, CreateAclsResponse;
+            DeleteAcls: DeleteAclsRequest, DeleteAclsResponse;
+            CreateDelegationToken: CreateDelegationTokenRequest, CreateDelegationTokenResponse;
+            RenewDelegationToken: RenewDelegationTokenRequest, RenewDelegationTokenResponse;
+            ExpireDelegationToken: ExpireDelegationTokenRequest, ExpireDelegationTokenResponse;
+            DescribeDelegationToken: DescribeDelegationTokenRequest, DescribeDelegationTokenResponse;
+            DescribeClientQuotas: DescribeClientQuotasRequest, DescribeClientQuotasResponse;
+            AlterClientQuotas: AlterClientQuotasRequest, AlterClientQuotasResponse;
+            DescribeUserScramCredentials: DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse;
+            AlterUserScramCredentials: AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse;
             CreatePartitions: CreatePartitionsRequest, CreatePartitionsResponse;
             DeleteGroups: DeleteGroupsRequest, DeleteGroupsResponse;
             IncrementalAlterConfigs: IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse;

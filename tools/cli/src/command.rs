@@ -2,7 +2,7 @@
 
 use crate::output::note;
 use crate::security_flags::SecurityFlags;
-use crate::{cluster, consume, group, produce, topic, txn};
+use crate::{acl, cluster, consume, group, produce, quota, role, topic, txn, user};
 use clap::{Args, Subcommand, ValueEnum};
 use client::Client;
 use std::io::ErrorKind;
@@ -25,6 +25,18 @@ pub enum Command {
     /// Check the cluster and manage replica placement
     #[command(subcommand)]
     Cluster(cluster::Command),
+    /// Allow and deny operations
+    #[command(subcommand)]
+    Acl(acl::Command),
+    /// Manage users with SCRAM passwords
+    #[command(subcommand)]
+    User(user::Command),
+    /// Manage the members of roles
+    #[command(subcommand)]
+    Role(role::Command),
+    /// Limit the throughput of clients
+    #[command(subcommand)]
+    Quota(quota::Command),
 }
 
 #[derive(Debug, Args)]
@@ -67,6 +79,10 @@ pub fn run(command: Command) -> i32 {
         Command::Group(command) => group::run(command),
         Command::Txn(command) => txn::run(command),
         Command::Cluster(command) => cluster::run(command),
+        Command::Acl(command) => acl::run(command),
+        Command::User(command) => user::run(command),
+        Command::Role(command) => role::run(command),
+        Command::Quota(command) => quota::run(command),
     };
     match done {
         Ok(()) => 0,

@@ -8,6 +8,7 @@
 // The CLI runs outside shards and the simulator, so it may use plain I/O and clocks.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)]
 
+mod acl;
 mod balance;
 mod cluster;
 mod command;
@@ -19,12 +20,15 @@ mod nodes;
 mod output;
 mod plan;
 mod produce;
+mod quota;
 mod remove;
+mod role;
 mod security_flags;
 mod start_position;
 mod text_line;
 mod topic;
 mod txn;
+mod user;
 mod wait;
 
 pub use command::{Command, run};

@@ -71,3 +71,9 @@ pub fn number_or_dash(number: Option<i64>) -> String {
 pub fn list(numbers: &[i32]) -> String {
     numbers.iter().map(i32::to_string).collect::<Vec<_>>().join(",")
 }
+
+/// Escapes control characters in a name that other users chose, so it cannot drive the terminal.
+pub fn printable(text: &str) -> String {
+    let escape = |c: char| if c.is_control() { c.escape_debug().to_string() } else { c.into() };
+    text.chars().map(escape).collect()
+}

@@ -113,6 +113,12 @@ fn explain(code: ErrorCode) -> &'static str {
         | ErrorCode::CoordinatorLoadInProgress => {
             "no leader is available: a majority of the replicas may be offline; `millrace cluster nodes` shows them"
         }
+        ErrorCode::TopicAuthorizationFailed
+        | ErrorCode::GroupAuthorizationFailed
+        | ErrorCode::ClusterAuthorizationFailed
+        | ErrorCode::TransactionalIdAuthorizationFailed => {
+            "this user is not allowed to; an administrator can grant it with `millrace acl add`"
+        }
         ErrorCode::NotController => {
             "no majority of the metadata voters responds; start the offline ones"
         }

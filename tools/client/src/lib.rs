@@ -7,6 +7,7 @@
 // The client runs outside shards and the simulator, so it may use plain sockets.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)]
 
+mod access;
 mod client;
 mod connection;
 mod disk_space;
@@ -25,6 +26,7 @@ mod topics;
 mod transactions;
 mod writing;
 
+pub use access::{Access, EntityQuotas, ScramUsers};
 pub use client::Client;
 pub use connection::Connection;
 pub use disk_space::DiskSpace;

@@ -16,6 +16,7 @@ use protocol::fetch::{
 use protocol::produce::CurrentLeader;
 use protocol::{ErrorCode, Uuid};
 use replica::{Read, ReadLimits, ReadPart};
+use security::QuotaKind;
 use server::{MemoryPermit, Reply};
 
 use super::leader_hints::LeaderHints;
@@ -63,6 +64,9 @@ pub async fn handle(mut ctx: RequestContext, body: Bytes, mut permit: MemoryPerm
         Ok(context) => context,
         Err(code) => return session_error(&ctx, code),
     };
+    if ctx.is_over_quota(QuotaKind::ConsumerByteRate) {
+        return over_quota(&ctx, context);
+    }
     let (mut results, plan, limits) = prepare(&ctx, &request, context.partitions());
     let (by_id, authorized_at) = (request.names_topics_by_id(), plan.authorized_at);
     drop(request);
@@ -73,10 +77,10 @@ pub async fn handle(mut ctx: RequestContext, body: Bytes, mut permit: MemoryPerm
     if view.index() != authorized_at {
         withhold_revoked(&view, by_id, &mut results);
     }
-    let frame = write_response(&ctx, &view, by_id, limits.read_committed, context, results);
+    let reply = write_response(&ctx, &view, by_id, limits.read_committed, context, results);
     ctx.metrics().fetch_requests.add(1);
     ctx.metrics().fetch_latency.record(ctx.received.elapsed());
-    Reply::segments(frame)
+    reply
 }
 
 fn open_session(
@@ -171,6 +175,7 @@ fn prepare(
     let bytes_max = request.max_bytes.clamp(0, i32::MAX) as usize;
     let node_limits = &ctx.config().limits;
     let bytes_max = bytes_max.min(node_limits.fetch_bytes_max);
+    let bytes_max = bytes_max.min(ctx.burst(QuotaKind::ConsumerByteRate).unwrap_or(usize::MAX));
     // Capped because a disconnect goes unnoticed if the client has pipelined another request.
     let wait =
         Duration::from_millis(request.max_wait_ms.max(0) as u64).min(node_limits.idle_timeout);
@@ -276,7 +281,7 @@ fn write_response(
     read_committed: bool,
     context: FetchContext,
     mut results: Vec<PartitionResponse>,
-) -> Vec<Bytes> {
+) -> Reply {
     let (mut sessions, now_ms) = ctx.fetch_sessions();
     let session_id = match context {
         FetchContext::Sessionless(_) => 0,
@@ -296,9 +301,16 @@ fn write_response(
     let same_topic = |a: &PartitionResponse, b: &PartitionResponse| is_same_topic(&a.key, &b.key);
     let topics = results.chunk_by(same_topic).count();
     let (version, correlation_id) = (ctx.version(), ctx.header.correlation_id);
-    let mut writer =
-        FetchResponseWriter::new(version, correlation_id, 0, ErrorCode::None, session_id, topics);
-    let mut bytes = 0;
+    let bytes = results.iter().flat_map(|response| &response.result).map(|read| read.bytes).sum();
+    let throttle_ms = ctx.charge(QuotaKind::ConsumerByteRate, bytes);
+    let mut writer = FetchResponseWriter::new(
+        version,
+        correlation_id,
+        throttle_ms,
+        ErrorCode::None,
+        session_id,
+        topics,
+    );
     let mut hints = LeaderHints::new(view, &ctx.connection.listener);
     for topic in results.chunk_by(same_topic) {
         let key = &topic[0].key;
@@ -307,11 +319,11 @@ fn write_response(
             let leader = response.result.as_ref().err().and_then(|code| {
                 hints.hint(|| find_topic(view, by_id, key).ok(), response.key.index, *code)
             });
-            bytes += write_partition(&mut writer, response, read_committed, leader);
+            write_partition(&mut writer, response, read_committed, leader);
         }
     }
     ctx.metrics().fetch_bytes.add(bytes as u64);
-    writer.finish(&hints.endpoints())
+    ctx.throttled(Reply::segments(writer.finish(&hints.endpoints())), throttle_ms)
 }
 
 fn write_partition(
@@ -319,14 +331,14 @@ fn write_partition(
     response: &PartitionResponse,
     committed: bool,
     current_leader: Option<CurrentLeader>,
-) -> usize {
+) {
     let index = response.key.index;
     let read = match &response.result {
         Ok(read) => read,
         Err(code) => {
             let failure = PartitionData::failure(index, *code);
             writer.partition(&PartitionData { current_leader, ..failure });
-            return 0;
+            return;
         }
     };
     let was_read = read.diverging.is_none() && read.preferred.is_none();
@@ -348,7 +360,25 @@ fn write_partition(
             .map(|(epoch, end_offset)| DivergingEpoch { epoch, end_offset }),
         ..PartitionData::failure(index, ErrorCode::None)
     });
-    read.bytes
+}
+
+/// The empty response for a client that is still over its quota, as it is when several connections
+/// share one. The session keeps its state, and a full fetch opens none (KIP-219).
+fn over_quota(ctx: &RequestContext, context: FetchContext) -> Reply {
+    let session_id = match context {
+        FetchContext::Incremental { id, partitions } => {
+            ctx.fetch_sessions().0.record_sent(id, partitions, []);
+            id
+        }
+        FetchContext::Full { .. } | FetchContext::Sessionless(_) => 0,
+    };
+    // Clients accept an empty response only with a throttle time.
+    let throttle_ms = ctx.charge(QuotaKind::ConsumerByteRate, 0).max(1);
+    let (version, correlation_id, error) =
+        (ctx.version(), ctx.header.correlation_id, ErrorCode::None);
+    let writer =
+        FetchResponseWriter::new(version, correlation_id, throttle_ms, error, session_id, 0);
+    ctx.throttled(Reply::segments(writer.finish(&[])), throttle_ms)
 }
 
 /// The response for a fetch session error.

@@ -4,6 +4,7 @@
 //! only through their `RequestContext`. A handler never fails: a problem becomes an error code in
 //! its response. A request that does not parse closes the connection, as in Kafka.
 
+pub mod access;
 pub mod api_versions;
 pub mod configs;
 pub mod delete_records;

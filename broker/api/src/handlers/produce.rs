@@ -19,6 +19,7 @@ use protocol::produce::{
 use protocol::{ErrorCode, Uuid};
 use record::BatchHeader;
 use replica::{AppendError, AppendPart, Appended, Origin, Rejected, VerifyError};
+use security::QuotaKind;
 use server::Reply;
 
 use super::leader_hints::LeaderHints;
@@ -45,6 +46,7 @@ enum Outcome {
 /// Handles a Produce request.
 pub async fn handle(ctx: RequestContext, body: Bytes) -> Reply {
     let partitions_max = ctx.config().limits.request_partitions_max;
+    let request_bytes = body.len();
     let request = match ProduceRequestView::parse(body, ctx.version(), partitions_max) {
         Ok(request) => request,
         Err(e) => return Reply::close(e.to_string()),
@@ -68,12 +70,14 @@ pub async fn handle(ctx: RequestContext, body: Bytes) -> Reply {
     metrics.produce_requests.add(1);
     metrics.produce_refused.add(outcomes.iter().filter_map(failure).count() as u64);
     metrics.produce_latency.record(ctx.received.elapsed());
+    let throttle_ms = ctx.charge(QuotaKind::ProducerByteRate, request_bytes);
     if wait {
-        return Reply::frame(write_response(&ctx, &request, &outcomes));
+        let response = write_response(&ctx, &request, &outcomes, throttle_ms);
+        return ctx.throttled(Reply::frame(response), throttle_ms);
     }
     match outcomes.iter().find_map(failure) {
         Some(code) => Reply::close(format!("a produce without acknowledgement failed: {code}")),
-        None => Reply::nothing(),
+        None => ctx.throttled(Reply::nothing(), throttle_ms),
     }
 }
 
@@ -207,6 +211,7 @@ fn write_response(
     ctx: &RequestContext,
     request: &ProduceRequestView,
     outcomes: &[Outcome],
+    throttle_ms: i32,
 ) -> Bytes {
     let correlation_id = ctx.header.correlation_id;
     let topics = request.topic_count();
@@ -226,7 +231,7 @@ fn write_response(
             write_partition(&mut writer, partition.index, outcome, leader, &mut record_errors_left);
         }
     }
-    writer.finish(0, &hints.endpoints())
+    writer.finish(throttle_ms, &hints.endpoints())
 }
 
 fn write_partition(

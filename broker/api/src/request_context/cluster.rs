@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use cluster::{Change, ChangeError, next_producer_id};
 use metadata::Image;
-use security::{Operation, Resource};
+use security::{Operation, Resource, ResourceType, SecurityImage, SecurityRecord};
 
-use super::{Authorized, Denied, RequestContext};
+use super::{Authorized, CommitError, Denied, RequestContext};
 use crate::shard::ApiShard;
 
 /// The cluster, as the resource of one request.
@@ -31,9 +31,17 @@ impl RequestContext {
         }
     }
 
-    /// Checks that the client may be an idempotent producer.
+    /// Checks that the client may be an idempotent producer, which writing to any topic implies
+    /// (KIP-679).
     pub fn idempotent_producer(&self) -> Result<Authorized<IdempotentProducer<'_>>, Denied> {
-        self.authorize(Operation::IdempotentWrite, Resource::CLUSTER, IdempotentProducer(self))
+        let (image, operation) = (self.shard.image(), Operation::IdempotentWrite);
+        let is_permitted = self.permitted(&image, Resource::CLUSTER).contains(operation)
+            || self.config().access.authorizer.as_ref().is_some_and(|authorizer| {
+                let (security, client) = (image.security(), self.client());
+                authorizer.allows_any(security, client, Operation::Write, ResourceType::Topic)
+            });
+        self.conclude(is_permitted, operation, Resource::CLUSTER)?;
+        Ok(Authorized(IdempotentProducer(self)))
     }
 
     /// Runs `decide` for the authorized parts of a request against the latest image, and commits
@@ -42,7 +50,7 @@ impl RequestContext {
         &self,
         parts: Vec<Authorized<P>>,
         decide: impl FnOnce(&Image, Vec<P>) -> Change<Vec<R>> + Send + 'static,
-    ) -> Result<Vec<R>, ChangeError>
+    ) -> Result<Vec<R>, CommitError>
     where
         P: Send + 'static,
         R: Send + 'static,
@@ -52,13 +60,6 @@ impl RequestContext {
         }
         let parts = parts.into_iter().map(|part| part.0).collect();
         self.commit(move |image| decide(image, parts)).await
-    }
-
-    async fn commit<T: Send + 'static>(
-        &self,
-        decide: impl FnOnce(&Image) -> Change<T> + Send + 'static,
-    ) -> Result<T, ChangeError> {
-        self.shard.cluster.controller().change_metadata(decide).await
     }
 }
 
@@ -77,8 +78,16 @@ impl Cluster<'_> {
     pub async fn change_metadata<T: Send + 'static>(
         &self,
         decide: impl FnOnce(&Image) -> Change<T> + Send + 'static,
-    ) -> Result<T, ChangeError> {
+    ) -> Result<T, CommitError> {
         self.0.commit(decide).await
+    }
+
+    /// Like [`Cluster::change_metadata`], for security records.
+    pub async fn change_security<T: Send + 'static>(
+        &self,
+        decide: impl FnOnce(&SecurityImage) -> (Vec<SecurityRecord>, T) + Send + 'static,
+    ) -> Result<T, CommitError> {
+        self.0.commit_security(decide).await
     }
 }
 

@@ -55,8 +55,9 @@ impl MetadataView<'_> {
         name: &str,
         value: T,
     ) -> Result<Authorized<T>, Denied> {
-        if !self.all_topics {
-            self.ctx.check(&self.image, operation, Resource::topic(name))?;
+        match self.all_topics {
+            true => self.ctx.conclude(true, operation, Resource::topic(name))?,
+            false => self.ctx.check(&self.image, operation, Resource::topic(name))?,
         }
         Ok(Authorized(value))
     }

@@ -8,23 +8,28 @@
 //! guards it. Model: Redpanda's `request_context`; the operations are those of Kafka's `KafkaApis`.
 
 mod authorized;
+mod change;
 mod cluster;
 mod group;
 mod metadata_view;
 mod partitions;
+mod quotas;
 mod request;
 mod share_group;
 mod telemetry;
+mod tokens;
 mod topic;
 mod transaction;
 mod transactional_produce;
 
 pub use authorized::{Authorized, Denied};
+pub use change::{CommitError, SECURITY_RECORDS_MAX};
 pub use cluster::Cluster;
 pub use metadata_view::{MetadataView, TopicError};
 pub use partitions::{ByShard, Partition};
 pub use request::RequestContext;
 pub use security::{Operation, Resource};
 pub use share_group::ShareGroup;
+pub use tokens::TokenStore;
 pub use topic::{AuthorizedTopic, PartitionState};
 pub use transaction::Transaction;

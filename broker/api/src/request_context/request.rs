@@ -9,12 +9,13 @@ use context::{NodeContext, ShardMetrics};
 use metadata::{Image, TopicId};
 use protocol::RequestHeader;
 use runtime::time::Instant;
-use security::{Identity, Operation, OperationSet, Resource};
-use server::{ConnectionInfo, Reply};
+use security::{Client, Identity, Operation, OperationSet, Resource, audit};
+use server::ConnectionInfo;
 
 use super::{Authorized, Denied};
 use crate::handlers::AutoCreations;
 use crate::shard::ApiShard;
+use crate::table::APIS;
 
 /// Everything that a handler needs besides the request body.
 #[derive(Clone)]
@@ -103,24 +104,48 @@ impl RequestContext {
         operation: Operation,
         resource: Resource<'_>,
     ) -> Result<(), Denied> {
-        if self.permitted(image, resource).contains(operation) {
-            return Ok(());
+        let is_permitted = self.permitted(image, resource).contains(operation);
+        self.conclude(is_permitted, operation, resource)
+    }
+
+    /// Records the outcome of a check: every denial, and the grants of administrative operations.
+    pub(super) fn conclude(
+        &self,
+        is_permitted: bool,
+        operation: Operation,
+        resource: Resource<'_>,
+    ) -> Result<(), Denied> {
+        use Operation::{Alter, AlterConfigs, Create, CreateTokens, Delete};
+        if !is_permitted {
+            self.shard.api_metrics[self.row].denials.add(1);
+            self.audit().denied(operation, resource);
+            return Err(Denied(resource.kind));
         }
-        let principal = self.identity.principal.as_str();
-        tracing::debug!(principal, %operation, resource = resource.name, "denied an operation");
-        Err(Denied(resource.kind))
+        if matches!(operation, Alter | AlterConfigs | Create | CreateTokens | Delete) {
+            self.audit().granted(operation, resource);
+        }
+        Ok(())
     }
 
-    /// A node has no authorizer, so every operation is permitted.
-    pub(super) fn permitted(&self, _image: &Image, _resource: Resource<'_>) -> OperationSet {
-        OperationSet::ALL
+    pub(super) fn permitted(&self, image: &Image, resource: Resource<'_>) -> OperationSet {
+        match &self.config().access.authorizer {
+            Some(authorizer) => authorizer.permitted(image.security(), self.client(), resource),
+            None => OperationSet::ALL,
+        }
     }
 
-    /// Mutes the connection after `reply` for the throttle time that the reply carries (KIP-219).
-    pub fn throttled(&self, reply: Reply, throttle_time_ms: i32) -> Reply {
-        let time = Duration::from_millis(throttle_time_ms.max(0) as u64);
-        self.shard.api_metrics[self.row].throttled(time);
-        reply.then_mute(time)
+    pub(super) fn client(&self) -> Client<'_> {
+        Client { identity: &self.identity, address: self.connection.peer.ip() }
+    }
+
+    pub(super) fn audit(&self) -> audit::Request<'_> {
+        let ConnectionInfo { listener, peer, .. } = &*self.connection;
+        audit::Request {
+            origin: audit::Origin { listener, peer: *peer },
+            principal: &self.identity.principal,
+            client_id: self.header.client_id(),
+            api: APIS[self.row].name,
+        }
     }
 
     /// Waits briefly while the leader of any Raft group is in doubt.

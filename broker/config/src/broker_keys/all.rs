@@ -3,12 +3,12 @@
 use std::sync::LazyLock;
 
 use super::{
-    cluster, groups, kafka_4_4, log, metrics, millrace, network, quotas, replication, security,
-    tiered, transactions,
+    access, cluster, groups, kafka_4_4, log, metrics, millrace, network, quotas, replication,
+    security, tiered, transactions,
 };
 use crate::key::Key;
 
-const TABLES: [&[Key]; 12] = [
+const TABLES: [&[Key]; 13] = [
     cluster::KEYS,
     network::KEYS,
     log::KEYS,
@@ -20,6 +20,7 @@ const TABLES: [&[Key]; 12] = [
     quotas::KEYS,
     tiered::KEYS,
     kafka_4_4::KEYS,
+    access::KEYS,
     millrace::KEYS,
 ];
 

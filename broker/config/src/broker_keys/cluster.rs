@@ -1,7 +1,7 @@
 //! Identity, roles, metadata quorum, topic creation and feature switches.
 //! Names, types, defaults and validators are those of Kafka 4.3.1 (class `KafkaConfig`).
 
-use super::reasons::{JOINING, LINKS, METADATA_GROUP, OPEN_WHEN_READY, POLICY, QUOTAS, UNSTABLE};
+use super::reasons::{JOINING, LINKS, METADATA_GROUP, OPEN_WHEN_READY, POLICY, UNSTABLE};
 use crate::key::{Key, boolean, class, int, list, long, string};
 use crate::validator::Validator::{AtLeast, EachOneOf};
 
@@ -96,7 +96,7 @@ pub(super) const KEYS: &[Key] = &[
     int("controller.quorum.fetch.max.bytes").default("1048576").valid(AtLeast(1)).low()
         .no_effect(METADATA_GROUP),
     int("controller.quota.window.num").default("11").valid(AtLeast(1)).low()
-        .no_effect(QUOTAS),
+        .applied("Number of windows for which an idle client can save up its controller_mutation_rate."),
     int("controller.quota.window.size.seconds").default("1").valid(AtLeast(1)).low()
-        .no_effect(QUOTAS),
+        .applied("Length of a window of controller.quota.window.num."),
 ];

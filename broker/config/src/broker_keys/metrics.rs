@@ -1,7 +1,7 @@
 //! Metrics, telemetry and quota windows.
 //! Names, types, defaults and validators are those of Kafka 4.3.1 (class `KafkaConfig`).
 
-use super::reasons::{METRICS, QUOTAS};
+use super::reasons::{METRICS, ONE_DIRECTORY, PLUGIN};
 use crate::key::{Key, class, int, list, long, string};
 use crate::validator::Validator::AtLeast;
 
@@ -22,13 +22,13 @@ pub(super) const KEYS: &[Key] = &[
     int("telemetry.max.bytes").default("1048576").valid(AtLeast(1)).low()
         .applied("Maximum size of the metrics that a client pushes at once, before and after decompression."),
     int("quota.window.num").default("11").valid(AtLeast(1)).low()
-        .no_effect(QUOTAS),
+        .applied("An idle client can save up its quotas for one window fewer than this, and at least for one."),
     int("alter.log.dirs.replication.quota.window.num").default("11").valid(AtLeast(1)).low()
-        .no_effect(QUOTAS),
+        .no_effect(ONE_DIRECTORY),
     int("quota.window.size.seconds").default("1").valid(AtLeast(1)).low()
-        .no_effect(QUOTAS),
+        .applied("Length of a quota window, and the longest that request_percentage throttles one response."),
     int("alter.log.dirs.replication.quota.window.size.seconds").default("1").valid(AtLeast(1)).low()
-        .no_effect(QUOTAS),
+        .no_effect(ONE_DIRECTORY),
     class("client.quota.callback.class").low()
-        .no_effect(QUOTAS),
+        .no_effect(PLUGIN),
 ];

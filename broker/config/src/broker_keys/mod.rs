@@ -1,5 +1,6 @@
 //! Every broker key of Kafka 4.3 and 4.4 and every key of our own, in tables by subject.
 
+mod access;
 mod all;
 mod cluster;
 mod groups;

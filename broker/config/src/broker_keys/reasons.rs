@@ -14,8 +14,6 @@ pub const SCOPE: &str = "token scopes are not used for authorization";
 pub const KEY_SET_RETRY: &str = "a failed refresh of the key set is retried every 10 seconds";
 pub const JITTER: &str = "one task per shard rolls segments sequentially, so there is no burst \
     to spread out";
-pub const TOKENS: &str = "delegation tokens are not part of this release";
-pub const AUTHORIZER: &str = "this release has no authorizer, so access would not be checked";
 pub const POLICY: &str = "Millrace does not load Java classes, so the policy would not be enforced";
 pub const OFFLOAD: &str = "assignments are computed on the shard of the group's coordinator";
 pub const SHARE_BUILT_IN: &str = "share state and dead letters are written by the node itself";
@@ -35,8 +33,7 @@ pub const ONE_LEVEL: &str = "the LZ4 library has one level";
 pub const PACED: &str = "background work is paced by its shard";
 pub const METADATA_GROUP: &str = "metadata is stored in Millrace's own Raft group, which manages \
     its files, snapshots and timing itself";
-pub const OPEN_WHEN_READY: &str = "all listeners open when the node is ready, and there is no \
-    authorizer to initialize first";
+pub const OPEN_WHEN_READY: &str = "all listeners open when the node is ready and has its ACLs";
 pub const JOINING: &str = "a node waits for its cluster indefinitely and logs what it waits for";
 pub const LINKS: &str = "nodes communicate over Millrace's own RPC, which has its own timeouts \
     and buffers";
@@ -54,7 +51,7 @@ pub const PER_LISTENER: &str = "this setting applies to all listeners of a node;
     without its prefix";
 pub const OFFSETS_AS_COMMITTED: &str = "committed offsets are stored in small batches, which are \
                                         not compressed";
-pub const QUOTAS: &str = "quotas are not part of this release";
+pub const QUOTAS: &str = "quotas are set per entity, with `millrace quota` or kafka-configs";
 pub const METRICS: &str = "metrics are exposed to Prometheus (millrace.metrics.listen), not to \
     reporter classes";
 pub const PLUGIN: &str = "it belongs to a Java class, and Millrace does not load Java classes";

@@ -1,14 +1,14 @@
 //! TLS, SASL, delegation tokens and authorisation.
 //! Names, types, defaults and validators are those of Kafka 4.3.1 (class `KafkaConfig`).
 
-use super::reasons::{AUTHORIZER, JAVA_TLS, KEY_SET_RETRY, SASL_CLIENT, SCOPE, TOKENS};
+use super::reasons::{JAVA_TLS, KEY_SET_RETRY, SASL_CLIENT, SCOPE};
 use crate::key::{Key, boolean, class, double, int, list, long, password, short, string};
 use crate::validator::Validator::{AtLeast, Between, OneOf, OneOfIgnoringCase};
 
 #[rustfmt::skip]
 pub(super) const KEYS: &[Key] = &[
     string("authorizer.class.name").default("").low()
-        .rejected(AUTHORIZER),
+        .applied("org.apache.kafka.metadata.authorizer.StandardAuthorizer enforces ACLs; empty allows everything."),
     string("sasl.mechanism.controller.protocol").default("GSSAPI").high()
         .applied("The mechanism whose JAAS username and password nodes use on a SASL controller listener: SCRAM-SHA-512, SCRAM-SHA-256 or PLAIN."),
     int("connection.failed.authentication.delay.ms").default("100").valid(AtLeast(0)).low()
@@ -164,11 +164,11 @@ pub(super) const KEYS: &[Key] = &[
     string("sasl.oauthbearer.expected.issuer").high()
         .applied("The issuer that a token must name."),
     password("delegation.token.secret.key")
-        .no_effect(TOKENS),
+        .applied("Key from which the secrets of delegation tokens are derived; the same on all nodes. Unset disables tokens, and a change invalidates them all."),
     long("delegation.token.max.lifetime.ms").default("604800000").valid(AtLeast(1))
-        .no_effect(TOKENS),
+        .applied("Time after its creation beyond which a delegation token cannot be renewed."),
     long("delegation.token.expiry.time.ms").default("86400000").valid(AtLeast(1))
-        .no_effect(TOKENS),
+        .applied("Time for which a delegation token is valid after its creation or renewal."),
     long("delegation.token.expiry.check.interval.ms").default("3600000").valid(AtLeast(1)).low()
-        .no_effect(TOKENS),
+        .applied("How often expired delegation tokens are removed from the metadata."),
 ];

@@ -15,7 +15,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("runtime", &[]),
     ("protocol", &[]),
     ("record", &[]),
-    ("config", &[]),
+    ("config", &["security"]),
     ("security", &[]),
     // Only with `--cfg mutants`.
     ("coordinator_core", &["runtime"]),
@@ -50,17 +50,18 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("authentication", &["config", "server", "rpc", "sasl", "tls"]),
     ("storage", &["record", "runtime"]),
     ("raft_group", &["storage", "runtime"]),
-    ("client", &["protocol", "record", "sasl", "tls"]),
-    ("cli", &["client", "config"]),
+    ("client", &["security", "protocol", "record", "sasl", "tls"]),
+    ("cli", &["security", "client", "config"]),
     ("testkit", &[]),
     ("compat", &["client", "testkit", "tls"]),
     ("fuzz", &["protocol", "record", "rpc", "sasl", "tls"]),
     ("chaos", &["checker", "client", "compat", "testkit"]),
     ("upgrade", &["client", "protocol", "record", "testkit"]),
-    ("metadata", &["config", "raft_group", "runtime"]),
+    ("metadata", &["security", "config", "raft_group", "runtime"]),
     (
         "context",
         &[
+            "security",
             "authentication",
             "telemetry",
             "metadata",
@@ -136,6 +137,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     (
         "millrace",
         &[
+            "security",
             "http_server",
             "api",
             "coordinator_runtime",
@@ -156,6 +158,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     (
         "simulator",
         &[
+            "security",
             "runtime",
             "protocol",
             "server",

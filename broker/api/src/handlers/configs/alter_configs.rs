@@ -21,10 +21,12 @@ use protocol::messages::{
     IncrementalAlterConfigsResponse, alter_configs_response, incremental_alter_configs_response,
 };
 use protocol::{ErrorCode, StrBytes};
+use security::Roles;
 
 use super::api_error::ApiError;
 use super::{client_metrics, listener_security, overrides, resource};
 use crate::error_codes::KafkaCode;
+use crate::handlers::access::roles;
 use crate::request_context::{Operation, RequestContext};
 
 /// Maximum number of brokers, consumer groups and client metrics subscriptions with overrides.
@@ -125,6 +127,11 @@ pub async fn change(
     request: IncrementalAlterConfigsRequest,
 ) -> IncrementalAlterConfigsResponse {
     let validate_only = request.validate_only;
+    if let [role] = &request.resources[..]
+        && role.resource_type == Roles::RESOURCE_TYPE
+    {
+        return roles::alter(&ctx, role, validate_only).await;
+    }
     let results = alter(&ctx, incremental(request), validate_only).await;
     let responses = results.into_iter().map(|AlterResult { kind, name, api_error }| {
         let (code, message) = wire(api_error);

@@ -11,10 +11,12 @@ use protocol::messages::describe_configs_response::{
 };
 use protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
 use protocol::{ErrorCode, StrBytes};
+use security::Roles;
 
 use super::api_error::ApiError;
 use super::{client_metrics, resource};
 use crate::error_codes::KafkaCode;
+use crate::handlers::access::roles;
 use crate::request_context::{Operation, RequestContext};
 
 /// Maximum values in one response. Each takes a few hundred bytes, and ten request bytes can ask
@@ -27,6 +29,11 @@ pub async fn handle(
     ctx: RequestContext,
     mut request: DescribeConfigsRequest,
 ) -> DescribeConfigsResponse {
+    if let [role] = &request.resources[..]
+        && role.resource_type == Roles::RESOURCE_TYPE
+    {
+        return roles::describe(&ctx, role);
+    }
     let (mut checked, mut denied) = (None, Vec::new());
     request.resources.retain(|requested| {
         let guard = resource::guard(requested.resource_type, &requested.resource_name);

@@ -14,6 +14,7 @@ use protocol::messages::share_fetch_response::{
 use protocol::messages::{ShareFetchRequest, ShareFetchResponse};
 use protocol::{ErrorCode, Records, StrBytes, encode_share_fetch_response};
 use runtime::time::timeout;
+use security::QuotaKind;
 use server::{MemoryPermit, Reply};
 use share::{Acquired, FetchLimits, FetchPart, Member, partition_key};
 use share_coordinator::{
@@ -41,11 +42,15 @@ pub async fn handle(mut ctx: RequestContext, body: Bytes, mut permit: MemoryPerm
         Ok(request) => request,
         Err(reply) => return reply,
     };
-    let response = serve(&ctx, request, permit).await.unwrap_or_else(|failure| {
+    let mut response = serve(&ctx, request, permit).await.unwrap_or_else(|failure| {
         let (error_code, error_message) = failure.fields();
         ShareFetchResponse { error_code, error_message, ..Default::default() }
     });
-    Reply::segments(encode_share_fetch_response(&ctx.header, &response))
+    let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
+    let bytes = partitions.flat_map(|partition| &partition.records.0).map(Bytes::len).sum();
+    response.throttle_time_ms = ctx.charge(QuotaKind::ConsumerByteRate, bytes);
+    let reply = Reply::segments(encode_share_fetch_response(&ctx.header, &response));
+    ctx.throttled(reply, response.throttle_time_ms)
 }
 
 async fn serve(

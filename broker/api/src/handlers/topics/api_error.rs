@@ -3,7 +3,7 @@
 use protocol::{ErrorCode, StrBytes};
 
 use crate::error_codes::KafkaCode;
-use crate::request_context::Denied;
+use crate::request_context::{CommitError, Denied};
 
 /// An error code and message, as carried in a response.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,5 +26,11 @@ impl ApiError {
 impl From<Denied> for ApiError {
     fn from(denied: Denied) -> ApiError {
         ApiError::new(denied.code(), denied.message())
+    }
+}
+
+impl From<CommitError> for ApiError {
+    fn from(error: CommitError) -> ApiError {
+        ApiError::new(error.code(), error.to_string())
     }
 }

@@ -40,7 +40,7 @@ pub async fn handle(
     });
     let view = ctx.metadata();
     let grown = results.iter().filter(|topic| topic.error_code == 0);
-    let grown = grown.filter_map(|topic| view.topic(Operation::Alter, &topic.name).ok());
+    let grown = grown.filter_map(|topic| view.topic(Operation::Describe, &topic.name).ok());
     let grown: Vec<_> = grown.map(|topic| topic.id).collect();
     ctx.wait_for_leaders(&grown, timeout).await;
     results.extend(denied.into_iter().map(|(name, denied)| {

@@ -5,7 +5,7 @@
 //! Source: Kafka's `ControllerApis` and `ReplicationControlManager`.
 
 pub mod alter_reassignments;
-mod api_error;
+pub(super) mod api_error;
 mod assignment;
 mod auto_create;
 pub(crate) mod auto_creations;

@@ -1,0 +1,142 @@
+//! Commits a metadata change for a request: applies the controller mutation quota (KIP-599) and
+//! records the change in the audit log.
+
+use cluster::{Change, ChangeError};
+use metadata::{ConfigChange, ConfigResource, FormatVersion, Image, MetadataRecord, TopicId};
+use protocol::ApiKey;
+use security::{QuotaKind, SecurityImage, SecurityRecord};
+
+use super::RequestContext;
+use crate::table::APIS;
+
+/// Maximum number of security records that one request may commit.
+pub const SECURITY_RECORDS_MAX: usize = 10_000;
+
+/// Why the change that a request asks for was not committed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum CommitError {
+    /// The controller did not confirm it.
+    #[error(transparent)]
+    Controller(#[from] ChangeError),
+    /// The client has exceeded its `controller_mutation_rate`.
+    #[error("The throttling quota has been exceeded.")]
+    Throttled,
+    /// Some nodes could not read its records.
+    #[error(
+        "The change needs {} {}; finish the upgrade of all nodes first.",
+        FormatVersion::FEATURE,
+        FormatVersion::V3
+    )]
+    FormatVersion,
+    /// It has too many records.
+    #[error("One request may make at most {SECURITY_RECORDS_MAX} changes.")]
+    TooLarge,
+}
+
+impl RequestContext {
+    pub(super) async fn commit<T: Send + 'static>(
+        &self,
+        decide: impl FnOnce(&Image) -> Change<T> + Send + 'static,
+    ) -> Result<T, CommitError> {
+        if self.rejects_over_quota() && self.is_over_quota(QuotaKind::ControllerMutationRate) {
+            return Err(CommitError::Throttled);
+        }
+        let is_audited = self.config().access.audit.path.is_some();
+        let observed = move |image: &Image| {
+            let Change { records, response } = decide(image);
+            let mutations: usize = records.iter().map(|record| mutations(image, record)).sum();
+            let audited = records.iter().filter(|_| is_audited);
+            let changes: Vec<_> = audited.filter_map(|record| describe(image, record)).collect();
+            Change { records, response: (response, mutations, changes) }
+        };
+        let (response, mutations, changes) =
+            self.shard.cluster.controller().change_metadata(observed).await?;
+        self.debt(QuotaKind::ControllerMutationRate, mutations as f64);
+        changes.iter().for_each(|change| self.audit().changed(change));
+        Ok(response)
+    }
+
+    pub(super) async fn commit_security<T: Send + 'static>(
+        &self,
+        decide: impl FnOnce(&SecurityImage) -> (Vec<SecurityRecord>, T) + Send + 'static,
+    ) -> Result<T, CommitError> {
+        let change = |image: &Image| {
+            let (records, response) = decide(image.security());
+            let rejected = |error| Change { records: Vec::new(), response: Err(error) };
+            match records.len() {
+                1.. if image.format_version() < FormatVersion::V3 => {
+                    rejected(CommitError::FormatVersion)
+                }
+                count if count > SECURITY_RECORDS_MAX => rejected(CommitError::TooLarge),
+                _ => {
+                    let records = records.into_iter().map(MetadataRecord::Security).collect();
+                    Change { records, response: Ok(response) }
+                }
+            }
+        };
+        self.commit(change).await?
+    }
+
+    /// Whether a client over its mutation quota is rejected. Older versions do not know the error
+    /// and are only throttled; automatic topic creation is retried by the next Metadata request.
+    fn rejects_over_quota(&self) -> bool {
+        match APIS[self.row].key {
+            ApiKey::CreateTopics => self.version() >= 6,
+            ApiKey::CreatePartitions => self.version() >= 3,
+            ApiKey::DeleteTopics => self.version() >= 5,
+            key => key == ApiKey::Metadata,
+        }
+    }
+}
+
+/// The number of partitions that a record creates or deletes.
+fn mutations(image: &Image, record: &MetadataRecord) -> usize {
+    match record {
+        MetadataRecord::CreateTopic { partitions, .. }
+        | MetadataRecord::AddPartitions { partitions, .. } => partitions.len(),
+        MetadataRecord::DeleteTopic { topic } => {
+            image.topic_by_id(*topic).map_or(0, |topic| topic.partitions.len())
+        }
+        _ => 0,
+    }
+}
+
+/// Describes a record for the audit log; `None` for bookkeeping such as new Raft groups.
+fn describe(image: &Image, record: &MetadataRecord) -> Option<String> {
+    let name = |id: &TopicId| image.topic_by_id(*id).map_or("", |topic| &topic.name);
+    Some(match record {
+        MetadataRecord::Security(record) => record.to_string(),
+        MetadataRecord::CreateTopic { name, partitions, .. } => {
+            format!("created topic {name} with {} partition(s)", partitions.len())
+        }
+        MetadataRecord::AddPartitions { topic, partitions } => {
+            format!("added {} partition(s) to topic {}", partitions.len(), name(topic))
+        }
+        MetadataRecord::DeleteTopic { topic } => format!("deleted topic {}", name(topic)),
+        MetadataRecord::BeginReassignment { topic, index, .. } => {
+            format!("started reassigning partition {}-{index}", name(topic))
+        }
+        MetadataRecord::CancelReassignment { topic, index } => {
+            format!("cancelled the reassignment of partition {}-{index}", name(topic))
+        }
+        MetadataRecord::AlterConfig { resource, changes } => {
+            let target = match resource {
+                ConfigResource::Topic(id) => format!("topic {}", name(id)),
+                ConfigResource::Broker(Some(node)) => format!("broker {}", node.0),
+                ConfigResource::Broker(None) => "all brokers".to_owned(),
+                ConfigResource::Group(id) => format!("group {id}"),
+                ConfigResource::ClientMetrics(name) => format!("client metrics {name}"),
+            };
+            // Any broker config may be a secret, because unknown keys are stored too.
+            let hides_values = matches!(resource, ConfigResource::Broker(_));
+            let change = |ConfigChange { key, value }: &ConfigChange| match value {
+                None => format!("deleted {key}"),
+                Some(_) if hides_values => format!("set {key}"),
+                Some(value) => format!("set {key}={value}"),
+            };
+            let changes: Vec<_> = changes.iter().map(change).collect();
+            format!("altered the configs of {target}: {}", changes.join(", "))
+        }
+        _ => return None,
+    })
+}

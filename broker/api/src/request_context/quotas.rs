@@ -1,0 +1,133 @@
+//! Charges a request to its client's quotas, and derives its throttle time (KIP-219).
+//!
+//! A request is served in full; its response carries the time until the client is within its quota
+//! again, and the connection is muted for that long. Source: Kafka's `RequestHandlerHelper`.
+
+use std::future::poll_fn;
+use std::time::Duration;
+
+use protocol::ApiKey;
+use runtime::time::Instant;
+use security::{Quota, QuotaKind};
+use server::Reply;
+
+use super::RequestContext;
+use crate::table::APIS;
+
+/// A new connection that would have to wait longer than this is closed instead (KIP-612).
+const CONNECTION_DELAY_MAX: Duration = Duration::from_secs(1);
+
+impl RequestContext {
+    /// Charges `amount` to a quota of this client. Returns the `throttle_time_ms` of the response,
+    /// which also covers the request quota. An amount of zero only reads.
+    pub fn charge(&self, kind: QuotaKind, amount: usize) -> i32 {
+        let throttle = self.debt(kind, amount as f64).max(self.request_throttle());
+        i32::try_from(throttle.as_micros().div_ceil(1000)).unwrap_or(i32::MAX)
+    }
+
+    /// The `throttle_time_ms` of a response for which the handler has charged no bytes.
+    pub fn throttle_time_ms(&self) -> i32 {
+        match APIS[self.row].key {
+            ApiKey::CreateTopics | ApiKey::CreatePartitions | ApiKey::DeleteTopics => {
+                self.charge(QuotaKind::ControllerMutationRate, 0)
+            }
+            _ => self.charge(QuotaKind::RequestPercentage, 0),
+        }
+    }
+
+    /// Mutes the connection after `reply` for the throttle time that the reply carries.
+    pub fn throttled(&self, reply: Reply, throttle_time_ms: i32) -> Reply {
+        let time = Duration::from_millis(throttle_time_ms.max(0) as u64);
+        self.shard.api_metrics[self.row].throttled(time);
+        reply.then_mute(time)
+    }
+
+    /// Whether the client has used more of a quota than it has earned.
+    pub fn is_over_quota(&self, kind: QuotaKind) -> bool {
+        // The connection's timer and this clock may differ slightly at the end of a throttle.
+        self.debt(kind, 0.0) >= Duration::from_millis(1)
+    }
+
+    /// The most that the client can use at once without being throttled, if it has such a quota.
+    pub fn burst(&self, kind: QuotaKind) -> Option<usize> {
+        self.with_quota(kind, |quota| (quota.limit * self.burst_time(kind).as_secs_f64()) as usize)
+    }
+
+    /// Counts a new connection against the quota of its address. Returns how long to mute it, or
+    /// `None` to close it.
+    pub fn admit_connection(&self) -> Option<Duration> {
+        if !self.shard.quotas.is_new(&self.connection) {
+            return Some(Duration::ZERO);
+        }
+        let image = self.shard.image();
+        let Some(quota) = image.security().quotas().for_address(self.connection.peer.ip()) else {
+            return Some(Duration::ZERO);
+        };
+        let delay = self.charge_bucket(&quota, 1.0);
+        if delay > CONNECTION_DELAY_MAX {
+            self.charge_bucket(&quota, -1.0);
+            return None;
+        }
+        Some(delay)
+    }
+
+    /// A copy of the context for [`RequestContext::measure`], if the client has a request quota.
+    pub fn meter(&self) -> Option<Box<RequestContext>> {
+        self.with_quota(QuotaKind::RequestPercentage, |_| {
+            let mut meter = Box::new(self.clone());
+            meter.header.detach();
+            meter
+        })
+    }
+
+    /// Runs a handler and charges the time that it spends on this shard, without its waits.
+    pub fn measure(
+        self: Box<Self>,
+        handler: impl Future<Output = Reply>,
+    ) -> impl Future<Output = Reply> {
+        // Boxed, so that requests without a quota do not carry a second copy of the handler.
+        let (mut handler, mut busy) = (Box::pin(handler), Duration::ZERO);
+        poll_fn(move |cx| {
+            let start = Instant::now();
+            let polled = handler.as_mut().poll(cx);
+            busy += start.elapsed();
+            if polled.is_ready() {
+                self.debt(QuotaKind::RequestPercentage, 100.0 * busy.as_secs_f64());
+            }
+            polled
+        })
+    }
+
+    fn request_throttle(&self) -> Duration {
+        self.debt(QuotaKind::RequestPercentage, 0.0)
+    }
+
+    pub(super) fn debt(&self, kind: QuotaKind, amount: f64) -> Duration {
+        let debt = self.with_quota(kind, |quota| self.charge_bucket(quota, amount));
+        match (kind, debt.unwrap_or_default()) {
+            // A pause of the whole process must not silence a client for many times as long.
+            (QuotaKind::RequestPercentage, debt) => debt.min(self.config().access.quota_window),
+            (_, debt) => debt,
+        }
+    }
+
+    fn with_quota<T>(&self, kind: QuotaKind, f: impl FnOnce(&Quota<'_>) -> T) -> Option<T> {
+        if !self.shard.quotas.has(kind) {
+            return None;
+        }
+        let (user, client_id) = (self.identity.principal.name(), self.header.client_id());
+        self.shard.image().security().quotas().for_client(kind, user, client_id).as_ref().map(f)
+    }
+
+    fn charge_bucket(&self, quota: &Quota<'_>, amount: f64) -> Duration {
+        let now = Duration::from_nanos(Instant::now().as_nanos());
+        self.shard.node.quota_buckets.charge(quota, amount, self.burst_time(quota.kind), now)
+    }
+
+    fn burst_time(&self, kind: QuotaKind) -> Duration {
+        match kind {
+            QuotaKind::ControllerMutationRate => self.config().access.mutation_burst,
+            _ => self.config().access.quota_burst,
+        }
+    }
+}

@@ -1,0 +1,199 @@
+//! The security state of a cluster, and the metadata records that change it.
+//!
+//! Applying a record never fails and never validates: what was committed holds. Clones share their
+//! structure, so a change costs what it changes.
+
+use std::fmt;
+
+use imbl::OrdMap;
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    Acl, AclFilter, Acls, DelegationToken, Principal, QuotaEntity, QuotaKind, QuotaValue, Quotas,
+    Roles, ScramCredential, ScramMechanism, TokenLogin, Tokens,
+};
+
+/// One change of the security state. Variants are stored by position, so new ones go last.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum SecurityRecord {
+    /// Adds an ACL.
+    CreateAcl(Acl),
+    /// Removes an ACL.
+    DeleteAcl(Acl),
+    /// Makes `member` a member of `role`.
+    AddRoleMember { role: Principal, member: Principal },
+    /// Removes `member` from `role`.
+    RemoveRoleMember { role: Principal, member: Principal },
+    /// Sets a user's credential for one mechanism, or removes it.
+    SetScramCredential {
+        user: String,
+        mechanism: ScramMechanism,
+        credential: Option<ScramCredential>,
+    },
+    /// Creates a token, or replaces it with a renewed one.
+    SetToken(Box<DelegationToken>),
+    /// Removes a token.
+    RemoveToken { id: String },
+    /// Sets one limit of an entity, or removes it.
+    SetQuota { entity: QuotaEntity, kind: QuotaKind, value: Option<QuotaValue> },
+    /// In a snapshot: the cluster has had SCRAM credentials, even if none is left.
+    HadScramCredentials,
+}
+
+/// Describes the change for the audit log, without secrets.
+impl fmt::Display for SecurityRecord {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::CreateAcl(acl) => write!(f, "created ACL: {acl}"),
+            Self::DeleteAcl(acl) => write!(f, "deleted ACL: {acl}"),
+            Self::AddRoleMember { role, member } => write!(f, "added {member} to {role}"),
+            Self::RemoveRoleMember { role, member } => write!(f, "removed {member} from {role}"),
+            Self::SetScramCredential { user, mechanism, credential } => {
+                let verb = if credential.is_some() { "set" } else { "deleted" };
+                write!(f, "{verb} the {} credential of user {user}", mechanism.name())
+            }
+            Self::SetToken(token) => write!(
+                f,
+                "set delegation token {} of {} to expire at {}",
+                token.id, token.owner, token.expiry_ms
+            ),
+            Self::RemoveToken { id } => write!(f, "deleted delegation token {id}"),
+            Self::SetQuota { entity, kind, value: Some(value) } => {
+                write!(f, "set quota {}={} for {entity}", kind.key(), value.get())
+            }
+            Self::SetQuota { entity, kind, value: None } => {
+                write!(f, "deleted quota {} for {entity}", kind.key())
+            }
+            Self::HadScramCredentials => f.write_str("marked SCRAM credentials as initialized"),
+        }
+    }
+}
+
+/// A user's credentials, in the order of [`ScramMechanism::ALL`]; at least one is set.
+type Credentials = [Option<ScramCredential>; 2];
+
+/// ACLs, roles, SCRAM credentials, delegation tokens and quotas.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct SecurityImage {
+    acls: Acls,
+    roles: Roles,
+    scram_users: OrdMap<String, Credentials>,
+    had_scram_credentials: bool,
+    tokens: Tokens,
+    quotas: Quotas,
+}
+
+impl SecurityImage {
+    /// All ACLs.
+    pub fn acls(&self) -> &Acls {
+        &self.acls
+    }
+
+    /// The members of all roles.
+    pub fn roles(&self) -> &Roles {
+        &self.roles
+    }
+
+    /// All delegation tokens, including expired ones that have not been removed yet.
+    pub fn tokens(&self) -> &Tokens {
+        &self.tokens
+    }
+
+    /// All quotas.
+    pub fn quotas(&self) -> &Quotas {
+        &self.quotas
+    }
+
+    /// A user's credential for one mechanism.
+    pub fn scram_credential(
+        &self,
+        user: &str,
+        mechanism: ScramMechanism,
+    ) -> Option<&ScramCredential> {
+        self.scram_users.get(user)?[slot(mechanism)].as_ref()
+    }
+
+    /// The users that have a credential, by name.
+    pub fn scram_users(&self) -> impl ExactSizeIterator<Item = &str> {
+        self.scram_users.keys().map(String::as_str)
+    }
+
+    /// Whether a SCRAM credential has ever been stored. Bootstrap users are created only before
+    /// that, so that a restart cannot bring back a deleted user or an old password.
+    pub fn had_scram_credentials(&self) -> bool {
+        self.had_scram_credentials
+    }
+
+    /// What a login with a token needs; `None` if the token is unknown, has expired, or was made
+    /// with another `secret_key`.
+    pub fn token_login(
+        &self,
+        token_id: &str,
+        mechanism: ScramMechanism,
+        secret_key: &[u8],
+        now_ms: i64,
+    ) -> Option<TokenLogin> {
+        self.tokens.get(token_id)?.login(mechanism, secret_key, now_ms)
+    }
+
+    /// Applies one committed record.
+    pub fn apply(&mut self, record: &SecurityRecord) {
+        match record {
+            SecurityRecord::CreateAcl(acl) => self.acls.insert(acl),
+            SecurityRecord::DeleteAcl(acl) => self.acls.remove(acl),
+            SecurityRecord::AddRoleMember { role, member } => self.roles.add(role, member),
+            SecurityRecord::RemoveRoleMember { role, member } => self.roles.remove(role, member),
+            SecurityRecord::SetScramCredential { user, mechanism, credential } => {
+                self.had_scram_credentials |= credential.is_some();
+                let credentials = self.scram_users.entry(user.clone()).or_default();
+                credentials[slot(*mechanism)] = credential.clone();
+                if credentials.iter().all(Option::is_none) {
+                    self.scram_users.remove(user);
+                }
+            }
+            SecurityRecord::SetToken(token) => self.tokens.insert(token),
+            SecurityRecord::RemoveToken { id } => self.tokens.remove(id),
+            SecurityRecord::SetQuota { entity, kind, value } => {
+                self.quotas.set(entity, *kind, *value);
+            }
+            SecurityRecord::HadScramCredentials => self.had_scram_credentials = true,
+        }
+    }
+
+    /// The records that recreate this state; none for the initial state.
+    pub fn to_records(&self) -> Vec<SecurityRecord> {
+        let acls = self.acls.matching(&AclFilter::default());
+        let mut records: Vec<_> = acls.into_iter().map(SecurityRecord::CreateAcl).collect();
+        records.extend(self.roles.iter().map(|(role, member)| SecurityRecord::AddRoleMember {
+            role: role.clone(),
+            member: member.clone(),
+        }));
+        records.extend(self.had_scram_credentials.then_some(SecurityRecord::HadScramCredentials));
+        for (user, credentials) in &self.scram_users {
+            for (mechanism, credential) in ScramMechanism::ALL.into_iter().zip(credentials) {
+                let (user, credential) = (user.clone(), credential.clone());
+                if credential.is_some() {
+                    records.push(SecurityRecord::SetScramCredential {
+                        user,
+                        mechanism,
+                        credential,
+                    });
+                }
+            }
+        }
+        let tokens = self.tokens.iter();
+        records.extend(tokens.map(|token| SecurityRecord::SetToken(Box::new(token.clone()))));
+        for (entity, limits) in self.quotas.iter() {
+            records.extend(limits.into_iter().map(|(kind, value)| SecurityRecord::SetQuota {
+                entity: entity.clone(),
+                kind,
+                value: Some(value),
+            }));
+        }
+        records
+    }
+}
+
+fn slot(mechanism: ScramMechanism) -> usize {
+    usize::from(mechanism == ScramMechanism::Sha512)
+}
