@@ -19,7 +19,7 @@ use super::run_node::escape;
 /// The name and protocol of the client listener.
 pub(super) const LISTENER: &str = "SASL_SSL";
 const USER: &str = "admin";
-const MECHANISM: &str = "PLAIN";
+const MECHANISM: &str = "SCRAM-SHA-512";
 const VALIDITY_SECONDS: i64 = 800 * 86_400;
 
 pub(super) struct DevSecurity {
@@ -70,7 +70,7 @@ impl DevSecurity {
     fn java_properties(&self) -> String {
         format!(
             "security.protocol={LISTENER}\nsasl.mechanism={MECHANISM}\n\
-             sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required \
+             sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required \
              username=\"{USER}\" password=\"{}\";\n\
              ssl.truststore.type=PEM\nssl.truststore.location={}\n",
             self.password,
@@ -100,8 +100,10 @@ impl DevSecurity {
         format!(
             "ssl.keystore.type=PEM\nssl.keystore.location={}\n\
              ssl.truststore.type=PEM\nssl.truststore.location={}\nssl.client.auth=required\n\
-             sasl.enabled.mechanisms={MECHANISM}\n\
-             sasl.jaas.config=PlainLoginModule required user_{USER}=\"{}\";\n",
+             sasl.enabled.mechanisms=SCRAM-SHA-256,SCRAM-SHA-512\n\
+             millrace.bootstrap.scram.users={MECHANISM}=[name={USER},password={}]\n\
+             authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n\
+             super.users=User:{USER}\n",
             escape(&self.dir.join("node.pem")),
             escape(&self.dir.join("ca.pem")),
             self.password

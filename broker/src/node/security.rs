@@ -2,44 +2,72 @@
 //! against, and the reload of changed certificates.
 
 use std::net::{IpAddr, SocketAddr};
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::Duration;
 
-use authentication::{Accounts, Hash, Lookup};
+use authentication::{Account, Accounts, Credential, Hash, Login, Lookup};
 use context::Sharded;
 use runtime::task::{Class, blocking};
 use runtime::time::{sleep, wall_clock_ms};
+use security::{
+    Client, Identity, Operation, Principal, Resource, ScramCredential, ScramMechanism, audit,
+};
 
 use crate::node::shard::Shard;
 
 /// How often changed keys and files are looked for.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The metadata has no SCRAM users and no ACLs, and there is no audit log.
-struct ShardAccounts;
+/// The reference is weak because the shard owns the server and the peers that hold this.
+struct ShardAccounts(Weak<Shard>);
 
-pub(super) fn accounts(_shard: &Rc<Shard>) -> Rc<dyn Accounts> {
-    Rc::new(ShardAccounts)
+pub(super) fn accounts(shard: &Rc<Shard>) -> Rc<dyn Accounts> {
+    Rc::new(ShardAccounts(Rc::downgrade(shard)))
 }
 
 impl Accounts for ShardAccounts {
-    fn scram(&self, _hash: Hash) -> Lookup {
-        Box::new(|_, _| None)
+    fn scram(&self, hash: Hash) -> Lookup {
+        let mechanism = match hash {
+            Hash::Sha256 => ScramMechanism::Sha256,
+            Hash::Sha512 => ScramMechanism::Sha512,
+        };
+        let state = self.0.upgrade().map(|shard| (shard.image(), Arc::clone(&shard.node)));
+        let now_ms = wall_clock_ms();
+        Box::new(move |name, is_token| {
+            let (image, node) = state?;
+            if !is_token {
+                let credential = image.security().scram_credential(name, mechanism)?;
+                return Some(account(credential.clone(), Login::of_user(name)));
+            }
+            let secret = node.config.access.token_secret_key.as_ref()?.as_bytes();
+            let token = image.security().token_login(name, mechanism, secret, now_ms)?;
+            // Every session is a `User:`; a token of another principal type must not become one.
+            let owner = token.owner.is_user().then(|| Login::of_user(token.owner.name()))?;
+            let (token_id, expiry_ms) = (Some(name.to_owned()), Some(token.expiry_ms));
+            Some(account(token.credential, Login { token_id, expiry_ms, ..owner }))
+        })
     }
 
-    fn may_act_as_node(&self, _name: &str, _address: IpAddr) -> bool {
-        true
+    fn may_act_as_node(&self, name: &str, address: IpAddr) -> bool {
+        let Some(shard) = self.0.upgrade() else { return false };
+        let (image, identity) = (shard.image(), Identity::new(Principal::user(name)));
+        let client = Client { identity: &identity, address };
+        shard.node.config.access.authorizer.as_ref().is_none_or(|authorizer| {
+            authorizer.allows(image.security(), client, Operation::ClusterAction, Resource::CLUSTER)
+        })
     }
 
-    fn audit(
-        &self,
-        _listener: &str,
-        _peer: SocketAddr,
-        _method: &str,
-        _outcome: Result<&str, &str>,
-    ) {
+    fn audit(&self, listener: &str, peer: SocketAddr, method: &str, outcome: Result<&str, &str>) {
+        let outcome = outcome.map(Principal::user);
+        let outcome = outcome.as_ref().map_err(|reason| *reason);
+        audit::authentication(&audit::Origin { listener, peer }, method, outcome);
     }
+}
+
+fn account(stored: ScramCredential, login: Login) -> Account {
+    let ScramCredential { salt, stored_key, server_key, iterations } = stored;
+    Account { credential: Credential { salt, iterations, stored_key, server_key }, login }
 }
 
 /// Applies the dynamic configs before the listeners open, and then keeps looking for changes.

@@ -175,3 +175,37 @@ fn dev_secure_writes_client_settings_that_work_again_after_a_restart() {
         assert!(node.stop().success());
     }
 }
+
+#[test]
+fn scram_users_log_in_with_kcat_and_the_client_and_acls_apply_to_their_principal() {
+    let site = Site::new();
+    let (node, log) = site.start(
+        "SASL_SSL",
+        &[
+            "sasl.enabled.mechanisms=SCRAM-SHA-256,SCRAM-SHA-512",
+            "millrace.bootstrap.scram.users=SCRAM-SHA-512=[name=ada,password=a];\
+             SCRAM-SHA-256=[name=bob,password=b]",
+            "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+            "super.users=User:ada",
+        ],
+    );
+    let login = |bits: u16, user: &str, password: &str| {
+        format!("sasl.mechanism=SCRAM-SHA-{bits}\nsasl.username={user}\nsasl.password={password}")
+    };
+    let authority = site.path("ca.pem");
+    let flags = ["--tls-ca", &authority, "--sasl-user", "ada", "--sasl-password", "a"];
+    stdout(millrace(&[&["topic", "create", "t", "-b", &node.address][..], &flags].concat(), ""));
+    let mut bob = site.connect(&node, "SASL_SSL", &login(256, "bob", "b")).unwrap();
+    assert!(bob.topics().unwrap().is_empty());
+    for invalid in [login(256, "bob", "a"), login(512, "bob", "b")] {
+        let error = site.connect(&node, "SASL_SSL", &invalid).err().unwrap();
+        assert_eq!(error.code(), Some(ErrorCode::SaslAuthenticationFailed));
+    }
+    log.wait_for("wrong password (user \"bob\")");
+
+    // Before 2.6.1, librdkafka repeats its nonce.
+    let file = format!("security.protocol=SASL_SSL\nssl.ca.location={authority}\n");
+    let file = site.write("kcat.properties", &(file + &login(512, "ada", "a")));
+    let kcat = ["-F", &file, "-L", "-m", "30", "-b", &node.address];
+    assert!(stdout(Command::new("kcat").args(kcat).output().unwrap()).contains("topic \"t\""));
+}
