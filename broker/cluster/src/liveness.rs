@@ -110,7 +110,7 @@ fn fencing_changes_at(
         }
         let silent = now.saturating_duration_since(*heard.entry(*id).or_insert(now));
         if silent > time_limit {
-            tracing::warn!(node = id.0, ?silent, "node session timed out; fencing it");
+            tracing::warn!(node = id.0, since_heartbeat = ?silent, "node session timed out; fencing it");
             fence.push(*id);
         }
     }

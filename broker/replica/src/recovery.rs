@@ -4,7 +4,7 @@
 //! by the shard whose number is the stream's modulo the shard count.
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use config::{NodeConfig, WalBackend};
 use context::data_dir;
@@ -38,8 +38,16 @@ pub enum StreamError {
     #[error(transparent)]
     Raft(#[from] RecoveryError),
     /// The checkpoint cannot be read.
-    #[error(transparent)]
+    #[error("{0}{remedy}", remedy = checkpoint_remedy(.0))]
     Checkpoint(#[from] CheckpointError),
+    /// There is no checkpoint, and the WAL cannot be replayed from its beginning.
+    #[error("checkpoint {file} does not exist, and the WAL alone is incomplete ({cause}){remedy}", remedy = data_dir::LOST_WAL_REMEDY)]
+    MissingCheckpoint {
+        /// Where the checkpoint was expected.
+        file: PathBuf,
+        /// The WAL file that replay from the beginning needs.
+        cause: WalError,
+    },
     /// The state in the checkpoint cannot be decoded.
     #[error("the checkpoint of WAL stream {stream} has an incompatible version: {reason}")]
     Version {
@@ -54,6 +62,13 @@ fn remedy(error: &WalError) -> &'static str {
     match error {
         WalError::Corrupt { .. } | WalError::MissingFile { .. } => data_dir::LOST_WAL_REMEDY,
         _ => "",
+    }
+}
+
+fn checkpoint_remedy(error: &CheckpointError) -> &'static str {
+    match error {
+        CheckpointError::Corrupt { .. } => data_dir::LOST_WAL_REMEDY,
+        CheckpointError::Io { .. } => "",
     }
 }
 
@@ -95,8 +110,26 @@ pub async fn read_stream(
     stream: u16,
     config: &NodeConfig,
 ) -> Result<RecoveredStream, StreamError> {
-    let checkpoint = Checkpoint::load(&data_dir::checkpoint_path(dir, stream)).await?;
-    let checkpoint = checkpoint.unwrap_or_default();
+    let file = data_dir::checkpoint_path(dir, stream);
+    let Some(checkpoint) = Checkpoint::load(&file).await? else {
+        return replay(dir, stream, config, Checkpoint::default()).await.map_err(
+            |error| match error {
+                StreamError::Wal(cause @ WalError::MissingFile { .. }) => {
+                    StreamError::MissingCheckpoint { file, cause }
+                }
+                other => other,
+            },
+        );
+    };
+    replay(dir, stream, config, checkpoint).await
+}
+
+async fn replay(
+    dir: &Path,
+    stream: u16,
+    config: &NodeConfig,
+    checkpoint: Checkpoint,
+) -> Result<RecoveredStream, StreamError> {
     let version = |reason: String| StreamError::Version { stream, reason };
     for (name, log) in &checkpoint.logs {
         PartitionExtra::check(&log.blob).map_err(|e| version(format!("partition {name}: {e}")))?;
@@ -118,4 +151,33 @@ pub async fn read_stream(
         replay.frame(frame.tag, frame.position, frame.payload)?;
     }
     Ok(RecoveredStream { groups: replay.finish()?, logs: checkpoint.logs, metadata, reader })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_corrupt_or_missing_checkpoint_is_named_with_the_remedy() {
+        crate::fixture::on_a_shard(|bench| async move {
+            bench.write(0, 1).await;
+            let (config, dir) = (&bench.shard.node.config, &bench.shard.node.config.data_dir);
+            let error = async || read_stream(dir, 0, config).await.err().unwrap().to_string();
+            let file = data_dir::checkpoint_path(dir, 0);
+            runtime::fs::write_atomic(&file, &[7; 30]).await.unwrap();
+            let corrupt = error().await;
+            runtime::fs::remove_file(&file).await.unwrap();
+            let first = data_dir::stream_dir(dir, 0).join("00000000000000000001.wal");
+            runtime::fs::rename(&first, first.with_file_name("00000000000000000009.wal"))
+                .await
+                .unwrap();
+            for message in [corrupt, error().await] {
+                assert!(
+                    message.starts_with(&format!("checkpoint {}", file.display())),
+                    "{message}"
+                );
+                assert!(message.ends_with(data_dir::LOST_WAL_REMEDY), "{message}");
+            }
+        });
+    }
 }

@@ -120,7 +120,7 @@ fn realtime() -> Finding {
             good("scheduling", "glommio's shards run in the ordinary class")
         }
         Some(_) => advice("scheduling", "unknown until a shard starts"),
-        None => good("scheduling", "shards run in the real-time class while they sleep often"),
+        None => good("scheduling", "shards get real-time priority while they are lightly loaded"),
     }
 }
 

@@ -143,7 +143,7 @@ impl Group {
         let term = hard_state.term.max(start.term);
         let hard_state = HardState { term, commit: RaftIndex(commit), ..hard_state };
         let log = GroupLog::new(&start, hard_state, entries);
-        let raft = Raft::new(&options.raft_config(), log, logger)
+        let raft = Raft::new(&options.raft_config(), log, &logger.new(slog::o!("group" => id.0)))
             .map_err(|_| GroupError::BadMembership(id))?;
         let mut group = Group {
             id,

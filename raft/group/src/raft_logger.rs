@@ -5,6 +5,8 @@ use std::fmt;
 
 use slog::{Drain, Level, Logger, Never, OwnedKVList, Record, o};
 
+use crate::ReplicaId;
+
 struct TracingDrain;
 
 impl Drain for TracingDrain {
@@ -55,7 +57,7 @@ impl fmt::Display for Fields<'_> {
                 key: slog::Key,
                 value: &fmt::Arguments<'_>,
             ) -> slog::Result {
-                write!(self.0, " {key}={value}").map_err(slog::Error::from)
+                self.0.write_str(&field(key, &value.to_string())).map_err(slog::Error::from)
             }
         }
         use slog::KV;
@@ -65,6 +67,26 @@ impl fmt::Display for Fields<'_> {
     }
 }
 
+/// The `raft` crate identifies this replica by its Raft id, which is not the `node.id`.
+fn field(key: &str, value: &str) -> String {
+    let replica = value.parse().ok().filter(|_| key == "raft_id").map(ReplicaId);
+    match replica.and_then(ReplicaId::node) {
+        Some(node) => format!(" node={node}"),
+        None => format!(" {key}={value}"),
+    }
+}
+
 pub(crate) fn raft_logger() -> Logger {
     Logger::root(TracingDrain, o!())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_log_line_names_the_node_instead_of_its_raft_id() {
+        assert_eq!(field("raft_id", &ReplicaId::of_node(2).0.to_string()), " node=2");
+        assert_eq!(field("term", "3"), " term=3");
+    }
 }

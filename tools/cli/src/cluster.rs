@@ -163,8 +163,8 @@ pub fn execute(
             if !noted && let Some(step) = without_majority(steps, &client.live_nodes()?) {
                 noted = true;
                 note(&format!(
-                    "{}-{} can move only while a majority of its nodes ({}) is alive; start those \
-                     that are down",
+                    "{}-{} cannot be reassigned until a majority of its replicas ({}) is online; start \
+                     the nodes that are down",
                     step.topic,
                     step.partition,
                     list(&step.from)
