@@ -43,7 +43,7 @@ public class Samples {
     }
 
     String body(String name) throws Exception {
-        JsonNode schema = JSON.readTree(ApiKeys.class.getResource("/common/message/" + name + ".json"));
+        JsonNode schema = JSON.readTree(ApiKeys.class.getResourceAsStream("/common/message/" + name + ".json"));
         schema.path("commonStructs").forEach(s -> commonStructs.put(s.get("name").asText(), s));
         Message message = (Message) Class.forName("org.apache.kafka.common.message." + name + "DataJsonConverter")
             .getMethod("read", JsonNode.class, short.class).invoke(null, struct(schema), version);
