@@ -120,7 +120,7 @@ pub fn stop_requested() -> impl Future<Output = ()> {
     let requested = runtime::signal::stop_requested();
     async move {
         match requested.await {
-            Ok(signal) => tracing::info!(?signal, "received a stop signal; shutting down"),
+            Ok(signal) => tracing::info!(?signal, "received a signal; stopping"),
             Err(error) => {
                 tracing::warn!(%error, "failed to install signal handlers");
                 std::future::pending::<()>().await;

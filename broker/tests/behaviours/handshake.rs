@@ -44,7 +44,9 @@ fn an_unknown_api_versions_version_gets_a_supported_one_to_retry_with() {
     let served = ask_versions(&mut stream, highest, &[0, 2, b'a', 2, b'1', 0]);
     // The version is flexible, but the header has no tagged fields: the error code follows the
     // correlation id.
-    assert_eq!(served[..7], [0, 0, 0, 7, 0, 0, SUPPORTED.len() as u8 + 1]);
+    // The two telemetry APIs are advertised only while a subscription exists.
+    let advertised = SUPPORTED.len() as u8 - 2;
+    assert_eq!(served[..7], [0, 0, 0, 7, 0, 0, advertised + 1]);
 }
 
 #[test]
