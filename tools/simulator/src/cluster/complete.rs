@@ -6,7 +6,7 @@
 use super::client::Client;
 use super::features::Feature;
 use super::partition_view::{EARLIEST, PartitionView};
-use super::stored::Stored;
+use super::stored::{self, Stored};
 use super::topic_kind::TopicKind;
 use super::{Cluster, TopicPartition, faults, isr, retention};
 use crate::shared::RETRY_PAUSE;
@@ -123,6 +123,10 @@ fn defect(cluster: &Cluster, partition: &Partition, node: usize, extent: Extent)
     let start = partition.log_start.max(if may_have_expired { first_stored } else { 0 });
     let records = written.batches.iter().flat_map(|batch| (batch.base_offset..).zip(&batch.values));
     let mut expected = records.filter(|(offset, _)| (start..end).contains(offset));
-    let (offset, _) = expected.find(|(offset, value)| !is_present(*offset, **value))?;
-    Some(format!("lacks offset {offset}"))
+    let (offset, value) = expected.find(|(offset, value)| !is_present(*offset, **value))?;
+    let files = stored::segments(&cluster.nodes[node], at);
+    let (key, offsets) = (kind.key(*value), stored.values.keys());
+    Some(format!(
+        "lacks offset {offset}\nits key is {key:?}; {files:?} hold the offsets {offsets:?}"
+    ))
 }

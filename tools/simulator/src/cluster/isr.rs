@@ -110,8 +110,10 @@ impl Monitor {
         let ledger = cluster.ledger.borrow();
         let batch = ledger.get(at)?.newest_at(Instant::from_nanos(0) + since_start)?;
         let deleted = cluster.deletions.borrow().get(at).map_or(0, |deletion| deletion.requested);
-        // A node cannot know of corruption before it reads the batch.
-        let may_be_corrupt = cluster.may_be_corrupt() || cluster.lasting.is_corrupt(at, node);
+        // A node cannot know of corruption before it reads the batch. A copy from a corrupt replica
+        // skips the batch while no valid one is available, and a repair supplies it later.
+        let has_corrupt_replica = cluster.lasting.is_corrupt(at, cluster.plan.weak_node());
+        let may_be_corrupt = cluster.may_be_corrupt() || has_corrupt_replica;
         if batch.next_offset() <= replica.verified_offset.max(deleted) || may_be_corrupt {
             return None;
         }
