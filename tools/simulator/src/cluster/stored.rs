@@ -19,7 +19,11 @@ pub struct Stored {
 impl Stored {
     pub fn read(node: &NodeHandle, at: &TopicPartition) -> Stored {
         let mut stored = Stored::default();
-        for path in segments(node, at) {
+        // A stop may interrupt compaction. A `.swap` file is committed: the next start puts it in
+        // place of the segments that it replaces, some of which may be gone already.
+        let mut swaps = node.with_disk(|disk| disk.files("*.log.swap"));
+        swaps.retain(|path| partition_of(path) == Some((&at.0, at.1)));
+        for path in segments(node, at).into_iter().chain(swaps) {
             let is_valid = node.with_disk(|disk| disk.inspect(&path, |bytes| stored.add(bytes)));
             if is_valid == Some(false) {
                 stored.corrupt = Some(path);
