@@ -130,7 +130,7 @@ impl rpc::Handler for Stranger {
 }
 
 #[test]
-fn an_inconsistent_metadata_change_is_rejected_whoever_sends_it() {
+fn an_inconsistent_metadata_change_is_rejected_from_any_node() {
     const BEGIN_CHANGE: u16 = 3;
     const COMMIT_CHANGE: u16 = 4;
     const TIMEOUT: Duration = Duration::from_secs(10);

@@ -57,7 +57,7 @@ impl KeySources {
             Some(Setting { key, value: module?.option(name)?.to_owned() })
         });
         if url.value.starts_with("http:") {
-            warn!("{} uses http; whoever can alter that traffic can forge tokens", url.key);
+            warn!("{} uses http; an attacker on that connection can forge tokens", url.key);
         }
         let source = Arc::new(KeySource {
             keys: RwLock::new(Arc::new(fetch(&url, &tls)?)),

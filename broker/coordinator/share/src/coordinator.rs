@@ -46,7 +46,7 @@ impl StateMachine for ShareCoordinator {
         RequestPolicy {
             may_append: !matches!(request, Request::Describe { .. }),
             has_commit_timeout: true,
-            // A write that changes nothing is already durable, whoever leads now.
+            // A write that changes nothing is already durable under any leader.
             confirms_leadership: !matches!(request, Request::Write { .. }),
             uses_shared_memory: false,
         }
