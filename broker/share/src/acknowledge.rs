@@ -5,6 +5,7 @@ use std::rc::Rc;
 use context::Sharded;
 use futures_util::future::join_all;
 use metadata::PartitionId;
+use runtime::Mutant;
 use share_coordinator::{Acknowledgement, Acknowledgements};
 
 use crate::hosted::Hosted;
@@ -44,7 +45,7 @@ fn apply(shard: &ShareShard, member: &Member, id: PartitionId, acks: &Acknowledg
     shard.metrics.share_records_rejected.add(acks.count(Acknowledgement::Reject));
     // A retry changes nothing, but must also wait: the first attempt may not be stored yet.
     let revision = hosted.unstored_revision();
-    Ok((hosted, revision))
+    Ok((hosted, revision.filter(|_| !Mutant::ShareAcceptBeforeDurable.is_on())))
 }
 
 async fn confirm(id: PartitionId, applied: Applied) -> (PartitionId, Result<(), ShareGroupError>) {

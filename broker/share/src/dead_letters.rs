@@ -12,6 +12,7 @@ use std::time::Duration;
 use cluster::Change;
 use config::DeadLetterConfig;
 use metadata::{Image, MetadataRecord, PartitionId, Topic, TopicId, place_partitions};
+use runtime::Mutant;
 use runtime::task::{self, Class};
 use runtime::time::sleep;
 
@@ -51,6 +52,7 @@ async fn run(hosted: Rc<Hosted>) {
         let Some(mut letters) = waiting.filter(|letters| !letters.is_empty()) else { break };
         match write(&hosted, &mut letters).await {
             Ok(()) => metrics.share_dead_letters.add(letters.len() as u64),
+            Err(Failure::Retriable) if Mutant::ShareDeadLetterDropped.is_on() => {}
             Err(Failure::Retriable) => {
                 sleep(RETRY_PAUSE).await;
                 continue;

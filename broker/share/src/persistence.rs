@@ -10,8 +10,9 @@ use std::time::Duration;
 use config::ShareOffsetReset;
 use metadata::LeaderEpoch;
 use replica::{ReadError, timestamp};
+use runtime::Mutant;
 use runtime::time::{sleep, timeout};
-use share_coordinator::{Epochs, Request, Response, ShareError};
+use share_coordinator::{Epochs, Request, Response, ShareError, ShareState};
 
 use crate::hosted::Hosted;
 use crate::leader_call::{call_share_coordinator, has_members};
@@ -49,7 +50,7 @@ async fn load(hosted: &Hosted) -> Result<Epochs, ShareGroupError> {
         };
         match call_share_coordinator(&hosted.shard, request).await {
             Ok(Response::State(epochs, state)) => {
-                hosted.finish_load(&state);
+                hosted.finish_load(&mutated(state));
                 return Ok(epochs);
             }
             Err(ShareError::FencedLeaderEpoch) => return Err(ShareGroupError::Fenced),
@@ -64,6 +65,16 @@ async fn load(hosted: &Hosted) -> Result<Epochs, ShareGroupError> {
         }
     }
     Err(ReadError::NotLeader.into())
+}
+
+fn mutated(mut state: ShareState) -> ShareState {
+    if Mutant::ShareBatchesForgotten.is_on() {
+        state.batches.clear();
+    }
+    if let Some(first) = state.batches.first().filter(|_| Mutant::ShareGapsSkipped.is_on()) {
+        state.start_offset = first.first_offset;
+    }
+    state
 }
 
 /// Applies `share.auto.offset.reset`.

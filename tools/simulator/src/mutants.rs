@@ -126,6 +126,17 @@ pub const ALL: &[MutantSpec] = &[
         "an idle follower does not recover a corrupt WAL tail",
     )
     .with(&[Feature::WalTail]),
+    in_cluster(Mutant::ShareAcceptBeforeDurable, "an accept is confirmed before it is stored")
+        .with(&[Feature::ShareGroup]),
+    in_cluster(Mutant::ShareBatchesForgotten, "a new leader loads only the start offset")
+        .with(&[Feature::ShareGroup]),
+    in_cluster(Mutant::ShareGapsSkipped, "a new leader starts at the first stored state batch")
+        .with(&[Feature::ShareGroup]),
+    in_cluster(
+        Mutant::ShareDeadLetterDropped,
+        "a record is archived though its dead letter failed",
+    )
+    .with(&[Feature::ShareGroup]),
     in_cluster(Mutant::ScrubberIdle, "corruption that no consumer reads is never found")
         .with(&[Feature::BitRot]),
     in_cluster(Mutant::IsrJoinedEarly, "a replica joins the ISR before it has caught up")

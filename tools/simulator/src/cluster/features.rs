@@ -15,6 +15,8 @@ pub enum Feature {
     Compaction,
     /// A topic with `memory` durability
     Memory,
+    /// A share group with a dead-letter topic
+    ShareGroup,
     /// Every crash keeps the page cache, and some come right after an acknowledgement
     ProcessCrashes,
     /// More idempotent producers than `millrace.producer.ids.max`
@@ -54,6 +56,7 @@ impl Feature {
             Feature::Progress | Feature::Isr | Feature::Watermarks | Feature::Complete => 100,
             Feature::Scrubber | Feature::Transactions => 50,
             Feature::Retention | Feature::Compaction | Feature::Memory => 30,
+            Feature::ShareGroup => 30,
             Feature::BitRot | Feature::LaggingReplica => 25,
             Feature::FailingPartition | Feature::WalTail => 20,
             Feature::ProcessCrashes | Feature::ProducerBound | Feature::FullDisks => 15,

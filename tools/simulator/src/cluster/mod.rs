@@ -36,6 +36,7 @@ mod replicas;
 mod retention;
 mod rot;
 mod run;
+mod share;
 mod stored;
 mod topic_kind;
 mod transactional;

@@ -418,6 +418,13 @@ impl Plan {
         if self.has(Feature::Transactions) {
             properties.push(("transaction.state.log.num.partitions", 2));
         }
+        if self.has(Feature::ShareGroup) {
+            properties.push(("share.coordinator.state.topic.num.partitions", 2));
+            properties.push(("group.share.min.record.lock.duration.ms", 1_000));
+            properties.push(("group.share.record.lock.duration.ms", 2_000));
+            properties.push(("group.share.partition.max.record.locks", 100));
+            properties.push(("group.share.delivery.count.limit", 2 + self.choice("deliveries", 4)));
+        }
         if self.has(Feature::Scrubber) {
             properties.push(("millrace.scrub.interval.ms", 2_000 + self.choice("scrubber", 6_000)));
         }

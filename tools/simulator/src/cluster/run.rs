@@ -209,6 +209,7 @@ async fn live(cluster: Rc<Cluster>) -> Result<(), String> {
         let created = timeout(FINISH_TIMEOUT, client.create_topic(&name, topic)).await;
         created.map_err(|_| format!("topic {name} was not created in {FINISH_TIMEOUT:?}"))??;
     }
+    super::share::prepare(&cluster).await?;
     let clients = start_clients(&cluster);
     let watermark_monitors = workloads::monitor_watermarks(&cluster);
     let isr_monitors = workloads::monitor_isr(&cluster);

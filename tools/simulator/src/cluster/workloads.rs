@@ -3,7 +3,7 @@
 use super::features::Feature;
 use super::produce::Producer;
 use super::topic_kind::TopicKind;
-use super::{Cluster, TopicPartition, isr, modern, retention, transactions, watermarks};
+use super::{Cluster, TopicPartition, isr, modern, retention, share, transactions, watermarks};
 use runtime::task::{Class, Task, spawn};
 use runtime::time::sleep;
 use std::rc::Rc;
@@ -29,6 +29,9 @@ pub fn start_clients(cluster: &Rc<Cluster>) -> Vec<Task<()>> {
     }
     if cluster.has(Feature::Retention) {
         tasks.push(spawn(Class::Latency, retention::change_limit(cluster.clone())));
+    }
+    if cluster.has(Feature::ShareGroup) {
+        tasks.push(spawn(Class::Latency, share::run(cluster.clone())));
     }
     if cluster.has(Feature::ProducerBound) {
         tasks.push(spawn(Class::Latency, short_lived_producers(cluster.clone())));

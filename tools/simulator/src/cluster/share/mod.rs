@@ -1,0 +1,10 @@
+//! A share group that consumes the run's topics while leaders and coordinators change.
+//!
+//! Checks that no record is delivered again once its accept or reject is confirmed, and that after
+//! healing every acknowledged record has been accepted or is in the dead-letter topic.
+
+mod consumer;
+mod dead_letters;
+mod group;
+
+pub use group::{prepare, run};
