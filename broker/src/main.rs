@@ -2,6 +2,13 @@
 
 use std::process::ExitCode;
 
+#[cfg(not(simulation))]
 fn main() -> ExitCode {
     millrace::cli::run()
+}
+
+#[cfg(simulation)]
+fn main() -> ExitCode {
+    eprintln!("This binary was built with --cfg simulation, which has no command line.");
+    ExitCode::FAILURE
 }
