@@ -3,6 +3,7 @@
 //! After a connection breaks, the next request connects to any known node that responds. Requests
 //! that are safe to repeat are retried for [`RETRY_TIMEOUT`].
 
+use crate::advertised;
 use crate::connection::Connection;
 use crate::error::ClientError;
 use crate::security::Security;
@@ -82,9 +83,25 @@ impl Client {
 
     pub(crate) fn node(&mut self, id: i32) -> Result<&mut Connection, ClientError> {
         match self.addresses.get(&id).cloned() {
-            Some(address) => self.at(&address),
+            Some(address) => self.advertised(&address),
             None => self.any(),
         }
+    }
+
+    /// A connection to an address that the cluster gave for one of its nodes.
+    fn advertised(&mut self, address: &str) -> Result<&mut Connection, ClientError> {
+        let is_open = self.connections.get(address).is_some_and(|open| !open.is_broken());
+        if is_open || self.bootstrap.iter().any(|given| given == address) {
+            return self.at(address);
+        }
+        let reached = self.at(address).and_then(advertised::cluster_id);
+        let home = self.connections.get_mut(&self.home).filter(|home| !home.is_broken());
+        let expected = home.and_then(|home| advertised::cluster_id(home).ok());
+        if let Err(error) = advertised::diagnose(address, reached, &self.home, expected) {
+            self.connections.remove(address);
+            return Err(error);
+        }
+        self.at(address)
     }
 
     fn at(&mut self, address: &str) -> Result<&mut Connection, ClientError> {
@@ -217,7 +234,7 @@ impl Client {
                 }
             }
         })?;
-        self.at(&address)
+        self.advertised(&address)
     }
 }
 
@@ -277,7 +294,7 @@ pub(crate) fn retry<T>(
     }
 }
 
-fn is_transient(error: &ClientError) -> bool {
+pub(crate) fn is_transient(error: &ClientError) -> bool {
     match error {
         ClientError::NoLeader { .. }
         | ClientError::Connect { .. }

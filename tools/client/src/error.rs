@@ -1,5 +1,6 @@
 //! Client errors, with messages written for the user.
 
+use crate::advertised;
 use protocol::{DecodeError, EncodeError, ErrorCode};
 use record::{BatchError, BuildError};
 
@@ -7,9 +8,7 @@ use record::{BatchError, BuildError};
 pub enum ClientError {
     #[error("`{address}` is not an address; write host:port, for example localhost:9092")]
     Address { address: String },
-    #[error(
-        "cannot connect to {address} ({cause}); is the broker running? name it with --bootstrap host:port"
-    )]
+    #[error("cannot connect to {address} ({cause}); {}", advertised::remedy(cause))]
     Connect { address: String, cause: std::io::Error },
     #[error("the connection to {address} broke ({cause}); try again, and check the broker's log")]
     Broken { address: String, cause: std::io::Error },
@@ -82,6 +81,11 @@ impl ClientError {
         }
     }
 
+    /// Whether the same call may succeed later, as after a restart or an election.
+    pub fn is_transient(&self) -> bool {
+        crate::client::is_transient(self)
+    }
+
     pub fn code(&self) -> Option<ErrorCode> {
         match self {
             Self::Refused { code, .. } => Some(*code),
@@ -99,7 +103,14 @@ fn explain(code: ErrorCode) -> &'static str {
         ErrorCode::MessageTooLarge => "a record is larger than max.message.bytes of the topic",
         ErrorCode::OffsetOutOfRange => "that offset is not in the log; read from beginning or end",
         ErrorCode::GroupIdNotFound => "there is no such group",
-        ErrorCode::NonEmptyGroup => "the group still has members",
+        ErrorCode::NonEmptyGroup => "the group still has members; stop its consumers first",
+        ErrorCode::GroupSubscribedToTopic => "members of the group still read the topic",
+        ErrorCode::PolicyViolation => {
+            "a policy forbids it; records can be deleted only if cleanup.policy includes delete"
+        }
+        ErrorCode::InconsistentGroupProtocol => {
+            "the group's members use another protocol or no common assignor"
+        }
         ErrorCode::RequestTimedOut => "the request timed out on the broker; try again",
         ErrorCode::KafkaStorageError => {
             "the broker's disk is full or has failed; make space there, and see its log"

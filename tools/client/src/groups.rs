@@ -1,6 +1,7 @@
 //! Groups of every type: list, and describe with committed offsets and lag.
 
 use crate::client::{Client, retry};
+use crate::consumer_protocol::decode_assignment;
 use crate::error::ClientError;
 use protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use protocol::messages::{DescribeGroupsRequest, GroupId, ListGroupsRequest, OffsetFetchRequest};
@@ -135,7 +136,7 @@ impl Client {
                 instance_id: member.group_instance_id.map(|id| id.to_string()),
                 client_id: member.client_id.to_string(),
                 host: member.client_host.to_string(),
-                assigned: assignment(&member.member_assignment),
+                assigned: decode_assignment(&member.member_assignment),
             })
             .collect();
         Ok(Some(GroupDescription {
@@ -183,7 +184,7 @@ impl Client {
         Ok(rows.collect())
     }
 
-    fn committed(&mut self, id: &GroupId) -> Result<Vec<Committed>, ClientError> {
+    pub(crate) fn committed(&mut self, id: &GroupId) -> Result<Vec<Committed>, ClientError> {
         let connection = self.coordinator(&id.0)?;
         let what = || format!("read committed offsets of group {}", id.0);
         let version = connection.version_up_to(ApiKey::OffsetFetch, OFFSET_FETCH_BY_NAME_MAX)?;
@@ -223,33 +224,6 @@ impl Client {
     }
 }
 
-/// The partitions in a ConsumerProtocolAssignment (version, topics with partitions, user data).
-/// Empty for other protocols and for bytes that do not parse.
-fn assignment(bytes: &[u8]) -> BTreeSet<(String, i32)> {
-    parse_assignment(bytes).unwrap_or_default()
-}
-
-fn parse_assignment(mut bytes: &[u8]) -> Option<BTreeSet<(String, i32)>> {
-    let mut owned = BTreeSet::new();
-    take::<2>(&mut bytes)?;
-    for _ in 0..i32::from_be_bytes(take(&mut bytes)?) {
-        let length = u16::from_be_bytes(take(&mut bytes)?);
-        let (topic, rest) = bytes.split_at_checked(length.into())?;
-        bytes = rest;
-        let topic = String::from_utf8_lossy(topic).into_owned();
-        for _ in 0..i32::from_be_bytes(take(&mut bytes)?) {
-            owned.insert((topic.clone(), i32::from_be_bytes(take(&mut bytes)?)));
-        }
-    }
-    Some(owned)
-}
-
-fn take<const N: usize>(bytes: &mut &[u8]) -> Option<[u8; N]> {
-    let (taken, rest) = bytes.split_first_chunk()?;
-    *bytes = rest;
-    Some(*taken)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -258,8 +232,8 @@ mod tests {
     fn an_assignment_is_parsed_and_a_truncated_one_is_empty() {
         let bytes = b"\0\x03\0\0\0\x01\0\x02ab\0\0\0\x02\0\0\0\x05\0\0\0\x07\xff\xff\xff\xff";
         let expected = BTreeSet::from([("ab".to_owned(), 5), ("ab".to_owned(), 7)]);
-        assert_eq!(assignment(bytes), expected);
-        assert!((0..22).all(|length| assignment(&bytes[..length]).is_empty()));
+        assert_eq!(decode_assignment(bytes), expected);
+        assert!((0..22).all(|length| decode_assignment(&bytes[..length]).is_empty()));
     }
 
     #[test]

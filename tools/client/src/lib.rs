@@ -8,16 +8,26 @@
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)]
 
 mod access;
+mod advertised;
+mod assignor;
 mod client;
+mod configs;
 mod connection;
+mod consumer;
+mod consumer_protocol;
 mod disk_space;
 mod error;
+mod fetch;
+mod group_admin;
 mod groups;
 mod login;
+mod member;
 mod membership;
+mod metrics_endpoint;
 #[cfg(test)]
 mod mock_cluster;
 mod modern_groups;
+mod partitions;
 mod placement;
 mod reading;
 mod security;
@@ -28,11 +38,17 @@ mod writing;
 
 pub use access::{Access, EntityQuotas, ScramUsers};
 pub use client::Client;
+pub use configs::{ConfigEntry, ConfigResource, Configs};
 pub use connection::Connection;
+pub use consumer::{Consumer, Polled, Repositioned};
 pub use disk_space::DiskSpace;
 pub use error::ClientError;
+pub use group_admin::GroupAdmin;
 pub use groups::{CommittedOffset, Group, GroupDescription, GroupMember};
+pub use member::Member;
 pub use membership::{Registered, Voter};
+pub use metrics_endpoint::MetricsEndpoint;
+pub use partitions::{Partitions, ReplicaSize, TopicOffsets};
 pub use placement::{Assigned, Node, PartitionStatus, Reassigned};
 pub use protocol::ErrorCode;
 pub use reading::{Isolation, ReadRecord, Reader, Start};
@@ -40,4 +56,4 @@ pub use record::Codec;
 pub use security::Security;
 pub use topics::{NewTopic, Partition, Topic, TopicConfig, TopicDescription};
 pub use transactions::{OpenTransaction, Transaction, TransactionDescription};
-pub use writing::{NewRecord, Writer};
+pub use writing::{BorrowedRecord, NewRecord, Writer};

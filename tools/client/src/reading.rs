@@ -2,24 +2,11 @@
 
 use crate::client::{Client, by_leader, check_partition, name, retry};
 use crate::error::ClientError;
+use crate::fetch::{self, Decoder, WAIT_MS};
 use crate::topics::{EARLIEST, LATEST, Offsets};
-use bytes::Bytes;
 use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use protocol::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
-use protocol::messages::{BrokerId, FetchRequest};
-use record::{AbortFilter, BatchError, BatchView, Decompressor, Records};
 use std::collections::BTreeMap;
-
-/// The wait for new records, summed over all leaders.
-const WAIT_MS: i32 = 500;
-const RESPONSE_BYTES: i32 = 16 * 1024 * 1024;
-const PARTITION_BYTES: i32 = 1024 * 1024;
-/// A batch is at most this large once it is decompressed.
-const BATCH_BYTES_MAX: usize = 256 * 1024 * 1024;
-/// From version 13 on topics are named by id only.
-const BY_NAME_MAX: i16 = 12;
-/// The session epoch of a full fetch request without a session.
-const NO_SESSION: i32 = -1;
 
 /// Where reading begins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,7 +46,7 @@ pub struct Reader<'a> {
     /// The next offset of each partition being read.
     next: Offsets,
     isolation: Isolation,
-    decompressor: Decompressor,
+    decoder: Decoder,
 }
 
 impl Client {
@@ -90,16 +77,10 @@ impl Client {
             let next = self.offsets_from(&found, start, isolation)?;
             Ok((found, next))
         })?;
-        Ok(Reader {
-            client: self,
-            topic: found,
-            next,
-            isolation,
-            decompressor: Decompressor::new(BATCH_BYTES_MAX),
-        })
+        Ok(Reader { client: self, topic: found, next, isolation, decoder: Decoder::new() })
     }
 
-    fn offsets_from(
+    pub(crate) fn offsets_from(
         &mut self,
         topic: &MetadataResponseTopic,
         start: Start,
@@ -163,12 +144,7 @@ impl Reader<'_> {
     fn read_once(&mut self, records: &mut Vec<ReadRecord>) -> Result<(), ClientError> {
         let ask = |partition: &MetadataResponsePartition| {
             let index = partition.partition_index;
-            FetchPartition::default()
-                .with_partition(index)
-                .with_current_leader_epoch(-1)
-                .with_fetch_offset(self.next.get(&index).copied().unwrap_or(0))
-                .with_log_start_offset(-1)
-                .with_partition_max_bytes(PARTITION_BYTES)
+            fetch::partition(index, self.next.get(&index).copied().unwrap_or(0))
         };
         let leaders = by_leader(&self.topic, ask)?;
         // Poll all leaders before waiting on any, so that an idle leader does not delay the others.
@@ -191,93 +167,16 @@ impl Reader<'_> {
         records: &mut Vec<ReadRecord>,
     ) -> Result<(), ClientError> {
         let topic = self.topic.name.clone().unwrap_or_default().to_string();
-        let request = FetchRequest::default()
-            .with_replica_id(BrokerId(-1))
-            .with_isolation_level(self.isolation as i8)
-            .with_max_wait_ms(wait_ms)
-            .with_min_bytes(1)
-            .with_max_bytes(RESPONSE_BYTES)
-            .with_session_id(0)
-            .with_session_epoch(NO_SESSION)
-            .with_topics(vec![
-                FetchTopic::default().with_topic(name(&topic)).with_partitions(partitions),
-            ]);
-        let response = self.client.node(leader)?.call_up_to(&request, BY_NAME_MAX)?;
-        ClientError::check(|| format!("read {topic}"), response.error_code, None)?;
-        for found in response.responses.into_iter().flat_map(|topic| topic.partitions) {
-            let partition = found.partition_index;
-            ClientError::check(|| format!("read {topic}-{partition}"), found.error_code, None)?;
-            let bytes = found.records.unwrap_or_default();
-            let aborted = found.aborted_transactions.into_iter().flatten();
-            let filter = AbortFilter::new(aborted.map(|it| (it.producer_id.0, it.first_offset)));
-            let unpacked = self.unpack(partition, &bytes, filter, records);
-            unpacked.map_err(|cause| ClientError::Records {
-                topic: topic.clone(),
-                partition,
-                cause,
-            })?;
-        }
-        Ok(())
-    }
-
-    /// Decodes the records from the next offset on. The first batch may start before that offset,
-    /// and the last batch may be truncated.
-    fn unpack(
-        &mut self,
-        partition: i32,
-        bytes: &Bytes,
-        mut filter: AbortFilter,
-        records: &mut Vec<ReadRecord>,
-    ) -> Result<(), BatchError> {
-        let Some(next) = self.next.get_mut(&partition) else {
-            return Ok(());
-        };
-        for batch in record::batches(bytes) {
-            let batch = match batch {
-                Ok(batch) => batch,
-                Err(BatchError::Truncated { .. }) => break,
-                Err(other) => return Err(other),
-            };
-            batch.verify_crc()?;
-            let header = batch.header;
-            if filter.is_visible(&batch) {
-                read_batch(&batch, &mut self.decompressor, partition, *next, records)?;
+        let topics =
+            vec![FetchTopic::default().with_topic(name(&topic)).with_partitions(partitions)];
+        let response = fetch::send(self.client.node(leader)?, topics, self.isolation, wait_ms)?;
+        for found in response.into_iter().flat_map(|topic| topic.partitions) {
+            if let Some(next) = self.next.get_mut(&found.partition_index) {
+                self.decoder.decode(&topic, found, next, records)?;
             }
-            *next = (*next).max(header.next_offset());
         }
         Ok(())
     }
-}
-
-fn read_batch(
-    batch: &BatchView<'_>,
-    decompressor: &mut Decompressor,
-    partition: i32,
-    from: i64,
-    records: &mut Vec<ReadRecord>,
-) -> Result<(), BatchError> {
-    let plain = decompressor.decompress(batch.header.attributes.codec()?, batch.records_bytes())?;
-    let all = Records::new(&batch.header, plain);
-    let places = all.clone();
-    for read in all {
-        let read = read?;
-        let offset = places.offset_of(&read);
-        if offset < from {
-            continue;
-        }
-        let headers = read.headers.into_iter().map(|header| {
-            (String::from_utf8_lossy(header.key).into_owned(), header.value.map(<[u8]>::to_vec))
-        });
-        records.push(ReadRecord {
-            partition,
-            offset,
-            timestamp_ms: places.timestamp_of(&read),
-            key: read.key.map(<[u8]>::to_vec),
-            value: read.value.map(<[u8]>::to_vec),
-            headers: headers.collect(),
-        });
-    }
-    Ok(())
 }
 
 #[cfg(test)]

@@ -29,6 +29,17 @@ pub struct NewRecord {
     pub timestamp_ms: i64,
 }
 
+/// A record that borrows its bytes.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct BorrowedRecord<'a> {
+    /// Overrides the writer's choice of a partition.
+    pub partition: Option<i32>,
+    pub timestamp_ms: i64,
+    pub key: Option<&'a [u8]>,
+    pub value: Option<&'a [u8]>,
+    pub headers: &'a [(&'a [u8], Option<&'a [u8]>)],
+}
+
 /// Writes to one topic. Records are sent when a batch is full and at [`Writer::flush`]. Dropping
 /// the writer discards unsent records. An error discards the failed batch, which may or may not be
 /// stored.
@@ -96,24 +107,37 @@ impl Client {
 impl Writer<'_> {
     /// Adds a record; sends its partition's batch if it is full.
     pub fn write(&mut self, record: &NewRecord) -> Result<(), ClientError> {
-        let (time, key, value) =
-            (record.timestamp_ms, record.key.as_deref(), record.value.as_deref());
         let headers: Vec<(&[u8], Option<&[u8]>)> = record
             .headers
             .iter()
             .map(|(name, value)| (name.as_bytes(), Some(value.as_slice())))
             .collect();
-        let partition = self.partition_of(key);
+        self.write_borrowed(&BorrowedRecord {
+            partition: None,
+            timestamp_ms: record.timestamp_ms,
+            key: record.key.as_deref(),
+            value: record.value.as_deref(),
+            headers: &headers,
+        })
+    }
+
+    /// Like [`Self::write`], for a record that may name its partition and have null headers.
+    pub fn write_borrowed(&mut self, record: &BorrowedRecord<'_>) -> Result<(), ClientError> {
+        let BorrowedRecord { timestamp_ms: time, key, value, headers, .. } = *record;
+        let partition = match record.partition {
+            Some(partition) => check_partition(&self.topic, partition).map(|()| partition)?,
+            None => self.partition_of(key),
+        };
         let codec = self.codec;
         let batch =
             self.batches.entry(partition).or_insert_with(|| BatchBuilder::new().codec(codec));
-        let bytes = batch.size() + batch.record_size(time, key, value, &headers);
+        let bytes = batch.size() + batch.record_size(time, key, value, headers);
         if bytes > self.batch_bytes_max && !batch.is_empty() {
             self.send(partition)?;
             // Start a new batch; a record without a key goes to the next partition.
-            return self.write(record);
+            return self.write_borrowed(record);
         }
-        batch.push(time, key, value, &headers)?;
+        batch.push(time, key, value, headers)?;
         if bytes >= self.batch_bytes_max {
             self.send(partition)?;
         }
@@ -125,6 +149,23 @@ impl Writer<'_> {
         let partitions: Vec<i32> = self.batches.keys().copied().collect();
         partitions.into_iter().try_for_each(|partition| self.send(partition))?;
         Ok(self.written)
+    }
+
+    /// Connects to all leaders and gets the producer ids, so that the first batches do not wait.
+    pub fn prepare(&mut self) -> Result<(), ClientError> {
+        for partition in &self.topic.partitions {
+            let producer = retry(|| {
+                self.client.node(partition.leader_id.0)?;
+                self.client.new_producer()
+            })?;
+            self.producers.entry(partition.partition_index).or_insert(producer);
+        }
+        Ok(())
+    }
+
+    /// The number of partitions that the topic has.
+    pub fn partitions(&self) -> usize {
+        self.topic.partitions.len()
     }
 
     /// The number of acknowledged records.

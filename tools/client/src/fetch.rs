@@ -1,0 +1,130 @@
+//! Sends Fetch requests without a session, and decodes the records of their responses.
+
+use crate::connection::Connection;
+use crate::error::ClientError;
+use crate::reading::{Isolation, ReadRecord};
+use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use protocol::messages::fetch_response::{FetchableTopicResponse, PartitionData};
+use protocol::messages::{BrokerId, FetchRequest};
+use record::{AbortFilter, BatchError, BatchView, Decompressor, Records};
+
+/// The wait for new records, summed over all leaders.
+pub(crate) const WAIT_MS: i32 = 500;
+const RESPONSE_BYTES: i32 = 16 * 1024 * 1024;
+const PARTITION_BYTES: i32 = 1024 * 1024;
+/// A batch is at most this large once it is decompressed.
+const BATCH_BYTES_MAX: usize = 256 * 1024 * 1024;
+/// From version 13 on topics are named by id only.
+const BY_NAME_MAX: i16 = 12;
+/// The session epoch of a full fetch request without a session.
+const NO_SESSION: i32 = -1;
+
+pub(crate) fn partition(index: i32, offset: i64) -> FetchPartition {
+    FetchPartition::default()
+        .with_partition(index)
+        .with_current_leader_epoch(-1)
+        .with_fetch_offset(offset)
+        .with_log_start_offset(-1)
+        .with_partition_max_bytes(PARTITION_BYTES)
+}
+
+pub(crate) fn send(
+    leader: &mut Connection,
+    topics: Vec<FetchTopic>,
+    isolation: Isolation,
+    wait_ms: i32,
+) -> Result<Vec<FetchableTopicResponse>, ClientError> {
+    let request = FetchRequest::default()
+        .with_replica_id(BrokerId(-1))
+        .with_isolation_level(isolation as i8)
+        .with_max_wait_ms(wait_ms)
+        .with_min_bytes(1)
+        .with_max_bytes(RESPONSE_BYTES)
+        .with_session_id(0)
+        .with_session_epoch(NO_SESSION)
+        .with_topics(topics);
+    let response = leader.call_up_to(&request, BY_NAME_MAX)?;
+    let names = || request.topics.iter().map(|it| it.topic.as_str()).collect::<Vec<_>>().join(", ");
+    ClientError::check(|| format!("read {}", names()), response.error_code, None)?;
+    Ok(response.responses)
+}
+
+pub(crate) struct Decoder {
+    decompressor: Decompressor,
+}
+
+impl Decoder {
+    pub fn new() -> Self {
+        Self { decompressor: Decompressor::new(BATCH_BYTES_MAX) }
+    }
+
+    /// Appends a partition's records from offset `next` on, and advances `next` past them.
+    pub fn decode(
+        &mut self,
+        topic: &str,
+        found: PartitionData,
+        next: &mut i64,
+        records: &mut Vec<ReadRecord>,
+    ) -> Result<(), ClientError> {
+        let partition = found.partition_index;
+        ClientError::check(|| format!("read {topic}-{partition}"), found.error_code, None)?;
+        let decoded = self.decode_batches(found, next, records);
+        decoded.map_err(|cause| ClientError::Records { topic: topic.to_owned(), partition, cause })
+    }
+
+    /// The first batch may start before `next`, and the last batch may be truncated.
+    fn decode_batches(
+        &mut self,
+        found: PartitionData,
+        next: &mut i64,
+        records: &mut Vec<ReadRecord>,
+    ) -> Result<(), BatchError> {
+        let bytes = found.records.unwrap_or_default();
+        let aborted = found.aborted_transactions.into_iter().flatten();
+        let mut filter = AbortFilter::new(aborted.map(|it| (it.producer_id.0, it.first_offset)));
+        for batch in record::batches(&bytes) {
+            let batch = match batch {
+                Ok(batch) => batch,
+                Err(BatchError::Truncated { .. }) => break,
+                Err(other) => return Err(other),
+            };
+            batch.verify_crc()?;
+            if filter.is_visible(&batch) {
+                read_batch(&batch, &mut self.decompressor, found.partition_index, *next, records)?;
+            }
+            *next = (*next).max(batch.header.next_offset());
+        }
+        Ok(())
+    }
+}
+
+fn read_batch(
+    batch: &BatchView<'_>,
+    decompressor: &mut Decompressor,
+    partition: i32,
+    from: i64,
+    records: &mut Vec<ReadRecord>,
+) -> Result<(), BatchError> {
+    let plain = decompressor.decompress(batch.header.attributes.codec()?, batch.records_bytes())?;
+    let all = Records::new(&batch.header, plain);
+    let places = all.clone();
+    for read in all {
+        let read = read?;
+        let offset = places.offset_of(&read);
+        if offset < from {
+            continue;
+        }
+        let headers = read.headers.into_iter().map(|header| {
+            (String::from_utf8_lossy(header.key).into_owned(), header.value.map(<[u8]>::to_vec))
+        });
+        records.push(ReadRecord {
+            partition,
+            offset,
+            timestamp_ms: places.timestamp_of(&read),
+            key: read.key.map(<[u8]>::to_vec),
+            value: read.value.map(<[u8]>::to_vec),
+            headers: headers.collect(),
+        });
+    }
+    Ok(())
+}

@@ -1,0 +1,204 @@
+//! Resets and deletes the offsets of groups of every type, and deletes groups.
+//!
+//! A share group has start offsets with their own APIs (KIP-932); the other types commit offsets.
+
+use crate::client::{Client, name, retry};
+use crate::error::ClientError;
+use crate::groups::Group;
+use crate::partitions::TopicOffsets;
+use protocol::messages::alter_share_group_offsets_request::{
+    AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
+};
+use protocol::messages::delete_share_group_offsets_request::DeleteShareGroupOffsetsRequestTopic;
+use protocol::messages::offset_commit_request::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
+use protocol::messages::offset_delete_request::{
+    OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
+};
+use protocol::messages::{
+    AlterShareGroupOffsetsRequest, DeleteGroupsRequest, DeleteShareGroupOffsetsRequest, GroupId,
+    OffsetCommitRequest, OffsetDeleteRequest,
+};
+use protocol::{ErrorCode, StrBytes};
+use std::collections::BTreeMap;
+
+/// From version 10, OffsetCommit names topics by id only.
+const OFFSET_COMMIT_BY_NAME_MAX: i16 = 9;
+/// The generation of a commit that does not come from a member.
+const NO_GENERATION: i32 = -1;
+const SHARE: &str = "share";
+
+/// The requests of a client that change groups.
+pub struct GroupAdmin<'a> {
+    client: &'a mut Client,
+}
+
+impl<'a> GroupAdmin<'a> {
+    pub fn of(client: &'a mut Client) -> Self {
+        Self { client }
+    }
+
+    /// The committed offsets of a listed group, or the start offsets of a share group. Cheaper than
+    /// [`Client::describe_group`].
+    pub fn offsets(&mut self, group: &Group) -> Result<TopicOffsets, ClientError> {
+        let id = group_id(&group.id);
+        let offsets = match group.group_type == SHARE {
+            true => self.client.share_start_offsets(&id)?,
+            false => retry(|| self.client.committed(&id))?,
+        };
+        Ok(offsets.into_iter().filter(|(_, offset)| *offset >= 0).collect())
+    }
+
+    /// Sets the offsets of a group without members. A missing group is created as a classic group.
+    pub fn reset_offsets(
+        &mut self,
+        group: &str,
+        offsets: &TopicOffsets,
+    ) -> Result<(), ClientError> {
+        let id = group_id(group);
+        if self.is_share_group(&id)? {
+            return self.reset_share_offsets(&id, offsets);
+        }
+        let reset =
+            retry(|| commit(self.client, &id, &StrBytes::default(), NO_GENERATION, offsets));
+        match reset {
+            // The coordinator takes this request for a commit by a member that it does not know.
+            Err(error) if error.code() == Some(ErrorCode::UnknownMemberId) => {
+                let what = || format!("reset the offsets of group {group}");
+                ClientError::check(what, ErrorCode::NonEmptyGroup.code(), None)
+            }
+            reset => reset,
+        }
+    }
+
+    /// Deletes a group's offsets of one topic, which its members must not be subscribed to.
+    pub fn delete_offsets(&mut self, group: &str, topic: &str) -> Result<(), ClientError> {
+        let id = group_id(group);
+        let what = || format!("delete the offsets of group {group} in topic {topic}");
+        if self.is_share_group(&id)? {
+            let deleted =
+                DeleteShareGroupOffsetsRequestTopic::default().with_topic_name(name(topic));
+            let request = DeleteShareGroupOffsetsRequest::default()
+                .with_group_id(id)
+                .with_topics(vec![deleted]);
+            let response = retry(|| {
+                let response = self.client.coordinator(group)?.call(&request)?;
+                ClientError::check(what, response.error_code, response.error_message.as_deref())?;
+                Ok(response)
+            })?;
+            return response.responses.iter().try_for_each(|result| {
+                ClientError::check(what, result.error_code, result.error_message.as_deref())
+            });
+        }
+        let found = self.client.topic(topic, false)?;
+        let partitions = found.partitions.iter().map(|it| {
+            OffsetDeleteRequestPartition::default().with_partition_index(it.partition_index)
+        });
+        let deleted = OffsetDeleteRequestTopic::default()
+            .with_name(name(topic))
+            .with_partitions(partitions.collect());
+        let request = OffsetDeleteRequest::default().with_group_id(id).with_topics(vec![deleted]);
+        retry(|| {
+            let response = self.client.coordinator(group)?.call(&request)?;
+            check_group(group, what, response.error_code)?;
+            let mut results = response.topics.iter().flat_map(|topic| &topic.partitions);
+            results.try_for_each(|result| ClientError::check(what, result.error_code, None))
+        })
+    }
+
+    /// Deletes a group without members, and its offsets.
+    pub fn delete(&mut self, group: &str) -> Result<(), ClientError> {
+        let request = DeleteGroupsRequest::default().with_groups_names(vec![group_id(group)]);
+        retry(|| {
+            let response = self.client.coordinator(group)?.call(&request)?;
+            response.results.iter().try_for_each(|result| {
+                check_group(group, || format!("delete group {group}"), result.error_code)
+            })
+        })
+    }
+
+    fn is_share_group(&mut self, id: &GroupId) -> Result<bool, ClientError> {
+        Ok(self.client.describe_modern_group(id)?.is_some_and(|it| it.group_type == SHARE))
+    }
+
+    fn reset_share_offsets(
+        &mut self,
+        id: &GroupId,
+        offsets: &TopicOffsets,
+    ) -> Result<(), ClientError> {
+        let topics = by_topic(offsets, |index, offset| {
+            AlterShareGroupOffsetsRequestPartition::default()
+                .with_partition_index(index)
+                .with_start_offset(offset)
+        });
+        let topics = topics.into_iter().map(|(topic, partitions)| {
+            AlterShareGroupOffsetsRequestTopic::default()
+                .with_topic_name(name(topic))
+                .with_partitions(partitions)
+        });
+        let request = AlterShareGroupOffsetsRequest::default()
+            .with_group_id(id.clone())
+            .with_topics(topics.collect());
+        let what = || format!("reset the offsets of group {}", id.0);
+        retry(|| {
+            let response = self.client.coordinator(&id.0)?.call(&request)?;
+            ClientError::check(what, response.error_code, response.error_message.as_deref())?;
+            let mut results = response.responses.iter().flat_map(|topic| &topic.partitions);
+            results.try_for_each(|result| {
+                ClientError::check(what, result.error_code, result.error_message.as_deref())
+            })
+        })
+    }
+}
+
+/// Commits offsets as a member of a generation, without retries.
+pub(crate) fn commit(
+    client: &mut Client,
+    group: &GroupId,
+    member: &StrBytes,
+    generation: i32,
+    offsets: &TopicOffsets,
+) -> Result<(), ClientError> {
+    let topics = by_topic(offsets, |index, offset| {
+        OffsetCommitRequestPartition::default()
+            .with_partition_index(index)
+            .with_committed_offset(offset)
+    });
+    let topics = topics.into_iter().map(|(topic, partitions)| {
+        OffsetCommitRequestTopic::default().with_name(name(topic)).with_partitions(partitions)
+    });
+    let request = OffsetCommitRequest::default()
+        .with_group_id(group.clone())
+        .with_member_id(member.clone())
+        .with_generation_id_or_member_epoch(generation)
+        .with_topics(topics.collect());
+    let response = client.coordinator(&group.0)?.call_up_to(&request, OFFSET_COMMIT_BY_NAME_MAX)?;
+    for topic in &response.topics {
+        for result in &topic.partitions {
+            let (topic, index) = (&topic.name.0, result.partition_index);
+            let what = || format!("commit the offset of group {} in {topic}-{index}", group.0);
+            ClientError::check(what, result.error_code, None)?;
+        }
+    }
+    Ok(())
+}
+
+pub(crate) fn group_id(group: &str) -> GroupId {
+    GroupId(StrBytes::from_string(group.to_owned()))
+}
+
+fn by_topic<T>(offsets: &TopicOffsets, item: impl Fn(i32, i64) -> T) -> BTreeMap<&str, Vec<T>> {
+    let mut topics: BTreeMap<&str, Vec<T>> = BTreeMap::new();
+    for ((topic, index), offset) in offsets {
+        topics.entry(topic).or_default().push(item(*index, *offset));
+    }
+    topics
+}
+
+fn check_group(group: &str, what: impl FnOnce() -> String, code: i16) -> Result<(), ClientError> {
+    if code == ErrorCode::GroupIdNotFound.code() {
+        return Err(ClientError::NoGroup { group: group.to_owned() });
+    }
+    ClientError::check(what, code, None)
+}
