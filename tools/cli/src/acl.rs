@@ -1,6 +1,7 @@
 //! `millrace acl add|remove|list`.
 
 use crate::command::{Connect, Output};
+use crate::examples::examples;
 use crate::output::{done, json, printable, table};
 use anyhow::{Result, bail, ensure};
 use clap::{ArgGroup, Args, Subcommand};
@@ -15,10 +16,17 @@ use std::net::IpAddr;
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// Allow or deny operations on resources
+    #[command(after_help = examples!(
+        "millrace acl add --allow User:alice --consumer --topic orders --group billing",
+    ))]
     Add(Rules),
     /// Remove the ACLs that `add` creates with the same options
+    #[command(after_help = examples!(
+        "millrace acl remove --allow User:alice --producer --topic orders",
+    ))]
     Remove(Rules),
     /// List all ACLs, or those that apply to the given resources
+    #[command(after_help = examples!("millrace acl list --topic orders"))]
     List {
         /// Only the ACLs of this principal
         #[arg(long, value_parser = Principal::parse)]

@@ -1,18 +1,20 @@
-//! `millrace cluster nodes|health|drain|balance|remove`, and the execution of reassignment plans
-//! with a progress bar.
+//! `millrace cluster nodes|health|config|drain|balance|remove`, and the execution of reassignment
+//! plans with a progress bar.
 
 use crate::balance::balance;
+use crate::cluster_config;
 use crate::command::{Connect, Output};
+use crate::examples::examples;
 use crate::health;
 use crate::nodes;
 use crate::output::{done, json, list, note, table};
 use crate::plan::{self, NoPlan, Step};
+use crate::progress;
 use crate::remove;
 use crate::wait::wait_for_nodes;
 use anyhow::{Result, anyhow, bail};
 use clap::{Args, Subcommand};
 use client::{Assigned, Client, Node};
-use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::{Value, json};
 use std::thread::sleep;
 use std::time::Duration;
@@ -24,6 +26,7 @@ pub const POLL_INTERVAL: Duration = Duration::from_millis(500);
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// List the nodes with their state, metadata quorum role and replica counts
+    #[command(after_help = examples!("millrace cluster nodes"))]
     Nodes {
         #[command(flatten)]
         connect: Connect,
@@ -32,11 +35,20 @@ pub enum Command {
     ///
     /// Problems are: no metadata majority, fenced or unreachable nodes, offline or under-replicated
     /// partitions, and offline replicas.
+    #[command(after_help = examples!("millrace cluster health --wait 60"))]
     Health(health::Args),
+    /// Read and change the dynamic configuration of the nodes
+    #[command(subcommand)]
+    #[command(after_help = examples!(
+        "millrace cluster config list",
+        "millrace cluster config set log.retention.ms=86400000",
+    ))]
+    Config(cluster_config::Command),
     /// Move all replicas off a node, which may be alive or dead
     ///
     /// New topics may be placed on the node until it is stopped; `cluster remove` removes a node
     /// permanently.
+    #[command(after_help = examples!("millrace cluster drain 3 --dry-run"))]
     Drain {
         /// The node.id of the node to drain
         node: i32,
@@ -50,9 +62,13 @@ pub enum Command {
     /// Stop the node when the command asks you to. The command can be interrupted and repeated at
     /// any time. To replace a dead node, start a new one with a different node.id, then remove the
     /// dead one.
+    #[command(after_help = examples!("millrace cluster remove 3"))]
     Remove(remove::Args),
     /// Wait until all nodes in --bootstrap see each other as alive, so that topics can be
     /// replicated
+    #[command(after_help = examples!(
+        "millrace cluster wait --bootstrap node1:9092,node2:9092,node3:9092",
+    ))]
     Wait {
         /// Seconds after which to give up
         #[arg(long, default_value_t = 60)]
@@ -61,6 +77,7 @@ pub enum Command {
         connect: Connect,
     },
     /// Balance replicas and leaders across all nodes, for example after adding a node
+    #[command(after_help = examples!("millrace cluster balance --dry-run"))]
     Balance {
         #[command(flatten)]
         options: PlanOptions,
@@ -80,6 +97,7 @@ pub fn run(command: Command) -> Result<()> {
     match command {
         Command::Nodes { connect } => nodes::run(&connect),
         Command::Health(args) => health::run(&args),
+        Command::Config(command) => cluster_config::run(command),
         Command::Drain { node, options, connect } => {
             let mut client = connect.client()?;
             if drain(&mut client, node, options, connect.output)? {
@@ -90,10 +108,13 @@ pub fn run(command: Command) -> Result<()> {
         }
         Command::Remove(args) => remove::run(&args),
         Command::Wait { timeout, connect } => {
-            let addresses: Vec<String> = connect.bootstrap.split(',').map(str::to_owned).collect();
+            let target = connect.target()?;
+            let addresses: Vec<String> = target.bootstrap.split(',').map(str::to_owned).collect();
             let (nodes, wait_max) = (addresses.len(), Duration::from_secs(timeout));
-            wait_for_nodes(&addresses, &connect.security.load()?, nodes, Some(wait_max))
+            let spinner = progress::spinner("waiting for the nodes");
+            wait_for_nodes(&addresses, &target.security, nodes, Some(wait_max))
                 .map_err(|sentence| anyhow!(sentence))?;
+            spinner.finish_and_clear();
             done(connect.output, &format!("{nodes} nodes are alive"), &json!({ "alive": nodes }))
         }
         Command::Balance { options, connect } => {
@@ -150,10 +171,7 @@ pub fn execute(
         show(steps, output)?;
         return Ok(false);
     }
-    // The bar is hidden if standard error is not a terminal.
-    let bar = ProgressBar::new(steps.len() as u64);
-    let style = ProgressStyle::with_template("{bar:30} {pos}/{len} partitions, {msg} ({elapsed})");
-    bar.set_style(style?);
+    let bar = progress::bar(steps.len() as u64, "{pos}/{len} partitions, {msg}");
     for (round, steps) in steps.chunks(STEPS_AT_ONCE).enumerate() {
         let wanted: Vec<Assigned> = steps.iter().map(Step::wanted).collect();
         client.reassign(&wanted)?;

@@ -1,73 +1,95 @@
-//! The top-level commands and their shared options.
+//! The top-level commands.
 
-use crate::output::note;
-use crate::security_flags::SecurityFlags;
-use crate::{acl, cluster, consume, group, produce, quota, role, topic, txn, user};
-use clap::{Args, Subcommand, ValueEnum};
-use client::Client;
+pub use crate::connect::{Connect, Output};
+use crate::examples::examples;
+use crate::output::{note, printable};
+use crate::{
+    acl, bundle, cluster, consume, group, perf, produce, profile, quota, role, top, topic, txn,
+    user,
+};
+use clap::Subcommand;
 use std::io::ErrorKind;
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Create, list, describe and delete topics
+    /// Create, inspect, change and delete topics
     #[command(subcommand)]
+    #[command(after_help = examples!(
+        "millrace topic create orders --partitions 6",
+        "millrace topic describe orders",
+    ))]
     Topic(topic::Command),
     /// Write the lines of standard input as records
+    #[command(after_help = examples!(
+        "echo hello | millrace produce orders",
+        "millrace produce users --key-separator : < users.txt",
+        "millrace consume orders -o json | millrace produce copy --input json",
+    ))]
     Produce(produce::Args),
     /// Read records
+    #[command(after_help = examples!(
+        "millrace consume orders --last 10 --follow",
+        "millrace consume orders refunds --from -1h --until -30m",
+        "millrace consume orders --group billing --follow --format '%t %p %o %k=%s\\n'",
+    ))]
     Consume(consume::Args),
-    /// List and describe groups of every type
+    /// Inspect, reposition and delete groups of every type
     #[command(subcommand)]
+    #[command(after_help = examples!(
+        "millrace group describe billing",
+        "millrace group seek billing --to start",
+    ))]
     Group(group::Command),
     /// List, describe and abort transactions
     #[command(subcommand)]
+    #[command(after_help = examples!("millrace txn list --topic orders"))]
     Txn(txn::Command),
-    /// Check the cluster and manage replica placement
+    /// Check and configure the cluster, and manage replica placement
     #[command(subcommand)]
+    #[command(after_help = examples!(
+        "millrace cluster health",
+        "millrace cluster config set log.retention.ms=86400000",
+    ))]
     Cluster(cluster::Command),
     /// Allow and deny operations
     #[command(subcommand)]
+    #[command(after_help = examples!(
+        "millrace acl add --allow User:alice --producer --topic orders",
+    ))]
     Acl(acl::Command),
     /// Manage users with SCRAM passwords
     #[command(subcommand)]
+    #[command(after_help = examples!("millrace user set alice < password.txt"))]
     User(user::Command),
     /// Manage the members of roles
     #[command(subcommand)]
+    #[command(after_help = examples!("millrace role add traders alice bob"))]
     Role(role::Command),
     /// Limit the throughput of clients
     #[command(subcommand)]
+    #[command(after_help = examples!("millrace quota set --user alice producer_byte_rate=1048576"))]
     Quota(quota::Command),
-}
-
-#[derive(Debug, Args)]
-pub struct Connect {
-    /// A node of the cluster; several are separated by commas
-    #[arg(
-        short,
-        long,
-        visible_alias = "bootstrap-server",
-        value_name = "HOST:PORT",
-        default_value = "localhost:9092",
-        env = "MILLRACE_BOOTSTRAP"
-    )]
-    pub bootstrap: String,
-    /// How results are printed
-    #[arg(short, long, value_enum, default_value = "table")]
-    pub output: Output,
-    #[command(flatten)]
-    pub security: SecurityFlags,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum Output {
-    Table,
-    Json,
-}
-
-impl Connect {
-    pub fn client(&self) -> anyhow::Result<Client> {
-        Ok(Client::connect_with(&self.bootstrap, &self.security.load()?)?)
-    }
+    /// Watch shards, topics and consumer lag
+    #[command(after_help = examples!(
+        "millrace top",
+        "millrace top --metrics node1:9644,node2:9644 --once",
+    ))]
+    Top(top::Args),
+    /// Measure the throughput and latency of any Kafka-protocol cluster
+    #[command(subcommand)]
+    #[command(after_help = examples!("millrace perf e2e load --rate 10000 --duration 30s"))]
+    Perf(perf::Command),
+    /// Save connection settings under a name
+    #[command(subcommand)]
+    #[command(after_help = examples!(
+        "millrace profile set prod --bootstrap kafka1:9093 --tls",
+        "millrace profile use prod",
+    ))]
+    Profile(profile::Command),
+    /// Collect diagnostics
+    #[command(subcommand)]
+    #[command(after_help = examples!("millrace debug bundle"))]
+    Debug(bundle::Command),
 }
 
 /// Runs a command and returns its exit code: 0, or 1 after printing the error on standard error.
@@ -83,12 +105,16 @@ pub fn run(command: Command) -> i32 {
         Command::User(command) => user::run(command),
         Command::Role(command) => role::run(command),
         Command::Quota(command) => quota::run(command),
+        Command::Top(args) => top::run(&args),
+        Command::Perf(command) => perf::run(command),
+        Command::Profile(command) => profile::run(command),
+        Command::Debug(command) => bundle::run(command),
     };
     match done {
         Ok(()) => 0,
         Err(error) if output_closed(&error) => 0,
         Err(error) => {
-            note(&format!("millrace: {error:#}"));
+            note(&printable(&format!("millrace: {error:#}")));
             1
         }
     }
@@ -153,6 +179,12 @@ mod tests {
             "millrace txn abort",
             "millrace txn abort --topic t",
             "millrace txn abort x --topic t --partition 0 --start-offset 5",
+            "millrace topic alter t",
+            "millrace topic trim t",
+            "millrace group seek g",
+            "millrace consume t --group g --partition 0",
+            "millrace consume t --format %s -o json",
+            "millrace perf produce t --rate 0",
             "millrace consume t --from soon",
             "millrace consume t --from 2024-02-31",
         ] {

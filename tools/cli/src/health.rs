@@ -5,11 +5,12 @@
 
 use crate::cluster::POLL_INTERVAL;
 use crate::command::{Connect, Output};
-use crate::output::{json, lines};
+use crate::output::{json, lines, note};
+use crate::progress;
 use anyhow::{Result, bail};
 use client::{
-    Client, ClientError, Connection, DiskSpace, ErrorCode, Node, PartitionStatus, Registered,
-    Security,
+    Client, ClientError, Connection, DiskSpace, ErrorCode, Node, PartitionStatus, Partitions,
+    Registered, Security,
 };
 use serde_json::{Value, json};
 use std::thread;
@@ -35,6 +36,8 @@ struct Observation {
     fenced: Vec<i32>,
     /// Brokers that are listed as alive and do not respond, and silent dedicated controllers.
     unreachable: Vec<i32>,
+    /// Why the first unreachable broker cannot be reached.
+    diagnosis: Option<String>,
     low_on_space: Vec<i32>,
     partitions: Vec<PartitionStatus>,
 }
@@ -49,10 +52,12 @@ struct Problem {
 }
 
 pub fn run(args: &Args) -> Result<()> {
-    let security = args.connect.security.load()?;
+    let target = args.connect.target()?;
+    let spinner = progress::spinner("checking the cluster");
     let began = Instant::now();
     let (seen, problems) = loop {
-        let (seen, problems) = match observe(&args.connect.bootstrap, &security) {
+        let client = Client::connect_with(&target.bootstrap, &target.security);
+        let (seen, problems) = match client.and_then(|mut client| observe(&mut client)) {
             Ok(seen) => {
                 let problems = problems_in(&seen);
                 (seen, problems)
@@ -68,6 +73,10 @@ pub fn run(args: &Args) -> Result<()> {
         }
         thread::sleep(POLL_INTERVAL);
     };
+    spinner.finish_and_clear();
+    if let Some(diagnosis) = &seen.diagnosis {
+        note(&format!("millrace: {diagnosis}"));
+    }
     let printed = print(&seen, &problems, args.connect.output);
     // Before the output's own error: a closed pipe counts as success.
     if !problems.is_empty() {
@@ -76,8 +85,7 @@ pub fn run(args: &Args) -> Result<()> {
     printed
 }
 
-fn observe(bootstrap: &str, security: &Security) -> Result<Observation, ClientError> {
-    let mut client = Client::connect_with(bootstrap, security)?;
+fn observe(client: &mut Client) -> Result<Observation, ClientError> {
     let (has_majority, controllers) = match client.dedicated_controllers() {
         Err(error) if error.code() == Some(ErrorCode::NotLeaderOrFollower) => (false, Vec::new()),
         controllers => (true, controllers?),
@@ -92,8 +100,15 @@ fn observe(bootstrap: &str, security: &Security) -> Result<Observation, ClientEr
             partitions[at].replicas.retain(|node| !moving.adding.contains(node));
         }
     }
-    let (unreachable, low_on_space) = probe_all(&client.live_nodes()?, security);
+    let (unreachable, low_on_space) = probe_all(&client.live_nodes()?, client.security());
+    let diagnose = |node: &i32| {
+        let error = Partitions::of(client).reach(*node).err()?;
+        Some(format!("node {node}: {error}"))
+    };
+    // One is enough: each attempt may cost a timeout.
+    let diagnosis = unreachable.first().and_then(diagnose);
     Ok(Observation {
+        diagnosis,
         has_majority,
         nodes: registered.len() + controllers.len(),
         fenced: not_alive(&registered),
@@ -179,12 +194,21 @@ fn problems_in(seen: &Observation) -> Vec<Problem> {
     problems
 }
 
+/// One check, as `cluster health -o json` prints it.
+pub fn report(client: &mut Client) -> Result<Value> {
+    Ok(as_json(&problems_in(&observe(client)?)))
+}
+
+fn as_json(problems: &[Problem]) -> Value {
+    let problem =
+        |it: &Problem| json!({"kind": it.kind, "message": it.message, "affected": it.affected});
+    let problems: Vec<Value> = problems.iter().map(problem).collect();
+    json!({ "healthy": problems.is_empty(), "problems": problems })
+}
+
 fn print(seen: &Observation, problems: &[Problem], output: Output) -> Result<()> {
     if output == Output::Json {
-        let problem =
-            |it: &Problem| json!({"kind": it.kind, "message": it.message, "affected": it.affected});
-        let problems: Vec<Value> = problems.iter().map(problem).collect();
-        return json(&json!({ "healthy": problems.is_empty(), "problems": problems }));
+        return json(&as_json(problems));
     }
     if problems.is_empty() {
         let (nodes, partitions) = (seen.nodes, seen.partitions.len());

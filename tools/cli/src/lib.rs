@@ -1,5 +1,5 @@
-//! The client commands of the `millrace` program: topics, produce, consume, groups, transactions
-//! and replica placement.
+//! The client commands of the `millrace` program: topics, produce, consume, groups, transactions,
+//! replica placement, monitoring and load tests.
 //!
 //! The broker's main embeds [`Command`] among its own commands and passes it to [`run`]. Results go
 //! to standard output as tables or JSON. Errors and progress go to standard error, so that the
@@ -10,22 +10,34 @@
 
 mod acl;
 mod balance;
+mod bundle;
 mod cluster;
+mod cluster_config;
 mod command;
+mod connect;
 mod consume;
+mod encoding;
+mod escape;
+mod examples;
 mod group;
 mod health;
-mod lines;
+mod interrupt;
+mod metrics;
 mod nodes;
 mod output;
+mod perf;
 mod plan;
+mod position;
 mod produce;
+mod profile;
+mod progress;
 mod quota;
+mod record_json;
 mod remove;
 mod role;
+mod secrets;
 mod security_flags;
-mod start_position;
-mod text_line;
+mod top;
 mod topic;
 mod txn;
 mod user;

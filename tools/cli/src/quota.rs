@@ -1,6 +1,7 @@
 //! `millrace quota set|remove|list`.
 
 use crate::command::{Connect, Output};
+use crate::examples::examples;
 use crate::output::{done, json, printable, table};
 use anyhow::Result;
 use clap::{Args, Subcommand};
@@ -14,6 +15,9 @@ const DEFAULT: &str = "<default>";
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// Set limits for a user, a client id, both, or an address
+    #[command(after_help = examples!(
+        "millrace quota set --default-user consumer_byte_rate=10485760",
+    ))]
     Set {
         #[command(flatten)]
         entity: Entity,
@@ -25,6 +29,7 @@ pub enum Command {
         connect: Connect,
     },
     /// Remove limits
+    #[command(after_help = examples!("millrace quota remove --user alice producer_byte_rate"))]
     Remove {
         #[command(flatten)]
         entity: Entity,
@@ -35,6 +40,7 @@ pub enum Command {
         connect: Connect,
     },
     /// List all quotas
+    #[command(after_help = examples!("millrace quota list"))]
     List {
         #[command(flatten)]
         connect: Connect,

@@ -10,13 +10,12 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
 use client::{Client, ErrorCode, Registered, Voter};
-use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::json;
 
 use crate::cluster::{POLL_INTERVAL, PlanOptions, execute, sentence};
 use crate::command::Connect;
 use crate::output::{done, list, note};
-use crate::plan;
+use crate::{plan, progress};
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
@@ -166,9 +165,7 @@ fn drain_node(client: &mut Client, args: &Args) -> Result<()> {
     if !incoming.is_empty() {
         client.cancel_reassignment(&incoming)?;
     }
-    // The spinner is hidden if standard error is not a terminal.
-    let spinner = ProgressBar::new_spinner();
-    spinner.set_style(ProgressStyle::with_template("{spinner} {msg} ({elapsed})")?);
+    let spinner = progress::spinner("{msg}");
     loop {
         let moving = client.reassignments()?;
         let Some(first) = moving.first() else { break };
@@ -177,7 +174,6 @@ fn drain_node(client: &mut Client, args: &Args) -> Result<()> {
             "{} partitions are already being reassigned, {topic}-{partition} first",
             moving.len()
         ));
-        spinner.tick();
         sleep(POLL_INTERVAL);
     }
     spinner.finish_and_clear();

@@ -1,6 +1,7 @@
 //! `millrace role add|remove|list`.
 
 use crate::command::{Connect, Output};
+use crate::examples::examples;
 use crate::output::{done, json, printable, table};
 use anyhow::{Result, ensure};
 use clap::{Args, Subcommand};
@@ -10,10 +11,13 @@ use serde_json::json;
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// Add users to a role; ACLs name it as Role:NAME
+    #[command(after_help = examples!("millrace role add traders alice bob"))]
     Add(Members),
     /// Remove users from a role
+    #[command(after_help = examples!("millrace role remove traders bob"))]
     Remove(Members),
     /// List the members of all roles, or of one
+    #[command(after_help = examples!("millrace role list traders"))]
     List {
         role: Option<String>,
         #[command(flatten)]

@@ -1,13 +1,15 @@
-//! The TLS and SASL flags of every client command. Flags override the properties file.
+//! The TLS and SASL flags of every client command. Flags override the properties file, which
+//! replaces the security settings of a profile.
 
 use anyhow::{Context, Result};
 use clap::Args;
-use client::Security;
 use std::collections::BTreeMap;
 use std::fmt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 const HEADING: &str = "Security";
+
+pub type Properties = BTreeMap<String, String>;
 
 #[derive(Args)]
 pub struct SecurityFlags {
@@ -48,20 +50,14 @@ impl fmt::Debug for SecurityFlags {
 }
 
 impl SecurityFlags {
-    pub fn load(&self) -> Result<Security> {
-        Ok(Security::from_properties(&self.properties(self.file()?))?)
-    }
-
-    #[allow(clippy::disallowed_methods, reason = "the CLI runs outside the shards")]
-    fn file(&self) -> Result<BTreeMap<String, String>> {
-        let Some(path) = &self.command_config else { return Ok(BTreeMap::new()) };
+    /// The client properties that result from these flags and a profile.
+    pub fn apply(&self, profile: Properties) -> Result<Properties> {
+        let Some(path) = &self.command_config else { return Ok(self.properties(profile)) };
         let name = || format!("--command-config {}", path.display());
-        let text = config::decode_properties(&std::fs::read(path).with_context(name)?);
-        let properties = config::parse_properties(&text).with_context(name)?;
-        Ok(properties.into_iter().map(|it| (it.key, it.value.trim().to_owned())).collect())
+        Ok(self.properties(read_properties(path).with_context(name)?))
     }
 
-    fn properties(&self, mut properties: BTreeMap<String, String>) -> BTreeMap<String, String> {
+    fn properties(&self, mut properties: Properties) -> Properties {
         for (flag, replaced) in
             [(&self.tls_ca, "ssl.truststore."), (&self.tls_cert, "ssl.keystore.")]
         {
@@ -94,6 +90,11 @@ impl SecurityFlags {
         }
         properties
     }
+}
+
+pub fn read_properties(path: &Path) -> Result<Properties> {
+    let properties = config::parse_properties(&config::decode_properties(&std::fs::read(path)?))?;
+    Ok(properties.into_iter().map(|it| (it.key, it.value.trim().to_owned())).collect())
 }
 
 #[cfg(test)]

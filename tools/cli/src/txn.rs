@@ -1,8 +1,9 @@
 //! `millrace txn list|describe|abort`.
 
 use crate::command::{Connect, Output};
+use crate::examples::examples;
 use crate::output::{done, json, lines, table};
-use crate::start_position;
+use crate::position;
 use anyhow::{Result, bail};
 use clap::Subcommand;
 use client::{Client, OpenTransaction, Transaction, TransactionDescription};
@@ -13,6 +14,7 @@ const ONGOING: &str = "Ongoing";
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// List the transactional ids, or the transactions that are open on a topic
+    #[command(after_help = examples!("millrace txn list --topic orders"))]
     List {
         /// List the transactions that are open on this topic, including hanging ones
         #[arg(long)]
@@ -21,6 +23,7 @@ pub enum Command {
         connect: Connect,
     },
     /// Show the state and the partitions of a transactional id
+    #[command(after_help = examples!("millrace txn describe payments-1"))]
     Describe {
         #[arg(value_name = "TRANSACTIONAL_ID")]
         id: String,
@@ -28,6 +31,10 @@ pub enum Command {
         connect: Connect,
     },
     /// Abort the open transaction of an id and fence its producer, or abort a hanging transaction
+    #[command(after_help = examples!(
+        "millrace txn abort payments-1",
+        "millrace txn abort --topic orders --partition 0 --start-offset 1500",
+    ))]
     Abort {
         #[arg(value_name = "TRANSACTIONAL_ID", required_unless_present = "topic")]
         id: Option<String>,
@@ -90,7 +97,7 @@ fn print_description(it: &TransactionDescription, output: Output) -> Result<()> 
         }));
     }
     let TransactionDescription { id, state, producer_id, producer_epoch, timeout_ms, .. } = it;
-    let started = it.start_time_ms.map_or("-".to_owned(), start_position::show);
+    let started = it.start_time_ms.map_or("-".to_owned(), position::show);
     lines([
         format!("transactional id {id}, state {state}, started {started}"),
         format!("producer {producer_id}, epoch {producer_epoch}, timeout {timeout_ms} ms"),
@@ -156,7 +163,7 @@ fn list_open(topic: &str, connect: &Connect) -> Result<()> {
             open.partition.to_string(),
             open.start_offset.to_string(),
             open.producer_id.to_string(),
-            start_position::show(open.last_timestamp_ms),
+            position::show(open.last_timestamp_ms),
             id.unwrap_or_else(|| "(hanging)".to_owned()),
         ]
     });

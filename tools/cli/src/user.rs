@@ -1,6 +1,7 @@
 //! `millrace user set|delete|list`: users with SCRAM passwords.
 
 use crate::command::{Connect, Output};
+use crate::examples::examples;
 use crate::output::{done, json, printable, table};
 use anyhow::{Context, Result, ensure};
 use clap::Subcommand;
@@ -11,6 +12,7 @@ use std::io::{IsTerminal, stdin};
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// Create a user or change its password, which is read from standard input
+    #[command(after_help = examples!("millrace user set alice < password.txt"))]
     Set {
         name: String,
         /// Only for this mechanism, SCRAM-SHA-256 or SCRAM-SHA-512; default: both
@@ -23,12 +25,14 @@ pub enum Command {
         connect: Connect,
     },
     /// Delete a user's credentials; its ACLs, roles and open connections remain
+    #[command(after_help = examples!("millrace user delete alice"))]
     Delete {
         name: String,
         #[command(flatten)]
         connect: Connect,
     },
     /// List the users and their mechanisms
+    #[command(after_help = examples!("millrace user list"))]
     List {
         #[command(flatten)]
         connect: Connect,

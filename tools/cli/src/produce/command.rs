@@ -2,23 +2,36 @@
 //!
 //! Records are sent as soon as the input pauses, and in large batches while it does not.
 
+use super::lines::{Input, Lines};
+use super::text_line::text_of;
 use crate::command::{Connect, Output};
-use crate::lines::{Input, Lines};
-use crate::output::{done, note};
-use crate::text_line::text_of;
+use crate::encoding::{EncodingFlags, Field, Transcoder};
+use crate::output::{done, file_size, note};
+use crate::position::now_ms;
+use crate::progress;
+use crate::record_json::{self, InputRecord};
 use crate::topic::pair;
-use anyhow::{Result, anyhow, bail};
+use anyhow::{Context, Result, anyhow, bail};
 use clap::ValueEnum;
 use clap::builder::NonEmptyStringValueParser;
-use client::{Codec, NewRecord, Writer};
-use indicatif::{ProgressBar, ProgressStyle};
+use client::{BorrowedRecord, Codec, Writer};
+use indicatif::ProgressBar;
 use serde_json::json;
 use std::io::IsTerminal;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
     topic: String,
+    /// What each line holds
+    #[arg(
+        short,
+        long,
+        alias = "format",
+        value_enum,
+        default_value = "text",
+        value_name = "FORMAT"
+    )]
+    input: InputFormat,
     /// Split each line into key and value at the first occurrence of this text
     #[arg(short, long, value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
     key_separator: Option<String>,
@@ -32,6 +45,9 @@ pub struct Args {
     /// Write all records to this partition
     #[arg(short, long, value_parser = clap::value_parser!(i32).range(0..))]
     partition: Option<i32>,
+    /// Choose partitions by key, and ignore those that JSON records name
+    #[arg(long, conflicts_with = "partition")]
+    repartition: bool,
     /// Compress batches
     #[arg(short, long, value_enum, default_value = "none")]
     codec: CodecName,
@@ -39,11 +55,21 @@ pub struct Args {
     #[arg(long = "header", value_name = "KEY=VALUE", value_parser = pair)]
     headers: Vec<(String, String)>,
     #[command(flatten)]
+    encoding: EncodingFlags,
+    #[command(flatten)]
     connect: Connect,
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum InputFormat {
+    /// A value, or a key and a value with --key-separator
+    Text,
+    /// A record as `consume -o json` prints it
+    Json,
+}
+
 #[derive(Clone, Copy, Debug, ValueEnum)]
-enum CodecName {
+pub enum CodecName {
     None,
     Gzip,
     Snappy,
@@ -64,15 +90,19 @@ impl From<CodecName> for Codec {
 }
 
 pub fn run(args: Args) -> Result<()> {
+    if args.input == InputFormat::Json && (args.key_separator.is_some() || args.null.is_some()) {
+        bail!("--key-separator and --null apply to text; a JSON record has a key and can be null");
+    }
     let mut client = args.connect.client()?;
     let mut writer = client.writer(&args.topic, args.partition, args.codec.into())?;
-    // The spinner is hidden if standard error is not a terminal.
-    let mut progress = ProgressBar::new_spinner();
-    if std::io::stdin().is_terminal() {
-        note("one record per line; end with Ctrl-D");
-        progress = ProgressBar::hidden();
-    }
-    progress.set_style(ProgressStyle::with_template("{spinner} {pos} records acknowledged")?);
+    let progress = match file_size(std::io::stdin()) {
+        _ if std::io::stdin().is_terminal() => {
+            note("one record per line; end with Ctrl-D");
+            ProgressBar::hidden()
+        }
+        Some(bytes) => progress::bar(bytes, "{bytes}/{total_bytes}, {msg}"),
+        None => progress::spinner("{bytes}, {msg}"),
+    };
     let copied = copy(Lines::of(std::io::stdin()), &args, &mut writer, &progress);
     progress.finish_and_clear();
     let written = writer.written();
@@ -93,9 +123,12 @@ fn copy(
     writer: &mut Writer<'_>,
     progress: &ProgressBar,
 ) -> Result<()> {
-    let mut number = 0u64;
+    let transcoder = Transcoder::new(&args.encoding);
+    let (mut number, mut shown, mut has_noted) = (0u64, None, false);
     let ended = loop {
-        progress.set_position(writer.written());
+        if shown.replace(writer.written()) != Some(writer.written()) {
+            progress.set_message(format!("{} records acknowledged", writer.written()));
+        }
         let line = match lines.next() {
             Ok(Input::Line(line)) => line,
             Ok(Input::Pause) => {
@@ -106,38 +139,71 @@ fn copy(
             Err(error) => break Err(error),
         };
         number += 1;
-        let text = if args.raw { Ok(&line[..]) } else { text_of(&line, number) };
-        match text.and_then(|text| record(text, args)) {
-            Ok(record) => writer.write(&record)?,
-            Err(reason) => break Err(anyhow!("line {number} {reason}")),
+        progress.inc(line.len() as u64 + 1);
+        let mut record = match parse(&line, number, args, &transcoder) {
+            Ok(Some(record)) => record,
+            Ok(None) => continue,
+            Err(reason) => break Err(anyhow!("line {number} {reason:#}")),
+        };
+        if let Some(missing) = record.partition.take_if(|it| *it as usize >= writer.partitions())
+            && !std::mem::replace(&mut has_noted, true)
+        {
+            let message = format!("{} has no partition {missing}", args.topic);
+            progress.suspend(|| note(&format!("millrace: {message}; placing such records by key")));
         }
+        write(writer, &record)?;
     };
     writer.flush()?;
     ended
 }
 
-/// Parses a line into a record, or returns why the line is invalid.
-fn record(line: &[u8], args: &Args) -> Result<NewRecord, String> {
+fn write(writer: &mut Writer<'_>, record: &InputRecord) -> Result<()> {
+    let headers = record.headers.iter().map(|(name, value)| (name.as_bytes(), value.as_deref()));
+    Ok(writer.write_borrowed(&BorrowedRecord {
+        partition: record.partition,
+        timestamp_ms: record.timestamp_ms.unwrap_or_else(now_ms),
+        key: record.key.as_deref(),
+        value: record.value.as_deref(),
+        headers: &headers.collect::<Vec<_>>(),
+    })?)
+}
+
+/// The record of a line, with the flags applied; `None` for a blank line between JSON records.
+fn parse(
+    line: &[u8],
+    number: u64,
+    args: &Args,
+    transcoder: &Transcoder,
+) -> Result<Option<InputRecord>> {
+    let text = if args.raw { line } else { text_of(line, number).map_err(|it| anyhow!(it))? };
+    let mut record = match args.input {
+        InputFormat::Text => text_record(text, args)?,
+        InputFormat::Json if text.trim_ascii().is_empty() => return Ok(None),
+        InputFormat::Json => record_json::read(text)?,
+    };
+    record.key = record.key.map(|key| transcoder.encode(Field::Key, key)).transpose()?;
+    record.value = record.value.map(|value| transcoder.encode(Field::Value, value)).transpose()?;
+    record.partition = args.partition.or(record.partition.filter(|_| !args.repartition));
+    let added = args.headers.iter().map(|(name, value)| (name.clone(), Some(value.clone().into())));
+    record.headers.extend(added);
+    Ok(Some(record))
+}
+
+fn text_record(line: &[u8], args: &Args) -> Result<InputRecord> {
     let (key, value) = match &args.key_separator {
         None => (None, line),
         Some(separator) => {
-            let (key, value) =
-                split(line, separator.as_bytes()).ok_or_else(|| format!("has no `{separator}`"))?;
+            let (key, value) = split(line, separator.as_bytes())
+                .with_context(|| format!("has no `{separator}`"))?;
             (Some(key), value)
         }
     };
     let null = args.null.as_ref().map(String::as_bytes);
     let unless_null = |text: &[u8]| (Some(text) != null).then(|| text.to_vec());
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    Ok(NewRecord {
+    Ok(InputRecord {
         key: key.and_then(unless_null),
         value: unless_null(value),
-        headers: args
-            .headers
-            .iter()
-            .map(|(name, value)| (name.clone(), value.clone().into_bytes()))
-            .collect(),
-        timestamp_ms: i64::try_from(now.as_millis()).unwrap_or(i64::MAX),
+        ..Default::default()
     })
 }
 
@@ -148,7 +214,7 @@ fn split<'a>(line: &'a [u8], separator: &[u8]) -> Option<(&'a [u8], &'a [u8])> {
 
 #[cfg(test)]
 mod tests {
-    use super::{record, split};
+    use super::{split, text_record as record};
 
     fn args(line: &str) -> Option<super::Args> {
         use clap::Parser;
@@ -163,7 +229,7 @@ mod tests {
     #[test]
     fn an_invalid_line_reports_the_reason() {
         let args = args("produce t -k ::").unwrap();
-        assert_eq!(record(b"a:b", &args).unwrap_err(), "has no `::`");
+        assert_eq!(record(b"a:b", &args).unwrap_err().to_string(), "has no `::`");
         assert_eq!(record(b"a::b", &args).unwrap().key.as_deref(), Some(&b"a"[..]));
     }
 

@@ -1,22 +1,45 @@
-//! `millrace group list|describe`.
+//! `millrace group list|describe|seek|delete`.
 
+use super::seek;
 use crate::command::{Connect, Output};
-use crate::output::{json, lines, number_or_dash, table};
+use crate::examples::examples;
+use crate::output::{done, json, lines, number_or_dash, table};
 use anyhow::Result;
 use clap::Subcommand;
-use client::{CommittedOffset, Group, GroupDescription};
+use client::{CommittedOffset, Group, GroupAdmin, GroupDescription};
 use serde_json::json;
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// List all classic, consumer, share and streams groups
+    #[command(after_help = examples!("millrace group list"))]
     List {
         #[command(flatten)]
         connect: Connect,
     },
     /// Show the members, committed offsets and lag of a group
+    #[command(after_help = examples!("millrace group describe billing"))]
     Describe {
         group: String,
+        #[command(flatten)]
+        connect: Connect,
+    },
+    /// Move the offsets of a group that has no members
+    #[command(after_help = examples!(
+        "millrace group seek billing --to start",
+        "millrace group seek billing --to 2026-01-31T12:00:00+01:00 --topic orders --dry-run",
+    ))]
+    Seek(seek::Args),
+    /// Delete a group that has no members, or only its offsets of one topic
+    #[command(after_help = examples!(
+        "millrace group delete billing",
+        "millrace group delete billing --topic refunds",
+    ))]
+    Delete {
+        group: String,
+        /// Keep the group, and delete its offsets of this topic
+        #[arg(short, long)]
+        topic: Option<String>,
         #[command(flatten)]
         connect: Connect,
     },
@@ -27,6 +50,16 @@ pub fn run(command: Command) -> Result<()> {
         Command::List { connect } => print_list(&connect.client()?.groups()?, connect.output),
         Command::Describe { group, connect } => {
             print_description(&connect.client()?.describe_group(&group)?, connect.output)
+        }
+        Command::Seek(args) => seek::run(&args),
+        Command::Delete { group, topic: None, connect } => {
+            GroupAdmin::of(&mut connect.client()?).delete(&group)?;
+            done(connect.output, &format!("deleted group {group}"), &json!({"deleted": group}))
+        }
+        Command::Delete { group, topic: Some(topic), connect } => {
+            GroupAdmin::of(&mut connect.client()?).delete_offsets(&group, &topic)?;
+            let sentence = format!("deleted the offsets of group {group} in topic {topic}");
+            done(connect.output, &sentence, &json!({"group": group, "deleted_offsets": topic}))
         }
     }
 }
@@ -87,7 +120,7 @@ fn dash_if_empty(text: &str) -> &str {
     if text.is_empty() { "-" } else { text }
 }
 
-fn as_json(group: &GroupDescription) -> serde_json::Value {
+pub fn as_json(group: &GroupDescription) -> serde_json::Value {
     let members = group.members.iter().map(|member| {
         let assigned = member
             .assigned

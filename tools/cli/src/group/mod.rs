@@ -1,0 +1,6 @@
+//! `millrace group`.
+
+mod command;
+mod seek;
+
+pub use command::{Command, as_json, run};

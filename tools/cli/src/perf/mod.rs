@@ -1,0 +1,12 @@
+//! `millrace perf`: load tests through the Kafka protocol only, so they run against any broker.
+//!
+//! The load is open-loop: every record has a due time that does not depend on the broker, and its
+//! latency counts from then. A stall therefore shows in all the records that it delayed.
+
+mod command;
+mod consumers;
+mod producers;
+mod schedule;
+mod tally;
+
+pub use command::{Command, run};

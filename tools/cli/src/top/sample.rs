@@ -1,0 +1,143 @@
+//! One reading of a cluster: its metrics where they can be scraped, and the Kafka API for the rest.
+
+use crate::metrics::{self, MetricsFlags, Series};
+use anyhow::Result;
+use client::{Client, Group, GroupAdmin, MetricsEndpoint, Node, Partitions, TopicOffsets};
+use std::collections::BTreeMap;
+use std::time::Instant;
+
+/// Without metrics, the lag of each group costs two requests.
+const GROUPS_QUERIED_MAX: usize = 500;
+
+/// Values by metric name, without the prefix `millrace_`.
+pub type Values = BTreeMap<String, f64>;
+
+#[derive(Default)]
+pub struct Metrics {
+    /// By node and shard.
+    pub shards: BTreeMap<(String, u32), Values>,
+    /// Summed over the nodes.
+    pub topics: BTreeMap<String, Values>,
+    pub groups: BTreeMap<String, Values>,
+}
+
+pub struct Sample {
+    pub taken_at: Instant,
+    pub nodes: usize,
+    /// The partition count of each topic.
+    pub topics: BTreeMap<String, usize>,
+    pub end_offsets: TopicOffsets,
+    /// The size of each topic's largest replicas, if the metrics lack it.
+    pub sizes: BTreeMap<String, u64>,
+    /// With the lag in records, if the metrics lack it.
+    pub groups: Vec<(Group, Option<i64>)>,
+    pub metrics: Metrics,
+    /// What is missing, and why.
+    pub notes: Vec<String>,
+}
+
+pub struct Sampler {
+    client: Client,
+    flags: MetricsFlags,
+    /// The nodes that `endpoints` was found for.
+    nodes: Vec<Node>,
+    endpoints: Vec<Result<MetricsEndpoint>>,
+}
+
+impl Sampler {
+    pub fn new(client: Client, flags: MetricsFlags) -> Self {
+        Self { client, flags, nodes: Vec::new(), endpoints: Vec::new() }
+    }
+
+    pub fn sample(&mut self) -> Result<Sample> {
+        let nodes = self.client.live_nodes()?;
+        if nodes != self.nodes {
+            self.endpoints = self.flags.endpoints(&mut self.client, &nodes);
+            self.nodes = nodes;
+        }
+        let (taken_at, mut notes) = (Instant::now(), Vec::new());
+        let end_offsets = Partitions::of(&mut self.client).end_offsets()?;
+        let metrics = self.scrape(&mut notes);
+        let topics = self.client.topics()?.into_iter().filter(|topic| !topic.internal);
+        let topics = topics.map(|topic| (topic.name, topic.partitions)).collect();
+        let sizes = if metrics.topics.is_empty() { self.sizes() } else { BTreeMap::new() };
+        let groups = self.groups(&metrics, &end_offsets, &mut notes);
+        let nodes = self.nodes.len();
+        Ok(Sample { taken_at, nodes, topics, end_offsets, sizes, groups, metrics, notes })
+    }
+
+    fn scrape(&self, notes: &mut Vec<String>) -> Metrics {
+        let mut all = Metrics::default();
+        for endpoint in &self.endpoints {
+            match endpoint.as_ref().map(|it| (it.address(), metrics::scrape(it))) {
+                Ok((address, Ok(text))) => all.add(address, &text),
+                Ok((_, Err(error))) => notes.push(format!("{error:#}")),
+                Err(error) => notes.push(format!("{error:#}")),
+            }
+        }
+        all
+    }
+
+    fn sizes(&mut self) -> BTreeMap<String, u64> {
+        let replicas = Partitions::of(&mut self.client).sizes(None).unwrap_or_default();
+        let mut sizes = BTreeMap::new();
+        for same in replicas.chunk_by(|a, b| (&a.topic, a.partition) == (&b.topic, b.partition)) {
+            let largest = same.iter().map(|it| it.bytes).max().unwrap_or(0);
+            *sizes.entry(same[0].topic.clone()).or_default() += largest;
+        }
+        sizes
+    }
+
+    fn groups(
+        &mut self,
+        metrics: &Metrics,
+        ends: &TopicOffsets,
+        notes: &mut Vec<String>,
+    ) -> Vec<(Group, Option<i64>)> {
+        let listed = self.client.groups().inspect_err(|error| notes.push(error.to_string()));
+        let mut groups: Vec<_> = listed.into_iter().flatten().map(|group| (group, None)).collect();
+        let lacking =
+            groups.iter_mut().filter(|(group, _)| !metrics.groups.contains_key(&group.id));
+        for (number, (group, lag)) in lacking.enumerate() {
+            if number == GROUPS_QUERIED_MAX {
+                notes.push(format!("without metrics, only {GROUPS_QUERIED_MAX} groups show a lag"));
+                break;
+            }
+            match GroupAdmin::of(&mut self.client).offsets(group) {
+                Ok(offsets) => {
+                    let lags =
+                        offsets.iter().filter_map(|(at, offset)| Some(ends.get(at)? - offset));
+                    *lag = lags.map(|lag| lag.max(0)).reduce(i64::saturating_add);
+                }
+                // Each further group would wait for the same timeout.
+                Err(error) if error.is_transient() => {
+                    notes.push(error.to_string());
+                    break;
+                }
+                Err(_) => {}
+            }
+        }
+        groups
+    }
+}
+
+impl Metrics {
+    /// Adds the series of one node that have a shard, a topic or a group as their only label.
+    pub fn add(&mut self, address: &str, text: &str) {
+        let all: Vec<Series<'_>> = text.lines().filter_map(Series::parse).collect();
+        let info = all.iter().find(|series| series.name == "millrace_node_info");
+        let node = info.and_then(|info| info.label("node")).unwrap_or(address);
+        for series in &all {
+            let values = match series.only_label() {
+                Some(("shard", shard)) => {
+                    self.shards.entry((node.to_owned(), shard.parse().unwrap_or(0))).or_default()
+                }
+                Some(("topic", topic)) => self.topics.entry(topic.to_owned()).or_default(),
+                Some(("group", group)) => self.groups.entry(group.to_owned()).or_default(),
+                _ => continue,
+            };
+            let name = series.name.trim_start_matches("millrace_");
+            *values.entry(name.to_owned()).or_default() += series.value;
+        }
+    }
+}

@@ -1,0 +1,108 @@
+//! `millrace topic alter`: configs, partition count and replication factor.
+
+use super::command::pair;
+use crate::cluster::{self, PlanOptions};
+use crate::connect::{Connect, Output};
+use crate::output::{json, lines};
+use crate::plan;
+use anyhow::Result;
+use clap::ArgGroup;
+use client::{Client, ConfigResource, Configs, Partitions};
+use serde_json::json;
+
+#[derive(Debug, clap::Args)]
+#[command(group = ArgGroup::new("change").required(true).multiple(true))]
+pub struct Args {
+    topic: String,
+    /// Set a topic configuration; may be repeated
+    #[arg(short, long = "config", value_name = "KEY=VALUE", value_parser = pair, group = "change")]
+    configs: Vec<(String, String)>,
+    /// Return a configuration to the cluster's default; may be repeated
+    #[arg(long = "delete-config", value_name = "KEY", group = "change")]
+    deleted_configs: Vec<String>,
+    /// The new number of partitions; it can only grow, and keys then map to other partitions
+    #[arg(short, long, value_parser = clap::value_parser!(i32).range(1..), group = "change")]
+    partitions: Option<i32>,
+    /// The new replication factor
+    #[arg(short, long, value_parser = clap::value_parser!(u16).range(1..), group = "change")]
+    replication: Option<u16>,
+    /// Check the changes and show them without making them
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    connect: Connect,
+}
+
+pub fn run(args: &Args) -> Result<()> {
+    let (topic, output) = (&args.topic, args.connect.output);
+    let mut client = args.connect.client()?;
+    client.describe_topic(topic)?;
+    // Everything is checked first, so that an invalid option leaves the topic unchanged.
+    alter(&mut client, args, true)?;
+    let mut steps = replication_steps(&mut client, args)?;
+    if !args.dry_run {
+        alter(&mut client, args, false)?;
+        if args.partitions.is_some() {
+            steps = replication_steps(&mut client, args)?;
+        }
+    }
+    if let Some(steps) = steps {
+        let options = PlanOptions { dry_run: args.dry_run };
+        if !cluster::execute(&mut client, &steps, options, output)? && output == Output::Json {
+            return Ok(());
+        }
+    }
+    report(args)
+}
+
+fn alter(client: &mut Client, args: &Args, validate_only: bool) -> Result<()> {
+    let set = args.configs.iter().map(|(key, value)| (key.clone(), Some(value.clone())));
+    let changes: Vec<_> =
+        set.chain(args.deleted_configs.iter().map(|key| (key.clone(), None))).collect();
+    if !changes.is_empty() {
+        let resource = ConfigResource::Topic(args.topic.clone());
+        Configs::of(client).alter(&resource, &changes, validate_only)?;
+    }
+    if let Some(count) = args.partitions {
+        Partitions::of(client).create(&args.topic, count, validate_only)?;
+    }
+    Ok(())
+}
+
+fn replication_steps(client: &mut Client, args: &Args) -> Result<Option<Vec<plan::Step>>> {
+    let Some(replication) = args.replication else { return Ok(None) };
+    cluster::ensure_no_reassignments(client)?;
+    let (nodes, assigned) = (client.live_nodes()?, client.assignments()?);
+    let steps = plan::replicate(&nodes, &assigned, &args.topic, replication.into());
+    Ok(Some(steps.map_err(cluster::sentence)?))
+}
+
+fn report(args: &Args) -> Result<()> {
+    let topic = &args.topic;
+    let mut value = json!({ "altered": topic });
+    let mut changes = Vec::new();
+    for (key, new) in &args.configs {
+        value["configs"][key] = json!(new);
+        changes.push(format!("{topic} has {key}={new}"));
+    }
+    for key in &args.deleted_configs {
+        value["configs"][key] = json!(null);
+        changes.push(format!("{topic} has the default {key}"));
+    }
+    if let Some(count) = args.partitions {
+        value["partitions"] = json!(count);
+        changes.push(format!("{topic} has {count} partitions"));
+    }
+    if let Some(replication) = args.replication.filter(|_| !args.dry_run) {
+        value["replication"] = json!(replication);
+        changes.push(format!("each partition of {topic} has {replication} replicas"));
+    }
+    if args.dry_run {
+        value["dry_run"] = json!(true);
+        changes.iter_mut().for_each(|change| change.insert_str(0, "without --dry-run: "));
+    }
+    match args.connect.output {
+        Output::Json => json(&value),
+        Output::Table => lines(changes),
+    }
+}

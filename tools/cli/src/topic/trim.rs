@@ -1,0 +1,59 @@
+//! `millrace topic trim`: deletes the oldest records of a topic.
+
+use crate::connect::{Connect, Output};
+use crate::output::{json, note, table};
+use crate::position::{self, FORMS, Position};
+use anyhow::{Result, bail};
+use client::{Consumer, Isolation, Partitions, Start};
+use serde_json::json;
+use std::collections::BTreeMap;
+
+#[derive(Debug, clap::Args)]
+pub struct Args {
+    topic: String,
+    #[arg(long, visible_alias = "to", alias = "offset", value_name = "POSITION")]
+    #[arg(value_parser = position::parse, allow_hyphen_values = true)]
+    #[arg(help = format!("Delete the records before this position: {FORMS}"))]
+    before: Position,
+    /// Trim this partition only
+    #[arg(short, long, value_parser = clap::value_parser!(i32).range(0..))]
+    partition: Option<i32>,
+    /// Show the new start offsets without deleting anything
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    connect: Connect,
+}
+
+pub fn run(args: &Args) -> Result<()> {
+    let (topic, topics) = (&args.topic, [args.topic.clone()]);
+    let mut consumer = Consumer::new(args.connect.client()?, Isolation::ReadUncommitted);
+    let mut locate = |position: Position| -> Result<BTreeMap<i32, i64>> {
+        let offsets = position.locate(&mut consumer, &topics, args.partition)?;
+        Ok(offsets.into_iter().map(|((_, partition), offset)| (partition, offset)).collect())
+    };
+    let (old, mut new) = (locate(Position::At(Start::Beginning))?, locate(args.before)?);
+    // An offset that was meant for another partition must not empty this one.
+    if let Position::At(Start::Offset(offset)) = args.before
+        && let Some((partition, end)) = new.iter().find(|(_, end)| **end < offset)
+    {
+        bail!(
+            "offset {offset} is past the end of {topic}-{partition} (end offset {end}); choose a \
+             --partition, or delete all records with --before end"
+        );
+    }
+    match args.dry_run {
+        true => note("dry run: nothing is deleted"),
+        false => new = Partitions::of(consumer.client()).delete_records(topic, &new)?,
+    }
+    let rows = new.iter().map(|(index, new)| (index, old.get(index).unwrap_or(new), new));
+    if args.connect.output == Output::Json {
+        let rows = rows.map(|(index, old, new)| {
+            json!({"topic": topic, "partition": index, "old_start_offset": old, "start_offset": new})
+        });
+        return json(&rows.collect());
+    }
+    let rows =
+        rows.map(|(index, old, new)| vec![index.to_string(), old.to_string(), new.to_string()]);
+    table(&["partition", "old start", "new start"], rows)
+}
