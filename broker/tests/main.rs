@@ -10,6 +10,7 @@ mod behaviours;
 mod broken_batches;
 mod client_telemetry;
 mod cluster;
+mod command_line;
 mod compacted_topics;
 mod config_extremes;
 mod config_files;

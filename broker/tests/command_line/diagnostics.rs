@@ -1,0 +1,41 @@
+//! `millrace top`, `perf` and `debug bundle`.
+
+use super::shell::Shell;
+use crate::node::address::own_host;
+
+#[test]
+fn perf_accounts_for_every_record_and_top_shows_the_lag_without_metrics() {
+    let shell = Shell::start(&[]);
+    let result = shell.json("millrace perf e2e t -p 2 --rate 2000 --records 100 --record-size 16");
+    for row in [&result["produce"], &result["e2e"]] {
+        assert_eq!((&row["records"], &row["bytes"]), (&100.into(), &1600.into()), "{result}");
+        assert!(row["latency_ms"]["p99"].is_f64(), "{result}");
+    }
+    shell.transcript(&[
+        "millrace perf produce t --rate max --records 50 => produce 50",
+        "millrace perf consume t => fetch 150",
+        "millrace group seek g --to start --topic t => t 1 - 0",
+        "millrace top --interval 1ms => g classic Empty - 150",
+    ]);
+}
+
+#[test]
+fn a_bundle_has_the_state_of_the_cluster_and_no_secret() {
+    let metrics = format!("millrace.metrics.listen={}:9644", own_host());
+    let shell =
+        Shell::start(&[&metrics, "millrace.http.users=ada:hush-http", "my.token=hush-node"]);
+    shell.transcript(&[
+        "millrace topic create t -c retention.ms=12345678 => created",
+        "millrace cluster config set plugin.setting=hush-dynamic => not a known key",
+        r"printf 'node.id=1\nssl.key.password=hush-key\n' > server.properties; echo ok == ok",
+        r"printf 'started\nkey is hush-key\n' > node.log; echo ok == ok",
+        "millrace debug bundle b.tgz -c server.properties -l node.log --metrics-login ada:hush-http == wrote b.tgz",
+        "millrace debug bundle b.tgz !> cannot create b.tgz",
+        "millrace debug bundle c.tgz => use --metrics-login",
+    ]);
+    let content = shell.output("tar -xzOf b.tgz");
+    for part in ["12345678", "node.id=1", "started", "millrace_connections", "\"healthy\""] {
+        assert!(content.contains(part), "{part}");
+    }
+    assert!(!content.contains("hush"));
+}

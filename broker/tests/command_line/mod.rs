@@ -1,0 +1,6 @@
+//! The client commands of the binary, as a user runs them.
+
+mod administration;
+mod diagnostics;
+mod records;
+mod shell;

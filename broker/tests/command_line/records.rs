@@ -1,0 +1,105 @@
+//! `millrace consume` and `millrace produce`.
+
+use testkit::Signal;
+
+use super::shell::Shell;
+use crate::node::eventually;
+
+/// Records `a` to `f` at seconds 1 to 6, alternating between the two partitions of `t`.
+fn fill(shell: &Shell) {
+    shell.output("millrace topic create t -p 2");
+    let lines = (0..).zip('a'..='f').map(|(at, value)| {
+        format!(r#"{{"partition":{},"timestamp":{},"value":"{value}"}}"#, at % 2, (at + 1) * 1000)
+    });
+    let lines = lines.collect::<Vec<_>>().join("\n");
+    shell.output(&format!("echo '{lines}' | millrace produce t --input json"));
+}
+
+#[test]
+fn consume_reads_the_range_that_its_options_select() {
+    let shell = Shell::start(&[]);
+    fill(&shell);
+    shell.transcript(&[
+        "millrace consume t --format %s == abcdef",
+        "millrace consume t --format %s --last 3 == def",
+        "millrace consume t --format %s --last 2 --until @5000 == cd",
+        "millrace consume t --format %s --from -1 == ef",
+        "millrace consume t --format %s --from 1970-01-01T01:00:02+01:00 --until 2 == bcd",
+        "millrace consume t --format %s --until @3000 --follow == ab",
+        "millrace consume t --from 9 => offset 9 is past the end of t-0 (end offset 3)",
+        "millrace consume t --from -1h => no record is that recent",
+        "echo z | millrace produce u => 1 records written",
+        "millrace consume t u --from -1h --format '%t %s' == u z",
+        "millrace consume u t -n 1 == t 0 0 1970-01-01T00:00:01.000Z - a",
+        "millrace consume t missing !> topic missing does not exist",
+    ]);
+}
+
+#[test]
+fn produce_stores_exactly_the_json_that_consume_prints() {
+    let shell = Shell::start(&["num.partitions=2"]);
+    let record =
+        r#"{"partition":1,"key":[255,0,10],"value":null,"headers":[["h",null],["h","é"]]}"#;
+    shell.output(&format!("echo '{record}' | millrace produce t -i json"));
+    shell.output("millrace consume t -o json | millrace produce copy -i json");
+    let (original, mut copy) =
+        (shell.json("millrace consume t"), shell.json("millrace consume copy"));
+    copy["topic"] = "t".into();
+    assert_eq!(original, copy);
+    shell.transcript(&[
+        "millrace consume copy --key-encoding hex --format '%p %k %S %h' == 1 ff000a -1 h=NULL,h=é",
+        r#"printf '{"value":"a"}\n{}\n' | millrace produce t -i json !> line 2 has no field `value`"#,
+    ]);
+}
+
+#[test]
+fn follow_sees_added_partitions_and_survives_a_restart() {
+    let (shell, restart) = Shell::start_restartable();
+    shell.output("echo a | millrace produce t");
+    let follower = shell.spawn("out", "millrace consume t --follow --format '%s '");
+    follower.wait_for(&["a"]);
+    shell.output("millrace topic alter t --partitions 2 && echo b | millrace produce t -p 1");
+    follower.wait_for(&["a", "b"]);
+    let shell = restart(shell);
+    shell.output("echo c | millrace produce t -p 0");
+    follower.wait_for(&["a", "b", "c"]);
+}
+
+#[test]
+fn a_group_member_commits_only_what_it_printed() {
+    let shell = Shell::start(&[]);
+    fill(&shell);
+    shell.transcript(&[
+        "millrace consume t -g g --format %s -n 3 == abc",
+        "millrace consume t -g g > /dev/full !> No space left",
+        "millrace consume t -g g --format %s == def",
+        "millrace group describe g => state Empty",
+        "millrace consume t -g g | wc -c == 0",
+    ]);
+}
+
+#[test]
+fn group_members_share_partitions_and_take_over_from_one_that_leaves() {
+    let shell = Shell::start(&[]);
+    shell.output("millrace topic create t -p 2");
+    let line = "millrace consume t -g g --follow --format '%s '";
+    let [mut first, second] = ["first", "second"].map(|name| shell.spawn(name, line));
+    eventually("two members with one partition each", || {
+        let members = shell.node.client().describe_group("g").ok()?.members;
+        members.iter().map(|member| member.assigned.len()).eq([1, 1]).then_some(())
+    });
+    let write = |value| {
+        shell.output(&format!("for p in 0 1; do echo {value} | millrace produce t -p $p; done"))
+    };
+    write("a");
+    first.wait_for(&["a"]);
+    second.wait_for(&["a"]);
+    first.process.signal(Signal::INT).unwrap();
+    assert!(first.process.wait().unwrap().success());
+    write("b");
+    second.wait_for(&["a", "b", "b"]);
+    shell.transcript(&[
+        "millrace group seek g --to start !> stop its consumers first",
+        "millrace group delete g !> stop its consumers first",
+    ]);
+}
