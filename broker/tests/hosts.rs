@@ -148,7 +148,8 @@ fn version_and_check_name_the_executor_and_what_a_missing_io_uring_means() {
     let is_glommio = cfg!(feature = "glommio");
     let executor = if is_glommio { "glommio" } else { "built-in" };
     let (_, version) = stdout(Command::new(MILLRACE).arg("--version"));
-    assert_eq!(version, format!("millrace {} (executor: {executor})\n", env!("CARGO_PKG_VERSION")));
+    let (release, commit) = (env!("CARGO_PKG_VERSION"), env!("MILLRACE_COMMIT"));
+    assert_eq!(version, format!("millrace {release} (executor: {executor}) commit {commit}\n"));
     let (passed, check) = denying(IO_URING, EPERM, || stdout(Command::new(MILLRACE).arg("check")));
     assert!(check.contains(&format!(" {executor}: ")), "{check}");
     assert_eq!((passed, check.contains("falls back to epoll")), (!is_glommio, !is_glommio));

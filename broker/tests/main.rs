@@ -8,6 +8,7 @@
 mod access;
 mod behaviours;
 mod broken_batches;
+mod check_config;
 mod client_telemetry;
 mod cluster;
 mod command_line;
@@ -27,6 +28,7 @@ mod group_protocols;
 mod hanging_transactions;
 mod health;
 mod hosts;
+mod installation;
 mod limits;
 mod listeners;
 mod log_start;

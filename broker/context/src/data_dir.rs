@@ -209,21 +209,35 @@ pub async fn open(
     let io = |action| move |source| DataDirError::Io { action, path: dir.to_owned(), source };
     fs::create_dir_all(&dir.join(PRIVATE)).await.map_err(io("create"))?;
     make_ready(dir).await.map_err(io("prepare"))?;
-    let path = dir.join(META_PROPERTIES);
-    let (identity, is_new) = if fs::exists(&path).await.map_err(io("look for"))? {
-        let bytes = fs::read(&path).await.map_err(io("read"))?;
-        parse_identity(&path, &bytes, node_id, formation)?
-    } else {
+    let (identity, is_new) = read_identity(dir, node_id, formation).await?.unwrap_or_else(|| {
         let cluster_id = match formation {
             Formation::Alone => URL_SAFE_NO_PAD.encode(runtime::random::uuid_bytes()),
             Formation::Agreed => String::new(),
         };
         (Identity { cluster_id, node_id, directory: TopicId::random() }, true)
-    };
+    });
     if is_new {
         write_identity(dir, &identity).await?;
     }
     Ok(identity)
+}
+
+/// The stored identity, if there is one, and whether it must be rewritten. Writes nothing.
+///
+/// # Errors
+/// [`DataDirError`].
+pub async fn read_identity(
+    dir: &Path,
+    node_id: i32,
+    formation: Formation,
+) -> Result<Option<(Identity, bool)>, DataDirError> {
+    let io = |action| move |source| DataDirError::Io { action, path: dir.to_owned(), source };
+    let path = dir.join(META_PROPERTIES);
+    if !fs::exists(&path).await.map_err(io("look for"))? {
+        return Ok(None);
+    }
+    let bytes = fs::read(&path).await.map_err(io("read"))?;
+    parse_identity(&path, &bytes, node_id, formation).map(Some)
 }
 
 /// Marks the directory as a cluster member's ([`is_clustered`]). Call this before the identity is

@@ -3,13 +3,16 @@
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use clap::{Parser, Subcommand, ValueEnum};
+use clap::{ArgGroup, CommandFactory, Parser, Subcommand, ValueEnum};
 
-use super::{audit_log, check, logs, recover, run_cluster, run_node};
+use super::{
+    audit_log, check, check_config, examples, logs, manual, recover, run_cluster, run_node,
+};
 
 /// Millrace: an event-streaming broker that speaks the Apache Kafka protocol.
 #[derive(Parser)]
 #[command(name = "millrace", version = check::version(), about, max_term_width = 100)]
+#[command(after_help = examples::MILLRACE)]
 struct Args {
     #[command(subcommand)]
     command: Command,
@@ -18,13 +21,30 @@ struct Args {
 #[derive(Subcommand)]
 enum Command {
     /// Run a broker for development: no configuration file, topics are created on first use.
+    #[command(after_help = examples::DEV)]
     Dev(DevArgs),
-    /// Run a broker from a server.properties file (Kafka's keys; ours begin with `millrace.`).
+    /// Run a broker from a server.properties file or KAFKA_* variables (Kafka's keys; ours begin
+    /// with `millrace.`).
+    #[command(after_help = examples::START, group = source().required(true))]
     Start(StartArgs),
-    /// Continue a cluster from one surviving node after a majority is permanently lost.
+    /// Continue a cluster from one surviving, stopped node after a majority is permanently lost.
+    #[command(after_help = examples::RECOVER, group = source().required(true))]
     Recover(RecoverArgs),
-    /// Check this host and report what to change before running a broker on it.
+    /// Check this host, or with --config or --env a configuration, without starting a broker.
+    #[command(after_help = examples::CHECK, group = source().conflicts_with("data"))]
     Check(CheckArgs),
+    /// Print the completion script for a shell.
+    #[command(after_help = examples::COMPLETIONS)]
+    Completions {
+        /// The shell.
+        shell: clap_complete::Shell,
+    },
+    /// Write the man pages of all commands.
+    #[command(after_help = examples::MAN)]
+    Man {
+        /// The directory for the pages; it is created if necessary.
+        dir: PathBuf,
+    },
     #[command(flatten)]
     Client(Box<cli::Command>),
 }
@@ -56,21 +76,41 @@ pub(super) struct DevArgs {
     pub strict: bool,
 }
 
+/// The options that name a source of the configuration.
+fn source() -> ArgGroup {
+    ArgGroup::new("source").args(["config", "env"]).multiple(true)
+}
+
 #[derive(clap::Args)]
-pub(super) struct StartArgs {
-    /// The server.properties file.
+pub(super) struct ConfigSources {
+    /// The node's server.properties file.
     #[arg(long, short)]
-    pub config: PathBuf,
-    /// Override a key of the file; repeatable.
-    #[arg(long = "set", value_name = "KEY=VALUE")]
-    pub set: Vec<String>,
-    /// Fail to start if any key is unknown, instead of logging a warning.
+    pub config: Option<PathBuf>,
+    /// Read keys from KAFKA_* variables, as the apache/kafka image does; they override the file.
     #[arg(long)]
+    pub env: bool,
+    /// Override a key of the file or the environment; repeatable.
+    #[arg(long = "set", value_name = "KEY=VALUE", requires = "source")]
+    pub set: Vec<String>,
+}
+
+#[derive(clap::Args)]
+pub(super) struct StartOptions {
+    #[command(flatten)]
+    pub sources: ConfigSources,
+    /// Fail if any key is unknown, instead of warning about it.
+    #[arg(long, requires = "source")]
     pub strict: bool,
     /// If the data directory is empty, bootstrap a new cluster with this node as its only voter;
     /// other nodes join through controller.quorum.bootstrap.servers.
-    #[arg(long)]
+    #[arg(long, requires = "source")]
     pub standalone: bool,
+}
+
+#[derive(clap::Args)]
+pub(super) struct StartArgs {
+    #[command(flatten)]
+    pub options: StartOptions,
     /// Shut down gracefully when the parent process exits for any reason.
     #[arg(long, hide = true)]
     pub with_parent: bool,
@@ -78,12 +118,8 @@ pub(super) struct StartArgs {
 
 #[derive(clap::Args)]
 pub(super) struct RecoverArgs {
-    /// The server.properties file of the surviving node, which must be stopped.
-    #[arg(long, short)]
-    pub config: PathBuf,
-    /// Override a key of the file; repeatable.
-    #[arg(long = "set", value_name = "KEY=VALUE")]
-    pub set: Vec<String>,
+    #[command(flatten)]
+    pub sources: ConfigSources,
     /// Abandon all other nodes and any data that only they have. Without this flag, the command
     /// only reports what would be lost.
     #[arg(long)]
@@ -95,6 +131,8 @@ struct CheckArgs {
     /// The data directory the broker will use.
     #[arg(long, default_value = ".")]
     data: PathBuf,
+    #[command(flatten)]
+    options: StartOptions,
     /// Output format.
     #[arg(long, short, value_enum, default_value_t = Output::Table)]
     output: Output,
@@ -114,11 +152,49 @@ pub fn run() -> ExitCode {
         Command::Start(args) => run_node::start(args),
         Command::Recover(args) => recover::run(args),
         Command::Check(args) => {
-            check::report(&check::inspect(&args.data), args.output == Output::Json)
+            let findings = match &args.options.sources {
+                ConfigSources { config: None, env: false, .. } => check::inspect(&args.data),
+                _ => check_config::inspect(&args.options),
+            };
+            check::report(&findings, args.output == Output::Json)
         }
+        Command::Completions { shell } => manual::print_completions(Args::command(), shell),
+        Command::Man { dir } => manual::write_man_pages(Args::command(), &dir),
         Command::Client(command) => cli::run(*command),
     };
     audit_log::flush();
     logs::flush();
     ExitCode::from(u8::try_from(code).unwrap_or(1))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parses(line: &str) -> bool {
+        Args::try_parse_from(line.split_whitespace()).is_ok()
+    }
+
+    #[test]
+    fn every_server_command_has_examples_that_parse() {
+        let root = Args::command();
+        let is_server =
+            |command: &&clap::Command| !cli::Command::has_subcommand(command.get_name());
+        for command in root.get_subcommands().filter(is_server).chain([&root]) {
+            let examples = command.get_after_help().expect(command.get_name()).to_string();
+            for line in examples.lines().skip(1) {
+                let call = &line[line.rfind(" millrace ").unwrap()..];
+                assert!(parses(call.split('>').next().unwrap()), "{line}");
+            }
+        }
+    }
+
+    #[test]
+    fn options_about_a_configuration_need_a_source_of_one() {
+        assert!(parses("millrace check") && parses("millrace start --env -c f"));
+        for line in ["start", "recover", "check --strict", "check --set a=b", "check -c f --data d"]
+        {
+            assert!(!parses(&format!("millrace {line}")), "{line}");
+        }
+    }
 }

@@ -8,7 +8,7 @@
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -33,15 +33,17 @@ pub(super) fn install(config: &AuditConfig) -> Result<(), String> {
         audit::install(NodeLog(RateLimit::new(LOGGED_DENIALS_MAX)));
         return Ok(());
     };
-    let failed = |e: io::Error| {
-        format!("cannot open {} ({e}); correct millrace.audit.log.path", path.display())
-    };
+    let failed = |error| cannot_open(path, &error);
     let file = RotatingFile::open(path.clone(), config.file_bytes, config.files).map_err(failed)?;
     let queue = LogQueue::start(file, QUEUED_BYTES_MAX, |count| dropped("any", count));
     let queue = queue.map_err(failed)?;
     let limits = EventKind::ALL.map(|_| RateLimit::new(config.events_per_second_max));
     audit::install(AuditFile { queue: QUEUE.get_or_init(|| queue).clone(), limits });
     Ok(())
+}
+
+pub(super) fn cannot_open(path: &Path, error: &io::Error) -> String {
+    format!("cannot open {} ({error}); correct millrace.audit.log.path", path.display())
 }
 
 /// Waits briefly until the queued events are written.

@@ -48,22 +48,23 @@ pub struct Finding {
     pub text: String,
 }
 
-fn good(subject: &'static str, text: impl Into<String>) -> Finding {
+pub(super) fn good(subject: &'static str, text: impl Into<String>) -> Finding {
     Finding { subject, level: Level::Good, text: text.into() }
 }
 
-fn advice(subject: &'static str, text: impl Into<String>) -> Finding {
+pub(super) fn advice(subject: &'static str, text: impl Into<String>) -> Finding {
     Finding { subject, level: Level::Advice, text: text.into() }
 }
 
-fn fatal(subject: &'static str, text: impl Into<String>) -> Finding {
+pub(super) fn fatal(subject: &'static str, text: impl Into<String>) -> Finding {
     Finding { subject, level: Level::Fatal, text: text.into() }
 }
 
 /// The text that `--version` prints after the program's name.
 pub(super) fn version() -> &'static str {
     static VERSION: OnceLock<String> = OnceLock::new();
-    VERSION.get_or_init(|| format!("{} (executor: {EXECUTOR})", env!("CARGO_PKG_VERSION")))
+    let (version, commit) = (env!("CARGO_PKG_VERSION"), env!("MILLRACE_COMMIT"));
+    VERSION.get_or_init(|| format!("{version} (executor: {EXECUTOR}) commit {commit}"))
 }
 
 /// Checks the host for a broker that keeps its data in `data`.
@@ -287,16 +288,21 @@ fn reports_free_pages(features: &str) -> bool {
 /// Checks that this user can write to the directory, or create it.
 fn directory(data: &Path) -> Finding {
     let at = existing_parent(data);
-    let probe = at.join(format!(".millrace-check-{}", std::process::id()));
-    let written = fs::write(&probe, []);
-    let _ = fs::remove_file(&probe);
-    match written {
+    match probe_write(&at) {
         Ok(()) => good("data", format!("{} can be written to", at.display())),
         Err(e) => fatal(
             "data",
             format!("{}: {e}; let the broker's user write or choose another --data", at.display()),
         ),
     }
+}
+
+/// Creates and removes a file in `dir`.
+pub(super) fn probe_write(dir: &Path) -> std::io::Result<()> {
+    let probe = dir.join(format!(".millrace-check-{}", std::process::id()));
+    let written = fs::write(&probe, []);
+    let _ = fs::remove_file(&probe);
+    written
 }
 
 /// Less than this is used up within minutes.
@@ -318,7 +324,7 @@ fn free_space(trial: &Trial) -> Finding {
     }
 }
 
-fn existing_parent(path: &Path) -> PathBuf {
+pub(super) fn existing_parent(path: &Path) -> PathBuf {
     let mut at = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
     while !at.exists() && at.pop() {}
     at

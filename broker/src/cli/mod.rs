@@ -3,14 +3,20 @@
 mod args;
 mod audit_log;
 mod check;
+mod check_config;
 mod config_file;
 mod data_directory;
 mod dev_security;
+mod environment;
+mod examples;
 mod free_ports;
 mod log_queue;
 mod logs;
+mod manual;
 mod recover;
 mod run_cluster;
 mod run_node;
+mod service_manager;
+mod startup;
 
 pub use args::run;

@@ -13,7 +13,8 @@ use std::sync::{Arc, Mutex};
 use config::NodeConfig;
 
 use super::args::RecoverArgs;
-use super::run_node::{lock, read_config, report_failure};
+use super::run_node::{lock, report_failure};
+use super::{config_file, startup};
 use crate::node::{RecoveryReport, abandon_other_nodes, survey};
 
 /// Runs the command; returns the exit code.
@@ -26,7 +27,8 @@ pub fn run(args: RecoverArgs) -> i32 {
 }
 
 fn recover(args: &RecoverArgs) -> Result<bool, String> {
-    let config = read_config(&args.config, &args.set)?;
+    let (text, settings) = startup::read_sources(&args.sources)?;
+    let (config, _) = config_file::load(&text, &settings.overrides, false)?;
     if !config.data_dir.is_dir() {
         return Err(format!("{} is not the data directory of a node", config.data_dir.display()));
     }
@@ -49,7 +51,7 @@ fn recover(args: &RecoverArgs) -> Result<bool, String> {
 /// Reads the directory. Writes the marker if `abandon` is set and there are other nodes.
 fn inspect(config: &NodeConfig, abandon: bool) -> Result<RecoveryReport, String> {
     let found: Arc<Mutex<Option<Result<RecoveryReport, String>>>> = Arc::default();
-    let io_backend = super::run_node::io_backend(config);
+    let io_backend = startup::io_backend(config);
     let options = runtime::shards::Options {
         io_backend,
         count: 1,

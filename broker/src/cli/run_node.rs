@@ -9,17 +9,19 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use config::{CpuLatency, NodeConfig, Realtime, Warning};
-use context::{Addresses, Descriptors, NodeContext};
+use config::NodeConfig;
+use context::NodeContext;
 use runtime::shards;
 use rustix::process::{Signal, set_parent_process_death_signal};
 
 use super::args::{DevArgs, StartArgs};
 use super::dev_security::{self, DevSecurity};
-use super::{check, config_file, free_ports, logs};
+use super::startup::{self, Prepared};
+use super::{config_file, free_ports, logs, service_manager};
 use crate::node;
 
-const STANDALONE: &str = "millrace.quorum.standalone=true";
+/// The file in the data directory that a running node has locked.
+pub(super) const LOCK_FILE: &str = ".lock";
 
 /// A development broker takes no priority over other programs and changes nothing host-wide.
 pub(super) const ORDINARY: &str = "millrace.shards.realtime.priority=0\nmillrace.cpu.latency.us=-2";
@@ -75,12 +77,13 @@ pub fn dev(args: DevArgs) -> i32 {
     }
     // The lines above are not the user's, so only `--set` is warned about.
     let is_set = |key: &String| args.set.iter().any(|pair| pair.contains(key.as_str()));
-    let warn = |config: &NodeConfig, warnings: Vec<Warning>| {
+    let loaded = startup::load(&text, &args.set, args.strict).map(|(config, warnings)| {
         let generated = |key: &String| config.values.set_value(key).is_some() && !is_set(key);
-        let warnings = warnings.into_iter().filter(|w| !w.keys.iter().all(generated));
-        warnings.for_each(|warning| tracing::warn!("{warning}"));
-    };
-    let code = run_text(&text, &args.set, args.strict, warn);
+        let warnings = warnings.iter().filter(|w| !w.keys.iter().all(generated));
+        let warnings = warnings.map(ToString::to_string).collect();
+        (config, warnings)
+    });
+    let code = run_loaded(loaded);
     // If the node failed after it became ready, its data is kept for inspection.
     if temporary && (code == 0 || !WAS_READY.load(Ordering::Relaxed)) {
         let _ = fs::remove_dir_all(&dir);
@@ -88,32 +91,20 @@ pub fn dev(args: DevArgs) -> i32 {
     code
 }
 
-/// Runs a broker from a file until it is stopped; returns the exit code.
-pub fn start(mut args: StartArgs) -> i32 {
+/// Runs a configured broker until it is stopped; returns the exit code.
+pub fn start(args: StartArgs) -> i32 {
     if args.with_parent
         && let Err(e) = set_parent_process_death_signal(Some(Signal::TERM))
     {
         return report_failure(&format!("failed to set the parent death signal: {e}"));
     }
-    if args.standalone {
-        args.set.push(STANDALONE.to_owned());
-    }
-    let warn = |config: &NodeConfig, warnings: Vec<Warning>| {
-        warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
-        for warning in super::data_directory::unused_data_warnings(config) {
-            tracing::warn!("{warning}");
-        }
+    run_loaded(startup::configure(&args.options).map(|(config, mut warnings)| {
         // The nodes of `millrace dev` are temporary on purpose.
-        if !args.with_parent
-            && let Some(warning) = config_file::temporary_directory_warning(&config.data_dir)
-        {
-            tracing::warn!("{warning}");
+        if !args.with_parent {
+            warnings.extend(config_file::temporary_directory_warning(&config.data_dir));
         }
-    };
-    match config_file::read(&args.config) {
-        Ok(text) => run_text(&text, &args.set, args.strict, warn),
-        Err(message) => report_failure(&message),
-    }
+        (config, warnings)
+    }))
 }
 
 pub(super) fn report_failure(message: &str) -> i32 {
@@ -126,36 +117,16 @@ pub(super) fn escape(path: &Path) -> String {
     path.display().to_string().replace('\\', "\\\\")
 }
 
-/// Reads a configuration file and applies the `--set` overrides.
-pub(super) fn read_config(file: &Path, set: &[String]) -> Result<NodeConfig, String> {
-    config_file::load(&config_file::read(file)?, set, false).map(|(config, _)| config)
-}
-
-/// `warn` is called once logging is set up.
-fn run_text(
-    text: &str,
-    set: &[String],
-    strict: bool,
-    warn: impl FnOnce(&NodeConfig, Vec<Warning>),
-) -> i32 {
-    let parsed = match config_file::load(text, set, strict) {
-        // A node bootstrapped with `--standalone` stays clustered, or its peers could not reach it.
-        Ok((config, _))
-            if !config.quorum.is_clustered()
-                && context::data_dir::is_clustered(&config.data_dir) =>
-        {
-            config_file::load(text, &[set, &[STANDALONE.to_owned()]].concat(), strict)
-        }
-        parsed => parsed,
-    };
-    let (config, warnings) = match parsed {
+/// Logs the warnings once logging is set up, and runs the node.
+fn run_loaded(loaded: Result<(NodeConfig, Vec<String>), String>) -> i32 {
+    let (config, warnings) = match loaded {
         Ok(parsed) => parsed,
         Err(message) => return report_failure(&message),
     };
     if let Err(e) = logs::install(config.log_format, &config.log_level) {
         return report_failure(&e);
     }
-    warn(&config, warnings);
+    warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
     match run(config) {
         Ok(()) => 0,
         Err(message) => report_failure(&message),
@@ -165,28 +136,9 @@ fn run_text(
 fn run(config: NodeConfig) -> Result<(), String> {
     let _lock = lock(&config.data_dir)?;
     super::audit_log::install(&config.access.audit)?;
-    let cpus = std::thread::available_parallelism().map_or(1, usize::from);
-    let shards = if config.shards == 0 { cpus } else { config.shards };
-    let options = shards::Options {
-        count: shards,
-        io_backend: io_backend(&config),
-        pin: match config.pin_shards {
-            None => shards::Pinning::IfCpusFilled,
-            Some(true) => shards::Pinning::Always,
-            Some(false) => shards::Pinning::Never,
-        },
-        spin: config.spin,
-        cpu_latency: cpu_latency(config.cpu_latency),
-        realtime: realtime(config.realtime),
-        name: "shard".into(),
-        ..Default::default()
-    };
-    let addresses = Addresses::resolve_blocking(&config).map_err(|e| e.to_string())?;
+    let Prepared { context, addresses, options } = startup::prepare(config, announce)?;
     free_ports::wait_until_free(&addresses).map_err(|e| e.to_string())?;
-    let context = NodeContext::new(config, shards, announce);
-    context.load_authentication().map_err(|e| e.to_string())?;
-    share_descriptors(&context, &options);
-    if let Some(metrics) = &context.addresses.get_or_init(|| addresses).metrics {
+    if let Some(metrics) = &addresses.metrics {
         http_server::serve_node(metrics.address, context.clone())?;
     }
     let shared = context.clone();
@@ -196,40 +148,6 @@ fn run(config: NodeConfig) -> Result<(), String> {
         Some(reason) => Err(reason.clone()),
         None => Ok(()),
     }
-}
-
-pub(super) fn io_backend(config: &NodeConfig) -> shards::IoBackend {
-    shards::IoBackend::from_name(&config.io_backend).expect("the key's validator has these names")
-}
-
-fn cpu_latency(configured: CpuLatency) -> shards::CpuLatency {
-    match configured {
-        CpuLatency::OfHost => shards::CpuLatency::OfHost,
-        CpuLatency::WhileWriting => shards::CpuLatency::WhileWriting,
-        CpuLatency::AtMost(latency) => shards::CpuLatency::AtMost(latency),
-    }
-}
-
-fn realtime(configured: Realtime) -> shards::Realtime {
-    match configured {
-        Realtime::Never => shards::Realtime::Never,
-        Realtime::IfGranted => shards::Realtime::IfGranted,
-        Realtime::Priority(priority) => shards::Realtime::Priority(priority),
-    }
-}
-
-/// The shards raise the soft limit to the hard one, so the hard one counts.
-fn share_descriptors(context: &NodeContext, options: &shards::Options) {
-    // Below the minimum, startup fails with its own error, so no warning is needed.
-    let limit = check::limit("Max open files").map(|(_, hard)| hard);
-    let Some(limit) = limit.filter(|limit| *limit >= options.descriptors_min) else { return };
-    let limit = usize::try_from(limit).unwrap_or(usize::MAX);
-    let descriptors = Descriptors::share(limit, options.count);
-    let wanted = context.config.limits.connections_max;
-    if let Some(shortage) = Descriptors::shortage(limit, options.count, wanted) {
-        tracing::warn!("{shortage}");
-    }
-    context.limit_descriptors(descriptors);
 }
 
 /// Whether this process has ever served.
@@ -250,15 +168,18 @@ fn announce(context: &NodeContext) {
         context.config.data_dir.display(),
         context.metrics.shards.len(),
     );
+    service_manager::notify_ready(format!("serving on {}", addresses.join(",")));
     logs::print_output(line);
+}
+
+pub(super) fn unusable_directory(dir: &Path, error: &std::io::Error) -> String {
+    format!("cannot use {}: {error}; check that it is a writable directory", dir.display())
 }
 
 /// Locks the data directory. The lock is released when the process exits.
 pub(super) fn lock(dir: &Path) -> Result<fs::File, String> {
-    let path: PathBuf = dir.join(".lock");
-    let cannot = |e: std::io::Error| {
-        format!("cannot use {}: {e}; check that it is a writable directory", dir.display())
-    };
+    let path: PathBuf = dir.join(LOCK_FILE);
+    let cannot = |error| unusable_directory(dir, &error);
     fs::create_dir_all(dir).map_err(cannot)?;
     let file = fs::File::options().create(true).truncate(false).write(true).open(&path);
     let file = file.map_err(cannot)?;

@@ -38,8 +38,8 @@ use runtime::task::{self, Class};
 use storage::checkpoint::LogCheckpoint;
 use storage::wal::{Wal, WalError, WalReader};
 
-use super::foreign_data::{self, ForeignData};
-use super::{lost_majority, serving, stream_count, takeover};
+use super::foreign_data::ForeignData;
+use super::{data_dir_checks, lost_majority, serving, stream_count, takeover};
 use crate::node::shard::Shard;
 
 /// Recovered Raft groups and partition logs, to be distributed to the shards that host them.
@@ -206,12 +206,7 @@ impl Boot {
             };
         }
         let config = &self.node.config;
-        stream_count::check(&config.data_dir).await?;
-        foreign_data::check(&config.data_dir, data_dir::PRIVATE).await?;
-        let formation = match config.quorum.is_clustered() {
-            true => Formation::Agreed,
-            false => Formation::Alone,
-        };
+        let formation = data_dir_checks::before_opening(config).await?;
         let is_clustered = formation == Formation::Agreed;
         if is_clustered && !data_dir::is_used(&config.data_dir).await? {
             data_dir::mark_clustered(&config.data_dir).await?;

@@ -6,6 +6,7 @@
 mod boot;
 mod connection_limits;
 mod credentials;
+mod data_dir_checks;
 mod foreign_data;
 mod lost_majority;
 mod security;
@@ -16,4 +17,5 @@ mod takeover;
 
 pub use boot::{BootError, shard_main};
 pub use context::NodeContext;
+pub use data_dir_checks::check_data_dir;
 pub use lost_majority::{RecoveryReport, abandon_other_nodes, survey};

@@ -1,0 +1,174 @@
+//! `millrace check --config`: reports what `start` would do with the same options.
+//!
+//! Runs the steps of `startup.rs`, starts and stops idle shards, and reads the data directory's
+//! identity. It creates neither the directory nor the audit log, and may run beside the node.
+#![allow(
+    clippy::disallowed_methods,
+    clippy::disallowed_types,
+    reason = "a command in the process's main thread; its shards serve nothing"
+)]
+
+use std::fs::{File, TryLockError};
+use std::io::{self, ErrorKind, Write};
+use std::path::Path;
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+
+use config::{AuditConfig, NodeConfig};
+use context::{Addresses, ListenError};
+use runtime::shards;
+use tracing::Level;
+
+use super::args::StartOptions;
+use super::check::{self, Finding, advice, fatal, good};
+use super::startup::{self, Prepared};
+use super::{config_file, free_ports, logs, run_node};
+use crate::node;
+
+/// A finding is fatal if `start` would fail, and advice if it would log a warning.
+pub(super) fn inspect(options: &StartOptions) -> Vec<Finding> {
+    let (config, mut warnings) = match startup::configure(options) {
+        Ok(configured) => configured,
+        Err(message) => return vec![fatal("configuration", message)],
+    };
+    warnings.extend(config_file::temporary_directory_warning(&config.data_dir));
+    let (log_format, log_level) = (config.log_format, config.log_level.clone());
+    let (prepared, logged) = with_logged_warnings(|| startup::prepare(config, |_| {}));
+    let mut findings: Vec<Finding> =
+        warnings.into_iter().chain(logged).map(|text| advice("configuration", text)).collect();
+    match prepared {
+        Ok(prepared) => findings.extend(inspect_prepared(prepared)),
+        Err(message) => findings.push(fatal("configuration", message)),
+    }
+    // This comes last, so that the shards above log nothing.
+    findings.extend(logs::install(log_format, &log_level).err().map(|text| fatal("logs", text)));
+    findings
+}
+
+fn inspect_prepared(Prepared { context, addresses, options }: Prepared) -> Vec<Finding> {
+    let config = &context.config;
+    let summary = format!(
+        "node {} with {} shard(s) and its data in {}",
+        config.node_id,
+        options.count,
+        config.data_dir.display()
+    );
+    let mut findings = vec![good("node", summary)];
+    let is_running = is_locked(&config.data_dir);
+    findings.push(match &is_running {
+        Ok(true) => advice("data", "a node is running on this directory; stop it before a start"),
+        Ok(false) => writable_finding(&config.data_dir),
+        Err(error) => fatal("data", run_node::unusable_directory(&config.data_dir, error)),
+    });
+    findings.extend(audit_log(&config.access.audit, &config.data_dir));
+    findings.push(listeners(&addresses, is_running.unwrap_or(false)));
+    // An unusable directory would be reported a second time.
+    if findings.iter().all(|finding| finding.level != check::Level::Fatal) {
+        findings.extend(trial_start(config, options));
+    }
+    findings
+}
+
+/// Whether a process holds the lock of the data directory.
+fn is_locked(dir: &Path) -> io::Result<bool> {
+    match File::options().write(true).open(dir.join(run_node::LOCK_FILE)) {
+        Ok(file) => Ok(matches!(file.try_lock(), Err(TryLockError::WouldBlock))),
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
+        Err(error) => Err(error),
+    }
+}
+
+fn writable_finding(dir: &Path) -> Finding {
+    match check::probe_write(&check::existing_parent(dir)) {
+        Ok(()) => good("data", format!("{} can be written to", dir.display())),
+        Err(error) => fatal("data", run_node::unusable_directory(dir, &error)),
+    }
+}
+
+fn audit_log(config: &AuditConfig, data_dir: &Path) -> Option<Finding> {
+    let path = config.path.as_ref()?;
+    let probe = || match File::options().append(true).open(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => {
+            let path = std::path::absolute(path)?;
+            let dir = path.parent().unwrap_or(&path);
+            // A start creates the data directory and its ancestors first.
+            let is_created = !dir.exists() && std::path::absolute(data_dir)?.starts_with(dir);
+            if is_created { Ok(()) } else { check::probe_write(dir) }
+        }
+        opened => opened.map(drop),
+    };
+    probe().err().map(|error| fatal("audit log", super::audit_log::cannot_open(path, &error)))
+}
+
+fn listeners(addresses: &Addresses, is_running: bool) -> Finding {
+    let outcome = match is_running {
+        false => free_ports::wait_until_free(addresses),
+        // The ports that are in use are taken to be the running node's.
+        true => addresses.all().try_for_each(|listener| {
+            let (listener, address) = (listener.name.clone(), listener.address);
+            match runtime::net::check_free(address) {
+                Err(source) if source.kind() != ErrorKind::AddrInUse => {
+                    Err(ListenError::Bind { listener, address, source })
+                }
+                _ => Ok(()),
+            }
+        }),
+    };
+    let all: Vec<String> = addresses.all().map(|listener| listener.address.to_string()).collect();
+    match outcome {
+        Ok(()) => good("listeners", all.join(", ")),
+        Err(error) => fatal("listeners", error.to_string()),
+    }
+}
+
+/// Starts the shards with the node's options; the first one checks the data directory.
+fn trial_start(config: &NodeConfig, options: shards::Options) -> Option<Finding> {
+    let rejection = Arc::<OnceLock<String>>::default();
+    let (config, reported) = (Arc::new(config.clone()), rejection.clone());
+    let main = move |shard: shards::Context<()>| {
+        let (config, reported) = (config.clone(), reported.clone());
+        async move {
+            if shard.id.index() == 0
+                && let Err(error) = node::check_data_dir(&config).await
+            {
+                let _ = reported.set(error.to_string());
+            }
+        }
+    };
+    match shards::run(options, main) {
+        Ok(()) => rejection.get().map(|message| fatal("data", message.as_str())),
+        Err(error) => Some(fatal("shards", error.to_string())),
+    }
+}
+
+/// Runs `step`, and returns the warnings that it logs on this thread.
+fn with_logged_warnings<T>(step: impl FnOnce() -> T) -> (T, Vec<String>) {
+    let lines = LoggedLines::default();
+    let writer = lines.clone();
+    let subscriber = tracing_subscriber::fmt()
+        .with_max_level(Level::WARN)
+        .without_time()
+        .with_level(false)
+        .with_target(false)
+        .with_ansi(false)
+        .with_writer(move || writer.clone())
+        .finish();
+    let result = tracing::subscriber::with_default(subscriber, step);
+    let lines = lines.0.lock().unwrap_or_else(PoisonError::into_inner).clone();
+    (result, lines)
+}
+
+/// The subscriber writes each event with one call.
+#[derive(Clone, Default)]
+struct LoggedLines(Arc<Mutex<Vec<String>>>);
+
+impl Write for LoggedLines {
+    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        let text = String::from_utf8_lossy(line).trim().to_owned();
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).push(text);
+        Ok(line.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}

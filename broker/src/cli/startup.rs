@@ -1,0 +1,133 @@
+//! The steps of a start that change nothing: reading the configuration, resolving the addresses and
+//! loading the security settings.
+//!
+//! `start` and `check --config` both run them. A new check of the configuration belongs here, or
+//! the two commands disagree about it. Runs in the main thread, before the shards start.
+
+use std::collections::BTreeSet;
+use std::env;
+use std::ffi::OsString;
+use std::sync::Arc;
+
+use config::{CpuLatency, NodeConfig, Realtime, Warning, parse_properties};
+use context::{Addresses, Descriptors, NodeContext};
+use runtime::shards;
+
+use super::args::{ConfigSources, StartOptions};
+use super::{check, config_file, data_directory, environment};
+
+const STANDALONE: &str = "millrace.quorum.standalone=true";
+
+/// The file's text, with the settings of the environment and of `--set` in order of precedence.
+pub(super) fn read_sources(
+    sources: &ConfigSources,
+) -> Result<(String, environment::Settings), String> {
+    let text = sources.config.as_deref().map(config_file::read).transpose()?.unwrap_or_default();
+    let mut settings = environment::Settings::default();
+    if sources.env {
+        // The loader reports syntax errors.
+        let texts = sources.set.iter().chain([&text]);
+        let properties = texts.flat_map(|text| parse_properties(text).unwrap_or_default());
+        let set_elsewhere: BTreeSet<String> = properties.map(|property| property.key).collect();
+        let lossy = |text: OsString| text.to_string_lossy().into_owned();
+        let variables = env::vars_os().map(|(name, value)| (lossy(name), lossy(value)));
+        settings = environment::settings(&variables.collect(), &set_elsewhere)?;
+    }
+    settings.overrides.extend_from_slice(&sources.set);
+    Ok((text, settings))
+}
+
+/// The configuration that `start` runs with, and the warnings about it.
+pub(super) fn configure(options: &StartOptions) -> Result<(NodeConfig, Vec<String>), String> {
+    let (text, mut settings) = read_sources(&options.sources)?;
+    settings.overrides.extend(options.standalone.then(|| STANDALONE.to_owned()));
+    let (config, of_keys) = load(&text, &settings.overrides, options.strict)?;
+    let mut warnings = settings.warnings;
+    warnings.extend(of_keys.iter().map(Warning::to_string));
+    warnings.extend(data_directory::unused_data_warnings(&config));
+    Ok((config, warnings))
+}
+
+/// The configuration of a node that is about to start on its data directory.
+pub(super) fn load(
+    text: &str,
+    overrides: &[String],
+    strict: bool,
+) -> Result<(NodeConfig, Vec<Warning>), String> {
+    let (config, warnings) = config_file::load(text, overrides, strict)?;
+    // A node bootstrapped with `--standalone` stays clustered, or its peers could not reach it.
+    if !config.quorum.is_clustered() && context::data_dir::is_clustered(&config.data_dir) {
+        return config_file::load(text, &[overrides, &[STANDALONE.to_owned()]].concat(), strict);
+    }
+    Ok((config, warnings))
+}
+
+/// A node that has bound no socket and written no file yet.
+pub(super) struct Prepared {
+    pub context: Arc<NodeContext>,
+    pub addresses: Addresses,
+    pub options: shards::Options,
+}
+
+/// Resolves the listeners and reads the key stores, keytabs and JAAS modules.
+pub(super) fn prepare(config: NodeConfig, on_ready: fn(&NodeContext)) -> Result<Prepared, String> {
+    let options = shard_options(&config);
+    let addresses = Addresses::resolve_blocking(&config).map_err(|e| e.to_string())?;
+    let context = NodeContext::new(config, options.count, on_ready);
+    let _ = context.addresses.set(addresses.clone());
+    context.load_authentication().map_err(|e| e.to_string())?;
+    share_descriptors(&context, &options);
+    Ok(Prepared { context, addresses, options })
+}
+
+fn shard_options(config: &NodeConfig) -> shards::Options {
+    let cpus = std::thread::available_parallelism().map_or(1, usize::from);
+    shards::Options {
+        count: if config.shards == 0 { cpus } else { config.shards },
+        io_backend: io_backend(config),
+        pin: match config.pin_shards {
+            None => shards::Pinning::IfCpusFilled,
+            Some(true) => shards::Pinning::Always,
+            Some(false) => shards::Pinning::Never,
+        },
+        spin: config.spin,
+        cpu_latency: cpu_latency(config.cpu_latency),
+        realtime: realtime(config.realtime),
+        name: "shard".into(),
+        ..Default::default()
+    }
+}
+
+pub(super) fn io_backend(config: &NodeConfig) -> shards::IoBackend {
+    shards::IoBackend::from_name(&config.io_backend).expect("the key's validator has these names")
+}
+
+fn cpu_latency(configured: CpuLatency) -> shards::CpuLatency {
+    match configured {
+        CpuLatency::OfHost => shards::CpuLatency::OfHost,
+        CpuLatency::WhileWriting => shards::CpuLatency::WhileWriting,
+        CpuLatency::AtMost(latency) => shards::CpuLatency::AtMost(latency),
+    }
+}
+
+fn realtime(configured: Realtime) -> shards::Realtime {
+    match configured {
+        Realtime::Never => shards::Realtime::Never,
+        Realtime::IfGranted => shards::Realtime::IfGranted,
+        Realtime::Priority(priority) => shards::Realtime::Priority(priority),
+    }
+}
+
+/// The shards raise the soft limit to the hard one, so the hard one counts.
+fn share_descriptors(context: &NodeContext, options: &shards::Options) {
+    // Below the minimum, startup fails with its own error, so no warning is needed.
+    let limit = check::limit("Max open files").map(|(_, hard)| hard);
+    let Some(limit) = limit.filter(|limit| *limit >= options.descriptors_min) else { return };
+    let limit = usize::try_from(limit).unwrap_or(usize::MAX);
+    let descriptors = Descriptors::share(limit, options.count);
+    let wanted = context.config.limits.connections_max;
+    if let Some(shortage) = Descriptors::shortage(limit, options.count, wanted) {
+        tracing::warn!("{shortage}");
+    }
+    context.limit_descriptors(descriptors);
+}
