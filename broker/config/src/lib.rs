@@ -30,6 +30,7 @@ mod properties;
 mod providers;
 mod quorum;
 mod rules;
+mod schema_validation;
 mod security_protocol;
 mod share_config;
 mod throttled_replicas;
@@ -60,6 +61,7 @@ pub use node_config::{CpuLatency, Limits, LogFormat, NodeConfig, Realtime, WalBa
 pub use properties::{PropertiesError, Property, decode_properties, parse_properties};
 pub use providers::{PlaceholderError, ProviderSource};
 pub use quorum::{Quorum, Voter};
+pub use schema_validation::{SCHEMA_KEY_PREFIX, SubjectNameStrategy};
 pub use security_protocol::{PeerListener, SecurityProtocol};
 pub use share_config::{
     DeadLetterConfig, ShareGroupConfig, ShareNodeConfig, ShareOffsetReset, TelemetryConfig,

@@ -3,6 +3,7 @@
 //! Resolved once per change and shared by reference; nothing on a hot path looks up text.
 
 use crate::broker_values::BrokerValues;
+use crate::schema_validation::SubjectNameStrategy;
 use crate::throttled_replicas::ThrottledReplicas;
 use crate::topic_keys::{broker_key_of_topic, topic_key};
 use crate::topic_overrides::TopicOverrides;
@@ -70,6 +71,9 @@ pub struct TopicConfig {
     /// The replicas whose reassignment traffic is throttled: outbound, then inbound.
     pub leader_throttled: ThrottledReplicas,
     pub follower_throttled: ThrottledReplicas,
+    /// The subjects of the schema ids that keys and values must have; `None` without validation.
+    pub key_schema: Option<SubjectNameStrategy>,
+    pub value_schema: Option<SubjectNameStrategy>,
     /// The effective text of every key, for `DescribeConfigs`, in table order.
     texts: Vec<(&'static str, Option<String>)>,
 }
@@ -123,6 +127,8 @@ impl TopicConfig {
             timestamp_after_max_ms: view.integer("message.timestamp.after.max.ms"),
             leader_throttled: view.replicas("leader.replication.throttled.replicas"),
             follower_throttled: view.replicas("follower.replication.throttled.replicas"),
+            key_schema: view.schema("key"),
+            value_schema: view.schema("value"),
             texts,
         }
     }
@@ -193,6 +199,12 @@ impl View<'_> {
 
     fn text(&self, name: &str) -> String {
         self.value(name).map(|value| value.to_text()).unwrap_or_default()
+    }
+
+    fn schema(&self, part: &str) -> Option<SubjectNameStrategy> {
+        let class = || self.text(&format!("confluent.{part}.subject.name.strategy"));
+        let is_validated = self.text(&format!("confluent.{part}.schema.validation")) == "true";
+        is_validated.then(|| SubjectNameStrategy::of_class(&class()))
     }
 
     fn replicas(&self, name: &str) -> ThrottledReplicas {

@@ -1,8 +1,10 @@
 //! The 33 topic keys of Kafka 4.3.1 (class `LogConfig`), its one internal key, those that
-//! 4.4 adds, and our own `millrace.durability`; with the broker key that each inherits from.
+//! 4.4 adds, our own `millrace.durability` and Confluent's keys for schema validation; with the
+//! broker key that each inherits from.
 
 use crate::broker_keys::reasons::{DECOMPRESSED, ONE_LEVEL};
 use crate::key::{Key, boolean, double, int, list, long, string};
+use crate::schema_validation::STRATEGIES;
 use crate::validator::Validator::{
     AtLeast, Between, BetweenDouble, EachOneOf, GzipLevel, OneOf, ThrottledReplicas,
 };
@@ -92,6 +94,14 @@ const KEYS: &[Key] = &[
         .no_effect(TIERED),
     string("millrace.durability").default("disk").valid(OneOf(&["disk", "memory"]))
         .applied("disk acknowledges what is synced; memory acknowledges what is in the page cache and syncs milliseconds later."),
+    boolean("confluent.key.schema.validation").default("false")
+        .applied("Rejects records whose key does not start with the id of a schema that is registered for the topic."),
+    boolean("confluent.value.schema.validation").default("false")
+        .applied("Rejects records whose value does not start with the id of a schema that is registered for the topic."),
+    string("confluent.key.subject.name.strategy").default(STRATEGIES[0]).valid(OneOf(&STRATEGIES))
+        .applied("The subjects under which the schema id of a validated key must be registered."),
+    string("confluent.value.subject.name.strategy").default(STRATEGIES[0]).valid(OneOf(&STRATEGIES))
+        .applied("The subjects under which the schema id of a validated value must be registered."),
 ];
 
 /// Broker key under which a topic key is inherited and shown as a synonym

@@ -23,8 +23,10 @@ impl FormatVersion {
     pub const V2: FormatVersion = FormatVersion(2);
     /// Adds the records and entry items that `docs/upgrades.md` lists under version 3.
     pub const V3: FormatVersion = FormatVersion(3);
+    /// Adds the topic configs and peer calls that `docs/upgrades.md` lists under version 4.
+    pub const V4: FormatVersion = FormatVersion(4);
     /// The highest version that this build reads and writes.
-    pub const LATEST: FormatVersion = FormatVersion::V3;
+    pub const LATEST: FormatVersion = FormatVersion::V4;
 }
 
 impl fmt::Display for FormatVersion {

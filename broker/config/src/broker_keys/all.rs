@@ -3,12 +3,12 @@
 use std::sync::LazyLock;
 
 use super::{
-    access, cluster, groups, kafka_4_4, log, metrics, millrace, network, quotas, replication,
+    access, cluster, groups, http, kafka_4_4, log, metrics, millrace, network, quotas, replication,
     security, tiered, transactions,
 };
 use crate::key::Key;
 
-const TABLES: [&[Key]; 13] = [
+const TABLES: [&[Key]; 14] = [
     cluster::KEYS,
     network::KEYS,
     log::KEYS,
@@ -22,6 +22,7 @@ const TABLES: [&[Key]; 13] = [
     kafka_4_4::KEYS,
     access::KEYS,
     millrace::KEYS,
+    http::KEYS,
 ];
 
 /// All broker keys, Kafka's first.

@@ -4,6 +4,7 @@ mod access;
 mod all;
 mod cluster;
 mod groups;
+mod http;
 mod kafka_4_4;
 mod log;
 mod metrics;

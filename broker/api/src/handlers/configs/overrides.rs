@@ -25,16 +25,18 @@ pub(super) fn check_format(
     overrides: &BTreeMap<String, String>,
     find: fn(&str) -> Option<&'static Key>,
 ) -> Result<(), InvalidConfig> {
-    let is_new = |name: &&String| find(name).is_some_and(|key| key.since_kafka_4_4);
-    match overrides.keys().find(is_new) {
-        Some(name) if image.format_version() < FormatVersion::V2 => {
-            Err(InvalidConfig::Rule(format!(
-                "{name} needs {} {}; finish the upgrade of all nodes first.",
-                FormatVersion::FEATURE,
-                FormatVersion::V2
-            )))
-        }
-        _ => Ok(()),
+    let needed = |name: &str| match find(name) {
+        Some(key) if key.name.starts_with(config::SCHEMA_KEY_PREFIX) => FormatVersion::V4,
+        Some(key) if key.since_kafka_4_4 => FormatVersion::V2,
+        _ => FormatVersion::V1,
+    };
+    match overrides.keys().find(|name| needed(name) > image.format_version()) {
+        Some(name) => Err(InvalidConfig::Rule(format!(
+            "{name} needs {} {}; finish the upgrade of all nodes first.",
+            FormatVersion::FEATURE,
+            needed(name)
+        ))),
+        None => Ok(()),
     }
 }
 
