@@ -6,6 +6,7 @@ mod codec;
 mod error_codes;
 mod fetch;
 mod handlers;
+pub mod in_process;
 mod quota_state;
 mod request_context;
 mod service;

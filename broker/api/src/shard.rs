@@ -60,6 +60,7 @@ impl ApiShard {
         let replicas = &groups.replicas;
         let sessions_max = (replicas.node.config.limits.fetch_sessions_max / replicas.count).max(1);
         let apis = || APIS.iter().map(|api| ApiMetrics::new(api.name)).collect();
+        crate::in_process::register(&groups.cluster);
         replicas.router().register(ApiShard {
             id: replicas.id,
             count: replicas.count,

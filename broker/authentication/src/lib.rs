@@ -10,6 +10,7 @@
 mod accounts;
 mod endpoint;
 mod http_get;
+mod http_login;
 mod key_source;
 mod listener;
 mod mechanisms;
@@ -19,6 +20,7 @@ mod rules;
 mod scope;
 
 pub use accounts::Accounts;
+pub use http_login::{HttpCredentials, HttpSecurity, HttpVerdict};
 pub use node::{CertificateExpiry, NodeAuthentication};
 pub use rules::{CertificateRules, KerberosRules};
 pub use sasl::scram::{Account, Credential, Hash, Lookup};

@@ -13,11 +13,11 @@ use tls::SettingError;
 use tls::rustls::ServerConfig;
 use tracing::warn;
 
-use crate::Accounts;
 use crate::endpoint::{Endpoint, Port, Role};
 use crate::listener::ListenerAuthenticator;
 use crate::mechanisms::Caches;
 use crate::peers::PeerSecurity;
+use crate::{Accounts, HttpSecurity};
 
 const HTTP_USERS: &str = "millrace.http.users";
 const PEERS_OPTIONAL: &str = "millrace.peer.security.optional";
@@ -27,7 +27,7 @@ const PEERS_OPTIONAL: &str = "millrace.peer.security.optional";
 pub struct NodeAuthentication {
     endpoints: Vec<Arc<Endpoint>>,
     caches: Caches,
-    http_users: Option<Users>,
+    http_users: Option<Arc<Users>>,
     is_peer_security_optional: bool,
 }
 
@@ -77,7 +77,7 @@ impl NodeAuthentication {
             http_users: values
                 .get(HTTP_USERS)
                 .filter(|it| !it.is_empty())
-                .map(users)
+                .map(|text| users(text).map(Arc::new))
                 .transpose()?,
             is_peer_security_optional: is_true(PEERS_OPTIONAL),
             ..NodeAuthentication::default()
@@ -154,6 +154,22 @@ impl NodeAuthentication {
     pub fn http_tls(&self) -> Option<Arc<ServerConfig>> {
         let endpoint = self.endpoints.iter().find(|endpoint| endpoint.port.role == Role::Http)?;
         endpoint.current().tls.as_ref().map(|tls| Arc::clone(&tls.server))
+    }
+
+    /// The security of the schema registry and the console, which follows client listener `name`.
+    pub fn http_security(&self, values: &BrokerValues, name: &str) -> HttpSecurity {
+        let is_named = |port: &Port| port.role == Role::Clients && port.listener == name;
+        let listener = self.endpoints.iter().find(|it| is_named(&it.port)).cloned();
+        let tls = match values.set_value("millrace.http.tls") {
+            Some(_) => self.endpoints.iter().find(|it| it.port.role == Role::Http).cloned(),
+            None => listener.clone().filter(|it| it.port.protocol.tls),
+        };
+        let client_auth = values.listener_value(name, "ssl.client.auth");
+        let needs_certificate = client_auth.is_some_and(|it| it.1.eq_ignore_ascii_case("required"));
+        let has_login =
+            listener.as_ref().is_some_and(|it| it.port.protocol.sasl || needs_certificate);
+        let users = self.http_users.clone().filter(|_| !has_login);
+        HttpSecurity { requires_login: has_login || users.is_some(), listener, tls, users }
     }
 
     /// Whether a request with this `Authorization` header may use the protected HTTP routes.

@@ -119,6 +119,15 @@ impl Addresses {
     }
 }
 
+/// Resolves the address of a port that a side thread serves. Blocks.
+pub fn resolve_side_port(endpoint: &Endpoint) -> io::Result<SocketAddr> {
+    match (endpoint.is_wildcard(), net::has_ipv6()) {
+        (true, true) => Ok((Ipv6Addr::UNSPECIFIED, endpoint.port).into()),
+        (true, false) => Ok((Ipv4Addr::UNSPECIFIED, endpoint.port).into()),
+        (false, _) => choose((endpoint.host.as_str(), endpoint.port).to_socket_addrs()?.collect()),
+    }
+}
+
 /// Fails if another process listens on one of `listeners`, and keeps other nodes from doing so
 /// until the result is dropped.
 pub async fn claim(listeners: &[Listener]) -> Result<net::PortClaim, ListenError> {

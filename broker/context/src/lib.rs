@@ -6,9 +6,11 @@ pub mod addresses;
 mod api_metrics;
 pub mod data_dir;
 mod descriptors;
+pub mod in_process;
 mod log_rate_limiter;
 mod metrics;
 mod node_context;
+pub mod node_stats;
 mod router;
 mod space_plan;
 

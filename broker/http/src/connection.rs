@@ -2,25 +2,41 @@
 
 use std::cell::Cell;
 use std::convert::Infallible;
+use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
 use hyper::StatusCode;
-use hyper::body::Incoming;
+use hyper::body::{Body, Incoming};
+use hyper::header::{CONTENT_TYPE, EXPECT, HeaderValue};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::ServerConfig;
 
 use crate::Limits;
 
-/// A request with its whole body.
+/// How long the rest of an oversized body is discarded. Most clients read the response only after
+/// they have sent everything, and would otherwise see a reset connection instead of the error.
+const DISCARD_TIME_MAX: Duration = Duration::from_secs(1);
+
+/// The client of a connection.
+#[derive(Clone, Debug)]
+pub struct Peer {
+    /// Where it connects from.
+    pub address: SocketAddr,
+    /// The certificate that it has proven in the TLS handshake.
+    pub certificate: Option<Arc<[u8]>>,
+}
+
+/// A request with its whole body, and its [`Peer`] among the extensions.
 pub type Request = hyper::Request<Bytes>;
 /// A response with its whole body.
 pub type Response = hyper::Response<Bytes>;
@@ -29,6 +45,14 @@ pub type Response = hyper::Response<Bytes>;
 pub trait Handler: Send + 'static {
     /// The response to one request.
     fn respond(&self, request: Request) -> impl Future<Output = Response>;
+
+    /// The response to a request whose body is too large or incomplete.
+    fn reject(&self, status: StatusCode, message: &str) -> Response {
+        let mut response = Response::new(format!("{message}\n").into());
+        *response.status_mut() = status;
+        response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/plain"));
+        response
+    }
 
     /// The TLS configuration for the next connection, or `None` for plain HTTP.
     fn tls(&self) -> Option<Arc<ServerConfig>> {
@@ -46,12 +70,20 @@ pub(crate) async fn run(
     limits: Limits,
     last_active: LastActive,
 ) {
+    let Ok(mut address) = stream.peer_addr() else { return };
+    address.set_ip(address.ip().to_canonical());
+    let _ = stream.set_nodelay(true);
+    let mut peer = Peer { address, certificate: None };
     let Some(config) = handler.tls() else {
-        return serve_requests(stream, handler, limits, last_active).await;
+        return serve_requests(stream, peer, handler, limits, last_active).await;
     };
     let deadline = last_active.get() + limits.connection_timeout;
     match timeout_at(deadline, TlsAcceptor::from(config).accept(stream)).await {
-        Ok(Ok(stream)) => serve_requests(stream, handler, limits, last_active).await,
+        Ok(Ok(stream)) => {
+            let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
+            peer.certificate = chain.first().map(|certificate| Arc::from(&certificate[..]));
+            serve_requests(stream, peer, handler, limits, last_active).await;
+        }
         Ok(Err(error)) => tracing::debug!(%error, "TLS handshake on the HTTP port failed"),
         Err(_) => {}
     }
@@ -59,11 +91,13 @@ pub(crate) async fn run(
 
 async fn serve_requests(
     stream: impl AsyncRead + AsyncWrite + Unpin,
+    peer: Peer,
     handler: &impl Handler,
     limits: Limits,
     last_active: LastActive,
 ) {
-    let service = service_fn(|request| {
+    let service = service_fn(|mut request: hyper::Request<Incoming>| {
+        request.extensions_mut().insert(peer.clone());
         last_active.set(Instant::now());
         async move { Ok::<_, Infallible>(respond(request, handler, limits).await.map(Full::new)) }
     });
@@ -87,13 +121,19 @@ async fn respond(
     handler: &impl Handler,
     limits: Limits,
 ) -> Response {
-    let (head, body) = request.into_parts();
-    let status = match Limited::new(body, limits.body_bytes_max).collect().await {
-        Ok(body) => return handler.respond(Request::from_parts(head, body.to_bytes())).await,
-        Err(error) if error.is::<LengthLimitError>() => StatusCode::PAYLOAD_TOO_LARGE,
-        Err(_) => StatusCode::BAD_REQUEST,
-    };
-    let mut response = Response::default();
-    *response.status_mut() = status;
-    response
+    let (head, mut body) = request.into_parts();
+    let bytes_max = limits.body_bytes_max;
+    if body.size_hint().lower() <= bytes_max as u64 {
+        match Limited::new(&mut body, bytes_max).collect().await {
+            Ok(body) => return handler.respond(Request::from_parts(head, body.to_bytes())).await,
+            Err(error) if error.is::<LengthLimitError>() => {}
+            Err(_) => return handler.reject(StatusCode::BAD_REQUEST, "the body is incomplete"),
+        }
+    }
+    if !head.headers.contains_key(EXPECT) {
+        let discard = async { while let Some(Ok(_)) = body.frame().await {} };
+        let _ = timeout(DISCARD_TIME_MAX, discard).await;
+    }
+    let message = format!("the body exceeds the limit of {bytes_max} bytes");
+    handler.reject(StatusCode::PAYLOAD_TOO_LARGE, &message)
 }

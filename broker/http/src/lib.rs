@@ -3,6 +3,9 @@
 //! No shard waits for this thread, and nothing that an HTTP client does can end the process.
 //! Connections, request sizes and waiting times are bounded by [`Limits`]. The routes are in
 //! `routes.rs`.
+//!
+//! The schema registry and the console each serve a [`Port`] on a thread of the same kind. They
+//! reach the node through [`Broker`]: logins, ACLs and a Kafka client that needs no socket.
 #![forbid(unsafe_code)]
 #![allow(
     clippy::disallowed_methods,
@@ -10,16 +13,28 @@
     reason = "a side thread may use the operating system directly; it does not run in the simulator"
 )]
 
+mod broker;
 mod connection;
+mod in_process;
 mod latency_buckets;
 mod limits;
+mod login;
+mod port;
 mod readiness;
 mod replica_health;
 mod routes;
 mod server;
+mod workers;
 
-pub use connection::{Handler, Request, Response};
+pub use authentication::HttpCredentials;
+pub use broker::{Broker, Caller, Denied};
+pub use bytes::Bytes;
+pub use connection::{Handler, Peer, Request, Response};
 pub use hyper::{Method, StatusCode, header};
+pub use in_process::{Gateway, Respond};
 pub use limits::Limits;
+pub use login::LoginError;
+pub use port::Port;
 pub use routes::serve_node;
 pub use server::serve;
+pub use workers::blocking;

@@ -15,6 +15,8 @@ pub struct Limits {
     /// A connection is closed this long after it was accepted or its last request head arrived.
     /// That bounds slow requests, unread responses and idle connections alike.
     pub connection_timeout: Duration,
+    /// Threads that run [`blocking`](crate::blocking) work at once. They start on demand.
+    pub workers_max: usize,
 }
 
 impl Default for Limits {
@@ -24,6 +26,7 @@ impl Default for Limits {
             head_bytes_max: 16 << 10,
             body_bytes_max: 64 << 10,
             connection_timeout: Duration::from_secs(30),
+            workers_max: 16,
         }
     }
 }

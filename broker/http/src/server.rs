@@ -10,7 +10,7 @@ use tokio::task::{JoinHandle, LocalSet, spawn_local, yield_now};
 use tokio::time::{Instant, sleep};
 
 use crate::connection::{self, LastActive};
-use crate::{Handler, Limits};
+use crate::{Handler, Limits, workers};
 
 /// Pause after a failed accept, which usually means that the process is out of descriptors.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
@@ -24,7 +24,9 @@ pub fn serve(
     limits: Limits,
     handler: impl Handler,
 ) -> io::Result<()> {
-    let executor = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let mut executor = tokio::runtime::Builder::new_current_thread();
+    executor.enable_all().thread_name("http-worker").thread_stack_size(workers::STACK_BYTES);
+    let executor = executor.build()?;
     listener.set_nonblocking(true)?;
     let listener = {
         let _context = executor.enter();
@@ -36,6 +38,7 @@ pub fn serve(
 }
 
 async fn run_accept_loop(listener: TcpListener, limits: Limits, handler: impl Handler) {
+    workers::set_limit(limits.workers_max);
     let handler = Rc::new(handler);
     let mut open: Vec<(LastActive, JoinHandle<()>)> = Vec::new();
     loop {

@@ -97,3 +97,10 @@ fn oversized_and_malformed_requests_get_an_error_status() {
         assert!(response.contains(status), "{status}: {response}");
     }
 }
+
+#[test]
+fn a_client_that_sends_all_of_an_oversized_body_can_read_the_limit() {
+    let address = start(Limits { body_bytes_max: 4, ..Limits::default() });
+    let request = format!("POST / HTTP/1.0\r\nContent-Length: 99999\r\n\r\n{}", "x".repeat(99_999));
+    assert!(until_closed(send(address, &request)).ends_with("exceeds the limit of 4 bytes\n"));
+}

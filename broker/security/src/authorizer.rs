@@ -54,7 +54,8 @@ impl Authorizer {
         resource: Resource<'_>,
     ) -> OperationSet {
         let subject = Subject::new(image, client);
-        if subject.principals().any(|principal| self.super_users.contains(principal)) {
+        let is_super_user = |principal: &str| self.super_users.contains(principal);
+        if client.identity.is_node || subject.principals().any(is_super_user) {
             return OperationSet::ALL;
         }
         let mut rules = image.acls().applying_to(resource).peekable();

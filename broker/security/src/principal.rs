@@ -113,12 +113,20 @@ pub struct Identity {
     pub via_token: bool,
     /// False on a plaintext listener, and with TLS without a client certificate.
     pub authenticated: bool,
+    /// The broker's own in-process client, to which no ACL or quota applies. No login sets this.
+    pub is_node: bool,
 }
 
 impl Identity {
     /// An authenticated principal without roles.
     pub fn new(principal: Principal) -> Identity {
-        Identity { principal, roles: Vec::new(), via_token: false, authenticated: true }
+        let roles = Vec::new();
+        Identity { principal, roles, via_token: false, authenticated: true, is_node: false }
+    }
+
+    /// The identity with which node `id` itself makes requests.
+    pub fn node(id: i32) -> Identity {
+        Identity { is_node: true, ..Identity::new(Principal::new("Node", &id.to_string())) }
     }
 
     /// The identity of a client that has not authenticated.

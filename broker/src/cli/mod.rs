@@ -18,5 +18,6 @@ mod run_cluster;
 mod run_node;
 mod service_manager;
 mod startup;
+mod web;
 
 pub use args::run;

@@ -9,8 +9,9 @@
 )]
 
 use std::fs;
+use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::process::{Child, ChildStdout, Command, ExitStatus, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -22,6 +23,7 @@ use signal_hook::iterator::Signals;
 use super::args::DevArgs;
 use super::dev_security::{self, DevSecurity};
 use super::run_node::{ORDINARY, escape, holds_one_node, reject_unrelated_files, report_failure};
+use super::web;
 
 /// Offset of a node's peer port from its client port. With the usual client ports, the result stays
 /// below the ephemeral port range.
@@ -82,7 +84,8 @@ fn run(args: DevArgs) -> Result<i32, String> {
         ));
     }
     let addresses: Vec<String> = ports.iter().map(|port| format!("127.0.0.1:{port}")).collect();
-    let ready = announce(addresses, client, &dir);
+    let first = running.first_mut().and_then(|first| first.process.stdout.take());
+    let ready = announce(addresses, client, &dir, first);
     let mut code = 0;
     while !running.is_empty() {
         for signal in signals.wait() {
@@ -116,7 +119,13 @@ fn run(args: DevArgs) -> Result<i32, String> {
 
 /// Prints the ready line once a topic can have a replica on each node. A separate thread waits for
 /// that, while this one watches the processes. The returned flag is set when the line is printed.
-fn announce(addresses: Vec<String>, security: Security, dir: &Path) -> Arc<AtomicBool> {
+/// The HTTP addresses follow, from the output of the `first` node.
+fn announce(
+    addresses: Vec<String>,
+    security: Security,
+    dir: &Path,
+    first: Option<ChildStdout>,
+) -> Arc<AtomicBool> {
     let ready = Arc::new(AtomicBool::new(false));
     let ready_flag = ready.clone();
     let line = format!(
@@ -128,10 +137,18 @@ fn announce(addresses: Vec<String>, security: Security, dir: &Path) -> Arc<Atomi
     std::thread::spawn(move || {
         if cli::wait_for_nodes(&addresses, &security, addresses.len(), None).is_ok() {
             ready_flag.store(true, Ordering::Relaxed);
-            cli::print_line(line);
+            let http = first.map(http_addresses).unwrap_or_default();
+            cli::print_line(format!("{line}\n{http}").trim_end());
         }
     });
     ready
+}
+
+/// The line after a node's ready line, if it has one. The node writes both at once.
+fn http_addresses(output: ChildStdout) -> String {
+    let mut reader = BufReader::new(output);
+    let _ = reader.read_line(&mut String::new());
+    String::from_utf8_lossy(reader.buffer()).into_owned()
 }
 
 fn exit_code(status: ExitStatus) -> i32 {
@@ -172,7 +189,7 @@ fn start(
     // A node's own ready line is discarded, because it does not mean that the cluster is ready.
     command.arg("start").arg("--config").arg(&file).arg("--with-parent");
     command.args(args.strict.then_some("--strict"));
-    command.stdin(Stdio::null()).stdout(Stdio::null());
+    command.stdin(Stdio::null()).stdout(if node == 1 { Stdio::piped() } else { Stdio::null() });
     let process = command.spawn().map_err(|e| format!("node {node} cannot be started: {e}"))?;
     Ok(Running { node, file, process })
 }
@@ -203,6 +220,7 @@ fn properties(
         peer = peer(port),
         data = escape(&home.join("data")),
     );
+    text.push_str(&web::dev_properties(node == 1));
     text.extend(security.map(DevSecurity::node_properties));
     if let Some(shards) = args.shards {
         text.push_str(&format!("millrace.shards={shards}\n"));
@@ -214,12 +232,14 @@ fn properties(
     text
 }
 
-/// Adapts `--set KEY=VALUE` to one node: metrics ports count up from the given port.
+/// Adapts `--set KEY=VALUE` to one node: HTTP ports count up from the given port.
 fn setting_of(pair: &str, node: u16) -> String {
     let own = || {
-        let (host, port) = pair.strip_prefix("millrace.metrics.listen=")?.rsplit_once(':')?;
+        let is_http = |key: &str| key.starts_with("millrace.") && key.ends_with(".listen");
+        let (key, address) = pair.split_once('=').filter(|(key, _)| is_http(key))?;
+        let (host, port) = address.rsplit_once(':')?;
         let port = port.parse::<u16>().ok().filter(|port| *port > 0)?.checked_add(node - 1)?;
-        Some(format!("millrace.metrics.listen={host}:{port}"))
+        Some(format!("{key}={host}:{port}"))
     };
     own().unwrap_or_else(|| pair.to_owned())
 }

@@ -17,7 +17,7 @@ use rustix::process::{Signal, set_parent_process_death_signal};
 use super::args::{DevArgs, StartArgs};
 use super::dev_security::{self, DevSecurity};
 use super::startup::{self, Prepared};
-use super::{config_file, free_ports, logs, service_manager};
+use super::{config_file, free_ports, logs, service_manager, web};
 use crate::node;
 
 /// The file in the data directory that a running node has locked.
@@ -71,6 +71,7 @@ pub fn dev(args: DevArgs) -> i32 {
         port = args.port
     );
     text.push_str(&format!("log.dirs={}\n", escape(&dir)));
+    text.push_str(&web::dev_properties(args.port != 0));
     text.extend(security.map(|security| security.node_properties()));
     if let Some(shards) = args.shards {
         text.push_str(&format!("millrace.shards={shards}\n"));
@@ -141,9 +142,13 @@ fn run(config: NodeConfig) -> Result<(), String> {
     if let Some(metrics) = &addresses.metrics {
         http_server::serve_node(metrics.address, context.clone())?;
     }
+    web::start(&context)?;
     let shared = context.clone();
-    shards::run(options, move |shard| node::shard_main(shard, shared.clone()))
-        .map_err(|e| e.to_string())?;
+    shards::run(options, move |shard| {
+        web::attach(&shard.mailbox);
+        node::shard_main(shard, shared.clone())
+    })
+    .map_err(|e| e.to_string())?;
     match context.failure.get() {
         Some(reason) => Err(reason.clone()),
         None => Ok(()),
@@ -169,7 +174,7 @@ fn announce(context: &NodeContext) {
         context.metrics.shards.len(),
     );
     service_manager::notify_ready(format!("serving on {}", addresses.join(",")));
-    logs::print_output(line);
+    logs::print_output(line + web::address_line());
 }
 
 pub(super) fn unusable_directory(dir: &Path, error: &std::io::Error) -> String {

@@ -115,6 +115,11 @@ impl Node {
         Client::connect(&self.address).expect("the node accepts")
     }
 
+    /// The URL of `console` or `schema.registry.url`.
+    pub fn http_url(&self, name: &str) -> String {
+        self.child.http_url(name).unwrap_or_else(|| panic!("the node has no {name}")).to_owned()
+    }
+
     /// `kill -9`.
     pub fn kill(mut self) {
         self.child.crash().expect("the node runs");

@@ -21,6 +21,7 @@ mod counters;
 mod deadlines;
 mod frame;
 mod identity;
+pub mod in_process;
 mod linger;
 mod login_gate;
 mod options;

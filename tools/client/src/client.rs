@@ -7,11 +7,13 @@ use crate::advertised;
 use crate::connection::Connection;
 use crate::error::ClientError;
 use crate::security::Security;
+use crate::transport::Transport;
 use protocol::messages::metadata_request::MetadataRequestTopic;
 use protocol::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
 use protocol::messages::{FindCoordinatorRequest, MetadataRequest, MetadataResponse, TopicName};
 use protocol::{ApiRequest, ErrorCode, StrBytes};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// Long enough for a topic to be created, a coordinator to load or a node to restart.
@@ -60,6 +62,15 @@ impl Client {
             }
         }
         Err(last)
+    }
+
+    /// A client whose requests travel through `transport` instead of sockets.
+    pub fn connect_through(transport: Arc<dyn Transport>) -> Result<Self, ClientError> {
+        let bootstrap = transport.bootstrap().to_owned();
+        Self::connect_with(
+            &bootstrap,
+            &Security { transport: Some(transport), ..Default::default() },
+        )
     }
 
     /// The settings that this client's connections use.

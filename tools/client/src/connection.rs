@@ -4,12 +4,14 @@ use crate::error::ClientError;
 use crate::login::log_in;
 use crate::security::Security;
 use crate::socket::Socket;
+use crate::transport::Transport;
 use bytes::{Bytes, BytesMut};
 use protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 use protocol::{ApiKey, ApiRequest, ApiResponse, ErrorCode, RequestHeader, StrBytes};
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::net::{TcpStream, ToSocketAddrs};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 const CLIENT_ID: &str = "millrace-cli";
@@ -21,9 +23,14 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Fetch responses are the largest; a larger size means that the peer does not speak Kafka.
 const RESPONSE_BYTES_MAX: i32 = 512 * 1024 * 1024;
 
+enum Channel {
+    Socket(Socket),
+    Transport(Arc<dyn Transport>),
+}
+
 pub struct Connection {
     address: String,
-    stream: Socket,
+    channel: Channel,
     correlation_id: i32,
     /// API key to the versions that the node serves.
     served: BTreeMap<i16, (i16, i16)>,
@@ -41,6 +48,9 @@ impl Connection {
 
     /// Like [`Self::open`], with TLS and a login as `security` says.
     pub fn open_with(address: &str, security: &Security) -> Result<Self, ClientError> {
+        if let Some(transport) = security.transport.clone() {
+            return Self::over(address, Channel::Transport(transport));
+        }
         let stream = connect(address)?;
         let timeouts = stream.set_read_timeout(Some(CONNECT_TIMEOUT));
         let timeouts = timeouts.and_then(|()| stream.set_write_timeout(Some(RESPONSE_TIMEOUT)));
@@ -50,22 +60,29 @@ impl Connection {
             let failed = |cause| ClientError::Tls { address: address.to_owned(), cause };
             stream.start_tls(config, address).map_err(failed)?;
         }
+        let mut connection = Self::over(address, Channel::Socket(stream))?;
+        if let Some(credentials) = &security.credentials {
+            let began = Instant::now();
+            let lifetime = log_in(&mut connection, address, credentials)?;
+            connection.renew_at = lifetime.and_then(|lifetime| began.checked_add(lifetime / 5 * 4));
+        }
+        if let Channel::Socket(stream) = &connection.channel {
+            let timeout_set = stream.tcp.set_read_timeout(Some(RESPONSE_TIMEOUT));
+            timeout_set.map_err(|cause| broken(address, cause))?;
+        }
+        Ok(connection)
+    }
+
+    fn over(address: &str, channel: Channel) -> Result<Self, ClientError> {
         let mut connection = Self {
             address: address.to_owned(),
-            stream,
+            channel,
             correlation_id: 0,
             served: BTreeMap::new(),
             is_broken: false,
             renew_at: None,
         };
         connection.learn_versions()?;
-        if let Some(credentials) = &security.credentials {
-            let began = Instant::now();
-            let lifetime = log_in(&mut connection, address, credentials)?;
-            connection.renew_at = lifetime.and_then(|lifetime| began.checked_add(lifetime / 5 * 4));
-        }
-        let timeout_set = connection.stream.tcp.set_read_timeout(Some(RESPONSE_TIMEOUT));
-        timeout_set.map_err(|cause| broken(address, cause))?;
         Ok(connection)
     }
 
@@ -143,11 +160,15 @@ impl Connection {
     /// The header of the next request.
     pub(crate) fn header(&mut self, api: ApiKey, version: i16) -> RequestHeader {
         self.correlation_id = self.correlation_id.wrapping_add(1);
+        let client_id = match &self.channel {
+            Channel::Socket(_) => CLIENT_ID,
+            Channel::Transport(transport) => transport.client_id(),
+        };
         RequestHeader {
             api_key: api as i16,
             api_version: version,
             correlation_id: self.correlation_id,
-            client_id: Some(StrBytes::from_static_str(CLIENT_ID)),
+            client_id: Some(StrBytes::from_static_str(client_id)),
         }
     }
 
@@ -158,10 +179,15 @@ impl Connection {
         frame: &[Bytes],
     ) -> Result<Bytes, ClientError> {
         self.is_broken = true;
-        for segment in frame {
-            self.stream.write_all(segment).map_err(|cause| broken(&self.address, cause))?;
-        }
-        let response = self.read_frame()?;
+        let address = &self.address;
+        let response = match &mut self.channel {
+            Channel::Socket(stream) => exchange_on_socket(stream, address, frame)?,
+            Channel::Transport(transport) => {
+                let request = Bytes::from(frame.concat()).slice(size_of::<i32>()..);
+                let failed = |cause| ClientError::Broken { address: address.clone(), cause };
+                transport.exchange(address, request).map_err(failed)?
+            }
+        };
         let got = response.first_chunk().map_or(-1, |id| i32::from_be_bytes(*id));
         if got != header.correlation_id {
             let (address, expected) = (self.address.clone(), header.correlation_id);
@@ -170,22 +196,24 @@ impl Connection {
         self.is_broken = false;
         Ok(response)
     }
+}
 
-    fn read_frame(&mut self) -> Result<Bytes, ClientError> {
-        let mut size = [0; 4];
-        self.read_exact(&mut size)?;
-        let bytes = i32::from_be_bytes(size);
-        if !(4..=RESPONSE_BYTES_MAX).contains(&bytes) {
-            return Err(ClientError::AnswerSize { address: self.address.clone(), bytes });
-        }
-        let mut frame = BytesMut::zeroed(bytes as usize);
-        self.read_exact(&mut frame)?;
-        Ok(frame.freeze())
+fn exchange_on_socket(
+    stream: &mut Socket,
+    address: &str,
+    frame: &[Bytes],
+) -> Result<Bytes, ClientError> {
+    let failed = |cause| broken(address, cause);
+    frame.iter().try_for_each(|segment| stream.write_all(segment)).map_err(failed)?;
+    let mut size = [0; 4];
+    stream.read_exact(&mut size).map_err(failed)?;
+    let bytes = i32::from_be_bytes(size);
+    if !(4..=RESPONSE_BYTES_MAX).contains(&bytes) {
+        return Err(ClientError::AnswerSize { address: address.to_owned(), bytes });
     }
-
-    fn read_exact(&mut self, into: &mut [u8]) -> Result<(), ClientError> {
-        self.stream.read_exact(into).map_err(|cause| broken(&self.address, cause))
-    }
+    let mut response = BytesMut::zeroed(bytes as usize);
+    stream.read_exact(&mut response).map_err(failed)?;
+    Ok(response.freeze())
 }
 
 fn connect(address: &str) -> Result<TcpStream, ClientError> {

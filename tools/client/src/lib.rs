@@ -34,6 +34,7 @@ mod security;
 mod socket;
 mod topics;
 mod transactions;
+mod transport;
 mod writing;
 
 pub use access::{Access, EntityQuotas, ScramUsers};
@@ -56,4 +57,5 @@ pub use record::Codec;
 pub use security::Security;
 pub use topics::{NewTopic, Partition, Topic, TopicConfig, TopicDescription};
 pub use transactions::{OpenTransaction, Transaction, TransactionDescription};
+pub use transport::Transport;
 pub use writing::{BorrowedRecord, NewRecord, Writer};

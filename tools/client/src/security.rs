@@ -10,6 +10,7 @@ use tls::rustls::ClientConfig;
 use tls::{Setting, SettingError, Settings};
 
 use crate::error::ClientError;
+use crate::transport::Transport;
 
 type Properties = BTreeMap<String, String>;
 
@@ -18,6 +19,8 @@ type Properties = BTreeMap<String, String>;
 pub struct Security {
     pub(crate) tls: Option<Arc<ClientConfig>>,
     pub(crate) credentials: Option<Credentials>,
+    /// Replaces the sockets, and with them both settings above.
+    pub(crate) transport: Option<Arc<dyn Transport>>,
 }
 
 impl Security {
@@ -41,6 +44,7 @@ impl Security {
         Ok(Security {
             tls: has_tls.then(tls).transpose()?,
             credentials: has_sasl.then(|| credentials(properties)).transpose()?,
+            transport: None,
         })
     }
 }

@@ -23,13 +23,15 @@ const PAUSE_TIMEOUT: Duration = Duration::from_secs(30);
 pub struct Process {
     child: Child,
     leads_group: bool,
+    /// What a node has written together with its ready line.
+    after_ready_line: String,
 }
 
 impl Process {
     pub fn spawn(command: &mut Command) -> Result<Process> {
         let program = command.get_program().to_string_lossy().into_owned();
         let child = command.spawn().with_context(|| format!("cannot start {program}"))?;
-        Ok(Process { child, leads_group: false })
+        Ok(Process { child, leads_group: false, after_ready_line: String::new() })
     }
 
     /// Starts a new process group: signals also reach the child's descendants, and Ctrl-C reaches
@@ -45,8 +47,17 @@ impl Process {
     /// Fails if the node exits first.
     pub fn ready_line(&mut self) -> Result<String> {
         let output = self.child.stdout.take().context("standard output is not piped")?;
-        let mut lines = BufReader::new(output).lines().map_while(Result::ok);
-        lines.find(|line| line.contains(MILLRACE_READY)).context("the node exited during startup")
+        let mut reader = BufReader::new(output);
+        let line =
+            (&mut reader).lines().map_while(Result::ok).find(|it| it.contains(MILLRACE_READY));
+        self.after_ready_line = String::from_utf8_lossy(reader.buffer()).into_owned();
+        line.context("the node exited during startup")
+    }
+
+    /// The URL of `console` or `schema.registry.url`, once [`Self::ready_line`] has returned.
+    pub fn http_url(&self, name: &str) -> Option<&str> {
+        let mut words = self.after_ready_line.split_whitespace();
+        words.find_map(|word| word.strip_prefix(name)?.strip_prefix('='))
     }
 
     /// Does nothing if the process has been reaped, because its id may belong to another by now.

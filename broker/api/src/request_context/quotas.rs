@@ -112,7 +112,7 @@ impl RequestContext {
     }
 
     fn with_quota<T>(&self, kind: QuotaKind, f: impl FnOnce(&Quota<'_>) -> T) -> Option<T> {
-        if !self.shard.quotas.has(kind) {
+        if !self.shard.quotas.has(kind) || self.identity.is_node {
             return None;
         }
         let (user, client_id) = (self.identity.principal.name(), self.header.client_id());

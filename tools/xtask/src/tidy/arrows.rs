@@ -127,12 +127,16 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "metadata",
             "config",
             "record",
+            "rpc",
             "server",
             "protocol",
             "runtime",
         ],
     ),
-    ("http_server", &["authentication", "context", "metadata", "runtime"]),
+    (
+        "http_server",
+        &["authentication", "client", "config", "context", "metadata", "runtime", "security"],
+    ),
     // The binary carries the command-line client; the library does not call it.
     (
         "millrace",

@@ -1,0 +1,137 @@
+//! The TLS and the users of the schema registry and the console: those of one client listener.
+//!
+//! A password or token is checked by running the client's side of each enabled mechanism against
+//! the listener's own verifier, so HTTP accepts exactly the credentials that the listener does.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use sasl::client::Credentials;
+use sasl::plain::Users;
+use sasl::{Exchange, Failure, Login, Reason, Step};
+use tls::rustls::ServerConfig;
+
+use crate::Accounts;
+use crate::endpoint::Endpoint;
+use crate::mechanisms::Verifier;
+
+/// Kafka's default of `connection.failed.authentication.delay.ms`.
+const FAILURE_DELAY: Duration = Duration::from_millis(100);
+
+/// What an HTTP client presents.
+#[derive(Clone, PartialEq, Eq)]
+pub enum HttpCredentials {
+    Password {
+        user: String,
+        password: String,
+    },
+    Token(String),
+    /// A certificate that the TLS handshake has verified.
+    Certificate(Arc<[u8]>),
+}
+
+/// The method of a login, for the audit log, and the login or the reason for its failure.
+pub type HttpVerdict = (&'static str, Result<Login, String>);
+
+/// Authenticates HTTP clients. It follows reloads of the listener.
+pub struct HttpSecurity {
+    /// `None` if the listener is PLAINTEXT.
+    pub(crate) listener: Option<Arc<Endpoint>>,
+    /// `None` for plain HTTP.
+    pub(crate) tls: Option<Arc<Endpoint>>,
+    /// `millrace.http.users`, unless the listener has a login of its own.
+    pub(crate) users: Option<Arc<Users>>,
+    pub(crate) requires_login: bool,
+}
+
+impl HttpSecurity {
+    /// The TLS configuration for the next connection.
+    pub fn tls(&self) -> Option<Arc<ServerConfig>> {
+        self.tls.as_ref()?.current().tls.as_ref().map(|tls| Arc::clone(&tls.server))
+    }
+
+    /// Whether anonymous clients are rejected.
+    pub fn requires_login(&self) -> bool {
+        self.requires_login
+    }
+
+    /// Whether a client certificate names the principal. As in Kafka, it does not with SASL.
+    pub fn accepts_certificates(&self) -> bool {
+        self.listener.as_ref().is_some_and(|listener| !listener.port.protocol.sasl)
+    }
+
+    /// The wait before a failure is reported.
+    pub fn failure_delay(&self) -> Duration {
+        self.listener.as_ref().map_or(FAILURE_DELAY, |it| it.current().limits.failure_delay)
+    }
+
+    /// Checks credentials. Takes milliseconds, and may fetch a key set.
+    pub fn verify(
+        &self,
+        credentials: &HttpCredentials,
+        accounts: &dyn Accounts,
+        now_ms: i64,
+    ) -> HttpVerdict {
+        let mut failure = ("SASL", "the listener has no mechanism for such credentials".to_owned());
+        let snapshot = match (credentials, &self.users, &self.listener) {
+            (HttpCredentials::Password { user, password }, Some(users), _) => {
+                let login = users.verify(user, password).map(|()| Login::of_user(user));
+                return ("PLAIN", login.map_err(|failure| failure.to_string()));
+            }
+            (HttpCredentials::Certificate(certificate), _, Some(listener)) => {
+                let name = listener.current().certificate_name(certificate);
+                return ("SSL", name.map(|name| Login::of_user(&name)));
+            }
+            (_, _, Some(listener)) => listener.current(),
+            (_, _, None) => return (failure.0, Err(failure.1)),
+        };
+        let mut is_user_known = false;
+        for (mechanism, verifier) in &snapshot.verifiers {
+            let Some(client) = client_of(credentials, verifier) else { continue };
+            match run_exchange(&client, verifier.start(accounts), now_ms) {
+                Ok(mut login) => {
+                    let limit = snapshot.limits.sessions_max.iter().find(|it| it.0 == *mechanism);
+                    let end_ms = limit.map(|it| now_ms.saturating_add(it.1.as_millis() as i64));
+                    login.expiry_ms = login.expiry_ms.into_iter().chain(end_ms).min();
+                    return (mechanism.name(), Ok(login));
+                }
+                Err(_) if is_user_known => {}
+                Err(error) => {
+                    is_user_known = error.reason != Reason::UnknownUser;
+                    failure = (mechanism.name(), error.to_string());
+                }
+            }
+        }
+        (failure.0, Err(failure.1))
+    }
+}
+
+fn client_of(credentials: &HttpCredentials, verifier: &Verifier) -> Option<Credentials> {
+    match (credentials.clone(), verifier) {
+        (HttpCredentials::Password { user, password }, Verifier::Plain(_)) => {
+            Some(Credentials::Plain { user, password })
+        }
+        (HttpCredentials::Password { user, password }, Verifier::Scram(hash)) => {
+            Some(Credentials::Scram { hash: *hash, user, password, is_token: false })
+        }
+        (HttpCredentials::Token(token), Verifier::OAuth(..)) => Some(Credentials::Bearer { token }),
+        _ => None,
+    }
+}
+
+fn run_exchange(
+    credentials: &Credentials,
+    mut server: Box<dyn Exchange>,
+    now_ms: i64,
+) -> Result<Login, Failure> {
+    let (mut client, mut message) = credentials.start();
+    // SCRAM has two steps, and the client rejects a further challenge.
+    loop {
+        match server.step(&message, now_ms)? {
+            Step::Done { login, .. } => return Ok(login),
+            Step::Challenge(challenge) => {
+                message = client.respond(&challenge).ok().flatten().ok_or(Reason::Malformed)?;
+            }
+        }
+    }
+}

@@ -1,0 +1,81 @@
+//! The transport of a side thread's Kafka client: requests go to a shard's mailbox.
+
+use std::io;
+use std::sync::mpsc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use context::in_process::{Error, RESPONSE_TIMEOUT, Request, Response};
+use metadata::NodeId;
+
+use crate::{Broker, Caller};
+
+/// The address of this node, whatever it advertises.
+const LOCAL: &str = "this node";
+/// The longest that a throttled request holds its worker. The quota's debt remains.
+const THROTTLE_MAX: Duration = Duration::from_secs(10);
+
+/// Receives a result on a shard; it must not block.
+pub type Respond<T> = Box<dyn FnOnce(Result<T, Error>) + Send>;
+
+/// The way from a side thread into the shards. Calls are made only while the node is ready.
+pub trait Gateway: Send + Sync {
+    /// Starts a Kafka request on some shard.
+    fn submit(&self, request: Request, respond: Respond<Response>);
+}
+
+/// Starts a call through the gateway, and blocks until `node` has responded.
+pub(crate) fn wait_for<T: Send + 'static>(
+    broker: &Broker,
+    node: NodeId,
+    start: impl FnOnce(&dyn Gateway, Respond<T>),
+) -> Result<T, Error> {
+    if !broker.node().is_ready() {
+        return Err(Error::Unavailable(broker.node().node_id()));
+    }
+    let (sender, receiver) = mpsc::channel();
+    start(&*broker.shared.gateway, Box::new(move |result| drop(sender.send(result))));
+    receiver.recv_timeout(RESPONSE_TIMEOUT).unwrap_or(Err(Error::Unavailable(node)))
+}
+
+pub(crate) struct InProcess {
+    pub broker: Broker,
+    pub caller: Caller,
+    pub client_id: &'static str,
+}
+
+impl InProcess {
+    /// The node that advertises `address`; a live one, if a stopped node had the same.
+    fn node_at(&self, address: &str) -> Option<NodeId> {
+        if address == LOCAL {
+            return Some(self.broker.node().node_id());
+        }
+        let (host, port) = address.rsplit_once(':')?;
+        let (image, wanted) = (self.broker.image()?, Some((host, port.parse().ok()?)));
+        let nodes = image.brokers().filter(|it| it.1.endpoint(self.broker.listener()) == wanted);
+        nodes.min_by_key(|(_, node)| node.fenced).map(|(id, _)| *id)
+    }
+}
+
+impl client::Transport for InProcess {
+    fn bootstrap(&self) -> &str {
+        LOCAL
+    }
+
+    fn client_id(&self) -> &'static str {
+        self.client_id
+    }
+
+    fn exchange(&self, address: &str, frame: Bytes) -> io::Result<Bytes> {
+        let node =
+            self.node_at(address).ok_or_else(|| io::Error::other("no node has this address"))?;
+        let (identity, peer) = (self.caller.identity.clone(), self.caller.peer);
+        let listener = self.broker.listener().to_owned();
+        let request = Request { node, listener, identity, peer, frame };
+        let response = wait_for(&self.broker, node, |to, respond| to.submit(request, respond));
+        let Response { segments, throttle } = response.map_err(io::Error::other)?;
+        std::thread::sleep(throttle.min(THROTTLE_MAX));
+        let frame = Bytes::from(segments.concat());
+        Ok(frame.slice(size_of::<i32>().min(frame.len())..))
+    }
+}

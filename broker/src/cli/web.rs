@@ -1,0 +1,99 @@
+//! Starts the schema registry and the console, and connects their threads to the shards.
+//!
+//! Nothing here runs or allocates unless one of the two keys is set.
+
+use std::rc::Rc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
+
+use api::ApiShard;
+use context::in_process::{Request, Response};
+use context::{Message, NodeContext, Router, Sharded};
+use http_server::{Broker, Gateway, Port, Respond};
+use runtime::shards::{Mailbox, ShardId};
+use runtime::task::Class;
+
+/// A key with an address, its usual port, and its name in the line of addresses.
+struct Service {
+    key: &'static str,
+    port: u16,
+    label: &'static str,
+}
+
+const CONSOLE: Service = Service { key: "millrace.console.listen", port: 8080, label: "console" };
+const REGISTRY: Service =
+    Service { key: "millrace.registry.listen", port: 8081, label: "schema.registry.url" };
+
+static ADDRESS_LINE: OnceLock<String> = OnceLock::new();
+static MAILBOX: OnceLock<Mailbox<Message>> = OnceLock::new();
+
+/// The settings with which `millrace dev` turns both on. Without `has_usual_ports`, the system
+/// chooses the ports.
+pub(super) fn dev_properties(has_usual_ports: bool) -> String {
+    let line = |Service { key, port, .. }| {
+        format!("{key}=127.0.0.1:{}\n", if has_usual_ports { port } else { 0 })
+    };
+    format!("{}{}millrace.http.port.fallback=true\n", line(CONSOLE), line(REGISTRY))
+}
+
+/// Binds the configured ports and starts their threads, before the shards start.
+pub(super) fn start(node: &Arc<NodeContext>) -> Result<(), String> {
+    let is_on =
+        |service: &Service| node.config.values.get(service.key).is_some_and(|it| !it.is_empty());
+    if !is_on(&CONSOLE) && !is_on(&REGISTRY) {
+        return Ok(());
+    }
+    let gateway = Shards { count: node.metrics.shards.len(), next: AtomicUsize::new(0) };
+    let broker = Broker::new(Arc::clone(node), gateway)?;
+    let mut line = "millrace serves HTTP:".to_owned();
+    let mut bind = |service: Service| {
+        let port =
+            is_on(&service).then(|| Port::bind(&broker, service.key, service.port)).transpose()?;
+        line.extend(port.as_ref().map(|port| format!(" {}={}", service.label, port.url())));
+        Ok::<_, String>(port)
+    };
+    let (console_port, registry_port) = (bind(CONSOLE)?, bind(REGISTRY)?);
+    drop(console_port);
+
+    drop(registry_port);
+    let _ = ADDRESS_LINE.set(line + "\n");
+    Ok(())
+}
+
+/// Lets the side threads send to the shards. Every shard calls it when it starts.
+pub(super) fn attach(mailbox: &Mailbox<Message>) {
+    if ADDRESS_LINE.get().is_some() {
+        MAILBOX.get_or_init(|| mailbox.clone());
+    }
+}
+
+/// The line with the addresses, or nothing if both are off.
+pub(super) fn address_line() -> &'static str {
+    ADDRESS_LINE.get().map_or("", String::as_str)
+}
+
+/// Spreads the calls of the side threads over the shards.
+struct Shards {
+    count: usize,
+    next: AtomicUsize,
+}
+
+impl Shards {
+    fn spawn<Fut: Future<Output = ()> + 'static>(
+        &self,
+        call: impl FnOnce(Rc<ApiShard>) -> Fut + Send + 'static,
+    ) {
+        let to = ShardId((self.next.fetch_add(1, Ordering::Relaxed) % self.count) as u16);
+        let mailbox = MAILBOX.get().expect("the shards of a ready node have started");
+        let start = Box::new(move |router: &Rc<Router>| {
+            router.service::<ApiShard>().spawn(Class::Latency, call);
+        });
+        mailbox.send(to, Message::Call(start));
+    }
+}
+
+impl Gateway for Shards {
+    fn submit(&self, request: Request, respond: Respond<Response>) {
+        self.spawn(|shard| async move { respond(api::in_process::call(shard, request).await) });
+    }
+}
