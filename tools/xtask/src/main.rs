@@ -2,9 +2,9 @@
 //!
 //! `test` sets up the tests' prerequisites and runs them; `tidy` checks the repository's
 //! conventions; `generate` writes derived files; `compat`, `chaos`, `sim`, `bench`, `upgrade` and
-//! `fixtures` build their tool in the right profile and run it; `ci` runs everything that CI runs.
-//! Each ends with `N passed, N failed` and a matching exit code. Nothing here is linked into the
-//! broker.
+//! `fixtures` build their tool in the right profile and run it; `dist` builds the packages; `ci`
+//! runs everything that CI runs. Each suite ends with `N passed, N failed` and a matching exit
+//! code. Nothing here is linked into the broker.
 
 // A build tool runs outside shards, so it may use the real file system, clock and processes.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)]
@@ -13,6 +13,7 @@ mod bench;
 mod chaos;
 mod ci;
 mod compat;
+mod dist;
 mod fuzz;
 mod generate;
 mod host;
@@ -59,6 +60,8 @@ enum Command {
     Upgrade(upgrade::Args),
     /// Write the data directories of one format version, which later builds must open
     Fixtures(upgrade::FixtureArgs),
+    /// Build a tarball and a Debian package
+    Dist(dist::Args),
     /// Run the merge gate; with --full also the slow suites
     Ci(ci::Args),
 }
@@ -82,6 +85,7 @@ fn main() -> ExitCode {
         Command::Generate(args) => generate::run(&args),
         Command::Upgrade(args) => upgrade::run(&args),
         Command::Fixtures(args) => upgrade::write_fixtures(&args),
+        Command::Dist(args) => dist::run(&args),
         Command::Ci(args) => ci::run(&args),
     };
     match done {

@@ -1,0 +1,73 @@
+//! Builds the binary, packages it, and writes the checksums.
+
+use super::contents::{Binary, Contents, TARBALL};
+use super::debian;
+use crate::{host, step};
+use anyhow::{Context, Result, ensure};
+use std::fs;
+use std::path::{Path, PathBuf};
+
+#[derive(clap::Args)]
+pub struct Args {
+    /// Package this prebuilt binary instead of a release build; default: MILLRACE_BIN, if it is set
+    #[arg(long)]
+    binary: Option<PathBuf>,
+    /// The directory for the packages; default: target/dist
+    #[arg(long, value_name = "DIR")]
+    out: Option<PathBuf>,
+    /// The Maintainer field of the Debian package
+    #[arg(long, value_name = "NAME <EMAIL>", default_value = "unspecified")]
+    maintainer: String,
+    /// Build only the tarball, which needs no dpkg-deb
+    #[arg(long)]
+    no_deb: bool,
+}
+
+pub fn run(args: &Args) -> Result<bool> {
+    ensure!(!args.maintainer.contains(char::is_control), "--maintainer must be one line");
+    ensure!(
+        args.no_deb || host::on_path("dpkg-deb"),
+        "dpkg-deb is missing; install dpkg, or build only the tarball with --no-deb"
+    );
+    let prebuilt = args.binary.clone().or(std::env::var_os("MILLRACE_BIN").map(PathBuf::from));
+    let built = match prebuilt {
+        Some(binary) => std::path::absolute(binary)?,
+        None => build_release()?,
+    };
+    let out = std::path::absolute(args.out.clone().unwrap_or(step::target_dir().join("dist")))?;
+    let work = step::target_dir().join("dist-staging");
+    if work.exists() {
+        fs::remove_dir_all(&work)?;
+    }
+    for dir in [&work, &out] {
+        fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display()))?;
+    }
+    let binary = Binary::strip(&built, &work)?;
+    let mut packages = vec![tarball(&binary, &work, &out)?];
+    if !args.no_deb {
+        packages.push(debian::build(&binary, &args.maintainer, &work, &out)?);
+    }
+    let sums = step::output(step::command("sha256sum").current_dir(&out).args(&packages))?;
+    fs::write(out.join("SHA256SUMS"), sums)?;
+    fs::remove_dir_all(&work)?;
+    packages.iter().for_each(|name| println!("{}", out.join(name).display()));
+    Ok(true)
+}
+
+fn build_release() -> Result<PathBuf> {
+    host::prepare()?;
+    step::must(step::cargo().args(["build", "--release", "--locked", "--bin", "millrace"]))?;
+    Ok(step::target_dir().join("release/millrace"))
+}
+
+/// Returns the file name.
+fn tarball(binary: &Binary, work: &Path, out: &Path) -> Result<String> {
+    let top = format!("millrace-{}-linux-{}", binary.version, std::env::consts::ARCH);
+    let contents = Contents::stage(binary, &TARBALL, work.join(&top))?;
+    contents.normalize_modes()?;
+    let name = format!("{top}.tar.gz");
+    let mut tar = step::command("tar");
+    tar.args(["--sort=name", "--owner=0", "--group=0", "--numeric-owner", "-czf"]);
+    step::must(tar.arg(out.join(&name)).arg("-C").arg(work).arg(top))?;
+    Ok(name)
+}
