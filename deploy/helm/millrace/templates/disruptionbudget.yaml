@@ -1,0 +1,13 @@
+# A partition with three replicas has its majority only while at most one of them is down.
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: {{ include "millrace.name" . }}
+  namespace: {{ .Release.Namespace | quote }}
+  labels:
+    {{- include "millrace.labels" . | nindent 4 }}
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels:
+      {{- include "millrace.selector" . | nindent 6 }}

@@ -1,0 +1,73 @@
+# docs/kubernetes.md explains these values.
+
+image:
+  # Required: the repository to which you have pushed an image of deploy/Containerfile.
+  repository: ""
+  # Default: the chart's appVersion.
+  tag: ""
+  pullPolicy: IfNotPresent
+  pullSecrets: []
+
+# Nodes. A node's id is the ordinal of its pod. Remove a node from the cluster before lowering this.
+replicas: 3
+# The first pods, up to this many, are the metadata voters.
+voters: 3
+# Shards of each node. Request one CPU and 1 GiB for each.
+shards: 2
+
+resources:
+  requests:
+    cpu: 2
+    memory: 2Gi
+  limits:
+    memory: 4Gi
+
+storage:
+  size: 100Gi
+  # Default: the cluster's default class.
+  className: ""
+
+# Further keys of server.properties, such as `log.retention.hours: 72`.
+config: {}
+# Further variables, such as KAFKA_* keys whose values come from a Secret.
+extraEnv: []
+# Further ports of the pods and the bootstrap Service, as {name, port}.
+extraPorts: []
+
+tls:
+  # A Secret with tls.crt, tls.key and ca.crt. Turns on TLS for clients and between nodes.
+  secretName: ""
+  # An entry of that Secret with both the key and the chain. Nodes reload it without a restart.
+  combinedPemKey: ""
+
+scram:
+  # A Secret with admin-password and node-password. Turns on SCRAM for clients and between nodes.
+  secretName: ""
+  # Whether users other than `admin` need ACLs.
+  acls: true
+
+# A listener for clients outside Kubernetes, with one Service per pod.
+external:
+  # The host:port at which clients reach each pod's Service, in the order of the pods.
+  addresses: []
+  # With NodePort, the port of each address is the node port.
+  serviceType: LoadBalancer
+  annotations: {}
+
+serviceMonitor:
+  # Needs the Prometheus operator.
+  enabled: false
+  interval: 30s
+  labels: {}
+
+clusterDomain: cluster.local
+# hard: never two nodes on one Kubernetes node. soft: only if there is no other place.
+antiAffinity: soft
+# RuntimeDefault denies io_uring, so nodes run on epoll.
+seccompProfile:
+  type: RuntimeDefault
+nodeSelector: {}
+tolerations: []
+topologySpreadConstraints: []
+priorityClassName: ""
+podAnnotations: {}
