@@ -1,0 +1,226 @@
+"""The Helm chart: linted, rendered, and run on real nodes as the StatefulSet describes them."""
+
+import json
+import re
+import shutil
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import yaml
+from containers import Container, Image, Network, volume
+from host import BINARY, REPOSITORY, TIMEOUT_S, WORK, eventually, expect, expect_failure, expect_records, lines, run, sh
+
+CHART = REPOSITORY / "deploy/helm/millrace"
+ADMIN_PASSWORD = "a;b,c=d $e"
+TLS = {"tls": {"secretName": "certificates"}}
+SCRAM = {"scram": {"secretName": "passwords"}}
+
+Manifest = dict[str, Any]
+
+
+def helm(*arguments: str, values: Manifest) -> str:
+    values = {"image": {"repository": "millrace"}, "shards": 1, **values}
+    return run("helm", *arguments, CHART, "--namespace", "streams", "--values", "-", stdin=json.dumps(values))
+
+
+class Release:
+    """Plays the parts of the kubelet and of the cluster's DNS for the rendered manifests."""
+
+    def __init__(self, network: Network, name: str, values: Manifest) -> None:
+        self.network = network
+        self.manifests: list[Manifest] = list(yaml.safe_load_all(helm("template", name, values=values)))
+        (self.stateful_set,) = self.of_kind("StatefulSet")
+        self.template = self.stateful_set["spec"]["template"]
+        (self.container,) = self.template["spec"]["containers"]
+        self.ports = {port["name"]: port["containerPort"] for port in self.container["ports"]}
+
+    def of_kind(self, kind: str) -> list[Manifest]:
+        return [manifest for manifest in self.manifests if manifest["kind"] == kind]
+
+    def pod_name(self, ordinal: int) -> str:
+        return f"{self.stateful_set['metadata']['name']}-{ordinal}"
+
+    def host(self, ordinal: int) -> str:
+        return f"{self.pod_name(ordinal)}.{self.stateful_set['spec']['serviceName']}.streams.svc.cluster.local"
+
+    def environment(self, ordinal: int) -> dict[str, str]:
+        fields = {
+            "metadata.name": self.pod_name(ordinal),
+            "metadata.labels['apps.kubernetes.io/pod-index']": str(ordinal),
+        }
+        variables: dict[str, str] = {}
+        for entry in self.container["env"]:
+            text = entry.get("value") or fields[entry["valueFrom"]["fieldRef"]["fieldPath"]]
+            variables[entry["name"]] = re.sub(r"\$\((\w+)\)", lambda match: variables[match[1]], text)
+        return variables
+
+    def volumes(self, ordinal: int) -> dict[str, Path]:
+        pod = self.template["spec"]
+        security = pod["securityContext"]
+        expect(f"{security['runAsUser']}:{security['runAsGroup']}", Image().user)
+        (claim,) = self.stateful_set["spec"]["volumeClaimTemplates"]
+        paths = {claim["metadata"]["name"]: volume(self.pod_name(ordinal), Image().user)}
+        for entry in pod["volumes"]:
+            if "secret" in entry:
+                path = WORK / entry["secret"]["secretName"]
+                sh(
+                    "chown 0:$2 $1/*; chmod $3 $1/*",
+                    path,
+                    str(security["fsGroup"]),
+                    f"{entry['secret']['defaultMode']:o}",
+                )
+            else:
+                (config_map,) = self.of_kind("ConfigMap")
+                expect(config_map["metadata"]["name"], entry["configMap"]["name"])
+                path = volume(f"{self.pod_name(ordinal)}-config", "0:0")
+                for file, text in config_map["data"].items():
+                    (path / file).write_text(text)
+            paths[entry["name"]] = path
+        return {mount["mountPath"]: paths[mount["name"]] for mount in self.container["volumeMounts"]}
+
+    def start(self, ordinal: int) -> Container:
+        environment, volumes = self.environment(ordinal), self.volumes(ordinal)
+        return Container(self.network, self.host(ordinal), environment, volumes, [*self.container["args"], "--strict"])
+
+    def probe(self, pod: Container, kind: str) -> str:
+        request = self.container[kind]["httpGet"]
+        url = f"{request['scheme']}://{pod.address}:{self.ports[request['port']]}{request['path']}"
+        return run("curl", "--silent", "--show-error", "--fail-with-body", "--noproxy", "*", url)
+
+    def wait_until_ready(self, *pods: Container) -> None:
+        eventually(lambda: [self.probe(pod, "readinessProbe") for pod in pods], *(pod.process for pod in pods))
+
+    def start_all(self) -> list[Container]:
+        pods = [self.start(ordinal) for ordinal in range(self.stateful_set["spec"]["replicas"])]
+        self.wait_until_ready(*pods)
+        return pods
+
+
+def write_secrets() -> None:
+    """The Secrets of docs/kubernetes.md, as directories."""
+    names = ",".join(f"DNS:*.{name}-millrace-nodes.streams.svc.cluster.local" for name in ("kafka", "tls"))
+    sh(
+        "mkdir certificates passwords; key='-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes'; "
+        "openssl req -x509 $key -subj /CN=ca -keyout ca.key -out certificates/ca.crt; cd certificates; "
+        'openssl req -x509 $key -subj /CN=millrace -CA ca.crt -CAkey ../ca.key -addext "subjectAltName=$1" '
+        "-addext basicConstraints=CA:FALSE -keyout tls.key -out tls.crt; cat tls.key tls.crt >tls-combined.pem",
+        f"{names},DNS:localhost",
+    )
+    (WORK / "passwords/admin-password").write_text(ADMIN_PASSWORD)
+    (WORK / "passwords/node-password").write_text("between nodes")
+
+
+def check_references(release: Release) -> None:
+    """Selectors match the pods, and named ports exist."""
+    labels = release.template["metadata"]["labels"]
+    (budget,) = release.of_kind("PodDisruptionBudget")
+    expect((budget["spec"]["selector"]["matchLabels"], budget["spec"]["maxUnavailable"]), (labels, 1))
+    expect(release.stateful_set["spec"]["selector"]["matchLabels"], labels)
+    (monitor,) = release.of_kind("ServiceMonitor")
+    monitored = []
+    for service in release.of_kind("Service"):
+        expect(labels.items() <= service["spec"]["selector"].items(), True)
+        expect({port["targetPort"] for port in service["spec"]["ports"]} - release.ports.keys(), set())
+        if monitor["spec"]["selector"]["matchLabels"].items() <= service["metadata"]["labels"].items():
+            monitored.append(service)
+    (headless,) = monitored
+    expect(headless["metadata"]["name"], release.stateful_set["spec"]["serviceName"])
+    expect(headless["spec"]["publishNotReadyAddresses"], True)
+    expect(monitor["spec"]["endpoints"][0]["port"] in {port["name"] for port in headless["spec"]["ports"]}, True)
+
+
+def secured_cluster_checks(network: Network) -> Iterator[str]:
+    addresses = [f"localhost:{31000 + ordinal}" for ordinal in range(3)]
+    values = {**TLS, **SCRAM, "serviceMonitor": {"enabled": True}, "external": {"addresses": addresses}}
+    values["config"] = {"log.retention.ms": 604_800_000_000}
+    helm("lint", "--strict", values=values)
+    release = Release(network, "kafka", values)
+    check_references(release)
+    yield "the chart passes the linter, and its manifests refer to each other"
+
+    first = release.start(0)
+    eventually(lambda: release.probe(first, "livenessProbe"), first.process)
+    expect_failure("503", lambda: release.probe(first, "readinessProbe"))
+    pods = [first, release.start(1), release.start(2)]
+    release.wait_until_ready(*pods)
+    yield "a pod is alive at once, and ready when the cluster has formed"
+
+    def client(
+        *words: str, at: str = f"{release.host(0)}:9092", password: str = ADMIN_PASSWORD, stdin: str = ""
+    ) -> str:
+        login = ["--tls-ca", "certificates/ca.crt", "--sasl-user", "admin", "--sasl-mechanism", "SCRAM-SHA-512"]
+        return run(BINARY, *words, "-b", at, *login, stdin=stdin, env={"MILLRACE_SASL_PASSWORD": password})
+
+    eventually(lambda: client("cluster", "health"))
+    client("topic", "create", "orders", "--partitions", "6")
+    produced = [lines("first", 100)]
+    client("produce", "orders", stdin=produced[0])
+    expect_failure("uthentication", lambda: client("topic", "list", password="wrong"))
+    yield "clients log in with TLS and SCRAM from the Secrets"
+
+    for ordinal in reversed(range(3)):
+        pods[ordinal].stop()
+        produced.append(lines(f"without-{ordinal}", 100))
+        client("produce", "orders", at=f"{release.host((ordinal + 1) % 3)}:9092", stdin=produced[-1])
+        pods[ordinal] = release.start(ordinal)
+        release.wait_until_ready(pods[ordinal])
+    expect_records(client("consume", "orders"), *produced)
+    yield "a rolling restart onto new addresses, paced by the readiness probe, loses nothing"
+
+    for ordinal in range(3):
+        network.publish_port(("127.0.0.1", 31000 + ordinal), release.host(ordinal), release.ports["external"])
+    expect_records(client("consume", "orders", at=addresses[0]), *produced)
+    metadata = client("cluster", "nodes", at=addresses[0])
+    expect([address for address in addresses if address not in metadata], [])
+    for pod in pods:
+        pod.stop()
+    yield "each pod advertises its own external address"
+
+
+def checks() -> Iterator[str]:
+    network = Network()
+    write_secrets()
+    invalid: list[tuple[str, Manifest]] = [
+        ("image.repository", {"image": {}}),
+        ("replica", {"replica": 3}),
+        ("one address for each", {"external": {"addresses": ["a:1"]}}),
+        ("the chart sets node.id", {"config": {"node.id": 1}}),
+    ]
+    for words, values in invalid:
+        expect_failure(words, lambda: helm("template", values=values))
+    yield "invalid values are rejected by name"
+
+    yield from secured_cluster_checks(network)
+
+    records = lines("order", 100)
+    values = {"tls": {**TLS["tls"], "combinedPemKey": "tls-combined.pem"}}
+    release = Release(network, "tls", values)
+    pods = release.start_all()
+    grown = Release(network, "tls", {**values, "replicas": 4})
+    expect(grown.template, release.template)
+    pods.append(grown.start(3))
+    grown.wait_until_ready(pods[3])
+    connect = ["-b", f"{grown.host(3)}:9092", "--tls-ca", "certificates/ca.crt"]
+    run(BINARY, "topic", "create", "orders", "--partitions", "4", *connect)
+    run(BINARY, "produce", "orders", *connect, stdin=records)
+    expect_records(run(BINARY, "consume", "orders", *connect), records)
+    yield "with TLS alone nodes use certificates, and a fourth replica joins without a restart"
+
+    pods[0].stop()
+    shutil.rmtree(volume(grown.pod_name(0), Image().user))
+    expect(grown.start(0).process.wait(TIMEOUT_S), 1)
+    eventually(lambda: run(BINARY, "cluster", "remove", "0", *connect))
+    pods[0] = grown.start(0)
+    grown.wait_until_ready(*pods)
+    expect_records(run(BINARY, "consume", "orders", *connect), records)
+    for pod in pods:
+        pod.stop()
+    yield "a pod that has lost its volume joins again once its node has been removed"
+
+    for name, values in [("plain", {}), ("scram", SCRAM)]:
+        release = Release(network, name, {**values, "replicas": 1})
+        (pod,) = release.start_all()
+        expect("FATAL" in pod.execute("millrace", "check", *release.container["args"][1:]), False)
+        pod.stop()
+    yield "one replica runs in plaintext and with SCRAM alone, and passes `millrace check`"
