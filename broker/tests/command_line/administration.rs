@@ -101,8 +101,7 @@ fn the_current_profile_applies_only_without_an_address() {
 fn a_wrong_advertised_listener_is_named() {
     let (host, unused) = (own_host(), format!("{}:9092", own_host()));
     let listeners = format!("listeners=PLAINTEXT://{host}:9092");
-    let shell =
-        Shell::start(&[&listeners, &format!("advertised.listeners=PLAINTEXT://{unused}")]);
+    let shell = Shell::start(&[&listeners, &format!("advertised.listeners=PLAINTEXT://{unused}")]);
     shell.transcript(&[
         "millrace topic create t => created",
         "millrace topic describe t => set its advertised.listeners",

@@ -85,8 +85,11 @@ fn reachable(listen: &str, advertised: &str) -> Option<String> {
 
 pub fn scrape(endpoint: &MetricsEndpoint) -> Result<String> {
     endpoint.scrape().map_err(|error| {
-        let is_denied = error.kind() == ErrorKind::PermissionDenied;
-        let remedy = if is_denied { "; use --metrics-login" } else { "" };
+        let remedy = match error.kind() {
+            ErrorKind::PermissionDenied => "; use --metrics-login",
+            ErrorKind::InvalidData => "; check --metrics-ca",
+            _ => "",
+        };
         anyhow::anyhow!("cannot read the metrics of {}: {error}{remedy}", endpoint.address())
     })
 }

@@ -11,6 +11,7 @@ use crate::transport::Transport;
 use protocol::messages::metadata_request::MetadataRequestTopic;
 use protocol::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
 use protocol::messages::{FindCoordinatorRequest, MetadataRequest, MetadataResponse, TopicName};
+use protocol::wire::STRING_BYTES_MAX;
 use protocol::{ApiRequest, ErrorCode, StrBytes};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -172,6 +173,7 @@ impl Client {
         topic: &str,
         create: bool,
     ) -> Result<MetadataResponseTopic, ClientError> {
+        check_length("topic", topic)?;
         let found = self.metadata_of(Some(topic), create)?.topics.into_iter().next();
         let found = found.ok_or_else(|| ClientError::NoTopic { topic: topic.to_owned() })?;
         // Only a topic that is being created is worth waiting for.
@@ -218,6 +220,7 @@ impl Client {
         noun: &str,
         id: &str,
     ) -> Result<&mut Connection, ClientError> {
+        check_length(noun, id)?;
         let key = StrBytes::from_string(id.to_owned());
         let request = FindCoordinatorRequest::default().with_key_type(key_type);
         let address = retry(|| {
@@ -251,6 +254,18 @@ impl Client {
 
 pub(crate) fn name(topic: &str) -> TopicName {
     TopicName(StrBytes::from_string(topic.to_owned()))
+}
+
+/// A broker closes the connection on a longer string, which would look like an outage.
+fn check_length(noun: &str, name: &str) -> Result<(), ClientError> {
+    if name.len() <= STRING_BYTES_MAX {
+        return Ok(());
+    }
+    Err(ClientError::Refused {
+        what: format!("look up a {noun}"),
+        code: ErrorCode::InvalidRequest,
+        reason: format!("its name has {} bytes; the limit is {STRING_BYTES_MAX}", name.len()),
+    })
 }
 
 /// Errors: `NoPartition`.
@@ -335,6 +350,15 @@ mod tests {
         assert!(!lost.contains("TLS"), "{lost}");
         let never = Client::connect(&address).err().unwrap().to_string();
         assert!(never.contains("TLS"), "{never}");
+    }
+
+    #[test]
+    fn a_name_that_the_protocol_cannot_carry_is_rejected_without_a_request() {
+        let mut client = Client::connect(&mock_cluster::start(1, &[1]).0).unwrap();
+        let name = "a".repeat(STRING_BYTES_MAX + 1);
+        for error in [client.describe_topic(&name).err(), client.describe_group(&name).err()] {
+            assert_eq!(error.unwrap().code(), Some(ErrorCode::InvalidRequest));
+        }
     }
 
     #[test]

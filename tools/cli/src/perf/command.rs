@@ -130,8 +130,8 @@ type Threads<'scope> = Vec<ScopedJoinHandle<'scope, Result<Tally>>>;
 impl Run {
     fn begin(records: Option<u64>) -> Result<Run> {
         let progress = match records {
-            Some(records) => progress::bar(records, "{human_pos}/{human_len} records, {per_sec}"),
-            None => progress::spinner("{human_pos} records, {per_sec}"),
+            Some(records) => progress::bar(records, "{human_pos}/{human_len} records, {per_sec:0}"),
+            None => progress::spinner("{human_pos} records, {per_sec:0}"),
         };
         let id = jiff::Timestamp::now().as_nanosecond() as u64;
         let (interrupt, consumed) = (Interrupt::on_signals()?, AtomicU64::new(0));

@@ -1,12 +1,12 @@
 //! `millrace profile set|use|list|show|delete`.
 
-use super::store::{BOOTSTRAP_KEY, Profiles};
+use super::store::{BOOTSTRAP_KEY, Profiles, check_addresses};
 use crate::connect::Output;
 use crate::examples::examples;
 use crate::output::{done, json, lines, table};
 use crate::secrets::{REDACTED, is_secret_key};
 use crate::security_flags::{Properties, SecurityFlags, read_properties};
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use clap::{Args, Subcommand};
 use client::Security;
 use serde_json::json;
@@ -113,9 +113,7 @@ fn updated(
     let mut properties = flags.apply(old)?;
     let bootstrap = bootstrap.or(properties.remove(BOOTSTRAP_KEY)).or(old_bootstrap);
     let bootstrap = bootstrap.context("a new profile needs --bootstrap HOST:PORT")?;
-    let has_port =
-        |it: &str| it.trim().rsplit_once(':').is_some_and(|it| it.1.parse::<u16>().is_ok());
-    ensure!(bootstrap.split(',').all(has_port), "`{bootstrap}` is not a list of HOST:PORT");
+    check_addresses(&bootstrap)?;
     properties.insert(BOOTSTRAP_KEY.to_owned(), bootstrap);
     // A profile is used from any working directory.
     for (key, path) in &mut properties {

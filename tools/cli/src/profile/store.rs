@@ -52,9 +52,10 @@ impl Profiles {
         let context = || format!("profile {name} in {}", path.display());
         let properties = read_properties(&path).with_context(context)?;
         // Falling back to localhost would run the command on the wrong cluster.
-        if properties.get(BOOTSTRAP_KEY).is_none_or(String::is_empty) {
+        let Some(bootstrap) = properties.get(BOOTSTRAP_KEY) else {
             bail!("{} has no line {BOOTSTRAP_KEY}=HOST:PORT", context());
-        }
+        };
+        check_addresses(bootstrap).with_context(context)?;
         Ok(properties)
     }
 
@@ -120,6 +121,13 @@ impl Profiles {
     }
 }
 
+pub fn check_addresses(list: &str) -> Result<()> {
+    let mut addresses = list.trim_end_matches(',').split(',').map(|it| it.trim().rsplit_once(':'));
+    let is_valid = addresses.all(|it| it.is_some_and(|(_, port)| port.parse::<u16>().is_ok()));
+    ensure!(is_valid, "`{list}` is not HOST:PORT, separated by commas and without quotes");
+    Ok(())
+}
+
 /// Writes ASCII only, which Java's tools read the same way.
 fn escape(text: &str, special: &str) -> String {
     let unit = |unit: u16| match u8::try_from(unit).map(char::from) {
@@ -161,5 +169,7 @@ mod tests {
         assert!(profiles.write("../p", &Properties::new()).is_err());
         profiles.write("p", &Properties::new()).unwrap();
         assert!(profiles.read("p").unwrap_err().to_string().contains(BOOTSTRAP_KEY));
+        profiles.write("p", &[(BOOTSTRAP_KEY.to_owned(), "\"a:1\"".to_owned())].into()).unwrap();
+        assert!(format!("{:#}", profiles.read("p").unwrap_err()).contains("without quotes"));
     }
 }
