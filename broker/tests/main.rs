@@ -34,6 +34,7 @@ mod listeners;
 mod log_start;
 mod many_connections;
 mod many_partitions;
+mod monitoring;
 mod moving;
 mod node;
 mod offline_replicas;

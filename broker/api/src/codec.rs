@@ -4,9 +4,11 @@
 //! their work.
 
 use bytes::Bytes;
-use protocol::{ApiRequest, ApiResponse, encode_response, guard};
+use context::excerpt;
+use protocol::{ApiRequest, ApiResponse, ErrorCode, encode_response, guard};
 use server::{MemoryPermit, Reply};
 
+use crate::rejections::{Rejectable, Rejections, close};
 use crate::request_context::RequestContext;
 
 /// Finds the `throttle_time_ms` of a response, if it has one.
@@ -21,14 +23,15 @@ pub async fn serve<R, Fut>(
     throttle: ThrottleField<R::Response>,
 ) -> Reply
 where
-    R: ApiRequest,
+    R: Rejectable,
     Fut: Future<Output = R::Response>,
 {
-    let handler = match decode(&mut ctx, body, &mut permit) {
-        Ok(request) => Box::pin(handle(ctx.clone(), request)),
+    let (subject, handler) = match decode::<R>(&mut ctx, body, &mut permit) {
+        Ok(request) => (subject_of(&request), Box::pin(handle(ctx.clone(), request))),
         Err(reply) => return reply,
     };
     let response = handler.await;
+    R::report(&response, &subject, &mut Rejections::of(&ctx));
     encode(&ctx, response, throttle)
 }
 
@@ -42,16 +45,22 @@ pub async fn serve_deferred<R, Fut>(
     throttle: ThrottleField<R::Response>,
 ) -> Reply
 where
-    R: ApiRequest,
+    R: Rejectable,
     Fut: Future<Output = R::Response>,
 {
     ctx.header.detach();
-    let handler = match decode(&mut ctx, body, &mut permit) {
-        Ok(request) => Box::pin(handle(ctx.clone(), request, permit)),
+    let (subject, handler) = match decode::<R>(&mut ctx, body, &mut permit) {
+        Ok(request) => (subject_of(&request), Box::pin(handle(ctx.clone(), request, permit))),
         Err(reply) => return reply,
     };
     let response = handler.await;
+    R::report(&response, &subject, &mut Rejections::of(&ctx));
     encode(&ctx, response, throttle)
+}
+
+/// A copy of the request's group or transactional id, which does not keep the request in memory.
+pub fn subject_of(request: &impl Rejectable) -> String {
+    excerpt(request.subject()).to_owned()
 }
 
 /// Request bytes that the decoder ignores are freed immediately instead of being held until the
@@ -63,12 +72,12 @@ pub fn decode<R: ApiRequest>(
 ) -> Result<R, Reply> {
     let received = body.len();
     let body = guard::check(R::API as i16, ctx.version(), body);
-    let body = body.map_err(|e| Reply::close(e.to_string()))?;
+    let body = body.map_err(|e| close(ctx, ErrorCode::InvalidRequest, e))?;
     if body.len() < received {
         ctx.header.detach();
         permit.shrink(body.len());
     }
-    R::decode_body(body, ctx.version()).map_err(|e| Reply::close(e.to_string()))
+    R::decode_body(body, ctx.version()).map_err(|e| close(ctx, ErrorCode::InvalidRequest, e))
 }
 
 fn encode<T: ApiResponse>(

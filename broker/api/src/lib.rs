@@ -8,6 +8,7 @@ mod fetch;
 mod handlers;
 pub mod in_process;
 mod quota_state;
+mod rejections;
 mod request_context;
 mod service;
 mod shard;

@@ -3,13 +3,14 @@
 
 use std::rc::Rc;
 
-use protocol::{ApiKey, RequestHeader};
+use context::excerpt;
+use protocol::{ApiKey, ErrorCode, RequestHeader};
 use security::{Identity, Principal};
 use server::{ConnectionInfo, Pipelining, Reply, Request, Service};
 
 use crate::request_context::RequestContext;
 use crate::shard::ApiShard;
-use crate::{table, unsupported};
+use crate::{rejections, table, unsupported};
 
 /// Serves Kafka requests on one shard.
 pub struct KafkaService {
@@ -65,13 +66,27 @@ impl Service for KafkaService {
         let row = table::row_of(header.api_key);
         let Some(row) = row.filter(|_| protocol::is_served(header.api_key, header.api_version))
         else {
+            if let Some(row) = row {
+                self.shard.api_metrics[row].failed(ErrorCode::UnsupportedVersion.name());
+            }
             return self.reject(&connection, &header);
         };
         let (shard, identity) = (self.shard.clone(), self.identity(&connection));
         let ctx = RequestContext::new(shard, row, connection, identity, header, received);
         let Some(delay) = ctx.admit_connection() else {
-            return Reply::close("its address exceeds its connection_creation_rate");
+            let cause = "its address exceeds its connection_creation_rate";
+            return rejections::close(&ctx, ErrorCode::ThrottlingQuotaExceeded, cause);
         };
+        tracing::debug!(
+            target: "api::requests",
+            api = table::APIS[row].name,
+            version = ctx.version(),
+            correlation_id = ctx.header.correlation_id,
+            bytes = body.len(),
+            client_id = excerpt(ctx.header.client_id()),
+            peer = %ctx.connection.peer,
+            "received a request"
+        );
         let reply = match ctx.meter() {
             None => table::dispatch(row, ctx, body, permit).await,
             Some(meter) => meter.measure(table::dispatch(row, ctx, body, permit)).await,

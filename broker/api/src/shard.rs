@@ -17,6 +17,7 @@ use crate::client_telemetry::ClientTelemetry;
 use crate::fetch::FetchSessions;
 use crate::handlers::AutoCreations;
 use crate::quota_state::QuotaState;
+use crate::rejections::RejectionLimiter;
 use crate::table::APIS;
 use crate::unsupported::UnsupportedLog;
 
@@ -50,6 +51,7 @@ pub struct ApiShard {
     pub(crate) response_bytes_reserved: Cell<usize>,
     pub(crate) auto_creations: AutoCreations,
     pub(crate) quotas: QuotaState,
+    pub(crate) rejections: RefCell<RejectionLimiter>,
     /// On shard 0: rate-limits the log of unsupported requests.
     pub(crate) unsupported: RefCell<UnsupportedLog>,
 }
@@ -77,6 +79,7 @@ impl ApiShard {
             response_bytes_reserved: Cell::new(0),
             auto_creations: AutoCreations::default(),
             quotas: QuotaState::default(),
+            rejections: RefCell::default(),
             unsupported: RefCell::default(),
         })
     }

@@ -73,6 +73,8 @@ pub(crate) enum IsrChange {
 /// What the leader remembers of one follower. Times are check numbers.
 #[derive(Debug, Default)]
 struct Follower {
+    /// Like `caught_up_at`, but kept while the follower is excluded.
+    reached_at: u64,
     in_sync: bool,
     matched: u64,
     /// The commit index at `target_at`: on reaching it, the follower was caught up as of then.
@@ -97,6 +99,7 @@ impl Follower {
         self.matched = matched;
         if matched >= self.target {
             self.caught_up_at = Some(if matched >= committed { now } else { self.target_at });
+            self.reached_at = self.caught_up_at.unwrap_or(now);
             (self.target, self.target_at) = (committed, now);
         }
         self.slow_score = match lag.is_bottleneck {
@@ -163,6 +166,12 @@ impl Isr {
     /// The followers that are in sync.
     pub fn followers(&self) -> impl Iterator<Item = ReplicaId> {
         self.followers.iter().filter(|(_, it)| it.in_sync).map(|(replica, _)| *replica)
+    }
+
+    /// The time since a follower last had everything committed, within this term.
+    pub fn lag_time(&self, replica: ReplicaId) -> Duration {
+        let checks = self.followers.get(&replica).map_or(0, |it| self.checks - it.reached_at);
+        CHECK_INTERVAL * u32::try_from(checks).unwrap_or(u32::MAX)
     }
 
     /// Applies the rule to the followers' current lag.

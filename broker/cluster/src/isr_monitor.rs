@@ -8,7 +8,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use context::{ShardMetrics, Sharded};
+use context::snapshot::FollowerLag;
+use context::{Sharded, partition_names};
 use metadata::{
     FormatVersion, Image, LeaderAnnouncement, METADATA_GROUP, METADATA_SHARD, NodeId, RaftGroupId,
     RaftGroupView,
@@ -131,12 +132,14 @@ impl IsrTracker<'_> {
         let mut monitor = cluster.isr.borrow_mut();
         let IsrMonitor { groups, disconnected } = &mut *monitor;
         let (mut changed, mut lag_bytes) = (Vec::new(), 0);
+        let mut by_node = BTreeMap::new();
         groups.retain(|group, isr| {
             let lag = self.shard.raft.report_lag(*group).filter(|lag| lag.term == isr.term());
             let Some(lag) = lag else { return false };
             let is_reachable = |replica| self.reaches(disconnected, *group, replica);
             let changes = isr.check(&lag, self.lag_bounds(), is_reachable);
-            changes.iter().for_each(|change| record_change(&self.shard.metrics, *group, *change));
+            changes.iter().for_each(|change| record_change(self.shard, *group, *change));
+            self.add_follower_lag(*group, isr, &lag, &mut by_node);
             changed.extend((!changes.is_empty()).then_some((*group, lag.term.0)));
             let members =
                 lag.followers.iter().filter(|it| isr.followers().any(|r| r == it.replica));
@@ -147,7 +150,28 @@ impl IsrTracker<'_> {
         // After the checks, so that each failure is seen by at least one.
         monitor.forget_reconnected(&cluster.peers);
         self.shard.metrics.isr_lag_bytes.set(lag_bytes);
+        if let Ok(mut published) = self.shard.metrics.follower_lag.lock() {
+            *published = by_node;
+        }
         changed
+    }
+
+    /// Adds the lag of a group's followers to that of their nodes. A follower that needs a snapshot
+    /// lacks at least the whole Raft log.
+    fn add_follower_lag(
+        self,
+        group: RaftGroupId,
+        isr: &Isr,
+        lag: &GroupLag,
+        by_node: &mut BTreeMap<NodeId, FollowerLag>,
+    ) {
+        for follower in &lag.followers {
+            let Some(node) = node_of(follower.replica) else { continue };
+            let log_bytes = || self.shard.raft.status(group).map_or(0, |it| it.log_bytes as u64);
+            let bytes = follower.bytes.unwrap_or_else(log_bytes);
+            let time = isr.lag_time(follower.replica);
+            by_node.entry(node).or_default().include(FollowerLag { bytes, time });
+        }
     }
 
     /// Counts the replicated data groups on this shard that copy data from their leader, or may be
@@ -186,12 +210,13 @@ fn was_in_sync(view: &RaftGroupView, lag: &GroupLag, replica: ReplicaId) -> bool
     lag.committed <= FIRST_ENTRY || view.term > 0 && is_listed()
 }
 
-fn record_change(metrics: &ShardMetrics, group: RaftGroupId, change: IsrChange) {
+fn record_change(shard: &ClusterShard, group: RaftGroupId, change: IsrChange) {
+    let (metrics, partitions) = (&shard.metrics, partition_names(&shard.image(), group));
     let id = |replica| node_of(replica).map(|node| node.0);
     match change {
         IsrChange::Joined(replica) => {
             metrics.isr_expands.add(1);
-            tracing::info!(%group, node = id(replica), "replica joined the ISR");
+            tracing::info!(%group, node = id(replica), partitions, "replica joined the ISR");
         }
         IsrChange::Left(replica, reason) => {
             metrics.isr_shrinks.add(1);
@@ -199,9 +224,9 @@ fn record_change(metrics: &ShardMetrics, group: RaftGroupId, change: IsrChange) 
             match reason {
                 // Routine in a rolling restart.
                 Departure::Unreachable => {
-                    tracing::info!(%group, node, %reason, "replica left the ISR");
+                    tracing::info!(%group, node, %reason, partitions, "replica left the ISR");
                 }
-                _ => tracing::warn!(%group, node, %reason, "replica left the ISR"),
+                _ => tracing::warn!(%group, node, %reason, partitions, "replica left the ISR"),
             }
         }
     }

@@ -68,11 +68,13 @@ impl ClusterEvents for ClusterShard {
             self.formation().publish_soon();
         }
         if change.leadership == Leadership::Ready {
+            self.metrics.elections.add(1);
             cluster.on_metadata_leadership(&self);
         }
     }
 
     fn became_leader(self: Rc<Self>, group: RaftGroupId, term: u64) {
+        self.metrics.elections.add(1);
         self.isr().begin_isr(group);
         self.spawn(Class::Latency, |shard| async move {
             // Locally first: a client that learns of it from another node may connect at once.

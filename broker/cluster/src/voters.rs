@@ -176,7 +176,10 @@ impl Voters<'_> {
                 false => self.remove_voter(&change).await,
             }
         };
-        timeout(limit, changed).await.unwrap_or_else(|_| Err(late()))
+        timeout(limit, changed).await.unwrap_or_else(|_| Err(late()))?;
+        let verb = if change.add { "added" } else { "removed" };
+        tracing::info!(node = change.node.0, "metadata voter {verb}");
+        Ok(())
     }
 
     async fn add_voter(self, change: &VoterChange) -> Result<(), VoterChangeError> {

@@ -1,30 +1,42 @@
-//! The metrics of one Kafka API on one shard.
+//! The metrics of one Kafka API on one shard, and their sum over shards.
 
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use crate::Counter;
+use crate::{BucketCounters, Buckets, Counter};
 
 /// Counters that are exported with the label `api`. Only the owning shard writes them.
 #[derive(Debug, Default)]
 pub struct ApiMetrics {
     /// Kafka's name of the API.
     pub name: &'static str,
-    requests: Counter,
-    request_us: Counter,
+    latency: BucketCounters,
     throttle_us: Counter,
     /// Access checks that failed.
     pub denials: Counter,
+    /// Responses by the name of an error code. Only a failed request takes the lock.
+    errors: Mutex<BTreeMap<&'static str, u64>>,
+}
+
+/// The metrics of one API, summed over shards.
+#[derive(Clone, Debug, Default)]
+pub struct ApiStats {
+    /// Kafka's name of the API.
+    pub name: &'static str,
+    /// Requests completed.
+    pub requests: u64,
+    /// The responses that had each error code, by its name.
+    pub errors: Vec<(String, u64)>,
+    /// Time from receiving a request to its response.
+    pub latency: Buckets,
+    /// Throttle time imposed on clients.
+    pub throttled: Duration,
+    /// Access checks that failed.
+    pub denials: u64,
 }
 
 impl ApiMetrics {
-    /// Name, without the prefix `millrace_`, and help text of each of [`ApiMetrics::values`].
-    pub const COUNTERS: [(&str, &str); 4] = [
-        ("api_requests", "Requests completed, by API"),
-        ("api_request_seconds", "Time from receiving requests to their responses, by API"),
-        ("api_throttle_seconds", "Throttle time that responses imposed on clients, by API"),
-        ("api_denials", "Operations that were not authorized, by API"),
-    ];
-
     /// Zeroed counters for the API of this name.
     pub fn new(name: &'static str) -> ApiMetrics {
         ApiMetrics { name, ..ApiMetrics::default() }
@@ -32,8 +44,7 @@ impl ApiMetrics {
 
     /// Counts a request that took this long.
     pub fn completed(&self, took: Duration) {
-        self.requests.add(1);
-        self.request_us.add(took.as_micros() as u64);
+        self.latency.record(took);
     }
 
     /// Adds the throttle time of a response.
@@ -41,15 +52,30 @@ impl ApiMetrics {
         self.throttle_us.add(time.as_micros() as u64);
     }
 
-    /// The current values, in the order of [`ApiMetrics::COUNTERS`].
-    pub fn values(&self) -> [f64; Self::COUNTERS.len()] {
-        let seconds = |us: &Counter| us.get() as f64 / 1e6;
-        let count = |counter: &Counter| counter.get() as f64;
-        [
-            count(&self.requests),
-            seconds(&self.request_us),
-            seconds(&self.throttle_us),
-            count(&self.denials),
-        ]
+    /// Counts a response with the error code of this name.
+    pub fn failed(&self, error: &'static str) {
+        *self.errors().entry(error).or_default() += 1;
+    }
+
+    fn errors(&self) -> MutexGuard<'_, BTreeMap<&'static str, u64>> {
+        self.errors.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl ApiStats {
+    /// Sums the metrics that the shards have for one API.
+    pub(crate) fn sum<'a>(shards: impl Iterator<Item = &'a ApiMetrics>) -> ApiStats {
+        let (mut sum, mut errors) = (ApiStats::default(), BTreeMap::new());
+        for api in shards {
+            sum.name = api.name;
+            sum.latency = sum.latency.merged(&api.latency.get());
+            sum.throttled += Duration::from_micros(api.throttle_us.get());
+            sum.denials += api.denials.get();
+            for (error, count) in api.errors().iter() {
+                *errors.entry(*error).or_default() += count;
+            }
+        }
+        let errors = errors.into_iter().map(|(error, count)| (error.to_owned(), count)).collect();
+        ApiStats { requests: sum.latency.count(), errors, ..sum }
     }
 }

@@ -4,23 +4,30 @@
 
 pub mod addresses;
 mod api_metrics;
+mod buckets;
 pub mod data_dir;
 mod descriptors;
 pub mod in_process;
+mod log_fields;
+mod log_levels;
 mod log_rate_limiter;
 mod metrics;
 mod node_context;
 pub mod node_stats;
 mod router;
+pub mod snapshot;
 mod space_plan;
 
 pub use addresses::{Addresses, ListenError, host_name};
-pub use api_metrics::ApiMetrics;
+pub use api_metrics::{ApiMetrics, ApiStats};
+pub use buckets::{BucketCounters, Buckets};
 pub use data_dir::{
     DataDirError, Formation, Identity, checkpoint_path, private_dir, set_cluster_id, stream_dir,
     voter_marker_path,
 };
 pub use descriptors::Descriptors;
+pub use log_fields::{excerpt, partition_names};
+pub use log_levels::{LOG_LEVELS, LogLevels, ROOT_LOGGER};
 pub use log_rate_limiter::LogRateLimiter;
 pub use metrics::{Counter, Latency, Metric, NodeMetrics, ShardMetrics};
 pub use node_context::NodeContext;

@@ -5,14 +5,17 @@
 //! owner holds for nanoseconds and a reader holds while it copies. The histograms of all shards are
 //! merged; percentiles are never averaged.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use hdrhistogram::Histogram;
-use metadata::Image;
+use metadata::{Image, NodeId};
+use runtime::load::Load;
 
-use crate::ApiMetrics;
+use crate::snapshot::{FollowerLag, ShardStats, Snapshot, SnapshotExchange};
+use crate::{ApiMetrics, ApiStats, BucketCounters};
 
 /// A counter or gauge with a single writer, its shard.
 #[derive(Debug, Default)]
@@ -98,6 +101,12 @@ macro_rules! shard_metrics {
             pub network: OnceLock<Arc<server::Counters>>,
             /// The counters of each served API. Set once the shard has its API layer.
             pub apis: OnceLock<Arc<[ApiMetrics]>>,
+            /// The load of the shard's thread. Set once the shard has its layers.
+            pub load: OnceLock<Arc<Load>>,
+            /// The latency of durable WAL writes.
+            pub wal_sync: BucketCounters,
+            /// The lag of the followers of the Raft groups that the shard leads.
+            pub follower_lag: Mutex<BTreeMap<NodeId, FollowerLag>>,
         }
 
         impl ShardMetrics {
@@ -133,6 +142,8 @@ shard_metrics! {
         produce_bytes,
         /// Record batches appended.
         produce_batches,
+        /// Records appended.
+        produce_records,
         /// Partitions of produce requests that were rejected.
         produce_refused,
         /// Batches recognised as duplicates.
@@ -167,6 +178,8 @@ shard_metrics! {
         segment_reads,
         /// Entries committed.
         entries_committed,
+        /// Elections that this node has won, for the metadata or for a Raft group of partitions.
+        elections,
         /// Invalid Raft messages that were dropped.
         raft_messages_rejected,
         /// Bytes flushed from the WAL to segments.
@@ -264,6 +277,8 @@ pub struct NodeMetrics {
     pub shards: Arc<Vec<Arc<ShardMetrics>>>,
     /// The metrics that clients have pushed.
     pub client_series: Arc<telemetry::ExportedSeries>,
+    /// Connects the readers of snapshots with their collector.
+    pub snapshots: Arc<SnapshotExchange>,
     /// The image that shard 0 installed last, from which replica health is computed.
     image: Arc<Mutex<Option<Arc<Image>>>>,
 }
@@ -275,6 +290,7 @@ impl NodeMetrics {
         NodeMetrics {
             shards: Arc::new(shards),
             client_series: Arc::default(),
+            snapshots: Arc::default(),
             image: Arc::default(),
         }
     }
@@ -289,6 +305,52 @@ impl NodeMetrics {
     /// The newest image, once there is one.
     pub fn image(&self) -> Option<Arc<Image>> {
         self.image.lock().ok()?.clone()
+    }
+
+    /// Has the shards collect their topics and groups. Waits for as long as a shard is stalled.
+    pub async fn snapshot(&self) -> Arc<Snapshot> {
+        self.snapshots.next().await
+    }
+
+    /// The last snapshot that anybody asked for.
+    pub fn latest_snapshot(&self) -> Arc<Snapshot> {
+        self.snapshots.latest()
+    }
+
+    /// The load of each shard.
+    pub fn shard_stats(&self) -> Vec<ShardStats> {
+        let stats = |(shard, metrics): (usize, &Arc<ShardMetrics>)| {
+            let load = metrics.load.get().cloned().unwrap_or_default();
+            let (stalls, stalled) = load.stalls();
+            ShardStats {
+                shard,
+                busy: load.busy(),
+                queue_depth: load.ready_tasks(),
+                requests_in_flight: metrics.network.get().map_or(0, |it| it.calls_in_flight.get()),
+                stalls,
+                stalled,
+                requests: metrics.requests.get(),
+                partitions: metrics.partitions.get(),
+                wal_sync: metrics.wal_sync.get(),
+            }
+        };
+        self.shards.iter().enumerate().map(stats).collect()
+    }
+
+    /// The metrics of each served API, summed over shards.
+    pub fn api_stats(&self) -> Vec<ApiStats> {
+        let tables = || self.shards.iter().filter_map(|shard| shard.apis.get());
+        let rows = 0..tables().next().map_or(0, |table| table.len());
+        rows.map(|row| ApiStats::sum(tables().map(|table| &table[row]))).collect()
+    }
+
+    /// The lag of each node that follows a Raft group led here.
+    pub fn follower_lag(&self) -> BTreeMap<NodeId, FollowerLag> {
+        let mut all = BTreeMap::<NodeId, FollowerLag>::new();
+        for followers in self.shards.iter().filter_map(|shard| shard.follower_lag.lock().ok()) {
+            followers.iter().for_each(|(node, lag)| all.entry(*node).or_default().include(*lag));
+        }
+        all
     }
 }
 

@@ -12,6 +12,7 @@ use server::ConnectionLimits;
 use crate::addresses::Addresses;
 use crate::data_dir::Identity;
 use crate::descriptors::Descriptors;
+use crate::log_levels::LogLevels;
 use crate::metrics::NodeMetrics;
 use crate::space_plan::SpacePlan;
 
@@ -22,6 +23,10 @@ pub struct NodeContext {
     pub config: NodeConfig,
     /// Counters of all shards.
     pub metrics: NodeMetrics,
+    /// The log levels. Set before the shards start, by a process that has a log.
+    pub log_levels: OnceLock<&'static LogLevels>,
+    /// The version and commit of the binary. Set before the shards start.
+    pub build: OnceLock<(&'static str, &'static str)>,
     /// Set when every shard serves, cleared when the node stops.
     pub ready: Arc<AtomicBool>,
     /// The identity in the data directory. Set once shard 0 has opened it.
@@ -64,6 +69,8 @@ impl NodeContext {
             quota_buckets: QuotaBuckets::default(),
             config,
             metrics: NodeMetrics::new(shards),
+            log_levels: OnceLock::new(),
+            build: OnceLock::new(),
             ready: Arc::default(),
             identity: OnceLock::new(),
             cluster_id: OnceLock::new(),

@@ -16,9 +16,9 @@
 mod broker;
 mod connection;
 mod in_process;
-mod latency_buckets;
 mod limits;
 mod login;
+mod metrics;
 mod port;
 mod readiness;
 mod replica_health;

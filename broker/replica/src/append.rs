@@ -37,6 +37,7 @@ use crate::partition::{AppendOutcome, BatchSource, MissingBatch, ProduceJoin, Pr
 use crate::partitions::raft_durability;
 use crate::replica_acks::ReplicaAcks;
 use crate::shard::{Partition, ReplicaShard};
+use crate::traffic::data_records;
 
 /// A request whose many large batches take longer than this to validate yields to other tasks.
 const TIME_SLICE_MAX: Duration = Duration::from_millis(2);
@@ -401,6 +402,8 @@ impl Appender<'_> {
             AppendOutcome::Appended { base_offset, last_offset } => {
                 self.shard.metrics.produce_batches.add(1);
                 self.shard.metrics.produce_bytes.add(stored.len() as u64);
+                self.shard.metrics.produce_records.add(data_records(batch));
+                partition.traffic.count_in(data_records(batch), stored.len());
                 (base_offset, last_offset, validated.log_append_time_ms())
             }
             AppendOutcome::Duplicate(b) => {

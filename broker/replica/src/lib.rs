@@ -51,6 +51,7 @@ mod settings;
 mod shard;
 mod stored_read;
 mod stray_dirs;
+mod traffic;
 mod transaction_writer;
 mod watch;
 
@@ -85,5 +86,6 @@ pub use segment_flush::Flusher;
 pub use segments::{LogOpener, RecoveredLog};
 pub use shard::{Partition, Raft, ReplicaShard};
 pub use stray_dirs::{ReassignedDirs, StrayDirs};
+pub use traffic::{TopicTraffic, TrafficCounters};
 pub use transaction_writer::{TransactionWriter, TxnMarker, TxnProducer};
 pub use watch::{WatchId, Watcher};

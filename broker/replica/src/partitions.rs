@@ -148,6 +148,7 @@ impl ImageInstaller<'_> {
         let removed: Vec<_> =
             ids.filter_map(|id| self.shard.partitions.borrow_mut().remove(&id)).collect();
         self.forget(&removed);
+        self.shard.traffic.forget(topic.id);
         removed
     }
 

@@ -144,6 +144,7 @@ impl LogOpener<'_> {
     ) -> Rc<Partition> {
         Rc::new(Partition {
             id: state.id,
+            traffic: self.shard.traffic.of(state.id.topic),
             state: RefCell::new(state),
             log,
             incarnation: self
@@ -202,6 +203,12 @@ impl LogOpener<'_> {
 }
 
 impl Partition {
+    /// The size of the batches, including committed ones that are still only in the WAL. Bytes
+    /// that are being flushed to a segment count twice.
+    pub fn size_bytes(&self) -> u64 {
+        self.log.bytes() + self.state.borrow().tail.unflushed_bytes() as u64
+    }
+
     /// `<topic>-<index>`, for log messages.
     pub fn name(&self) -> String {
         self.log.dir().file_name().unwrap_or_default().to_string_lossy().into_owned()

@@ -36,6 +36,7 @@ use crate::replica_acks::ReplicaAckWaiters;
 use crate::retention::RetentionQueue;
 use crate::segment_flush::SegmentFlush;
 use crate::segments::{self, OpenerState};
+use crate::traffic::{TopicTraffic, TrafficCounters};
 use crate::transaction_writer::VerificationQueues;
 use crate::watch::Watches;
 
@@ -66,6 +67,8 @@ pub struct Partition {
     pub(crate) created_at: Cell<u64>,
     /// Held by a request that waits for room, so that later batches cannot overtake it.
     pub(crate) append_lock: Semaphore,
+    /// The counters of the partition's topic on this shard.
+    pub(crate) traffic: Rc<TopicTraffic>,
 }
 
 /// The replica layer of one shard: its partitions, Raft groups and WAL.
@@ -80,6 +83,8 @@ pub struct ReplicaShard {
     pub metrics: Arc<ShardMetrics>,
     /// Raft groups hosted here.
     pub raft: Rc<Raft>,
+    /// Records and bytes appended and served, by topic.
+    pub traffic: TrafficCounters,
     pub(crate) router: Rc<Router>,
     events: OnceCell<Weak<dyn ClusterEvents>>,
     subscribers: RefCell<Vec<Weak<dyn ImageSubscriber>>>,
@@ -134,11 +139,14 @@ impl ReplicaShard {
         let image = Image::empty(&identity.cluster_id, node.node_id(), count, defaults);
         let options = RaftOptions::new(replica_of(node.node_id()), id.0);
         let options = node.space().fit_raft(within_wal_files(options, &node.config));
+        let metrics = node.metrics.shards[id.index()].clone();
+        wal.observe_writes(move |took| metrics.wal_sync.record(took));
         router.register(ReplicaShard {
             id,
             count,
             metrics: node.metrics.shards[id.index()].clone(),
             raft: RaftShard::new(options, wal.clone()),
+            traffic: TrafficCounters::default(),
             router: router.clone(),
             events: OnceCell::new(),
             subscribers: RefCell::default(),

@@ -34,7 +34,7 @@ impl DevSecurity {
         let security = DevSecurity::write_files(&dir)
             .map_err(|error| format!("cannot write to {}: {error}", dir.display()))?;
         let dir = security.dir.display();
-        cli::print_line(format_args!(
+        super::logs::print_lines(&format!(
             "Client settings, also in {dir}/client.properties:\n\n{}\n\
              millrace topic list -b localhost:{port} --command-config {dir}/client.properties\n\
              kcat -F {dir}/librdkafka.properties -b localhost:{port} -L\n",

@@ -26,7 +26,7 @@ pub(super) fn wait_until_free(addresses: &Addresses) -> Result<(), ListenError> 
             }
             if !announced && started.elapsed() > LEFTOVER_SOCKETS_MAX / 10 {
                 announced = true;
-                logs::print_message(&format!("{address} is in use; waiting for it"));
+                logs::print_warning(&format!("{address} is in use; waiting for it"));
             }
             std::thread::sleep(RETRY_INTERVAL);
         }

@@ -1,19 +1,51 @@
 //! Log output: text for people, JSON lines for machines, both on standard error.
+//!
+//! With the JSON format, the command's own messages, its output and panics are JSON lines too.
 
+use std::backtrace::{Backtrace, BacktraceStatus};
 use std::io::{self, IsTerminal, Write};
+use std::panic::PanicHookInfo;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use config::LogFormat;
+use context::{LogLevels, NodeContext};
 use tracing::{Level, Metadata};
-use tracing_subscriber::EnvFilter;
-use tracing_subscriber::filter::LevelFilter;
-use tracing_subscriber::fmt::MakeWriter;
+use tracing_subscriber::field::MakeExt;
+use tracing_subscriber::fmt::{MakeWriter, format};
+use tracing_subscriber::layer::SubscriberExt;
+use tracing_subscriber::util::SubscriberInitExt;
+use tracing_subscriber::{EnvFilter, Layer, reload};
 
+use super::log_filter;
+use super::log_format::{finish_json, json_line, write_field};
 use super::log_queue::LogQueue;
 
 const QUEUED_BYTES_MAX: usize = 1 << 20;
+const COMMIT: &str = match option_env!("MILLRACE_COMMIT") {
+    Some(commit) => commit,
+    None => "unknown",
+};
 
 static QUEUE: OnceLock<Arc<LogQueue>> = OnceLock::new();
+static LEVELS: OnceLock<LogLevels> = OnceLock::new();
+static IS_JSON: AtomicBool = AtomicBool::new(false);
+/// Set if lines name their node: JSON lines, and those of a cluster, whose logs get merged.
+static NODE_ID: OnceLock<i32> = OnceLock::new();
+
+/// Chooses the format from a configuration that has not been validated, so that its errors have
+/// that format too.
+pub fn expect_format(properties: &str, overrides: &[String]) {
+    let lines = properties.lines().chain(overrides.iter().map(String::as_str));
+    let mut values = lines.filter_map(|line| line.trim().strip_prefix("millrace.log.format"));
+    if let Some(value) = values.next_back() {
+        IS_JSON.store(value.trim_start_matches([' ', '\t', '=', ':']) == "json", Ordering::Relaxed);
+    }
+}
+
+fn is_json() -> bool {
+    IS_JSON.load(Ordering::Relaxed)
+}
 
 /// Installs the subscriber. `level` is a filter such as `info` or `info,server=debug`. The
 /// environment variable `MILLRACE_LOG` overrides it.
@@ -21,52 +53,60 @@ static QUEUE: OnceLock<Arc<LogQueue>> = OnceLock::new();
 /// # Errors
 /// One sentence if the filter does not parse.
 pub fn install(format: LogFormat, level: &str) -> Result<(), String> {
+    IS_JSON.store(format == LogFormat::Json, Ordering::Relaxed);
     let text = std::env::var("MILLRACE_LOG").unwrap_or_else(|_| level.to_owned());
-    let invalid =
-        |why: String| format!("`{text}` is not a log level or filter ({why}); try `info`");
-    // `EnvFilter` would treat any other word as a module name and silence all other modules.
-    if !text.contains('=') && !text.split(',').any(|part| part.parse::<LevelFilter>().is_ok()) {
-        return Err(invalid("it contains no level".to_owned()));
-    }
-    let filter = EnvFilter::try_new(with_layers(&text)).map_err(|e| invalid(e.to_string()))?;
-    let notice = if format == LogFormat::Json { dropped_as_json } else { dropped_as_text };
-    let queue = LogQueue::start(io::stderr(), QUEUED_BYTES_MAX, notice);
+    let directives = log_filter::parse(&text)?;
+    let queue = LogQueue::start(io::stderr(), QUEUED_BYTES_MAX, dropped_notice);
     let _ = QUEUE.set(queue.map_err(|e| format!("cannot start the log thread: {e}"))?);
     // By default the subscriber reports its errors with `eprintln!`, which panics on a closed pipe.
-    let builder = tracing_subscriber::fmt().log_internal_errors(false);
-    let builder = builder.with_env_filter(filter).with_writer(QueuedLines);
-    let installed = match format {
-        LogFormat::Json => builder.json().try_init(),
-        LogFormat::Text => builder.with_ansi(io::stderr().is_terminal()).try_init(),
+    let output =
+        tracing_subscriber::fmt::layer().log_internal_errors(false).with_writer(QueuedLines);
+    let output = match format {
+        LogFormat::Json => output.json().boxed(),
+        LogFormat::Text => {
+            let fields = format::debug_fn(write_field).delimited(" ");
+            output.with_ansi(io::stderr().is_terminal()).fmt_fields(fields).boxed()
+        }
     };
-    installed.map_err(|e| format!("logging is already set up: {e}"))
+    let (filter, handle) = reload::Layer::new(filter_of(&directives));
+    let installed = tracing_subscriber::registry().with(filter).with(output).try_init();
+    installed.map_err(|e| format!("logging is already set up: {e}"))?;
+    let apply = move |directives: &str| drop(handle.reload(filter_of(directives)));
+    let _ = LEVELS.set(LogLevels::new(log_filter::levels(&directives), apply));
+    if is_json() {
+        std::panic::set_hook(Box::new(report_panic));
+    }
+    Ok(())
 }
 
-/// The crates that the filter target `broker` stands for, each with its modules under that name.
-const LAYERS: [(&str, &[&str]); 8] = [
-    ("millrace", &["node", "console"]),
-    ("metadata", &["metadata"]),
-    ("context", &["node"]),
-    ("replica", &["shard", "partition", "fetch"]),
-    ("cluster", &["cluster"]),
-    ("coordinator_runtime", &["groups"]),
-    ("api", &["handlers", "fetch"]),
-    ("http_server", &["console"]),
-];
+fn filter_of(directives: &str) -> EnvFilter {
+    // Where errors are disabled, the runtime prints the reason of a fail-stop as plain text.
+    let fail_stop =
+        if is_json() { ",runtime::linux::launch=error,runtime::shards=error" } else { "" };
+    EnvFilter::builder().parse_lossy(format!("{directives}{fail_stop}"))
+}
 
-/// Expands each directive for `broker` or `broker::MODULE` to the crates that hold that code.
-fn with_layers(filter: &str) -> String {
-    let expand = |directive: &str| {
-        let (target, level) = directive.split_once('=').unwrap_or((directive, "trace"));
-        let mut path = target.trim().split("::");
-        if path.next() != Some("broker") {
-            return vec![directive.to_owned()];
-        }
-        let module = path.next();
-        let layers = LAYERS.iter().filter(|(_, has)| module.is_none_or(|it| has.contains(&it)));
-        layers.map(|(layer, _)| format!("{layer}={level}")).collect()
-    };
-    filter.split(',').flat_map(expand).collect::<Vec<_>>().join(",")
+/// Connects a node to the log, and logs what is starting.
+pub fn attach(node: &NodeContext) {
+    let (config, version) = (&node.config, env!("CARGO_PKG_VERSION"));
+    let _ = node.build.set((version, COMMIT));
+    if let Some(levels) = LEVELS.get() {
+        let _ = node.log_levels.set(levels);
+    }
+    tracing::info!(
+        version,
+        commit = COMMIT,
+        node = config.node_id,
+        pid = std::process::id(),
+        shards = node.metrics.shards.len(),
+        data_dir = %config.data_dir.display(),
+        listeners = config.values.get("listeners"),
+        voters = config.values.set_value("controller.quorum.voters"),
+        "starting Millrace"
+    );
+    if is_json() || config.quorum.is_clustered() {
+        let _ = NODE_ID.set(config.node_id);
+    }
 }
 
 /// Waits briefly until the queued lines are written.
@@ -76,35 +116,67 @@ pub fn flush() {
     }
 }
 
-/// Prints a message of the command itself, after the log lines so far. Never panics.
+/// Prints an error of the command itself, after the log lines so far. Never panics.
 pub fn print_message(message: &str) {
-    let line = format!("millrace: {message}\n");
-    let _ = match QUEUE.get() {
-        Some(_) => Line { flush: true }.write_all(line.as_bytes()),
-        None => io::stderr().write_all(line.as_bytes()),
+    print_at(Level::ERROR, message);
+}
+
+/// Like [`print_message`], for a problem that the command works around.
+pub fn print_warning(message: &str) {
+    print_at(Level::WARN, message);
+}
+
+fn print_at(level: Level, message: &str) {
+    let line = match is_json() {
+        true => as_json(level, message),
+        false => format!("millrace: {message}\n"),
     };
+    match QUEUE.get() {
+        Some(queue) => queue.push(line.as_bytes()),
+        None => drop(io::stderr().write_all(line.as_bytes())),
+    }
+    flush();
 }
 
 /// Prints to standard output, after the log lines so far, without making the calling shard wait.
 #[allow(clippy::disallowed_methods, reason = "the write may block for ever, so it gets a thread")]
 pub fn print_output(text: String) {
-    let print = move || {
-        flush();
-        let _ = io::stdout().write_all(text.as_bytes());
-    };
-    if let Err(error) = std::thread::Builder::new().spawn(print) {
+    if let Err(error) = std::thread::Builder::new().spawn(move || print_lines(&text)) {
         tracing::warn!(%error, "failed to print to standard output");
     }
 }
 
-fn dropped_as_text(lines: u64) -> String {
-    format!("WARN dropped {lines} log lines because standard error was not being read\n")
+/// Prints lines to standard output, after the log lines so far. Never panics.
+pub fn print_lines(text: &str) {
+    // A development cluster passes on lines of its nodes, which are JSON already.
+    let line = |line: &str| match is_json() && !line.starts_with('{') {
+        true => as_json(Level::INFO, line),
+        false => format!("{line}\n"),
+    };
+    flush();
+    let _ = io::stdout().write_all(text.lines().map(line).collect::<String>().as_bytes());
 }
 
-fn dropped_as_json(lines: u64) -> String {
-    let message = "dropped log lines because standard error was not being read";
-    let fields = serde_json::json!({ "message": message, "lines": lines });
-    format!("{}\n", serde_json::json!({ "level": "WARN", "fields": fields }))
+fn as_json(level: Level, message: &str) -> String {
+    finish_json(&json_line(level, message), NODE_ID.get().copied())
+}
+
+fn report_panic(panic: &PanicHookInfo<'_>) {
+    let (thread, backtrace) = (std::thread::current(), Backtrace::capture());
+    let mut message = format!("thread '{}' {panic}", thread.name().unwrap_or("<unnamed>"));
+    if backtrace.status() == BacktraceStatus::Captured {
+        message = format!("{message}\n{backtrace}");
+    }
+    print_message(&message);
+}
+
+fn dropped_notice(lines: u64) -> String {
+    let message = "log lines because standard error was not being read";
+    if !is_json() {
+        return format!("WARN dropped {lines} {message}\n");
+    }
+    let line = as_json(Level::WARN, &format!("dropped {message}"));
+    line.replacen("\"fields\":{", &format!("\"fields\":{{\"lines\":{lines},"), 1)
 }
 
 struct QueuedLines;
@@ -122,33 +194,29 @@ impl MakeWriter<'_> for QueuedLines {
     }
 }
 
+/// Takes one whole event per write.
 struct Line {
     flush: bool,
 }
 
 impl Write for Line {
-    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+    fn write(&mut self, event: &[u8]) -> io::Result<usize> {
+        let text = String::from_utf8_lossy(event);
+        let line = match NODE_ID.get() {
+            node_id if is_json() => finish_json(&text, node_id.copied()).into(),
+            Some(node_id) => format!("{} node_id={node_id}\n", text.trim_end()).into(),
+            None => text,
+        };
         if let Some(queue) = QUEUE.get() {
-            queue.push(line);
+            queue.push(line.as_bytes());
         }
         if self.flush {
             flush();
         }
-        Ok(line.len())
+        Ok(event.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_target_broker_covers_the_layers() {
-        assert_eq!(with_layers("info,broker::cluster=debug,rpc=off"), "info,cluster=debug,rpc=off");
-        assert_eq!(with_layers("broker=warn").matches("=warn").count(), LAYERS.len());
     }
 }

@@ -10,6 +10,8 @@ mod dev_security;
 mod environment;
 mod examples;
 mod free_ports;
+mod log_filter;
+mod log_format;
 mod log_queue;
 mod logs;
 mod manual;

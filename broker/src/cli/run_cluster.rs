@@ -22,6 +22,7 @@ use signal_hook::iterator::Signals;
 
 use super::args::DevArgs;
 use super::dev_security::{self, DevSecurity};
+use super::logs;
 use super::run_node::{ORDINARY, escape, holds_one_node, reject_unrelated_files, report_failure};
 use super::web;
 
@@ -37,6 +38,7 @@ struct Running {
 
 /// Runs a development cluster until it is stopped; returns the exit code.
 pub fn dev(args: DevArgs) -> i32 {
+    logs::expect_format("", &args.set);
     match run(args) {
         Ok(code) => code,
         Err(message) => report_failure(&message),
@@ -79,7 +81,7 @@ fn run(args: DevArgs) -> Result<i32, String> {
     for Running { node, file, process } in &running {
         let port = ports[usize::from(*node) - 1];
         let (pid, file) = (process.id(), file.display());
-        cli::print_line(format_args!(
+        logs::print_lines(&format!(
             "node {node}: process {pid}, clients 127.0.0.1:{port}, millrace start -c {file}"
         ));
     }
@@ -97,17 +99,17 @@ fn run(args: DevArgs) -> Result<i32, String> {
         running.retain_mut(|one| match one.process.try_wait() {
             Ok(None) => true,
             Ok(Some(status)) => {
-                cli::print_line(format_args!("node {} has exited: {status}", one.node));
+                logs::print_lines(&format!("node {} has exited: {status}", one.node));
                 code = code.max(exit_code(status));
                 false
             }
             Err(error) => {
-                cli::note(&format!("millrace: failed to wait for node {}: {error}", one.node));
+                logs::print_message(&format!("failed to wait for node {}: {error}", one.node));
                 false
             }
         });
         if code > before && !ready.load(Ordering::Relaxed) && !running.is_empty() {
-            cli::note("millrace: a node failed to start (see above); stopping the others");
+            logs::print_message("a node failed to start (see above); stopping the others");
             stop(&running);
         }
     }
@@ -138,7 +140,7 @@ fn announce(
         if cli::wait_for_nodes(&addresses, &security, addresses.len(), None).is_ok() {
             ready_flag.store(true, Ordering::Relaxed);
             let http = first.map(http_addresses).unwrap_or_default();
-            cli::print_line(format!("{line}\n{http}").trim_end());
+            logs::print_lines(format!("{line}\n{http}").trim_end());
         }
     });
     ready

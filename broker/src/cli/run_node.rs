@@ -48,6 +48,7 @@ pub(super) fn reject_unrelated_files(dir: &Path) -> Result<(), String> {
 
 /// Runs a development broker until it is stopped; returns the exit code.
 pub fn dev(args: DevArgs) -> i32 {
+    logs::expect_format("", &args.set);
     let (dir, temporary) = match args.data {
         Some(dir) => match reject_unrelated_files(&dir) {
             Ok(()) => (dir, false),
@@ -138,6 +139,7 @@ fn run(config: NodeConfig) -> Result<(), String> {
     let _lock = lock(&config.data_dir)?;
     super::audit_log::install(&config.access.audit)?;
     let Prepared { context, addresses, options } = startup::prepare(config, announce)?;
+    logs::attach(&context);
     free_ports::wait_until_free(&addresses).map_err(|e| e.to_string())?;
     if let Some(metrics) = &addresses.metrics {
         http_server::serve_node(metrics.address, context.clone())?;

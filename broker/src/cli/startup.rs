@@ -14,7 +14,7 @@ use context::{Addresses, Descriptors, NodeContext};
 use runtime::shards;
 
 use super::args::{ConfigSources, StartOptions};
-use super::{check, config_file, data_directory, environment};
+use super::{check, config_file, data_directory, environment, logs};
 
 const STANDALONE: &str = "millrace.quorum.standalone=true";
 
@@ -22,7 +22,11 @@ const STANDALONE: &str = "millrace.quorum.standalone=true";
 pub(super) fn read_sources(
     sources: &ConfigSources,
 ) -> Result<(String, environment::Settings), String> {
-    let text = sources.config.as_deref().map(config_file::read).transpose()?.unwrap_or_default();
+    let text = sources.config.as_deref().map(config_file::read).unwrap_or(Ok(String::new()));
+    let format = env::var("KAFKA_MILLRACE_LOG_FORMAT").ok().filter(|_| sources.env);
+    let format = Vec::from_iter(format.map(|format| format!("millrace.log.format={format}")));
+    logs::expect_format(text.as_deref().unwrap_or_default(), &[&format, &sources.set[..]].concat());
+    let text = text?;
     let mut settings = environment::Settings::default();
     if sources.env {
         // The loader reports syntax errors.

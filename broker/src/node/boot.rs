@@ -35,11 +35,12 @@ use replica::{
 use runtime::Mutant;
 use runtime::shards::{Context, Mailbox, ShardId};
 use runtime::task::{self, Class};
+use runtime::time::Instant;
 use storage::checkpoint::LogCheckpoint;
 use storage::wal::{Wal, WalError, WalReader};
 
 use super::foreign_data::ForeignData;
-use super::{data_dir_checks, lost_majority, serving, stream_count, takeover};
+use super::{data_dir_checks, lost_majority, serving, start_log, stream_count, takeover};
 use crate::node::shard::Shard;
 
 /// Recovered Raft groups and partition logs, to be distributed to the shards that host them.
@@ -133,9 +134,11 @@ async fn run_shard(
     mailbox: Mailbox<Message>,
     node: Arc<NodeContext>,
 ) -> Result<(), BootError> {
-    let boot = Boot { id, count, mailbox, node };
+    let (boot, began) = (Boot { id, count, mailbox, node }, Instant::now());
     let streams = boot.open().await?;
     let (start, found) = boot.recover(&streams).await?;
+    let (raft_groups, logs, took) = (found.groups.len(), found.logs.len(), began.elapsed());
+    tracing::info!(shard = id.0, raft_groups, logs, ?took, "recovered the checkpoint and the WAL");
     let hosted = boot.exchange(found).await?;
     let wal_options = boot.node.space().fit_wal(recovery::wal_options(&boot.node.config));
     let wal = Wal::start(start.reader, wal_options).await?;
@@ -161,6 +164,11 @@ async fn run_shard(
         }
         // Install the stop handler first: a supervisor may stop the node as soon as it is ready.
         serving::shut_down_gracefully(&shard, stop);
+        // The simulator has neither scrapes nor operators.
+        if !cfg!(simulation) {
+            shard.monitor.start();
+        }
+        start_log::log_ready(&shard, began.elapsed());
         shard.node.set_ready(true);
         (shard.node.on_ready)(&shard.node);
     }

@@ -12,6 +12,7 @@ mod lost_majority;
 mod security;
 mod serving;
 mod shard;
+mod start_log;
 mod stream_count;
 mod takeover;
 

@@ -153,9 +153,11 @@ pub fn shut_down_gracefully(shard: &Rc<Shard>, requested: impl Future<Output = (
             shard.on(to, |there| async move { there.replicas.group_host().stop().await })
         }))
         .await;
-        if flushed.iter().all(|durable| *durable) {
+        let is_clean = flushed.iter().all(|durable| *durable);
+        if is_clean {
             write_shutdown_files(&shard).await;
         }
+        tracing::info!(is_clean, "node stopped");
         for to in shard.shards().filter(|to| *to != shard.id) {
             shard.send_to(to, |there| there.router.finish());
         }

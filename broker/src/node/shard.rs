@@ -10,6 +10,7 @@ use cluster::PeerTransport;
 use context::{NodeContext, Router, ShardMetrics, Sharded};
 use coordinator_runtime::{GroupShard, TransactionShard, start_transactions};
 use metadata::Image;
+use monitoring::MonitorShard;
 use replica::ReplicaShard;
 use runtime::shards::ShardId;
 use runtime::task::Class;
@@ -31,6 +32,7 @@ pub struct Shard {
     pub groups: Rc<GroupShard>,
     pub transactions: Rc<TransactionShard>,
     pub api: Rc<ApiShard>,
+    pub monitor: Rc<MonitorShard>,
     /// The listeners, between binding them and accepting connections.
     pub bound_server: RefCell<Option<Server>>,
 }
@@ -51,6 +53,7 @@ impl Shard {
             router: router.clone(),
             replicas,
             cluster,
+            monitor: MonitorShard::new(&groups),
             groups,
             transactions,
             api,
@@ -60,6 +63,8 @@ impl Shard {
             shard.cluster.peer_security.get_or_init(|| peers);
         }
         shard.replicas.connect(&shard.cluster);
+        // The log names a change before its effects.
+        shard.replicas.subscribe(&shard.monitor);
         // Lower layers first: a coordinator that starts for an image may call the peers that it names.
         shard.replicas.subscribe(&shard.cluster);
         shard.replicas.subscribe(&shard.groups);

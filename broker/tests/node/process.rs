@@ -166,7 +166,7 @@ impl Starting {
 pub struct CapturedLog(Arc<Mutex<String>>);
 
 impl CapturedLog {
-    fn of(stderr: ChildStderr) -> CapturedLog {
+    pub fn of(stderr: ChildStderr) -> CapturedLog {
         let log = Arc::<Mutex<String>>::default();
         let lines = log.clone();
         std::thread::spawn(move || {

@@ -1,16 +1,14 @@
 //! `docs/metrics.md`: the metric families that a running node serves.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
-use std::time::Duration;
 
-use crate::node::Node;
-use crate::node::address::own_host;
-use crate::node::records::{create, read_all, write};
+use crate::monitoring::observed::{Observed, commit};
+use crate::node::records::{create, write};
+use crate::node::requests::{batch, produce};
 
 const INTRO: &str = "With `millrace.metrics.listen=HOST:PORT` a node serves `/metrics` in the \
-OpenMetrics text format, which Prometheus\nscrapes. Values are summed over the node's shards. \
-[Health](health.md) describes `/health` and `/ready`.\n\n\
+OpenMetrics text format, which Prometheus\nscrapes. Values without the label `shard` are summed over \
+the node's shards. [Monitoring](monitoring.md) explains lag, limits\nand sums over nodes. [Health](health.md) describes `/health` and `/ready`.\n\n\
 | metric | type | labels | description |\n|---|---|---|---|\n";
 
 #[derive(Default)]
@@ -22,14 +20,17 @@ struct Family<'a> {
 
 #[test]
 fn the_metrics_page_is_current() {
-    let (data, http) = (tempfile::tempdir().unwrap(), SocketAddr::from((own_host(), 9644)));
-    let node = Node::start(data.path(), 1, &[&format!("millrace.metrics.listen={http}")]);
-    // A family with labels appears only once it has a sample.
-    create(&node, "t", 1, &[]);
-    write(&node, "t", 0, 1, 10);
-    read_all(&node, "t");
-    let (_, text) = testkit::http::get(http, "/metrics", Duration::from_secs(30)).unwrap();
-    let families = families(&text);
+    let it = Observed::start(&["millrace.metrics.partitions.enable=true"]);
+    // A family shows its labels only once it has a sample.
+    create(&it.node, "t", 1, &[]);
+    write(&it.node, "t", 0, 1, 10);
+    commit(&mut [it.node.connect()], "g", ("t", 0), 1);
+    produce(&mut it.node.connect(), "t", [1], &batch(1, None));
+    let text = it.text("/metrics");
+    let mut families = families(&text);
+    for name in ["millrace_replica_lag_bytes", "millrace_replica_lag_seconds"] {
+        families.get_mut(name).unwrap().labels.insert("follower");
+    }
     assert_eq!(families["millrace_requests"].kind, "counter");
     let rows = families.iter().map(|(name, Family { kind, help, labels })| {
         let suffix = if *kind == "counter" { "_total" } else { "" };

@@ -1,5 +1,5 @@
 //! The data side of share groups, with raw requests.
 
 mod cluster;
-mod consumer;
+pub mod consumer;
 mod single_node;

@@ -23,6 +23,7 @@
 
 pub mod collections;
 pub mod fs;
+pub mod load;
 mod mutant;
 pub mod net;
 pub mod random;

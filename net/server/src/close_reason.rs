@@ -59,8 +59,8 @@ impl CloseReason {
 
     /// Whether the reason points to a misconfigured client, which an operator needs to know.
     pub(crate) fn is_client_mistake(&self) -> bool {
-        use CloseReason::{Authentication, Frame, LoginTimeout, SessionExpired};
-        matches!(self, Frame(_) | Authentication { .. } | LoginTimeout | SessionExpired)
+        use CloseReason::{Authentication, Frame, Header, LoginTimeout, SessionExpired};
+        matches!(self, Frame(_) | Header(_) | Authentication { .. } | LoginTimeout | SessionExpired)
     }
 
     pub(crate) const KINDS: usize = 13;

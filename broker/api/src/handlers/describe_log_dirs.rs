@@ -82,12 +82,7 @@ async fn topics(
 }
 
 fn sizes(shard: &Rc<ApiShard>) -> Vec<(PartitionId, u64)> {
-    // Bytes that are being flushed from the tail cache to a segment are counted twice.
-    let size = |partition: Rc<replica::Partition>| {
-        let tail = partition.state.borrow().tail.unflushed_bytes();
-        (partition.id, partition.log.bytes() + tail as u64)
-    };
-    shard.replicas.owned().into_iter().map(size).collect()
+    shard.replicas.owned().iter().map(|partition| (partition.id, partition.size_bytes())).collect()
 }
 
 fn saturated(bytes: u64) -> i64 {

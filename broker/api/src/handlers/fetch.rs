@@ -24,6 +24,7 @@ use crate::error_codes::KafkaCode;
 use crate::fetch::{
     CachedPartition, FetchContext, Fetched, PartitionKey, Partitions, Reader, SentState,
 };
+use crate::rejections::{self, Rejections};
 use crate::request_context::{
     AuthorizedTopic, ByShard, MetadataView, Operation, RequestContext, TopicError,
 };
@@ -54,7 +55,7 @@ pub async fn handle(mut ctx: RequestContext, body: Bytes, mut permit: MemoryPerm
     let partitions_max = ctx.config().limits.request_partitions_max;
     let request = match FetchRequestView::parse(body, ctx.version(), partitions_max) {
         Ok(request) => request,
-        Err(e) => return Reply::close(e.to_string()),
+        Err(e) => return rejections::close(&ctx, ErrorCode::InvalidRequest, e),
     };
     if !(0..=1).contains(&request.isolation_level) {
         return reject_request(&ctx, &request, ErrorCode::UnknownServerError);
@@ -312,11 +313,18 @@ fn write_response(
         topics,
     );
     let mut hints = LeaderHints::new(view, &ctx.connection.listener);
+    let mut rejections = Rejections::of(ctx);
     for topic in results.chunk_by(same_topic) {
         let key = &topic[0].key;
         writer.topic(&key.topic_name, Uuid::from_bytes(key.topic_id.0), topic.len());
+        let reads = topic.iter().flat_map(|response| &response.result);
+        if reads.clone().any(|read| read.bytes > 0) {
+            view.count_fetched(&key.topic_name, key.topic_id, reads.map(|read| &read.records[..]));
+        }
         for response in topic {
             let leader = response.result.as_ref().err().and_then(|code| {
+                let name = || ctx.partition_name(&key.topic_name, key.topic_id, response.key.index);
+                rejections.note(*code, || (name(), String::new()));
                 hints.hint(|| find_topic(view, by_id, key).ok(), response.key.index, *code)
             });
             write_partition(&mut writer, response, read_committed, leader);
@@ -383,6 +391,7 @@ fn over_quota(ctx: &RequestContext, context: FetchContext) -> Reply {
 
 /// The response for a fetch session error.
 fn session_error(ctx: &RequestContext, code: ErrorCode) -> Reply {
+    Rejections::of(ctx).note(code, Default::default);
     let (version, correlation_id) = (ctx.version(), ctx.header.correlation_id);
     let writer = FetchResponseWriter::new(version, correlation_id, 0, code, 0, 0);
     Reply::segments(writer.finish(&[]))
@@ -391,6 +400,7 @@ fn session_error(ctx: &RequestContext, code: ErrorCode) -> Reply {
 /// The response to a wholly invalid request. Before version 13 each partition carries the error
 /// too.
 fn reject_request(ctx: &RequestContext, request: &FetchRequestView, code: ErrorCode) -> Reply {
+    Rejections::of(ctx).note(code, || (String::new(), "invalid isolation level".to_owned()));
     let (version, correlation_id) = (ctx.version(), ctx.header.correlation_id);
     let topics = if version < 13 { request.topic_count() } else { 0 };
     let session = request.session_id;

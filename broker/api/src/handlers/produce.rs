@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use metadata::PartitionId;
+use metadata::{PartitionId, TopicId};
 use protocol::produce::{
     CurrentLeader, PartitionOutcome, ProduceRequestView, ProduceResponseWriter, RecordErrorEntry,
 };
@@ -24,6 +24,7 @@ use server::Reply;
 
 use super::leader_hints::LeaderHints;
 use crate::error_codes::KafkaCode;
+use crate::rejections::{self, Rejections};
 use crate::request_context::{
     Authorized, AuthorizedTopic, ByShard, MetadataView, Operation, RequestContext,
 };
@@ -49,7 +50,7 @@ pub async fn handle(ctx: RequestContext, body: Bytes) -> Reply {
     let request_bytes = body.len();
     let request = match ProduceRequestView::parse(body, ctx.version(), partitions_max) {
         Ok(request) => request,
-        Err(e) => return Reply::close(e.to_string()),
+        Err(e) => return rejections::close(&ctx, ErrorCode::InvalidRequest, e),
     };
     let transaction = transaction_of(&ctx, &request);
     let (mut outcomes, parts) = plan(&ctx, &request, transaction.as_ref().err().copied());
@@ -68,7 +69,11 @@ pub async fn handle(ctx: RequestContext, body: Bytes) -> Reply {
     }
     let metrics = ctx.metrics();
     metrics.produce_requests.add(1);
-    metrics.produce_refused.add(outcomes.iter().filter_map(failure).count() as u64);
+    let failures = outcomes.iter().filter_map(failure).count();
+    if failures > 0 {
+        metrics.produce_refused.add(failures as u64);
+        report_failures(&ctx, &request, &outcomes);
+    }
     metrics.produce_latency.record(ctx.received.elapsed());
     let throttle_ms = ctx.charge(QuotaKind::ProducerByteRate, request_bytes);
     if wait {
@@ -86,6 +91,22 @@ fn failure(outcome: &Outcome) -> Option<ErrorCode> {
         Outcome::Rejected(code) => Some(*code),
         Outcome::Done(Err(e)) => Some(e.error.code()),
         Outcome::Sent | Outcome::Done(Ok(_)) => None,
+    }
+}
+
+fn report_failures(ctx: &RequestContext, request: &ProduceRequestView, outcomes: &[Outcome]) {
+    let (mut rejections, mut outcomes) = (Rejections::of(ctx), outcomes.iter());
+    for topic in request.topics() {
+        for (partition, outcome) in topic.partitions().zip(&mut outcomes) {
+            rejections.note(failure(outcome).unwrap_or(ErrorCode::None), || {
+                let id = TopicId(*topic.topic_id.as_bytes());
+                let cause = match outcome {
+                    Outcome::Done(Err(rejected)) => rejected.error.to_string(),
+                    _ => String::new(),
+                };
+                (ctx.partition_name(topic.name, id, partition.index), cause)
+            });
+        }
     }
 }
 

@@ -2,6 +2,7 @@
 //! records the change in the audit log.
 
 use cluster::{Change, ChangeError};
+use context::excerpt;
 use metadata::{ConfigChange, ConfigResource, FormatVersion, Image, MetadataRecord, TopicId};
 use protocol::ApiKey;
 use security::{QuotaKind, SecurityImage, SecurityRecord};
@@ -47,12 +48,18 @@ impl RequestContext {
             let mutations: usize = records.iter().map(|record| mutations(image, record)).sum();
             let audited = records.iter().filter(|_| is_audited);
             let changes: Vec<_> = audited.filter_map(|record| describe(image, record)).collect();
-            Change { records, response: (response, mutations, changes) }
+            let access: Vec<_> = records.iter().filter_map(describe_access).collect();
+            Change { records, response: (response, mutations, changes, access) }
         };
-        let (response, mutations, changes) =
+        let (response, mutations, changes, access) =
             self.shard.cluster.controller().change_metadata(observed).await?;
         self.debt(QuotaKind::ControllerMutationRate, mutations as f64);
         changes.iter().for_each(|change| self.audit().changed(change));
+        for change in access {
+            let principal = self.identity.principal.to_string();
+            let (change, principal) = (excerpt(&change), excerpt(&principal));
+            tracing::info!(change, principal, "access control changed");
+        }
         Ok(response)
     }
 
@@ -99,6 +106,12 @@ fn mutations(image: &Image, record: &MetadataRecord) -> usize {
         }
         _ => 0,
     }
+}
+
+/// Describes a change of ACLs, roles, credentials, tokens or quotas. An image delta lacks those.
+fn describe_access(record: &MetadataRecord) -> Option<String> {
+    let MetadataRecord::Security(record) = record else { return None };
+    Some(record.to_string())
 }
 
 /// Describes a record for the audit log; `None` for bookkeeping such as new Raft groups.

@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use metadata::{FormatVersion, Image, NodeId, RegisteredNode, Topic, TopicId};
 use protocol::Uuid;
 use security::{Operation, Resource};
@@ -121,6 +122,21 @@ impl MetadataView<'_> {
     /// The whole image, for a pure function that reads only what `_checked` covers.
     pub fn image_for<T>(&self, _checked: &Authorized<T>) -> &Image {
         &self.image
+    }
+
+    /// Counts the batches that a response carries for a topic, which has a name or an id.
+    pub fn count_fetched<'b>(
+        &self,
+        name: &str,
+        id: TopicId,
+        partitions: impl Iterator<Item = &'b [Bytes]>,
+    ) {
+        let topic =
+            if name.is_empty() { self.image.topic_by_id(id) } else { self.image.topic(name) };
+        if let Some(topic) = topic {
+            let traffic = self.ctx.shard.replicas.traffic.of(topic.id);
+            partitions.for_each(|batches| traffic.count_batches_out(batches));
+        }
     }
 
     /// The index of the last metadata entry in the image. Access can change only when this does.

@@ -12,6 +12,7 @@ mod change;
 mod cluster;
 mod group;
 mod metadata_view;
+mod monitoring;
 mod partitions;
 mod quotas;
 mod request;

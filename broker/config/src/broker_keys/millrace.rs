@@ -47,6 +47,14 @@ pub(super) const KEYS: &[Key] = &[
         .applied("Minimum time from the start of one scrubber pass to the start of the next. The first pass starts 10 seconds after the node at the latest."),
     string("millrace.metrics.listen").high()
         .applied("Address (host:port) of the HTTP port for Prometheus metrics and health; unset for none."),
+    int("millrace.metrics.topics.max").default("10000").valid(AtLeast(0)).dynamic()
+        .applied("Maximum topics, besides the internal ones, that have series on a node's metrics port. Above it, those with the most traffic are kept."),
+    int("millrace.metrics.groups.max").default("10000").valid(AtLeast(0)).dynamic()
+        .applied("Maximum groups that have series on a node's metrics port. Above it, those with the most lag are kept."),
+    int("millrace.metrics.series.max").default("50000").valid(AtLeast(0)).dynamic()
+        .applied("Maximum series of each metric that is labelled with a partition, or with both a group and a topic."),
+    boolean("millrace.metrics.partitions.enable").default("false").dynamic()
+        .applied("Whether /metrics has sizes, offsets and lag for each partition."),
     string("millrace.log.format").default("text").valid(OneOf(&["text", "json"])).low()
         .applied("Format of the node's log output."),
     string("millrace.log.level").default("info").low()

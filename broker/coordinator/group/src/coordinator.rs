@@ -8,6 +8,7 @@ use coordinator_core::{ClusterMetadata, StaticMetadata};
 use crate::appends::{Appends, Completion, Undo};
 use crate::group::{Context, Group};
 use crate::load::offset_bytes;
+use crate::notices::{Notices, Phase, Trigger};
 use crate::pending_offsets::PendingOffsets;
 use crate::timer::{Deadlines, Timer};
 use crate::transactional::Verifications;
@@ -36,6 +37,7 @@ pub struct GroupCoordinator {
     /// The time of the event being handled; meaningless between events.
     pub(crate) clock: Clock,
     pub(crate) effects: Effects,
+    pub(crate) notices: Notices,
     pub(crate) loaded: bool,
     pub(crate) metadata: Arc<dyn ClusterMetadata>,
     /// Counts the metadata changes that affected topics.
@@ -74,6 +76,7 @@ impl GroupCoordinator {
             appends: Appends::default(),
             clock: Clock::default(),
             effects: Effects::default(),
+            notices: Notices::default(),
             loaded: false,
             metadata: Arc::new(StaticMetadata::default()),
             topics_version: 0,
@@ -93,6 +96,7 @@ impl GroupCoordinator {
                 self.transaction_verified(token, error)
             }
         }
+        self.notices.trigger = Trigger::default();
         std::mem::take(&mut self.effects)
     }
 
@@ -207,6 +211,7 @@ impl GroupCoordinator {
     }
 
     fn handle_request(&mut self, token: RequestToken, request: Request) {
+        self.notices.trigger = Trigger::of_request(&request);
         match request {
             Request::JoinGroup(request) => self.join_group(token, request),
             Request::SyncGroup(request) => self.sync_group(token, request),
@@ -232,6 +237,7 @@ impl GroupCoordinator {
 
     fn fire_timers(&mut self) {
         while let Some(timer) = self.deadlines.pop_due(self.clock.monotonic_ms) {
+            self.notices.trigger = Trigger::of_timer(&timer);
             match timer {
                 Timer::Join(group) => {
                     self.with_group(&group, |group, cx| group.classic.on_join_timeout(cx));
@@ -338,6 +344,7 @@ impl GroupCoordinator {
         f: impl FnOnce(&mut Group, &mut Context<'_>) -> R,
     ) -> Option<R> {
         let group = self.groups.get_mut(id)?;
+        let (phase, appends) = (Phase::of(group), self.appends.pending());
         let mut cx = Context {
             settings: &self.settings,
             clock: self.clock,
@@ -351,6 +358,7 @@ impl GroupCoordinator {
         let before = group.members_bytes();
         let result = f(group, &mut cx);
         self.members_bytes = self.members_bytes - before + group.members_bytes();
+        self.notices.compare(phase, group, self.appends.pending() > appends);
         Some(result)
     }
 

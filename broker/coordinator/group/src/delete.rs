@@ -7,8 +7,8 @@ use crate::appends::Undo;
 use crate::group::Group;
 use crate::record::RecordWriter;
 use crate::{
-    CommittedOffset, GroupCoordinator, GroupError, GroupState, GroupType, OffsetDeleteRequest,
-    OffsetDeleteResponse, Record, RequestToken, Response, TopicResult,
+    CommittedOffset, GroupChange, GroupCoordinator, GroupError, GroupState, GroupType,
+    OffsetDeleteRequest, OffsetDeleteResponse, Record, RequestToken, Response, TopicResult,
 };
 
 /// An append is sealed once its keys reach this size. Each append must fit in one batch, however
@@ -164,6 +164,7 @@ impl GroupCoordinator {
             group.remove_modern(cx);
         });
         if let Some(group) = self.groups.remove(id) {
+            self.notices.push(GroupChange::Deleted, &group);
             tombstones.group(group);
         }
     }

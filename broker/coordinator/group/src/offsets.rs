@@ -1,6 +1,7 @@
 //! The committed offsets of one group.
 
 use std::collections::BTreeMap;
+use std::ops::Bound;
 use std::sync::Arc;
 
 /// One committed offset.
@@ -44,6 +45,10 @@ impl Offsets {
     /// The stored name of a topic that has offsets.
     pub(crate) fn name_of(&self, topic: &str) -> Option<&Arc<str>> {
         self.topics.get_key_value(topic).map(|(name, _)| name)
+    }
+
+    pub(crate) fn first_topic_in(&self, names: (Bound<&str>, Bound<&str>)) -> Option<&Arc<str>> {
+        self.topics.range::<str, _>(names).next().map(|(name, _)| name)
     }
 
     pub(crate) fn topics(

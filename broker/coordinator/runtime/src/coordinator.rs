@@ -36,6 +36,9 @@ pub trait Coordinator: StateMachine {
     /// Performs an outbound call. The future is dropped if the state machine is unloaded.
     async fn perform(context: CallContext<Self>, call: Self::Call) -> Self::CallResult;
 
+    /// Logs the state changes of the event that was just handled.
+    fn log_changes(&mut self) {}
+
     /// Updates the shard's gauges; called whenever the runtime's timer wakes.
     fn publish_metrics(runtime: &CoordinatorRuntime<Self>);
 }

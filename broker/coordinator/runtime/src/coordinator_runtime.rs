@@ -134,14 +134,23 @@ impl<S: Coordinator> CoordinatorRuntime<S> {
     where
         S::Request: Clone,
     {
-        let indexes: Vec<i32> = self.coordinator_shards.borrow().keys().copied().collect();
         let call = |index| self.call_partition(self.replicas.id, index, request.clone());
-        join_all(indexes.into_iter().map(call)).await
+        join_all(self.partitions().into_iter().map(call)).await
     }
 
     /// Reads a value from each loaded state machine of this shard.
     pub fn inspect<T>(&self, read: impl Fn(&S) -> T) -> Vec<T> {
         self.coordinator_shards.borrow().values().filter_map(|it| it.inspect(&read)).collect()
+    }
+
+    /// The partitions of the internal topic that have a coordinator on this shard.
+    pub fn partitions(&self) -> Vec<i32> {
+        self.coordinator_shards.borrow().keys().copied().collect()
+    }
+
+    /// Reads a value from the state machine of one partition, if it is loaded on this shard.
+    pub fn inspect_partition<T>(&self, index: i32, read: impl FnOnce(&S) -> T) -> Option<T> {
+        self.coordinator_shards.borrow().get(&index)?.inspect(read)
     }
 
     /// At shutdown, waits for pending appends and then fails the requests that still wait.

@@ -252,7 +252,11 @@ impl<S: Coordinator> CoordinatorShard<S> {
         shard: &Rc<CoordinatorRuntime<S>>,
         step: impl FnOnce(&mut S) -> EffectsOf<S>,
     ) {
-        let stepped = self.modify(|machine| (step(machine), machine.next_deadline()));
+        let stepped = self.modify(|machine| {
+            let effects = step(machine);
+            machine.log_changes();
+            (effects, machine.next_deadline())
+        });
         let Some((effects, deadline)) = stepped else { return };
         self.respond(effects.responses);
         for call in effects.calls {

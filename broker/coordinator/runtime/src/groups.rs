@@ -68,6 +68,10 @@ impl Coordinator for GroupCoordinator {
         }
     }
 
+    fn log_changes(&mut self) {
+        self.take_notices().into_iter().for_each(crate::group_log::log);
+    }
+
     fn publish_metrics(runtime: &GroupShard) {
         let groups: usize = runtime.inspect(GroupCoordinator::groups).into_iter().sum();
         runtime.metrics.consumer_groups.set(groups as u64);

@@ -12,6 +12,7 @@ mod commit_deadlines;
 mod coordinator;
 mod coordinator_runtime;
 mod coordinator_shard;
+mod group_log;
 mod groups;
 mod image_metadata;
 mod internal_topic;

@@ -70,12 +70,17 @@ impl<S: Coordinator> CoordinatorShard<S> {
         for attempt in 1.. {
             match self.read(&shard, attempt >= ATTEMPTS_BEFORE_SKIPPING).await {
                 Ok(coordinator) => {
-                    tracing::debug!(
-                        partition = ?self.partition,
-                        topic = S::TOPIC,
-                        took = ?began.elapsed(),
-                        "coordinator loaded"
-                    );
+                    // A new topic has 50 empty partitions, which are not worth a line each.
+                    let partition = shard.replicas.partition(self.partition);
+                    if let Some(stored) = partition.filter(|it| !it.state.borrow().is_untouched()) {
+                        let (partition, took) = (stored.name(), began.elapsed());
+                        tracing::info!(
+                            partition,
+                            ?took,
+                            "loaded the coordinator of {}",
+                            S::SUBJECT
+                        );
+                    }
                     return self.open(&shard, coordinator);
                 }
                 // The next leader epoch gets a new coordinator shard.

@@ -157,7 +157,8 @@ impl ShareCoordinator {
         }
     }
 
-    fn describe(&self, group_id: &str) -> Vec<Summary> {
+    /// A group's positions, including changes that are not committed yet.
+    pub fn describe(&self, group_id: &str) -> Vec<Summary> {
         let snapshots = self.groups.get(group_id).into_iter().flatten();
         let summaries = snapshots.map(|(partition, snapshot)| Summary {
             partition: *partition,

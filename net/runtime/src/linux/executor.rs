@@ -21,6 +21,7 @@ use super::reactor::{Poller, Reactor};
 use super::realtime::Realtime;
 use super::shard::Shard;
 use super::time::now_ns;
+use crate::load::{Load, STALL_MIN};
 use crate::shards::{self, Options};
 use crate::task::Class;
 
@@ -45,6 +46,9 @@ pub(super) struct Executor {
     spin_ns: u64,
     realtime: Realtime,
     polled_since: Cell<u64>,
+    /// When the shard last began a poll or woke up.
+    running_since: Cell<u64>,
+    load: Arc<Load>,
 }
 
 #[derive(Default)]
@@ -140,6 +144,8 @@ impl Executor {
             spin_ns: opts.spin.as_nanos() as u64,
             realtime: Realtime::of_this_thread(realtime_priority, is_required)?,
             polled_since: Cell::new(0),
+            running_since: Cell::new(u64::MAX),
+            load: Load::current(),
         })
     }
 
@@ -201,6 +207,8 @@ impl Executor {
     /// Runs until `done`.
     pub fn run(&self, reactor: &Reactor, done: impl Fn() -> bool) {
         while !done() {
+            let ready = self.latency.borrow().len() + self.background.borrow().len();
+            self.load.ready_tasks.store(ready as u64, Ordering::Relaxed);
             self.run_tasks();
             self.fire_timers();
             self.take_remote();
@@ -259,6 +267,7 @@ impl Executor {
         let future = self.tasks.borrow_mut().slots[slot].as_mut().and_then(|t| t.future.take());
         let Some(mut future) = future else { return };
         self.polled_since.set(now_ns());
+        self.check_stall(self.polled_since.get());
         let waker = Waker::from(Arc::clone(header));
         let polled = future.as_mut().poll(&mut Context::from_waker(&waker));
         if polled == Poll::Ready(()) {
@@ -267,6 +276,15 @@ impl Executor {
             self.remove(header);
         } else if let Some(task) = &mut self.tasks.borrow_mut().slots[slot] {
             task.future = Some(future);
+        }
+    }
+
+    /// Ends a stretch without a task switch, and counts it if it was a stall.
+    fn check_stall(&self, now: u64) {
+        let held_ns = now.saturating_sub(self.running_since.replace(now));
+        if held_ns > STALL_MIN.as_nanos() as u64 {
+            self.load.stalls.fetch_add(1, Ordering::Relaxed);
+            self.load.stalled_ns.fetch_add(held_ns, Ordering::Relaxed);
         }
     }
 
@@ -323,17 +341,26 @@ impl Executor {
             let renewed = reactor.watch(self.remote.eventfd.as_raw_fd());
             self.wakeups.replace(renewed.expect("only the ring ends watches, and it cannot fail"));
         }
-        if self.spin_ns > 0 && self.spin(reactor) {
-            return;
+        self.load.ready_tasks.store(0, Ordering::Relaxed);
+        let mut now = now_ns();
+        self.check_stall(now);
+        if self.spin_ns > 0 {
+            let (began, has_work) = (now, self.spin(reactor));
+            now = now_ns();
+            self.load.spin_ns.fetch_add(now - began, Ordering::Relaxed);
+            self.running_since.set(now);
+            if has_work {
+                return;
+            }
         }
         self.remote.parked.store(true, Ordering::Release);
         fence(Ordering::SeqCst);
         if self.remote.woken.is_empty() && !self.has_ready() {
             let next = self.timers.borrow().keys().next().map(|key| key.0);
-            let now = now_ns();
             let wait = next.map_or(SLEEP_MAX_NS, |at| at.saturating_sub(now));
             reactor.wait(wait.clamp(1, SLEEP_MAX_NS));
-            self.realtime.parked(now, now_ns());
+            self.running_since.set(now_ns());
+            self.realtime.parked(now, self.running_since.get());
         }
         self.remote.parked.store(false, Ordering::Relaxed);
     }

@@ -6,14 +6,16 @@
 //!
 //! Files are prepared ahead of time (`file_supply.rs`). A write never extends a file.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
+use std::time::Duration;
 
 use runtime::Mutant;
 use runtime::fs::{self, DirectFile};
 use runtime::task;
+use runtime::time::Instant;
 
 use super::file_pool::{FilePool, WalFile, file_path};
 use super::file_supply::{FileSupply, Zeroing};
@@ -42,6 +44,7 @@ pub struct Wal {
     writing: Cell<bool>,
     pub(super) supply: FileSupply,
     pub(super) staging: Staging,
+    write_observer: OnceCell<Box<dyn Fn(Duration)>>,
 }
 
 impl Wal {
@@ -83,6 +86,7 @@ impl Wal {
             state: RefCell::new(state),
             writing: Cell::new(false),
             supply: FileSupply::default(),
+            write_observer: OnceCell::new(),
             staging,
         });
         while wal.state.borrow().pool.get(reader.next.file).is_none() {
@@ -207,6 +211,7 @@ impl Wal {
         };
         let handle = file.handle.expect("files that are written are open");
         let frames = chunk.frames.len() as u64;
+        let observed = self.write_observer.get().map(|observer| (observer, Instant::now()));
         let written = match load {
             _ if Mutant::WalWriteNotAwaited.is_on() => {
                 let write = async move { handle.write_durable(chunk.offset, chunk.frames).await };
@@ -216,6 +221,9 @@ impl Wal {
             ShardLoad::Idle => handle.write_durable_alone(chunk.offset, chunk.frames).await,
             ShardLoad::Busy => handle.write_durable(chunk.offset, chunk.frames).await,
         };
+        if let Some((observer, began)) = observed {
+            observer(began.elapsed());
+        }
         if let Err(error) = written
             && !Mutant::WalErrorIgnored.is_on()
         {
@@ -256,6 +264,11 @@ impl Wal {
     /// Bytes in files that hold frames which were not released; decides when to checkpoint.
     pub fn live_bytes(&self) -> u64 {
         self.state.borrow().pool.live_bytes()
+    }
+
+    /// Reports the latency of every durable write to `observer`. Only the first call has an effect.
+    pub fn observe_writes(&self, observer: impl Fn(Duration) + 'static) {
+        self.write_observer.get_or_init(|| Box::new(observer));
     }
 
     /// Counters since the stream was started.

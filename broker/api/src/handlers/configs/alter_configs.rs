@@ -24,7 +24,7 @@ use protocol::{ErrorCode, StrBytes};
 use security::Roles;
 
 use super::api_error::ApiError;
-use super::{client_metrics, listener_security, overrides, resource};
+use super::{client_metrics, listener_security, loggers, overrides, resource};
 use crate::error_codes::KafkaCode;
 use crate::handlers::access::roles;
 use crate::request_context::{Operation, RequestContext};
@@ -185,12 +185,16 @@ async fn alter(
     validate_only: bool,
 ) -> Vec<AlterResult> {
     listener_security::validate(ctx, &mut requested).await;
-    let (mut authorized, mut denied) = (Vec::new(), Vec::new());
+    let (mut authorized, mut local) = (Vec::new(), Vec::new());
     for requested in requested {
         let (kind, name) = (requested.kind, requested.name.clone());
         match ctx.authorize(Operation::AlterConfigs, resource::guard(kind, &name), requested) {
+            Ok(requested) if kind == resource::BROKER_LOGGER && !requested.replaces => {
+                let api_error = loggers::alter(ctx, &requested, validate_only).err();
+                local.push(AlterResult { kind, name, api_error });
+            }
             Ok(requested) => authorized.push(requested),
-            Err(denial) => denied.push(AlterResult { kind, name, api_error: Some(denial.into()) }),
+            Err(denial) => local.push(AlterResult { kind, name, api_error: Some(denial.into()) }),
         }
     }
     let names: Vec<_> = authorized.iter().map(|it| (it.kind, it.name.clone())).collect();
@@ -201,7 +205,7 @@ async fn alter(
             |(kind, name)| AlterResult { kind, name, api_error: Some(api_error.clone()) };
         names.into_iter().map(rejected).collect()
     });
-    results.extend(denied);
+    results.extend(local);
     results
 }
 

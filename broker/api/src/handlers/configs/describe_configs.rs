@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use config::{ConfigEntry, ConfigSource, GroupOverrides};
+use context::LogLevels;
 use metadata::{ConfigResource, Image};
 use protocol::messages::describe_configs_request::DescribeConfigsResource;
 use protocol::messages::describe_configs_response::{
@@ -14,7 +15,7 @@ use protocol::{ErrorCode, StrBytes};
 use security::Roles;
 
 use super::api_error::ApiError;
-use super::{client_metrics, resource};
+use super::{client_metrics, loggers, resource};
 use crate::error_codes::KafkaCode;
 use crate::handlers::access::roles;
 use crate::request_context::{Operation, RequestContext};
@@ -51,7 +52,10 @@ pub async fn handle(
         outcome.is_ok()
     });
     let mut response = match checked {
-        Some(checked) => describe(ctx.metadata().image_for(&checked), &request, VALUES_MAX).await,
+        Some(checked) => {
+            let (view, levels) = (ctx.metadata(), ctx.log_levels(&checked));
+            describe(view.image_for(&checked), levels, &request, VALUES_MAX).await
+        }
         None => DescribeConfigsResponse::default(),
     };
     response.results.extend(denied);
@@ -62,6 +66,7 @@ pub async fn handle(
 /// Yields between resources, because tools request all topics at once.
 pub(super) async fn describe(
     image: &Image,
+    levels: Option<&LogLevels>,
     request: &DescribeConfigsRequest,
     values_max: usize,
 ) -> DescribeConfigsResponse {
@@ -71,7 +76,7 @@ pub(super) async fn describe(
     let (mut values, mut results) = (0, Vec::with_capacity(request.resources.len()));
     for requested in &request.resources {
         let entries = types.clone().and_then(|()| match values < values_max {
-            true => entries(image, requested),
+            true => entries(image, levels, requested),
             false => Err(ApiError::invalid_request(format!(
                 "A response is limited to about {values_max} values; request fewer resources."
             ))),
@@ -102,6 +107,7 @@ fn check_types(request: &DescribeConfigsRequest) -> Result<(), ApiError> {
 
 fn entries(
     image: &Image,
+    levels: Option<&LogLevels>,
     requested: &DescribeConfigsResource,
 ) -> Result<Vec<ConfigEntry>, ApiError> {
     let name: &str = &requested.resource_name;
@@ -129,9 +135,8 @@ fn entries(
         resource::BROKER_LOGGER if name.is_empty() => {
             Err(ApiError::invalid_request("Broker id must not be empty"))
         }
-        // Kafka's loggers are Java classes; Millrace has none whose level a request could change.
         resource::BROKER_LOGGER => match resource::broker(name)? {
-            Some(id) if id == image.node => Ok(Vec::new()),
+            Some(id) if id == image.node => Ok(loggers::describe(levels)),
             _ => Err(ApiError::invalid_request(format!(
                 "Unexpected broker id, expected {} but received {name}",
                 image.node.0

@@ -10,6 +10,7 @@ mod client_metrics;
 pub mod describe_configs;
 pub mod list_config_resources;
 mod listener_security;
+mod loggers;
 pub(super) mod overrides;
 mod resource;
 #[cfg(test)]

@@ -92,7 +92,7 @@ pub(super) fn to_alter(image: &Image, kind: i8, name: &str) -> Result<ConfigReso
         }
         GROUP => Ok(ConfigResource::Group(name.to_owned())),
         BROKER_LOGGER => {
-            Err(ApiError::invalid_request("Log levels cannot be changed while the node runs."))
+            Err(ApiError::invalid_request("Only IncrementalAlterConfigs changes log levels."))
         }
         CLIENT_METRICS if name.is_empty() => {
             Err(ApiError::invalid_request("Default client metrics resources are not allowed."))

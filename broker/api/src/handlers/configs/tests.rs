@@ -260,7 +260,7 @@ fn described(
     });
     let request = DescribeConfigsRequest::default().with_resources(requested.collect());
     let image = image.clone();
-    let response = async move { describe(&image, &request, values_max).await };
+    let response = async move { describe(&image, None, &request, values_max).await };
     let results = runtime::block_on(response).results;
     results.iter().map(|result| (result.error_code, result.configs.len())).collect()
 }

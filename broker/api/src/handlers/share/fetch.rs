@@ -24,8 +24,9 @@ use share_coordinator::{
 use super::member_request::{
     Acknowledged, Failure, by_topic, identify, key, leader_hint, readable,
 };
-use crate::codec::decode;
+use crate::codec::{decode, subject_of};
 use crate::handlers::leader_hints::LeaderHints;
+use crate::rejections::{Rejectable, Rejections};
 use crate::request_context::{RequestContext, ShareGroup};
 
 const BATCH_OPTIMIZED: i8 = 0;
@@ -38,14 +39,16 @@ type Partitions = BTreeMap<PartitionKey, PartitionData>;
 /// Handles a ShareFetch request.
 pub async fn handle(mut ctx: RequestContext, body: Bytes, mut permit: MemoryPermit) -> Reply {
     ctx.header.detach();
-    let request = match decode(&mut ctx, body, &mut permit) {
+    let request: ShareFetchRequest = match decode(&mut ctx, body, &mut permit) {
         Ok(request) => request,
         Err(reply) => return reply,
     };
+    let group_id = subject_of(&request);
     let mut response = serve(&ctx, request, permit).await.unwrap_or_else(|failure| {
         let (error_code, error_message) = failure.fields();
         ShareFetchResponse { error_code, error_message, ..Default::default() }
     });
+    ShareFetchRequest::report(&response, &group_id, &mut Rejections::of(&ctx));
     let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
     let bytes = partitions.flat_map(|partition| &partition.records.0).map(Bytes::len).sum();
     response.throttle_time_ms = ctx.charge(QuotaKind::ConsumerByteRate, bytes);

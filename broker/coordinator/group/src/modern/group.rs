@@ -71,7 +71,7 @@ impl ModernGroup {
             && (self.regexes.is_empty() && self.topology.is_none())
     }
 
-    pub(super) fn epoch(&self) -> GroupEpoch {
+    pub(crate) fn epoch(&self) -> GroupEpoch {
         self.stored_epoch.unwrap_or_default()
     }
 

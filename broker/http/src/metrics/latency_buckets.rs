@@ -4,15 +4,10 @@
 
 use std::fmt;
 
+use context::Buckets;
 use hdrhistogram::Histogram;
 use prometheus_client::encoding::{EncodeMetric, MetricEncoder, NoLabelSet};
 use prometheus_client::metrics::MetricType;
-
-/// Upper bounds, in microseconds; from below a synced write on a fast disk to a long poll.
-const BOUNDS_US: [u64; 18] = [
-    50, 100, 200, 500, 1_000, 2_000, 5_000, 10_000, 20_000, 50_000, 100_000, 200_000, 500_000,
-    1_000_000, 2_000_000, 5_000_000, 10_000_000, 30_000_000,
-];
 
 /// Observation counts per bucket. They never decrease, as Prometheus requires, because the source
 /// histogram is never reset.
@@ -27,12 +22,12 @@ pub struct LatencyBuckets {
 impl LatencyBuckets {
     /// Converts a histogram of microseconds. The sum has its precision: two significant digits.
     pub fn of(histogram: &Histogram<u32>) -> LatencyBuckets {
-        let bounds = BOUNDS_US.iter().map(|us| *us as f64 / 1e6).chain([f64::MAX]);
+        let bounds = Buckets::BOUNDS_US.iter().map(|us| *us as f64 / 1e6).chain([f64::MAX]);
         let mut buckets: Vec<(f64, u64)> = bounds.map(|bound| (bound, 0)).collect();
         let (mut sum_us, mut count) = (0, 0);
         for step in histogram.iter_recorded() {
             let (us, times) = (step.value_iterated_to(), step.count_since_last_iteration());
-            buckets[BOUNDS_US.partition_point(|bound| *bound < us)].1 += times;
+            buckets[Buckets::index_of(us)].1 += times;
             sum_us += us * times;
             count += times;
         }

@@ -1,0 +1,14 @@
+//! Renders the pages `/metrics` and `/metrics/kafka`, on the side thread.
+
+mod by_name;
+mod by_shard;
+mod exposition;
+mod jmx_names;
+mod kafka_exporter_names;
+mod latency_buckets;
+mod pages;
+mod process;
+mod selection;
+mod totals;
+
+pub(crate) use pages::MetricsPages;

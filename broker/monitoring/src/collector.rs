@@ -1,0 +1,47 @@
+//! Collects the topics and groups of all shards whenever a side thread asks for a snapshot.
+//!
+//! The shards only copy numbers. Summing, sorting and formatting are left to the side thread.
+
+use std::rc::Rc;
+
+use context::Sharded;
+use context::snapshot::{Collection, PartitionSample, PartitionStats, ShardSample};
+use futures_util::future::join_all;
+use runtime::time::{Instant, wall_clock_ms};
+
+use crate::time_slice::TimeSlice;
+use crate::{MonitorShard, group_positions, lag, share_positions};
+
+pub(crate) async fn run_collector_loop(shard: Rc<MonitorShard>) {
+    let exchange = &shard.replicas.node.metrics.snapshots;
+    loop {
+        exchange.requested().await;
+        let (began, taken_at_ms) = (Instant::now(), wall_clock_ms());
+        let shards = join_all(shard.shards().map(|to| shard.on(to, sample))).await;
+        let image = shard.replicas.image();
+        exchange.publish(Collection { image, shards, taken_at_ms, took: began.elapsed() });
+    }
+}
+
+async fn sample(shard: Rc<MonitorShard>) -> ShardSample {
+    let mut slice = TimeSlice::begin();
+    let traffic = shard.replicas.traffic.all();
+    slice.step().await;
+    let owned = shard.replicas.owned();
+    let mut partitions = Vec::with_capacity(owned.len());
+    for partition in owned {
+        slice.step().await;
+        let state = partition.state.borrow();
+        let stats = PartitionStats {
+            index: partition.id.index,
+            size_bytes: partition.size_bytes(),
+            start_offset: state.log_start_offset(),
+            end_offset: state.high_watermark(),
+        };
+        let topic = partition.id.topic;
+        partitions.push(PartitionSample { topic, is_leader: state.leads, stats });
+    }
+    let mut groups = group_positions::read(&shard).await;
+    share_positions::read(&shard, &mut groups).await;
+    ShardSample { traffic, partitions, groups: lag::measure(&shard, groups).await }
+}

@@ -1,0 +1,90 @@
+//! The call that asks a shard for the ends of its partitions, and for the timestamps of the records
+//! that groups consume next.
+//!
+//! It crosses nodes as postcard, so its variants and fields keep their order.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use cluster::{ClusterShard, PeerCall};
+use context::Sharded;
+use metadata::PartitionId;
+use runtime::time::Instant;
+use serde::{Deserialize, Serialize};
+
+use crate::MonitorShard;
+use crate::record_time::Lookup;
+use crate::time_slice::TimeSlice;
+
+/// Asks about positions in partitions of one shard.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct PartitionEnds {
+    pub(crate) positions: Vec<(PartitionId, i64)>,
+    /// After this time, only timestamps that need no disk access are looked up.
+    pub(crate) read_ms_max: u32,
+}
+
+/// What follows a position.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct PartitionEnd {
+    pub(crate) high_watermark: i64,
+    pub(crate) next: Next,
+}
+
+/// The first record at or after a position.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Next {
+    /// At most transaction markers follow.
+    Nothing,
+    Record {
+        timestamp: i64,
+    },
+    /// It could not be read in time.
+    Unknown,
+}
+
+impl PeerCall for PartitionEnds {
+    const METHOD: u16 = 170;
+    /// One entry per position; `None` if the shard has no replica of the partition.
+    type Response = Vec<Option<PartitionEnd>>;
+
+    async fn serve(self, cluster: Rc<ClusterShard>) -> Self::Response {
+        let shard = cluster.router().service::<MonitorShard>();
+        let deadline = Instant::now() + Duration::from_millis(self.read_ms_max.into());
+        let mut lookup = Lookup::new(&shard, deadline);
+        let (mut ends, mut slice) = (Vec::with_capacity(self.positions.len()), TimeSlice::begin());
+        for (id, offset) in self.positions {
+            ends.push(match shard.replicas.partition(id) {
+                None => None,
+                Some(partition) => {
+                    let high_watermark = partition.state.borrow().high_watermark();
+                    let next = lookup.next_record(&partition, offset, &mut slice).await;
+                    Some(PartitionEnd { high_watermark, next })
+                }
+            });
+            slice.step().await;
+        }
+        ends
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use metadata::TopicId;
+
+    use super::*;
+
+    #[test]
+    fn the_call_and_its_response_keep_their_bytes() {
+        let id = PartitionId { topic: TopicId([9; 16]), index: 1 };
+        let call = PartitionEnds { positions: vec![(id, 2)], read_ms_max: 3 };
+        assert_eq!(
+            postcard::to_allocvec(&call).unwrap(),
+            [&[1][..], &[9; 16], &[2, 4, 3]].concat()
+        );
+        let end = |next| Some(PartitionEnd { high_watermark: 5, next });
+        let ends =
+            vec![None, end(Next::Nothing), end(Next::Record { timestamp: 7 }), end(Next::Unknown)];
+        assert_eq!(postcard::to_allocvec(&ends).unwrap(), [4, 0, 1, 10, 0, 1, 10, 1, 14, 1, 10, 2]);
+    }
+}

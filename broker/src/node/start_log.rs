@@ -1,0 +1,31 @@
+//! The log line of a node that has started.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use crate::node::shard::Shard;
+
+/// Logs that the node serves, with its ids and addresses.
+pub(super) fn log_ready(shard: &Shard, took: Duration) {
+    let (node, image) = (&shard.node, shard.image());
+    let bound = node.bound.get().into_iter().flatten();
+    let bound: Vec<String> = bound.map(|(name, address)| format!("{name}://{address}")).collect();
+    let advertised = image.nodes.get(&image.node).into_iter().flat_map(|it| &*it.endpoints);
+    let advertised: Vec<String> =
+        advertised.map(|(name, _, host, port)| format!("{name}://{host}:{port}")).collect();
+    let addresses = node.addresses.get();
+    let shown = |address: Option<SocketAddr>| address.map(tracing::field::display);
+    tracing::info!(
+        cluster_id = &*image.cluster_id,
+        directory_id = node.identity.get().map(|it| tracing::field::display(it.directory)),
+        listeners = bound.join(","),
+        advertised = advertised.join(","),
+        peer_address = shown(addresses.and_then(|it| Some(it.peers.as_ref()?.address))),
+        metrics_address = shown(addresses.and_then(|it| Some(it.metrics.as_ref()?.address))),
+        metadata_leader = image.controller.map(|leader| leader.0),
+        format_version = %image.format_version(),
+        replicas = image.replicas_on(image.node),
+        ?took,
+        "node started"
+    );
+}

@@ -1,0 +1,6 @@
+//! Metrics, logs, and the dashboards and alerts that depend on them.
+
+mod cluster;
+mod logs;
+mod metrics;
+pub mod observed;
