@@ -12,7 +12,7 @@ use crate::systems::{Durability, Place, System};
 /// Scenarios that share the running nodes of a block.
 pub const SHARED: &[u8] = &[1, 2, 3, 4, 5, 6, 9, 12, 13, 17, 18, 21];
 /// Scenarios that start their own nodes. Scenarios 14 and 20 need a cluster.
-pub const OWN: &[u8] = &[10, 14, 15, 20, 30, 31];
+pub const OWN: &[u8] = &[10, 14, 15, 20, 30, 31, 35];
 const CLUSTER_NODES_MIN: u16 = 3;
 
 pub fn title(number: u8) -> &'static str {
@@ -37,6 +37,7 @@ pub fn title(number: u8) -> &'static str {
         21 => "share group: 8 consumers accept a backlog of 100 B records in one partition",
         30 => "many topics: broker CPU for one more topic, a config change and a deletion",
         31 => "many groups: one of seven nodes is killed; time until leaders settle",
+        35 => "metrics: scrapes of 10 000 topics and groups, and what they add to a request",
         _ => "unknown",
     }
 }
@@ -76,6 +77,7 @@ pub fn run_own(
         20 => rejoin::run(system, durabilities, place, settings),
         30 if system == System::Millrace => super::many_topics::run(place, settings),
         31 if system == System::Millrace => super::many_groups::run(place, settings),
+        35 if system == System::Millrace => super::scrape::run(place, settings),
         _ => Ok(vec![]),
     }
 }

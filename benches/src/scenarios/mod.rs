@@ -15,6 +15,7 @@ mod many_topics;
 mod paced;
 mod ping;
 mod rejoin;
+mod scrape;
 mod share_group;
 mod stage;
 mod transactions;

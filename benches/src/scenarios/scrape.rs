@@ -1,0 +1,162 @@
+//! Scenario 35: what the metrics cost a node with many topics and as many consumer groups.
+//!
+//! Each group lags by one record in a topic of its own, so every series has a value and every group
+//! needs a timestamp.
+
+use std::fs::OpenOptions;
+use std::io::Write;
+use std::net::SocketAddr;
+use std::sync::mpsc::{RecvTimeoutError, channel};
+use std::thread::{scope, sleep};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, anyhow, ensure};
+use protocol::messages::offset_commit_request::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
+use protocol::messages::{ApiVersionsRequest, GroupId, OffsetCommitRequest, TopicName};
+
+use super::{Settings, Stage, unbatched};
+use crate::host::Snapshot;
+use crate::sample::Sample;
+use crate::systems::{Cluster, Durability, Place, System};
+use crate::wire::{Admin, text};
+
+const COUNT: i32 = 10_000;
+const COUNT_QUICK: i32 = 1_000;
+const SCRAPES: u32 = 20;
+const SCRAPE_INTERVAL: Duration = Duration::from_secs(15);
+/// Longer than the checkpoint interval: the checkpoint of the new topics is not measured.
+const PAUSE_AFTER_SETUP: Duration = Duration::from_secs(15);
+const PING_INTERVAL: Duration = Duration::from_millis(1);
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+pub fn run(place: &Place, settings: &Settings) -> Result<Vec<Sample>> {
+    let place = &Place { nodes: 1, ..place.clone() };
+    let counts = match (settings.partitions.is_empty(), settings.quick) {
+        (false, _) => &settings.partitions[..],
+        (true, true) => &[COUNT_QUICK],
+        (true, false) => &[COUNT],
+    };
+    let run_count = |count: &i32| {
+        let dir = tempfile::Builder::new().prefix("scrape-").tempdir_in(&place.dir)?;
+        let mut cluster = Cluster::format(System::Millrace, dir.path(), place)?;
+        // A single node leaves its peer port free.
+        let (http, file) = (cluster.members()[0].peer, cluster.members()[0].config_file());
+        writeln!(OpenOptions::new().append(true).open(file)?, "millrace.metrics.listen={http}")?;
+        cluster.start()?;
+        let sample = measure(&mut cluster, http, usize::try_from(*count)?, place, settings);
+        let sample = sample.with_context(|| cluster.log_tail())?;
+        cluster.kill()?;
+        Ok(sample)
+    };
+    counts.iter().map(run_count).collect()
+}
+
+fn measure(
+    cluster: &mut Cluster,
+    http: SocketAddr,
+    count: usize,
+    place: &Place,
+    settings: &Settings,
+) -> Result<Sample> {
+    let mut admin = cluster.ready()?;
+    populate(&mut admin, count)?;
+    sleep(PAUSE_AFTER_SETUP);
+    let point = format!("{count} topics and groups");
+    let mut sample = Sample::new(35, &point, System::Millrace, Durability::Synced);
+
+    let (pids, mut times) = (cluster.pids(), Vec::new());
+    let start = Snapshot::take(&pids, &place.dir);
+    for _ in 0..SCRAPES {
+        let began = Instant::now();
+        scrape(http)?;
+        times.push(began.elapsed());
+    }
+    sample.usage = start.until(&Snapshot::take(&pids, &place.dir));
+    times.sort();
+    sample.set("scrape p50", times[times.len() / 2].as_secs_f64() * 1e3);
+    sample.set("scrape max", times[times.len() - 1].as_secs_f64() * 1e3);
+    sample.set("CPU per scrape", sample.usage.broker_cpu_s * 1e3 / f64::from(SCRAPES));
+
+    let before = scrape(http)?;
+    let lagging = before.lines().filter(|it| it.starts_with("millrace_group_lag_seconds{")).count();
+    ensure!(lagging == count, "{lagging} of {count} groups have a lag in seconds");
+    let longest = while_scraping(http, Duration::ZERO, || longest_ping(&mut admin, settings))?;
+    sample.set("request max, scraped", longest.as_secs_f64() * 1e3);
+    sample.set("shard stalls", stalls(&scrape(http)?)? - stalls(&before)?);
+
+    let mut stage = Stage::new(cluster, System::Millrace, Durability::Synced, settings, place)?;
+    let mut cpu_per_request = || -> Result<f64> {
+        let load = unbatched::run(&mut stage)?;
+        load[0].metrics.get("CPU per request").copied().context("no request was acknowledged")
+    };
+    sample.set("CPU per request", cpu_per_request()?);
+    sample.set("CPU per request, scraped", while_scraping(http, SCRAPE_INTERVAL, cpu_per_request)?);
+    Ok(sample)
+}
+
+fn populate(admin: &mut Admin, count: usize) -> Result<()> {
+    admin.create_numbered(&Vec::from_iter(0..count), |_| vec![])?;
+    admin.coordinator("group-0")?;
+    for number in 0..count {
+        let name = format!("topic-{number}");
+        admin.produce_until_acknowledged(&name, 0, TIMEOUT)?;
+        let topic = OffsetCommitRequestTopic::default()
+            .with_name(TopicName(text(&name)))
+            .with_partitions(vec![OffsetCommitRequestPartition::default()]);
+        let request = OffsetCommitRequest::default()
+            .with_group_id(GroupId(text(&format!("group-{number}"))))
+            .with_topics(vec![topic]);
+        let code = admin.call(9, &request)?.topics[0].partitions[0].error_code;
+        ensure!(code == 0, "committing for group {number}: error {code}");
+    }
+    Ok(())
+}
+
+fn scrape(http: SocketAddr) -> Result<String> {
+    let (status, page) = testkit::http::get(http, "/metrics", TIMEOUT)?;
+    ensure!(status == 200 && page.ends_with("# EOF\n"), "the scrape failed with status {status}");
+    Ok(page)
+}
+
+fn stalls(page: &str) -> Result<f64> {
+    let samples = page.lines().filter(|line| line.starts_with("millrace_shard_stalls_total{"));
+    samples.map(|line| Ok(line.rsplit(' ').next().unwrap_or_default().parse::<f64>()?)).sum()
+}
+
+/// Runs `work` while another thread scrapes. The first scrape comes after a fifth of `interval`,
+/// which is within the measured window of a load.
+fn while_scraping<T>(
+    http: SocketAddr,
+    interval: Duration,
+    work: impl FnOnce() -> Result<T>,
+) -> Result<T> {
+    let (working, done) = channel::<()>();
+    scope(|threads| {
+        let scraper = threads.spawn(move || -> Result<()> {
+            let mut pause = interval / 5;
+            while done.recv_timeout(pause) == Err(RecvTimeoutError::Timeout) {
+                scrape(http)?;
+                pause = interval;
+            }
+            Ok(())
+        });
+        let result = work();
+        drop(working);
+        scraper.join().map_err(|_| anyhow!("the scraping thread panicked"))??;
+        result
+    })
+}
+
+/// The longest round trip of a trivial request, which bounds how long the shard was held.
+fn longest_ping(admin: &mut Admin, settings: &Settings) -> Result<Duration> {
+    let (began, mut longest) = (Instant::now(), Duration::ZERO);
+    while began.elapsed().as_secs_f64() < settings.seconds {
+        let sent = Instant::now();
+        admin.call(0, &ApiVersionsRequest::default())?;
+        longest = longest.max(sent.elapsed());
+        sleep(PING_INTERVAL);
+    }
+    Ok(longest)
+}
