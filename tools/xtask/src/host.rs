@@ -29,6 +29,9 @@ const KERBEROS: Need = Need {
     why: "the GSSAPI test logs in with them",
 };
 
+const PROMTOOL: Need =
+    Need { programs: &["promtool"], package: "prometheus", why: "it tests the alert rules" };
+
 /// Package managers with their arguments for a non-interactive install.
 const MANAGERS: [(&str, &[&str]); 5] = [
     ("apt-get", &["install", "-y", "-q", "--no-install-recommends"]),
@@ -57,6 +60,11 @@ pub fn prepare() -> Result<()> {
 pub fn prepare_kerberos() -> Result<()> {
     let has_daemons = on_path("kadmin.local") || Path::new("/usr/sbin/kadmin.local").exists();
     if has_daemons && on_path("kinit") && on_path("kcat") { Ok(()) } else { install(&KERBEROS) }
+}
+
+/// Installs what the test of the alert rules and dashboards needs.
+pub fn prepare_promtool() -> Result<()> {
+    if on_path("promtool") { Ok(()) } else { install(&PROMTOOL) }
 }
 
 pub fn on_path(program: &str) -> bool {

@@ -23,11 +23,12 @@ pub struct Args {
 
 pub fn run(args: &Args) -> Result<bool> {
     host::prepare()?;
-    // Without Kerberos one test fails; the others can still run.
-    if wanted(args, "millrace")
-        && let Err(error) = host::prepare_kerberos()
-    {
-        eprintln!("xtask: {error:#}");
+    // Without Kerberos or promtool a few tests fail; the others can still run.
+    if wanted(args, "millrace") {
+        let prepared = [host::prepare_kerberos(), host::prepare_promtool()];
+        for error in prepared.into_iter().filter_map(Result::err) {
+            eprintln!("xtask: {error:#}");
+        }
     }
     let mut tally = Tally::default();
     tally.run(&mut real(args))?;
