@@ -11,6 +11,7 @@
 // This tool runs outside the node and works with real processes, files and clocks.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)]
 
+mod access_tools;
 pub mod args;
 pub mod cache;
 mod clients;

@@ -78,8 +78,15 @@ impl Brokers {
         self.launch(kind, &members, vec![dev], data)
     }
 
+    /// One node with these further lines in its `server.properties`.
+    pub fn start_with(&self, more: &str, data: &Path) -> Result<Node> {
+        let members = [member(1, data.to_path_buf())?];
+        let command = self.configured(self.kind, &members[0], &members, more)?;
+        self.launch(self.kind, &members, vec![command], data)
+    }
+
     fn start_configured(&self, kind: Broker, members: &[Member], data: &Path) -> Result<Node> {
-        let commands = members.iter().map(|member| self.configured(kind, member, members));
+        let commands = members.iter().map(|member| self.configured(kind, member, members, ""));
         self.launch(kind, members, commands.collect::<Result<_>>()?, data)
     }
 
@@ -118,8 +125,14 @@ impl Brokers {
 
     /// The command for one combined broker and controller node, with a `server.properties`. Formats
     /// Kafka's directory if it is new.
-    fn configured(&self, kind: Broker, member: &Member, members: &[Member]) -> Result<Command> {
-        member.configure(&properties(member, members))?;
+    fn configured(
+        &self,
+        kind: Broker,
+        member: &Member,
+        members: &[Member],
+        more: &str,
+    ) -> Result<Command> {
+        member.configure(&(properties(member, members) + more))?;
         if kind == Broker::Millrace {
             return Ok(member.command(self.binary()?));
         }

@@ -38,7 +38,12 @@ const SHARE_GROUPS: Suite =
     Suite::List { name: "share-groups", title: "Share groups", run: share_groups::run };
 
 /// Suites for a single node: its segment files and the everyday tools.
-const LISTS: [Suite; 7] = [
+const LISTS: [Suite; 8] = [
+    Suite::List {
+        name: "access-tools",
+        title: "Apache Kafka's tools for ACLs, users, tokens and quotas",
+        run: crate::access_tools::run,
+    },
     EXACTLY_ONCE,
     Suite::List { name: "debezium", title: "Debezium", run: debezium::run },
     Suite::List {
