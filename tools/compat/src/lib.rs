@@ -35,6 +35,8 @@ mod program;
 mod quick_start;
 pub mod run;
 mod scenarios;
+mod secured_node;
+mod security;
 mod segment_files;
 mod share_groups;
 pub mod toolchain;

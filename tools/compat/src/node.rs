@@ -60,6 +60,13 @@ impl Brokers {
         self.start_configured(self.kind, &[member(1, data.clone())?], &data)
     }
 
+    /// A single node whose `server.properties` ends with `settings`.
+    pub fn with_settings(&self, member: Member, settings: &str) -> Result<Node> {
+        let members = [member];
+        members[0].configure(&(properties(&members[0], &members) + settings))?;
+        self.launch(self.kind, &members, vec![members[0].command(self.binary()?)], &members[0].dir)
+    }
+
     /// A cluster of combined broker and controller nodes, each in its own folder.
     pub fn cluster(&self, kind: Broker, data: &Path) -> Result<Node> {
         let ids = 1..=u16::try_from(self.nodes)?;
@@ -151,7 +158,7 @@ impl Brokers {
 }
 
 /// A node on free ports of 127.0.0.1.
-fn member(id: u16, dir: PathBuf) -> Result<Member> {
+pub fn member(id: u16, dir: PathBuf) -> Result<Member> {
     let free = || free_port().map(|port| (Ipv4Addr::LOCALHOST, port).into());
     Ok(Member { id, dir, address: free()?, peer: free()? })
 }

@@ -38,7 +38,7 @@ const SHARE_GROUPS: Suite =
     Suite::List { name: "share-groups", title: "Share groups", run: share_groups::run };
 
 /// Suites for a single node: its segment files and the everyday tools.
-const LISTS: [Suite; 8] = [
+const LISTS: [Suite; 9] = [
     Suite::List {
         name: "access-tools",
         title: "Apache Kafka's tools for ACLs, users, tokens and quotas",
@@ -50,6 +50,11 @@ const LISTS: [Suite; 8] = [
         name: "transaction-tools",
         title: "Tools for transactions",
         run: transaction_tools::run,
+    },
+    Suite::List {
+        name: "secured-clients",
+        title: "SASL_SSL and client certificates",
+        run: crate::secured_clients::run,
     },
     Suite::List { name: "millrace-client", title: "`millrace` as a client", run: own_client::run },
     Suite::List {

@@ -1,6 +1,7 @@
 """Adapts kcat, the command-line client on librdkafka, to the protocol in ../README.md."""
 
 import json
+import os
 import re
 import subprocess
 import sys
@@ -20,7 +21,9 @@ def emit(event, **fields):
 
 
 def kcat(req, *args, **more):
-    return subprocess.Popen(["kcat", "-b", req["bootstrap"], *args], **more)
+    properties = json.loads(os.environ.get("CLIENT_PROPERTIES", "{}"))
+    settings = [f"-X{key}={value}" for key, value in properties.items()]
+    return subprocess.Popen(["kcat", "-b", req["bootstrap"], *settings, *args], **more)
 
 
 def produce(req):

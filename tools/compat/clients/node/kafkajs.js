@@ -37,7 +37,13 @@ CompressionCodecs[CompressionTypes.ZSTD] = () => ({
 process.env.KAFKAJS_NO_PARTITIONER_WARNING = '1';
 
 const request = JSON.parse(process.argv[2]);
-const kafka = new Kafka({ clientId: 'compat', brokers: (request.bootstrap || '').split(','), logLevel: logLevel.ERROR });
+/** @type {Record<string, string>} */
+const properties = JSON.parse(process.env.CLIENT_PROPERTIES || '{}');
+const login = properties['sasl.mechanism'] && {
+  ssl: { ca: require('fs').readFileSync(properties['ssl.ca.location']) },
+  sasl: { mechanism: properties['sasl.mechanism'], username: properties['sasl.username'], password: properties['sasl.password'] },
+};
+const kafka = new Kafka({ clientId: 'compat', brokers: (request.bootstrap || '').split(','), logLevel: logLevel.ERROR, ...login });
 const emit = (event, fields) => process.stdout.write(JSON.stringify({ event, ...fields }) + '\n');
 
 function records() {

@@ -25,7 +25,7 @@ async def create(req):
 async def produce(req):
     safe = {"enable_idempotence": True} if req.get("idempotent") else {}
     async with AIOKafkaProducer(
-        bootstrap_servers=req["bootstrap"], compression_type=req.get("codec"), **safe
+        bootstrap_servers=req["bootstrap"], compression_type=req.get("codec"), **safe, **driver.login()
     ) as producer:
         for chunk in driver.chunks(req):
             sent = [
@@ -58,7 +58,9 @@ def emit_message(message):
 
 
 async def consume(req):
-    async with AIOKafkaConsumer(bootstrap_servers=req["bootstrap"], isolation_level=driver.isolation_level(req)) as consumer:
+    async with AIOKafkaConsumer(
+        bootstrap_servers=req["bootstrap"], isolation_level=driver.isolation_level(req), **driver.login()
+    ) as consumer:
         await consumer._client.force_metadata_update()
         partitions = [TopicPartition(req["topic"], p) for p in consumer.partitions_for_topic(req["topic"]) or ()]
         consumer.assign(partitions)

@@ -1,9 +1,18 @@
 """confluent-kafka (librdkafka)."""
 
+import time
+
 from confluent_kafka import OFFSET_BEGINNING, TIMESTAMP_NOT_AVAILABLE, Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 
 import driver
+
+
+def connection(bootstrap: str) -> dict[str, object]:
+    config: dict[str, object] = {"bootstrap.servers": bootstrap, **driver.properties()}
+    if config.get("sasl.mechanism") == "OAUTHBEARER":
+        config["oauth_cb"] = lambda token: (token, time.time() + 3600)
+    return config
 
 
 def create(req):
@@ -14,7 +23,7 @@ def create(req):
 
 
 def produce(req):
-    config = {"bootstrap.servers": req["bootstrap"]}
+    config = connection(req["bootstrap"])
     if req.get("codec"):
         config["compression.type"] = req["codec"]
     if req.get("idempotent"):
@@ -65,7 +74,7 @@ def emit_message(message):
 
 
 def consume(req):
-    consumer = Consumer({"bootstrap.servers": req["bootstrap"], "group.id": "unused", "enable.auto.commit": False})
+    consumer = Consumer({**connection(req["bootstrap"]), "group.id": "unused", "enable.auto.commit": False})
     metadata = consumer.list_topics(req["topic"], timeout=30)
     partitions = [TopicPartition(req["topic"], p) for p in metadata.topics[req["topic"]].partitions]
     for partition in partitions:

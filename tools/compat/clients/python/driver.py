@@ -2,6 +2,8 @@
 ../README.md)."""
 
 import json
+import os
+import ssl
 import sys
 import threading
 from collections.abc import Iterator
@@ -10,6 +12,25 @@ from typing import Any
 
 def request():
     return json.loads(sys.argv[1])
+
+
+def properties() -> dict[str, str]:
+    """The TLS and SASL settings, with librdkafka's keys."""
+    return json.loads(os.environ.get("CLIENT_PROPERTIES", "{}"))
+
+
+def login() -> dict[str, object]:
+    """The same as keyword arguments of kafka-python and aiokafka."""
+    given = properties()
+    if not given:
+        return {}
+    return {
+        "security_protocol": given["security.protocol"],
+        "ssl_context": ssl.create_default_context(cafile=given["ssl.ca.location"]),
+        "sasl_mechanism": given["sasl.mechanism"],
+        "sasl_plain_username": given["sasl.username"],
+        "sasl_plain_password": given["sasl.password"],
+    }
 
 
 # Several threads print, and print writes a line and its newline separately.

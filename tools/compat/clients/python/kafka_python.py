@@ -19,7 +19,7 @@ def create(req):
 
 def produce(req):
     safe = {"enable_idempotence": True, "acks": "all"} if req.get("idempotent") else {}
-    producer = KafkaProducer(bootstrap_servers=req["bootstrap"], compression_type=req.get("codec"), **safe)
+    producer = KafkaProducer(bootstrap_servers=req["bootstrap"], compression_type=req.get("codec"), **safe, **driver.login())
     for chunk in driver.chunks(req):
         sent = [
             producer.send(req["topic"], value=value, key=key, headers=headers, timestamp_ms=timestamp)
@@ -53,7 +53,9 @@ def emit_message(message):
 
 
 def consume(req):
-    consumer = KafkaConsumer(bootstrap_servers=req["bootstrap"], isolation_level=driver.isolation_level(req))
+    consumer = KafkaConsumer(
+        bootstrap_servers=req["bootstrap"], isolation_level=driver.isolation_level(req), **driver.login()
+    )
     partitions = [TopicPartition(req["topic"], p) for p in consumer.partitions_for_topic(req["topic"])]
     consumer.assign(partitions)
     if req["from"] == "beginning":

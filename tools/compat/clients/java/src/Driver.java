@@ -70,9 +70,11 @@ public final class Driver {
         System.out.println(line);
     }
 
-    private Properties config() {
+    private Properties config() throws Exception {
         Properties config = new Properties();
         config.put("bootstrap.servers", request.path("bootstrap").asText());
+        JSON.readTree(System.getenv().getOrDefault("CLIENT_PROPERTIES", "{}")).properties()
+            .forEach(property -> config.put(property.getKey(), property.getValue().asText()));
         return config;
     }
 
@@ -154,7 +156,7 @@ public final class Driver {
         return new KafkaConsumer<>(config, new ByteArrayDeserializer(), new ByteArrayDeserializer());
     }
 
-    private void consume() {
+    private void consume() throws Exception {
         Properties config = config();
         if (request.path("read_committed").asBoolean()) {
             config.put("isolation.level", "read_committed");
@@ -196,7 +198,7 @@ public final class Driver {
         });
     }
 
-    private void member() {
+    private void member() throws Exception {
         Properties config = config();
         config.put("group.id", request.get("group").asText());
         config.put("auto.offset.reset", "earliest");

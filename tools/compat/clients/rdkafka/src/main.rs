@@ -36,6 +36,11 @@ impl Request {
     fn config(&self) -> ClientConfig {
         let mut config = ClientConfig::new();
         config.set("bootstrap.servers", self.text("bootstrap"));
+        let properties = std::env::var("CLIENT_PROPERTIES").unwrap_or_default();
+        let properties: Value = serde_json::from_str(&properties).unwrap_or_default();
+        for (key, value) in properties.as_object().into_iter().flatten() {
+            config.set(key, value.as_str().unwrap_or_default());
+        }
         config
     }
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/sasl/scram"
 
 	"millrace/compat/driver"
 )
@@ -15,6 +16,10 @@ import (
 var background = context.Background()
 
 func client(r driver.Request, options ...kgo.Opt) *kgo.Client {
+	if login, isSecured := driver.Secured(); isSecured {
+		mechanism := scram.Auth{User: login.User, Pass: login.Password}.AsSha512Mechanism()
+		options = append(options, kgo.DialTLSConfig(login.TLS()), kgo.SASL(mechanism))
+	}
 	client, err := kgo.NewClient(append(options, kgo.SeedBrokers(r.Servers()...))...)
 	driver.Must(err)
 	return client

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/segmentio/kafka-go"
+	"github.com/segmentio/kafka-go/sasl/scram"
 
 	"millrace/compat/driver"
 )
@@ -24,6 +25,16 @@ const (
 	attemptsMax = 100
 	askAgain    = 100 * time.Millisecond
 )
+
+// The Writer connects through the default transport, and everything else through the default dialer.
+func init() {
+	if login, isSecured := driver.Secured(); isSecured {
+		mechanism, err := scram.Mechanism(scram.SHA512, login.User, login.Password)
+		driver.Must(err)
+		kafka.DefaultTransport = &kafka.Transport{TLS: login.TLS(), SASL: mechanism}
+		kafka.DefaultDialer.TLS, kafka.DefaultDialer.SASLMechanism = login.TLS(), mechanism
+	}
+}
 
 func create(r driver.Request) {
 	client := &kafka.Client{Addr: kafka.TCP(r.Servers()...)}

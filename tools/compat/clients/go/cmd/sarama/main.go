@@ -15,6 +15,13 @@ func config() *sarama.Config {
 	config := sarama.NewConfig()
 	config.Consumer.Offsets.Initial = sarama.OffsetOldest
 	config.Producer.Return.Successes = true // a synchronous producer needs it
+	if login, isSecured := driver.Secured(); isSecured {
+		config.Net.TLS.Enable, config.Net.TLS.Config = true, login.TLS()
+		sasl := &config.Net.SASL
+		sasl.Enable, sasl.Mechanism = true, sarama.SASLTypeSCRAMSHA512
+		sasl.User, sasl.Password = login.User, login.Password
+		sasl.SCRAMClientGeneratorFunc = func() sarama.SCRAMClient { return &scramClient{} }
+	}
 	return config
 }
 
