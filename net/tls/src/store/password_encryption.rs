@@ -6,8 +6,12 @@ use std::num::NonZeroU32;
 use cbc::cipher::block_padding::Pkcs7;
 use cbc::cipher::{BlockCipher, BlockDecryptMut, InnerIvInit, KeyInit};
 use der::{Reader, tag};
+use pkcs12::kdf::{Pkcs12KeyType, derive_key};
 use ring::digest::{self, SHA1_FOR_LEGACY_USE_ONLY as SHA1, SHA1_OUTPUT_LEN};
 use ring::pbkdf2;
+use sha1::Sha1;
+use sha1::digest::core_api::BlockSizeUser;
+use sha1::digest::{Digest, FixedOutputReset};
 use subtle::ConstantTimeEq;
 
 use super::contents::StoreError;
@@ -24,14 +28,6 @@ enum Cipher {
     Aes,
     TripleDes,
     Rc2,
-}
-
-/// The diversifier of the PKCS12 key derivation.
-#[derive(Clone, Copy)]
-pub(super) enum Purpose {
-    Key = 1,
-    Iv = 2,
-    Mac = 3,
 }
 
 /// Decrypts a PKCS #8 `EncryptedPrivateKeyInfo`.
@@ -51,8 +47,9 @@ pub(super) fn decrypt(
     let mut pkcs12 = |cipher, key_bytes| {
         let mut parameters = parameters.sequence()?;
         let (salt, rounds) = (parameters.octets()?, iterations(parameters.integer()?)?);
-        let key = pkcs12_key(&SHA1, Purpose::Key, password, salt, rounds, key_bytes);
-        let iv = pkcs12_key(&SHA1, Purpose::Iv, password, salt, rounds, 8);
+        let key =
+            pkcs12_key::<Sha1>(Pkcs12KeyType::EncryptionKey, password, salt, rounds, key_bytes);
+        let iv = pkcs12_key::<Sha1>(Pkcs12KeyType::Iv, password, salt, rounds, 8);
         Ok::<_, StoreError>(decrypt_cbc(cipher, &key, &iv, ciphertext))
     };
     let plaintext = match algorithm.oid()?.as_str() {
@@ -144,34 +141,14 @@ pub(super) fn utf16(password: &str) -> Vec<u8> {
     password.encode_utf16().flat_map(u16::to_be_bytes).collect()
 }
 
-/// The key derivation of RFC 7292, appendix B.2.
-pub(super) fn pkcs12_key(
-    hash: &'static digest::Algorithm,
-    purpose: Purpose,
+/// The key derivation of RFC 7292, appendix B.2, with the hash function `H`.
+pub(super) fn pkcs12_key<H: Digest + FixedOutputReset + BlockSizeUser>(
+    purpose: Pkcs12KeyType,
     password: &str,
     salt: &[u8],
     rounds: NonZeroU32,
     key_bytes: usize,
 ) -> Vec<u8> {
-    let block_bytes = hash.block_len();
-    let fill = |part: &[u8]| -> Vec<u8> {
-        part.iter().copied().cycle().take(part.len().next_multiple_of(block_bytes)).collect()
-    };
-    let mut input = [fill(salt), fill(&[utf16(password), vec![0, 0]].concat())].concat();
-    let mut key = Vec::new();
-    while key.len() < key_bytes {
-        let first = digest::digest(hash, &[&vec![purpose as u8; block_bytes], &input[..]].concat());
-        let output = (1..rounds.get()).fold(first, |last, _| digest::digest(hash, last.as_ref()));
-        key.extend(output.as_ref());
-        let addend = fill(output.as_ref());
-        for block in input.chunks_mut(block_bytes) {
-            let mut carry = 1;
-            for (byte, added) in block.iter_mut().zip(&addend).rev() {
-                carry += u16::from(*byte) + u16::from(*added);
-                (*byte, carry) = (carry as u8, carry >> 8);
-            }
-        }
-    }
-    key.truncate(key_bytes);
-    key
+    let terminated = [utf16(password), vec![0, 0]].concat();
+    derive_key::<H>(&terminated, salt, purpose, rounds.get().cast_signed(), key_bytes)
 }

@@ -1,11 +1,14 @@
 //! PKCS12 key stores (RFC 7292) with password integrity and password privacy.
 
 use der::{Reader, tag};
+use pkcs12::kdf::Pkcs12KeyType;
 use ring::hmac;
 use rustls::pki_types::PrivateKeyDer;
+use sha1::Sha1;
+use sha2::{Sha256, Sha384, Sha512};
 
 use super::contents::{Store, StoreError, StoredKey};
-use super::password_encryption::{Purpose, decrypt, iterations, pkcs12_key};
+use super::password_encryption::{decrypt, iterations, pkcs12_key};
 
 const DATA: &str = "1.2.840.113549.1.7.1";
 const ENCRYPTED_DATA: &str = "1.2.840.113549.1.7.6";
@@ -54,17 +57,17 @@ pub(super) fn parse(bytes: &[u8], password: Option<&str>) -> Result<Store, Store
 
 fn verify_mac(mut mac: Reader<'_>, content: &[u8], password: &str) -> Result<(), StoreError> {
     let mut info = mac.sequence()?;
-    let algorithm = match info.sequence()?.oid()?.as_str() {
-        "1.3.14.3.2.26" => hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY,
-        "2.16.840.1.101.3.4.2.1" => hmac::HMAC_SHA256,
-        "2.16.840.1.101.3.4.2.2" => hmac::HMAC_SHA384,
-        "2.16.840.1.101.3.4.2.3" => hmac::HMAC_SHA512,
+    let (algorithm, derive): (_, fn(_, _, _, _, _) -> _) = match info.sequence()?.oid()?.as_str() {
+        "1.3.14.3.2.26" => (hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY, pkcs12_key::<Sha1>),
+        "2.16.840.1.101.3.4.2.1" => (hmac::HMAC_SHA256, pkcs12_key::<Sha256>),
+        "2.16.840.1.101.3.4.2.2" => (hmac::HMAC_SHA384, pkcs12_key::<Sha384>),
+        "2.16.840.1.101.3.4.2.3" => (hmac::HMAC_SHA512, pkcs12_key::<Sha512>),
         other => return Err(StoreError::Algorithm(format!("the MAC algorithm {other}"))),
     };
     let (expected, salt) = (info.octets()?, mac.octets()?);
     let rounds = iterations(if mac.is_empty() { 1 } else { mac.integer()? })?;
-    let hash = algorithm.digest_algorithm();
-    let key = pkcs12_key(hash, Purpose::Mac, password, salt, rounds, hash.output_len());
+    let key_bytes = algorithm.digest_algorithm().output_len();
+    let key = derive(Pkcs12KeyType::Mac, password, salt, rounds, key_bytes);
     hmac::verify(&hmac::Key::new(algorithm, &key), content, expected)
         .map_err(|_| StoreError::StorePassword)
 }

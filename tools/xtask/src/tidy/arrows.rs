@@ -205,6 +205,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "millrace",
             "client",
             "testkit",
+            "tls",
         ],
     ),
 ];
