@@ -4,9 +4,12 @@ use der::{Malformed, Reader, tag};
 
 use crate::distinguished_name;
 
+const KEY_USAGE: &str = "2.5.29.15";
 const SUBJECT_ALT_NAME: &str = "2.5.29.17";
+const BASIC_CONSTRAINTS: &str = "2.5.29.19";
 const NAME_CONSTRAINTS: &str = "2.5.29.30";
 const DNS_NAME: u8 = tag::implicit(2);
+const KEY_CERT_SIGN: u8 = 0x04;
 
 /// A parsed certificate. Parsing verifies nothing.
 #[derive(Clone, Debug)]
@@ -17,6 +20,8 @@ pub struct Certificate<'a> {
     /// The encoded subject alternative names.
     pub alternative_names: Vec<&'a [u8]>,
     pub(crate) is_version_1: bool,
+    /// Whether it may sign certificates. Version 1 cannot state that, so only a root may.
+    pub(crate) is_authority: bool,
     pub(crate) has_name_constraints: bool,
     pub(crate) issuer: &'a [u8],
     pub(crate) subject: &'a [u8],
@@ -50,6 +55,7 @@ impl<'a> Certificate<'a> {
             not_after: validity.time()?,
             alternative_names: Vec::new(),
             is_version_1,
+            is_authority: is_version_1 && issuer == subject,
             has_name_constraints: false,
             issuer,
             subject,
@@ -68,18 +74,32 @@ impl<'a> Certificate<'a> {
     }
 
     fn read_extensions(&mut self, mut extensions: Reader<'a>) -> Result<(), Malformed> {
+        let (mut is_ca, mut may_sign) = (false, true);
         while !extensions.is_empty() {
             let mut extension = extensions.sequence()?;
-            let id = extension.oid()?;
-            self.has_name_constraints |= id == NAME_CONSTRAINTS;
-            if id == SUBJECT_ALT_NAME {
-                let _critical = extension.optional(tag::BOOLEAN)?;
-                let mut names = Reader::new(extension.octets()?).sequence()?;
-                while !names.is_empty() {
-                    self.alternative_names.push(names.any()?.encoded);
+            let (id, _critical) = (extension.oid()?, extension.optional(tag::BOOLEAN)?);
+            let mut value = Reader::new(extension.octets()?);
+            match id.as_str() {
+                NAME_CONSTRAINTS => self.has_name_constraints = true,
+                BASIC_CONSTRAINTS => {
+                    let flag = value.sequence()?.optional(tag::BOOLEAN)?;
+                    is_ca = flag.is_some_and(|flag| flag.rest().iter().any(|byte| *byte != 0));
                 }
+                KEY_USAGE => {
+                    // The first byte of a bit string counts its unused bits.
+                    let usages = value.bytes(tag::BIT_STRING)?;
+                    may_sign = usages.get(1).is_some_and(|usages| usages & KEY_CERT_SIGN != 0);
+                }
+                SUBJECT_ALT_NAME => {
+                    let mut names = value.sequence()?;
+                    while !names.is_empty() {
+                        self.alternative_names.push(names.any()?.encoded);
+                    }
+                }
+                _ => {}
             }
         }
+        self.is_authority = is_ca && may_sign;
         Ok(())
     }
 

@@ -4,6 +4,9 @@
 //! deployments rely on: a certificate that is itself in the trust store; a version 1 certificate
 //! (the default of `openssl x509 -req` before OpenSSL 3.2) signed directly by a trusted
 //! certificate; and a host name in the common name of a certificate without DNS names.
+//!
+//! rustls takes any trusted certificate for an authority. As in Java, only a CA certificate is one
+//! here; otherwise a client whose own certificate is trusted could issue itself any name.
 
 use std::sync::Arc;
 
@@ -25,8 +28,12 @@ use crate::{Certificate, StoreError};
 #[derive(Debug)]
 pub(crate) struct Verifier {
     trusted: Vec<CertificateDer<'static>>,
+    /// The subjects of `trusted`, by which a client chooses its certificate.
+    subjects: Vec<DistinguishedName>,
+    /// The authorities among `trusted`.
     roots: Arc<RootCertStore>,
-    clients: Arc<dyn ClientCertVerifier>,
+    /// `None` without an authority.
+    clients: Option<Arc<dyn ClientCertVerifier>>,
     algorithms: WebPkiSupportedAlgorithms,
     pub requires_client_certificate: bool,
     pub checks_host_name: bool,
@@ -37,14 +44,20 @@ impl Verifier {
         trusted: Vec<CertificateDer<'static>>,
         provider: &Arc<CryptoProvider>,
     ) -> Result<Verifier, StoreError> {
-        let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(trusted.iter().cloned());
+        let (mut all, mut roots) = (RootCertStore::empty(), RootCertStore::empty());
+        all.add_parsable_certificates(trusted.iter().cloned());
+        if all.is_empty() {
+            return Err(StoreError::NoCertificate);
+        }
+        let is_authority = |der: &&CertificateDer<'_>| parse(der).is_ok_and(|it| it.is_authority);
+        roots.add_parsable_certificates(trusted.iter().filter(is_authority).cloned());
         let roots = Arc::new(roots);
         let clients = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone());
         Ok(Verifier {
             trusted,
+            subjects: all.subjects(),
             roots,
-            clients: clients.build().map_err(|_| StoreError::NoCertificate)?,
+            clients: clients.build().ok(),
             algorithms: provider.signature_verification_algorithms,
             requires_client_certificate: true,
             checks_host_name: true,
@@ -67,6 +80,7 @@ impl Verifier {
         let mut issuers = self.trusted.iter().filter_map(|der| Certificate::parse(der).ok());
         let is_signed = issuers.any(|issuer| {
             issuer.subject == certificate.issuer
+                && issuer.is_authority
                 && !issuer.has_name_constraints
                 && has_signed(&issuer, algorithms.clone(), signed, signature)
         });
@@ -147,7 +161,7 @@ impl ClientCertVerifier for Verifier {
     }
 
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        self.clients.root_hint_subjects()
+        &self.subjects
     }
 
     fn verify_client_cert(
@@ -156,9 +170,10 @@ impl ClientCertVerifier for Verifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        match self.is_trusted_directly(leaf, now)? {
-            true => Ok(ClientCertVerified::assertion()),
-            false => self.clients.verify_client_cert(leaf, intermediates, now),
+        match (self.is_trusted_directly(leaf, now)?, &self.clients) {
+            (true, _) => Ok(ClientCertVerified::assertion()),
+            (false, Some(clients)) => clients.verify_client_cert(leaf, intermediates, now),
+            (false, None) => Err(CertificateError::UnknownIssuer.into()),
         }
     }
 

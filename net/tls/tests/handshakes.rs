@@ -99,6 +99,25 @@ fn a_version_1_certificate_is_accepted_only_from_a_trusted_issuer() {
 }
 
 #[test]
+fn a_trusted_certificate_that_is_no_authority_cannot_vouch_for_another() {
+    let with = |trusted: &str, name: &str| {
+        let own = Issued { certificate: text(name), key: text("key.pem") };
+        context(&text(trusted), &own, &[REQUIRED])
+    };
+    for trusted in ["certificate.pem", "version-1.pem"] {
+        let honest = with(trusted, trusted);
+        assert!(handshake(&honest, &honest, "localhost").is_ok());
+        for name in ["by-leaf.pem", "by-leaf-version-1.pem"] {
+            let impostor = with(trusted, name);
+            for (server, client) in [(&honest, &impostor), (&impostor, &honest)] {
+                let outcome = handshake(server, client, "localhost");
+                assert!(outcome.unwrap_err().contains("UnknownIssuer"), "{trusted} {name}");
+            }
+        }
+    }
+}
+
+#[test]
 fn sides_without_a_common_version_or_suite_fail() {
     let authority = Authority::new("ca", VALID);
     let node = authority.issue("node", &["node"], VALID);

@@ -13,6 +13,10 @@ openssl req -newkey rsa:2048 -nodes -keyout key.pem -out "$work/request" \
   -subj '/C=CH/O=Acme, Inc./OU=a+UID=b/CN=localhost/emailAddress=x@y'
 sign -extfile <(echo subjectAltName=DNS:localhost) -out certificate.pem
 sign -out version-1.pem
+openssl req -new -key key.pem -subj /CN=admin -out "$work/admin"
+by_leaf=(x509 -req -in "$work/admin" -CA certificate.pem -CAkey key.pem -days 36500)
+openssl "${by_leaf[@]}" -extfile <(echo subjectAltName=DNS:localhost) -out by-leaf.pem
+openssl "${by_leaf[@]}" -out by-leaf-version-1.pem
 openssl pkcs8 -topk8 -in key.pem -passout pass:key-secret -out key-aes.pem
 openssl pkcs8 -topk8 -in key.pem -passout pass:key-secret -v1 PBE-SHA1-3DES -out key-3des.pem
 bundle=(-export -inkey key.pem -in certificate.pem -certfile ca.pem -name node -passout pass:store-secret)
