@@ -1,7 +1,7 @@
 //! Runs `kafka-acls`, `kafka-configs` and `kafka-delegation-tokens` against a node with SASL and an
 //! authorizer. The checks share the node: an administrator creates a user, who then gets rights.
 
-use crate::node::fresh_folder;
+use crate::node::{Node, fresh_folder, member};
 use crate::outcome::Report;
 use crate::run::Suites;
 use crate::tools::{CONFIGS, Kit, TOPICS, shows};
@@ -23,59 +23,71 @@ const CHECKS: [Check; 5] = [
     ("configs, quotas", quotas),
 ];
 
-struct Secured<'a> {
+pub struct Secured<'a> {
+    pub node: Node,
     kit: Kit<'a>,
-    dir: PathBuf,
+    /// Has a file of client properties for each login, such as `admin`.
+    pub dir: PathBuf,
 }
 
 pub fn run(suites: &Suites, report: &mut Report) -> Result<()> {
-    // Kafka's controller listener is plaintext, so its own requests are anonymous.
-    let properties = format!(
-        "listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT\n\
-         inter.broker.listener.name=PLAINTEXT\nsasl.mechanism.inter.broker.protocol=PLAIN\n\
-         sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-512\n\
-         listener.name.plaintext.plain.sasl.jaas.config={PLAIN} \
-         username=\"admin\" password=\"admin-secret\" user_admin=\"admin-secret\";\n\
-         listener.name.plaintext.scram-sha-512.sasl.jaas.config={SCRAM};\n\
-         authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n\
-         super.users=User:admin;User:ANONYMOUS\ndelegation.token.secret.key=token-secret\n"
-    );
-    let dir = fresh_folder()?;
-    let mut node = suites.brokers.start_with(&properties, &dir)?;
-    let kit = Kit { suites, bootstrap: node.bootstrap.clone(), data: node.data.clone() };
-    let secured = Secured { kit, dir };
-    secured.log_in("admin", "PLAIN", "username=\"admin\" password=\"admin-secret\"")?;
+    if suites.brokers.bootstrap.is_some() {
+        return Ok(());
+    }
+    let mut secured = Secured::start(suites)?;
     secured.log_in("alice", "SCRAM-SHA-512", "username=\"alice\" password=\"alice-secret\"")?;
     for (name, check) in CHECKS {
         report.note(name, check(&secured));
-        node.check_alive()?;
+        secured.node.check_alive()?;
     }
     Ok(())
 }
 
-impl Secured<'_> {
-    /// Writes the client properties with which [`Secured::run`] acts as `who`.
-    fn log_in(&self, who: &str, mechanism: &str, options: &str) -> Result<()> {
+impl<'a> Secured<'a> {
+    /// Starts a node on which `admin` is a super user. Kafka reads the same properties.
+    pub fn start(suites: &'a Suites) -> Result<Secured<'a>> {
+        const ADMIN: &str = "username=\"admin\" password=\"admin-secret\"";
+        // Kafka's controller listener is plaintext, so its own requests are anonymous.
+        let properties = format!(
+            "listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT\n\
+             inter.broker.listener.name=PLAINTEXT\nsasl.mechanism.inter.broker.protocol=PLAIN\n\
+             sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-512\n\
+             listener.name.plaintext.plain.sasl.jaas.config={PLAIN} {ADMIN} \
+             user_admin=\"admin-secret\";\n\
+             listener.name.plaintext.scram-sha-512.sasl.jaas.config={SCRAM};\n\
+             authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n\
+             super.users=User:admin;User:ANONYMOUS\ndelegation.token.secret.key=token-secret\n"
+        );
+        let (brokers, dir) = (&suites.brokers, fresh_folder()?);
+        let node = brokers.start_with(brokers.kind, member(1, dir.clone())?, &properties)?;
+        let kit = Kit { suites, bootstrap: node.bootstrap.clone(), data: node.data.clone() };
+        let secured = Secured { node, kit, dir };
+        secured.log_in("admin", "PLAIN", ADMIN)?;
+        Ok(secured)
+    }
+
+    /// Writes the client properties with which [`Secured::run`] acts as `user`.
+    fn log_in(&self, user: &str, mechanism: &str, options: &str) -> Result<()> {
         let module = if mechanism == "PLAIN" { PLAIN } else { SCRAM };
         let properties = format!(
             "security.protocol=SASL_PLAINTEXT\nsasl.mechanism={mechanism}\n\
              sasl.jaas.config={module} {options};\n"
         );
-        Ok(std::fs::write(self.dir.join(who), properties)?)
+        Ok(std::fs::write(self.dir.join(user), properties)?)
     }
 
-    fn run(&self, who: &str, class: &str, line: &str) -> Result<String> {
-        let file = self.dir.join(who).display().to_string();
+    fn run(&self, user: &str, class: &str, line: &str) -> Result<String> {
+        let file = self.dir.join(user).display().to_string();
         let args: Vec<&str> = line.split(' ').chain(["--command-config", &file]).collect();
         self.kit.tool(class, &args)
     }
 
-    fn shows(&self, who: &str, class: &str, line: &str, expected: &[&str]) -> Result<()> {
-        shows(&self.run(who, class, line)?, expected)
+    fn shows(&self, user: &str, class: &str, line: &str, expected: &[&str]) -> Result<()> {
+        shows(&self.run(user, class, line)?, expected)
     }
 
-    fn sees_orders(&self, who: &str) -> Result<bool> {
-        Ok(self.run(who, TOPICS, "--list")?.lines().any(|line| line.trim() == "orders"))
+    fn sees_orders(&self, user: &str) -> Result<bool> {
+        Ok(self.run(user, TOPICS, "--list")?.lines().any(|line| line.trim() == "orders"))
     }
 }
 

@@ -33,6 +33,9 @@ pub struct Args {
     /// With --differential: the seed of the random requests (default: from the clock)
     #[arg(long)]
     pub seed: Option<u64>,
+    /// With --differential: compare what each API allows and denies, with an authorizer on both
+    #[arg(long, requires = "differential")]
+    pub acls: bool,
     /// List the suites and exit
     #[arg(long)]
     pub list: bool,

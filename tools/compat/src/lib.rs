@@ -11,6 +11,7 @@
 // This tool runs outside the node and works with real processes, files and clocks.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)]
 
+mod access_differential;
 mod access_tools;
 pub mod args;
 pub mod cache;
@@ -27,6 +28,7 @@ pub mod group_protocols;
 pub mod jars;
 mod matrix;
 mod membership;
+mod mirror_maker;
 mod node;
 mod outcome;
 mod own_client;
@@ -35,8 +37,8 @@ mod program;
 mod quick_start;
 pub mod run;
 mod scenarios;
+mod secured_clients;
 mod secured_node;
-mod security;
 mod segment_files;
 mod share_groups;
 pub mod toolchain;

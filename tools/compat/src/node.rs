@@ -60,13 +60,6 @@ impl Brokers {
         self.start_configured(self.kind, &[member(1, data.clone())?], &data)
     }
 
-    /// A single node whose `server.properties` ends with `settings`.
-    pub fn with_settings(&self, member: Member, settings: &str) -> Result<Node> {
-        let members = [member];
-        members[0].configure(&(properties(&members[0], &members) + settings))?;
-        self.launch(self.kind, &members, vec![members[0].command(self.binary()?)], &members[0].dir)
-    }
-
     /// A cluster of combined broker and controller nodes, each in its own folder.
     pub fn cluster(&self, kind: Broker, data: &Path) -> Result<Node> {
         let ids = 1..=u16::try_from(self.nodes)?;
@@ -85,11 +78,11 @@ impl Brokers {
         self.launch(kind, &members, vec![dev], data)
     }
 
-    /// One node with these further lines in its `server.properties`.
-    pub fn start_with(&self, more: &str, data: &Path) -> Result<Node> {
-        let members = [member(1, data.to_path_buf())?];
-        let command = self.configured(self.kind, &members[0], &members, more)?;
-        self.launch(self.kind, &members, vec![command], data)
+    /// A single node whose `server.properties` ends with the lines in `more`.
+    pub fn start_with(&self, kind: Broker, member: Member, more: &str) -> Result<Node> {
+        let members = [member];
+        let command = self.configured(kind, &members[0], &members, more)?;
+        self.launch(kind, &members, vec![command], &members[0].dir)
     }
 
     fn start_configured(&self, kind: Broker, members: &[Member], data: &Path) -> Result<Node> {

@@ -38,12 +38,13 @@ const SHARE_GROUPS: Suite =
     Suite::List { name: "share-groups", title: "Share groups", run: share_groups::run };
 
 /// Suites for a single node: its segment files and the everyday tools.
-const LISTS: [Suite; 9] = [
+const LISTS: [Suite; 10] = [
     Suite::List {
         name: "access-tools",
         title: "Apache Kafka's tools for ACLs, users, tokens and quotas",
         run: crate::access_tools::run,
     },
+    Suite::List { name: "mirror-maker", title: "MirrorMaker 2", run: crate::mirror_maker::run },
     EXACTLY_ONCE,
     Suite::List { name: "debezium", title: "Debezium", run: debezium::run },
     Suite::List {
@@ -159,6 +160,9 @@ pub fn run(args: &Args) -> Result<bool> {
         millrace: binary(),
         jars: Some(jars.clone()),
     };
+    if args.acls {
+        return crate::access_differential::run(&brokers, &jars);
+    }
     if args.differential {
         return differential::run(&brokers, &jars, args.seed);
     }

@@ -25,7 +25,7 @@ pub const MUTUAL_TLS: &str = "mTLS";
 pub struct SecuredNode {
     pub node: Node,
     certificate_address: String,
-    pub dir: String,
+    dir: String,
     token: String,
     kdc: Kdc,
 }
@@ -50,7 +50,7 @@ impl SecuredNode {
         kdc.add("ada", AES, &format!("{dir}/ada.keytab"))?;
         kdc.log_in("ada", &format!("{dir}/ada.keytab"))?;
         let settings = node_properties(&dir, &ports);
-        let mut node = brokers.with_settings(member, &settings)?;
+        let mut node = brokers.start_with(brokers.kind, member, &settings)?;
         node.bootstrap = format!("localhost:{}", ports[0]);
         Ok(SecuredNode {
             node,
