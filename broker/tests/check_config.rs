@@ -48,6 +48,8 @@ fn check_and_start_reject_a_file_with_the_same_message() {
         ("millrace.log.level=loud", "loud"),
         ("millrace.metrics.listen=9644", "not an address"),
         ("listeners=PLAINTEXT://127.0.0.1:9,SSL://:9", "both use port 9"),
+        ("millrace.console.listen=8080", "not an address"),
+        ("millrace.registry.listen=127.0.0.1:0\nmillrace.http.listener.name=NONE", "NONE"),
         ("log.dirs=server.properties/data", "writable directory"),
         ("millrace.audit.log.path=missing/audit.log", "millrace.audit.log.path"),
         (&format!("{SSL}\nssl.keystore.location=missing.p12"), "ssl.keystore.location"),
@@ -76,7 +78,8 @@ fn check_writes_nothing_reports_the_warnings_of_a_start_and_runs_beside_the_node
     let lines = format!(
         "listeners=SSL://{host}:9092,CONTROLLER://{host}:9093\nssl.keystore.location=node.pem\n\
          controller.listener.names=CONTROLLER\ncontroller.quorum.voters=1@{host}:9093\n\
-         millrace.audit.log.path=data/audit.log\nnum.partition=3"
+         millrace.audit.log.path=data/audit.log\nnum.partition=3\n\
+         millrace.console.listen={host}:8080"
     );
     let advice = check(dir.path(), &lines, "advice");
     assert!(advice.iter().any(|text| text.contains("num.partition")), "{advice:?}");

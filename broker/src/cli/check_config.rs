@@ -21,7 +21,7 @@ use tracing::Level;
 use super::args::StartOptions;
 use super::check::{self, Finding, advice, fatal, good};
 use super::startup::{self, Prepared};
-use super::{config_file, free_ports, logs, run_node};
+use super::{config_file, free_ports, logs, run_node, web};
 use crate::node;
 
 /// A finding is fatal if `start` would fail, and advice if it would log a warning.
@@ -60,7 +60,9 @@ fn inspect_prepared(Prepared { context, addresses, options }: Prepared) -> Vec<F
         Err(error) => fatal("data", run_node::unusable_directory(&config.data_dir, error)),
     });
     findings.extend(audit_log(&config.access.audit, &config.data_dir));
-    findings.push(listeners(&addresses, is_running.unwrap_or(false)));
+    let is_running = is_running.unwrap_or(false);
+    findings.push(listeners(&addresses, is_running));
+    findings.extend(web::check(&context, is_running).err().map(|text| fatal("listeners", text)));
     // An unusable directory would be reported a second time.
     if findings.iter().all(|finding| finding.level != check::Level::Fatal) {
         findings.extend(trial_start(config, options));

@@ -32,7 +32,8 @@ pub(super) fn write_man_pages(command: Command, dir: &Path) -> i32 {
 
 fn write_pages(command: &Command, dir: &Path) -> io::Result<()> {
     let source = concat!("Millrace ", env!("CARGO_PKG_VERSION"));
-    let page = Man::new(command.clone()).source(source).manual("Millrace Manual");
+    // An empty date would shift the later fields of the title line.
+    let page = Man::new(command.clone()).date(" ").source(source).manual("Millrace Manual");
     let mut roff = Vec::new();
     page.render(&mut roff)?;
     // The library puts the end of the help into a section named EXTRA, and lets it be reflowed.

@@ -38,13 +38,11 @@ pub(super) fn dev_properties(has_usual_ports: bool) -> String {
 
 /// Binds the configured ports and starts their threads, before the shards start.
 pub(super) fn start(node: &Arc<NodeContext>) -> Result<(), String> {
-    let is_on =
-        |service: &Service| node.config.values.get(service.key).is_some_and(|it| !it.is_empty());
+    let is_on = |service: &Service| address_of(node, service).is_some();
     if !is_on(&CONSOLE) && !is_on(&REGISTRY) {
         return Ok(());
     }
-    let gateway = Shards { count: node.metrics.shards.len(), next: AtomicUsize::new(0) };
-    let broker = Broker::new(Arc::clone(node), gateway)?;
+    let broker = broker_of(node)?;
     let mut line = "millrace serves HTTP:".to_owned();
     let mut bind = |service: Service| {
         let port =
@@ -58,6 +56,36 @@ pub(super) fn start(node: &Arc<NodeContext>) -> Result<(), String> {
     drop(registry_port);
     let _ = ADDRESS_LINE.set(line + "\n");
     Ok(())
+}
+
+/// Binds the ports as [`start`] does, and releases them. With `is_running`, a port that is in use
+/// is taken to be the running node's.
+pub(super) fn check(node: &Arc<NodeContext>, is_running: bool) -> Result<(), String> {
+    let is_in_use = |text: &str| {
+        let address = config::Endpoint::parse(text)
+            .and_then(|endpoint| context::addresses::resolve_side_port(&endpoint).ok());
+        let error = address.and_then(|address| runtime::net::check_free(address).err());
+        error.is_some_and(|error| error.kind() == std::io::ErrorKind::AddrInUse)
+    };
+    let mut held = Vec::new();
+    for service in [CONSOLE, REGISTRY] {
+        let Some(address) = address_of(node, &service) else { continue };
+        let broker = broker_of(node)?;
+        if !(is_running && is_in_use(address)) {
+            held.push(Port::bind(&broker, service.key, service.port)?);
+        }
+    }
+    drop(held);
+    Ok(())
+}
+
+fn address_of<'a>(node: &'a NodeContext, service: &Service) -> Option<&'a str> {
+    node.config.values.get(service.key).filter(|address| !address.is_empty())
+}
+
+fn broker_of(node: &Arc<NodeContext>) -> Result<Broker, String> {
+    let gateway = Shards { count: node.metrics.shards.len(), next: AtomicUsize::new(0) };
+    Broker::new(Arc::clone(node), gateway)
 }
 
 /// Lets the side threads send to the shards. Every shard calls it when it starts.
