@@ -113,16 +113,10 @@ fn run_on_nodes(
     cluster: &mut Cluster,
     samples: &mut Vec<Sample>,
 ) -> Result<()> {
-    /// Seconds of warm-up; enough for native code.
-    const NATIVE_WARM_UP: f64 = 5.0;
     let (place, settings) = (&plan.place, &plan.settings);
     cluster.ready()?;
-    let warm = match system {
-        System::Kafka => settings.warm_up,
-        System::Millrace => settings.warm_up.min(NATIVE_WARM_UP),
-    };
     let mut stage = Stage::new(cluster, system, Durability::Memory, settings, place)?;
-    warm_up(&mut stage, warm).context("warming up")?;
+    warm_up(&mut stage, settings.warm_up_of(system)).context("warming up")?;
     for &number in scenarios {
         for &durability in &plan.durabilities {
             eprintln!("  scenario {number}, {durability:?}");
@@ -177,6 +171,8 @@ fn print(sample: &Sample) {
         "produce p50, quiet",
         "produce p99, quiet",
         "produce p99 over quiet",
+        "handshakes/s",
+        "CPU over no authorizer",
     ];
     let found = shown.iter().filter_map(|name| Some((name, sample.metrics.get(*name)?)));
     let text: Vec<String> = found.map(|(name, value)| format!("{name} {value:.1}")).collect();

@@ -73,6 +73,8 @@ pub const METRICS: &[Metric] = &[
     lower("produce p50, quiet", "us"),
     lower("produce p99, quiet", "us"),
     lower("produce p99 over quiet", ""),
+    higher("handshakes/s", "1/s"),
+    lower("CPU over no authorizer", "%"),
 ];
 
 pub fn metric(name: &str) -> Option<&'static Metric> {

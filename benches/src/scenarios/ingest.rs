@@ -8,7 +8,6 @@ use super::Stage;
 use crate::host::Usage;
 use crate::load::{BatchTemplate, Engine, Payload, Recorder, Saturate, SaturatingProducer};
 use crate::sample::Sample;
-use crate::wire::Connection;
 
 pub struct Ingest {
     scenario: u8,
@@ -76,7 +75,7 @@ pub fn saturate(stage: &mut Stage<'_>, topic: &str, kind: &Ingest) -> Result<(Re
                 end_ns: window.end_ns,
             };
             let template = template.clone();
-            let connection = Connection::open(leader)?;
+            let connection = stage.connect(leader)?;
             engine.add(Box::new(SaturatingProducer::new(plan, connection, identity, template)))?;
         }
     }

@@ -12,7 +12,7 @@ use crate::systems::{Durability, Place, System};
 /// Scenarios that share the running nodes of a block.
 pub const SHARED: &[u8] = &[1, 2, 3, 4, 5, 6, 9, 12, 13, 17, 18, 21];
 /// Scenarios that start their own nodes. Scenarios 14 and 20 need a cluster.
-pub const OWN: &[u8] = &[10, 14, 15, 20, 30, 31, 35];
+pub const OWN: &[u8] = &[10, 14, 15, 20, 30, 31, 35, 40, 41, 42];
 const CLUSTER_NODES_MIN: u16 = 3;
 
 pub fn title(number: u8) -> &'static str {
@@ -38,6 +38,9 @@ pub fn title(number: u8) -> &'static str {
         30 => "many topics: broker CPU for one more topic, a config change and a deletion",
         31 => "many groups: one of seven nodes is killed; time until leaders settle",
         35 => "metrics: scrapes of 10 000 topics and groups, and what they add to a request",
+        40 => "TLS ingest: 1 KiB records in 1 MiB batches, 16 partitions, 4 producers",
+        41 => "TLS handshakes: latency of 2 000 records a second beside 200 handshakes a second",
+        42 => "ACLs: broker CPU per produce request without an authorizer and with 10 000 ACLs",
         _ => "unknown",
     }
 }
@@ -78,6 +81,9 @@ pub fn run_own(
         30 if system == System::Millrace => super::many_topics::run(place, settings),
         31 if system == System::Millrace => super::many_groups::run(place, settings),
         35 if system == System::Millrace => super::scrape::run(place, settings),
+        40 => super::encryption::ingest(system, durabilities, place, settings),
+        41 => super::encryption::handshakes(system, durabilities, place, settings),
+        42 if system == System::Millrace => super::acls::run(durabilities, place, settings),
         _ => Ok(vec![]),
     }
 }

@@ -1,8 +1,10 @@
 //! The scenarios, numbered as in `docs/benchmarks.md`.
 
+mod acls;
 mod catch_up;
 mod cold_start;
 mod curve;
+mod encryption;
 mod failover;
 mod fan_out;
 mod groups;

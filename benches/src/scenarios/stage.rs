@@ -2,9 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
+use tls::rustls::ClientConfig;
 
 use crate::clock::now_ns;
 use crate::host::{Snapshot, Usage, settle};
@@ -12,7 +14,7 @@ use crate::load::{
     Consumer, Engine, OpenLoop, OpenLoopProducer, ProducerIdentity, Recorder, Window,
 };
 use crate::sample::Sample;
-use crate::systems::{Cluster, Departure, Durability, Place, System};
+use crate::systems::{Cluster, Departure, Durability, Place, System, tls_address};
 use crate::wire::{Admin, Connection};
 
 /// Durations, rates and sizes of the scenarios.
@@ -36,6 +38,18 @@ pub struct Settings {
     pub quick: bool,
 }
 
+impl Settings {
+    /// Seconds of load before a system's first point.
+    pub fn warm_up_of(&self, system: System) -> f64 {
+        /// Enough for native code.
+        const NATIVE_WARM_UP: f64 = 5.0;
+        match system {
+            System::Kafka => self.warm_up,
+            System::Millrace => self.warm_up.min(NATIVE_WARM_UP),
+        }
+    }
+}
+
 pub struct Stage<'a> {
     pub cluster: &'a Cluster,
     pub system: System,
@@ -43,6 +57,8 @@ pub struct Stage<'a> {
     pub settings: &'a Settings,
     pub place: &'a Place,
     pub admin: Admin,
+    /// If set, [`Stage::connect`] uses the nodes' TLS listeners.
+    pub tls: Option<Arc<ClientConfig>>,
     topics: u32,
 }
 
@@ -55,7 +71,15 @@ impl<'a> Stage<'a> {
         place: &'a Place,
     ) -> Result<Stage<'a>> {
         let admin = Admin::connect(cluster.address())?;
-        Ok(Stage { cluster, system, durability, settings, place, admin, topics: 0 })
+        Ok(Stage { cluster, system, durability, settings, place, admin, tls: None, topics: 0 })
+    }
+
+    /// A connection for load to the node with this plaintext address.
+    pub fn connect(&self, node: SocketAddr) -> Result<Connection> {
+        match &self.tls {
+            None => Connection::open(node),
+            Some(config) => Connection::open_tls(tls_address(node), Arc::clone(config)),
+        }
     }
 
     pub fn sample(&self, scenario: u8, point: &str) -> Sample {
@@ -98,7 +122,7 @@ impl<'a> Stage<'a> {
             let share = partitions_led.len() as f64 / partitions as f64;
             let per_second = plan.per_second * share;
             let part = OpenLoop { partitions: partitions_led, per_second, ..plan.clone() };
-            let producer = OpenLoopProducer::new(part, Connection::open(leader)?, Some(identity));
+            let producer = OpenLoopProducer::new(part, self.connect(leader)?, Some(identity));
             engine.add(Box::new(producer))?;
         }
         Ok(())
@@ -113,7 +137,7 @@ impl<'a> Stage<'a> {
         end_ns: u64,
     ) -> Result<()> {
         for (leader, partitions) in self.leaders(topic)? {
-            let connection = Connection::open(leader)?;
+            let connection = self.connect(leader)?;
             let consumer = Consumer::new(connection, topic, partitions, every_record, end_ns);
             engine.add(Box::new(consumer))?;
         }

@@ -6,7 +6,6 @@ use super::Stage;
 use crate::load::{
     BatchTemplate, Engine, OpenLoop, Payload, Recorder, Saturate, SaturatingProducer, Window,
 };
-use crate::wire::Connection;
 
 /// Small requests, a paced stream with a consumer, and large batches, all at once.
 pub fn warm_up(stage: &mut Stage<'_>, seconds: f64) -> Result<()> {
@@ -27,7 +26,7 @@ pub fn warm_up(stage: &mut Stage<'_>, seconds: f64) -> Result<()> {
             in_flight_max: if large { 1 } else { 5 },
             end_ns: window.end_ns,
         };
-        let (connection, identity) = (Connection::open(leader)?, stage.identity()?);
+        let (connection, identity) = (stage.connect(leader)?, stage.identity()?);
         engine.add(Box::new(SaturatingProducer::new(plan, connection, identity, template)))?;
     }
     let paced = stage.topic("warm-up", 1)?;

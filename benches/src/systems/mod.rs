@@ -3,9 +3,11 @@
 mod cluster;
 mod kafka;
 mod millrace;
+mod tls_listener;
 
 pub use cluster::{Cluster, Departure, Place};
 pub use kafka::{KafkaThreads, java as kafka_tool};
+pub use tls_listener::{add_tls_listeners, tls_address};
 
 use std::process::Command;
 

@@ -3,16 +3,21 @@
 use std::collections::VecDeque;
 use std::io::{ErrorKind, IoSlice, Read, Write};
 use std::net::{SocketAddr, TcpStream};
+use std::sync::Arc;
 
 use anyhow::{Result, bail};
 use bytes::{Buf, Bytes};
+use tls::rustls::{ClientConfig, ClientConnection};
 
 const READ_CHUNK: usize = 256 << 10;
 /// Maximum number of buffers per system call.
 const SLICES: usize = 32;
+/// Ciphertext that may wait for the socket.
+const ENCRYPTED_BYTES_MAX: usize = 256 << 10;
 
 pub struct Connection {
     stream: TcpStream,
+    tls: Option<Box<ClientConnection>>,
     /// Unsent frame segments; the first one excludes the bytes already sent.
     out: VecDeque<Bytes>,
     incoming: Vec<u8>,
@@ -27,11 +32,26 @@ impl Connection {
         stream.set_nonblocking(true)?;
         Ok(Connection {
             stream,
+            tls: None,
             out: VecDeque::new(),
             incoming: vec![0; READ_CHUNK],
             filled: 0,
             next_correlation: 0,
         })
+    }
+
+    /// Connects and completes a TLS handshake.
+    pub fn open_tls(address: SocketAddr, config: Arc<ClientConfig>) -> Result<Connection> {
+        let mut connection = Connection::open(address)?;
+        let mut tls = ClientConnection::new(config, address.ip().into())?;
+        tls.set_buffer_limit(Some(ENCRYPTED_BYTES_MAX));
+        connection.stream.set_nonblocking(false)?;
+        while tls.is_handshaking() || tls.wants_write() {
+            tls.complete_io(&mut connection.stream)?;
+        }
+        connection.stream.set_nonblocking(true)?;
+        connection.tls = Some(Box::new(tls));
+        Ok(connection)
     }
 
     pub fn stream(&self) -> &TcpStream {
@@ -50,13 +70,18 @@ impl Connection {
     }
 
     pub fn flush(&mut self) -> Result<()> {
-        while !self.out.is_empty() {
+        while self.has_unsent() {
             let mut slices = [IoSlice::new(&[]); SLICES];
             let count = self.out.len().min(SLICES);
             for (slice, segment) in slices.iter_mut().zip(&self.out) {
                 *slice = IoSlice::new(segment);
             }
-            match (&self.stream).write_vectored(&slices[..count]) {
+            let written = match &mut self.tls {
+                None => (&self.stream).write_vectored(&slices[..count]),
+                Some(tls) if tls.wants_write() => tls.write_tls(&mut &self.stream).map(|_| 0),
+                Some(tls) => tls.writer().write_vectored(&slices[..count]),
+            };
+            match written {
                 Ok(n) => self.advance(n),
                 Err(e) if e.kind() == ErrorKind::WouldBlock => return Ok(()),
                 Err(e) if e.kind() == ErrorKind::Interrupted => continue,
@@ -78,7 +103,7 @@ impl Connection {
     }
 
     pub fn has_unsent(&self) -> bool {
-        !self.out.is_empty()
+        !self.out.is_empty() || self.tls.as_ref().is_some_and(|tls| tls.wants_write())
     }
 
     /// Reads the available bytes. Returns `false` if the socket may hold more.
@@ -86,7 +111,12 @@ impl Connection {
         if self.filled == self.incoming.len() {
             self.incoming.resize(self.incoming.len() * 2, 0);
         }
-        let n = match (&self.stream).read(&mut self.incoming[self.filled..]) {
+        let room = &mut self.incoming[self.filled..];
+        let read = match &mut self.tls {
+            None => (&self.stream).read(room),
+            Some(tls) => decrypt(tls, &self.stream, room),
+        };
+        let n = match read {
             Ok(0) => bail!("the broker closed the connection"),
             Ok(n) => n,
             Err(e) if e.kind() == ErrorKind::WouldBlock => return Ok(true),
@@ -95,7 +125,7 @@ impl Connection {
         };
         self.filled += n;
         // A short read drained the socket; skip the extra read that would confirm it.
-        Ok(self.filled < self.incoming.len())
+        Ok(self.tls.is_none() && self.filled < self.incoming.len())
     }
 
     /// Takes the receive buffer, so that frames can be parsed while requests are sent.
@@ -111,6 +141,18 @@ impl Connection {
         self.filled = received.filled - received.at;
         self.incoming = received.bytes;
     }
+}
+
+/// Reads from the socket until there is plaintext for `room`.
+fn decrypt(
+    tls: &mut ClientConnection,
+    mut stream: &TcpStream,
+    room: &mut [u8],
+) -> std::io::Result<usize> {
+    while tls.wants_read() && tls.read_tls(&mut stream)? > 0 {
+        tls.process_new_packets().map_err(std::io::Error::other)?;
+    }
+    tls.reader().read(room)
 }
 
 /// Bytes from a connection, with a cursor after the frames already consumed.
