@@ -376,12 +376,17 @@ async fn coordinate_boot(
         lost_majority::complete(shard).await?;
     }
     super::security::start_refreshing(shard).await;
-    let opened = shard.shards().map(|to| {
-        let bound = bound.clone();
-        shard.on(to, move |there| async move { there.open_listeners(bound) })
-    });
-    for result in join_all(opened).await {
-        result.map_err(BootError::Listen)?;
+    let open_listeners = async || {
+        let opened = shard.shards().map(|to| {
+            let bound = bound.clone();
+            shard.on(to, move |there| async move { there.open_listeners(bound) })
+        });
+        join_all(opened).await.into_iter().try_for_each(|it| it.map_err(BootError::Listen))
+    };
+    // Clients retry a connection, but not a rejected login.
+    let awaits_users = super::credentials::lacks_bootstrap_users(shard);
+    if !awaits_users {
+        open_listeners().await?;
     }
     shard.replicas.strays().delete_reassigned_dirs(moved_away);
     if shard.node.config.quorum.is_clustered() {
@@ -393,6 +398,9 @@ async fn coordinate_boot(
     }
     start_disk_monitor(&shard.replicas);
     super::credentials::start(shard).await;
+    if awaits_users {
+        open_listeners().await?;
+    }
     Ok(())
 }
 

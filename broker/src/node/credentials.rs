@@ -13,11 +13,17 @@ use security::SecurityRecord;
 
 use super::shard::Shard;
 
-/// How long a starting node waits for its first users before it reports that it is ready.
+/// How long a starting node waits for its first users before it accepts connections.
 const BOOTSTRAP_WAIT_MAX: Duration = Duration::from_secs(5);
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 /// Maximum tokens removed by one metadata entry.
 const REMOVALS_MAX: usize = 10_000;
+
+/// Whether the configured first users still have to be created.
+pub(super) fn lacks_bootstrap_users(shard: &Shard) -> bool {
+    !shard.node.config.access.bootstrap_users.is_empty()
+        && !shard.image().security().had_scram_credentials()
+}
 
 /// Starts the tasks. A new cluster can store users only once it has finalized its format, so this
 /// waits briefly for that.
@@ -26,7 +32,7 @@ pub(super) async fn start(shard: &Rc<Shard>) {
     if access.token_secret_key.is_some() {
         task::spawn(Class::Background, run_token_expiry_loop(shard.clone())).detach();
     }
-    if access.bootstrap_users.is_empty() || shard.image().security().had_scram_credentials() {
+    if !lacks_bootstrap_users(shard) {
         return;
     }
     let ((done, created), shard) = (oneshot::channel(), shard.clone());

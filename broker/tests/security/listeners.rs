@@ -7,8 +7,9 @@ use std::process::Command;
 use protocol::ErrorCode;
 
 use super::site::{ADA, PLAIN, Site, USERS, VALID, millrace, stdout};
-use crate::node::Node;
+use crate::node::address::free_port;
 use crate::node::process::binary;
+use crate::node::{Node, eventually};
 
 #[test]
 fn the_cli_produces_and_consumes_over_sasl_ssl_with_flags_or_a_properties_file() {
@@ -174,6 +175,31 @@ fn dev_secure_writes_client_settings_that_work_again_after_a_restart() {
         assert!(client::Connection::open(&node.address).is_err());
         assert!(node.stop().success());
     }
+}
+
+#[test]
+fn the_first_login_on_a_new_cluster_finds_the_bootstrap_user() {
+    let site = Site::new();
+    let [address, peer] = [(); 2].map(|()| format!("127.0.0.1:{}", free_port()));
+    let settings = format!(
+        "process.roles=broker,controller\ncontroller.quorum.voters=1@{peer}\n\
+         listeners=SASL_SSL://{address},CONTROLLER://{peer}\ncontroller.listener.names=CONTROLLER\n\
+         listener.security.protocol.map=CONTROLLER:SSL,SASL_SSL:SASL_SSL\n\
+         sasl.enabled.mechanisms=SCRAM-SHA-256\n\
+         millrace.bootstrap.scram.users=SCRAM-SHA-256=[name=ada,password=right-secret]"
+    );
+    let security = site.security("SASL_SSL", &ADA.replace("PLAIN", "SCRAM-SHA-256"));
+    std::thread::scope(|scope| {
+        let starting = scope.spawn(|| site.start("SASL_SSL", &[&settings]));
+        let rejection = eventually("a login is accepted or rejected", || {
+            match client::Connection::open_with(&address, &security) {
+                Ok(_) => Some(None),
+                Err(error) => error.code().map(Some),
+            }
+        });
+        let _node = starting.join().unwrap();
+        assert_eq!(rejection, None);
+    });
 }
 
 #[test]
