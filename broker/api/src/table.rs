@@ -97,6 +97,7 @@ api_table! {
     DeleteAcls => decoded(access::acls::delete),
     DescribeConfigs => decoded(configs::describe_configs::handle),
     AlterConfigs => decoded(configs::alter_configs::replace),
+    AlterReplicaLogDirs => decoded(alter_replica_log_dirs::handle),
     DescribeLogDirs => decoded(describe_log_dirs::handle),
     CreatePartitions => decoded(topics::create_partitions::handle),
     CreateDelegationToken => decoded(access::tokens::create),

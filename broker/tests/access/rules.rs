@@ -299,6 +299,10 @@ fn cluster(rules: &mut Rules) {
     let (describe, alter) = (&[(Describe, CLUSTER)], &[(Alter, CLUSTER)]);
     rules.check(&[(DescribeConfigs, CLUSTER)], 1, ListConfigResourcesRequest::default());
     rules.check(describe, 4, DescribeLogDirsRequest::default());
+    use alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
+    let topics = vec![message!(AlterReplicaLogDirTopic, partitions: vec![0])];
+    let dirs = vec![message!(AlterReplicaLogDir, topics: topics)];
+    rules.check(alter, 2, message!(AlterReplicaLogDirsRequest, dirs: dirs));
     rules.check(describe, 2, DescribeQuorumRequest::default());
     rules.check(describe, 0, ListPartitionReassignmentsRequest::default());
     rules.check(alter, 0, AlterPartitionReassignmentsRequest::default());

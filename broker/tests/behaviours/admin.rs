@@ -205,6 +205,25 @@ fn describe_log_dirs_reports_partition_sizes_and_disk_space() {
 }
 
 #[test]
+fn a_replica_can_be_placed_only_in_the_directory_that_the_node_describes() {
+    use alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
+    let (_data, node) = fresh(&[]);
+    create(&node, "t", 1, &[]);
+    let place = |path: &str| -> Vec<i16> {
+        let topic = AlterReplicaLogDirTopic::default().with_name(name("t"));
+        let dir = AlterReplicaLogDir::default().with_path(text(path));
+        let dir = dir.with_topics(vec![topic.with_partitions(vec![0, 1])]);
+        let request = AlterReplicaLogDirsRequest::default().with_dirs(vec![dir]);
+        let response = node.connect().call(&request).expect("a response");
+        response.results[0].partitions.iter().map(|it| it.error_code).collect()
+    };
+    let described = node.connect().call(&DescribeLogDirsRequest::default()).expect("a response");
+    let unknown = ErrorCode::UnknownTopicOrPartition.code();
+    assert_eq!(place(&described.results[0].log_dir), [0, unknown]);
+    assert_eq!(place("/elsewhere"), [ErrorCode::LogDirNotFound.code(); 2]);
+}
+
+#[test]
 fn records_are_deleted_up_to_an_offset_or_all_of_them_but_not_of_compacted_topics() {
     let (_data, node) = fresh(&[]);
     create(&node, "t", 1, &[]);

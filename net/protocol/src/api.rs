@@ -62,6 +62,7 @@ pub const SUPPORTED: &[ApiVersionRange] = &[
     api(ApiKey::DeleteAcls, 1, 3, 2),
     api(ApiKey::DescribeConfigs, 1, 4, 4),
     api(ApiKey::AlterConfigs, 0, 2, 2),
+    api(ApiKey::AlterReplicaLogDirs, 1, 2, 2),
     api(ApiKey::DescribeLogDirs, 1, 5, 2),
     api(ApiKey::SaslAuthenticate, 0, 2, 2),
     api(ApiKey::CreatePartitions, 0, 3, 2),

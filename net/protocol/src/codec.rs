@@ -181,6 +181,7 @@ messages! {
     AlterUserScramCredentials, AlterUserScramCredentialsRequest,
         AlterUserScramCredentialsResponse;
     CreatePartitions, CreatePartitionsRequest, CreatePartitionsResponse;
+    AlterReplicaLogDirs, AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse;
     DeleteGroups, DeleteGroupsRequest, DeleteGroupsResponse;
     AlterConfigs, AlterConfigsRequest, AlterConfigsResponse;
     IncrementalAlterConfigs, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse;

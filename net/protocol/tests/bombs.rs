@@ -271,6 +271,7 @@ fn decode_any(api: ApiKey, version: i16, body: Bytes) {
         CreatePartitions: CreatePartitionsRequest;
         DeleteGroups: DeleteGroupsRequest;
         IncrementalAlterConfigs: IncrementalAlterConfigsRequest;
+        AlterReplicaLogDirs: AlterReplicaLogDirsRequest;
         DescribeLogDirs: DescribeLogDirsRequest;
         AlterPartitionReassignments: AlterPartitionReassignmentsRequest;
         ListPartitionReassignments: ListPartitionReassignmentsRequest;

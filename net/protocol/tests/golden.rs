@@ -94,6 +94,7 @@ fn what_kafka_wrote_is_read_and_written_again_byte_for_byte() {
             CreatePartitions: CreatePartitionsRequest, CreatePartitionsResponse;
             DeleteGroups: DeleteGroupsRequest, DeleteGroupsResponse;
             IncrementalAlterConfigs: IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse;
+            AlterReplicaLogDirs: AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse;
             DescribeLogDirs: DescribeLogDirsRequest, DescribeLogDirsResponse;
             AlterPartitionReassignments: AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse;
             ListPartitionReassignments: ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse;

@@ -5,6 +5,7 @@
 //! its response. A request that does not parse closes the connection, as in Kafka.
 
 pub mod access;
+pub mod alter_replica_log_dirs;
 pub mod api_versions;
 pub mod configs;
 pub mod delete_records;
