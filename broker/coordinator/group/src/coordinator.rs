@@ -92,6 +92,9 @@ impl GroupCoordinator {
             Event::Tick => self.fire_timers(),
             Event::Appended(ticket) => self.committed(ticket),
             Event::AppendFailed(ticket, failure) => self.failed(ticket, failure),
+            Event::CallCompleted(CallResult::Assigned(input, targets)) => {
+                self.assigned(&input, targets)
+            }
             Event::CallCompleted(CallResult::TransactionVerified(token, error)) => {
                 self.transaction_verified(token, error)
             }
@@ -322,7 +325,10 @@ impl GroupCoordinator {
             }
             Undo::Modern { group: id, group_type, inverses } => {
                 self.groups.entry(id.clone()).or_insert_with(|| Group::new(id.clone(), None));
-                self.with_group(&id, |group, cx| group.roll_back(group_type, inverses, cx));
+                self.with_group(&id, |group, cx| {
+                    group.roll_back(group_type, inverses, cx);
+                    group.modern.iter_mut().for_each(|modern| modern.discard_pending_target());
+                });
                 self.drop_if_unbacked(&id);
             }
             Undo::ClassicReplaced(classic) => {

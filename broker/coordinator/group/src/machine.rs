@@ -7,7 +7,9 @@ use coordinator_core::{
     RequestToken, StateMachine,
 };
 
-use crate::{GroupCoordinator, GroupError, Request, Response, TransactionRef};
+use crate::{
+    AssignmentInput, GroupCoordinator, GroupError, Request, Response, TransactionRef, Units,
+};
 
 /// An input to the group coordinator.
 pub type Event = coordinator_core::Event<Request, CallResult>;
@@ -20,12 +22,15 @@ pub type Effects = coordinator_core::Effects<Response, Call>;
 pub enum Call {
     /// Asks the transaction coordinator to verify or add this coordinator's partition.
     VerifyTransaction(RequestToken, TransactionRef),
+    /// Runs [`AssignmentInput::assign`] away from the shard.
+    Assign(Arc<AssignmentInput>),
 }
 
 /// The outcome of a [`Call`].
 #[derive(Clone, Debug, PartialEq)]
 pub enum CallResult {
     TransactionVerified(RequestToken, Option<GroupError>),
+    Assigned(Arc<AssignmentInput>, Vec<Units>),
 }
 
 impl StateMachine for GroupCoordinator {

@@ -52,6 +52,9 @@ pub struct Settings {
     pub allows_downgrade: bool,
     /// `group.consumer.regex.refresh.interval.ms`
     pub regex_refresh_interval_ms: i64,
+    /// The largest group that is assigned on the shard: members times topics, plus partitions or
+    /// tasks.
+    pub inline_assignment_size_max: usize,
 }
 
 /// The `group.consumer.*`, `group.share.*` or `group.streams.*` keys. They are looked up in the
@@ -147,6 +150,7 @@ impl Default for Settings {
             allows_upgrade: true,
             allows_downgrade: true,
             regex_refresh_interval_ms: 600_000,
+            inline_assignment_size_max: 1_000,
         }
     }
 }

@@ -65,6 +65,10 @@ impl Coordinator for GroupCoordinator {
             Call::VerifyTransaction(token, transaction) => {
                 CallResult::TransactionVerified(token, verify(&context, &transaction).await.err())
             }
+            Call::Assign(input) => {
+                let shared = input.clone();
+                CallResult::Assigned(input, runtime::task::compute(move || shared.assign()).await)
+            }
         }
     }
 

@@ -13,6 +13,8 @@ use std::sync::{Arc, LazyLock};
 
 use super::liveness::MemberTimer;
 use super::streams::StreamsState;
+use super::target::PendingTarget;
+use super::unit::differences;
 use super::{
     Change, CurrentAssignment, GroupEpoch, GroupType, MemberMetadata, MemberState, ResolvedRegex,
     Subscription, TargetEpoch, TaskRole, Topology, Unit, Units,
@@ -56,6 +58,7 @@ pub(crate) struct ModernGroup {
     pub(super) checked_version: Option<i64>,
     /// The topics version and monotonic time at which each regular expression was last resolved.
     pub(super) regex_checks: BTreeMap<Arc<str>, (i64, i64)>,
+    pub(super) pending_target: Option<PendingTarget>,
     pub(super) streams: StreamsState,
 }
 
@@ -196,14 +199,24 @@ impl ModernGroup {
         if self.group_type != GroupType::Share {
             let new = self.currents.get(&id).unwrap_or(&UNASSIGNED);
             let before = old.as_ref().unwrap_or(&UNASSIGNED);
-            let holds = |current: &CurrentAssignment, unit: &Unit| {
-                current.assigned.contains_key(unit) || current.revoking.contains_key(unit)
-            };
-            for unit in before.held().filter(|unit| !holds(new, unit)) {
-                self.holders.remove(&(unit.clone(), id.clone()));
+            let (lost, gained) = differences(before.held(), new.held());
+            let entry = |unit: &Unit| (unit.clone(), id.clone());
+            // One pass over the index is faster than a search for a large part of it.
+            let is_large = |units: &[&Unit], all: usize| units.len() > all / 8;
+            if is_large(&lost, self.holders.len()) {
+                let mut lost = lost.into_iter().peekable();
+                self.holders
+                    .retain(|(unit, holder)| *holder != id || lost.next_if_eq(&unit).is_none());
+            } else {
+                for unit in lost {
+                    self.holders.remove(&entry(unit));
+                }
             }
-            let gained = new.held().filter(|unit| !holds(before, unit));
-            self.holders.extend(gained.map(|unit| (unit.clone(), id.clone())));
+            if is_large(&gained, self.holders.len()) {
+                self.holders.append(&mut gained.into_iter().map(entry).collect());
+            } else {
+                self.holders.extend(gained.into_iter().map(entry));
+            }
         }
         self.streams.endpoints_epoch = None;
         old

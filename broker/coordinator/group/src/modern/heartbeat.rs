@@ -68,7 +68,7 @@ pub(super) fn heartbeat(
     }
     response.member_epoch = current.epoch;
     response.member_id = id;
-    response.heartbeat_interval_ms = operation.cx.config(group).heartbeat_interval_ms;
+    response.heartbeat_interval_ms = target::heartbeat_interval_ms(group, operation.cx);
     if request.group_type == GroupType::Streams {
         streams::add_endpoints(group, &request, operation.cx.metadata, &mut response.streams);
     }
@@ -103,6 +103,8 @@ pub(super) fn admit(
     }
     let target = group.targets.get(&old_id).cloned().unwrap_or_default();
     let current = CurrentAssignment { epoch: JOIN_EPOCH, previous_epoch: JOIN_EPOCH, ..current };
+    // The successor has another id, and the group epoch stays the same.
+    operation.group.discard_pending_target();
     operation.write(Change::Current(old_id.clone(), None));
     operation.write(Change::Target(old_id.clone(), None));
     operation.write(Change::Member(old_id, None));

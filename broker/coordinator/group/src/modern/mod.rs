@@ -10,6 +10,7 @@
 //! Stored state changes only by a [`Change`], which is one record. Loading applies the same
 //! changes, and a failed append applies their inverses, so memory always matches the log.
 
+mod assignment_input;
 mod change;
 pub(crate) mod consumer;
 mod describe;
@@ -26,6 +27,7 @@ mod target;
 mod unit;
 mod validate;
 
+pub use assignment_input::AssignmentInput;
 pub use change::{
     Change, ClassicMember, CurrentAssignment, GroupEpoch, MemberMetadata, MemberState,
     ResolvedRegex, StreamsMember, Subscription, TargetEpoch,

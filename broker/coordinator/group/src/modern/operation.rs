@@ -119,12 +119,16 @@ impl Group {
         let is_new = self.modern.is_none();
         let create = || Box::new(ModernGroup::new(id.clone(), group_type));
         let group = self.modern.get_or_insert_with(create);
+        let had_pending_target = group.pending_target.is_some();
         let (classic, batches) = (&self.classic, vec![Batch::default()]);
         let mut operation = Operation { group, cx, classic, successor: None, batches };
         let result = run(&mut operation);
         let Operation { successor, mut batches, .. } = operation;
         let group_type = group.group_type;
         if result.is_err() {
+            if !had_pending_target {
+                group.discard_pending_target();
+            }
             let inverses = batches.into_iter().flat_map(|batch| batch.inverses).collect();
             self.roll_back(group_type, inverses, cx);
             return result;

@@ -11,6 +11,7 @@ use coordinator_core::{ClusterMetadata, mutant};
 
 use super::liveness::Rebalance;
 use super::operation::Operation;
+use super::unit::differences;
 use super::{
     Change, CurrentAssignment, GroupType, MemberState, ModernGroup, Source, TaskRole, Unit, Units,
     by_source,
@@ -58,27 +59,44 @@ fn next_assignment(
     metadata: &dyn ClusterMetadata,
 ) -> CurrentAssignment {
     let current = group.current(id);
-    let target = subscribed_target(group, id, metadata);
-    let (mut assigned, revoking): (BTreeMap<_, _>, BTreeMap<_, _>) =
-        current.assigned.clone().into_iter().partition(|(unit, _)| target.contains(unit));
-    let previous_epoch = current.epoch;
+    let subscribed;
+    let target = match group.targets.get(id) {
+        Some(target) if is_target_current(group) => target,
+        _ => {
+            subscribed = subscribed_target(group, id, metadata);
+            &subscribed
+        }
+    };
+    // Merging sorted lists and building each map once is several times faster than lookups.
+    let (unwanted, missing) = differences(current.assigned.keys(), target.iter());
+    let mut unwanted = unwanted.into_iter().peekable();
+    let entries = current.assigned.iter().map(|(unit, epoch)| (unit.clone(), *epoch));
+    let (mut assigned, revoking): (Vec<_>, Vec<_>) =
+        entries.partition(|(unit, _)| unwanted.next_if(|next| *next == unit).is_none());
+    let (previous_epoch, revoking) = (current.epoch, BTreeMap::from_iter(revoking));
     if group.group_type != GroupType::Share && may_own_any(owned, &revoking) {
         let (epoch, state) = (current.epoch, MemberState::Unrevoked);
+        let assigned = BTreeMap::from_iter(assigned);
         return CurrentAssignment { epoch, previous_epoch, state, assigned, revoking };
     }
     let epoch = group.target_epoch().epoch;
     let mut state = MemberState::Stable;
-    for unit in target {
-        if assigned.contains_key(&unit) {
-            continue;
-        }
-        if !is_unreleased(group, id, &unit) || mutant!(UnreleasedPartitionAssigned) {
-            assigned.insert(unit, epoch);
+    for unit in missing {
+        if !is_unreleased(group, id, unit) || mutant!(UnreleasedPartitionAssigned) {
+            assigned.push((unit.clone(), epoch));
         } else if !mutant!(UnreleasedPartitionForgotten) {
             state = MemberState::Unreleased;
         }
     }
+    let assigned = BTreeMap::from_iter(assigned);
     CurrentAssignment { epoch, previous_epoch, state, assigned, revoking: BTreeMap::new() }
+}
+
+/// Whether an assignor computed the target for the present subscriptions and topics. The target of
+/// an upgraded classic group has no timestamp.
+fn is_target_current(group: &ModernGroup) -> bool {
+    let target = group.target_epoch();
+    target.epoch == group.epoch().epoch && target.timestamp_ms != 0
 }
 
 /// The member's target without the topics that it has unsubscribed from, or that were deleted,

@@ -7,7 +7,10 @@ use super::heartbeat::heartbeat;
 use super::liveness::Rebalance;
 use super::operation::Operation;
 use super::validate::validate;
-use super::{Change, GroupEpoch, GroupHeartbeatRequest, GroupType, JOIN_EPOCH, ModernGroup};
+use super::{
+    AssignmentInput, Change, GroupEpoch, GroupHeartbeatRequest, GroupType, JOIN_EPOCH, ModernGroup,
+    Units, target,
+};
 use crate::group::{Context, Group};
 use crate::record::ModernRecord;
 use crate::request::is_too_long;
@@ -32,6 +35,15 @@ impl GroupCoordinator {
         let response =
             response.unwrap_or_else(|rejection| Response::GroupHeartbeat(Err(rejection)));
         self.respond_committed(token, response);
+    }
+
+    /// Handles the result of a [`crate::Call::Assign`].
+    pub(crate) fn assigned(&mut self, input: &Arc<AssignmentInput>, targets: Vec<Units>) {
+        self.with_group(&input.group_id, |group, cx| {
+            group.operate_infallibly(cx, |operation| {
+                target::finish_target(operation, input, targets)
+            });
+        });
     }
 
     /// Reports whether a share group is empty. `create` creates the group if it is missing.

@@ -2,20 +2,39 @@
 //!
 //! Both happen in heartbeats, so an idle group costs nothing when topics change. Assignments are at
 //! least `*.assignment.interval.ms` apart (KIP-1263), so a join storm needs few of them.
+//!
+//! A small group is assigned within the heartbeat. A large one would hold the shard for too long, so
+//! the heartbeat copies the input into a [`Call::Assign`], and its result is stored later.
 
-use std::collections::BTreeMap;
 use std::hash::Hasher;
 use std::sync::Arc;
 
 use coordinator_core::{ClusterMetadata, TopicMetadata, mutant};
 
+use super::assignment_input::{Assigned, AssignmentInput};
 use super::operation::Operation;
-use super::{Change, GroupEpoch, GroupType, ModernGroup, Source, TargetEpoch, Units, streams};
-use crate::Settings;
-use crate::assignor::{self, MemberSpec, Partition, Spec};
+use super::{Change, GroupEpoch, GroupType, ModernGroup, TargetEpoch, Units};
+use crate::group::Context;
+use crate::{Call, Settings};
 
 /// The assignors of consumer groups.
 pub(super) const CONSUMER_ASSIGNORS: [&str; 2] = ["uniform", "range"];
+const ASSIGNING_HEARTBEAT_INTERVAL_MS: i32 = 500;
+
+/// A target assignment that is being computed. A group has at most one.
+#[derive(Debug)]
+pub(super) struct PendingTarget {
+    input: Arc<AssignmentInput>,
+    /// The members have changed in a way that no later epoch will correct.
+    is_obsolete: bool,
+}
+
+impl ModernGroup {
+    /// Makes the group ignore the target assignment that is being computed.
+    pub(crate) fn discard_pending_target(&mut self) {
+        self.pending_target.iter_mut().for_each(|pending| pending.is_obsolete = true);
+    }
+}
 
 /// Increments the epoch of a consumer or share group if `is_changed`, or if its topics changed.
 pub(super) fn update_epoch(operation: &mut Operation<'_, '_>, is_changed: bool) {
@@ -40,32 +59,80 @@ pub(super) fn update_target(operation: &mut Operation<'_, '_>) -> bool {
         return true;
     }
     let interval_ms = i64::from(cx.config(group).assignment_interval_ms);
-    let timestamp_ms = cx.clock.wall_ms;
+    let elapsed_ms = cx.clock.wall_ms.saturating_sub(last.timestamp_ms);
     // A wall clock that went backwards delays nothing.
-    if (0..interval_ms).contains(&timestamp_ms.saturating_sub(last.timestamp_ms)) {
+    if (0..interval_ms).contains(&elapsed_ms) || group.pending_target.is_some() {
         return false;
     }
-    let targets = match group.group_type {
-        GroupType::Streams => streams::assign_tasks(group),
-        _ => {
-            // Hashing only here keeps the cost of a join independent of the group's topics.
-            let metadata_hash = metadata_hash(group.topics.keys(), cx.metadata);
-            let targets = assign_partitions(group, cx.settings, cx.metadata);
-            if metadata_hash != epoch.metadata_hash {
-                operation.write(Change::GroupEpoch(Some(GroupEpoch { metadata_hash, ..epoch })));
-            }
-            targets
+    let input = AssignmentInput::new(group, cx.settings, cx.metadata);
+    if is_large(group, cx) {
+        let input = Arc::new(input);
+        operation.cx.effects.calls.push(Call::Assign(input.clone()));
+        operation.group.pending_target = Some(PendingTarget { input, is_obsolete: false });
+        return false;
+    }
+    store_target(operation, &input, input.assign());
+    true
+}
+
+/// Stores the result of a [`Call::Assign`]. If it is obsolete, the next heartbeat starts another.
+pub(super) fn finish_target(
+    operation: &mut Operation<'_, '_>,
+    input: &Arc<AssignmentInput>,
+    targets: Vec<Units>,
+) {
+    let pending = operation.group.pending_target.take_if(|it| Arc::ptr_eq(&it.input, input));
+    if pending.is_some_and(|pending| !pending.is_obsolete) {
+        store_target(operation, input, targets);
+        // The topics may have changed since the input was copied.
+        operation.group.checked_version = None;
+    }
+}
+
+/// The group's epoch may have passed the input's. Its target then remains out of date.
+fn store_target(operation: &mut Operation<'_, '_>, input: &AssignmentInput, targets: Vec<Units>) {
+    let epoch = operation.group.epoch();
+    if let Assigned::Partitions(partitions) = &input.assigned {
+        // Hashing only here keeps the cost of a join independent of the group's topics.
+        let metadata_hash = hash_topics(&partitions.topics);
+        if epoch.epoch == input.epoch && metadata_hash != epoch.metadata_hash {
+            operation.write(Change::GroupEpoch(Some(GroupEpoch { metadata_hash, ..epoch })));
         }
-    };
-    for (id, target) in Vec::from_iter(operation.group.members.keys().cloned().zip(targets)) {
-        if operation.group.targets.get(&id) != Some(&target) {
-            operation.write(Change::Target(id, Some(target)));
+    }
+    for (member, target) in input.members.iter().zip(targets) {
+        let (group, id) = (&*operation.group, &member.id);
+        if group.members.contains_key(id) && group.targets.get(id) != Some(&target) {
+            operation.write(Change::Target(id.clone(), Some(target)));
             // Until the target epoch follows, the assignment counts as out of date.
             operation.allow_split();
         }
     }
-    operation.write(Change::TargetEpoch(Some(TargetEpoch { epoch: epoch.epoch, timestamp_ms })));
-    true
+    let timestamp_ms = operation.cx.clock.wall_ms;
+    operation.write(Change::TargetEpoch(Some(TargetEpoch { epoch: input.epoch, timestamp_ms })));
+}
+
+/// Whether the group's assignment is computed away from the shard.
+fn is_large(group: &ModernGroup, cx: &Context<'_>) -> bool {
+    let size_max = cx.settings.inline_assignment_size_max;
+    let units = || match group.group_type {
+        GroupType::Streams => group.streams.tasks(),
+        _ => {
+            let topics = group.topics.keys().filter_map(|name| cx.metadata.topic(name));
+            topics.map(|topic| topic.partitions as usize).sum()
+        }
+    };
+    let size = group.members.len() * group.topics.len().max(1);
+    size > size_max || size + units() > size_max
+}
+
+/// The time until a member's next heartbeat. A large group cannot assign within a heartbeat, so its
+/// members return early for a target that is on its way.
+pub(super) fn heartbeat_interval_ms(group: &ModernGroup, cx: &Context<'_>) -> i32 {
+    let interval_ms = cx.config(group).heartbeat_interval_ms;
+    match group.target_epoch().epoch < group.epoch().epoch && is_large(group, cx) {
+        true => interval_ms.min(ASSIGNING_HEARTBEAT_INTERVAL_MS),
+        false => interval_ms,
+    }
 }
 
 /// Hashes the ids and partition counts of the topics that exist. Zero if none does.
@@ -73,8 +140,12 @@ pub(super) fn metadata_hash<'a>(
     names: impl Iterator<Item = &'a Arc<str>>,
     metadata: &dyn ClusterMetadata,
 ) -> i64 {
+    hash_topics(&Vec::from_iter(names.filter_map(|name| metadata.topic(name))))
+}
+
+fn hash_topics(topics: &[TopicMetadata]) -> i64 {
     let mut hasher = StableHasher::default();
-    for topic in names.filter_map(|name| metadata.topic(name)) {
+    for topic in topics {
         hasher.write(&topic.id);
         hasher.write(&topic.partitions.to_be_bytes());
     }
@@ -119,52 +190,4 @@ pub(super) fn enabled_assignors(
         let name = configured.rsplit('.').next()?.trim_end_matches("Assignor");
         CONSUMER_ASSIGNORS.into_iter().find(|known| known.eq_ignore_ascii_case(name))
     })
-}
-
-/// Returns the target of each member, in the order of their ids.
-fn assign_partitions(
-    group: &ModernGroup,
-    settings: &Settings,
-    metadata: &dyn ClusterMetadata,
-) -> Vec<Units> {
-    let topics: Vec<_> = group.topics.keys().filter_map(|name| metadata.topic(name)).collect();
-    let spec = spec(group, &topics);
-    let assigned = match assignor_name(group, settings) {
-        "simple" => assignor::simple(&spec),
-        "range" => assignor::range(&spec),
-        _ => assignor::uniform(&spec),
-    };
-    let unit = |(topic, partition): Partition| Source::Topic(topics[topic].id).unit(partition);
-    assigned.into_iter().map(|partitions| partitions.into_iter().map(unit).collect()).collect()
-}
-
-/// Translates a group for the assignors. `topics` is sorted by name.
-fn spec(group: &ModernGroup, topics: &[TopicMetadata]) -> Spec {
-    let index_of = |name: &Arc<str>| topics.binary_search_by(|topic| topic.name.cmp(name)).ok();
-    let mut spec = Spec::default();
-    spec.partitions.extend(topics.iter().map(|topic| topic.partitions));
-    // Members share the allocation of equal subscriptions, so its address identifies one.
-    let mut subscriptions = BTreeMap::new();
-    for subscription in group.subscriptions.keys() {
-        let indexes = match group.regexes.get(&subscription.regex) {
-            Some(matches) => {
-                subscription.topics.union(&matches.topics).filter_map(index_of).collect()
-            }
-            None => subscription.topics.iter().filter_map(index_of).collect(),
-        };
-        subscriptions.insert(Arc::as_ptr(subscription), spec.subscriptions.len());
-        spec.subscriptions.push(indexes);
-    }
-    let sources: BTreeMap<Source, usize> =
-        topics.iter().enumerate().map(|(index, topic)| (Source::Topic(topic.id), index)).collect();
-    for (id, member) in &group.members {
-        let target = group.targets.get(id).into_iter().flatten();
-        spec.members.push(MemberSpec {
-            subscription: subscriptions[&Arc::as_ptr(&member.subscription)],
-            previous: target
-                .filter_map(|unit| Some((*sources.get(&unit.source)?, unit.partition)))
-                .collect(),
-        });
-    }
-    spec
 }

@@ -62,3 +62,23 @@ pub fn by_source<'a>(units: impl IntoIterator<Item = &'a Unit>) -> Vec<(&'a Sour
     }
     sources
 }
+
+/// The units that are only in `old`, and those only in `new`, both sorted. Takes linear time if each
+/// side is a few sorted runs.
+pub(super) fn differences<'a>(
+    old: impl Iterator<Item = &'a Unit>,
+    new: impl Iterator<Item = &'a Unit>,
+) -> (Vec<&'a Unit>, Vec<&'a Unit>) {
+    let [mut only_old, new] = [Vec::from_iter(old), Vec::from_iter(new)].map(|mut units| {
+        units.sort();
+        units.dedup();
+        units
+    });
+    let (mut new, mut only_new) = (new.into_iter().peekable(), Vec::new());
+    only_old.retain(|unit| {
+        only_new.extend(std::iter::from_fn(|| new.next_if(|next| next < unit)));
+        new.next_if_eq(unit).is_none()
+    });
+    only_new.extend(new);
+    (only_old, only_new)
+}

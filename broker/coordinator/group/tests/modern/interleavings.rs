@@ -21,9 +21,15 @@ const FIRST_CLASSIC: usize = 3;
 
 #[derive(Clone, Debug)]
 enum Step {
-    Send { client: usize, is_busy: bool, is_lost: bool },
+    Send {
+        client: usize,
+        is_busy: bool,
+        is_lost: bool,
+    },
     Leave(usize),
     Crash(usize),
+    /// Completes the assignments that are computed away from the shard.
+    Assign,
     Grow,
     Delete,
     Wait(i64),
@@ -40,6 +46,7 @@ fn step() -> impl Strategy<Value = Step> {
             .prop_map(|(client, is_busy, is_lost)| Step::Send { client, is_busy, is_lost }),
         3 => (0..CLIENTS).prop_map(Step::Leave),
         1 => (0..CLIENTS).prop_map(Step::Crash),
+        8 => Just(Step::Assign),
         1 => Just(Step::Grow),
         1 => Just(Step::Delete),
         6 => (0..15_000i64).prop_map(Step::Wait),
@@ -78,8 +85,8 @@ struct Scenario {
 }
 
 impl Scenario {
-    fn new(group_type: GroupType) -> Self {
-        let mut settings = Settings::default();
+    fn new(group_type: GroupType, inline_assignment_size_max: usize) -> Self {
+        let mut settings = Settings { inline_assignment_size_max, ..Settings::default() };
         settings.streams.standby_replicas = 1;
         let world = World::new(settings);
         let mut scenario = Scenario { world, group_type, members: Vec::new(), partitions: 3 };
@@ -111,6 +118,7 @@ impl Scenario {
                 self.members[index] = self.start(index);
             }
             Step::Leave(index) | Step::Crash(index) => self.members[index] = self.start(index),
+            Step::Assign => self.world.assign(),
             Step::Grow => {
                 self.partitions += 1;
                 self.world.set_topic("t", self.partitions);
@@ -244,8 +252,9 @@ impl Member {
     }
 }
 
-fn check(group_type: GroupType, steps: &[Step]) {
-    let mut scenario = Scenario::new(group_type);
+/// The assignments of a group that `is_large` are completed by [`Step::Assign`].
+fn check(group_type: GroupType, is_large: bool, steps: &[Step]) {
+    let mut scenario = Scenario::new(group_type, if is_large { 0 } else { usize::MAX });
     for step in steps {
         scenario.step(step);
         if let Some(group) = scenario.stored().filter(|_| group_type != GroupType::Share) {
@@ -257,6 +266,7 @@ fn check(group_type: GroupType, steps: &[Step]) {
         for client in 0..CLIENTS {
             scenario.step(&Step::Send { client, is_busy: false, is_lost: false });
         }
+        scenario.step(&Step::Assign);
         scenario.step(&Step::Wait(4_000));
     }
     let mut stored = scenario.stored().expect("the group exists");
@@ -277,17 +287,17 @@ proptest! {
     #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(848), ..ProptestConfig::with_cases(32) })]
 
     #[test]
-    fn consumer_groups_keep_their_guarantees(steps in prop::collection::vec(step(), 0..150)) {
-        check(GroupType::Consumer, &steps);
+    fn consumer_groups_keep_their_guarantees(is_large: bool, steps in prop::collection::vec(step(), 0..150)) {
+        check(GroupType::Consumer, is_large, &steps);
     }
 
     #[test]
-    fn share_groups_keep_their_guarantees(steps in prop::collection::vec(step(), 0..100)) {
-        check(GroupType::Share, &steps);
+    fn share_groups_keep_their_guarantees(is_large: bool, steps in prop::collection::vec(step(), 0..100)) {
+        check(GroupType::Share, is_large, &steps);
     }
 
     #[test]
-    fn streams_groups_keep_their_guarantees(steps in prop::collection::vec(step(), 0..100)) {
-        check(GroupType::Streams, &steps);
+    fn streams_groups_keep_their_guarantees(is_large: bool, steps in prop::collection::vec(step(), 0..100)) {
+        check(GroupType::Streams, is_large, &steps);
     }
 }

@@ -16,13 +16,15 @@ fn heartbeat(world: &mut World, client: &mut Client) -> Result<(), GroupError> {
 }
 
 #[test]
-fn a_storm_of_1000_joins_needs_one_assignment_and_three_rounds_of_heartbeats() {
+fn a_storm_of_1000_joins_needs_two_assignments_and_neither_runs_on_the_shard() {
     let mut world = World::new(Settings::default());
     world.set_topic("t", 10_000);
     let client = |index| Client::new(GroupType::Consumer, &format!("member-{index}"));
     let mut clients: Vec<Client> = (0..1_000).map(client).collect();
-    for _ in 0..4 {
+    for round in 0..5 {
         clients.iter_mut().for_each(|client| heartbeat(&mut world, client).unwrap());
+        assert_eq!(world.calls.len(), usize::from(round < 2), "round {round}");
+        world.assign();
         world.wait(5_000);
     }
     let describe = Request::DescribeGroup(GROUP.into(), GroupType::Consumer);
@@ -31,6 +33,38 @@ fn a_storm_of_1000_joins_needs_one_assignment_and_three_rounds_of_heartbeats() {
     assert!(clients.iter().all(|client| client.assigned.len() == 10));
     // One for the first member, which is alone, and one for the other 999.
     assert_eq!(world.log.iter().filter(|record| record.key[1] == 6).count(), 2);
+}
+
+#[test]
+fn members_of_a_large_group_return_early_for_a_pending_assignment() {
+    let mut world = World::new(Settings::default());
+    world.set_topic("t", 2_000);
+    let mut client = Client::new(GroupType::Consumer, "m");
+    for expected in [(500, 0), (5_000, 2_000)] {
+        send(&mut world, client.heartbeat(false));
+        let Some((_, Response::GroupHeartbeat(response))) = world.responses.pop() else {
+            panic!("expected the response to a heartbeat")
+        };
+        client.receive(&response);
+        assert_eq!((response.unwrap().heartbeat_interval_ms, client.assigned.len()), expected);
+        world.assign();
+    }
+}
+
+#[test]
+fn a_static_member_that_is_replaced_during_an_assignment_gets_its_partitions() {
+    let mut world = World::new(Settings::default());
+    world.set_topic("t", 2_000);
+    let [mut old, mut new] = ["old", "new"].map(|id| Client::new(GroupType::Consumer, id));
+    (old.request.instance_id, new.request.instance_id) = (Some("i".into()), Some("i".into()));
+    heartbeat(&mut world, &mut old).unwrap();
+    let leave = GroupHeartbeatRequest { member_epoch: STATIC_LEAVE_EPOCH, ..old.heartbeat(false) };
+    send(&mut world, leave);
+    for _ in 0..3 {
+        heartbeat(&mut world, &mut new).unwrap();
+        world.assign();
+    }
+    assert_eq!(new.assigned.len(), 2_000);
 }
 
 #[test]

@@ -107,6 +107,15 @@ impl World {
         }
     }
 
+    /// Computes the large assignments that the coordinator has asked for.
+    pub fn assign(&mut self) {
+        for call in std::mem::take(&mut self.calls) {
+            let Call::Assign(input) = call else { panic!("unexpected call {call:?}") };
+            let targets = input.assign();
+            self.event(Event::CallCompleted(CallResult::Assigned(input, targets)));
+        }
+    }
+
     /// Fails all in-flight appends.
     pub fn fail(&mut self, failure: AppendFailure) {
         let appends = std::mem::take(&mut self.in_flight);

@@ -13,5 +13,5 @@ pub(super) use endpoints::add_endpoints;
 pub(super) use state::{
     StreamsState, describe_topology, update_target, update_topology, updated_member,
 };
-pub(super) use tasks::assign_tasks;
+pub(super) use tasks::TaskInput;
 pub use topology::{CopartitionGroup, InternalTopic, Subtopology, Topology};

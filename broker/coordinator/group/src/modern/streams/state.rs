@@ -27,6 +27,11 @@ pub(in crate::modern) struct StreamsState {
 }
 
 impl StreamsState {
+    /// The number of tasks of the topology.
+    pub(in crate::modern) fn tasks(&self) -> usize {
+        self.layout.tasks.iter().map(|tasks| *tasks as usize).sum()
+    }
+
     pub(in crate::modern) fn note_shutdown(&mut self, request: &GroupHeartbeatRequest) {
         if request.streams.shutdown_application {
             self.shutdown_by.get_or_insert_with(|| request.member_id.clone());

@@ -112,6 +112,8 @@ fn write_units(
 ) {
     for role in lists(group_type) {
         let epochs = epochs.filter(|_| role.is_none_or(|role| role == TaskRole::Active));
+        // The units of a role are adjacent, and in the order of `sources`.
+        let mut epochs = epochs.map(|all| all.iter().skip_while(|it| it.0.source.role() != role));
         let listed: Vec<_> = sources.iter().filter(|(source, _)| source.role() == role).collect();
         put_list(buffer, listed, |buffer, (source, partitions)| {
             match source {
@@ -119,9 +121,9 @@ fn write_units(
                 Source::Tasks(_, id) => put_compact_string(buffer, id),
             }
             put_list(buffer, partitions.iter().copied(), BytesMut::put_i32);
-            let Some(epochs) = epochs else { return put_tags(buffer, &[]) };
+            let Some(epochs) = &mut epochs else { return put_tags(buffer, &[]) };
             let mut field = BytesMut::new();
-            let epochs = partitions.iter().map(|partition| epochs[&source.unit(*partition)]);
+            let epochs: Vec<i32> = epochs.take(partitions.len()).map(|(_, epoch)| *epoch).collect();
             put_list(&mut field, epochs, BytesMut::put_i32);
             put_tags(buffer, &[(0, &field)]);
         });
