@@ -30,7 +30,8 @@ async fn acknowledge(
     group.session_acknowledge(&member, request.share_session_epoch).await?;
     let mut acknowledged = Acknowledged::default();
     for topic in &request.topics {
-        for partition in &topic.partitions {
+        let partitions = topic.partitions.iter();
+        for partition in partitions.filter(|it| !it.acknowledgement_batches.is_empty()) {
             let batches = partition.acknowledgement_batches.iter();
             let batches =
                 batches.map(|it| (it.first_offset, it.last_offset, &it.acknowledge_types[..]));

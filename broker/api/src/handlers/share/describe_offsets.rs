@@ -78,7 +78,7 @@ fn describe_topic(
     let topic = view.topic(Operation::Describe, &requested.topic_name);
     let describe = |&index: &i32| {
         let mut described = DescribedPartition::default().with_partition_index(index);
-        described.start_offset = -1;
+        (described.start_offset, described.lag) = (-1, -1);
         let failure = match &topic {
             Err(TopicError::Denied) => Some(TopicError::Denied.into()),
             Err(_) => None,
