@@ -20,17 +20,27 @@ pub struct Jars {
 impl Jars {
     pub fn install(cache: &Cache) -> Result<Self> {
         let sources = clients::folder("java");
-        let pom = sources.join("pom.xml");
-        let libs = cache.folder("kafka-jars", std::slice::from_ref(&pom), |folder| {
+        let jars = Self::resolve(cache, "kafka-jars", sources.join("pom.xml"))?;
+        jars.compile(cache, "java-programs", &[sources.join("src"), clients::differential()])
+    }
+
+    /// The jars of the release after [`KAFKA_VERSION`], with our client programs.
+    pub fn install_next_release(cache: &Cache) -> Result<Self> {
+        let sources = clients::folder("java");
+        let jars = Self::resolve(cache, "next-jars", sources.join("next/pom.xml"))?;
+        jars.compile(cache, "next-programs", &[sources.join("src")])
+    }
+
+    fn resolve(cache: &Cache, name: &str, pom: PathBuf) -> Result<Self> {
+        let libs = cache.folder(name, std::slice::from_ref(&pom), |folder| {
             let mut maven = MAVEN.command()?;
             maven
                 .args(["-q", "-B", "dependency:copy-dependencies", "-DincludeScope=runtime", "-f"])
                 .arg(&pom);
             must(maven.arg(format!("-DoutputDirectory={}", folder.display())))
         })?;
-        let jars =
-            Self { libs, classes: PathBuf::new(), logging: sources.join("log4j2.properties") };
-        jars.compile(cache, "java-programs", &[sources.join("src"), clients::differential()])
+        let logging = clients::folder("java").join("log4j2.properties");
+        Ok(Self { libs, classes: PathBuf::new(), logging })
     }
 
     /// The same jars with the programs in these folders instead of ours; `name` is their cache key.

@@ -29,6 +29,7 @@ pub mod jars;
 mod matrix;
 mod membership;
 mod mirror_maker;
+mod next_release;
 mod node;
 mod outcome;
 mod own_client;

@@ -18,6 +18,7 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(60);
 const CLUSTER_ID: &str = "bWlsbHJhY2UtY29tcGF0MA";
 
 /// How brokers are started in this run.
+#[derive(Clone)]
 pub struct Brokers {
     pub kind: Broker,
     pub bootstrap: Option<String>,

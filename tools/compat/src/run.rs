@@ -36,6 +36,11 @@ const GROUP_PROTOCOLS: Suite = Suite::List {
 };
 const SHARE_GROUPS: Suite =
     Suite::List { name: "share-groups", title: "Share groups", run: share_groups::run };
+const NEXT_RELEASE: Suite = Suite::List {
+    name: "next-release",
+    title: "Tools, consumers and Streams of Kafka 4.4.0",
+    run: crate::next_release::run,
+};
 
 /// Suites for a single node: its segment files and the everyday tools.
 const LISTS: [Suite; 10] = [
@@ -136,6 +141,7 @@ fn chosen(args: &Args) -> Vec<Suite> {
     // Start the lists first: they take the longest.
     let lists = if args.nodes > 1 { CLUSTER_LISTS.to_vec() } else { LISTS.to_vec() };
     let lists = lists.into_iter().chain([GROUP_PROTOCOLS, SHARE_GROUPS]);
+    let lists = lists.chain((args.nodes == 1).then_some(NEXT_RELEASE));
     let all = lists.into_iter().chain(CLIENTS.iter().map(Suite::Client));
     all.filter(|suite| {
         args.only.is_empty() || args.only.iter().any(|only| suite.name().contains(only.as_str()))

@@ -22,11 +22,16 @@ const DEAD_LETTERS: &str = "dlq.jobs";
 const SHARE_GROUPS: &str = "org.apache.kafka.tools.consumer.group.ShareGroupCommand";
 
 pub fn run(suites: &Suites, report: &mut Report) -> Result<()> {
+    run_with(suites, &["java", "confluent-kafka", "franz-go"], report)
+}
+
+/// Runs the suite with these clients, among them Java.
+pub fn run_with(suites: &Suites, clients: &[&str], report: &mut Report) -> Result<()> {
     let mut node = suites.brokers.fresh()?;
     let kit = Kit { suites, bootstrap: node.bootstrap.clone(), data: node.data.clone() };
     kit.tool(TOPICS, &["--create", "--topic", TOPIC, "--partitions", "1"])?;
     produce(&kit, 0..100)?;
-    for client in ["java", "confluent-kafka", "franz-go"] {
+    for client in clients {
         let done = rewind(&kit, client).and_then(|()| work(&kit, client, 0..100));
         report.note(&format!("{client}: accept, release, reject"), done);
     }
@@ -101,7 +106,9 @@ fn configure(kit: &Kit<'_>, group: &str, configs: &str) -> Result<()> {
 
 fn dead_letters(kit: &Kit<'_>) -> Result<()> {
     let enable = "errors.deadletterqueue.group.enable=true";
-    kit.tool(TOPICS, &["--create", "--topic", DEAD_LETTERS, "--config", enable])?;
+    // The kafka-topics of Kafka 4.3 rejects the key itself.
+    kit.tool(TOPICS, &["--create", "--topic", DEAD_LETTERS])?;
+    kit.tool(CONFIGS, &["--alter", "--topic", DEAD_LETTERS, "--add-config", enable])?;
     let configs = format!(
         "errors.deadletterqueue.topic.name={DEAD_LETTERS},errors.deadletterqueue.copy.record.enable=true"
     );
@@ -126,10 +133,12 @@ fn console(kit: &Kit<'_>) -> Result<()> {
 }
 
 fn describe(kit: &Kit<'_>) -> Result<()> {
-    kit.shows(SHARE_GROUPS, &["--list"], &["franz-go", "console"])?;
-    let lag = if kit.data.is_some() { 20 } else { 0 };
-    let expected = ["START-OFFSET LAG", &format!("franz-go {TOPIC} 0 100 {lag}")];
-    kit.shows(SHARE_GROUPS, &["--describe", "--group", "franz-go"], &expected)
+    kit.shows(SHARE_GROUPS, &["--list"], &["java", "console"])?;
+    let end = if kit.data.is_some() { 120 } else { 100 };
+    produce(kit, end..end + 7)?;
+    let expected = ["START-OFFSET LAG", &format!("java {TOPIC} 0 {end} 7")];
+    kit.shows(SHARE_GROUPS, &["--describe", "--group", "java"], &expected)?;
+    kit.shows(SHARE_GROUPS, &["--describe", "--group", "java", "--state"], &["Empty 0"])
 }
 
 fn delete(kit: &Kit<'_>) -> Result<()> {
