@@ -15,6 +15,8 @@ pub struct Jars {
     libs: PathBuf,
     classes: PathBuf,
     logging: PathBuf,
+    /// Classes that have another name in these jars than in [`KAFKA_VERSION`].
+    renamed: &'static [(&'static str, &'static str)],
 }
 
 impl Jars {
@@ -28,7 +30,8 @@ impl Jars {
     pub fn install_next_release(cache: &Cache) -> Result<Self> {
         let sources = clients::folder("java");
         let jars = Self::resolve(cache, "next-jars", sources.join("next/pom.xml"))?;
-        jars.compile(cache, "next-programs", &[sources.join("src")])
+        let renamed = &[(crate::tools::CONFIGS, "org.apache.kafka.tools.ConfigCommand")];
+        Self { renamed, ..jars }.compile(cache, "next-programs", &[sources.join("src")])
     }
 
     fn resolve(cache: &Cache, name: &str, pom: PathBuf) -> Result<Self> {
@@ -40,7 +43,7 @@ impl Jars {
             must(maven.arg(format!("-DoutputDirectory={}", folder.display())))
         })?;
         let logging = clients::folder("java").join("log4j2.properties");
-        Ok(Self { libs, classes: PathBuf::new(), logging })
+        Ok(Self { libs, classes: PathBuf::new(), logging, renamed: &[] })
     }
 
     /// The same jars with the programs in these folders instead of ours; `name` is their cache key.
@@ -70,7 +73,7 @@ impl Jars {
         java.args(["-XX:+UseSerialGC", "-XX:-UsePerfData"]).args(options);
         java.arg(format!("-Dlog4j2.configurationFile={}", self.logging.display()));
         java.arg("-cp").arg(format!("{}:{}/*", self.classes.display(), self.libs.display()));
-        java.arg(class);
+        java.arg(self.renamed.iter().find(|(old, _)| *old == class).map_or(class, |(_, new)| *new));
         java
     }
 }
