@@ -2,6 +2,7 @@
 
 use super::shell::Shell;
 use crate::node::address::own_host;
+use crate::node::eventually;
 
 #[test]
 fn perf_accounts_for_every_record_and_top_shows_the_lag_without_metrics() {
@@ -38,4 +39,21 @@ fn a_bundle_has_the_state_of_the_cluster_and_no_secret() {
         assert!(content.contains(part), "{part}");
     }
     assert!(!content.contains("hush"));
+}
+
+#[test]
+fn top_finds_the_metrics_port_and_knows_the_names_of_its_series() {
+    let shell = Shell::start(&[&format!("millrace.metrics.listen={}:9644", own_host())]);
+    shell.output("seq 3 | millrace produce t && millrace group seek g --to 1 --topic t");
+    let report = eventually("the group's lag in the metrics", || {
+        let report = shell.json("millrace top --interval 100ms");
+        report["groups"][0]["lag_seconds"].is_f64().then_some(report)
+    });
+    assert_eq!(report["groups"][0]["lag"], 2, "{report}");
+    for section in ["shards", "topics", "groups"] {
+        for (field, value) in report[section][0].as_object().expect("a row") {
+            // An idle shard syncs nothing.
+            assert!(!value.is_null() || field == "wal_sync_seconds", "{field}: {report}");
+        }
+    }
 }
