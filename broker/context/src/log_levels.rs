@@ -14,7 +14,7 @@ pub const ROOT_LOGGER: &str = "root";
 pub const LOG_LEVELS: [&str; 7] = ["DEBUG", "ERROR", "FATAL", "INFO", "OFF", "TRACE", "WARN"];
 
 /// The loggers that exist even if the configured filter does not name them.
-const LOGGERS: [&str; 22] = [
+const LOGGERS: [&str; 25] = [
     ROOT_LOGGER,
     "api",
     "api::rejections",
@@ -23,6 +23,7 @@ const LOGGERS: [&str; 22] = [
     "cluster",
     "cluster::isr_monitor",
     "cluster::reassignment",
+    "console",
     "context",
     "coordinator_runtime",
     "coordinator_runtime::group_log",
@@ -30,7 +31,9 @@ const LOGGERS: [&str; 22] = [
     "metadata",
     "millrace",
     "monitoring",
+    "raft",
     "raft_group",
+    "registry",
     "replica",
     "rpc",
     "runtime",

@@ -220,3 +220,26 @@ impl Write for Line {
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::process::Command;
+
+    use super::*;
+
+    /// The subscriber and the hook belong to the process, so the test starts itself as a child.
+    #[test]
+    fn a_panic_is_a_json_line() {
+        const IS_CHILD: &str = "MILLRACE_TEST_PANIC";
+        if std::env::var_os(IS_CHILD).is_some() {
+            install(LogFormat::Json, "off").unwrap();
+            panic!("first\nsecond");
+        }
+        let mut child = Command::new(std::env::current_exe().unwrap());
+        child.args(["a_panic_is_a_json_line", "--nocapture"]).env(IS_CHILD, "1");
+        let stderr = child.env("RUST_BACKTRACE", "0").output().unwrap().stderr;
+        let line: serde_json::Value = serde_json::from_slice(&stderr).unwrap();
+        let message = line["fields"]["message"].as_str().unwrap();
+        assert!(message.contains("panicked at") && message.ends_with("first\nsecond"), "{message}");
+    }
+}

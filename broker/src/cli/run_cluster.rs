@@ -217,12 +217,16 @@ fn properties(
          controller.listener.names=CONTROLLER\n\
          listener.security.protocol.map=CONTROLLER:{peers},{listener}:{listener}\n\
          default.replication.factor={replicas}\noffsets.topic.replication.factor={replicas}\n\
-         log.dirs={data}\nmillrace.log.level=warn\n{ORDINARY}\n",
+         log.dirs={data}\n{ORDINARY}\n",
         voters = voters.join(","),
         peer = peer(port),
         data = escape(&home.join("data")),
     );
     text.push_str(&web::dev_properties(node == 1));
+    // A key that appears twice in the file would get a warning.
+    if !args.set.iter().any(|pair| pair.starts_with("millrace.log.level=")) {
+        text.push_str("millrace.log.level=warn\n");
+    }
     text.extend(security.map(DevSecurity::node_properties));
     if let Some(shards) = args.shards {
         text.push_str(&format!("millrace.shards={shards}\n"));

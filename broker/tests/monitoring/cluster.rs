@@ -1,11 +1,16 @@
 //! Lag and logs on three nodes, through a failover and the loss of the majority.
 
 use client::Connection;
+use protocol::messages::alter_partition_reassignments_request::{
+    ReassignablePartition, ReassignableTopic,
+};
+use protocol::messages::{AlterPartitionReassignmentsRequest, BrokerId};
 
 use super::observed::{KEEP_FOR_EVER, Page, append, commit};
 use crate::node::cluster::{Cluster, NODES};
 use crate::node::eventually;
 use crate::node::process::CapturedLog;
+use crate::node::requests::name;
 use crate::share_groups::consumer::{ACCEPT, Consumer, configure, heartbeat};
 
 fn running(cluster: &Cluster) -> impl Iterator<Item = usize> {
@@ -19,6 +24,19 @@ fn scrape_all(cluster: &Cluster, path: &str) -> Page {
 fn wait_for_lag(cluster: &Cluster, group: &str, lag: (f64, i64)) {
     let has_lag = || (scrape_all(cluster, "/metrics").lag(group) == Some(lag)).then_some(());
     eventually(&format!("lag {lag:?} of {group}"), has_lag);
+}
+
+/// Moves partition 0, which has one replica, to the next node.
+fn reassign(cluster: &Cluster, topic: &str) {
+    let to = BrokerId(((cluster.leader(topic, 0) + 1) % NODES + 1) as i32);
+    let partition = ReassignablePartition::default().with_replicas(Some(vec![to]));
+    let topic =
+        ReassignableTopic::default().with_name(name(topic)).with_partitions(vec![partition]);
+    let request = AlterPartitionReassignmentsRequest::default().with_topics(vec![topic]);
+    eventually("a reassignment", || {
+        let response = cluster.connect(0).call(&request).ok()?;
+        (response.responses.first()?.partitions[0].error_code == 0).then_some(())
+    });
 }
 
 #[test]
@@ -58,6 +76,13 @@ fn each_figure_is_reported_once_and_the_log_follows_a_failover_and_a_lost_majori
         let is_replicated = topic("replica_size_bytes") == 3.0 * topic("size_bytes");
         (counts == [10.0; 3] && offsets == 30.0 && is_replicated).then_some(())
     });
+
+    reassign(&cluster, "spread");
+    logs[0].wait_for("reassignment started topic=\"spread\" partition=0");
+    logs[0].wait_for("reassignment completed topic=\"spread\" partition=0");
+    wait_for_lag(&cluster, "all", (12.0, 5));
+    let appended = scrape_all(&cluster, "/metrics").sum("topic_records_in_total{topic=\"spread\"}");
+    assert!(appended >= 30.0, "a counter decreased to {appended} when its replica left");
 
     let coordinator = commit(nodes, "moved", ("t", 0), 8);
     cluster.kill(coordinator);

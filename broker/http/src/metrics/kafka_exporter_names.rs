@@ -66,7 +66,7 @@ pub(super) fn write_cluster(
 
 pub(super) fn write_partitions(page: &mut Exposition, image: &Image, rows: &Rows<Reported<'_>>) {
     let mut gauge = |name, help, value: &dyn Fn(&Reported<'_>) -> Option<i64>| {
-        page.gauge(&format!("kafka_topic_partition_{name}"), help, rows, |it| value(it));
+        page.gauge(&format!("kafka_topic_partition_{name}"), help, rows, value);
     };
     let leader = |it: &Reported<'_>| image.serving_leader(&it.placement);
     gauge("current_offset", "High watermark", &|it| Some(it.offsets?.end_offset));
