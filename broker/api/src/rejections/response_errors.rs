@@ -127,6 +127,7 @@ layouts! {
     }
     DescribeConfigsRequest { results[resource_name] { error_code, error_message; } }
     AlterConfigsRequest { responses[resource_name] { error_code; } }
+    AlterReplicaLogDirsRequest { results[topic_name] { partitions { error_code; } } }
     DescribeLogDirsRequest { error_code; results { error_code; } }
     CreatePartitionsRequest { results[name] { error_code, error_message; } }
     CreateDelegationTokenRequest { error_code; }
