@@ -13,6 +13,7 @@ mod request_context;
 mod service;
 mod shard;
 mod table;
+mod topic_rights;
 mod unsupported;
 
 pub use error_codes::KafkaCode;

@@ -19,6 +19,7 @@ use crate::handlers::AutoCreations;
 use crate::quota_state::QuotaState;
 use crate::rejections::RejectionLimiter;
 use crate::table::APIS;
+use crate::topic_rights::TopicRights;
 use crate::unsupported::UnsupportedLog;
 
 /// The state that the handlers of a shard share between requests.
@@ -49,6 +50,7 @@ pub struct ApiShard {
     pub(crate) sessions: RefCell<FetchSessions>,
     /// Bytes reserved for the responses that fetches are currently reading.
     pub(crate) response_bytes_reserved: Cell<usize>,
+    pub(crate) topic_rights: TopicRights,
     pub(crate) auto_creations: AutoCreations,
     pub(crate) quotas: QuotaState,
     pub(crate) rejections: RefCell<RejectionLimiter>,
@@ -76,6 +78,7 @@ impl ApiShard {
             telemetry: RefCell::new(ClientTelemetry::new(&replicas.node)),
             server: RefCell::new(None),
             sessions: RefCell::new(FetchSessions::new(sessions_max)),
+            topic_rights: TopicRights::default(),
             response_bytes_reserved: Cell::new(0),
             auto_creations: AutoCreations::default(),
             quotas: QuotaState::default(),

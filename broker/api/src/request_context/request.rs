@@ -9,13 +9,14 @@ use context::{NodeContext, ShardMetrics};
 use metadata::{Image, TopicId};
 use protocol::RequestHeader;
 use runtime::time::Instant;
-use security::{Client, Identity, Operation, OperationSet, Resource, audit};
+use security::{Client, Identity, Operation, OperationSet, Resource, ResourceType, audit};
 use server::ConnectionInfo;
 
 use super::{Authorized, Denied};
 use crate::handlers::AutoCreations;
 use crate::shard::ApiShard;
 use crate::table::APIS;
+use crate::topic_rights::Key;
 
 /// Everything that a handler needs besides the request body.
 #[derive(Clone)]
@@ -128,10 +129,14 @@ impl RequestContext {
     }
 
     pub(super) fn permitted(&self, image: &Image, resource: Resource<'_>) -> OperationSet {
-        match &self.config().access.authorizer {
-            Some(authorizer) => authorizer.permitted(image.security(), self.client(), resource),
-            None => OperationSet::ALL,
+        let Some(authorizer) = &self.config().access.authorizer else { return OperationSet::ALL };
+        let decide = || authorizer.permitted(image.security(), self.client(), resource);
+        if resource.kind != ResourceType::Topic {
+            return decide();
         }
+        let (identity, address) = (&self.identity, self.connection.peer.ip());
+        let key = Key { metadata_index: image.index, identity, address, topic: resource.name };
+        self.shard.topic_rights.get(key, decide)
     }
 
     pub(super) fn client(&self) -> Client<'_> {
