@@ -93,9 +93,9 @@ fn beside_handshakes(stage: &mut Stage<'_>) -> Result<Sample> {
     });
     let mut sample = sample?;
     sample.set("handshakes/s", rate.map_err(|_| anyhow!("the handshake thread panicked"))??);
-    let p99 = |of: &Sample| of.metrics.get("produce p99").copied().context("no produce latency");
-    sample.set("produce p99, quiet", p99(&quiet)?);
-    sample.set("produce p99 over quiet", p99(&sample)? / p99(&quiet)?);
+    let p99 = |of: &Sample| of.metrics.get("produce p99").copied().unwrap_or(f64::NAN);
+    sample.set("produce p99, quiet", p99(&quiet));
+    sample.set("produce p99 over quiet", p99(&sample) / p99(&quiet));
     Ok(sample)
 }
 
