@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 use share_coordinator::{Request, Response, ShareError};
 
 use crate::ShareShard;
+use crate::dead_letter_time::with_timestamp;
 use crate::dead_letters::Failure;
 
 /// Short enough that an acknowledgement can try a new coordinator within its own timeout.
@@ -128,7 +129,10 @@ impl PeerCall for Append {
 
     async fn serve(self, cluster: Rc<ClusterShard>) -> Self::Response {
         let shard = cluster.router().service::<ShareShard>();
-        let part = AppendPart { slot: 0, partition: self.0, records: self.1.into(), missing: None };
+        // Validation rejects an invalid batch with the reason.
+        let records = with_timestamp(&self.1, shard.replicas.clock_ms());
+        let records = records.unwrap_or_else(|| self.1.into());
+        let part = AppendPart { slot: 0, partition: self.0, records, missing: None };
         let origin = Origin::Client { api_version: PRODUCE_VERSION, all: true };
         let mut appended =
             shard.replicas.appender().append(vec![part], origin, Some(CALL_TIMEOUT)).await;

@@ -11,6 +11,7 @@
 mod acknowledge;
 mod acquire;
 mod dead_letter_batch;
+mod dead_letter_time;
 mod dead_letters;
 mod error;
 mod fetch;
