@@ -50,7 +50,9 @@ impl Image {
                 .collect();
             out.push(MetadataRecord::AlterConfig { resource: resource.clone(), changes });
         }
-        out.extend(self.security().to_records().into_iter().map(MetadataRecord::Security));
+        if !runtime::Mutant::SecurityNotInSnapshot.is_on() {
+            out.extend(self.security().to_records().into_iter().map(MetadataRecord::Security));
+        }
         out.push(MetadataRecord::ProducerIds { next: self.next_producer_id });
         out
     }

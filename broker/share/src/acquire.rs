@@ -11,8 +11,8 @@ use futures_util::future::join_all;
 use metadata::{LeaderEpoch, Offset, PartitionId};
 use record::AbortFilter;
 use replica::{Read, ReadError, ReadLimits, ReadPart};
-use runtime::task;
 use runtime::time::Instant;
+use runtime::{Mutant, task};
 use share_coordinator::{AcquireLimits, AcquiredRange, FetchedBatch};
 
 use crate::hosted::Hosted;
@@ -224,8 +224,8 @@ fn take(
 
 /// Splits a read into batches.
 fn classify(read: &Read) -> Vec<(FetchedBatch, Bytes)> {
-    let mut aborts =
-        AbortFilter::new(read.aborted.iter().map(|it| (it.producer_id, it.first_offset)));
+    let aborted = read.aborted.iter().filter(|_| !Mutant::ShareAbortedDelivered.is_on());
+    let mut aborts = AbortFilter::new(aborted.map(|it| (it.producer_id, it.first_offset)));
     let mut batches = Vec::new();
     for chunk in &read.records {
         for batch in record::batches(chunk).map_while(Result::ok) {

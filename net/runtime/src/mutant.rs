@@ -82,6 +82,8 @@ mutants! {
     RevocationNotAwaited = "revocation-not-awaited",
     ScrubberIdle = "scrubber-idle",
     SealedTakesBatches = "sealed-takes-batches",
+    SecurityNotInSnapshot = "security-not-in-snapshot",
+    ShareAbortedDelivered = "share-aborted-delivered",
     ShareAcceptBeforeDurable = "share-accept-before-durable",
     ShareBatchesForgotten = "share-batches-forgotten",
     ShareDeadLetterDropped = "share-dead-letter-dropped",

@@ -131,9 +131,23 @@ pub const ALL: &[RegressionSeed] = &[
     nodes(2_000_001_849, "a directory that a crash left unfinished outlasted its topic"),
     nodes(2_000_010_433, "a deposed leader refused to delete records that its successor had"),
     nodes(2_000_007_719, "a copy of a group in a left-over stream was trusted and never durable"),
+    nodes(6, "dead letters were dropped because their leader's clock was behind the sender's")
+        .with(&[
+            Feature::ShareGroup,
+            Feature::FailingPartition,
+            Feature::Transactions,
+            Feature::Progress,
+            Feature::Isr,
+            Feature::Watermarks,
+            Feature::Complete,
+        ]),
 ];
 
 impl RegressionSeed {
+    const fn with(self, features: &'static [Feature]) -> RegressionSeed {
+        RegressionSeed { features, ..self }
+    }
+
     /// Runs the seed.
     pub fn run(&self) -> Result<Verdict, String> {
         seeds::run(self.seed, false, |seed| match self.cluster {

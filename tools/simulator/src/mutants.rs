@@ -137,6 +137,10 @@ pub const ALL: &[MutantSpec] = &[
         "a record is archived though its dead letter failed",
     )
     .with(&[Feature::ShareGroup]),
+    in_cluster(Mutant::ShareAbortedDelivered, "a share group ignores the aborted transactions")
+        .with(&[Feature::ShareGroup, Feature::Transactions]),
+    in_cluster(Mutant::SecurityNotInSnapshot, "metadata snapshots omit ACLs, users and quotas")
+        .with(&[Feature::Access]),
     in_cluster(Mutant::ScrubberIdle, "corruption that no consumer reads is never found")
         .with(&[Feature::BitRot]),
     in_cluster(Mutant::IsrJoinedEarly, "a replica joins the ISR before it has caught up")

@@ -304,6 +304,13 @@ async fn crash_at_boot(cluster: &Cluster, index: usize) {
     }
 }
 
+/// Cuts a node off from all other nodes, but not from clients.
+pub fn isolate(cluster: &Cluster, index: usize) {
+    cluster.mark("a node was isolated");
+    let rest = cluster.nodes.iter().enumerate().filter(|(at, _)| *at != index);
+    rest.for_each(|(_, node)| cluster.world.cut(&cluster.nodes[index], node));
+}
+
 fn cut(cluster: &Cluster, index: usize, kind: Fault) {
     let (world, nodes) = (&cluster.world, &cluster.nodes);
     let others = nodes.len() - 1;
@@ -313,11 +320,7 @@ fn cut(cluster: &Cluster, index: usize, kind: Fault) {
             cluster.mark("the link between two nodes was cut");
             world.cut(&nodes[index], &nodes[other]);
         }
-        Fault::Alone => {
-            cluster.mark("a node was isolated");
-            let rest = nodes.iter().enumerate().filter(|(at, _)| *at != index);
-            rest.for_each(|(_, node)| world.cut(&nodes[index], node));
-        }
+        Fault::Alone => isolate(cluster, index),
         Fault::OneWay => {
             cluster.mark("a node's outgoing traffic was cut");
             let all = cluster.below(2) == 0;

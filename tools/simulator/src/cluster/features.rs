@@ -39,6 +39,8 @@ pub enum Feature {
     Transactions,
     /// A consumer group (KIP-848), and a share or streams group
     ModernGroups,
+    /// An authorizer is on, and ACLs, roles, SCRAM users and quotas change
+    Access,
     /// Check: partitions with a healthy majority accept writes during faults
     Progress,
     /// Check: members of the ISR have the acknowledged records
@@ -56,12 +58,10 @@ impl Feature {
             Feature::Progress | Feature::Isr | Feature::Watermarks | Feature::Complete => 100,
             Feature::Scrubber | Feature::Transactions => 50,
             Feature::Retention | Feature::Compaction | Feature::Memory => 30,
-            Feature::ShareGroup => 30,
+            Feature::ShareGroup | Feature::ModernGroups | Feature::Access => 25,
             Feature::BitRot | Feature::LaggingReplica => 25,
             Feature::FailingPartition | Feature::WalTail => 20,
             Feature::ProcessCrashes | Feature::ProducerBound | Feature::FullDisks => 15,
-            // Runs only with `--features`, and in the hunts of its mutants.
-            Feature::ModernGroups => 0,
             Feature::SmallVolume => 5,
         }
     }
@@ -122,9 +122,8 @@ mod tests {
     #[test]
     fn every_pair_of_features_occurs_within_the_seeds_of_a_mutant_hunt() {
         let drawn: Vec<Features> = (1..=crate::mutants::SEEDS).map(Features::draw).collect();
-        let features = || Feature::value_variants().iter().filter(|it| it.percent() > 0);
-        for one in features() {
-            for other in features() {
+        for one in Feature::value_variants() {
+            for other in Feature::value_variants() {
                 let together = drawn.iter().any(|run| run.has(*one) && run.has(*other));
                 assert!(together, "{one:?} and {other:?}");
             }

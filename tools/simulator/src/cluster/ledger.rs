@@ -3,7 +3,7 @@
 use super::TopicPartition;
 use bytes::Bytes;
 use runtime::time::Instant;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// From the checksum to the end of a batch's header: no broker changes these bytes.
 const FINGERPRINT: std::ops::Range<usize> = 17..61;
@@ -48,3 +48,15 @@ impl Written {
 }
 
 pub type Ledger = BTreeMap<TopicPartition, Written>;
+
+/// A partition and an offset.
+pub type RecordId = (TopicPartition, i64);
+
+/// The records of transactions whose producers decided to commit.
+#[derive(Default)]
+pub struct Commits {
+    /// EndTxn was sent, whatever the response. No other transactional record may become visible.
+    pub requested: BTreeSet<RecordId>,
+    /// EndTxn succeeded.
+    pub confirmed: BTreeSet<RecordId>,
+}

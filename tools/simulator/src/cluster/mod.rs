@@ -6,6 +6,7 @@
 //! ([`raft_rules`]). Liveness is checked after healing ([`liveness`]). [`plan`] derives a run from
 //! its seed, and [`features`] adds to that.
 
+mod access;
 mod bulk;
 mod churn;
 mod client;
@@ -23,6 +24,7 @@ mod lagging;
 mod lasting;
 mod ledger;
 mod liveness;
+mod lost_marker;
 mod member;
 mod modern;
 mod partition_view;

@@ -434,6 +434,7 @@ impl Plan {
             properties.push(("millrace.replica.lag.max.bytes", lag_bytes));
             properties.push(("replica.lag.time.max.ms", REPLICA_LAG_MAX.as_millis() as u64));
         }
-        properties.iter().map(|(key, value)| format!("{key}={value}\n")).collect()
+        let access = self.has(Feature::Access).then(|| super::access::PROPERTIES.to_owned());
+        properties.iter().map(|(key, value)| format!("{key}={value}\n")).chain(access).collect()
     }
 }

@@ -2,14 +2,16 @@
 
 use super::features::{Feature, Features};
 use super::lasting::Lasting;
-use super::ledger::Ledger;
+use super::ledger::{Commits, Ledger};
 use super::plan::{Client as Kind, Plan};
 use super::topic_kind::TopicKind;
+use super::{
+    access, complete, full_disks, lagging, lost_marker, transactions, wal_tail, workloads,
+};
 use super::{
     churn, client, committer, consume, elect, faults, liveness, member, produce, raft_rules,
     reassign, replicas, rot, unregistered, voters,
 };
-use super::{complete, full_disks, lagging, transactions, wal_tail, workloads};
 use crate::scenario::Verdict;
 use crate::shared::TopicPartition;
 use checker::{AnomalyKind, HistoryBuilder, OpId, OpKind, Outcome};
@@ -67,6 +69,7 @@ pub struct Cluster {
     pub last_batches: RefCell<Vec<produce::LastBatches>>,
     pub history: RefCell<HistoryBuilder>,
     pub(super) ledger: RefCell<Ledger>,
+    pub(super) commits: RefCell<Commits>,
     pub(super) lasting: Lasting,
     /// Notified when a batch is acknowledged, with the node that acknowledged it.
     pub(super) acknowledgement: Notify,
@@ -161,6 +164,7 @@ fn form(seed: u64, features: Features) -> (Rc<Cluster>, Rc<RefCell<u64>>) {
         last_batches: RefCell::default(),
         history: RefCell::default(),
         ledger: RefCell::default(),
+        commits: RefCell::default(),
         lasting: Lasting::default(),
         acknowledgement: Notify::new(),
         acknowledged_by: Cell::default(),
@@ -210,7 +214,8 @@ async fn live(cluster: Rc<Cluster>) -> Result<(), String> {
         created.map_err(|_| format!("topic {name} was not created in {FINISH_TIMEOUT:?}"))??;
     }
     super::share::prepare(&cluster).await?;
-    let clients = start_clients(&cluster);
+    let mut clients = start_clients(&cluster);
+    let access = access::start(&cluster, &mut clients);
     let watermark_monitors = workloads::monitor_watermarks(&cluster);
     let isr_monitors = workloads::monitor_isr(&cluster);
     faults::inject_faults(&cluster).await;
@@ -218,6 +223,7 @@ async fn live(cluster: Rc<Cluster>) -> Result<(), String> {
     faults::heal(&cluster).await;
     liveness::wait_for_leaders(&cluster).await?;
     lagging::run(&cluster).await?;
+    lost_marker::run(&cluster).await?;
     cluster.quiet.set(true);
     let ended = async {
         for client in clients {
@@ -245,6 +251,7 @@ async fn live(cluster: Rc<Cluster>) -> Result<(), String> {
     unregistered::unregisters_a_node(&cluster).await?;
     liveness::rolling_restart(&cluster).await?;
     liveness::nodes_agree(&cluster).await?;
+    access::check(&cluster, &access).await?;
     drop(watermark_monitors);
     complete::check(&cluster).await?;
     replicas::are_the_same(&cluster);

@@ -3,6 +3,7 @@
 
 use super::client::Client;
 use super::coordinated::{Coordinated, REQUEST_TIMEOUT};
+use super::ledger::RecordId;
 use super::topic_kind::TopicKind;
 use super::{Cluster, TopicPartition};
 use crate::producer::{build_keyed, read_one};
@@ -43,6 +44,8 @@ pub struct TransactionalProducer {
     /// The session in which the last transaction was written.
     previous: Session,
     added: BTreeSet<TopicPartition>,
+    /// The acknowledged records of the open transaction.
+    written: Vec<RecordId>,
     has_retried: bool,
 }
 
@@ -69,6 +72,7 @@ impl TransactionalProducer {
             session: Session::default(),
             previous: Session::default(),
             added: BTreeSet::new(),
+            written: Vec::new(),
             has_retried: false,
         };
         let request = InitProducerIdRequest::default()
@@ -84,6 +88,10 @@ impl TransactionalProducer {
 
     fn begin_session(&mut self, producer_id: ProducerId, epoch: i16) {
         self.session = Session { producer_id, epoch, sequences: BTreeMap::new() };
+    }
+
+    pub fn producer_id(&self) -> ProducerId {
+        self.session.producer_id
     }
 
     /// Whether no request of an earlier transaction can affect the next one.
@@ -117,6 +125,7 @@ impl TransactionalProducer {
                     let partition = history.partition(&format!("{}-{}", at.0, at.1));
                     for (offset, value) in (base_offset..).zip(values) {
                         history.acknowledged(op, partition, value, offset);
+                        self.written.push((at.clone(), offset));
                     }
                     return Ok(());
                 }
@@ -177,7 +186,11 @@ impl TransactionalProducer {
             .with_producer_id(self.session.producer_id)
             .with_producer_epoch(self.session.epoch)
             .with_committed(commit);
+        let mut records = std::mem::take(&mut self.written);
+        records.retain(|_| commit);
+        self.cluster.commits.borrow_mut().requested.extend(records.iter().cloned());
         let response = self.call(&request, |it| it.error_code).await?;
+        self.cluster.commits.borrow_mut().confirmed.extend(records);
         self.added.clear();
         self.previous = self.session.clone();
         if self.bumps_epoch {

@@ -1,9 +1,10 @@
 //! One member of the share group. It acquires records of one partition at a time, acknowledges
-//! them in all possible ways, and sometimes stalls or disconnects instead.
+//! them in all possible ways, and sometimes stalls, abandons them or disconnects.
 
-use super::group::{GROUP, Group};
+use super::group::{GROUP, Group, reads_committed};
 use crate::cluster::client::Client;
 use crate::cluster::coordinated::{Coordinated, REQUEST_TIMEOUT};
+use crate::cluster::ledger::RecordId;
 use crate::cluster::{Cluster, TopicPartition};
 use crate::shared::{RETRY_PAUSE, text, topic_name};
 use protocol::messages::share_acknowledge_request::{
@@ -15,6 +16,7 @@ use protocol::messages::{
     GroupId, ShareAcknowledgeRequest, ShareFetchRequest, ShareGroupHeartbeatRequest,
 };
 use protocol::{ErrorCode, StrBytes, Uuid};
+use record::BatchHeader;
 use runtime::time::{Instant, sleep};
 use std::rc::Rc;
 use std::time::Duration;
@@ -118,6 +120,11 @@ impl Consumer {
             return Some(());
         }
         if !self.cluster.quiet.get() {
+            // Until their locks time out, these records leave a gap before the settled ones.
+            if self.cluster.below(5) == 0 {
+                self.cluster.mark("a share consumer abandoned records");
+                return Some(());
+            }
             let stall_ms_max = if self.cluster.below(10) == 0 { 3_000 } else { 50 };
             sleep(Duration::from_millis(self.cluster.below(stall_ms_max))).await;
         }
@@ -143,20 +150,37 @@ impl Consumer {
         let ranges = data.acquired_records.iter();
         let offsets: Vec<i64> = ranges.flat_map(|it| it.first_offset..=it.last_offset).collect();
         for offset in &offsets {
-            let settled = self.group.settled.borrow().get(&(at.clone(), *offset)).copied();
-            if settled.is_some_and(|settled| settled <= sent) {
-                self.cluster
-                    .violation(format!("{at:?} offset {offset} was settled and redelivered"));
-            }
-            let mut spans = batches.iter().map(|it| it.header.base_offset..it.header.next_offset());
-            if !spans.any(|span| span.contains(offset)) {
-                self.cluster.violation(format!("{at:?} offset {offset} was acquired but not sent"));
+            let mut headers = batches.iter().map(|batch| &batch.header);
+            let header = headers.find(|it| (it.base_offset..it.next_offset()).contains(offset));
+            if let Some(defect) = self.defect(&(at.clone(), *offset), header, sent) {
+                self.cluster.violation(format!("share group: {at:?} offset {offset} {defect}"));
             }
         }
         if data.acquired_records.iter().any(|range| range.delivery_count > 1) {
             self.cluster.mark("a share group redelivered a record");
         }
         offsets
+    }
+
+    /// Why a fetch that was sent at `sent` must not have acquired this record of this batch.
+    fn defect(
+        &self,
+        record: &RecordId,
+        batch: Option<&BatchHeader>,
+        sent: Instant,
+    ) -> Option<&'static str> {
+        let Some(batch) = batch else { return Some("was acquired but not sent") };
+        if batch.is_control() {
+            return Some("is a transaction marker");
+        }
+        if batch.is_transactional() && reads_committed(&self.cluster) {
+            self.cluster.mark("a share group read a transaction with read_committed");
+            if !self.cluster.commits.borrow().requested.contains(record) {
+                return Some("belongs to an open or aborted transaction");
+            }
+        }
+        let settled = self.group.settled.borrow().get(record).copied();
+        settled.is_some_and(|settled| settled <= sent).then_some("was settled and redelivered")
     }
 
     async fn acknowledge(&mut self, session: &mut Session, offsets: &[i64]) -> Option<()> {

@@ -1,8 +1,8 @@
 //! Reads the share group's dead-letter topic.
 
-use super::group::RecordId;
 use crate::cluster::Cluster;
 use crate::cluster::client::Client;
+use crate::cluster::ledger::RecordId;
 use crate::shared::{RETRY_PAUSE, topic_name};
 use protocol::messages::FetchRequest;
 use protocol::messages::fetch_request::{FetchPartition, FetchTopic};

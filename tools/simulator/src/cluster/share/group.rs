@@ -4,16 +4,17 @@ use super::consumer::Consumer;
 use super::dead_letters::{self, DeadLetters};
 use crate::cluster::client::Client;
 use crate::cluster::features::Feature;
+use crate::cluster::ledger::RecordId;
 use crate::cluster::plan::Topic;
 use crate::cluster::topic_kind::TopicKind;
 use crate::cluster::{Cluster, TopicPartition};
 use crate::shared::{RETRY_PAUSE, text};
-use protocol::Uuid;
 use protocol::messages::describe_configs_request::DescribeConfigsResource;
 use protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
 };
 use protocol::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest};
+use protocol::{ErrorCode, Uuid};
 use runtime::task::{Class, spawn};
 use runtime::time::{Instant, sleep, timeout};
 use std::cell::{Cell, RefCell};
@@ -27,8 +28,6 @@ const GROUP_RESOURCE: i8 = 32;
 const CONSUMERS: usize = 3;
 /// The setup, and after healing the remaining deliveries, must end within this time.
 const TIMEOUT: Duration = Duration::from_secs(90);
-
-pub type RecordId = (TopicPartition, i64);
 
 /// The state that the consumers share.
 pub struct Group {
@@ -53,9 +52,18 @@ pub async fn prepare(cluster: &Rc<Cluster>) -> Result<(), String> {
         configure(&mut client, TOPIC_RESOURCE, dead_letters::TOPIC, enable).await?;
         let topic = ("errors.deadletterqueue.topic.name", dead_letters::TOPIC);
         configure(&mut client, GROUP_RESOURCE, GROUP, topic).await?;
+        if reads_committed(cluster) {
+            let isolation = ("share.isolation.level", "read_committed");
+            configure(&mut client, GROUP_RESOURCE, GROUP, isolation).await?;
+        }
         configure(&mut client, GROUP_RESOURCE, GROUP, ("share.auto.offset.reset", "earliest")).await
     };
     timeout(TIMEOUT, prepared).await.map_err(|_| "the share group was not configured".to_owned())?
+}
+
+/// Whether the group has `share.isolation.level=read_committed`.
+pub fn reads_committed(cluster: &Cluster) -> bool {
+    cluster.has(Feature::Transactions) && cluster.plan.choice("share isolation", 4) > 0
 }
 
 /// Sets a config, and waits until every node reports it.
@@ -69,8 +77,13 @@ async fn configure(
     let resource = AlterConfigsResource::default().with_resource_type(kind);
     let resource = resource.with_resource_name(text(name)).with_configs(vec![config]);
     let alter = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
-    let altered = client.until(&alter, |response| response.responses[0].error_code).await;
-    altered.map_err(|error| format!("{key} was not set: {error:?}"))?;
+    while let Err(error) = client.until(&alter, |it| it.responses[0].error_code).await {
+        // A new cluster rejects Kafka 4.4's keys until it has finalized its format version.
+        if error != Some(ErrorCode::InvalidConfig) {
+            return Err(format!("{key} was not set: {error:?}"));
+        }
+        sleep(RETRY_PAUSE).await;
+    }
     let resource = DescribeConfigsResource::default().with_resource_type(kind);
     let resource = resource.with_resource_name(text(name)).with_configuration_keys(None);
     let describe = DescribeConfigsRequest::default().with_resources(vec![resource]);
@@ -138,7 +151,8 @@ async fn subscribed(cluster: &Rc<Cluster>) -> Vec<(TopicPartition, Uuid)> {
     }
 }
 
-/// The records that the group must receive: those acknowledged so far that nothing deletes.
+/// The records that the group must receive: those acknowledged or committed so far that nothing
+/// deletes.
 fn acknowledged_records(cluster: &Cluster, group: &Group) -> BTreeSet<RecordId> {
     let (ledger, mut records) = (cluster.ledger.borrow(), BTreeSet::new());
     for (at, _) in &group.partitions {
@@ -146,6 +160,8 @@ fn acknowledged_records(cluster: &Cluster, group: &Group) -> BTreeSet<RecordId> 
             let batches = ledger.get(at).into_iter().flat_map(|written| &written.batches);
             let offsets = batches.flat_map(|batch| batch.base_offset..batch.next_offset());
             records.extend(offsets.map(|offset| (at.clone(), offset)));
+            let committed = &cluster.commits.borrow().confirmed;
+            records.extend(committed.iter().filter(|record| record.0 == *at).cloned());
         }
     }
     records
