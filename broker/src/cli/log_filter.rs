@@ -72,7 +72,8 @@ mod tests {
 
     #[test]
     fn the_target_broker_covers_the_layers() {
-        assert_eq!(with_layers("info,broker::cluster=debug,rpc=off"), "info,cluster=debug,rpc=off");
+        let expanded = with_layers("info,broker::cluster=debug,rpc=off");
+        assert_eq!(expanded, "info,cluster=debug,monitoring=debug,rpc=off");
         assert_eq!(with_layers("broker=warn").matches("=warn").count(), LAYERS.len());
     }
 

@@ -40,7 +40,9 @@ impl<'a> Rejections<'a> {
         metrics.failed(error.name());
         let (api, client_id) = (metrics.name, excerpt(ctx.header.client_id()));
         let peer = ctx.connection.peer;
-        if ROUTINE.contains(&error) {
+        // Admin clients find a group's type by trying each API that describes groups.
+        let is_probe = error == ErrorCode::GroupIdNotFound && api.contains("Describe");
+        if ROUTINE.contains(&error) || is_probe {
             return tracing::debug!(api, %error, client_id, %peer, "responded with a routine error");
         }
         let admitted = limiter.borrow_mut().admit((row, error), client_id, Instant::now());
