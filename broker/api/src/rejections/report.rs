@@ -30,8 +30,8 @@ impl<'a> Rejections<'a> {
     }
 
     /// Reports an error. `describe` gives the resource and the cause, either of which may be empty;
-    /// it is called only for a log line.
-    pub(crate) fn note(&mut self, error: ErrorCode, describe: impl FnOnce() -> (String, String)) {
+    /// it is called only when they are needed.
+    pub(crate) fn note(&mut self, error: ErrorCode, describe: impl Fn() -> (String, String)) {
         if !error.is_error() || self.seen.contains(&error) {
             return;
         }
@@ -42,7 +42,10 @@ impl<'a> Rejections<'a> {
         let peer = ctx.connection.peer;
         // Admin clients find a group's type by trying each API that describes groups.
         let is_probe = error == ErrorCode::GroupIdNotFound && api.contains("Describe");
-        if ROUTINE.contains(&error) || is_probe {
+        let is_being_created = api == "Metadata"
+            && error == ErrorCode::UnknownTopicOrPartition
+            && ctx.auto_creations().is_creating(&describe().0);
+        if ROUTINE.contains(&error) || is_probe || is_being_created {
             return tracing::debug!(api, %error, client_id, %peer, "responded with a routine error");
         }
         let admitted = limiter.borrow_mut().admit((row, error), client_id, Instant::now());

@@ -28,6 +28,11 @@ impl AutoCreations {
         begun
     }
 
+    /// Whether the creation of a topic has begun and not ended.
+    pub fn is_creating(&self, name: &str) -> bool {
+        self.creating.borrow().contains(name)
+    }
+
     /// Unmarks topics whose creation has succeeded or failed.
     pub fn end_creating(&self, names: &[String]) {
         let mut creating = self.creating.borrow_mut();
