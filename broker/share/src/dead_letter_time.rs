@@ -1,12 +1,12 @@
 //! Gives dead letters the time of the node that appends them.
 //!
-//! That node validates timestamps against its own clock (`message.timestamp.after.max.ms`). With the
-//! time of the share partition's leader, a difference between the two clocks would drop the letters.
+//! That node validates timestamps against its own clock (`message.timestamp.after.max.ms`). With
+//! the time of the share partition's leader, clock skew would drop the letters.
 
 use bytes::Bytes;
 use record::BatchBuilder;
 
-/// The uncompressed `batch` with `now_ms` as the timestamp of every record; `None` if it is invalid.
+/// The uncompressed `batch` with `now_ms` as every record's timestamp; `None` if it is invalid.
 pub(crate) fn with_timestamp(batch: &[u8], now_ms: i64) -> Option<Bytes> {
     let batch = record::batches(batch).next()?.ok()?;
     batch.verify_crc().ok()?;
