@@ -151,6 +151,8 @@ fn print(sample: &Sample) {
         "device bytes per byte",
         "smallest replica",
         "resident",
+        "stable after",
+        "shard held, longest",
         "load turn, longest",
         "create topic",
         "CPU per topic creation",

@@ -92,7 +92,8 @@ struct Args {
     /// Rates of scenarios 1 and 3; all by default
     #[arg(long, value_delimiter = ',')]
     rate: Vec<u32>,
-    /// Partition counts for scenarios 10 and 14, topic counts for 30, 31 and 35; all by default
+    /// Partition counts for scenarios 10, 14, 18 and 32, topic counts for 30, 31 and 35; all by
+    /// default
     #[arg(long, value_delimiter = ',')]
     partitions: Vec<i32>,
     /// How leaders fail in scenario 14

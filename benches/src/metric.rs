@@ -37,6 +37,7 @@ pub const METRICS: &[Metric] = &[
     higher("transactions/s", "1/s"),
     lower("CPU per transaction", "us"),
     lower("stable after", "ms"),
+    lower("shard held, longest", "ms"),
     higher("records/s", "1/s"),
     higher("requests/s", "1/s"),
     higher("MB/s in", "MB/s"),

@@ -21,6 +21,8 @@ const CONSUMER_HEARTBEAT: i16 = 1;
 const JOIN: i16 = 9;
 const SYNC: i16 = 5;
 const HEARTBEAT: i16 = 4;
+const PROTOCOL_TYPE: &str = "bench";
+const PROTOCOL_NAME: &str = "even";
 /// The Java consumer's defaults.
 const SESSION_TIMEOUT_MS: i32 = 45_000;
 const REBALANCE_TIMEOUT_MS: i32 = 300_000;
@@ -30,7 +32,8 @@ const RETRY_NS: u64 = 100_000_000;
 /// The progress of a whole group.
 pub struct GroupProgress {
     pub group: String,
-    pub topic: String,
+    pub topics: Vec<String>,
+    /// The number of partitions of all topics.
     pub partitions: usize,
     /// The epoch or generation of each member, and the number of its partitions.
     pub members: Vec<(i32, usize)>,
@@ -95,7 +98,8 @@ impl GroupMember {
                     .with_topic_partitions(Some(owned.clone()));
                 if self.epoch == 0 {
                     request.rebalance_timeout_ms = REBALANCE_TIMEOUT_MS;
-                    request.subscribed_topic_names = Some(vec![TopicName(text(&progress.topic))]);
+                    let topics = progress.topics.iter().map(|topic| TopicName(text(topic)));
+                    request.subscribed_topic_names = Some(topics.collect());
                 }
                 send_request(connection, CONSUMER_HEARTBEAT, &request)
             }
@@ -105,16 +109,20 @@ impl GroupMember {
                     .with_member_id(id)
                     .with_session_timeout_ms(SESSION_TIMEOUT_MS)
                     .with_rebalance_timeout_ms(REBALANCE_TIMEOUT_MS)
-                    .with_protocol_type(text("bench"))
+                    .with_protocol_type(text(PROTOCOL_TYPE))
                     .with_protocols(vec![
-                        JoinGroupRequestProtocol::default().with_name(text("even")),
+                        JoinGroupRequestProtocol::default().with_name(text(PROTOCOL_NAME)),
                     ]);
                 send_request(connection, JOIN, &request)
             }
             Step::Sync(assignments) => {
-                let request = SyncGroupRequest::default().with_group_id(group).with_member_id(id);
-                let request =
-                    request.with_generation_id(self.epoch).with_assignments(assignments.clone());
+                let request = SyncGroupRequest::default()
+                    .with_group_id(group)
+                    .with_member_id(id)
+                    .with_generation_id(self.epoch)
+                    .with_protocol_type(Some(text(PROTOCOL_TYPE)))
+                    .with_protocol_name(Some(text(PROTOCOL_NAME)))
+                    .with_assignments(assignments.clone());
                 send_request(connection, SYNC, &request)
             }
             Step::Heartbeat => {

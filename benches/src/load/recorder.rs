@@ -2,6 +2,7 @@
 //! the window; throughput covers only records acknowledged in the window.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use hdrhistogram::Histogram;
 
@@ -36,6 +37,8 @@ pub struct Recorder {
     pub acked_bytes: u64,
     pub consumed_records: u64,
     pub consumed_bytes: u64,
+    /// From the first to the last time in the window at which records were consumed.
+    pub consumed_span_ns: Option<Range<u64>>,
     /// Count by Kafka error code, at any time.
     pub errors: BTreeMap<i16, u64>,
     /// The generator's longest loop iteration. Latencies up to this value may be caused by the
@@ -61,6 +64,7 @@ impl Recorder {
             acked_bytes: 0,
             consumed_records: 0,
             consumed_bytes: 0,
+            consumed_span_ns: None,
             errors: BTreeMap::new(),
             longest_iteration_ns: 0,
             timeline: None,
@@ -100,6 +104,9 @@ impl Recorder {
         if self.window.contains(now) {
             self.consumed_records += records;
             self.consumed_bytes += bytes;
+            if records > 0 {
+                self.consumed_span_ns.get_or_insert(now..now).end = now;
+            }
         }
     }
 

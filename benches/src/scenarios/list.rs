@@ -10,7 +10,7 @@ use crate::sample::Sample;
 use crate::systems::{Durability, Place, System};
 
 /// Scenarios that share the running nodes of a block.
-pub const SHARED: &[u8] = &[1, 2, 3, 4, 5, 6, 9, 12, 13, 17, 18, 21];
+pub const SHARED: &[u8] = &[1, 2, 3, 4, 5, 6, 9, 12, 13, 17, 18, 21, 32];
 /// Scenarios that start their own nodes. Scenarios 14 and 20 need a cluster.
 pub const OWN: &[u8] = &[10, 14, 15, 20, 30, 31, 35, 40, 41, 42];
 const CLUSTER_NODES_MIN: u16 = 3;
@@ -37,6 +37,7 @@ pub fn title(number: u8) -> &'static str {
         21 => "share group: 8 consumers accept a backlog of 100 B records in one partition",
         30 => "many topics: broker CPU for one more topic, a config change and a deletion",
         31 => "many groups: one of seven nodes is killed; time until leaders settle",
+        32 => "large assignment: 1 000 members, 10 000 partitions; the longest hold of the shard",
         35 => "metrics: scrapes of 10 000 topics and groups, and what they add to a request",
         40 => "TLS ingest: 1 KiB records in 1 MiB batches, 16 partitions, 4 producers",
         41 => "TLS handshakes: latency of 2 000 records a second beside 200 handshakes a second",
@@ -60,6 +61,7 @@ pub fn run_shared(number: u8, stage: &mut Stage<'_>) -> Result<Vec<Sample>> {
         17 => transactions::run(stage),
         18 => groups::run(stage),
         21 => share_group::run(stage),
+        32 if stage.system == System::Millrace => groups::run_large_assignment(stage),
         _ => Ok(vec![]),
     }
 }

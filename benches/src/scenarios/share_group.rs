@@ -1,8 +1,10 @@
 //! Scenario 21: eight members of a share group work off the backlog of one partition.
 //!
-//! A saturating producer writes the backlog first. The consumers then run alone, and the run fails
-//! if they come near the end of the backlog.
+//! A saturating producer writes the backlog for one window. A first group consumes it to warm the
+//! JVM and the page cache. The rate is that of a second group, from its first confirmed accept until
+//! the window or the backlog ends.
 
+use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
@@ -16,8 +18,9 @@ use protocol::messages::{
 use protocol::{StrBytes, Uuid};
 
 use super::Stage;
+use crate::clock::now_ns;
 use crate::load::{
-    BatchTemplate, Engine, Payload, Recorder, Saturate, SaturatingProducer, ShareConsumer,
+    BatchTemplate, Engine, Payload, Recorder, Saturate, SaturatingProducer, ShareConsumer, Window,
 };
 use crate::sample::Sample;
 use crate::wire::{Admin, Connection};
@@ -26,44 +29,42 @@ const CONSUMERS: usize = 8;
 const RECORD_BYTES: usize = 100;
 /// Java's default for `batch.size`.
 const BATCH_BYTES: usize = 16 << 10;
-/// The backlog is written for this many windows, so that it outlasts the consumers' window.
-const BACKLOG_WINDOWS: f64 = 3.0;
 const GROUP_RESOURCE: i8 = 32;
 const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub fn run(stage: &mut Stage<'_>) -> Result<Vec<Sample>> {
     let topic = stage.topic("queue", 1)?;
     let leader = stage.leaders(&topic)?.into_keys().next().context("the topic has no leader")?;
-    let backlog = write_backlog(stage, &topic, Connection::open(leader)?)?;
-    let topic_id = join(&mut stage.admin, &topic)?;
-    let window = stage.window(stage.settings.seconds);
+    write_backlog(stage, &topic, Connection::open(leader)?)?;
+    consume(stage, &topic, &format!("{topic}-warm-up"), leader)?;
+    Ok(vec![consume(stage, &topic, &format!("{topic}-measured"), leader)?])
+}
+
+fn consume(stage: &mut Stage<'_>, topic: &str, group: &str, leader: SocketAddr) -> Result<Sample> {
+    let topic_id = join(&mut stage.admin, topic, group)?;
+    let start_ns = now_ns();
+    let window = Window { start_ns, end_ns: start_ns + (stage.settings.seconds * 1e9) as u64 };
     let mut engine = Engine::new()?;
     for nth in 0..CONSUMERS {
         let connection = Connection::open(leader)?;
-        engine.add(Box::new(ShareConsumer::new(
-            connection,
-            &topic,
-            nth,
-            topic_id,
-            window.end_ns,
-        )))?;
+        let consumer = ShareConsumer::new(connection, group, nth, topic_id, window.end_ns);
+        engine.add(Box::new(consumer))?;
     }
     let mut recorder = Recorder::new(window);
     let usage = stage.run(&mut engine, &mut recorder)?;
-    let per_second = recorder.consumed_records as f64 / window.seconds();
-    let consumed = per_second * (window.seconds() + stage.settings.lead_in);
-    ensure!(consumed < 0.9 * backlog as f64, "the consumers exhausted {backlog} records");
+    // No span gives no rate, and the sample shows the errors.
+    let busy_ns = recorder.consumed_span_ns.clone().unwrap_or_default();
     let mut sample = stage.sample(21, "8 consumers");
     sample.take_load(&recorder, usage);
-    sample.metrics.retain(|name, _| ["MB/s out", "CPU per GB", "broker CPU"].contains(&&**name));
-    sample.set("records/s", per_second);
-    Ok(vec![sample])
+    sample.metrics.retain(|name, _| name == "CPU per GB");
+    let seconds = (busy_ns.end - busy_ns.start) as f64 / 1e9;
+    sample.set("records/s", recorder.consumed_records as f64 / seconds);
+    Ok(sample)
 }
 
-/// Returns a lower bound on the number of records written.
-fn write_backlog(stage: &mut Stage<'_>, topic: &str, connection: Connection) -> Result<u64> {
+fn write_backlog(stage: &mut Stage<'_>, topic: &str, connection: Connection) -> Result<()> {
     let template = BatchTemplate::fill(&mut Payload::new(21), RECORD_BYTES, BATCH_BYTES)?;
-    let window = stage.window(BACKLOG_WINDOWS * (stage.settings.seconds + stage.settings.lead_in));
+    let window = stage.window(stage.settings.seconds);
     let plan = Saturate {
         topic: topic.to_owned(),
         partitions: vec![0],
@@ -73,30 +74,28 @@ fn write_backlog(stage: &mut Stage<'_>, topic: &str, connection: Connection) -> 
     };
     let mut engine = Engine::new()?;
     engine.add(Box::new(SaturatingProducer::new(plan, connection, stage.identity()?, template)))?;
-    let mut recorder = Recorder::new(window);
-    stage.run(&mut engine, &mut recorder)?;
-    Ok(recorder.acked_records)
+    stage.run(&mut engine, &mut Recorder::new(window)).map(drop)
 }
 
-/// Creates the group, named as the topic, and waits until a member is assigned the partition. Kafka
+/// Creates the group and waits until a member is assigned the partition. Kafka
 /// has initialized the share state by then. Returns the topic's id.
-fn join(admin: &mut Admin, topic: &str) -> Result<Uuid> {
+fn join(admin: &mut Admin, topic: &str, group: &str) -> Result<Uuid> {
     let text = |text: &str| StrBytes::from_string(text.to_owned());
     let earliest = AlterableConfig::default().with_name(text("share.auto.offset.reset"));
     let resource = AlterConfigsResource::default()
         .with_resource_type(GROUP_RESOURCE)
-        .with_resource_name(text(topic))
+        .with_resource_name(text(group))
         .with_configs(vec![earliest.with_value(Some(text("earliest")))]);
     admin.call(1, &IncrementalAlterConfigsRequest::default().with_resources(vec![resource]))?;
     let mut heartbeat = ShareGroupHeartbeatRequest::default()
-        .with_group_id(GroupId(text(topic)))
+        .with_group_id(GroupId(text(group)))
         .with_member_id(text("member-0"))
         .with_subscribed_topic_names(Some(vec![TopicName(text(topic))]));
     let started = Instant::now();
     loop {
         ensure!(started.elapsed() < JOIN_TIMEOUT, "the share group got no assignment");
         std::thread::sleep(Duration::from_millis(100));
-        let found = admin.call(3, &FindCoordinatorRequest::default().with_key(text(topic)))?;
+        let found = admin.call(3, &FindCoordinatorRequest::default().with_key(text(group)))?;
         let Some(address) = admin.brokers()?.remove(&found.node_id.0) else { continue };
         let response = Admin::connect(address)?.call(1, &heartbeat)?;
         heartbeat.member_epoch = response.member_epoch;

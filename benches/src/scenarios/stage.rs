@@ -30,7 +30,7 @@ pub struct Settings {
     pub nap: Duration,
     /// Rates of scenario 1; empty for all.
     pub rates: Vec<u32>,
-    /// Partition counts for scenarios 10, 14 and 18, topic counts for 30 and 31; empty for all.
+    /// Partition counts for scenarios 10, 14, 18 and 32, topic counts for 30 and 31; empty for all.
     pub partitions: Vec<i32>,
     /// How leaders fail in scenario 14.
     pub departures: Vec<Departure>,

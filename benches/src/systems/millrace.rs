@@ -6,8 +6,10 @@ use std::process::Command;
 use anyhow::{Result, bail};
 use testkit::Member;
 
-/// One shard, since a node gets one CPU. `MILLRACE_SET` adds lines, separated by semicolons.
-const SETTINGS: &str = "millrace.shards=1\n";
+/// One shard, since a node gets one CPU, and room for a group of 1,000 members that connect at once
+/// from one address. `MILLRACE_SET` adds lines, separated by semicolons.
+const SETTINGS: &str =
+    "millrace.shards=1\nmax.connections.per.ip=10000\nmax.connection.creation.rate=10000\n";
 
 pub fn binary() -> Result<PathBuf> {
     let beside = std::env::current_exe()?.with_file_name("millrace");
