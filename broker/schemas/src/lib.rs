@@ -1,1 +1,22 @@
-//! Avro, Protobuf and JSON schemas.
+//! Avro, Protobuf and JSON schemas: parsing, canonical text, compatibility, and conversion of
+//! records in Confluent's wire format to and from JSON.
+//!
+//! No I/O: an import or `$ref` resolves only to the [`Dependency`] list that the caller passes, or
+//! to a built-in file. Sizes and depths are checked against [`limits`] before a library sees the
+//! input, because a stack overflow would end the broker.
+#![forbid(unsafe_code)]
+
+mod avro;
+mod error;
+mod incompatibility;
+mod json;
+mod json_text;
+pub mod limits;
+mod protobuf;
+mod schema;
+mod wire;
+
+pub use error::{RecordError, SchemaError};
+pub use incompatibility::{Budget, Incompatibility};
+pub use schema::{Dependency, Schema, SchemaType};
+pub use wire::schema_id;

@@ -1,0 +1,134 @@
+//! A JSON Schema with its references, and the resolution of `$ref` among them.
+
+use std::collections::BTreeMap;
+use std::sync::OnceLock;
+
+use serde_json::Value;
+
+use super::graph::Graph;
+use super::validate::Validator;
+use crate::error::SchemaError;
+use crate::json_text::{minify, parse_schema};
+use crate::limits::{NAME_BYTES_MAX, SUBSCHEMAS_MAX};
+use crate::schema::Dependency;
+
+pub(crate) struct JsonSchema {
+    text: String,
+    /// The schema itself, with an empty name, then its references.
+    pub(super) documents: Vec<(String, Value)>,
+    pub(super) graph: Graph,
+    /// Compiled for the first record.
+    pub(super) validator: OnceLock<Result<Validator, SchemaError>>,
+}
+
+impl JsonSchema {
+    pub(crate) fn parse(text: &str, dependencies: &[Dependency]) -> Result<Self, SchemaError> {
+        let mut documents = vec![(String::new(), parse_schema(text)?)];
+        for dependency in dependencies {
+            documents.push((dependency.name.clone(), parse_schema(&dependency.text)?));
+        }
+        let graph = Graph::new(&Index::new(&documents)?, &documents[0].1)?;
+        Ok(JsonSchema { text: minify(text), documents, graph, validator: OnceLock::new() })
+    }
+
+    pub(crate) fn text(&self, sort_keys: bool) -> String {
+        if sort_keys { self.documents[0].1.to_string() } else { self.text.clone() }
+    }
+}
+
+/// A schema, and the resource that its fragments are relative to.
+#[derive(Clone, Copy)]
+pub(super) struct Located<'a> {
+    pub value: &'a Value,
+    pub resource: &'a Value,
+}
+
+/// The targets of `$ref`. A URL is matched by its last segments, so a relative one needs no base.
+#[derive(Default)]
+pub(super) struct Index<'a> {
+    /// By file name: reference names and `$id`s.
+    resources: BTreeMap<&'a str, Vec<(&'a str, &'a Value)>>,
+    anchors: BTreeMap<(*const Value, &'a str), &'a Value>,
+    subschemas: usize,
+}
+
+impl<'a> Index<'a> {
+    fn new(documents: &'a [(String, Value)]) -> Result<Index<'a>, SchemaError> {
+        let mut index = Index::default();
+        for (name, value) in documents {
+            index.resources.entry(file_name(name)).or_default().push((name, value));
+            index.add(Located { value, resource: value }, name.len())?;
+        }
+        Ok(index)
+    }
+
+    fn add(&mut self, at: Located<'a>, pointer_bytes: usize) -> Result<(), SchemaError> {
+        let Located { value, mut resource } = at;
+        if value.is_object() || value.is_boolean() {
+            self.subschemas += 1;
+            SchemaError::check("the number of subschemas", self.subschemas, SUBSCHEMAS_MAX)?;
+            SchemaError::check("the length of a JSON pointer", pointer_bytes, NAME_BYTES_MAX)?;
+        }
+        if let Some(id) = id_of(value) {
+            SchemaError::check("the length of an $id", id.len(), NAME_BYTES_MAX)?;
+            self.resources.entry(file_name(id)).or_default().push((id, value));
+            resource = value;
+        }
+        let text = |key| value.get(key).and_then(Value::as_str);
+        let fragment = text("$id").or(text("id")).and_then(|id| id.strip_prefix('#'));
+        for anchor in [text("$anchor"), text("$dynamicAnchor"), fragment].into_iter().flatten() {
+            self.anchors.insert((std::ptr::from_ref(resource), anchor), value);
+        }
+        let members = value.as_object().into_iter().flatten().map(|(key, it)| (key.len(), it));
+        let mut children = members.chain(value.as_array().into_iter().flatten().map(|it| (1, it)));
+        children.try_for_each(|(bytes, value)| {
+            self.add(Located { value, resource }, pointer_bytes + 1 + bytes)
+        })
+    }
+
+    pub(super) fn resolve(&self, reference: &str, from: &'a Value) -> Option<Located<'a>> {
+        let (url, fragment) = reference.split_once('#').unwrap_or((reference, ""));
+        let resource = match url {
+            "" => from,
+            _ => best_match(url, self.resources.get(file_name(url))?.iter().copied())?,
+        };
+        let value = match fragment.is_empty() || fragment.starts_with('/') {
+            true => resource.pointer(&percent_decode(fragment))?,
+            false => self.anchors.get(&(std::ptr::from_ref(resource), fragment))?,
+        };
+        Some(Located { value, resource })
+    }
+}
+
+/// The `$id` of a schema that starts a resource.
+pub(super) fn id_of(schema: &Value) -> Option<&str> {
+    let id = schema.get("$id")?.as_str()?.trim_end_matches('#');
+    (!id.is_empty() && !id.starts_with('#')).then_some(id)
+}
+
+/// Among the candidates with the file name of `url`, the one that shares most segments with it.
+pub(super) fn best_match<'a, T>(
+    url: &str,
+    candidates: impl Iterator<Item = (&'a str, T)>,
+) -> Option<T> {
+    let shared =
+        |name: &str| name.rsplit('/').zip(url.rsplit('/')).take_while(|(a, b)| a == b).count();
+    let scored = candidates.map(|(name, it)| ((name == url, shared(name)), it));
+    scored.filter(|((_, shared), _)| *shared > 0).max_by_key(|(score, _)| *score).map(|(_, it)| it)
+}
+
+fn file_name(url: &str) -> &str {
+    url.rsplit('/').next().unwrap_or(url)
+}
+
+fn percent_decode(text: &str) -> String {
+    let mut pieces = text.split('%');
+    let mut bytes = pieces.next().unwrap_or_default().as_bytes().to_vec();
+    for piece in pieces {
+        match piece.get(..2).and_then(|digits| u8::from_str_radix(digits, 16).ok()) {
+            Some(byte) => bytes.extend([byte].into_iter().chain(piece.bytes().skip(2))),
+            None => bytes.extend([b'%'].into_iter().chain(piece.bytes())),
+        }
+    }
+    String::from_utf8_lossy(&bytes).into_owned()
+}

@@ -1,0 +1,187 @@
+//! A parsed schema of any type.
+
+use crate::error::{RecordError, SchemaError};
+use crate::incompatibility::{Budget, FINDINGS_MAX, Incompatibility, Rule};
+use crate::limits::{DEPENDENCIES_MAX, DEPENDENCY_BYTES_MAX, SCHEMA_BYTES_MAX};
+use crate::{avro, json, json_text, protobuf, wire};
+
+const SCHEMA_TYPE_CHANGED: Rule =
+    ("SCHEMA_TYPE_CHANGED", "{reader} and {writer} are of different schema types");
+
+/// A schema language.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SchemaType {
+    Avro,
+    Protobuf,
+    Json,
+}
+
+impl SchemaType {
+    /// The name in the REST API.
+    pub fn name(self) -> &'static str {
+        match self {
+            SchemaType::Avro => "AVRO",
+            SchemaType::Protobuf => "PROTOBUF",
+            SchemaType::Json => "JSON",
+        }
+    }
+
+    /// The type with this name in the REST API.
+    pub fn from_name(name: &str) -> Option<SchemaType> {
+        let all = [SchemaType::Avro, SchemaType::Protobuf, SchemaType::Json];
+        all.into_iter().find(|schema_type| schema_type.name() == name)
+    }
+}
+
+/// A schema that another one refers to, directly or indirectly.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Dependency {
+    /// The Avro type name, the Protobuf import path or the `$ref` URL.
+    pub name: String,
+    pub text: String,
+}
+
+/// A parsed schema with its dependencies resolved.
+pub struct Schema(Parsed);
+
+enum Parsed {
+    Avro(avro::Avro),
+    Protobuf(protobuf::Protobuf),
+    Json(json::JsonSchema),
+}
+
+impl Schema {
+    /// Parses a schema. Each of `dependencies` comes after those that it needs.
+    ///
+    /// # Errors
+    /// If the schema is malformed, refers to something unknown or exceeds a limit.
+    pub fn parse(
+        schema_type: SchemaType,
+        text: &str,
+        dependencies: &[Dependency],
+    ) -> Result<Schema, SchemaError> {
+        if text.len() > SCHEMA_BYTES_MAX {
+            return Err(SchemaError::TooLarge { bytes: text.len(), max: SCHEMA_BYTES_MAX });
+        }
+        if text.trim().is_empty() {
+            return Err(SchemaError::invalid("the schema is empty"));
+        }
+        SchemaError::check("the number of references", dependencies.len(), DEPENDENCIES_MAX)?;
+        let bytes = dependencies.iter().map(|dependency| dependency.text.len()).sum();
+        SchemaError::check("the size of the references in bytes", bytes, DEPENDENCY_BYTES_MAX)?;
+        Ok(Schema(match schema_type {
+            SchemaType::Avro => Parsed::Avro(avro::Avro::parse(text, dependencies)?),
+            SchemaType::Protobuf => Parsed::Protobuf(protobuf::compile(text, dependencies)?),
+            SchemaType::Json => Parsed::Json(json::JsonSchema::parse(text, dependencies)?),
+        }))
+    }
+
+    /// Applies the stricter checks for a new schema. Stored schemas skip them, because another
+    /// registry may have accepted those.
+    ///
+    /// # Errors
+    /// The first violation of the language's specification.
+    pub fn validate(&self) -> Result<(), SchemaError> {
+        match &self.0 {
+            Parsed::Avro(schema) => avro::validate(schema),
+            Parsed::Protobuf(_) => Ok(()),
+            Parsed::Json(schema) => json::validate_schema(schema),
+        }
+    }
+
+    pub fn schema_type(&self) -> SchemaType {
+        match &self.0 {
+            Parsed::Avro(_) => SchemaType::Avro,
+            Parsed::Protobuf(_) => SchemaType::Protobuf,
+            Parsed::Json(_) => SchemaType::Json,
+        }
+    }
+
+    /// The text to store: uniformly formatted, and with `normalize` also sorted wherever order has
+    /// no meaning.
+    pub fn text(&self, normalize: bool) -> String {
+        match &self.0 {
+            Parsed::Avro(schema) => avro::canonical(schema, normalize),
+            Parsed::Protobuf(schema) => protobuf::print(schema, normalize, normalize),
+            Parsed::Json(schema) => schema.text(normalize),
+        }
+    }
+
+    /// A text that is equal for schemas that count as the same. Unlike [`Schema::text`], it is the
+    /// same for a `.proto` file and its descriptor.
+    pub fn identity(&self, normalize: bool) -> String {
+        match &self.0 {
+            Parsed::Protobuf(schema) => protobuf::print(schema, true, normalize),
+            _ => self.text(normalize),
+        }
+    }
+
+    /// For Protobuf, the `FileDescriptorProto` in Base64.
+    pub fn serialized(&self) -> Option<String> {
+        match &self.0 {
+            Parsed::Protobuf(schema) => Some(schema.serialized()),
+            _ => None,
+        }
+    }
+
+    /// The reasons why this schema cannot read all data of `writer`; empty if it can.
+    ///
+    /// # Errors
+    /// If the check exceeds `budget`.
+    pub fn check_reads(
+        &self,
+        writer: &Schema,
+        budget: &mut Budget,
+    ) -> Result<Vec<Incompatibility>, SchemaError> {
+        let mut findings = match (&self.0, &writer.0) {
+            (Parsed::Avro(reader), Parsed::Avro(writer)) => avro::check(reader, writer, budget)?,
+            (Parsed::Json(reader), Parsed::Json(writer)) => json::check(reader, writer, budget)?,
+            (Parsed::Protobuf(reader), Parsed::Protobuf(writer)) => {
+                protobuf::check(reader, writer, budget)?
+            }
+            _ => vec![Incompatibility::new(SCHEMA_TYPE_CHANGED, "/")],
+        };
+        findings.truncate(FINDINGS_MAX);
+        Ok(findings)
+    }
+
+    /// Converts a key or value in the wire format to one line of JSON.
+    ///
+    /// # Errors
+    /// If the record was not written with this schema, or exceeds a limit.
+    pub fn decode(&self, record: &[u8]) -> Result<String, RecordError> {
+        let (_, payload) = wire::split(record).ok_or(RecordError::NoSchemaId)?;
+        match &self.0 {
+            Parsed::Avro(schema) => avro::decode(schema, payload),
+            Parsed::Protobuf(schema) => protobuf::decode(schema, payload),
+            Parsed::Json(_) => {
+                let text = std::str::from_utf8(payload).map_err(RecordError::mismatch)?;
+                json_text::parse_record(text).map(|_| json_text::minify(text))
+            }
+        }
+    }
+
+    /// Converts JSON to the wire format. `message` names a Protobuf message; the default is the
+    /// first.
+    ///
+    /// # Errors
+    /// If the JSON does not match the schema, or exceeds a limit.
+    pub fn encode(
+        &self,
+        id: i32,
+        message: Option<&str>,
+        json: &str,
+    ) -> Result<Vec<u8>, RecordError> {
+        let value = json_text::parse_record(json)?;
+        let mut out = wire::header(id);
+        match &self.0 {
+            Parsed::Avro(schema) => avro::encode(schema, &value, &mut out)?,
+            Parsed::Protobuf(schema) => protobuf::encode(schema, message, value, &mut out)?,
+            Parsed::Json(schema) => {
+                json::validate_record(schema, &value)?;
+                out.extend(json_text::minify(json).bytes());
+            }
+        }
+        Ok(out)
+    }
+}

@@ -1,0 +1,41 @@
+//! Confluent's wire format: a zero byte, the schema id (big-endian), then the payload. Also the
+//! zigzag varints that Avro and the Protobuf message indexes use.
+
+use crate::error::RecordError;
+
+const MAGIC: u8 = 0;
+
+/// The schema id at the start of a key or value, if it has one.
+pub fn schema_id(record: &[u8]) -> Option<i32> {
+    split(record).map(|(id, _)| id)
+}
+
+pub(crate) fn split(record: &[u8]) -> Option<(i32, &[u8])> {
+    let (id, payload) = record.strip_prefix(&[MAGIC])?.split_first_chunk()?;
+    Some((i32::from_be_bytes(*id), payload))
+}
+
+pub(crate) fn header(id: i32) -> Vec<u8> {
+    [&[MAGIC][..], &id.to_be_bytes()].concat()
+}
+
+pub(crate) fn read_varint(input: &mut &[u8]) -> Result<i64, RecordError> {
+    let mut zigzag = 0u64;
+    for shift in (0..64).step_by(7) {
+        let byte = *input.split_off_first().ok_or(RecordError::Truncated)?;
+        zigzag |= u64::from(byte & 0x7f) << shift;
+        if byte < 0x80 {
+            return Ok((zigzag >> 1) as i64 ^ -((zigzag & 1) as i64));
+        }
+    }
+    Err(RecordError::mismatch("a varint is longer than 10 bytes"))
+}
+
+pub(crate) fn write_varint(out: &mut Vec<u8>, value: i64) {
+    let mut zigzag = ((value << 1) ^ (value >> 63)) as u64;
+    while zigzag >= 0x80 {
+        out.push(zigzag as u8 | 0x80);
+        zigzag >>= 7;
+    }
+    out.push(zigzag as u8);
+}

@@ -1,0 +1,69 @@
+use schemas::SchemaType::{Avro, Json, Protobuf};
+use schemas::{RecordError, schema_id};
+
+use crate::{parse, proto3, quoted, record};
+
+fn framed(payload: &[u8]) -> Vec<u8> {
+    [&[0, 0, 0, 1, 2], payload].concat()
+}
+
+#[test]
+fn records_have_the_bytes_of_confluents_serializers() {
+    let money = "{'type':'bytes','logicalType':'decimal','precision':6,'scale':2}";
+    let fields = record("{'name':'z','type':'long'},{'name':'a','type':['null','string']}");
+    let messages = proto3("message A { int32 n = 1; } message B { message C { string s = 1; } }");
+    let cases: [(_, &str, _, &str, &[u8]); 10] = [
+        (Avro, &fields, None, "{'z':-65,'a':'hi'}", b"\x81\x01\x02\x04hi"),
+        (Avro, "{'type':'map','values':'boolean'}", None, "{'k':true}", b"\x02\x02k\x01\0"),
+        (Avro, "{'type':'array','items':'float'}", None, "[1.5]", b"\x02\0\0\xc0\x3f\0"),
+        (Avro, "{'type':'enum','name':'E','symbols':['A','B']}", None, "'B'", b"\x02"),
+        (Avro, "'bytes'", None, "'aÿ'", b"a\xff"),
+        (Avro, money, None, "'-0.05'", b"\xfb"),
+        (Avro, money, None, "'1.28'", b"\0\x80"),
+        (Protobuf, &messages, None, "{'n':3}", b"\0\x08\x03"),
+        (Protobuf, &messages, Some("B.C"), "{'s':'x'}", b"\x04\x02\0\x0a\x01x"),
+        (Json, "{'required':['a']}", None, "{'b':1,'a':2}", br#"{"b":1,"a":2}"#),
+    ];
+    for (schema_type, text, message, json, payload) in cases {
+        let (schema, json) = (parse(schema_type, text), quoted(json));
+        assert_eq!(schema.encode(258, message, &json), Ok(framed(payload)), "{json}");
+        assert_eq!(schema.decode(&framed(payload)), Ok(json));
+    }
+    assert_eq!((schema_id(&framed(b"")), schema_id(b"plain")), (Some(258), None));
+}
+
+#[test]
+fn avro_input_may_wrap_unions_and_omit_defaults() {
+    let fields = "{'name':'a','type':['int','long']},{'name':'b','type':'int','default':1}";
+    let encoded = parse(Avro, &record(fields)).encode(258, None, r#"{"a":{"long":2}}"#);
+    assert_eq!(encoded, Ok(framed(&[2, 4, 2])));
+}
+
+#[test]
+fn json_that_does_not_match_is_rejected() {
+    let avro = record("{'name':'a','type':'int'}");
+    let cases = [
+        (Avro, &avro[..], "{}", "field a is missing"),
+        (Avro, &avro, "{'a':4294967296}", "field a needs a value of type int"),
+        (Avro, &avro, "{'a':1,'b':1}", "no field b"),
+        (Avro, &avro, "{", "not valid JSON"),
+        (Protobuf, "message M {}", "{'a':1}", "'a'"),
+        (Json, "{'properties':{'a':{'pattern':'^x'}}}", "{'a':'y'}", "#/a"),
+    ];
+    for (schema_type, text, json, reason) in cases {
+        let error = parse(schema_type, text).encode(1, None, &quoted(json)).unwrap_err();
+        assert!(error.to_string().contains(reason), "{json}: {error}");
+    }
+}
+
+#[test]
+fn corrupt_avro_records_are_errors() {
+    let decode = |text: &str, payload: &[u8]| parse(Avro, text).decode(&framed(payload));
+    assert_eq!(decode("'string'", b"\xfe\xff\xff\x7f"), Err(RecordError::Truncated));
+    let endless = decode(&record("{'name':'r','type':'R'}"), b"");
+    assert!(matches!(endless, Err(RecordError::Limit { .. })), "{endless:?}");
+    let field = format!("{{'name':'{}','type':'null'}}", "n".repeat(1000));
+    let empty_items = format!("{{'type':'array','items':{}}}", record(&field));
+    let huge = decode(&empty_items, b"\xfe\xff\xff\xff\xff\x7f");
+    assert!(matches!(huge, Err(RecordError::Limit { .. })));
+}
