@@ -43,6 +43,7 @@ mod produce_command;
 mod producer_bound;
 mod quorum;
 mod reference;
+mod registry;
 mod released_data;
 mod removal;
 mod replication;

@@ -69,7 +69,11 @@ impl KafkaCode for AppendError {
             AppendError::NotEnoughReplicasAfterAppend => ErrorCode::NotEnoughReplicasAfterAppend,
             // Kafka has no code for this. Every client retries this one and knows that nothing was
             // stored.
-            AppendError::TooManyProducers => ErrorCode::NotEnoughReplicas,
+            AppendError::TooManyProducers | AppendError::SchemasUnavailable => {
+                ErrorCode::NotEnoughReplicas
+            }
+            AppendError::Schema(_) => ErrorCode::InvalidRecord,
+            AppendError::ConditionFailed { .. } => ErrorCode::OffsetOutOfRange,
             AppendError::DiskFull | AppendError::Offline => ErrorCode::KafkaStorageError,
             AppendError::Batch(rejection) => rejection.kind().code(),
             AppendError::Sequence(e) => e.code(),

@@ -29,6 +29,7 @@
 //! - `peer_disks.rs`, `entry_admission.rs`, `leader_log_start.rs`: how replicas cope with full
 //!   disks;
 //! - `left_over_groups.rs`: retiring groups without partitions;
+//! - `schema_lookup.rs`: whether the schema ids in a produced batch are registered;
 //! - `link.rs`: the Raft transport between shards, and the peer listener;
 //! - `messages.rs`: the peer protocol's messages; `peer_calls.rs`: the calls of the layers above.
 #![forbid(unsafe_code)]
@@ -65,6 +66,7 @@ mod registration;
 mod repair;
 mod replica_events;
 mod replica_reads;
+mod schema_lookup;
 mod services;
 mod shard;
 mod startup;

@@ -13,7 +13,7 @@ use metadata::{
 use raft_group::{Committed, EntryKind, Leadership, LeadershipChange, SnapshotOffer};
 use replica::{
     AbortQuery, ClusterEvents, CopyBuffer, CopyError, ImageSubscriber, OtherReplicas, Partition,
-    ReadError, node_of,
+    ReadError, SchemaQuery, node_of,
 };
 use runtime::task::Class;
 use storage::log::{AbortedTransaction, ReadBatches, ReadRequest};
@@ -21,6 +21,7 @@ use storage::log::{AbortedTransaction, ReadBatches, ReadRequest};
 use crate::leader_log_start::adopt_leaders_log_starts;
 use crate::offline_announcer::report_offline;
 use crate::offline_peers;
+use crate::schema_lookup;
 use crate::shard::ClusterShard;
 use crate::transaction_peers;
 
@@ -33,6 +34,13 @@ impl ImageSubscriber for ClusterShard {
 }
 
 impl ClusterEvents for ClusterShard {
+    fn find_schema_ids(
+        self: Rc<Self>,
+        queries: Vec<SchemaQuery>,
+    ) -> LocalBoxFuture<'static, Option<Vec<bool>>> {
+        async move { schema_lookup::find_schema_ids(&self, queries).await }.boxed_local()
+    }
+
     fn metadata_committed(self: Rc<Self>, entry: &Committed) {
         let (index, term) = (entry.index.0, entry.term.0);
         match entry.kind {

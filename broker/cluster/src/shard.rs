@@ -14,6 +14,7 @@ use crate::metadata_writer::MetadataWriter;
 use crate::offline_announcer::OfflineReports;
 use crate::peer_calls::PeerMethods;
 use crate::producer_ids::ProducerIdBlock;
+use crate::schema_lookup::{FindSchemaIds, SchemaIndex};
 
 /// A shard's access to the metadata log and to other nodes.
 pub struct ClusterShard {
@@ -32,6 +33,7 @@ pub struct ClusterShard {
     pub(crate) raft: Rc<Raft>,
     pub(crate) producer_id_block: ProducerIdBlock,
     pub(crate) peer_methods: PeerMethods,
+    pub(crate) schema_index: SchemaIndex,
     pub(crate) offline_reports: OfflineReports,
     /// Rate-limits the log line about invalid Raft messages.
     pub(crate) rejected_message_log: LogRateLimiter,
@@ -43,7 +45,7 @@ impl ClusterShard {
     /// The layer above `replicas`; a standalone node until `PeerLink::start_cluster`.
     pub fn new(replicas: &Rc<ReplicaShard>) -> Rc<ClusterShard> {
         let writes_metadata = replicas.id == METADATA_SHARD;
-        replicas.router().register(ClusterShard {
+        let shard = replicas.router().register(ClusterShard {
             id: replicas.id,
             count: replicas.count,
             node: replicas.node.clone(),
@@ -53,11 +55,14 @@ impl ClusterShard {
             raft: replicas.raft.clone(),
             producer_id_block: ProducerIdBlock::default(),
             peer_methods: PeerMethods::default(),
+            schema_index: SchemaIndex::default(),
             offline_reports: OfflineReports::default(),
             rejected_message_log: LogRateLimiter::default(),
             metadata_writer: writes_metadata.then(|| MetadataWriter::new(replicas.image(), 0)),
             cluster: OnceCell::new(),
-        })
+        });
+        shard.calls().register::<FindSchemaIds>();
+        shard
     }
 
     /// The image currently installed on this shard.

@@ -37,6 +37,8 @@ pub struct NodeContext {
     pub addresses: OnceLock<Addresses>,
     /// Name and bound address of each listener, in configuration order. Set once shard 0 listens.
     pub bound: OnceLock<Vec<(String, std::net::SocketAddr)>>,
+    /// The bound address of the schema registry, if this node serves it.
+    pub registry_address: OnceLock<std::net::SocketAddr>,
     /// The node is recovering from a lost majority (`broker/src/node/lost_majority.rs`). Valid once shard 0
     /// has opened the data directory.
     pub is_recovering_alone: AtomicBool,
@@ -76,6 +78,7 @@ impl NodeContext {
             cluster_id: OnceLock::new(),
             addresses: OnceLock::new(),
             bound: OnceLock::new(),
+            registry_address: OnceLock::new(),
             is_recovering_alone: AtomicBool::new(false),
             failure: OnceLock::new(),
             descriptors: OnceLock::new(),

@@ -31,11 +31,13 @@ use runtime::time::{Instant, timeout};
 use crate::acknowledgement::Proposal;
 use crate::append_error::{AppendError, Rejected, will_be_retried};
 use crate::append_rules::{is_rejected_by_the_log, validate};
+use crate::conditional_append::check_condition;
 use crate::entry::{self, ItemKind};
 use crate::offline::access::{check_online_replicas, rejects_as_offline};
 use crate::partition::{AppendOutcome, BatchSource, MissingBatch, ProduceJoin, ProduceTicket};
 use crate::partitions::raft_durability;
 use crate::replica_acks::ReplicaAcks;
+use crate::schema_ids::{Unconfirmed, check_schema_ids, confirm_schema_ids};
 use crate::shard::{Partition, ReplicaShard};
 use crate::traffic::data_records;
 
@@ -93,6 +95,7 @@ pub type AppendResponse = (u32, Result<Appended, Rejected>);
 enum Attempt {
     Done(Appended),
     NoRoom,
+    NeedsSchemas(Unconfirmed),
 }
 
 /// The state shared by the parts of one append request.
@@ -200,7 +203,7 @@ impl Appender<'_> {
         }
         match self.try_append(partition, part, request) {
             Ok(Attempt::Done(appended)) => Some(Ok(appended)),
-            Ok(Attempt::NoRoom) => None,
+            Ok(Attempt::NoRoom | Attempt::NeedsSchemas(_)) => None,
             Err(e) => Some(Err(self.rejected(part, e))),
         }
     }
@@ -240,6 +243,11 @@ impl Appender<'_> {
             match attempt {
                 Ok(Attempt::Done(appended)) => return Ok(appended),
                 Ok(Attempt::NoRoom) => self.shard.raft.window_closed().await,
+                Ok(Attempt::NeedsSchemas(ids)) => {
+                    // Boxed to keep the future of every produce small.
+                    let confirmed = Box::pin(confirm_schema_ids(self.shard, ids)).await;
+                    confirmed.map_err(|e| self.rejected(part, e))?;
+                }
                 Err(e) => return Err(self.rejected(part, e)),
             }
         }
@@ -331,7 +339,20 @@ impl Appender<'_> {
             let replica_acks = replica_acks.filter(|acks| *acks != ReplicaAcks::Held);
             return self.place(&partition, &config, part, &validated, replica_acks, request);
         }
-        let validated = validate(self.shard, &part.records, &config, origin, request.now_ms)?;
+        let validated = match validate(self.shard, &part.records, &config, origin, request.now_ms) {
+            Err(BatchRejection::BaseOffset { base_offset }) => {
+                let part = check_condition(self.shard, &partition, part, base_offset)?;
+                return self.try_append(Some(partition), &part, request);
+            }
+            validated => validated?,
+        };
+        if (config.key_schema.is_some() || config.value_schema.is_some())
+            && origin != Origin::Coordinator
+            && let Some(ids) =
+                check_schema_ids(self.shard, partition.id.topic, &config, &part.records)?
+        {
+            return Ok(Attempt::NeedsSchemas(ids));
+        }
         let bytes = validated.bytes(&part.records).len();
         if bytes as u64 > config.segment_bytes {
             return Err(AppendError::TooLarge { bytes });

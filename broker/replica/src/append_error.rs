@@ -4,6 +4,7 @@ use metadata::Offset;
 use record::BatchRejection;
 
 use crate::partition::SequenceError;
+use crate::schema_ids::InvalidSchemaId;
 
 /// The reason why an append failed.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -50,6 +51,18 @@ pub enum AppendError {
     /// The shard is at `millrace.producer.ids.max` and has no idle state to evict; retriable.
     #[error("the broker has too many active idempotent producers (millrace.producer.ids.max)")]
     TooManyProducers,
+    /// A record lacks the id of a registered schema, which the topic requires.
+    #[error(transparent)]
+    Schema(#[from] InvalidSchemaId),
+    /// The schema ids of the batch cannot be checked now; retriable.
+    #[error("unable to check the schema ids, because the topic _schemas is unavailable")]
+    SchemasUnavailable,
+    /// A conditional batch expected another log end offset.
+    #[error("the log ends at offset {log_end_offset}")]
+    ConditionFailed {
+        /// The actual one.
+        log_end_offset: i64,
+    },
     /// The shard no longer accepts anything.
     #[error("the node is stopping")]
     Stopping,
@@ -98,6 +111,7 @@ pub(crate) fn will_be_retried(error: &AppendError) -> bool {
         | AppendError::NotEnoughReplicas
         | AppendError::TooManyProducers
         | AppendError::Offline
+        | AppendError::SchemasUnavailable
         | AppendError::Sequence(SequenceError::NotVerified)
         | AppendError::Unverified(VerifyError::Unavailable)
         | AppendError::DiskFull => true,
@@ -108,6 +122,8 @@ pub(crate) fn will_be_retried(error: &AppendError) -> bool {
         | AppendError::Sequence(_)
         | AppendError::Unverified(_)
         | AppendError::TooLarge { .. }
+        | AppendError::Schema(_)
+        | AppendError::ConditionFailed { .. }
         | AppendError::TimedOut
         | AppendError::Stopping => false,
     }

@@ -15,6 +15,7 @@ use crate::aborted::AbortQuery;
 use crate::copy_buffer::CopyBuffer;
 use crate::copy_error::CopyError;
 use crate::read::ReadError;
+use crate::schema_ids::SchemaQuery;
 use crate::shard::Partition;
 
 /// A service that follows the metadata.
@@ -49,6 +50,11 @@ pub trait ClusterEvents: OtherReplicas {
     fn has_space_to_lead(self: Rc<Self>, node: NodeId) -> bool;
     /// Whether full disks of other voters leave no majority to store a produced batch.
     fn majority_lacks_space(self: Rc<Self>, group: RaftGroupId) -> bool;
+    /// Whether each schema id is registered; `None` if `_schemas` is unavailable.
+    fn find_schema_ids(
+        self: Rc<Self>,
+        queries: Vec<SchemaQuery>,
+    ) -> LocalBoxFuture<'static, Option<Vec<bool>>>;
 }
 
 /// Requests to the replicas of a partition on other nodes.

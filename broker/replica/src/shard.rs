@@ -34,6 +34,7 @@ use crate::recovery::within_wal_files;
 use crate::rejected::{RejectedBatches, Unplaced};
 use crate::replica_acks::ReplicaAckWaiters;
 use crate::retention::RetentionQueue;
+use crate::schema_ids::SchemaIdCache;
 use crate::segment_flush::SegmentFlush;
 use crate::segments::{self, OpenerState};
 use crate::traffic::{TopicTraffic, TrafficCounters};
@@ -122,6 +123,7 @@ pub struct ReplicaShard {
     pub(crate) unplaced: RefCell<RejectedBatches<Unplaced>>,
     pub(crate) replica_acks: RefCell<ReplicaAckWaiters>,
     pub(crate) retention: RetentionQueue,
+    pub(crate) schema_ids: SchemaIdCache,
     pub(crate) segment_flush: SegmentFlush,
     pub(crate) verifications: VerificationQueues,
     pub(crate) watches: Watches,
@@ -174,6 +176,7 @@ impl ReplicaShard {
             unplaced: RefCell::default(),
             replica_acks: RefCell::default(),
             retention: RetentionQueue::default(),
+            schema_ids: SchemaIdCache::default(),
             segment_flush: SegmentFlush::default(),
             verifications: VerificationQueues::default(),
             watches: Watches::default(),

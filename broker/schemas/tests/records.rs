@@ -29,6 +29,8 @@ fn records_have_the_bytes_of_confluents_serializers() {
         assert_eq!(schema.encode(258, message, &json), Ok(framed(payload)), "{json}");
         assert_eq!(schema.decode(&framed(payload)), Ok(json));
     }
+    let without_path = parse(Protobuf, &messages).decode(&framed(b"\x08\x03"));
+    assert_eq!(without_path, Ok(quoted("{'n':3}")));
     assert_eq!((schema_id(&framed(b"")), schema_id(b"plain")), (Some(258), None));
 }
 

@@ -137,7 +137,9 @@ impl PeerCall for Append {
         let mut appended =
             shard.replicas.appender().append(vec![part], origin, Some(CALL_TIMEOUT)).await;
         appended.remove(0).1.map(drop).map_err(|rejected| match rejected.error {
-            error @ (AppendError::Batch(_) | AppendError::TooLarge { .. }) => {
+            error @ (AppendError::Batch(_)
+            | AppendError::Schema(_)
+            | AppendError::TooLarge { .. }) => {
                 Failure::Permanent(format!("the topic rejected the batch: {error}"))
             }
             _ => Failure::Retriable,

@@ -10,6 +10,7 @@ use api::ApiShard;
 use context::in_process::{Request, Response};
 use context::{Message, NodeContext, Router, Sharded};
 use http_server::{Broker, Gateway, Port, Respond};
+use registry::Registry;
 use runtime::shards::{Mailbox, ShardId};
 use runtime::task::Class;
 
@@ -51,9 +52,13 @@ pub(super) fn start(node: &Arc<NodeContext>) -> Result<(), String> {
         Ok::<_, String>(port)
     };
     let (console_port, registry_port) = (bind(CONSOLE)?, bind(REGISTRY)?);
+    let registry = Registry::new(&broker);
     drop(console_port);
 
-    drop(registry_port);
+    if let Some(port) = registry_port {
+        let _ = node.registry_address.set(port.address());
+        registry.serve(port)?;
+    }
     let _ = ADDRESS_LINE.set(line + "\n");
     Ok(())
 }

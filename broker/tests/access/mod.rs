@@ -1,7 +1,7 @@
 //! Authorization, roles, stored credentials, quotas and the audit log, on a running node.
 
 mod commands;
-mod guarded;
+pub mod guarded;
 mod quotas;
 mod rules;
 mod visibility;

@@ -5,5 +5,5 @@ mod listeners;
 mod oauth;
 mod peers;
 mod reload;
-mod site;
+pub mod site;
 mod tokens;

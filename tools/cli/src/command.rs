@@ -4,8 +4,8 @@ pub use crate::connect::{Connect, Output};
 use crate::examples::examples;
 use crate::output::{note, printable};
 use crate::{
-    acl, bundle, cluster, consume, group, perf, produce, profile, quota, role, top, topic, txn,
-    user,
+    acl, bundle, cluster, consume, group, perf, produce, profile, quota, role, schema, top, topic,
+    txn, user,
 };
 use clap::Subcommand;
 use std::io::ErrorKind;
@@ -40,6 +40,13 @@ pub enum Command {
         "millrace group seek billing --to start",
     ))]
     Group(group::Command),
+    /// Register, check and delete the schemas of the schema registry
+    #[command(subcommand)]
+    #[command(after_help = examples!(
+        "millrace schema register orders-value order.avsc",
+        "millrace schema list",
+    ))]
+    Schema(schema::Command),
     /// List, describe and abort transactions
     #[command(subcommand)]
     #[command(after_help = examples!("millrace txn list --topic orders"))]
@@ -99,6 +106,7 @@ pub fn run(command: Command) -> i32 {
         Command::Produce(args) => produce::run(args),
         Command::Consume(args) => consume::run(args),
         Command::Group(command) => group::run(command),
+        Command::Schema(command) => schema::run(command),
         Command::Txn(command) => txn::run(command),
         Command::Cluster(command) => cluster::run(command),
         Command::Acl(command) => acl::run(command),

@@ -35,6 +35,7 @@ mod quota;
 mod record_json;
 mod remove;
 mod role;
+mod schema;
 mod secrets;
 mod security_flags;
 mod top;

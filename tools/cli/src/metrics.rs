@@ -72,7 +72,7 @@ fn url_of(client: &mut Client, node: &Node) -> Result<String> {
 
 /// The address of a node's port as seen from here. The loopback port of a remote node is not the
 /// one of this host.
-fn reachable(listen: &str, advertised: &str) -> Option<String> {
+pub fn reachable(listen: &str, advertised: &str) -> Option<String> {
     let ((host, port), (node_host, _)) = (listen.rsplit_once(':')?, advertised.rsplit_once(':')?);
     let ip = |host: &str| host.trim_matches(['[', ']']).parse::<IpAddr>().ok();
     let is_local = |host: &str| host == "localhost" || ip(host).is_some_and(|ip| ip.is_loopback());

@@ -281,6 +281,7 @@ fn write_partition(
     if matches!(
         error,
         AppendError::TooManyProducers
+            | AppendError::SchemasUnavailable
             | AppendError::Unverified(
                 VerifyError::Unavailable | VerifyError::NotInTransaction { is_abortable: false }
             )
@@ -288,6 +289,12 @@ fn write_partition(
         // The error code alone would be misleading.
         let message = error.to_string();
         return writer.partition(&PartitionOutcome { error_message: Some(&message), ..failure });
+    }
+    if let AppendError::Schema(invalid) = error {
+        let message = invalid.to_string();
+        let entry = RecordErrorEntry { batch_index: invalid.index, message: Some(message.clone()) };
+        let (record_errors, error_message) = (&[entry][..], Some(message.as_str()));
+        return writer.partition(&PartitionOutcome { record_errors, error_message, ..failure });
     }
     let AppendError::Batch(rejection) = error else {
         return writer.partition(&failure);

@@ -119,6 +119,9 @@ fn as_failure(error: &AppendError) -> AppendFailure {
         | AppendError::NotEnoughReplicas
         | AppendError::NotEnoughReplicasAfterAppend
         | AppendError::TooEarly
+        | AppendError::Schema(_)
+        | AppendError::SchemasUnavailable
+        | AppendError::ConditionFailed { .. }
         | AppendError::TooManyProducers
         | AppendError::TimedOut => AppendFailure::NotAvailable,
     }

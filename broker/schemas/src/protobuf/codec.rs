@@ -15,16 +15,27 @@ use crate::error::RecordError;
 use crate::limits::{JSON_DEPTH_MAX, RECORD_BYTES_MAX};
 use crate::wire::{read_varint, write_varint};
 
-pub(crate) fn decode(schema: &Protobuf, mut payload: &[u8]) -> Result<String, RecordError> {
-    let unknown = || RecordError::mismatch("its message index is not in the schema");
-    let count = read_varint(&mut payload)?;
-    let mut index = || usize::try_from(read_varint(&mut payload)?).map_err(|_| unknown());
-    let first = if count == 0 { 0 } else { index()? };
-    let mut message = schema.resolved.messages().nth(first).ok_or_else(unknown)?;
+/// The message that the payload names, and the rest of the payload.
+fn split_path<'a>(
+    schema: &Protobuf,
+    mut payload: &'a [u8],
+) -> Option<(MessageDescriptor, &'a [u8])> {
+    let mut number = || usize::try_from(read_varint(&mut payload).ok()?).ok();
+    let count = number()?;
+    let mut message = schema.resolved.messages().nth(if count == 0 { 0 } else { number()? })?;
     for _ in 1..count {
-        let child = message.child_messages().nth(index()?);
-        message = child.ok_or_else(unknown)?;
+        let child = message.child_messages().nth(number()?);
+        message = child?;
     }
+    Some((message, payload))
+}
+
+pub(crate) fn decode(schema: &Protobuf, payload: &[u8]) -> Result<String, RecordError> {
+    // kafkajs's client writes no path, and always the first message.
+    let found =
+        split_path(schema, payload).or_else(|| Some((find_message(schema, None)?, payload)));
+    let (message, payload) =
+        found.ok_or_else(|| RecordError::mismatch("it has no message type"))?;
     let record = DynamicMessage::decode(message, payload).map_err(RecordError::mismatch)?;
     let mut serializer = Serializer::with_formatter(Bounded(Vec::new()), Depth(0));
     let options = SerializeOptions::new().use_proto_field_name(true).skip_default_fields(false);

@@ -23,9 +23,10 @@ pub struct Printer<'a> {
 }
 
 impl<'a> Printer<'a> {
-    pub fn new(args: &'a Args) -> Self {
-        let (transcoder, out) = (Transcoder::new(&args.encoding), io::stdout().lock());
-        Self { args, transcoder, is_terminal: out.is_terminal(), out: BufWriter::new(out) }
+    pub fn new(args: &'a Args) -> Result<Self> {
+        let (transcoder, out) =
+            (Transcoder::for_reading(&args.encoding, &args.connect)?, io::stdout().lock());
+        Ok(Self { args, transcoder, is_terminal: out.is_terminal(), out: BufWriter::new(out) })
     }
 
     pub fn writes_to_file(&self) -> bool {
@@ -33,8 +34,9 @@ impl<'a> Printer<'a> {
     }
 
     pub fn print(&mut self, topic: &str, mut record: ReadRecord) -> Result<()> {
-        record.key = record.key.map(|key| self.transcoder.decode(Field::Key, key));
-        record.value = record.value.map(|value| self.transcoder.decode(Field::Value, value));
+        record.key = record.key.map(|key| self.transcoder.decode(Field::Key, key)).transpose()?;
+        record.value =
+            record.value.map(|value| self.transcoder.decode(Field::Value, value)).transpose()?;
         let (out, is_terminal) = (&mut self.out, self.is_terminal);
         match (&self.args.format, self.args.connect.output) {
             (Some(format), _) => format.write(out, topic, &record, |out, bytes| {

@@ -56,7 +56,7 @@ impl<'a> Session<'a> {
             }
             None => (None, starts),
         };
-        let printer = Printer::new(args);
+        let printer = Printer::new(args)?;
         // A bar would mix with the records on a terminal, also behind a pipe.
         let progress = match printer.writes_to_file() && !args.follows() {
             true => progress::bar(0, "{human_pos}/{human_len} offsets"),

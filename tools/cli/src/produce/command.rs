@@ -5,7 +5,7 @@
 use super::lines::{Input, Lines};
 use super::text_line::text_of;
 use crate::command::{Connect, Output};
-use crate::encoding::{EncodingFlags, Field, Transcoder};
+use crate::encoding::{EncodingFlags, Field, SchemaFlags, Transcoder};
 use crate::output::{done, file_size, note};
 use crate::position::now_ms;
 use crate::progress;
@@ -57,6 +57,8 @@ pub struct Args {
     #[command(flatten)]
     encoding: EncodingFlags,
     #[command(flatten)]
+    schemas: SchemaFlags,
+    #[command(flatten)]
     connect: Connect,
 }
 
@@ -94,6 +96,8 @@ pub fn run(args: Args) -> Result<()> {
         bail!("--key-separator and --null apply to text; a JSON record has a key and can be null");
     }
     let mut client = args.connect.client()?;
+    let transcoder =
+        Transcoder::for_writing(&args.encoding, &args.schemas, &args.topic, &args.connect)?;
     let mut writer = client.writer(&args.topic, args.partition, args.codec.into())?;
     let progress = match file_size(std::io::stdin()) {
         _ if std::io::stdin().is_terminal() => {
@@ -103,7 +107,7 @@ pub fn run(args: Args) -> Result<()> {
         Some(bytes) => progress::bar(bytes, "{bytes}/{total_bytes}, {msg}"),
         None => progress::spinner("{bytes}, {msg}"),
     };
-    let copied = copy(Lines::of(std::io::stdin()), &args, &mut writer, &progress);
+    let copied = copy(Lines::of(std::io::stdin()), &args, &transcoder, &mut writer, &progress);
     progress.finish_and_clear();
     let written = writer.written();
     if let Err(error) = copied {
@@ -120,10 +124,10 @@ pub fn run(args: Args) -> Result<()> {
 fn copy(
     mut lines: Lines,
     args: &Args,
+    transcoder: &Transcoder,
     writer: &mut Writer<'_>,
     progress: &ProgressBar,
 ) -> Result<()> {
-    let transcoder = Transcoder::new(&args.encoding);
     let (mut number, mut shown, mut has_noted) = (0u64, None, false);
     let ended = loop {
         if shown.replace(writer.written()) != Some(writer.written()) {
@@ -140,7 +144,7 @@ fn copy(
         };
         number += 1;
         progress.inc(line.len() as u64 + 1);
-        let mut record = match parse(&line, number, args, &transcoder) {
+        let mut record = match parse(&line, number, args, transcoder) {
             Ok(Some(record)) => record,
             Ok(None) => continue,
             Err(reason) => break Err(anyhow!("line {number} {reason:#}")),

@@ -57,6 +57,12 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
         ],
     ),
     ("checker", &[]),
+    ("schemas", &[]),
+    ("registry_log", &["record"]),
+    (
+        "registry",
+        &["client", "http_server", "metadata", "protocol", "registry_log", "schemas", "security"],
+    ),
     ("xtask", &[]),
     ("der", &[]),
     ("tls", &["der"]),
@@ -68,7 +74,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("storage", &["record", "runtime"]),
     ("raft_group", &["storage", "runtime"]),
     ("client", &["security", "protocol", "record", "sasl", "tls"]),
-    ("cli", &["security", "client", "config"]),
+    ("cli", &["schemas", "security", "client", "config"]),
     ("testkit", &[]),
     ("compat", &["client", "testkit", "tls"]),
     ("fuzz", &["protocol", "record", "rpc", "sasl", "tls"]),
@@ -91,11 +97,22 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ),
     (
         "replica",
-        &["context", "metadata", "config", "raft_group", "storage", "record", "rpc", "runtime"],
+        &[
+            "registry_log",
+            "context",
+            "metadata",
+            "config",
+            "raft_group",
+            "storage",
+            "record",
+            "rpc",
+            "runtime",
+        ],
     ),
     (
         "cluster",
         &[
+            "registry_log",
             "replica",
             "context",
             "metadata",
@@ -158,6 +175,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     (
         "millrace",
         &[
+            "registry",
             "security",
             "http_server",
             "api",
@@ -180,6 +198,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     (
         "simulator",
         &[
+            "registry_log",
             "security",
             "runtime",
             "protocol",
@@ -215,6 +234,7 @@ const RING_OWNER: &str = "runtime";
 
 /// Crates with code that runs on a shard.
 const SHARD_CRATES: &[&str] = &[
+    "registry_log",
     "share",
     "share_coordinator",
     "telemetry",

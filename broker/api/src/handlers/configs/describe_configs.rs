@@ -58,8 +58,21 @@ pub async fn handle(
         }
         None => DescribeConfigsResponse::default(),
     };
+    show_registry_address(&ctx, &mut response);
     response.results.extend(denied);
     response
+}
+
+/// Reports the address that the schema registry has bound, by which the command line finds it. The
+/// configured port may be 0, or in use by another node.
+fn show_registry_address(ctx: &RequestContext, response: &mut DescribeConfigsResponse) {
+    let Some(bound) = ctx.node().registry_address.get().copied() else { return };
+    let brokers = response.results.iter_mut().filter(|it| it.resource_type == resource::BROKER);
+    let configs = brokers.flat_map(|result| &mut result.configs);
+    for config in configs.filter(|config| *config.name == *"millrace.registry.listen") {
+        let host = config.value.as_ref().and_then(|value| value.rsplit_once(':'));
+        config.value = host.map(|(host, _)| format!("{host}:{}", bound.port()).into());
+    }
 }
 
 /// Describes the requested resources in order, until `values_max` values have been looked up.

@@ -1,0 +1,146 @@
+//! Finds out whether schema ids are registered, for the topics that validate them.
+//!
+//! The shard that leads `_schemas` responds, from its own copy of the registry's state. It loads
+//! that on the first call and catches up on each later one, so validation costs nothing until it is
+//! used, and works on nodes that do not serve the registry's REST API.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+use std::time::Duration;
+
+use metadata::{FormatVersion, Image, LeaderEpoch, Offset, PartitionId};
+use registry_log::{Store, TOPIC, read_batches};
+use replica::{ReadLimits, ReadPart, SchemaQuery};
+use runtime::sync::Semaphore;
+use runtime::task::yield_if_needed;
+use runtime::time::{Instant, timeout};
+use serde::{Deserialize, Serialize};
+
+use crate::metadata_writer::Change;
+use crate::peer_calls::PeerCall;
+use crate::shard::ClusterShard;
+
+const CALL_TIMEOUT: Duration = Duration::from_secs(2);
+/// Parsed without yielding, unless one batch is larger.
+const READ_BYTES_MAX: usize = 32 << 10;
+
+/// The state of `_schemas` as far as this shard has read it.
+pub(crate) struct SchemaIndex {
+    store: RefCell<Option<(PartitionId, Store)>>,
+    /// Held while reading.
+    lock: Semaphore,
+}
+
+impl Default for SchemaIndex {
+    fn default() -> SchemaIndex {
+        SchemaIndex { store: RefCell::default(), lock: Semaphore::new(1) }
+    }
+}
+
+/// The partition, and the fields of each [`SchemaQuery`].
+#[derive(Serialize, Deserialize)]
+pub(crate) struct FindSchemaIds(PartitionId, Vec<(i32, String, bool)>);
+
+impl PeerCall for FindSchemaIds {
+    const METHOD: u16 = 190;
+    type Response = Option<Vec<bool>>;
+
+    async fn serve(self, shard: Rc<ClusterShard>) -> Self::Response {
+        let store = timeout(CALL_TIMEOUT, catch_up(&shard, self.0)).await.ok()??;
+        let is_registered = |(id, subject, is_prefix): &(i32, String, bool)| {
+            let mut rests = store.with_id(*id).filter_map(|it| it.subject.strip_prefix(subject));
+            rests.any(|rest| *is_prefix || rest.is_empty())
+        };
+        Some(self.1.iter().map(is_registered).collect())
+    }
+}
+
+/// Whether each id is registered, as of some moment during the call. `None` if that is unknown.
+pub(crate) async fn find_schema_ids(
+    shard: &Rc<ClusterShard>,
+    queries: Vec<SchemaQuery>,
+) -> Option<Vec<bool>> {
+    let (image, count) = (shard.image(), queries.len());
+    let Some(topic) = image.topic(TOPIC) else {
+        // The first registration creates the topic, and this image may be older than that.
+        let exists =
+            |it: &Image| Change { records: Vec::new(), response: it.topic(TOPIC).is_some() };
+        let exists = timeout(CALL_TIMEOUT, shard.controller().change_metadata(exists)).await;
+        return (exists.ok()? == Ok(false)).then(|| vec![false; count]);
+    };
+    let placement = image.placement(topic, 0)?;
+    let leader = shard.calls().leader_of(&placement)?;
+    if leader.node != image.node.0 && image.format_version() < FormatVersion::V4 {
+        return None;
+    }
+    let queries = queries.into_iter().map(|it| (it.id, it.subject, it.is_prefix)).collect();
+    let found =
+        shard.calls().call(leader, FindSchemaIds(placement.id, queries), CALL_TIMEOUT).await;
+    found?.filter(|found| found.len() == count)
+}
+
+/// A store with every registration that was acknowledged before the call.
+async fn catch_up(shard: &Rc<ClusterShard>, id: PartitionId) -> Option<Store> {
+    if !shard.replicas.lookups().still_leads(id).await {
+        return None;
+    }
+    let (start, end) = {
+        let partition = shard.replicas.partition(id)?;
+        let state = partition.state.borrow();
+        state.accepts_batches().then(|| (state.log_start_offset(), state.high_watermark()))?
+    };
+    let index = &shard.schema_index;
+    let _lock = index.lock.acquire(1).await;
+    let known = index.store.borrow().clone();
+    let known = known.filter(|(of, store)| *of == id && store.next_offset() >= start);
+    let mut store = known.map_or_else(|| Store::starting_at(start), |(_, store)| store);
+    while store.next_offset() < end {
+        let offset = store.next_offset();
+        read_batches(&mut store, &read(shard, id, offset).await?, start, end).ok()?;
+        if store.next_offset() == offset {
+            return None;
+        }
+        // Saved at each step, so that a long load continues after a timeout.
+        index.store.replace(Some((id, store.clone())));
+        yield_if_needed().await;
+    }
+    Some(store)
+}
+
+/// Reads as a consumer does, which includes falling back on other replicas.
+async fn read(shard: &Rc<ClusterShard>, partition: PartitionId, offset: i64) -> Option<Vec<u8>> {
+    let part = ReadPart {
+        slot: 0,
+        partition,
+        offset: Offset(offset),
+        bytes_max: Some(READ_BYTES_MAX),
+        current_leader_epoch: LeaderEpoch::NONE,
+        last_fetched_epoch: LeaderEpoch::NONE,
+        preferred: None,
+    };
+    let limits = ReadLimits {
+        bytes_max: READ_BYTES_MAX,
+        bytes_min: 0,
+        read_committed: false,
+        from_any_replica: false,
+        deadline: Instant::now(),
+    };
+    let (_, read) = shard.replicas.reader().read_parts(&[part], &limits).await.pop()?;
+    Some(read.ok()?.records.concat())
+}
+
+#[cfg(test)]
+mod tests {
+    use metadata::TopicId;
+
+    use super::*;
+    use crate::messages::encode;
+
+    #[test]
+    fn the_bytes_of_the_call_are_unchanged() {
+        let partition = PartitionId { topic: TopicId([7; 16]), index: 0 };
+        let call = FindSchemaIds(partition, vec![(3, "s".into(), true)]);
+        assert_eq!(encode(&call), [&[7; 16][..], &[0, 1, 6, 1, b's', 1]].concat());
+        assert_eq!(encode(&Some(vec![true, false])), [1, 2, 1, 0][..]);
+    }
+}

@@ -1,0 +1,32 @@
+//! The schema registry's state, as a pure state machine over the topic `_schemas`. Its records have
+//! the format of Confluent's registry. Schemas are opaque text here.
+//!
+//! The registry has no leader. A node reads the topic into a [`Store`], plans a [`Change`] against
+//! it, and appends the change's records as one batch, on the condition that the log still ends where
+//! the store does. The loser of a race appends nothing and plans again. So:
+//!
+//! - every record in the log was valid when it was written, and compaction or another registry may
+//!   simply keep the last record of each key;
+//! - an id belongs to one schema, and is not used again after a permanent deletion.
+#![forbid(unsafe_code)]
+
+mod batches;
+mod change;
+mod deletion;
+mod entry;
+mod error;
+mod registration;
+mod settings;
+mod store;
+
+pub use batches::{conditional_batch, read_batches};
+pub use change::Change;
+pub use deletion::{delete_subject, delete_version};
+pub use entry::{Definition, Entry, Reference, Settings, Version};
+pub use error::RegistryError;
+pub use registration::{Registration, register};
+pub use settings::{Level, Mode, check_writable, delete_config, set_config, set_mode};
+pub use store::Store;
+
+/// The topic. It has one partition.
+pub const TOPIC: &str = "_schemas";

@@ -1,0 +1,107 @@
+//! Assigns the id and the version number of a schema.
+
+use std::sync::Arc;
+
+use serde_json::{Map, Value};
+
+use crate::change::Change;
+use crate::entry::{Definition, Entry, Version};
+use crate::error::RegistryError;
+use crate::settings::{Mode, check_writable};
+use crate::store::Store;
+
+/// A request to add a schema to a subject.
+#[derive(Clone, Debug, Default)]
+pub struct Registration {
+    pub subject: String,
+    pub definition: Definition,
+    /// Required in import mode, and not allowed otherwise.
+    pub id: Option<i32>,
+    /// Outside import mode it must be the next one.
+    pub version: Option<i32>,
+    /// See [`Version::other`].
+    pub other: Map<String, Value>,
+}
+
+impl Registration {
+    /// Whether `existing`, a version of the subject with an equivalent schema, satisfies it.
+    pub fn is_satisfied_by(&self, existing: &Version) -> bool {
+        !existing.deleted
+            && self.id.is_none_or(|id| id == existing.id)
+            && self.version.is_none_or(|version| version == existing.version)
+    }
+
+    /// # Errors
+    /// If the subject's mode does not allow the request.
+    pub fn check_mode(&self, store: &Store) -> Result<Mode, RegistryError> {
+        let subject = Some(self.subject.as_str());
+        match (check_writable(store, subject)?, self.id) {
+            (mode @ Mode::Import, None) => Err(mode.error(subject, "a schema needs an id")),
+            (mode @ Mode::ReadWrite, Some(_)) => {
+                Err(mode.error(subject, "an id can be given only in IMPORT mode"))
+            }
+            (mode, _) => Ok(mode),
+        }
+    }
+}
+
+/// Plans a registration. Equal definitions share an id across subjects. The caller has checked the
+/// schema, its references and its compatibility against the same store.
+///
+/// # Errors
+/// If the mode does not allow it, or its id or version is not available.
+pub fn register(
+    store: &Store,
+    request: &Registration,
+) -> Result<Change<Arc<Version>>, RegistryError> {
+    let Registration { subject, definition, .. } = request;
+    let equal = || store.with_definition(definition);
+    if let Some(existing) = equal().find(|it| it.subject == *subject && request.is_satisfied_by(it))
+    {
+        return Ok(Change { entries: Vec::new(), response: existing.clone() });
+    }
+    let mode = request.check_mode(store)?;
+    let id = match request.id.or_else(|| equal().next().map(|it| it.id)) {
+        Some(id) => id,
+        None => after(store.id_max(), "id")?,
+    };
+    if store.with_id(id).next().is_some_and(|it| it.definition != *definition) {
+        return Err(RegistryError::IdTaken { id });
+    }
+    let version = choose_version(store, request, mode, id)?;
+    // Confluent's registry knows one version per id and subject, so a soft deleted one gives way.
+    let replaced = equal().filter(|it| it.subject == *subject && it.deleted && it.id == id);
+    let replaced =
+        replaced.filter(|it| it.version < version && store.referrers(it).next().is_none());
+    let entry = |version, value| Entry::Schema { subject: subject.clone(), version, value };
+    let mut entries: Vec<Entry> = replaced.map(|it| entry(it.version, None)).collect();
+    let (subject, definition, other) = (subject.clone(), definition.clone(), request.other.clone());
+    let new = Arc::new(Version { subject, version, id, definition, other, ..Version::default() });
+    entries.push(entry(version, Some(new.clone())));
+    Ok(Change { entries, response: new })
+}
+
+fn choose_version(
+    store: &Store,
+    request: &Registration,
+    mode: Mode,
+    id: i32,
+) -> Result<i32, RegistryError> {
+    let next =
+        after(store.versions(&request.subject).next_back().map_or(0, |it| it.version), "version");
+    let Some(version) = request.version else { return next };
+    if mode != Mode::Import {
+        let next = next?;
+        return (version == next)
+            .then_some(next)
+            .ok_or(RegistryError::NotNextVersion { version, next });
+    }
+    match store.version(&request.subject, Some(version), true) {
+        Ok(taken) if taken.id != id => Err(RegistryError::VersionTaken { version }),
+        _ => Ok(version),
+    }
+}
+
+fn after(last: i32, what: &'static str) -> Result<i32, RegistryError> {
+    last.checked_add(1).ok_or(RegistryError::Exhausted { what })
+}

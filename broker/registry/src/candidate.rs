@@ -1,0 +1,199 @@
+//! The schema in a request: its canonical form, its equivalent in a subject, and its compatibility.
+
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::sync::Arc;
+
+use registry_log::{Definition, Level, Mode, Reference, Registration, Store, Version};
+use schemas::limits::DEPENDENCIES_MAX;
+use schemas::{Budget, Schema, SchemaError, SchemaType};
+use security::Operation;
+use serde::Deserialize;
+use serde_json::{Map, Value};
+
+use crate::call::{Call, reject_unsupported};
+use crate::error::ApiError;
+use crate::parsed::{parse, unresolved};
+
+/// Fields of another registry's responses, which an import may send back. They are stored.
+const FOREIGN_FIELDS: [&str; 2] = ["guid", "ts"];
+/// A check stops after the version that brings it to this many reasons.
+const REASONS_MAX: usize = 50;
+
+/// The body of a registration, lookup or compatibility check.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Submission {
+    schema: Option<String>,
+    schema_type: Option<String>,
+    references: Option<Vec<Reference>>,
+    metadata: Option<Map<String, Value>>,
+    rule_set: Option<Map<String, Value>>,
+    id: Option<i32>,
+    version: Option<i32>,
+    #[serde(flatten)]
+    other: Map<String, Value>,
+}
+
+/// A submission, resolved against one store.
+pub(crate) struct Candidate<'a> {
+    call: &'a Call<'a>,
+    store: &'a Store,
+    pub schema: Schema,
+    pub registration: Registration,
+    normalize: bool,
+    identity: String,
+}
+
+impl<'a> Candidate<'a> {
+    pub(crate) fn new(
+        call: &'a Call<'a>,
+        store: &'a Store,
+        subject: &str,
+        body: &Submission,
+    ) -> Result<Candidate<'a>, ApiError> {
+        let (other, unknown): (Map<_, _>, Map<_, _>) =
+            body.other.clone().into_iter().partition(|(name, _)| FOREIGN_FIELDS.contains(&&**name));
+        // The path names the subject.
+        reject_unsupported(unknown.iter().filter(|(name, _)| *name != "subject"))?;
+        let is_configured = store.setting(Some(subject), "normalize").is_some_and(|it| it == true);
+        let normalize = call.query.flag("normalize") || is_configured;
+        let mut definition = Definition {
+            schema_type: body
+                .schema_type
+                .clone()
+                .filter(|it| !it.is_empty() && it != SchemaType::Avro.name()),
+            references: resolve(call, store, body.references.as_deref().unwrap_or_default())?,
+            metadata: body.metadata.clone().map(Value::Object),
+            rule_set: body.rule_set.clone().map(Value::Object),
+            schema: body.schema.clone().unwrap_or_default(),
+        };
+        let (schema, _) = parse(store, &definition)?;
+        // Text that another registry has stored keeps its form, and so its id.
+        if normalize || store.with_definition(&definition).next().is_none() {
+            definition.schema = schema.text(normalize);
+            // Formatting adds white space, and the stored text must remain readable.
+            if definition.schema.len() > schemas::limits::SCHEMA_BYTES_MAX {
+                let (bytes, max) = (definition.schema.len(), schemas::limits::SCHEMA_BYTES_MAX);
+                return Err(SchemaError::TooLarge { bytes, max }.into());
+            }
+        }
+        if normalize {
+            definition.references.sort();
+        }
+        let (id, version) = (body.id.filter(|it| *it >= 0), body.version.filter(|it| *it > 0));
+        let registration =
+            Registration { subject: subject.to_owned(), definition, id, version, other };
+        let identity = schema.identity(normalize);
+        Ok(Candidate { call, store, schema, registration, normalize, identity })
+    }
+
+    /// The newest version of the subject that `accepts` and that has an equivalent schema.
+    pub(crate) fn find(&self, accepts: impl Fn(&Version) -> bool) -> Option<&'a Arc<Version>> {
+        let versions = || self.store.versions(&self.registration.subject).filter(|it| accepts(it));
+        let same = versions().rfind(|it| it.definition == self.registration.definition);
+        let fingerprint = hash(&self.identity);
+        same.or_else(|| versions().rfind(|it| self.is_equivalent(it, fingerprint)))
+    }
+
+    /// Metadata and rules count only if the request has them.
+    fn is_equivalent(&self, version: &Arc<Version>, fingerprint: u64) -> bool {
+        let (own, other) = (&self.registration.definition, &version.definition);
+        let parsed = || self.call.registry.parsed.get(self.store, version);
+        let fingerprints =
+            || parsed().map_or([0; 2], |it| [false, true].map(|form| hash(&it.identity(form))));
+        own.schema_type == other.schema_type
+            && (own.metadata.is_none() || own.metadata == other.metadata)
+            && (own.rule_set.is_none() || own.rule_set == other.rule_set)
+            && version.fingerprints.get_or_init(fingerprints)[usize::from(self.normalize)]
+                == fingerprint
+            && own.references.len() == other.references.len()
+            && own.references.iter().all(|it| other.references.contains(it))
+            && parsed().is_ok_and(|it| it.identity(self.normalize) == self.identity)
+    }
+
+    /// Completes the definition as Confluent's registry does. A new version inherits the metadata
+    /// and rules that it does not state, and an import shares the text that its id already has.
+    pub(crate) fn complete(&mut self, mode: Mode) {
+        let Registration { subject, id, .. } = &self.registration;
+        let holder = id.and_then(|id| self.store.with_id(id).next());
+        if let Some(holder) = holder.filter(|it| self.is_equivalent(it, hash(&self.identity))) {
+            self.registration.definition = holder.definition.clone();
+        } else if let Some(previous) = self.store.live_versions(subject).next_back()
+            && mode != Mode::Import
+        {
+            let (own, previous) = (&mut self.registration.definition, &previous.definition);
+            own.metadata = own.metadata.take().or_else(|| previous.metadata.clone());
+            own.rule_set = own.rule_set.take().or_else(|| previous.rule_set.clone());
+        }
+    }
+
+    /// The reasons why the subject's level rejects the schema after `versions`, which are newest
+    /// first.
+    pub(crate) fn incompatibilities<'v>(
+        &self,
+        versions: impl Iterator<Item = &'v Arc<Version>>,
+    ) -> Result<Vec<String>, ApiError> {
+        let subject = Some(self.registration.subject.as_str());
+        let level = Level::of(self.store, subject);
+        let property = self.store.setting(subject, "compatibilityGroup").and_then(Value::as_str);
+        let group =
+            |it: &Definition| it.metadata.as_ref()?.get("properties")?.get(property?).cloned();
+        let own_group = group(&self.registration.definition);
+        let count = if level.is_transitive {
+            usize::MAX
+        } else {
+            usize::from(level.is_backward || level.is_forward)
+        };
+        let (mut reasons, mut budget) = (Vec::new(), Budget::default());
+        for version in versions.filter(|it| group(&it.definition) == own_group).take(count) {
+            let (old, before) =
+                (self.call.registry.parsed.get(self.store, version)?, reasons.len());
+            let directions = [
+                (level.is_backward, (&self.schema, "new"), (&*old, "old")),
+                (level.is_forward, (&*old, "old"), (&self.schema, "new")),
+            ];
+            for (_, reader, writer) in directions.into_iter().filter(|(applies, ..)| *applies) {
+                reasons.extend(reader.0.check_reads(writer.0, &mut budget)?.iter().map(|it| {
+                    let description = it.describe(reader.1, writer.1);
+                    format!("{{errorType:'{}', description:'{description}'}}", it.kind)
+                }));
+            }
+            if reasons.len() > before {
+                reasons.push(format!("{{oldSchemaVersion: {}}}", version.version));
+            }
+            if reasons.len() >= REASONS_MAX {
+                break;
+            }
+        }
+        if !reasons.is_empty() {
+            reasons.push(format!("{{compatibility: '{}'}}", level.name));
+        }
+        Ok(reasons)
+    }
+}
+
+/// Checks that the caller may read the references, and replaces version -1 by the latest.
+fn resolve(
+    call: &Call<'_>,
+    store: &Store,
+    references: &[Reference],
+) -> Result<Vec<Reference>, ApiError> {
+    if references.len() > DEPENDENCIES_MAX {
+        return Err(
+            SchemaError::Limit { what: "the number of references", max: DEPENDENCIES_MAX }.into()
+        );
+    }
+    let resolved = references.iter().map(|reference| {
+        let subject = call.subject(store, &reference.subject, Operation::Describe)?;
+        let target = store.version(subject, Some(reference.version).filter(|it| *it != -1), false);
+        let version = target.map_err(|_| unresolved(reference))?.version;
+        Ok(Reference { name: reference.name.clone(), subject: subject.to_owned(), version })
+    });
+    resolved.collect()
+}
+
+fn hash(text: &str) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    text.hash(&mut hasher);
+    hasher.finish()
+}

@@ -1,0 +1,112 @@
+//! The errors of the REST API, with Confluent's codes.
+
+use http_server::{Denied, StatusCode};
+use registry_log::RegistryError;
+use schemas::{RecordError, SchemaError};
+
+/// Why a request failed.
+#[derive(Debug, thiserror::Error)]
+pub enum ApiError {
+    #[error(transparent)]
+    State(#[from] RegistryError),
+    #[error("Invalid schema: {0}")]
+    Schema(#[from] SchemaError),
+    #[error(transparent)]
+    Record(#[from] RecordError),
+    #[error(transparent)]
+    Denied(#[from] Denied),
+    #[error("Schema {id} belongs to subjects that this user is not authorized to describe")]
+    IdDenied { id: i32 },
+    #[error("Schema not found")]
+    SchemaNotFound,
+    #[error("Schema {id} not found")]
+    IdNotFound { id: i32 },
+    #[error("Subject '{subject}' does not have subject-level compatibility configured")]
+    NoConfig { subject: String },
+    #[error("Subject '{subject}' does not have subject-level mode configured")]
+    NoMode { subject: String },
+    #[error(
+        "Schema being registered is incompatible with an earlier schema for subject \"{subject}\", \
+         details: [{}]",
+        reasons.join(", ")
+    )]
+    Incompatible { subject: String, reasons: Vec<String> },
+    #[error("'{text}' is not a valid version. Use a number from 1 to 2147483647, or \"latest\".")]
+    InvalidVersion { text: String },
+    #[error(
+        "Invalid compatibility level. Valid values are NONE, BACKWARD, FORWARD, FULL, \
+         BACKWARD_TRANSITIVE, FORWARD_TRANSITIVE and FULL_TRANSITIVE."
+    )]
+    InvalidLevel,
+    #[error("Invalid mode. Valid values are READWRITE, READONLY, READONLY_OVERRIDE and IMPORT.")]
+    InvalidMode,
+    #[error("Invalid subject: {reason}.")]
+    InvalidSubject { reason: &'static str },
+    #[error("The field '{name}' is not supported.")]
+    Unsupported { name: String },
+    #[error("The change exceeds max.message.bytes of the topic _schemas.")]
+    TooLarge,
+    #[error("The topic _schemas is unavailable: {reason}")]
+    Unavailable { reason: String },
+    #[error("The write to _schemas timed out, and may still take effect: {reason}")]
+    TimedOut { reason: String },
+    /// An error of the request's form, whose code is its HTTP status.
+    #[error("{message}")]
+    Http { status: StatusCode, message: String },
+}
+
+impl ApiError {
+    pub(crate) fn http(status: StatusCode, message: impl ToString) -> ApiError {
+        ApiError::Http { status, message: message.to_string() }
+    }
+
+    pub(crate) fn invalid_schema(reason: impl Into<String>) -> ApiError {
+        SchemaError::Invalid { reason: reason.into() }.into()
+    }
+
+    /// The `error_code` of the response. Its first three digits are the HTTP status.
+    pub fn code(&self) -> u16 {
+        match self {
+            ApiError::State(error) => state_code(error),
+            ApiError::Denied(_) | ApiError::IdDenied { .. } => 40301,
+            ApiError::SchemaNotFound | ApiError::IdNotFound { .. } => 40403,
+            ApiError::NoConfig { .. } => 40408,
+            ApiError::NoMode { .. } => 40409,
+            ApiError::Incompatible { .. } => 409,
+            ApiError::Schema(SchemaError::TooLarge { .. }) | ApiError::TooLarge => 42209,
+            ApiError::Schema(_) => 42201,
+            ApiError::InvalidVersion { .. } => 42202,
+            ApiError::InvalidLevel => 42203,
+            ApiError::InvalidMode => 42204,
+            ApiError::InvalidSubject { .. } => 42208,
+            ApiError::Unsupported { .. } | ApiError::Record(_) => 422,
+            ApiError::Unavailable { .. } => 50001,
+            ApiError::TimedOut { .. } => 50002,
+            ApiError::Http { status, .. } => status.as_u16(),
+        }
+    }
+
+    pub fn status(&self) -> StatusCode {
+        let code = self.code();
+        StatusCode::from_u16(if code > 999 { code / 100 } else { code })
+            .expect("every code starts with a status")
+    }
+}
+
+fn state_code(error: &RegistryError) -> u16 {
+    match error {
+        RegistryError::SubjectNotFound { .. } => 40401,
+        RegistryError::VersionNotFound { .. } => 40402,
+        RegistryError::SubjectSoftDeleted { .. } => 40404,
+        RegistryError::SubjectNotSoftDeleted { .. } => 40405,
+        RegistryError::VersionSoftDeleted { .. } => 40406,
+        RegistryError::VersionNotSoftDeleted { .. } => 40407,
+        RegistryError::NotNextVersion { .. } => 42201,
+        RegistryError::WrongMode { .. }
+        | RegistryError::NotEmpty
+        | RegistryError::IdTaken { .. }
+        | RegistryError::VersionTaken { .. }
+        | RegistryError::Exhausted { .. } => 42205,
+        RegistryError::Referenced { .. } => 42206,
+    }
+}

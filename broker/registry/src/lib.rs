@@ -1,0 +1,27 @@
+//! The schema registry: Confluent's REST API over the topic `_schemas`.
+//!
+//! Lives on: its port's side thread and that thread's workers, never on a shard. `registry_log` has
+//! the state and its invariants, and `schemas` the schema languages. Nothing is read, created or
+//! started before the first request.
+#![forbid(unsafe_code)]
+#![allow(
+    clippy::disallowed_methods,
+    clippy::disallowed_types,
+    reason = "a side thread may use the operating system directly; it does not run in the simulator"
+)]
+
+mod call;
+mod candidate;
+mod error;
+mod follower;
+mod listener;
+mod media_type;
+mod parsed;
+mod query;
+mod registry;
+mod routes;
+mod topic;
+mod writer;
+
+pub use error::ApiError;
+pub use registry::Registry;

@@ -1,0 +1,108 @@
+//! Parses stored schemas with their references, and caches the results.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use registry_log::{Definition, Reference, Store, Version};
+use schemas::limits::DEPENDENCIES_MAX;
+use schemas::{Dependency, Schema, SchemaError, SchemaType};
+
+use crate::error::ApiError;
+
+/// The cache is cleared when the source text of its schemas exceeds this.
+const CACHED_BYTES_MAX: usize = 16 << 20;
+/// What a parsed schema costs beyond its text, in the same unit.
+const ENTRY_BYTES: usize = 2 << 10;
+
+#[derive(Default)]
+pub(crate) struct ParsedSchemas(Mutex<Cache>);
+
+#[derive(Default)]
+struct Cache {
+    by_id: BTreeMap<i32, (Arc<Version>, Arc<Schema>)>,
+    bytes: usize,
+}
+
+impl ParsedSchemas {
+    pub(crate) fn get(
+        &self,
+        store: &Store,
+        version: &Arc<Version>,
+    ) -> Result<Arc<Schema>, ApiError> {
+        // An import can give an id to another schema after a permanent deletion.
+        if let Some((cached, schema)) = self.lock().by_id.get(&version.id)
+            && (Arc::ptr_eq(cached, version) || cached.definition == version.definition)
+        {
+            return Ok(schema.clone());
+        }
+        let (schema, bytes) = parse(store, &version.definition).map_err(|error| {
+            ApiError::invalid_schema(format!("stored schema {}: {error}", version.id))
+        })?;
+        let (schema, mut cache) = (Arc::new(schema), self.lock());
+        if cache.bytes > CACHED_BYTES_MAX {
+            *cache = Cache::default();
+        }
+        cache.bytes += bytes + ENTRY_BYTES;
+        cache.by_id.insert(version.id, (version.clone(), schema.clone()));
+        Ok(schema)
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Cache> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The schema, and the size of its text with that of its references.
+pub(crate) fn parse(
+    store: &Store,
+    definition: &Definition,
+) -> Result<(Schema, usize), SchemaError> {
+    let name = definition.schema_type.as_deref().unwrap_or(SchemaType::Avro.name());
+    let schema_type = SchemaType::from_name(name).ok_or_else(|| SchemaError::Invalid {
+        reason: "schemaType must be AVRO, PROTOBUF or JSON".to_owned(),
+    })?;
+    let mut found = Vec::new();
+    collect(store, definition, &mut BTreeSet::new(), &mut found)?;
+    let dependency = |(name, it): &(&str, &Definition)| Dependency {
+        name: (*name).into(),
+        text: it.schema.clone(),
+    };
+    let bytes: usize = found.iter().map(|(_, it)| it.schema.len()).sum();
+    if bytes > schemas::limits::DEPENDENCY_BYTES_MAX {
+        let what = "the size of the references in bytes";
+        return Err(SchemaError::Limit { what, max: schemas::limits::DEPENDENCY_BYTES_MAX });
+    }
+    let dependencies: Vec<Dependency> = found.iter().map(dependency).collect();
+    let schema = Schema::parse(schema_type, &definition.schema, &dependencies)?;
+    Ok((schema, bytes + definition.schema.len()))
+}
+
+/// Adds the direct and indirect references, each after those that it needs.
+fn collect<'a>(
+    store: &'a Store,
+    definition: &'a Definition,
+    seen: &mut BTreeSet<&'a Reference>,
+    found: &mut Vec<(&'a str, &'a Definition)>,
+) -> Result<(), SchemaError> {
+    for reference in &definition.references {
+        if !seen.insert(reference) {
+            continue;
+        }
+        if seen.len() > DEPENDENCIES_MAX {
+            return Err(SchemaError::Limit {
+                what: "the number of references",
+                max: DEPENDENCIES_MAX,
+            });
+        }
+        let target = store.version(&reference.subject, Some(reference.version), true);
+        let target = &target.map_err(|_| unresolved(reference))?.definition;
+        collect(store, target, seen, found)?;
+        found.push((&reference.name, target));
+    }
+    Ok(())
+}
+
+pub(crate) fn unresolved(Reference { subject, version, .. }: &Reference) -> SchemaError {
+    let reason = format!("the reference to version {version} of subject '{subject}' is not found");
+    SchemaError::Invalid { reason }
+}

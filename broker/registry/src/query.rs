@@ -1,0 +1,64 @@
+//! The path segments and query parameters of a URL.
+
+use http_server::StatusCode;
+
+use crate::error::ApiError;
+
+#[derive(Default)]
+pub(crate) struct Query(Vec<(String, String)>);
+
+impl Query {
+    pub(crate) fn parse(query: &str) -> Result<Query, ApiError> {
+        let pairs = query.split('&').filter(|pair| !pair.is_empty()).map(|pair| {
+            let pair = pair.replace('+', " ");
+            let (name, value) = pair.split_once('=').unwrap_or((&pair, ""));
+            Ok((percent_decode(name)?, percent_decode(value)?))
+        });
+        pairs.collect::<Result<_, _>>().map(Query)
+    }
+
+    pub(crate) fn all<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a str> {
+        self.0.iter().filter(move |(key, _)| key == name).map(|(_, value)| value.as_str())
+    }
+
+    pub(crate) fn get<'a>(&'a self, name: &'a str) -> Option<&'a str> {
+        self.all(name).next()
+    }
+
+    pub(crate) fn flag(&self, name: &str) -> bool {
+        self.get(name).is_some_and(|value| value.eq_ignore_ascii_case("true"))
+    }
+
+    /// Applies `offset` and `limit`. A negative limit is none.
+    pub(crate) fn page<T, I: Iterator<Item = T>>(
+        &self,
+        items: I,
+    ) -> Result<impl Iterator<Item = T> + use<T, I>, ApiError> {
+        let number = |name| {
+            let invalid =
+                |_| ApiError::http(StatusCode::BAD_REQUEST, format!("{name} must be a number"));
+            let number = self.get(name).map(str::parse::<i64>).transpose().map_err(invalid)?;
+            Ok::<_, ApiError>(number.and_then(|it| usize::try_from(it).ok()))
+        };
+        let limit = number("limit")?.filter(|limit| *limit > 0).unwrap_or(usize::MAX);
+        Ok(items.skip(number("offset")?.unwrap_or(0)).take(limit))
+    }
+}
+
+pub(crate) fn segments(path: &str) -> Result<Vec<String>, ApiError> {
+    let path = path.trim_matches('/');
+    path.split('/').filter(|_| !path.is_empty()).map(percent_decode).collect()
+}
+
+fn percent_decode(text: &str) -> Result<String, ApiError> {
+    let invalid =
+        || ApiError::http(StatusCode::BAD_REQUEST, "the URL is not percent-encoded UTF-8");
+    let mut pieces = text.split('%');
+    let mut bytes = pieces.next().unwrap_or_default().as_bytes().to_vec();
+    for piece in pieces {
+        let (digits, rest) = piece.split_at_checked(2).ok_or_else(invalid)?;
+        bytes.push(u8::from_str_radix(digits, 16).map_err(|_| invalid())?);
+        bytes.extend(rest.bytes());
+    }
+    String::from_utf8(bytes).map_err(|_| invalid())
+}

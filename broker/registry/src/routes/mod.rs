@@ -1,0 +1,10 @@
+//! The routes of Confluent's REST API.
+
+mod deletions;
+mod lookups;
+mod settings;
+mod submissions;
+mod table;
+mod view;
+
+pub(crate) use table::route;

@@ -1,0 +1,117 @@
+//! The config and the mode of a subject, or with `None` of the registry.
+
+use http_server::StatusCode;
+use registry_log::{Change, Level, Mode, Settings, Store, set_config, set_mode};
+use security::Operation::{AlterConfigs, Describe};
+use serde_json::{Value, json};
+
+use crate::call::{Call, reject_unsupported, subject_name};
+use crate::error::ApiError;
+
+pub(super) fn get_config(call: &Call<'_>, subject: Option<&str>) -> Result<Value, ApiError> {
+    let store = readable(call, subject)?;
+    match subject.filter(|_| !call.query.flag("defaultToGlobal")) {
+        None => Ok(effective_config(&store, subject)),
+        Some(name) => match store.own_config(subject) {
+            Some(own) => Ok(own.clone().into()),
+            None => Err(ApiError::NoConfig { subject: name.to_owned() }),
+        },
+    }
+}
+
+fn effective_config(store: &Store, subject: Option<&str>) -> Value {
+    let scopes = [None, subject].into_iter().filter_map(|scope| store.own_config(scope));
+    let mut config: Settings = scopes.flat_map(Settings::clone).collect();
+    config.insert(Level::FIELD.into(), Level::of(store, subject).name.into());
+    config.into()
+}
+
+pub(super) fn put_config(call: &Call<'_>, subject: Option<&str>) -> Result<Value, ApiError> {
+    let body: Settings = call.json_body()?;
+    call.latest()?;
+    call.authorize(subject, AlterConfigs)?;
+    let mut fields = Settings::new();
+    for (name, value) in &body {
+        let (name, value) = match (name.as_str(), value) {
+            (_, Value::Null) => continue,
+            ("compatibility" | Level::FIELD, _) => {
+                let level =
+                    value.as_str().and_then(Level::from_name).ok_or(ApiError::InvalidLevel)?;
+                (Level::FIELD, level.name.into())
+            }
+            (name @ ("alias" | "compatibilityGroup"), _) if value == "" => (name, Value::Null),
+            (name @ "alias", Value::String(alias)) => (name, subject_name(alias)?.into()),
+            (name @ "compatibilityGroup", Value::String(_))
+            | (name @ "normalize", Value::Bool(_)) => (name, value.clone()),
+            _ => {
+                reject_unsupported([(name, value)].into_iter())?;
+                continue;
+            }
+        };
+        fields.insert(name.to_owned(), value);
+    }
+    if fields.is_empty() {
+        let message = "Set compatibility, normalize, alias or compatibilityGroup.";
+        return Err(ApiError::http(StatusCode::UNPROCESSABLE_ENTITY, message));
+    }
+    call.registry.writer.commit(|store| Ok(set_config(store, subject, &fields)?))?;
+    call.audit(format_args!("set the config of {} to {}", scope_name(subject), json!(fields)));
+    Ok(body.into_iter().filter(|(_, value)| !value.is_null()).collect())
+}
+
+pub(super) fn delete_config(call: &Call<'_>, subject: Option<&str>) -> Result<Value, ApiError> {
+    let previous = call.registry.writer.commit(|store| {
+        call.authorize(subject, AlterConfigs)?;
+        let Change { entries, .. } = registry_log::delete_config(store, subject)?;
+        Ok(Change { entries, response: effective_config(store, subject) })
+    })?;
+    call.audit(format_args!("deleted the config of {}", scope_name(subject)));
+    Ok(previous)
+}
+
+pub(super) fn get_mode(call: &Call<'_>, subject: Option<&str>) -> Result<Value, ApiError> {
+    let store = readable(call, subject)?;
+    match subject
+        .filter(|_| !call.query.flag("defaultToGlobal") && store.own_mode(subject).is_none())
+    {
+        Some(name) => Err(ApiError::NoMode { subject: name.to_owned() }),
+        None => Ok(json!({"mode": Mode::of(&store, subject).name()})),
+    }
+}
+
+pub(super) fn put_mode(call: &Call<'_>, subject: Option<&str>) -> Result<Value, ApiError> {
+    let body: Settings = call.json_body()?;
+    reject_unsupported(body.iter().filter(|(name, _)| *name != "mode"))?;
+    let mode = body.get("mode").and_then(Value::as_str).and_then(Mode::from_name);
+    let mode = mode.ok_or(ApiError::InvalidMode)?;
+    change_mode(call, subject, Some(mode)).map(|_| json!({"mode": mode.name()}))
+}
+
+pub(super) fn delete_mode(call: &Call<'_>, subject: Option<&str>) -> Result<Value, ApiError> {
+    change_mode(call, subject, None).map(|previous| json!({"mode": previous.name()}))
+}
+
+fn change_mode(
+    call: &Call<'_>,
+    subject: Option<&str>,
+    mode: Option<Mode>,
+) -> Result<Mode, ApiError> {
+    let previous = call.registry.writer.commit(|store| {
+        // An import chooses ids, which all subjects share.
+        call.authorize(subject.filter(|_| mode != Some(Mode::Import)), AlterConfigs)?;
+        Ok(set_mode(store, subject, mode, call.query.flag("force"))?)
+    })?;
+    let name = mode.map_or("the default", Mode::name);
+    call.audit(format_args!("set the mode of {} to {name}", scope_name(subject)));
+    Ok(previous)
+}
+
+/// Every user may read the registry's own settings.
+fn readable(call: &Call<'_>, subject: Option<&str>) -> Result<Store, ApiError> {
+    let store = call.latest()?;
+    subject.map_or(Ok(()), |_| call.authorize(subject, Describe)).map(|()| store)
+}
+
+fn scope_name(subject: Option<&str>) -> String {
+    subject.map_or_else(|| "the schema registry".to_owned(), |subject| format!("subject {subject}"))
+}

@@ -1,0 +1,105 @@
+//! The requests that carry a schema: registration, lookup and compatibility check.
+
+use std::sync::Arc;
+
+use registry_log::{Change, Mode, RegistryError, Store, Version};
+use security::Operation::{Describe, Write};
+use serde_json::{Value, json};
+
+use super::view::{self, version_number};
+use crate::call::Call;
+use crate::candidate::{Candidate, Submission};
+use crate::error::ApiError;
+
+pub(super) fn register(call: &Call<'_>, name: &str) -> Result<Value, ApiError> {
+    let body: Submission = call.json_body()?;
+    // Serializers register their schema at every start, so that must not wait for other writes.
+    let known = call.find(|store| {
+        let candidate = Candidate::new(call, store, call.subject(store, name, Write)?, &body)?;
+        let known = candidate.find(|it| candidate.registration.is_satisfied_by(it));
+        if known.is_none() && candidate.registration.check_mode(store)? != Mode::Import {
+            candidate.schema.validate()?;
+        }
+        Ok(known.cloned())
+    })?;
+    let version = match known {
+        Some(known) => known,
+        None => {
+            let new = call.registry.writer.commit(|store| plan(call, store, name, &body))?;
+            let Version { subject, version, id, .. } = &*new;
+            call.audit(format_args!(
+                "registered version {version} of subject {subject} with id {id}"
+            ));
+            new
+        }
+    };
+    let definition = &version.definition;
+    match definition.metadata.is_some() || definition.rule_set.is_some() {
+        // The client needs the rules, which it may not have sent.
+        true => view::version(call, &call.latest()?, &version),
+        false => Ok(json!({"id": version.id})),
+    }
+}
+
+fn plan(
+    call: &Call<'_>,
+    store: &Store,
+    name: &str,
+    body: &Submission,
+) -> Result<Change<Arc<Version>>, ApiError> {
+    let subject = call.subject(store, name, Write)?;
+    let mut candidate = Candidate::new(call, store, subject, body)?;
+    if let Some(known) = candidate.find(|it| candidate.registration.is_satisfied_by(it)) {
+        return Ok(Change { entries: Vec::new(), response: known.clone() });
+    }
+    let mode = candidate.registration.check_mode(store)?;
+    candidate.complete(mode);
+    if mode != Mode::Import {
+        let reasons = candidate.incompatibilities(store.live_versions(subject).rev())?;
+        if !reasons.is_empty() {
+            return Err(ApiError::Incompatible { subject: subject.to_owned(), reasons });
+        }
+    }
+    Ok(registry_log::register(store, &candidate.registration)?)
+}
+
+pub(super) fn look_up(call: &Call<'_>, name: &str) -> Result<Value, ApiError> {
+    let (body, with_deleted): (Submission, _) = (call.json_body()?, call.query.flag("deleted"));
+    call.find(|store| {
+        let subject = call.subject(store, name, Describe)?;
+        store.version(subject, None, with_deleted)?;
+        let candidate = Candidate::new(call, store, subject, &body)?;
+        let found = candidate.find(|it| with_deleted || !it.deleted);
+        view::version(call, store, found.ok_or(ApiError::SchemaNotFound)?)
+    })
+}
+
+/// Checks against one version, or without `version` as a registration would.
+pub(super) fn check(call: &Call<'_>, name: &str, version: Option<&str>) -> Result<Value, ApiError> {
+    let (body, number): (Submission, _) =
+        (call.json_body()?, version.map(version_number).transpose()?);
+    let store = call.latest()?;
+    let subject = call.subject(&store, name, Describe)?;
+    let earlier = store.live_versions(subject).rev();
+    let earlier: Vec<_> = match number {
+        None => earlier.collect(),
+        Some(None) => earlier.take(1).collect(),
+        Some(Some(version)) => {
+            let found = store.version(subject, Some(version), false);
+            vec![found.map_err(|_| RegistryError::VersionNotFound { version })?]
+        }
+    };
+    let checked = Candidate::new(call, &store, subject, &body).and_then(|mut candidate| {
+        candidate.schema.validate()?;
+        candidate.complete(Mode::ReadWrite);
+        candidate.incompatibilities(earlier.into_iter())
+    });
+    let messages = match checked {
+        checked if !call.query.flag("verbose") => {
+            return Ok(json!({"is_compatible": checked?.is_empty()}));
+        }
+        Err(invalid @ ApiError::Schema(_)) => vec![invalid.to_string()],
+        checked => checked?,
+    };
+    Ok(json!({"is_compatible": messages.is_empty(), "messages": messages}))
+}

@@ -1,0 +1,95 @@
+//! Maps a method and a path to its handler.
+
+use http_server::{Method, StatusCode};
+use serde_json::json;
+
+use super::{deletions, lookups, settings, submissions};
+use crate::call::{Call, subject_name};
+use crate::error::ApiError;
+
+/// The body of the response.
+pub(crate) fn route(call: &Call<'_>, method: &Method, path: &[&str]) -> Result<String, ApiError> {
+    let path = path.strip_prefix(&["contexts", "."]).unwrap_or(path);
+    let method = if method == Method::HEAD { "GET" } else { method.as_str() };
+    if let Some(response) = dispatch(call, method, path) {
+        return response;
+    }
+    Err(match is_known(path) {
+        true => ApiError::http(StatusCode::METHOD_NOT_ALLOWED, "HTTP 405 Method Not Allowed"),
+        false => ApiError::http(StatusCode::NOT_FOUND, "HTTP 404 Not Found"),
+    })
+}
+
+fn is_known(path: &[&str]) -> bool {
+    matches!(
+        path,
+        [] | ["subjects" | "config" | "mode"]
+            | ["subjects" | "config" | "mode", _]
+            | ["subjects", _, "versions"]
+            | ["subjects", _, "versions", _]
+            | ["schemas"]
+            | ["schemas", "ids", _]
+            | ["compatibility", "subjects", _, "versions"]
+            | ["compatibility", "subjects", _, "versions", _]
+    )
+}
+
+fn dispatch(call: &Call<'_>, method: &str, path: &[&str]) -> Option<Result<String, ApiError>> {
+    let value = match (method, path) {
+        ("GET" | "POST", []) => Ok(json!({})),
+        ("GET", ["contexts"]) => Ok(json!(["."])),
+        ("GET", ["v1", "metadata", "id"]) => Ok(lookups::cluster_id(call)),
+        ("GET", ["v1", "metadata", "version"]) => Ok(json!({"version": env!("CARGO_PKG_VERSION")})),
+        ("GET", ["schemas"]) => lookups::schemas(call),
+        ("GET", ["schemas", "types"]) => Ok(json!(["JSON", "PROTOBUF", "AVRO"])),
+        ("GET", ["schemas", "ids", id]) => lookups::by_id(call, id.parse().ok()?),
+        ("GET", ["schemas", "ids", id, "schema"]) => {
+            return Some(text(lookups::by_id(call, id.parse().ok()?)));
+        }
+        ("GET", ["schemas", "ids", id, "subjects"]) => lookups::subjects_of(call, id.parse().ok()?),
+        ("GET", ["schemas", "ids", id, "versions"]) => lookups::versions_of(call, id.parse().ok()?),
+        ("GET", ["subjects"]) => lookups::subjects(call),
+        ("POST", ["subjects", subject]) => submissions::look_up(call, subject),
+        ("DELETE", ["subjects", subject]) => deletions::subject(call, subject),
+        ("GET", ["subjects", subject, "metadata"]) => lookups::by_metadata(call, subject),
+        ("GET", ["subjects", subject, "versions"]) => lookups::versions(call, subject),
+        ("POST", ["subjects", subject, "versions"]) => submissions::register(call, subject),
+        ("GET", ["subjects", subject, "versions", version]) => {
+            lookups::version(call, subject, version)
+        }
+        ("DELETE", ["subjects", subject, "versions", version]) => {
+            deletions::version(call, subject, version)
+        }
+        ("GET", ["subjects", subject, "versions", version, "schema"]) => {
+            return Some(text(lookups::version(call, subject, version)));
+        }
+        ("GET", ["subjects", subject, "versions", version, "referencedby"]) => {
+            lookups::referrers(call, subject, version)
+        }
+        ("POST", ["compatibility", "subjects", subject, "versions", version @ ..])
+            if version.len() < 2 =>
+        {
+            submissions::check(call, subject, version.first().copied())
+        }
+        (_, [kind @ ("config" | "mode"), scope @ ..]) if scope.len() < 2 => {
+            let handler = match (method, *kind) {
+                ("GET", "config") => settings::get_config,
+                ("PUT", "config") => settings::put_config,
+                ("DELETE", "config") => settings::delete_config,
+                ("GET", _) => settings::get_mode,
+                ("PUT", _) => settings::put_mode,
+                ("DELETE", _) => settings::delete_mode,
+                _ => return None,
+            };
+            let subject = scope.first().filter(|it| **it != ":.:").map(|it| subject_name(it));
+            subject.transpose().and_then(|subject| handler(call, subject))
+        }
+        _ => return None,
+    };
+    Some(value.map(|value| value.to_string()))
+}
+
+/// Only the schema of a response, not quoted.
+fn text(response: Result<serde_json::Value, ApiError>) -> Result<String, ApiError> {
+    Ok(response?["schema"].as_str().unwrap_or_default().to_owned())
+}

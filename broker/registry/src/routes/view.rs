@@ -1,0 +1,49 @@
+//! Versions in requests and responses.
+
+use std::sync::Arc;
+
+use registry_log::{Store, Version};
+use serde_json::{Value, json};
+
+use crate::call::Call;
+use crate::error::ApiError;
+
+/// The version number in a path; `None` is the latest.
+pub(super) fn version_number(text: &str) -> Result<Option<i32>, ApiError> {
+    match text.parse() {
+        Ok(number @ 1..) => Ok(Some(number)),
+        Ok(-1) => Ok(None),
+        _ if text.eq_ignore_ascii_case("latest") => Ok(None),
+        _ => Err(ApiError::InvalidVersion { text: text.to_owned() }),
+    }
+}
+
+/// What an id stands for, in the format that the request asks for.
+pub(super) fn definition(
+    call: &Call<'_>,
+    store: &Store,
+    of: &Arc<Version>,
+) -> Result<Value, ApiError> {
+    let mut view = json!(of.definition);
+    if call.query.get("format") == Some("serialized")
+        && let Some(serialized) = call.registry.parsed.get(store, of)?.serialized()
+    {
+        view["schema"] = serialized.into();
+    }
+    Ok(view)
+}
+
+pub(super) fn version(
+    call: &Call<'_>,
+    store: &Store,
+    of: &Arc<Version>,
+) -> Result<Value, ApiError> {
+    let mut view = definition(call, store, of)?;
+    view["subject"] = json!(of.subject);
+    view["version"] = json!(of.version);
+    view["id"] = json!(of.id);
+    if of.deleted {
+        view["deleted"] = json!(true);
+    }
+    Ok(view)
+}

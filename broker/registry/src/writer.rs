@@ -1,0 +1,81 @@
+//! Commits changes: catch up, plan, append conditionally, and start over if another node was first.
+//!
+//! A node plans one change at a time. Its requests would otherwise only invalidate each other.
+
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use client::ErrorCode;
+use http_server::Broker;
+use registry_log::{Change, Store};
+
+use crate::error::ApiError;
+use crate::follower::{Follower, REQUEST_TIMEOUT, RETRY_BACKOFF};
+use crate::topic::{SchemasTopic, Snapshot, TopicError};
+
+/// The pause after a lost race. It lets the winning batch commit.
+const CONFLICT_BACKOFF: Duration = Duration::from_millis(1);
+
+pub(crate) struct Writer {
+    follower: Arc<Follower>,
+    topic: Mutex<SchemasTopic>,
+}
+
+impl Writer {
+    pub(crate) fn new(broker: &Broker, follower: &Arc<Follower>) -> Writer {
+        Writer { follower: follower.clone(), topic: Mutex::new(SchemasTopic::new(broker)) }
+    }
+
+    /// Carries out the change that `plan` derives from the latest state.
+    pub(crate) fn commit<T>(
+        &self,
+        plan: impl Fn(&Store) -> Result<Change<T>, ApiError>,
+    ) -> Result<T, ApiError> {
+        let deadline = Instant::now() + REQUEST_TIMEOUT;
+        let mut topic = self.topic.lock().unwrap_or_else(PoisonError::into_inner);
+        // The response to an append whose outcome is unknown.
+        let mut unconfirmed = None;
+        loop {
+            let Snapshot { topic: id, store } = match self.follower.latest(deadline) {
+                Err(ApiError::Unavailable { reason }) if unconfirmed.is_some() => {
+                    return Err(ApiError::TimedOut { reason });
+                }
+                latest => latest?,
+            };
+            let Change { entries, response } = match plan(&store) {
+                // That append has deleted it.
+                Err(gone @ ApiError::State(_)) if gone.status() == 404 => {
+                    return unconfirmed.ok_or(gone);
+                }
+                planned => planned?,
+            };
+            let appended = match id {
+                _ if entries.is_empty() => return Ok(response),
+                Some(id) => topic.append(id, &store, &entries),
+                None => match topic.create() {
+                    Ok(()) => continue,
+                    failed => failed,
+                },
+            };
+            let Err(error) = appended else {
+                self.follower.trust_for(Duration::ZERO);
+                return Ok(response);
+            };
+            let reason = error.to_string();
+            std::thread::sleep(match (error.code(), error) {
+                (_, TopicError::Misconfigured(_)) => return Err(ApiError::Unavailable { reason }),
+                (Some(ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge), _) => {
+                    return Err(ApiError::TooLarge);
+                }
+                (Some(ErrorCode::OffsetOutOfRange), _) => CONFLICT_BACKOFF,
+                _ => {
+                    unconfirmed = Some(response);
+                    RETRY_BACKOFF
+                }
+            });
+            if Instant::now() + RETRY_BACKOFF >= deadline {
+                return Err(ApiError::TimedOut { reason });
+            }
+        }
+    }
+}

@@ -1,0 +1,7 @@
+//! The schema registry: its REST API, its commands, and topics that validate schema ids.
+
+mod api;
+mod clustered;
+mod commands;
+mod rest;
+mod secured;

@@ -1,0 +1,68 @@
+//! A client of the registry, and of topics that validate schema ids.
+
+use client::{Client, Codec, ErrorCode, HttpEndpoint, NewRecord, Security};
+use serde_json::{Value, json};
+
+use crate::node::Node;
+
+pub const VALIDATION: (&str, &str) = ("confluent.value.schema.validation", "true");
+
+pub struct Rest(pub HttpEndpoint);
+
+impl Rest {
+    pub fn of(node: &Node) -> Rest {
+        Rest::at(node.http_url("schema.registry.url").trim_start_matches("http://"))
+    }
+
+    pub fn at(address: &str) -> Rest {
+        Rest(HttpEndpoint::new(address, &Security::default()))
+    }
+
+    /// The response to a line such as `GET /subjects`, or its `error_code`.
+    pub fn call(&self, line: &str, body: &Value) -> Result<Value, i64> {
+        let (method, path) = line.split_once(' ').unwrap();
+        let body = (!body.is_null()).then(|| body.to_string());
+        let (status, text) = self.0.request(method, path, body.as_deref()).unwrap();
+        let value: Value = serde_json::from_str(&text).unwrap_or_else(|_| panic!("{line}: {text}"));
+        let Some(code) = value["error_code"].as_i64() else { return Ok(value) };
+        assert!(code.to_string().starts_with(&status.to_string()), "{line}: {status} {text}");
+        Err(code)
+    }
+
+    pub fn get(&self, path: &str) -> Result<Value, i64> {
+        self.call(&format!("GET {path}"), &Value::Null)
+    }
+
+    pub fn register(&self, subject: &str, body: &Value) -> Result<i32, i64> {
+        let response = self.call(&format!("POST /subjects/{subject}/versions"), body)?;
+        Ok(response["id"].as_i64().unwrap() as i32)
+    }
+}
+
+/// The body for an Avro record, in canonical form. A field whose name ends in `?` has a default.
+pub fn avro(fields: &[&str]) -> Value {
+    let field = |name: &&str| match name.strip_suffix('?') {
+        Some(name) => format!(r#"{{"name":"{name}","type":"int","default":0}}"#),
+        None => format!(r#"{{"name":"{name}","type":"int"}}"#),
+    };
+    let fields = fields.iter().map(field).collect::<Vec<_>>().join(",");
+    json!({"schema": format!(r#"{{"type":"record","name":"R","fields":[{fields}]}}"#)})
+}
+
+pub fn with_id(id: i32) -> Option<Vec<u8>> {
+    Some([&[0][..], &id.to_be_bytes(), &[2]].concat())
+}
+
+/// Writes the values as one compressed batch.
+pub fn produce(
+    client: &mut Client,
+    topic: &str,
+    partition: i32,
+    values: &[Option<Vec<u8>>],
+) -> Result<(), Option<ErrorCode>> {
+    let mut writer = client.writer(topic, Some(partition), Codec::Lz4).unwrap();
+    for value in values {
+        writer.write(&NewRecord { value: value.clone(), ..NewRecord::default() }).unwrap();
+    }
+    writer.flush().map(drop).map_err(|error| error.code())
+}
