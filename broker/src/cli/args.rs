@@ -181,7 +181,8 @@ mod tests {
         let is_server =
             |command: &&clap::Command| !cli::Command::has_subcommand(command.get_name());
         for command in root.get_subcommands().filter(is_server).chain([&root]) {
-            let examples = command.get_after_help().expect(command.get_name()).to_string();
+            let examples = command.get_after_help().map(ToString::to_string);
+            let examples = examples.unwrap_or_else(|| panic!("{} has none", command.get_name()));
             for line in examples.lines().skip(1) {
                 let call = &line[line.rfind(" millrace ").unwrap()..];
                 assert!(parses(call.split('>').next().unwrap()), "{line}");

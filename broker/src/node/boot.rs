@@ -381,7 +381,7 @@ async fn coordinate_boot(
             let bound = bound.clone();
             shard.on(to, move |there| async move { there.open_listeners(bound) })
         });
-        join_all(opened).await.into_iter().try_for_each(|it| it.map_err(BootError::Listen))
+        join_all(opened).await.into_iter().collect::<Result<(), _>>().map_err(BootError::Listen)
     };
     // Clients retry a connection, but not a rejected login.
     let awaits_users = super::credentials::lacks_bootstrap_users(shard);
