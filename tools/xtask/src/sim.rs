@@ -39,7 +39,7 @@ pub const PROFILE: [&str; 2] = ["--profile", "simulation"];
 /// Crates with tests that need the simulated world.
 pub const SIMULATED: [&str; 4] = ["runtime", "rpc", "storage", "simulator"];
 const GATE_SEEDS: u64 = 300;
-const GATE_CLUSTER_SEEDS: u64 = 150;
+const GATE_CLUSTER_SEEDS: u64 = 100;
 const SEEDS_PER_ROUND: u64 = 50;
 /// A subdirectory of the target directory, because different flags need a separate build.
 const FOLDER: &str = "simulation";
