@@ -103,7 +103,8 @@ impl Client {
     /// A connection to an address that the cluster gave for one of its nodes.
     fn advertised(&mut self, address: &str) -> Result<&mut Connection, ClientError> {
         let is_open = self.connections.get(address).is_some_and(|open| !open.is_broken());
-        if is_open || self.bootstrap.iter().any(|given| given == address) {
+        let is_in_process = self.security.transport.is_some();
+        if is_open || is_in_process || self.bootstrap.iter().any(|given| given == address) {
             return self.at(address);
         }
         let reached = self.at(address).and_then(advertised::cluster_id);

@@ -184,8 +184,7 @@ impl Connection {
             Channel::Socket(stream) => exchange_on_socket(stream, address, frame)?,
             Channel::Transport(transport) => {
                 let request = Bytes::from(frame.concat()).slice(size_of::<i32>()..);
-                let failed = |cause| ClientError::Broken { address: address.clone(), cause };
-                transport.exchange(address, request).map_err(failed)?
+                transport.exchange(address, request).map_err(|cause| undelivered(address, cause))?
             }
         };
         let got = response.first_chunk().map_or(-1, |id| i32::from_be_bytes(*id));
@@ -241,6 +240,17 @@ fn broken(address: &str, cause: std::io::Error) -> ClientError {
         // With TLS 1.3, a rejected client certificate is reported after the handshake.
         ErrorKind::InvalidData => ClientError::Tls { address, cause },
         _ => ClientError::Broken { address, cause },
+    }
+}
+
+fn undelivered(address: &str, cause: std::io::Error) -> ClientError {
+    match cause.kind() {
+        ErrorKind::InvalidInput => ClientError::Refused {
+            what: "the request is invalid".to_owned(),
+            code: ErrorCode::InvalidRequest,
+            reason: cause.to_string(),
+        },
+        _ => ClientError::Broken { address: address.to_owned(), cause },
     }
 }
 

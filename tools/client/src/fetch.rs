@@ -3,10 +3,12 @@
 use crate::connection::Connection;
 use crate::error::ClientError;
 use crate::reading::{Isolation, ReadRecord};
+use crate::scanner::ScannedRecord;
 use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use protocol::messages::fetch_response::{FetchableTopicResponse, PartitionData};
-use protocol::messages::{BrokerId, FetchRequest};
-use record::{AbortFilter, BatchError, BatchView, Decompressor, Records};
+use protocol::messages::{BrokerId, FetchRequest, FetchResponse};
+use record::{AbortFilter, BatchError, BatchView, Decompressor, Record, Records};
+use std::ops::ControlFlow;
 
 /// The wait for new records, summed over all leaders.
 pub(crate) const WAIT_MS: i32 = 500;
@@ -34,6 +36,16 @@ pub(crate) fn send(
     isolation: Isolation,
     wait_ms: i32,
 ) -> Result<Vec<FetchableTopicResponse>, ClientError> {
+    Ok(exchange(leader, topics, isolation, wait_ms)?.responses)
+}
+
+/// Like [`send`], but returns the whole response.
+pub(crate) fn exchange(
+    leader: &mut Connection,
+    topics: Vec<FetchTopic>,
+    isolation: Isolation,
+    wait_ms: i32,
+) -> Result<FetchResponse, ClientError> {
     let request = FetchRequest::default()
         .with_replica_id(BrokerId(-1))
         .with_isolation_level(isolation as i8)
@@ -46,16 +58,20 @@ pub(crate) fn send(
     let response = leader.call_up_to(&request, BY_NAME_MAX)?;
     let names = || request.topics.iter().map(|it| it.topic.as_str()).collect::<Vec<_>>().join(", ");
     ClientError::check(|| format!("read {}", names()), response.error_code, None)?;
-    Ok(response.responses)
+    Ok(response)
 }
+
+pub(crate) type Visit<'a> = &'a mut dyn FnMut(&ScannedRecord<'_>) -> ControlFlow<()>;
 
 pub(crate) struct Decoder {
     decompressor: Decompressor,
+    /// Bytes of records so far, after decompression.
+    pub decoded_bytes: usize,
 }
 
 impl Decoder {
     pub fn new() -> Self {
-        Self { decompressor: Decompressor::new(BATCH_BYTES_MAX) }
+        Self { decompressor: Decompressor::new(BATCH_BYTES_MAX), decoded_bytes: 0 }
     }
 
     /// Appends a partition's records from offset `next` on, and advances `next` past them.
@@ -67,17 +83,42 @@ impl Decoder {
         records: &mut Vec<ReadRecord>,
     ) -> Result<(), ClientError> {
         let partition = found.partition_index;
+        self.visit(topic, found, next, &mut |record| {
+            let headers = record.headers().map(|(name, value)| {
+                (String::from_utf8_lossy(name).into_owned(), value.map(<[u8]>::to_vec))
+            });
+            records.push(ReadRecord {
+                partition,
+                offset: record.offset,
+                timestamp_ms: record.timestamp_ms,
+                key: record.key.map(<[u8]>::to_vec),
+                value: record.value.map(<[u8]>::to_vec),
+                headers: headers.collect(),
+            });
+            ControlFlow::Continue(())
+        })
+    }
+
+    /// Like [`Self::decode`], without copying. `visit` may end it after any record.
+    pub fn visit(
+        &mut self,
+        topic: &str,
+        found: PartitionData,
+        next: &mut i64,
+        visit: Visit<'_>,
+    ) -> Result<(), ClientError> {
+        let partition = found.partition_index;
         ClientError::check(|| format!("read {topic}-{partition}"), found.error_code, None)?;
-        let decoded = self.decode_batches(found, next, records);
+        let decoded = self.visit_batches(found, next, visit);
         decoded.map_err(|cause| ClientError::Records { topic: topic.to_owned(), partition, cause })
     }
 
     /// The first batch may start before `next`, and the last batch may be truncated.
-    fn decode_batches(
+    fn visit_batches(
         &mut self,
         found: PartitionData,
         next: &mut i64,
-        records: &mut Vec<ReadRecord>,
+        visit: Visit<'_>,
     ) -> Result<(), BatchError> {
         let bytes = found.records.unwrap_or_default();
         let aborted = found.aborted_transactions.into_iter().flatten();
@@ -89,42 +130,38 @@ impl Decoder {
                 Err(other) => return Err(other),
             };
             batch.verify_crc()?;
-            if filter.is_visible(&batch) {
-                read_batch(&batch, &mut self.decompressor, found.partition_index, *next, records)?;
+            if filter.is_visible(&batch)
+                && let Some(last) = self.visit_batch(&batch, *next, visit)?
+            {
+                *next = last + 1;
+                break;
             }
             *next = (*next).max(batch.header.next_offset());
         }
         Ok(())
     }
-}
 
-fn read_batch(
-    batch: &BatchView<'_>,
-    decompressor: &mut Decompressor,
-    partition: i32,
-    from: i64,
-    records: &mut Vec<ReadRecord>,
-) -> Result<(), BatchError> {
-    let plain = decompressor.decompress(batch.header.attributes.codec()?, batch.records_bytes())?;
-    let all = Records::new(&batch.header, plain);
-    let places = all.clone();
-    for read in all {
-        let read = read?;
-        let offset = places.offset_of(&read);
-        if offset < from {
-            continue;
+    /// Returns the offset of the record at which `visit` ended it.
+    fn visit_batch(
+        &mut self,
+        batch: &BatchView<'_>,
+        from: i64,
+        visit: Visit<'_>,
+    ) -> Result<Option<i64>, BatchError> {
+        let codec = batch.header.attributes.codec()?;
+        let plain = self.decompressor.decompress(codec, batch.records_bytes())?;
+        self.decoded_bytes += plain.len();
+        let all = Records::new(&batch.header, plain);
+        let places = all.clone();
+        for read in all {
+            let read = read?;
+            let (offset, timestamp_ms) = (places.offset_of(&read), places.timestamp_of(&read));
+            let Record { size, key, value, headers, .. } = read;
+            let record = ScannedRecord { offset, timestamp_ms, size, key, value, headers };
+            if offset >= from && visit(&record).is_break() {
+                return Ok(Some(offset));
+            }
         }
-        let headers = read.headers.into_iter().map(|header| {
-            (String::from_utf8_lossy(header.key).into_owned(), header.value.map(<[u8]>::to_vec))
-        });
-        records.push(ReadRecord {
-            partition,
-            offset,
-            timestamp_ms: places.timestamp_of(&read),
-            key: read.key.map(<[u8]>::to_vec),
-            value: read.value.map(<[u8]>::to_vec),
-            headers: headers.collect(),
-        });
+        Ok(None)
     }
-    Ok(())
 }

@@ -15,5 +15,7 @@ pub trait Transport: Send + Sync {
 
     /// Sends a request to the node with `address`, which is the bootstrap address or one from the
     /// metadata, and waits for the response. Both frames are without their length field.
+    ///
+    /// An error of kind `InvalidInput` means that the node rejects the request, so it is not retried.
     fn exchange(&self, address: &str, request: Bytes) -> io::Result<Bytes>;
 }
