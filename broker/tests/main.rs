@@ -16,6 +16,7 @@ mod compacted_topics;
 mod config_extremes;
 mod config_files;
 mod configs;
+mod console;
 mod consumer_groups;
 mod coordinators;
 mod corruption;

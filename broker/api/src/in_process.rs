@@ -52,6 +52,7 @@ pub(crate) fn peer_of(shard: &ApiShard, node: NodeId) -> Result<PeerId, Error> {
 /// Lets other nodes forward requests to this shard.
 pub(crate) fn register(cluster: &Rc<ClusterShard>) {
     cluster.calls().register::<Forwarded>();
+    cluster.calls().register::<crate::node_stats::StatsCall>();
 }
 
 async fn serve(shard: Rc<ApiShard>, request: Request) -> Result<Response, Error> {

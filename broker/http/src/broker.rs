@@ -8,10 +8,11 @@ use authentication::HttpCredentials;
 use client::{Client, ClientError};
 use config::NodeConfig;
 use context::NodeContext;
-use metadata::Image;
+use context::node_stats::{NodeStats, Query};
+use metadata::{Image, NodeId};
 use security::{Identity, Operation, Resource, audit};
 
-use crate::in_process::{Gateway, InProcess};
+use crate::in_process::{self, Gateway, InProcess};
 use crate::login::{self, LoginError, Logins, Validity};
 use crate::{Peer, Request};
 
@@ -101,6 +102,11 @@ impl Broker {
     pub fn client(&self, caller: &Caller, client_id: &'static str) -> Result<Client, ClientError> {
         let transport = InProcess { broker: self.clone(), caller: caller.clone(), client_id };
         Client::connect_through(Arc::new(transport))
+    }
+
+    /// The statistics of the nodes that respond. Blocks, and checks no ACL.
+    pub fn node_stats(&self, query: &Query) -> Vec<(NodeId, NodeStats)> {
+        in_process::node_stats(self, query)
     }
 
     /// Whether anonymous clients are rejected.

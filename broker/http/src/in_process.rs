@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use context::in_process::{Error, RESPONSE_TIMEOUT, Request, Response};
+use context::node_stats::{NodeStats, Query};
 use metadata::NodeId;
 
 use crate::{Broker, Caller};
@@ -22,20 +23,33 @@ pub type Respond<T> = Box<dyn FnOnce(Result<T, Error>) + Send>;
 pub trait Gateway: Send + Sync {
     /// Starts a Kafka request on some shard.
     fn submit(&self, request: Request, respond: Respond<Response>);
+
+    /// Starts collecting the statistics of a node.
+    fn query(&self, node: NodeId, query: Query, respond: Respond<NodeStats>);
 }
 
-/// Starts a call through the gateway, and blocks until `node` has responded.
-pub(crate) fn wait_for<T: Send + 'static>(
+/// Starts a call to `node` through the gateway. The returned function blocks until its response.
+fn start<T: Send + 'static>(
     broker: &Broker,
     node: NodeId,
-    start: impl FnOnce(&dyn Gateway, Respond<T>),
-) -> Result<T, Error> {
-    if !broker.node().is_ready() {
-        return Err(Error::Unavailable(broker.node().node_id()));
-    }
+    call: impl FnOnce(&dyn Gateway, Respond<T>),
+) -> Box<dyn FnOnce() -> Result<T, Error>> {
     let (sender, receiver) = mpsc::channel();
-    start(&*broker.shared.gateway, Box::new(move |result| drop(sender.send(result))));
-    receiver.recv_timeout(RESPONSE_TIMEOUT).unwrap_or(Err(Error::Unavailable(node)))
+    if broker.node().is_ready() {
+        call(&*broker.shared.gateway, Box::new(move |result| drop(sender.send(result))));
+    }
+    Box::new(move || {
+        receiver.recv_timeout(RESPONSE_TIMEOUT).unwrap_or(Err(Error::Unavailable(node)))
+    })
+}
+
+/// Queries this node and all other live nodes at once.
+pub(crate) fn node_stats(broker: &Broker, query: &Query) -> Vec<(NodeId, NodeStats)> {
+    let Some(image) = broker.image() else { return Vec::new() };
+    let nodes = image.nodes.keys().copied().filter(|id| *id == image.node || image.is_live(*id));
+    let call = |id| (id, start(broker, id, |to, respond| to.query(id, query.clone(), respond)));
+    let started: Vec<_> = nodes.map(call).collect();
+    started.into_iter().filter_map(|(id, wait)| Some((id, wait().ok()?))).collect()
 }
 
 pub(crate) struct InProcess {
@@ -72,8 +86,11 @@ impl client::Transport for InProcess {
         let (identity, peer) = (self.caller.identity.clone(), self.caller.peer);
         let listener = self.broker.listener().to_owned();
         let request = Request { node, listener, identity, peer, frame };
-        let response = wait_for(&self.broker, node, |to, respond| to.submit(request, respond));
-        let Response { segments, throttle } = response.map_err(io::Error::other)?;
+        let wait = start(&self.broker, node, |to, respond| to.submit(request, respond));
+        let Response { segments, throttle } = wait().map_err(|error| match error {
+            Error::Rejected(reason) => io::Error::new(io::ErrorKind::InvalidInput, reason),
+            unavailable => io::Error::other(unavailable),
+        })?;
         std::thread::sleep(throttle.min(THROTTLE_MAX));
         let frame = Bytes::from(segments.concat());
         Ok(frame.slice(size_of::<i32>().min(frame.len())..))

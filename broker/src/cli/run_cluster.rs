@@ -222,7 +222,7 @@ fn properties(
         peer = peer(port),
         data = escape(&home.join("data")),
     );
-    text.push_str(&web::dev_properties(node == 1));
+    text.push_str(&web::dev_properties(node == 1, &args.set));
     // A key that appears twice in the file would get a warning.
     if !args.set.iter().any(|pair| pair.starts_with("millrace.log.level=")) {
         text.push_str("millrace.log.level=warn\n");

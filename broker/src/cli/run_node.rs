@@ -72,7 +72,7 @@ pub fn dev(args: DevArgs) -> i32 {
         port = args.port
     );
     text.push_str(&format!("log.dirs={}\n", escape(&dir)));
-    text.push_str(&web::dev_properties(args.port != 0));
+    text.push_str(&web::dev_properties(args.port != 0, &args.set));
     text.extend(security.map(|security| security.node_properties()));
     if let Some(shards) = args.shards {
         text.push_str(&format!("millrace.shards={shards}\n"));

@@ -8,8 +8,10 @@ use std::sync::{Arc, OnceLock};
 
 use api::ApiShard;
 use context::in_process::{Request, Response};
+use context::node_stats::{NodeStats, Query};
 use context::{Message, NodeContext, Router, Sharded};
 use http_server::{Broker, Gateway, Port, Respond};
+use metadata::NodeId;
 use registry::Registry;
 use runtime::shards::{Mailbox, ShardId};
 use runtime::task::Class;
@@ -28,13 +30,14 @@ const REGISTRY: Service =
 static ADDRESS_LINE: OnceLock<String> = OnceLock::new();
 static MAILBOX: OnceLock<Mailbox<Message>> = OnceLock::new();
 
-/// The settings with which `millrace dev` turns both on. Without `has_usual_ports`, the system
-/// chooses the ports.
-pub(super) fn dev_properties(has_usual_ports: bool) -> String {
-    let line = |Service { key, port, .. }| {
-        format!("{key}=127.0.0.1:{}\n", if has_usual_ports { port } else { 0 })
-    };
-    format!("{}{}millrace.http.port.fallback=true\n", line(CONSOLE), line(REGISTRY))
+/// The settings with which `millrace dev` turns both on, except those that the user has `set`.
+/// Without `has_usual_ports`, the system chooses the ports.
+pub(super) fn dev_properties(has_usual_ports: bool, set: &[String]) -> String {
+    let address = |port| format!("127.0.0.1:{}", if has_usual_ports { port } else { 0 });
+    let addresses = [CONSOLE, REGISTRY].map(|service| (service.key, address(service.port)));
+    let settings = addresses.into_iter().chain([("millrace.http.port.fallback", "true".into())]);
+    let unset = settings.filter(|(key, _)| !set.iter().any(|pair| pair.starts_with(key)));
+    unset.map(|(key, value)| [key, "=", &value, "\n"].concat()).collect()
 }
 
 /// Binds the configured ports and starts their threads, before the shards start.
@@ -53,7 +56,9 @@ pub(super) fn start(node: &Arc<NodeContext>) -> Result<(), String> {
     };
     let (console_port, registry_port) = (bind(CONSOLE)?, bind(REGISTRY)?);
     let registry = Registry::new(&broker);
-    drop(console_port);
+    if let Some(port) = console_port {
+        web_console::serve(&broker, &registry, port)?;
+    }
 
     if let Some(port) = registry_port {
         let _ = node.registry_address.set(port.address());
@@ -128,5 +133,11 @@ impl Shards {
 impl Gateway for Shards {
     fn submit(&self, request: Request, respond: Respond<Response>) {
         self.spawn(|shard| async move { respond(api::in_process::call(shard, request).await) });
+    }
+
+    fn query(&self, node: NodeId, query: Query, respond: Respond<NodeStats>) {
+        self.spawn(
+            move |shard| async move { respond(api::node_stats::call(shard, node, query).await) },
+        );
     }
 }

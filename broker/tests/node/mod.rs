@@ -4,6 +4,7 @@
 
 pub mod address;
 pub mod cluster;
+pub mod console;
 pub mod load;
 pub mod namespace;
 pub mod numbers;

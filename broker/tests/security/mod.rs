@@ -1,5 +1,6 @@
 //! TLS and SASL on running nodes.
 
+mod console;
 mod kerberos;
 mod listeners;
 mod oauth;

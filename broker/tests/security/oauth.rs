@@ -70,6 +70,7 @@ fn tokens_are_checked_against_a_key_set_that_is_cached_and_rotates() {
         "sasl.oauthbearer.jwks.endpoint.refresh.ms=100",
         &url,
         &trust,
+        super::console::LISTEN,
     ];
     let untrusted = site.startup_error("SASL_SSL", &settings[..5]);
     assert!(untrusted.contains("sasl.oauthbearer.jwks.endpoint.url: cannot fetch"), "{untrusted}");
@@ -77,6 +78,13 @@ fn tokens_are_checked_against_a_key_set_that_is_cached_and_rotates() {
     let connect =
         |login: String| site.connect(&node, "SASL_SSL", &login).map_err(|error| error.code());
     connect(login(1, "EdDSA", FUTURE)).unwrap().topics().unwrap();
+    let session = |login: String| {
+        let header = format!("Bearer {}", login.rsplit('=').next().unwrap());
+        let console = super::console::over_tls(&site, &node, None).with("Authorization", &header);
+        console.send("GET /api/session", "")
+    };
+    assert_eq!(session(login(1, "EdDSA", FUTURE)).json["principal"], "User:ada");
+    assert_eq!(session(login(1, "EdDSA", 1)).status, 401);
     for (invalid, line) in [
         (login(1, "none", FUTURE), "the token is unsigned"),
         (login(1, "EdDSA", 1), "the token has expired"),

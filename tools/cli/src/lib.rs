@@ -44,6 +44,8 @@ mod txn;
 mod user;
 mod wait;
 
+pub use balance::balance as plan_balance;
 pub use command::{Command, run};
 pub use output::{note, print_line};
+pub use plan::{NoPlan, Step, drain as plan_drain};
 pub use wait::wait_for_nodes;

@@ -31,6 +31,13 @@ struct Handover {
 impl SnapshotExchange {
     /// The next snapshot, or an empty one if the node has not started. Runs on any executor.
     pub async fn next(&self) -> Arc<Snapshot> {
+        self.collected().await;
+        self.latest()
+    }
+
+    /// Waits for the next collection and leaves its assembly to [`Self::latest`], so a shard may
+    /// call it.
+    pub async fn collected(&self) {
         let mut requested_in = None;
         let published = poll_fn(|cx| {
             let mut handover = lock(&self.handover);
@@ -47,7 +54,6 @@ impl SnapshotExchange {
             Poll::Pending
         });
         published.await;
-        self.latest()
     }
 
     /// The last snapshot that anybody asked for. Never waits for a shard.

@@ -171,6 +171,22 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
         "http_server",
         &["authentication", "client", "config", "context", "metadata", "runtime", "security"],
     ),
+    // `cli` has the plans that drain a node and balance a cluster.
+    (
+        "web_console",
+        &[
+            "http_server",
+            "registry",
+            "cli",
+            "client",
+            "config",
+            "context",
+            "metadata",
+            "security",
+            "sasl",
+            "runtime",
+        ],
+    ),
     // The binary carries the command-line client; the library does not call it.
     (
         "millrace",
@@ -192,6 +208,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "runtime",
             "cli",
             "client",
+            "web_console",
             "authentication",
         ],
     ),

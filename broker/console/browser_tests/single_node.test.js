@@ -1,0 +1,176 @@
+// The main task of each page that needs only one node.
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { start } from './fixture.js';
+
+const settings = ['offsets.topic.num.partitions=1', 'group.initial.rebalance.delay.ms=0', 'millrace.console.search.bytes.per.second=1000000'];
+const { page, dialog, open, click, see, row, submit, api, cli, background, screenshot } = await start([
+  ...['--port', '0', '--shards', '2'],
+  ...settings.flatMap((setting) => ['--set', setting]),
+]);
+const MARKUP = '<script>document.title="hacked"</script><img src=x onerror=alert(1)>';
+
+test('an empty cluster and a missing topic explain themselves', async () => {
+  for (const [route, text] of Object.entries({
+    topics: 'No topics', groups: 'No groups', access: 'Authorization is off', 'topics/missing': 'Topic missing does not exist',
+  })) {
+    await open(route);
+    await see(text);
+    await screenshot(`empty-${route.replace('/', '-')}`);
+  }
+});
+
+test('a topic is created, configured, extended and deleted', async () => {
+  await open('topics');
+  await click('Create topic');
+  await submit({ Name: 'payments', Partitions: '2', Configs: 'retention.ms=soon' }, 'Create');
+  await dialog.getByRole('alert').getByText('retention.ms').waitFor();
+  await screenshot('create-topic');
+  await submit({ Configs: 'retention.ms=1000' }, 'Create');
+  await page.getByRole('link', { name: 'Configs' }).click();
+  await row(/^retention\.ms/).getByRole('button', { name: 'Edit' }).click();
+  await submit({ Value: '7777' }, 'Save');
+  await row('7777').waitFor();
+  await screenshot('configs');
+  await page.getByRole('link', { name: 'Partitions' }).click();
+  await click('Add partitions');
+  await submit({}, 'Add');
+  await row(/^2/).waitFor();
+  await screenshot('partitions');
+  await click('Delete topic');
+  await submit({ 'Type the name to confirm': 'payments' }, 'Delete');
+  await see('No topics');
+});
+
+test('a record with a script tag is shown as text, as JSON and in hex', async () => {
+  await api('POST', 'topics', { name: 'markup' });
+  await open('topics/markup');
+  await click('Produce record');
+  const Value = `{"id":12345678901234567890,"html":${JSON.stringify(MARKUP)},"tags":[]}`;
+  await screenshot('produce');
+  await submit({ Key: MARKUP, Value, Headers: `<b>=${MARKUP}` }, 'Produce');
+  await row(MARKUP).click();
+  const value = dialog.getByRole('region', { name: 'Value' });
+  await value.getByText('"id": 12345678901234567890,').waitFor();
+  await dialog.getByRole('cell', { name: MARKUP }).waitFor();
+  await screenshot('record');
+  await value.getByRole('button', { name: 'Hex' }).click();
+  await value.getByText('7b 22 69 64').waitFor();
+  assert.equal(await page.locator('body script, main img, dialog img').count(), 0);
+  assert.equal(await page.title(), 'markup · Millrace');
+  await page.keyboard.press('Escape');
+});
+
+test('records are browsed, searched with progress and cancel, and tailed', async () => {
+  await api('POST', 'topics', { name: 'orders' });
+  const order = (/** @type {number} */ id) => JSON.stringify({ id, customer: `customer-${id % 97}`, status: id === 7 ? 'declined' : 'paid', total: id * 3.5 });
+  cli(['produce', 'orders'], Array.from({ length: 30_000 }, (_, id) => `${order(id)}\n`).join(''));
+  await open('topics/orders');
+  await row('"id":29999,').waitFor();
+  await screenshot('records');
+  await click('Load more');
+  await row('"id":29900,').waitFor();
+
+  // The rate limit needs several requests for this topic. Holding the second leaves time to cancel.
+  await page.route('**/search', (route) => (route.request().postDataJSON().cursor ? undefined : route.continue()));
+  await page.getByLabel('Search', { exact: true }).fill('DECLINED');
+  await page.keyboard.press('Enter');
+  await see(/Searched [\d,]+ of 30,000/);
+  await click('Cancel');
+  await see('No record has matched so far.');
+  await page.unroute('**/search');
+  await click('Continue searching');
+  await row('"id":7,').locator('mark').waitFor();
+  await see('Searched 30,000 of 30,000');
+  await screenshot('search');
+
+  await page.getByLabel('Search', { exact: true }).fill('');
+  await page.getByLabel('Start at').selectOption('offset');
+  await page.getByLabel('Offset', { exact: true }).fill('500');
+  await page.keyboard.press('Enter');
+  await row('"id":549,').waitFor();
+  await click('Live tail');
+  await see('Waiting for records');
+  cli(['produce', 'orders'], 'fresh\n');
+  await row('fresh').waitFor();
+  assert.equal(await page.locator('tbody tr').count(), 1);
+});
+
+test('a group shows its lag and members, and is reset after a preview', async () => {
+  await api('PUT', `groups/${encodeURIComponent(MARKUP)}/offsets`, [{ topic: 'orders', partition: 0, offset: 29_000 }]);
+  const member = background(['consume', 'markup', '--group', 'billing', '--follow']);
+  await open('groups');
+  await row(MARKUP).getByText('1,001').waitFor();
+  await row('billing').getByText('Stable').waitFor();
+  await screenshot('groups');
+  await page.getByRole('link', { name: 'billing' }).click();
+  await row('markup (0)').waitFor();
+  await screenshot('group');
+  member.kill();
+  await open('groups');
+  await page.getByRole('link', { name: MARKUP }).click();
+  await click('Reset offsets');
+  await submit({ 'Reset to': 'shift', Number: '-500' }, 'Preview');
+  await dialog.getByText('28,500').waitFor();
+  await screenshot('reset');
+  await submit({}, 'Reset 1 offset');
+  await dialog.waitFor({ state: 'detached' });
+  await row('28,500').getByText('1,501').waitFor();
+});
+
+test('schemas are registered and compared, and records are encoded and decoded with them', async () => {
+  const schema = (/** @type {object[]} */ ...more) => JSON.stringify({ type: 'record', name: 'User', fields: [{ name: 'id', type: 'long' }, ...more] });
+  await open('schemas');
+  await see('No schemas');
+  await click('Register schema');
+  await submit({ Subject: 'users-value', Schema: schema() }, 'Register');
+  await click('New version');
+  await submit({ Schema: schema({ name: 'email', type: 'string' }) }, 'Register');
+  await dialog.getByRole('alert').waitFor();
+  await submit({ Schema: schema({ name: 'email', type: 'string', default: '' }) }, 'Register');
+  await page.getByRole('insertion').getByText('"email"').waitFor();
+  await screenshot('subject');
+  await open('schemas');
+  await row('users-value').waitFor();
+  await screenshot('schemas');
+  await api('POST', 'topics', { name: 'users' });
+  await open('topics/users');
+  await click('Produce record');
+  await submit({ 'Value format': 'Schema', Value: '{"id": 4242, "email": "ada@example.com"}' }, 'Produce');
+  await row('4242').click();
+  await dialog.getByText('schema 2').waitFor();
+  const found = await api('POST', 'topics/users/search', { filter: { text: '4242' } });
+  assert.equal(found.records.length, 1);
+});
+
+test('10,000 topics are paged, sorted and filtered by keyboard', async () => {
+  const [model] = await api('GET', 'topics');
+  const json = Array.from({ length: 10_000 }, (_, index) => ({ ...model, internal: false, compacted: index % 7 === 0, name: `events-${index}`, bytes: index * 77_000 }));
+  await page.route('**/api/topics', (route) => route.fulfill({ json }));
+  await open('overview');
+  await see('Healthy');
+  await page.keyboard.type('gt');
+  await see('1–50 of 10,000');
+  assert.equal(await page.locator('tbody tr').count(), 50);
+  await click('Size');
+  await row('events-9999').waitFor();
+  await screenshot('topics');
+  await page.keyboard.type('/events-123');
+  await page.keyboard.press('ArrowDown');
+  await page.keyboard.press('ArrowDown');
+  await page.keyboard.press('Enter');
+  await page.waitForURL('**/#/topics/events-1238');
+  await page.unroute('**/api/topics');
+});
+
+test('a page keeps its data while the node does not respond', async () => {
+  await open('groups');
+  await row('billing').waitFor();
+  await page.route('**/api/groups', (route) => route.abort());
+  await see('may be outdated');
+  assert.ok(await row('billing').isVisible());
+  await screenshot('outdated');
+  await page.unroute('**/api/groups');
+  await page.getByText('may be outdated').waitFor({ state: 'hidden' });
+});

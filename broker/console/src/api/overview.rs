@@ -1,0 +1,56 @@
+//! The overview: the cluster's health, nodes and recent load.
+
+use std::collections::BTreeMap;
+
+use metadata::NodeId;
+use security::{Operation, Resource};
+use serde_json::{Value, json};
+
+use super::topics::{Health, placements};
+use crate::call::Call;
+use crate::error::Result;
+
+pub fn get(call: &Call<'_>) -> Result<Value> {
+    call.authorize(Operation::Describe, Resource::CLUSTER)?;
+    let (recent, image) = (call.console.load.recent(), call.image()?);
+    let (mut health, mut partitions) = (Health::default(), 0);
+    let (mut replicas, mut led) = (BTreeMap::<NodeId, u64>::new(), BTreeMap::<NodeId, u64>::new());
+    for placement in image.topics().flat_map(|topic| placements(&image, topic)) {
+        partitions += 1;
+        health.count(&image, &placement);
+        placement.replicas.iter().for_each(|node| *replicas.entry(*node).or_default() += 1);
+        image
+            .serving_leader(&placement)
+            .into_iter()
+            .for_each(|it| *led.entry(it).or_default() += 1);
+    }
+    let is_alone = image.nodes.values().all(|node| node.link.is_none());
+    let controller = if is_alone { Some(image.node) } else { image.controller };
+    let nodes = image.nodes.iter().map(|(id, node)| {
+        let (address, load) = (node.endpoint(call.console.broker.listener()), recent.nodes.get(id));
+        json!({
+            "id": id.0,
+            "address": address.map(|(host, port)| format!("{host}:{port}")),
+            "rack": node.rack.as_deref(),
+            "broker": node.is_broker,
+            "online": !node.fenced,
+            "replicas": replicas.get(id).unwrap_or(&0),
+            "offlineReplicas": image.offline.count_on(*id),
+            "leaders": led.get(id).unwrap_or(&0),
+            "connections": load.map(|load| load.connections),
+            "diskAvailableBytes": load.map(|load| load.disk_available_bytes),
+            "diskFull": load.is_some_and(|load| load.is_disk_full),
+            "shards": recent.shards.get(id).map(Vec::as_slice).unwrap_or_default(),
+        })
+    });
+    Ok(json!({
+        "controller": controller.map(|id| id.0),
+        "topics": image.topics().filter(|topic| !topic.internal).count(),
+        "partitions": partitions,
+        "underReplicated": health.under_replicated,
+        "leaderless": health.leaderless,
+        "reassignments": image.reassignments.len(),
+        "nodes": nodes.collect::<Value>(),
+        "history": recent.points,
+    }))
+}

@@ -1,0 +1,44 @@
+//! The console's use of the schema registry, which works whether or not the registry has a port.
+//! The registry checks the user's ACLs.
+
+use http_server::Request;
+use http_server::header::{CONTENT_TYPE, HeaderValue};
+use serde_json::Value;
+
+use crate::call::Call;
+use crate::error::{ApiError, Result};
+
+const PREFIX: &str = "/api/registry";
+
+/// Passes a request on to the registry's REST API.
+pub fn forward(call: &Call<'_>) -> Result<Value> {
+    let target = call.request.uri().path_and_query().map(|it| it.as_str()).unwrap_or_default();
+    let mut request = Request::new(call.request.body().clone());
+    *request.uri_mut() =
+        target.strip_prefix(PREFIX).unwrap_or(target).parse().map_err(ApiError::invalid)?;
+    *request.method_mut() = call.request.method().clone();
+    request.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+    let response = call.console.registry.handle(&call.caller, request);
+    // A few routes return the bare text of a schema.
+    let as_text = |_| String::from_utf8_lossy(response.body()).into();
+    let body: Value = serde_json::from_slice(response.body()).unwrap_or_else(as_text);
+    if response.status().is_success() {
+        return Ok(body);
+    }
+    let message = body["message"].as_str().unwrap_or_default().to_owned();
+    Err(ApiError::Registry { status: response.status(), message })
+}
+
+/// The schema id and the JSON of a key or value, or `None` if it does not start as Confluent's wire
+/// format does: with a zero and an id other than 0.
+pub fn decode(call: &Call<'_>, bytes: &[u8]) -> Option<Result<(i32, String), registry::ApiError>> {
+    let has_id = bytes.first_chunk::<5>().is_some_and(|start| start[0] == 0 && *start != [0; 5]);
+    has_id.then(|| call.console.registry.decode(&call.caller, bytes))
+}
+
+/// Encodes JSON with the latest schema of a subject.
+pub fn encode(call: &Call<'_>, subject: &str, json: &str) -> Result<Vec<u8>> {
+    let encoded = call.console.registry.encode(&call.caller, subject, json);
+    encoded
+        .map_err(|error| ApiError::Registry { status: error.status(), message: error.to_string() })
+}

@@ -1,0 +1,163 @@
+//! Topics, their partitions and their configs.
+
+use std::collections::{BTreeMap, HashMap};
+
+use client::{ConfigResource, Configs, NewTopic, Partitions};
+use context::node_stats::{LedPartition, Query};
+use metadata::{Image, NodeId, PartitionPlacement, Topic};
+use security::{Operation, Resource};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use crate::call::Call;
+use crate::error::{ApiError, Result};
+
+/// Counts the partitions that need attention.
+#[derive(Default)]
+pub struct Health {
+    pub under_replicated: u64,
+    pub leaderless: u64,
+}
+
+impl Health {
+    pub fn count(&mut self, image: &Image, placement: &PartitionPlacement) {
+        match image.serving_leader(placement) {
+            None => self.leaderless += 1,
+            Some(_) if placement.in_sync.len() < placement.replicas.len() => {
+                self.under_replicated += 1
+            }
+            Some(_) => {}
+        }
+    }
+}
+
+pub fn placements<'a>(
+    image: &'a Image,
+    topic: &'a Topic,
+) -> impl Iterator<Item = PartitionPlacement> + 'a {
+    (0..topic.partitions.len() as i32).filter_map(|index| image.placement(topic, index))
+}
+
+pub fn ids(nodes: &[NodeId]) -> Vec<i32> {
+    nodes.iter().map(|node| node.0).collect()
+}
+
+type Logs = BTreeMap<i32, LedPartition>;
+
+/// The logs of each topic as their leaders report them.
+fn logs(call: &Call<'_>, topic: Option<&str>) -> HashMap<String, Logs> {
+    let mut logs = HashMap::<String, Logs>::new();
+    let stats = call.stats(&Query::Partitions(topic.map(str::to_owned)));
+    for topic in stats.into_iter().flat_map(|(_, stats)| stats.topics) {
+        logs.entry(topic.name)
+            .or_default()
+            .extend(topic.partitions.iter().map(|it| (it.index, *it)));
+    }
+    logs
+}
+
+fn summary(image: &Image, topic: &Topic, logs: Option<&Logs>) -> Value {
+    let (mut health, mut replication) = (Health::default(), 0);
+    for placement in placements(image, topic) {
+        health.count(image, &placement);
+        replication = replication.max(placement.replicas.len());
+    }
+    let records = |log: &LedPartition| log.end_offset - log.start_offset;
+    json!({
+        "name": &*topic.name,
+        "internal": topic.internal,
+        "compacted": topic.config.cleanup_policy.compact,
+        "partitions": topic.partitions.len(),
+        "replication": replication,
+        "underReplicated": health.under_replicated,
+        "leaderless": health.leaderless,
+        "bytes": logs.map(|logs| logs.values().map(|log| log.bytes).sum::<u64>()),
+        "records": logs.map(|logs| logs.values().map(records).sum::<i64>()),
+    })
+}
+
+pub fn list(call: &Call<'_>) -> Result<Value> {
+    let (logs, image) = (logs(call, None), call.image()?);
+    let visible =
+        image.topics().filter(|it| call.allows(Operation::Describe, Resource::topic(&it.name)));
+    Ok(visible.map(|topic| summary(&image, topic, logs.get(&*topic.name))).collect())
+}
+
+/// The topic that the path names, if the user may describe it.
+pub fn find<'a>(call: &Call<'_>, image: &'a Image) -> Result<&'a Topic> {
+    let name = call.name();
+    call.authorize(Operation::Describe, Resource::topic(name))?;
+    let topic = image.topic(name).map(|topic| &**topic);
+    topic.ok_or_else(|| ApiError::NotFound(format!("topic {name} does not exist")))
+}
+
+pub fn describe(call: &Call<'_>) -> Result<Value> {
+    let image = call.image()?;
+    let topic = find(call, &image)?;
+    let logs = logs(call, Some(&topic.name)).remove(&*topic.name);
+    let partitions = placements(&image, topic).map(|placement| {
+        let log = logs.as_ref().and_then(|logs| logs.get(&placement.id.index));
+        json!({
+            "partition": placement.id.index,
+            "leader": image.serving_leader(&placement).map(|node| node.0),
+            "replicas": ids(&placement.replicas),
+            "inSync": ids(&placement.in_sync),
+            "startOffset": log.map(|log| log.start_offset),
+            "endOffset": log.map(|log| log.end_offset),
+            "bytes": log.map(|log| log.bytes),
+        })
+    });
+    let partitions: Value = partitions.collect();
+    Ok(json!({ "topic": summary(&image, topic, logs.as_ref()), "partitions": partitions }))
+}
+
+pub fn create(call: &Call<'_>) -> Result<Value> {
+    #[derive(Deserialize)]
+    #[serde(deny_unknown_fields)]
+    struct Body {
+        name: String,
+        partitions: Option<i32>,
+        replication: Option<i16>,
+        #[serde(default)]
+        configs: BTreeMap<String, String>,
+    }
+    let Body { name, partitions, replication, configs } = call.body()?;
+    let topic = NewTopic { name, partitions, replication, configs: configs.into_iter().collect() };
+    call.client()?.create_topic(&topic)?;
+    Ok(json!({}))
+}
+
+pub fn delete(call: &Call<'_>) -> Result<Value> {
+    call.client()?.delete_topic(call.name())?;
+    Ok(json!({}))
+}
+
+pub fn add_partitions(call: &Call<'_>) -> Result<Value> {
+    #[derive(Deserialize)]
+    #[serde(deny_unknown_fields)]
+    struct Body {
+        count: i32,
+    }
+    let Body { count } = call.body()?;
+    Partitions::of(&mut call.client()?).create(call.name(), count, false)?;
+    Ok(json!({}))
+}
+
+pub fn configs(call: &Call<'_>) -> Result<Value> {
+    let resource = ConfigResource::Topic(call.name().to_owned());
+    let entries = Configs::of(&mut call.client()?).describe(&resource)?.into_iter().map(|entry| {
+        let doc = config::topic_key(&entry.name).map(|key| match key.meaning {
+            config::Meaning::NoEffect(reason) => format!("No effect: {reason}"),
+            _ => key.doc.to_owned(),
+        });
+        json!({ "name": entry.name, "value": entry.value, "source": entry.source, "doc": doc })
+    });
+    Ok(entries.collect())
+}
+
+pub fn alter_configs(call: &Call<'_>) -> Result<Value> {
+    let changes: Vec<_> = call.body::<BTreeMap<String, Option<String>>>()?.into_iter().collect();
+    let resource = ConfigResource::Topic(call.name().to_owned());
+    Configs::of(&mut call.client()?).alter(&resource, &changes, false)?;
+    Ok(json!({}))
+}

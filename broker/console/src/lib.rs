@@ -1,0 +1,27 @@
+//! The web console: an embedded page and the JSON API behind it (`docs/console.md`).
+//!
+//! Runs on an HTTP side thread and its workers, never on a shard. Changes and records go through
+//! the Kafka APIs as the logged-in user, so ACLs, quotas and the audit log apply as for any client.
+//! Listings come from the metadata image and the nodes' statistics, filtered by the same ACLs.
+//!
+//! A request passes `guard` (Host header, cross-site checks), then `sessions` (who sent it), and
+//! then its row of `routes`.
+#![forbid(unsafe_code)]
+#![allow(
+    clippy::disallowed_methods,
+    clippy::disallowed_types,
+    reason = "a side thread may use the operating system directly; it does not run in the simulator"
+)]
+
+mod api;
+mod assets;
+mod call;
+mod error;
+mod guard;
+mod load;
+mod records;
+mod routes;
+mod server;
+mod sessions;
+
+pub use server::serve;

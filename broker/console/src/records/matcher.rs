@@ -1,0 +1,132 @@
+//! Decides whether a record matches a search, in time linear in its size.
+//!
+//! Literal text and regular expressions both compile to a DFA over bytes, because records need not
+//! be UTF-8.
+
+use client::ScannedRecord;
+use regex_automata::Input;
+use regex_automata::dfa::{Automaton, StartKind, dense};
+use regex_automata::nfa::thompson::{self, WhichCaptures};
+use serde::Deserialize;
+
+use crate::error::{ApiError, Result};
+
+const PATTERN_BYTES_MAX: usize = 1024;
+/// Bounds the time to compile a pattern, which every request of a search repeats.
+const COMPILED_BYTES_MAX: usize = 2 << 20;
+
+/// The parts of a record that can be searched.
+#[derive(Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Part {
+    Key,
+    Value,
+    Headers,
+}
+
+/// What to look for.
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct Filter {
+    text: String,
+    /// All parts if empty.
+    #[serde(default, rename = "in")]
+    parts: Vec<Part>,
+    #[serde(default)]
+    regex: bool,
+    #[serde(default)]
+    case_sensitive: bool,
+}
+
+pub struct Matcher {
+    dfa: dense::DFA<Vec<u32>>,
+    parts: Vec<Part>,
+}
+
+impl Matcher {
+    pub fn new(filter: Filter) -> Result<Matcher> {
+        if filter.text.len() > PATTERN_BYTES_MAX {
+            return Err(ApiError::Invalid(format!(
+                "the search text exceeds {PATTERN_BYTES_MAX} bytes"
+            )));
+        }
+        let pattern = if filter.regex { filter.text } else { regex_syntax::escape(&filter.text) };
+        // Unicode classes are large, and a DFA cannot check a Unicode word boundary.
+        let is_unicode = !pattern.is_ascii() || pattern.to_lowercase().contains("\\p");
+        let mut parser = regex_syntax::ParserBuilder::new();
+        parser.unicode(is_unicode).utf8(false).case_insensitive(!filter.case_sensitive);
+        let hir = parser.build().parse(&pattern).map_err(ApiError::invalid)?;
+        let limit = Some(COMPILED_BYTES_MAX);
+        let config = thompson::Config::new().utf8(false).which_captures(WhichCaptures::None);
+        let nfa =
+            thompson::Compiler::new().configure(config.nfa_size_limit(limit)).build_from_hir(&hir);
+        let too_complex =
+            |reason: String| ApiError::Invalid(format!("the pattern is too complex: {reason}"));
+        let nfa = nfa.map_err(|error| too_complex(error.to_string()))?;
+        let config = dense::Config::new().start_kind(StartKind::Unanchored);
+        let config = config.dfa_size_limit(limit).determinize_size_limit(limit);
+        let dfa = dense::Builder::new().configure(config).build_from_nfa(&nfa);
+        Ok(Matcher {
+            dfa: dfa.map_err(|error| too_complex(error.to_string()))?,
+            parts: filter.parts,
+        })
+    }
+
+    /// `decode` returns the JSON of a key or value that has a schema; that is searched too.
+    pub fn matches(
+        &self,
+        record: &ScannedRecord<'_>,
+        decode: impl Fn(&[u8]) -> Option<String>,
+    ) -> bool {
+        let wants = |part| self.parts.is_empty() || self.parts.contains(&part);
+        let in_field = |bytes: &[u8]| {
+            self.finds(bytes) || decode(bytes).is_some_and(|it| self.finds(it.as_bytes()))
+        };
+        let in_header = |(name, value): (&[u8], Option<&[u8]>)| {
+            self.finds(name) || value.is_some_and(|it| self.finds(it))
+        };
+        wants(Part::Key) && record.key.is_some_and(in_field)
+            || wants(Part::Value) && record.value.is_some_and(in_field)
+            || wants(Part::Headers) && record.headers().any(in_header)
+    }
+
+    fn finds(&self, bytes: &[u8]) -> bool {
+        self.dfa
+            .try_search_fwd(&Input::new(bytes).earliest(true))
+            .is_ok_and(|found| found.is_some())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn matcher(text: &str, regex: bool, case_sensitive: bool) -> Result<Matcher> {
+        Matcher::new(Filter { text: text.to_owned(), regex, case_sensitive, ..Filter::default() })
+    }
+
+    #[test]
+    fn text_is_found_in_any_bytes() {
+        for (text, regex, case_sensitive, bytes, is_found) in [
+            ("a.c", false, false, &b"\xff A.C"[..], true),
+            ("a.c", false, false, b"abc", false),
+            ("a.c", false, true, b"A.C", false),
+            ("größe", false, false, "GRÖßE".as_bytes(), true),
+            (r"\bid=\d{3}$", true, false, b"x id=123", true),
+            (r"^id", true, false, b"x id", false),
+        ] {
+            assert_eq!(
+                matcher(text, regex, case_sensitive).unwrap().finds(bytes),
+                is_found,
+                "{text}"
+            );
+        }
+    }
+
+    #[test]
+    fn invalid_long_and_explosive_patterns_are_rejected() {
+        for text in ["(", &"a".repeat(PATTERN_BYTES_MAX + 1), "(a{999}){999}", "a[ab]{40}c"] {
+            assert!(matches!(matcher(text, true, true), Err(ApiError::Invalid(_))), "{text}");
+        }
+    }
+}

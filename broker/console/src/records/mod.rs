@@ -1,0 +1,16 @@
+//! The record browser: pages of records, searches, and producing a record.
+//!
+//! The server keeps no state per search. A request does a bounded amount of work and returns a
+//! cursor with the offsets that remain; a client cancels by not continuing.
+
+mod matcher;
+mod pacer;
+mod page;
+mod produce;
+mod render;
+mod scan;
+mod search;
+
+pub use pacer::Pacer;
+pub use produce::produce;
+pub use search::search;

@@ -1,0 +1,151 @@
+//! A bounded page of records, merged from several partitions.
+
+use std::collections::VecDeque;
+
+use client::ScannedRecord;
+
+/// A page ends with the record that reaches this size.
+const PAGE_BYTES_MAX: usize = 4 << 20;
+/// Longer keys and values are cut.
+const FIELD_BYTES_MAX: usize = 1 << 20;
+const HEADER_BYTES_MAX: usize = 16 << 10;
+const HEADERS_MAX: usize = 128;
+/// Counted for each header, so that empty ones fill a page too.
+const HEADER_OVERHEAD_BYTES: usize = 64;
+
+/// The start of a key, value or header, and its whole size.
+#[derive(Clone, Debug, Default)]
+pub struct Field {
+    pub bytes: Vec<u8>,
+    pub size: usize,
+}
+
+impl Field {
+    fn cut(bytes: &[u8], bytes_max: usize) -> Field {
+        Field { bytes: bytes[..bytes.len().min(bytes_max)].to_vec(), size: bytes.len() }
+    }
+}
+
+/// A record that is kept for a page.
+#[derive(Clone, Debug, Default)]
+pub struct Kept {
+    pub partition: i32,
+    pub offset: i64,
+    pub timestamp_ms: i64,
+    pub key: Option<Field>,
+    pub value: Option<Field>,
+    pub headers: Vec<(Field, Option<Field>)>,
+    pub header_count: usize,
+}
+
+impl Kept {
+    pub fn of(partition: i32, record: &ScannedRecord<'_>) -> Kept {
+        let cut = |bytes| Field::cut(bytes, HEADER_BYTES_MAX);
+        let headers = record.headers().take(HEADERS_MAX);
+        Kept {
+            partition,
+            offset: record.offset,
+            timestamp_ms: record.timestamp_ms,
+            key: record.key.map(|bytes| Field::cut(bytes, FIELD_BYTES_MAX)),
+            value: record.value.map(|bytes| Field::cut(bytes, FIELD_BYTES_MAX)),
+            headers: headers.map(|(name, value)| (cut(name), value.map(cut))).collect(),
+            header_count: record.headers().count(),
+        }
+    }
+
+    fn bytes(&self) -> usize {
+        let headers = self.headers.iter().flat_map(|(name, value)| value.iter().chain([name]));
+        let fields = self.key.iter().chain(&self.value).chain(headers);
+        fields.map(|field| field.bytes.len()).sum::<usize>()
+            + self.headers.len() * HEADER_OVERHEAD_BYTES
+    }
+}
+
+/// Records in reading order, within a count and [`PAGE_BYTES_MAX`].
+#[derive(Debug)]
+pub struct Page {
+    pub records: VecDeque<Kept>,
+    limit: usize,
+    bytes: usize,
+}
+
+impl Page {
+    pub fn new(limit: usize) -> Page {
+        Page { records: VecDeque::new(), limit, bytes: 0 }
+    }
+
+    /// An empty page with the room that this one has left.
+    pub fn remainder(&self) -> Page {
+        Page { records: VecDeque::new(), limit: self.limit - self.records.len(), bytes: self.bytes }
+    }
+
+    pub fn is_full(&self) -> bool {
+        self.records.len() >= self.limit || self.bytes >= PAGE_BYTES_MAX
+    }
+
+    pub fn push(&mut self, record: Kept) {
+        self.bytes += record.bytes();
+        self.records.push_back(record);
+    }
+
+    /// Adds a record, and drops the earliest ones to make room. Returns whether it dropped any.
+    pub fn push_evicting(&mut self, record: Kept) -> bool {
+        let before = self.records.len();
+        while self.is_full()
+            && let Some(first) = self.records.pop_front()
+        {
+            self.bytes -= first.bytes();
+        }
+        self.push(record);
+        self.records.len() <= before
+    }
+
+    /// The start of the merge of both pages by timestamp. Each keeps its own order, so the result
+    /// holds a prefix of each even if producers' clocks jump.
+    pub fn merge(self, other: Page, is_newest_first: bool) -> Page {
+        let (mut merged, mut ours, mut theirs) =
+            (Page::new(self.limit), self.records, other.records);
+        while !merged.is_full() {
+            let takes_theirs = match (ours.front(), theirs.front()) {
+                (Some(a), Some(b)) if is_newest_first => b.timestamp_ms > a.timestamp_ms,
+                (Some(a), Some(b)) => b.timestamp_ms < a.timestamp_ms,
+                (ours, _) => ours.is_none(),
+            };
+            let Some(next) = (if takes_theirs { &mut theirs } else { &mut ours }).pop_front()
+            else {
+                break;
+            };
+            merged.push(next);
+        }
+        merged
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn page(limit: usize, timestamps: &[i64]) -> Page {
+        let mut page = Page::new(limit);
+        timestamps.iter().for_each(|at| page.push(Kept { timestamp_ms: *at, ..Kept::default() }));
+        page
+    }
+
+    #[test]
+    fn a_merge_keeps_a_prefix_of_each_partition_even_if_timestamps_jump() {
+        let merged = page(4, &[1, 9, 2]).merge(page(4, &[3, 4, 5, 6]), false);
+        assert_eq!(
+            merged.records.iter().map(|it| it.timestamp_ms).collect::<Vec<_>>(),
+            [1, 3, 4, 5]
+        );
+    }
+
+    #[test]
+    fn large_records_fill_a_page_before_its_count() {
+        let large =
+            Kept { value: Some(Field::cut(&vec![0; 2 << 20], FIELD_BYTES_MAX)), ..Kept::default() };
+        let mut page = Page::new(100);
+        let evictions = (0..9).filter(|_| page.push_evicting(large.clone())).count();
+        assert_eq!((page.records.len(), evictions), (4, 5));
+    }
+}

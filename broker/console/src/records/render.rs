@@ -1,0 +1,58 @@
+//! The JSON form of records. Bytes are sent as text if they are UTF-8, and as base64 otherwise.
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use serde_json::{Value, json};
+
+use super::page::{Field, Kept, Page};
+use crate::api::schemas;
+use crate::call::Call;
+
+/// A few bytes can decode to much JSON. Beyond this, the records of a page stay undecoded.
+const DECODED_BYTES_MAX: usize = 16 << 20;
+
+pub fn records(call: &Call<'_>, page: &Page) -> Value {
+    let mut decoded_bytes = 0;
+    let mut with_schema = |field: &Field| {
+        let mut rendered = plain(field);
+        let is_decodable = field.bytes.len() == field.size && decoded_bytes < DECODED_BYTES_MAX;
+        match is_decodable.then(|| schemas::decode(call, &field.bytes)).flatten() {
+            Some(Ok((id, text))) => {
+                decoded_bytes += text.len();
+                rendered["schema"] = json!({ "id": id, "json": text });
+            }
+            Some(Err(error)) => rendered["schemaError"] = error.to_string().into(),
+            None => {}
+        }
+        rendered
+    };
+    let render = |record: &Kept| {
+        let headers = record.headers.iter().map(|(name, value)| {
+            json!({ "name": String::from_utf8_lossy(&name.bytes), "value": value.as_ref().map(plain) })
+        });
+        json!({
+            "partition": record.partition,
+            "offset": record.offset,
+            "timestamp": record.timestamp_ms,
+            "key": record.key.as_ref().map(&mut with_schema),
+            "value": record.value.as_ref().map(&mut with_schema),
+            "headers": headers.collect::<Value>(),
+            "headerCount": record.header_count,
+        })
+    };
+    page.records.iter().map(render).collect()
+}
+
+fn plain(Field { bytes, size }: &Field) -> Value {
+    let is_cut = bytes.len() < *size;
+    let text = match str::from_utf8(bytes) {
+        Err(error) if is_cut && error.error_len().is_none() => {
+            str::from_utf8(&bytes[..error.valid_up_to()])
+        }
+        text => text,
+    };
+    match text {
+        Ok(text) => json!({ "size": size, "truncated": is_cut, "text": text }),
+        Err(_) => json!({ "size": size, "truncated": is_cut, "base64": STANDARD.encode(bytes) }),
+    }
+}

@@ -1,0 +1,156 @@
+//! The table of API routes. A row says whether it changes anything, so no handler can forget the
+//! read-only check.
+
+use http_server::Request;
+use serde_json::Value;
+
+use crate::api::{access, groups, overview, reassignments, schemas, topics};
+use crate::call::Call;
+use crate::error::{ApiError, Result};
+use crate::records;
+
+/// Kafka's strings have a 16-bit length.
+const PARAMETER_BYTES_MAX: usize = 4096;
+
+type Handler = fn(&Call<'_>) -> Result<Value>;
+
+pub struct Route {
+    method: &'static str,
+    /// Below `/api/`. `*` stands for one segment, and a final `**` for the rest.
+    path: &'static str,
+    pub is_change: bool,
+    pub handler: Handler,
+}
+
+const fn read(method: &'static str, path: &'static str, handler: Handler) -> Route {
+    Route { method, path, is_change: false, handler }
+}
+
+const fn change(method: &'static str, path: &'static str, handler: Handler) -> Route {
+    Route { method, path, is_change: true, handler }
+}
+
+static ROUTES: &[Route] = &[
+    read("GET", "overview", overview::get),
+    read("GET", "topics", topics::list),
+    change("POST", "topics", topics::create),
+    read("GET", "topics/*", topics::describe),
+    change("DELETE", "topics/*", topics::delete),
+    change("POST", "topics/*/partitions", topics::add_partitions),
+    read("GET", "topics/*/configs", topics::configs),
+    change("PATCH", "topics/*/configs", topics::alter_configs),
+    read("GET", "topics/*/groups", groups::list_of_topic),
+    read("POST", "topics/*/search", records::search),
+    change("POST", "topics/*/records", records::produce),
+    read("GET", "groups", groups::list),
+    read("GET", "groups/*", groups::describe),
+    change("DELETE", "groups/*", groups::delete),
+    read("POST", "groups/*/offsets/preview", groups::preview_reset),
+    change("PUT", "groups/*/offsets", groups::reset),
+    read("GET", "acls", access::acls),
+    change("POST", "acls", access::create_acls),
+    change("DELETE", "acls", access::delete_acls),
+    read("GET", "users", access::users),
+    change("PUT", "users/*", access::set_password),
+    change("DELETE", "users/*", access::delete_user),
+    read("GET", "roles", access::roles),
+    change("PUT", "roles/*/members/*", access::add_member),
+    change("DELETE", "roles/*/members/*", access::remove_member),
+    read("GET", "quotas", access::quotas),
+    change("PATCH", "quotas", access::alter_quotas),
+    read("GET", "reassignments", reassignments::list),
+    read("POST", "reassignments/plan", reassignments::plan),
+    change("POST", "reassignments", reassignments::start),
+    change("DELETE", "reassignments", reassignments::cancel),
+    read("GET", "registry/**", schemas::forward),
+    read("POST", "registry/compatibility/**", schemas::forward),
+    change("POST", "registry/**", schemas::forward),
+    change("PUT", "registry/**", schemas::forward),
+    change("DELETE", "registry/**", schemas::forward),
+];
+
+/// The route of a request below `/api/`, and its decoded parameters.
+pub fn find(request: &Request) -> Result<(&'static Route, Vec<String>)> {
+    let path = request.uri().path().strip_prefix("/api/").unwrap_or_default();
+    let mut error = ApiError::NotFound("there is no such route".to_owned());
+    for route in ROUTES {
+        match parameters(route.path, path) {
+            Some(found) if route.method == request.method().as_str() => {
+                return Ok((route, found.into_iter().map(percent_decode).collect::<Result<_>>()?));
+            }
+            Some(_) => error = ApiError::Method,
+            None => {}
+        }
+    }
+    Err(error)
+}
+
+fn parameters<'a>(pattern: &str, path: &'a str) -> Option<Vec<&'a str>> {
+    let (mut segments, mut found) = (path.split('/'), Vec::new());
+    for wanted in pattern.split('/') {
+        match (wanted, segments.next()?) {
+            ("**", _) => return Some(found),
+            ("*", segment) if !segment.is_empty() => found.push(segment),
+            (wanted, segment) if wanted == segment => {}
+            _ => return None,
+        }
+    }
+    segments.next().is_none().then_some(found)
+}
+
+fn percent_decode(segment: &str) -> Result<String> {
+    let decode = || {
+        let mut parts = segment.split('%');
+        let mut bytes = parts.next()?.as_bytes().to_vec();
+        for part in parts {
+            let (digits, rest) = part.split_at_checked(2)?;
+            bytes.push(u8::from_str_radix(digits, 16).ok()?);
+            bytes.extend_from_slice(rest.as_bytes());
+        }
+        String::from_utf8(bytes).ok().filter(|name| name.len() <= PARAMETER_BYTES_MAX)
+    };
+    decode().ok_or_else(|| {
+        let limit = PARAMETER_BYTES_MAX;
+        ApiError::Invalid(format!("a name in the path must be UTF-8 of at most {limit} bytes"))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn find_for(method: &str, path: &str) -> Result<(&'static str, Vec<String>), u16> {
+        let mut request = Request::default();
+        *request.method_mut() = method.parse().unwrap();
+        *request.uri_mut() = path.parse().unwrap();
+        find(&request).map(|(route, found)| (route.path, found)).map_err(|e| e.status().as_u16())
+    }
+
+    #[test]
+    fn a_path_finds_its_route_and_decoded_names() {
+        let found = find_for("GET", "/api/groups/a%2Fb%20%C3%A9?x=1");
+        assert_eq!(found, Ok(("groups/*", vec!["a/b é".to_owned()])));
+        assert_eq!(find_for("GET", "/api/registry/subjects/a").unwrap().0, "registry/**");
+        for path in ["/api/groups/%", "/api/groups/%zz", "/api/groups/%ff"] {
+            assert_eq!(find_for("GET", path), Err(400), "{path}");
+        }
+        assert_eq!(find_for("GET", "/api/groups/"), Err(404));
+        assert_eq!(find_for("PUT", "/api/topics"), Err(405));
+    }
+
+    #[test]
+    fn every_route_is_documented() {
+        let page = include_str!("../../../docs/console.md");
+        let documented = |line: &str| {
+            let (method, path) =
+                line.strip_prefix("| `")?.split('`').next()?.split_once(" /api/")?;
+            let segments = path.split('/').map(|it| if it.starts_with('{') { "*" } else { it });
+            Some(format!("{method} {}", segments.collect::<Vec<_>>().join("/")))
+        };
+        let documented: Vec<String> = page.lines().filter_map(documented).collect();
+        for route in ROUTES.iter().filter(|route| !route.path.starts_with("registry/")) {
+            let row = format!("{} {}", route.method, route.path);
+            assert!(documented.contains(&row), "{row}");
+        }
+    }
+}

@@ -1,0 +1,72 @@
+// Formats numbers, sizes and times. An unknown value is a dash.
+
+const UNKNOWN = '–';
+const integers = new Intl.NumberFormat('en-US', { maximumFractionDigits: 0 });
+const short = new Intl.NumberFormat('en-US', { maximumSignificantDigits: 3 });
+const compact = new Intl.NumberFormat('en-US', { notation: 'compact', maximumSignificantDigits: 3 });
+
+/** @param {?number} value */
+export const count = (value) => (value === null ? UNKNOWN : integers.format(value));
+
+/** @param {number} value */
+export const perSecond = (value) => `${compact.format(value)}/s`;
+
+/** @param {number} fraction */
+export const percent = (fraction) => `${Math.round(fraction * 100)}%`;
+
+/**
+ * @param {number} value
+ * @param {string} noun
+ */
+export const plural = (value, noun) => `${count(value)} ${noun}${value === 1 ? '' : 's'}`;
+
+/** @param {?number} value */
+export function bytes(value) {
+  if (value === null) return UNKNOWN;
+  const units = ['B', 'kB', 'MB', 'GB', 'TB', 'PB'];
+  let unit = 0;
+  while (value >= 999.5 * 1000 ** unit && unit < units.length - 1) unit++;
+  return `${short.format(value / 1000 ** unit)} ${units[unit]}`;
+}
+
+/** @param {number} value */
+export const byteRate = (value) => `${bytes(value)}/s`;
+
+/** @param {number} us */
+export function latency(us) {
+  if (us < 999.5) return `${short.format(us)} µs`;
+  return us < 999_500 ? `${short.format(us / 1e3)} ms` : `${short.format(us / 1e6)} s`;
+}
+
+/** @param {?number} ms */
+export function age(ms) {
+  if (ms === null) return UNKNOWN;
+  const seconds = Math.round(ms / 1000);
+  const [minutes, hours] = [Math.floor(seconds / 60), Math.floor(seconds / 3600)];
+  if (ms < 10_000) return `${Math.round(ms / 100) / 10} s`;
+  if (seconds < 120) return `${seconds} s`;
+  if (minutes < 60) return `${minutes} min ${seconds % 60} s`;
+  return hours < 48 ? `${hours} h ${minutes % 60} min` : `${count(Math.floor(hours / 24))} d ${hours % 24} h`;
+}
+
+/**
+ * A time in the browser's zone, as 2025-01-31 14:05:09.123.
+ * @param {number} ms
+ */
+export function timestamp(ms) {
+  if (ms < 0) return UNKNOWN;
+  const local = new Date(ms - new Date(ms).getTimezoneOffset() * 60_000);
+  return Number.isNaN(local.getTime()) ? String(ms) : local.toISOString().replace('T', ' ').slice(0, -1);
+}
+
+/** @param {number} ms */
+export const clock = (ms) => timestamp(ms).slice(11, 19);
+
+/**
+ * The sum of the known values.
+ * @param {(?number)[]} values
+ */
+export function sum(values) {
+  const known = values.filter((value) => value !== null);
+  return known.length > 0 ? known.reduce((total, value) => total + value) : null;
+}

@@ -1,0 +1,147 @@
+// The frame of the console: session, navigation, theme and keyboard shortcuts.
+
+/** @import { IconName } from './dom.js' */
+/** @import { Session, View } from './types.js' */
+import { ApiError, LOGGED_OUT, call, get } from './api.js';
+import { openDialog, toasts } from './dialog.js';
+import { fill, h, icon } from './dom.js';
+import { errorState } from './live.js';
+import { accessPage } from './pages/access.js';
+import { groupPage } from './pages/group.js';
+import { groupsPage } from './pages/groups.js';
+import { loginPage } from './pages/login.js';
+import { overviewPage } from './pages/overview.js';
+import { reassignmentsPage } from './pages/reassignments.js';
+import { schemasPage, subjectPage } from './pages/schemas.js';
+import { topicPage } from './pages/topic.js';
+import { topicsPage } from './pages/topics.js';
+import { badge, emptyState, heading, link } from './widgets.js';
+
+/** @typedef {(view: View) => void} Page */
+/** @type {{name: IconName, label: string, page: Page, item?: Page}[]} The shortcut is `g` and the first letter. */
+const SECTIONS = [
+  { name: 'overview', label: 'Overview', page: overviewPage },
+  { name: 'topics', label: 'Topics', page: topicsPage, item: topicPage },
+  { name: 'groups', label: 'Groups', page: groupsPage, item: groupPage },
+  { name: 'schemas', label: 'Schemas', page: schemasPage, item: subjectPage },
+  { name: 'access', label: 'Access', page: accessPage },
+  { name: 'reassignments', label: 'Reassignments', page: reassignmentsPage },
+];
+const THEME_KEY = 'millrace-theme';
+
+const main = h('main', { tabIndex: -1 });
+const navigation = h('nav', { ariaLabel: 'Sections' });
+/** @type {?Session} */
+let session = null;
+let visit = new AbortController();
+let previousKey = '';
+
+async function start() {
+  leavePage();
+  session = null;
+  try {
+    session = await /** @type {Promise<Session>} */ (get('session'));
+    fill(document.body, shell(session), toasts);
+    showPage();
+  } catch (error) {
+    const needsLogin = error instanceof ApiError && error.status === 401;
+    fill(document.body, h('main', 'login', needsLogin ? loginPage(start) : errorState(error, start)));
+    document.querySelector('input')?.focus();
+  }
+}
+
+/** @param {Session} current */
+function shell({ principal, authenticated, readOnly, node, version, clusterId }) {
+  /**
+   * @param {IconName} symbol
+   * @param {string} label
+   * @param {() => unknown} action
+   */
+  const tool = (symbol, label, action) => h('button', { onclick: () => void action() }, icon(symbol), label);
+  const who = h('div', 'who small',
+    authenticated && h('strong', {}, principal),
+    h('span', { className: 'muted', title: `Cluster ${clusterId}` }, `Node ${node} · version ${version}`),
+    readOnly && badge('Read-only', 'warn'),
+  );
+  const footer = h('footer', {},
+    tool('theme', 'Switch theme', switchTheme),
+    tool('keys', 'Shortcuts', showShortcuts),
+    authenticated && tool('leave', 'Log out', () => call('DELETE', 'session').finally(start)),
+    who,
+  );
+  const brand = h('div', 'brand', h('img', { src: 'icon.svg', alt: '' }), 'Millrace');
+  const skip = h('button', { className: 'skip', onclick: () => main.focus() }, 'Skip to content');
+  return h('div', 'shell', skip, h('aside', 'side', h('div', {}, brand, navigation, footer)), main);
+}
+
+function leavePage() {
+  visit.abort();
+  visit = new AbortController();
+  document.querySelectorAll('dialog').forEach((dialog) => dialog.close());
+}
+
+/** The decoded segments of the location. */
+function route() {
+  try {
+    return location.hash.split('/').slice(1).filter(Boolean).map(decodeURIComponent);
+  } catch {
+    return ['invalid'];
+  }
+}
+
+function showPage() {
+  if (!session) return;
+  leavePage();
+  const [name = 'overview', ...path] = route();
+  fill(navigation, ...SECTIONS.map((section) => {
+    const ariaCurrent = section.name === name ? 'page' : null;
+    return h('a', { href: `#/${section.name}`, ariaCurrent }, icon(section.name), section.label);
+  }));
+  fill(main);
+  main.focus({ preventScroll: true });
+  window.scrollTo(0, 0);
+  const section = SECTIONS.find((known) => known.name === name);
+  const page = (path.length > 0 ? section?.item : undefined) ?? section?.page ?? unknownPage;
+  page({ root: main, signal: visit.signal, session, path });
+}
+
+/** @param {View} view */
+function unknownPage({ root }) {
+  const state = emptyState('There is no such page', 'Check the address.', { action: link('overview', 'Go to the overview') });
+  root.append(heading('Not found'), h('div', 'card', state));
+}
+
+function switchTheme() {
+  const { dataset } = document.documentElement;
+  const isDark = dataset.theme ? dataset.theme === 'dark' : matchMedia('(prefers-color-scheme: dark)').matches;
+  dataset.theme = isDark ? 'light' : 'dark';
+  localStorage.setItem(THEME_KEY, dataset.theme);
+}
+
+function showShortcuts() {
+  /** @type {[keys: string[], effect: string][]} */
+  const shortcuts = [[['/'], 'Filter or search'], [['↓', '↑'], 'Move between rows'], [['Esc'], 'Close a dialog'], [['?'], 'Show this list']];
+  for (const { name, label } of SECTIONS) shortcuts.push([['g', name.charAt(0)], `Go to ${label}`]);
+  const rows = shortcuts.map(([keys, effect]) => h('div', 'row', effect, h('span', 'push'), ...keys.map((key) => h('kbd', {}, key))));
+  openDialog({ title: 'Keyboard shortcuts', body: rows });
+}
+
+/** @param {KeyboardEvent} event */
+function handleShortcut(event) {
+  const isTyping = event.target instanceof Element && event.target.closest('input, textarea, select, dialog');
+  if (!session || isTyping || event.ctrlKey || event.metaKey || event.altKey) return;
+  const section = previousKey === 'g' && SECTIONS.find(({ name }) => name.charAt(0) === event.key);
+  previousKey = section ? '' : event.key;
+  if (section) location.hash = `#/${section.name}`;
+  else if (event.key === '?') showShortcuts();
+  else if (event.key === '/') /** @type {?HTMLElement} */ (main.querySelector('input[type=search]'))?.focus();
+  else return;
+  event.preventDefault();
+}
+
+const theme = localStorage.getItem(THEME_KEY);
+if (theme) document.documentElement.dataset.theme = theme;
+window.addEventListener('hashchange', showPage);
+window.addEventListener('keydown', handleShortcut);
+window.addEventListener(LOGGED_OUT, () => session && void start());
+void start();

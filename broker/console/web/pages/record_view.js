@@ -1,0 +1,138 @@
+// Shows the bytes of a record as decoded JSON, JSON, text or hex.
+
+/** @import { Child } from '../dom.js' */
+/** @import { Field, Header, TopicRecord } from '../types.js' */
+import { openDialog } from '../dialog.js';
+import { fill, h } from '../dom.js';
+import { bytes, count, timestamp } from '../format.js';
+import { isJson, jsonBlock } from '../json.js';
+import { Table } from '../table.js';
+import { badge, button, notice, segments } from '../widgets.js';
+
+const PREVIEW_CHARS = 240;
+/** Characters shown before a match that lies deep in a value. */
+const CONTEXT_CHARS = 24;
+const DUMP_BYTES_MAX = 64 * 1024;
+// eslint-disable-next-line no-control-regex -- these mark binary data that happens to be UTF-8
+const CONTROL = /[\0-\x08\x0e-\x1a]/;
+
+/** @param {Field} field */
+function bytesOf({ text, base64 = '' }) {
+  return text === undefined ? Uint8Array.from(atob(base64), (char) => char.charCodeAt(0)) : new TextEncoder().encode(text);
+}
+
+/** @param {Uint8Array} data */
+const hex = (data) => Array.from(data, (byte) => byte.toString(16).padStart(2, '0')).join(' ');
+
+/** @param {Field} field */
+const readableText = ({ text }) => (text === undefined || CONTROL.test(text) ? undefined : text);
+
+/**
+ * One line for a table, with the first occurrence of `wanted` marked.
+ * @param {?Field} field
+ * @param {string} [wanted]
+ * @returns {Child[]}
+ */
+export function preview(field, wanted = '') {
+  if (!field) return [h('span', 'muted', 'null')];
+  if (field.size === 0) return [h('span', 'muted', 'empty')];
+  const text = field.schema?.json ?? readableText(field);
+  if (text === undefined) {
+    const start = { ...field, text: field.text?.slice(0, PREVIEW_CHARS), base64: field.base64?.slice(0, PREVIEW_CHARS) };
+    return [h('span', 'muted', hex(bytesOf(start).subarray(0, PREVIEW_CHARS / 3)))];
+  }
+  const at = wanted ? text.toLowerCase().indexOf(wanted.toLowerCase()) : -1;
+  if (at < 0) return [text.slice(0, PREVIEW_CHARS)];
+  const [start, end] = [at > 2 * CONTEXT_CHARS ? at - CONTEXT_CHARS : 0, at + wanted.length];
+  return [start > 0 && '…', text.slice(start, at), h('mark', {}, text.slice(at, end)), text.slice(end, end + PREVIEW_CHARS)];
+}
+
+/** @param {Uint8Array} data */
+function hexDump(data) {
+  const lines = [];
+  for (let at = 0; at < Math.min(data.length, DUMP_BYTES_MAX); at += 16) {
+    const line = data.subarray(at, at + 16);
+    const text = Array.from(line, (byte) => (byte >= 32 && byte < 127 ? String.fromCharCode(byte) : '.')).join('');
+    lines.push(`${at.toString(16).padStart(8, '0')}  ${hex(line).padEnd(47)}  ${text}`);
+  }
+  if (data.length > DUMP_BYTES_MAX) lines.push(`… ${count(data.length - DUMP_BYTES_MAX)} more bytes; download them to see the rest`);
+  return lines.join('\n');
+}
+
+/**
+ * @param {Field} field
+ * @param {string} name
+ */
+function download(field, name) {
+  const href = URL.createObjectURL(new Blob([bytesOf(field)], { type: 'application/octet-stream' }));
+  h('a', { href, download: name }).click();
+  URL.revokeObjectURL(href);
+}
+
+/**
+ * A key or value with the formats that apply to it; the most readable one is chosen.
+ * @param {string} title
+ * @param {?Field} field
+ * @param {string} fileName
+ */
+function fieldView(title, field, fileName) {
+  if (!field) return h('div', 'row', h('h3', {}, title), badge('null'));
+  const { schema, text } = field;
+  const asText = () => h('pre', 'code', text ?? new TextDecoder().decode(bytesOf(field)));
+  /** @type {Record<string, () => HTMLElement>} */
+  const formats = {
+    ...(schema && { Schema: () => jsonBlock(schema.json) }),
+    ...(text !== undefined && /^\s*[{[]/.test(text) && isJson(text) && { JSON: () => jsonBlock(text) }),
+    ...(readableText(field) !== undefined && { Text: asText }),
+    Hex: () => h('pre', 'code', hexDump(bytesOf(field))),
+  };
+  formats.Text = asText;
+  const content = h('div');
+  const header = h('div', 'row',
+    h('h3', {}, title),
+    badge(bytes(field.size)),
+    schema && badge(`Schema ${schema.id}`, 'info'),
+    field.truncated && badge('Only the start is shown', 'warn'),
+    h('span', 'push'),
+    !field.truncated && button('Download', () => download(field, fileName), 'compact'),
+    segments(Object.keys(formats), (name) => fill(content, formats[name]?.())),
+  );
+  const problem = field.schemaError && notice(`Not decoded by schema: ${field.schemaError}`, 'info');
+  return h('section', { className: 'stack', ariaLabel: title }, header, problem, content);
+}
+
+/** @param {TopicRecord} record */
+function headersView({ headers, headerCount }) {
+  if (headerCount === 0) return h('div', 'row', h('h3', {}, 'Headers'), badge('none'));
+  /** @type {Table<Header & {index: number}>} */
+  const table = new Table({
+    isLog: true,
+    key: (header) => String(header.index),
+    empty: () => h('div'),
+    columns: [
+      { title: 'Name', value: (header) => header.name, kind: 'mono wrap' },
+      { title: 'Value', cell: ({ value }) => (value && readableText(value)) || preview(value), kind: 'mono wrap' },
+    ],
+  });
+  table.set(headers.map((header, index) => ({ ...header, index })));
+  const omitted = headerCount > headers.length && badge(`The first ${headers.length} of ${count(headerCount)}`, 'warn');
+  return h('section', 'stack', h('div', 'row', h('h3', {}, 'Headers'), omitted), table.element);
+}
+
+/**
+ * @param {string} topic
+ * @param {TopicRecord} record
+ */
+export function showRecord(topic, record) {
+  const name = `${topic}-${record.partition}-${record.offset}`;
+  openDialog({
+    title: `Offset ${record.offset} of partition ${record.partition}`,
+    wide: true,
+    body: [
+      h('p', 'muted', `${topic} · ${timestamp(record.timestamp)}`),
+      fieldView('Key', record.key, `${name}.key`),
+      fieldView('Value', record.value, `${name}.value`),
+      headersView(record),
+    ],
+  });
+}

@@ -1,0 +1,206 @@
+// The record browser: pages, search and live tail.
+//
+// The server does a bounded amount of work per request and returns a cursor. A search repeats the
+// request until it has a page of matches, so cancelling only has to stop that loop.
+
+/** @import { RecordPage, TopicRecord, View } from '../types.js' */
+import { ApiError, call, messageOf, path } from '../api.js';
+import { fill, h } from '../dom.js';
+import { bytes, count, percent, plural, timestamp } from '../format.js';
+import { pause } from '../live.js';
+import { Table } from '../table.js';
+import { badge, button, checkbox, emptyState, field, input, notice, progress, select } from '../widgets.js';
+import { preview, showRecord } from './record_view.js';
+
+/** @typedef {'reading' | 'tailing' | 'idle' | 'failed'} Mode */
+
+const PAGE_RECORDS = 50;
+/** The table drops rows beyond this, at the end opposite to where they arrive. */
+const ROWS_MAX = 1000;
+const TAIL_ROWS_MAX = 200;
+const TAIL_INTERVAL_MS = 500;
+
+/**
+ * The controls that choose what to read.
+ * @param {number} partitionCount
+ */
+function queryForm(partitionCount) {
+  const from = select([['newest', 'Newest'], ['oldest', 'Oldest'], ['offset', 'Offset'], ['time', 'Time']]);
+  const offset = input({ type: 'number', min: '0', value: '0' });
+  const time = input({ type: 'datetime-local', step: '1', value: timestamp(Date.now() - 3_600_000).slice(0, 19) });
+  const partition = select([['', 'All'], ...Array.from({ length: partitionCount }, (_, index) => /** @type {[string, string]} */ ([`${index}`, `${index}`]))]);
+  const text = input({ type: 'search', maxLength: 1024, placeholder: 'Text in keys, values or headers' });
+  const part = select([['', 'Anywhere'], ['key', 'Keys'], ['value', 'Values'], ['headers', 'Headers']]);
+  const [regex, exactCase, committed] = [checkbox('Regular expression'), checkbox('Match case'), checkbox('Committed only')];
+  const [offsetField, timeField, textField] = [field('Offset', offset), field('Time', time), field('Search', text)];
+  textField.classList.add('grow');
+  const showPosition = () => ([offsetField.hidden, timeField.hidden] = [from.value !== 'offset', from.value !== 'time']);
+  from.addEventListener('change', showPosition);
+  showPosition();
+  const query = () => ({
+    from: { offset: { offset: offset.valueAsNumber || 0 }, time: { time: new Date(time.value).getTime() || 0 } }[from.value] ?? from.value,
+    partition: partition.value ? Number(partition.value) : null,
+    committedOnly: committed.box.checked,
+    filter: text.value ? { text: text.value, in: part.value ? [part.value] : [], regex: regex.box.checked, caseSensitive: exactCase.box.checked } : null,
+  });
+  return {
+    query,
+    text,
+    fields: [field('Start at', from), offsetField, timeField, field('Partition', partition), textField, field('Search in', part)],
+    options: [regex.element, exactCase.element, committed.element],
+  };
+}
+
+/**
+ * Returns a function that reads the first page again.
+ * @param {View} view
+ * @param {string} topic
+ * @param {number} partitionCount
+ */
+export function recordBrowser(view, topic, partitionCount) {
+  const controls = queryForm(partitionCount);
+  const [status, problem] = [h('div', { className: 'row push small muted', role: 'status' }), h('div', { hidden: true })];
+  let query = controls.query();
+  let run = new AbortController();
+  /** @type {TopicRecord[]} */
+  let rows = [];
+  /** @type {{cursor: unknown, scanned: number, bytes: number, found: number, remaining: number}} */
+  let state = { cursor: null, scanned: 0, bytes: 0, found: 0, remaining: 0 };
+  /** @type {Mode} */
+  let mode = 'idle';
+
+  const wanted = () => (query.filter && !query.filter.regex ? query.filter.text : '');
+  const empty = () => {
+    if (mode === 'reading') return h('div', 'empty muted', query.filter ? 'Searching…' : 'Loading…');
+    if (mode === 'tailing') return emptyState('Waiting for records', 'New records appear here as they are produced.');
+    if (mode === 'failed') return h('div', 'empty muted', 'No records were read.');
+    if (!query.filter) return emptyState('No records', 'There are no records at this position. Produce one, or start elsewhere.');
+    return emptyState('No matches', state.cursor ? 'No record has matched so far.' : 'No record matches the search.');
+  };
+  /** @type {Table<TopicRecord>} */
+  const table = new Table({
+    isLog: true,
+    key: (record) => `${record.partition}@${record.offset}`,
+    open: (record) => showRecord(topic, record),
+    empty,
+    columns: [
+      { title: 'Timestamp', cell: (record) => h('button', 'link', timestamp(record.timestamp)), kind: 'mono' },
+      { title: 'Partition', cell: (record) => record.partition, kind: 'number' },
+      { title: 'Offset', cell: (record) => record.offset, kind: 'number' },
+      { title: 'Key', cell: (record) => preview(record.key, wanted()), kind: 'mono key' },
+      { title: 'Value', cell: (record) => preview(record.value, wanted()), kind: 'mono fill' },
+      { title: 'Size', cell: (record) => bytes((record.key?.size ?? 0) + (record.value?.size ?? 0)), kind: 'number' },
+    ],
+  });
+
+  /** @param {Mode} next */
+  const show = (next) => {
+    mode = next;
+    table.set(rows);
+    tail.ariaPressed = String(mode === 'tailing');
+    cancel.hidden = mode !== 'reading' || !query.filter;
+    more.hidden = mode === 'reading' || mode === 'tailing' || !state.cursor;
+    more.textContent = query.filter ? 'Continue searching' : 'Load more';
+    const total = state.scanned + state.remaining;
+    if (mode === 'tailing') {
+      fill(status, badge('Live', 'good'), plural(state.found, 'new record'), state.remaining > 0 && ` · ${count(state.remaining)} skipped to keep up`);
+    } else if (query.filter && total > 0) {
+      const scanned = `Searched ${count(state.scanned)} of ${plural(total, 'record')} (${percent(state.scanned / total)}, ${bytes(state.bytes)})`;
+      fill(status, progress(state.scanned, total), `${scanned} · ${count(state.found)} found`);
+    } else {
+      fill(status, rows.length > 0 && plural(rows.length, 'record'));
+    }
+  };
+  /** @param {HTMLElement} [message] */
+  const warn = (message) => {
+    fill(problem, message);
+    problem.hidden = !message;
+  };
+  const stop = () => {
+    run.abort();
+    run = new AbortController();
+    return AbortSignal.any([run.signal, view.signal]);
+  };
+  const clear = () => {
+    [query, rows, state] = [controls.query(), [], { cursor: null, scanned: 0, bytes: 0, found: 0, remaining: 0 }];
+    warn();
+  };
+  /**
+   * @param {object} more
+   * @param {AbortSignal} signal
+   */
+  const request = async (more, signal) => {
+    /** @type {RecordPage} */
+    const page = await call('POST', path`topics/${topic}/search`, { ...query, ...more }, signal);
+    warn(page.unavailable.length > 0 ? notice(`Partitions without a leader are left out: ${page.unavailable.join(', ')}.`, 'warn') : undefined);
+    state.found += page.records.length;
+    return page;
+  };
+
+  const readPage = async () => {
+    const [signal, goal] = [stop(), state.found + PAGE_RECORDS];
+    try {
+      do {
+        show('reading');
+        const page = await request({ cursor: state.cursor, limit: goal - state.found }, signal);
+        const { cursor, remaining } = page;
+        state = { ...state, cursor, remaining, scanned: state.scanned + page.scanned, bytes: state.bytes + page.scannedBytes };
+        rows = [...rows, ...page.records].slice(-ROWS_MAX);
+        if (query.filter) rows.sort((a, b) => (query.from === 'newest' ? -1 : 1) * (a.timestamp - b.timestamp));
+      } while (query.filter && state.cursor && state.found < goal);
+      show('idle');
+    } catch (error) {
+      if (signal.aborted) return;
+      warn(notice(messageOf(error), 'bad'));
+      show('failed');
+    }
+  };
+  const restart = () => {
+    clear();
+    void readPage();
+  };
+
+  const followTail = async () => {
+    const signal = stop();
+    clear();
+    /** @type {?Record<string, number>} */
+    let after = null;
+    while (!signal.aborted) {
+      try {
+        /** @type {RecordPage} */
+        const page = await request(after ? { from: 'newest', after, limit: PAGE_RECORDS } : { from: 'newest', filter: null, cursor: [] }, signal);
+        after = Object.assign(after ?? {}, page.ends);
+        state.remaining += page.remaining;
+        rows = [...page.records, ...rows].slice(0, TAIL_ROWS_MAX);
+      } catch (error) {
+        if (signal.aborted) return;
+        warn(notice(messageOf(error), 'bad'));
+        if (error instanceof ApiError && error.status >= 400 && error.status < 500) return show('failed');
+      }
+      show('tailing');
+      await pause(TAIL_INTERVAL_MS, signal);
+    }
+  };
+  const halt = () => {
+    stop();
+    if (mode === 'tailing') state.remaining = 0;
+    show('idle');
+  };
+
+  const tail = button('Live tail', () => (mode === 'tailing' ? halt() : followTail()));
+  const [cancel, more] = [button('Cancel', halt, 'compact'), button('Load more', readPage)];
+  const form = h('form', 'card toolbar',
+    h('div', 'row', ...controls.fields, h('button', {}, 'Search'), tail),
+    h('div', 'row', ...controls.options, h('div', 'row push check', status, cancel)),
+  );
+  const apply = () => (mode === 'tailing' ? void followTail() : restart());
+  form.onsubmit = (event) => {
+    event.preventDefault();
+    apply();
+  };
+  form.onchange = (event) => event.target !== controls.text && apply();
+  controls.text.oninput = () => controls.text.value === '' && apply();
+  view.root.append(form, problem, table.element, h('div', 'row', more));
+  restart();
+  return () => void (mode === 'tailing' || restart());
+}

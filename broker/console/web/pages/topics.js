@@ -1,0 +1,92 @@
+// The list of topics, and creating one.
+
+/** @import { Topic, View } from '../types.js' */
+import { call, path } from '../api.js';
+import { openDialog } from '../dialog.js';
+import { h } from '../dom.js';
+import { bytes, plural, sum } from '../format.js';
+import { live } from '../live.js';
+import { Table, numbers } from '../table.js';
+import { badge, changeButton, checkbox, emptyState, field, heading, input, link } from '../widgets.js';
+
+/** @param {Topic} topic */
+export function topicBadges(topic) {
+  return [
+    topic.leaderless > 0 && badge(`${topic.leaderless} without a leader`, 'bad'),
+    topic.underReplicated > 0 && badge(`${topic.underReplicated} under-replicated`, 'warn'),
+    topic.internal && badge('Internal'),
+    topic.compacted && badge('Compacted'),
+  ];
+}
+
+/** @param {View} view */
+export function topicsPage(view) {
+  const [internal, totals] = [checkbox('Show internal topics'), h('span', 'muted small push')];
+  /** @type {Table<Topic>} */
+  const table = new Table({
+    filter: 'Filter topics',
+    tools: [internal.element, totals],
+    key: (topic) => topic.name,
+    empty: () => emptyState('No topics', 'Create a topic, or let a producer create one.'),
+    columns: [
+      { title: 'Name', value: (topic) => topic.name, cell: ({ name }) => link(path`topics/${name}`, name), kind: 'name' },
+      { title: '', cell: topicBadges },
+      numbers('Partitions', (topic) => topic.partitions),
+      numbers('Replicas', (topic) => topic.replication),
+      numbers('Records', (topic) => topic.records),
+      numbers('Size', (topic) => topic.bytes, bytes),
+    ],
+  });
+  /** @type {Topic[]} */
+  let all = [];
+  const show = () => {
+    const topics = all.filter((topic) => internal.box.checked || !topic.internal);
+    table.set(topics);
+    totals.textContent = `${plural(topics.length, 'topic')} · ${bytes(sum(topics.map((topic) => topic.bytes)) ?? 0)}`;
+  };
+  internal.box.onchange = show;
+  view.root.append(heading('Topics', { actions: [changeButton(view, 'Create topic', createTopic, 'primary')] }));
+  live(view, 'topics', 5000, [table.element], (/** @type {Topic[]} */ topics) => {
+    all = topics;
+    show();
+  });
+}
+
+/**
+ * Parses lines of `name=value`.
+ * @param {string} text
+ * @returns {[string, string][]}
+ */
+export function parsePairs(text) {
+  return text.split('\n').filter((line) => line.trim()).map((line) => {
+    const at = line.indexOf('=');
+    if (at < 1) throw new Error(`Write “${line}” as name=value.`);
+    return [line.slice(0, at).trim(), line.slice(at + 1).trim()];
+  });
+}
+
+function createTopic() {
+  const name = input({ required: true, maxLength: 249 });
+  const partitions = input({ type: 'number', min: '1', placeholder: 'Cluster default' });
+  const replication = input({ type: 'number', min: '1', placeholder: 'Cluster default' });
+  const configs = h('textarea', { rows: 3, spellcheck: false, placeholder: 'retention.ms=86400000' });
+  openDialog({
+    title: 'Create a topic',
+    submit: 'Create',
+    body: [
+      field('Name', name),
+      h('div', 'fields', field('Partitions', partitions), field('Replication factor', replication)),
+      field('Configs', configs, 'One name=value per line.'),
+    ],
+    action: async () => {
+      await call('POST', 'topics', {
+        name: name.value,
+        partitions: partitions.value ? partitions.valueAsNumber : null,
+        replication: replication.value ? replication.valueAsNumber : null,
+        configs: Object.fromEntries(parsePairs(configs.value)),
+      });
+      return `Created topic ${name.value}.`;
+    },
+    done: () => (location.hash = path`#/topics/${name.value}`),
+  });
+}

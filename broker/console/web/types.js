@@ -1,0 +1,100 @@
+// The shapes of the JSON API (docs/console.md). Only the type checker loads this file.
+
+/**
+ * @typedef {object} Session
+ * @property {string} principal
+ * @property {boolean} authenticated
+ * @property {boolean} readOnly
+ * @property {number} node
+ * @property {string} clusterId
+ * @property {string} version
+ */
+
+/**
+ * What a page is given.
+ * @typedef {object} View
+ * @property {HTMLElement} root
+ * @property {AbortSignal} signal Aborted when the user leaves the page.
+ * @property {Session} session
+ * @property {string[]} path The decoded segments after the section's name.
+ */
+
+/** @typedef {{time: number, bytesIn: number, bytesOut: number, requests: number, produceP50Us: ?number, produceP99Us: ?number}} Point */
+/** @typedef {{busy: number, bytesIn: number, bytesOut: number, requests: number, partitions: number}} Shard */
+/**
+ * @typedef {object} ClusterNode
+ * @property {number} id
+ * @property {?string} address
+ * @property {?string} rack
+ * @property {boolean} broker
+ * @property {boolean} online
+ * @property {number} replicas
+ * @property {number} offlineReplicas
+ * @property {number} leaders
+ * @property {?number} connections
+ * @property {?number} diskAvailableBytes
+ * @property {boolean} diskFull
+ * @property {Shard[]} shards
+ */
+/**
+ * @typedef {object} Overview
+ * @property {?number} controller
+ * @property {number} topics
+ * @property {number} partitions
+ * @property {number} underReplicated
+ * @property {number} leaderless
+ * @property {number} reassignments
+ * @property {ClusterNode[]} nodes
+ * @property {Point[]} history
+ */
+
+/**
+ * @typedef {object} Topic
+ * @property {string} name
+ * @property {boolean} internal
+ * @property {boolean} compacted
+ * @property {number} partitions
+ * @property {number} replication
+ * @property {number} underReplicated
+ * @property {number} leaderless
+ * @property {?number} bytes
+ * @property {?number} records
+ */
+/** @typedef {{partition: number, leader: ?number, replicas: number[], inSync: number[], startOffset: ?number, endOffset: ?number, bytes: ?number}} Partition */
+/** @typedef {{topic: Topic, partitions: Partition[]}} TopicDetails */
+/** @typedef {{name: string, value: ?string, source: string, doc: ?string}} Config */
+
+/** @typedef {{size: number, truncated: boolean, text?: string, base64?: string, schema?: {id: number, json: string}, schemaError?: string}} Field */
+/** @typedef {{name: string, value: ?Field}} Header */
+/** @typedef {{partition: number, offset: number, timestamp: number, key: ?Field, value: ?Field, headers: Header[], headerCount: number}} TopicRecord */
+/**
+ * @typedef {object} RecordPage
+ * @property {TopicRecord[]} records
+ * @property {unknown} cursor
+ * @property {number} scanned
+ * @property {number} remaining
+ * @property {number} scannedBytes
+ * @property {Record<string, number>} ends
+ * @property {number[]} unavailable
+ */
+
+/** @typedef {{id: string, type: string, state: string, members: number, topics: string[], lag: ?number, lagMs: ?number}} Group */
+/** @typedef {{topic: string, partition: number}} TopicPartition */
+/** @typedef {{id: string, instanceId: ?string, clientId: string, host: string, assigned: TopicPartition[]}} Member */
+/** @typedef {TopicPartition & {committed: ?number, endOffset: ?number, lag: ?number, lagMs: ?number, member: ?string}} GroupOffset */
+/** @typedef {{id: string, type: string, state: string, assignor: string, members: Member[], offsets: GroupOffset[]}} GroupDetails */
+/** @typedef {TopicPartition & {current: ?number, offset: number, lag: number}} OffsetChange */
+
+/** @typedef {{subject: string, version: number, id: number, schemaType?: string, schema: string, references?: {name: string, subject: string, version: number}[]}} Schema */
+
+/** @typedef {{resourceType: string, patternType: string, resourceName: string, principal: string, host: string, operation: string, permission: string}} Acl */
+/** @typedef {{name: string, mechanisms: string[]}} User */
+/** @typedef {{name: string, members: string[]}} Role */
+/** @typedef {{entity: Record<string, ?string>, limits: Record<string, number>}} Quota */
+
+/** @typedef {TopicPartition & {replicas: number[], adding: number[], removing: number[], bytes: number, copiedBytes: number}} Reassignment */
+/** @typedef {{id: number, online: boolean, replicas: number, adding: number, removing: number}} NodeReplicas */
+/** @typedef {{total: number, nodes: NodeReplicas[], partitions: Reassignment[]}} Reassignments */
+/** @typedef {TopicPartition & {current: number[], replicas: number[]}} PlannedStep */
+
+export {};
