@@ -25,6 +25,8 @@ pub const METRICS: &[Metric] = &[
     lower("produce p50", "us"),
     lower("produce p99", "us"),
     lower("produce p99.9", "us"),
+    lower("produce p99, searching", "us"),
+    higher("MB/s searched", "MB/s"),
     lower("end-to-end p50", "us"),
     lower("end-to-end p99", "us"),
     lower("end-to-end p99.9", "us"),

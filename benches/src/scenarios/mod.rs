@@ -3,6 +3,7 @@
 mod acls;
 mod catch_up;
 mod cold_start;
+mod console_search;
 mod curve;
 mod encryption;
 mod failover;

@@ -14,7 +14,7 @@ pub fn run(stage: &mut Stage<'_>) -> Result<Vec<Sample>> {
     rates.into_iter().map(|rate| run_rate(stage, rate)).collect()
 }
 
-fn run_rate(stage: &mut Stage<'_>, rate: u32) -> Result<Sample> {
+pub fn run_rate(stage: &mut Stage<'_>, rate: u32) -> Result<Sample> {
     let topic = stage.topic("ping", 1)?;
     let window = stage.window(stage.settings.seconds);
     let plan = OpenLoop {

@@ -8,9 +8,27 @@ use anyhow::{Context, Result};
 
 /// Status code and body of a GET request. `timeout` applies to connecting and to each read.
 pub fn get(address: SocketAddr, path: &str, timeout: Duration) -> Result<(u16, String)> {
+    exchange(address, &format!("GET {path} HTTP/1.0\r\n\r\n"), timeout)
+}
+
+/// Like [`get`], for a POST of JSON.
+pub fn post_json(
+    address: SocketAddr,
+    path: &str,
+    body: &str,
+    timeout: Duration,
+) -> Result<(u16, String)> {
+    let head = format!(
+        "Host: {address}\r\nContent-Type: application/json\r\nContent-Length: {}",
+        body.len()
+    );
+    exchange(address, &format!("POST {path} HTTP/1.0\r\n{head}\r\n\r\n{body}"), timeout)
+}
+
+fn exchange(address: SocketAddr, request: &str, timeout: Duration) -> Result<(u16, String)> {
     let mut stream = TcpStream::connect_timeout(&address, timeout)?;
     stream.set_read_timeout(Some(timeout))?;
-    stream.write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes())?;
+    stream.write_all(request.as_bytes())?;
     let mut response = String::new();
     stream.read_to_string(&mut response)?;
     let (head, body) = response.split_once("\r\n\r\n").context("the response is incomplete")?;
