@@ -94,13 +94,14 @@ const KEYS: &[Key] = &[
         .no_effect(TIERED),
     string("millrace.durability").default("disk").valid(OneOf(&["disk", "memory"]))
         .applied("disk acknowledges what is synced; memory acknowledges what is in the page cache and syncs milliseconds later."),
-    boolean("confluent.key.schema.validation").default("false")
+    // Described only where they are set, so that other topics look as they do in Kafka.
+    boolean("confluent.key.schema.validation").default("false").internal()
         .applied("Rejects records whose key does not start with the id of a schema that is registered for the topic."),
-    boolean("confluent.value.schema.validation").default("false")
+    boolean("confluent.value.schema.validation").default("false").internal()
         .applied("Rejects records whose value does not start with the id of a schema that is registered for the topic."),
-    string("confluent.key.subject.name.strategy").default(STRATEGIES[0]).valid(OneOf(&STRATEGIES))
+    string("confluent.key.subject.name.strategy").default(STRATEGIES[0]).valid(OneOf(&STRATEGIES)).internal()
         .applied("The subjects under which the schema id of a validated key must be registered."),
-    string("confluent.value.subject.name.strategy").default(STRATEGIES[0]).valid(OneOf(&STRATEGIES))
+    string("confluent.value.subject.name.strategy").default(STRATEGIES[0]).valid(OneOf(&STRATEGIES)).internal()
         .applied("The subjects under which the schema id of a validated value must be registered."),
 ];
 

@@ -32,6 +32,9 @@ test('a topic is created, configured, extended and deleted', async () => {
   await row(/^retention\.ms/).getByRole('button', { name: 'Edit' }).click();
   await submit({ Value: '7777' }, 'Save');
   await row('7777').waitFor();
+  await click('Set a config');
+  await submit({ Name: 'retention.bytes', Value: '8888' }, 'Save');
+  await row('8888').waitFor();
   await screenshot('configs');
   await page.getByRole('link', { name: 'Partitions' }).click();
   await click('Add partitions');

@@ -36,10 +36,10 @@ fn foreign_and_malformed_requests_get_an_error_and_change_nothing() {
     ] {
         assert_eq!(create(&console, body), status, "{body:.40}");
     }
+    assert_eq!(console.get("topics"), json!([]));
     for path in ["/../Cargo.toml", "/api/topics/t", "/api/groups/g", "/api/nothing"] {
         assert_eq!(console.send(&format!("GET {path}"), "").status, 404, "{path}");
     }
-    assert_eq!(console.get("topics"), json!([]));
 }
 
 #[test]

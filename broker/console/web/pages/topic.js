@@ -103,7 +103,7 @@ function consumersTab(view, route) {
  */
 function configsTab(view, route) {
   /**
-   * @param {Config} config
+   * @param {{name: string}} config
    * @param {?string} value Null restores the default.
    */
   const change = async ({ name }, value) => {
@@ -121,10 +121,17 @@ function configsTab(view, route) {
     const body = [h('p', {}, 'The topic then inherits the value of the cluster.')];
     openDialog({ title: `Reset ${config.name}`, body, submit: 'Reset', action: () => change(config, null), done: refresh });
   };
+  // Some keys, such as those for schema validation, are listed only once they are set.
+  const add = () => {
+    const [name, value] = [input({ required: true, placeholder: 'confluent.value.schema.validation' }), input()];
+    const body = [field('Name', name), field('Value', value)];
+    openDialog({ title: 'Set a config', body, submit: 'Save', action: () => change({ name: name.value }, value.value), done: refresh });
+  };
   const isOwn = (/** @type {Config} */ config) => config.source === 'topic';
   /** @type {Table<Config>} */
   const table = new Table({
     filter: 'Filter configs',
+    tools: [changeButton(view, 'Set a config', add, 'push')],
     key: (config) => config.name,
     empty: () => emptyState('No configs', 'The topic has no configs.'),
     columns: [
