@@ -119,6 +119,12 @@ impl Client {
 
     fn at(&mut self, address: &str) -> Result<&mut Connection, ClientError> {
         if self.connections.get(address).is_none_or(Connection::is_broken) {
+            if self.security.credentials.is_none()
+                && self.connections.get(address).is_some_and(Connection::broke_at_start)
+            {
+                let probe = Connection::open_with(address, &self.security)?;
+                crate::login::check_not_required(probe, address)?;
+            }
             self.connections
                 .insert(address.to_owned(), Connection::open_with(address, &self.security)?);
         }

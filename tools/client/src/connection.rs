@@ -115,6 +115,11 @@ impl Connection {
         self.is_broken || self.renew_at.is_some_and(|at| Instant::now() >= at)
     }
 
+    /// Whether the connection broke right after ApiVersions, which takes one or two requests.
+    pub(crate) fn broke_at_start(&self) -> bool {
+        self.is_broken && self.correlation_id <= 3
+    }
+
     /// The highest version up to `limit` that the node and this client know.
     pub fn version_up_to(&self, api: ApiKey, limit: i16) -> Result<i16, ClientError> {
         let ours = protocol::served_range(api as i16).map(|range| (range.min, range.max));

@@ -40,3 +40,44 @@ pub(crate) fn log_in(
         }
     }
 }
+
+/// Fails if the listener uses SASL. Such a listener closes the connection on a request without a
+/// login, which looks like a restart; only its response to a handshake tells the two apart.
+pub(crate) fn check_not_required(
+    mut connection: Connection,
+    address: &str,
+) -> Result<(), ClientError> {
+    let request =
+        SaslHandshakeRequest::default().with_mechanism(StrBytes::from_static_str("PLAIN"));
+    match connection.call(&request) {
+        Ok(response) if !response.mechanisms.is_empty() => Err(ClientError::Refused {
+            what: format!("connect to {address}"),
+            code: ErrorCode::SaslAuthenticationFailed,
+            reason: "the listener requires a SASL login; give --sasl-user or --command-config"
+                .to_owned(),
+        }),
+        _ => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::client::Client;
+    use crate::mock_cluster;
+
+    #[test]
+    fn a_missing_login_is_reported_after_one_rejected_request() {
+        let (address, cluster) = mock_cluster::start(1, &[1]);
+        cluster.lock().unwrap().requests_without_login = Some(0);
+        let error = Client::connect(&address).unwrap().metadata().unwrap_err().to_string();
+        assert!(error.contains("--sasl-user"), "{error}");
+        assert_eq!(cluster.lock().unwrap().requests_without_login, Some(1));
+    }
+
+    #[test]
+    fn a_lost_first_response_is_retried_on_a_listener_without_sasl() {
+        let (address, cluster) = mock_cluster::start(1, &[1]);
+        cluster.lock().unwrap().drops_response = Some(protocol::ApiKey::Metadata);
+        assert_eq!(Client::connect(&address).unwrap().metadata().unwrap().brokers.len(), 1);
+    }
+}

@@ -13,7 +13,7 @@ use protocol::messages::produce_response::{PartitionProduceResponse, TopicProduc
 use protocol::messages::{
     BrokerId, DescribeConfigsResponse, FetchRequest, FetchResponse, InitProducerIdResponse,
     ListOffsetsRequest, ListOffsetsResponse, MetadataResponse, ProduceRequest, ProduceResponse,
-    ProducerId,
+    ProducerId, SaslHandshakeResponse,
 };
 use protocol::{
     ApiKey, ApiRequest, ApiResponse, ErrorCode, RequestHeader, StrBytes, decode_request,
@@ -38,6 +38,8 @@ pub struct Cluster {
     pub logs: Vec<Vec<Bytes>>,
     /// The next request of this API is executed, then its connection closes without a response.
     pub drops_response: Option<ApiKey>,
+    /// If set, the nodes require a SASL login, and this counts the requests that they rejected.
+    pub requests_without_login: Option<usize>,
     producers: i64,
 }
 
@@ -74,6 +76,13 @@ fn serve(mut stream: TcpStream, node: i32, cluster: &Mutex<Cluster>) -> Option<(
         cluster.nodes.get(&node)?;
         let mut body = Bytes::from(frame);
         let header = RequestHeader::parse(&mut body).unwrap();
+        let before_login = [ApiKey::ApiVersions as i16, ApiKey::SaslHandshake as i16];
+        if let Some(count) = &mut cluster.requests_without_login
+            && !before_login.contains(&header.api_key)
+        {
+            *count += 1;
+            return None;
+        }
         let response = cluster.response(&header, body);
         if cluster.drops_response.take_if(|api| *api as i16 == header.api_key).is_some() {
             return None;
@@ -95,6 +104,12 @@ impl Cluster {
         match ApiKey::try_from(header.api_key).unwrap() {
             ApiKey::ApiVersions => {
                 write(header, &protocol::api_versions::response(header.api_version, &[], -1))
+            }
+            ApiKey::SaslHandshake => {
+                let enabled =
+                    self.requests_without_login.map(|_| StrBytes::from_static_str("PLAIN"));
+                let response = SaslHandshakeResponse::default();
+                write(header, &response.with_mechanisms(Vec::from_iter(enabled)))
             }
             ApiKey::Metadata => write(header, &self.metadata()),
             ApiKey::DescribeConfigs => write(header, &DescribeConfigsResponse::default()),
