@@ -36,9 +36,11 @@ impl DevSecurity {
         let dir = security.dir.display();
         super::logs::print_lines(&format!(
             "Client settings, also in {dir}/client.properties:\n\n{}\n\
-             millrace topic list -b localhost:{port} --command-config {dir}/client.properties\n\
-             kcat -F {dir}/librdkafka.properties -b localhost:{port} -L\n",
-            security.java_properties()
+             millrace topic list -b localhost:{port} --command-config {}\n\
+             kcat -F {} -b localhost:{port} -L\n",
+            security.java_properties(),
+            shell_word(&security.dir.join("client.properties")),
+            shell_word(&security.dir.join("librdkafka.properties"))
         ));
         Ok(security)
     }
@@ -108,5 +110,26 @@ impl DevSecurity {
             escape(&self.dir.join("ca.pem")),
             self.password
         )
+    }
+}
+
+/// The path as one word of a shell command, quoted if necessary.
+fn shell_word(path: &Path) -> String {
+    let text = path.display().to_string();
+    match text.chars().all(|c| c.is_ascii_alphanumeric() || "/._-".contains(c)) {
+        true => text,
+        false => format!("'{}'", text.replace('\'', r"'\''")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_path_in_a_printed_command_is_one_shell_word() {
+        assert_eq!(shell_word(Path::new("/data/client.properties")), "/data/client.properties");
+        assert_eq!(shell_word(Path::new("/dev dir/$x")), "'/dev dir/$x'");
+        assert_eq!(shell_word(Path::new("/ada's")), r"'/ada'\''s'");
     }
 }

@@ -183,6 +183,8 @@ pub fn run(command: Command) -> Result<()> {
         Command::Add(rules) => {
             let acls = rules.acls()?;
             rules.connect.client()?.access().create_acls(&acls)?;
+            let principals = rules.allow.iter().chain(&rules.deny);
+            principals.filter_map(type_warning).for_each(|text| crate::output::note(&text));
             print(&acls, rules.connect.output)
         }
         Command::Remove(rules) => {
@@ -213,6 +215,17 @@ pub fn run(command: Command) -> Result<()> {
     }
 }
 
+/// Kafka stores any principal type, but every session here is a `User` with `Role`s.
+fn type_warning(principal: &Principal) -> Option<String> {
+    (!matches!(principal.kind(), "User" | "Role")).then(|| {
+        let principal = printable(principal.as_str());
+        format!(
+            "warning: {principal} matches no client; the principal types are User and Role, and \
+             they are case-sensitive"
+        )
+    })
+}
+
 fn print(acls: &[Acl], output: Output) -> Result<()> {
     const COLUMNS: [&str; 7] =
         ["permission", "principal", "operation", "resource", "pattern", "name", "host"];
@@ -231,5 +244,17 @@ fn print(acls: &[Acl], output: Output) -> Result<()> {
     match output {
         Output::Json => json(&acls.iter().map(object).collect()),
         Output::Table => table(&COLUMNS, acls.iter().map(|acl| row(acl).map(printable).to_vec())),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_principal_type_that_no_client_has_is_warned_about() {
+        let warning = |text| type_warning(&Principal::parse(text).unwrap());
+        assert!(warning("user:carol").unwrap().contains("user:carol matches no client"));
+        assert_eq!((warning("User:carol"), warning("Role:traders")), (None, None));
     }
 }
