@@ -315,6 +315,7 @@ async fn coordinate_boot(
     streams: &[u16],
     stale_copies: Vec<(u16, RaftGroupId)>,
 ) -> Result<(), BootError> {
+    super::security::start_refreshing(shard);
     if shard.node.config.quorum.is_clustered() {
         let _claim = serving::claim_peer_port(&shard.node).await.map_err(BootError::Listen)?;
         let started = shard.shards().map(|to| {
@@ -375,7 +376,7 @@ async fn coordinate_boot(
     if shard.node.is_recovering_alone.load(Ordering::Relaxed) {
         lost_majority::complete(shard).await?;
     }
-    super::security::start_refreshing(shard).await;
+    super::security::refresh(shard).await;
     let open_listeners = async || {
         let opened = shard.shards().map(|to| {
             let bound = bound.clone();

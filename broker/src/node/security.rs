@@ -70,13 +70,12 @@ fn account(stored: ScramCredential, login: Login) -> Account {
     Account { credential: Credential { salt, iterations, stored_key, server_key }, login }
 }
 
-/// Applies the dynamic configs before the listeners open, and then keeps looking for changes.
-/// Called on one shard.
-pub(super) async fn start_refreshing(shard: &Rc<Shard>) {
+/// Keeps looking for changed keys and files. Called on one shard, before the node joins its
+/// cluster: joining may depend on a certificate that an operator has yet to repair.
+pub(super) fn start_refreshing(shard: &Rc<Shard>) {
     if !shard.node.authentication().has_endpoints() {
         return;
     }
-    refresh(shard).await;
     shard.spawn(Class::Background, |shard| async move {
         loop {
             sleep(REFRESH_INTERVAL).await;
@@ -85,7 +84,11 @@ pub(super) async fn start_refreshing(shard: &Rc<Shard>) {
     });
 }
 
-async fn refresh(shard: &Shard) {
+/// Applies the current files and dynamic configs.
+pub(super) async fn refresh(shard: &Shard) {
+    if !shard.node.authentication().has_endpoints() {
+        return;
+    }
     let (node, values) = (Arc::clone(&shard.node), Arc::clone(shard.image().defaults()));
     let now_ms = wall_clock_ms();
     blocking(move || node.authentication().refresh(&values, now_ms)).await;
