@@ -11,12 +11,13 @@ use sasl::Mechanism;
 use server::LoginLimits;
 use tls::rustls::{ClientConfig, ServerConfig};
 use tls::{Certificate, Context, SettingError, Settings};
-use tracing::{error, info};
+use tracing::{error, info, warn};
 
 use crate::CertificateRules;
 use crate::mechanisms::{self, Caches, Verifier};
 use crate::peers::PeerLogin;
 use crate::scope::Scope;
+use crate::validity::{self, InvalidCertificate};
 
 const NO_PANIC: &str = "no panic while locked";
 
@@ -43,7 +44,13 @@ pub(crate) struct Endpoint {
     pub port: Port,
     current: RwLock<Arc<Snapshot>>,
     /// The inputs of the last load, whether or not it succeeded.
-    inputs: Mutex<Inputs>,
+    last_load: Mutex<LastLoad>,
+}
+
+struct LastLoad {
+    inputs: Inputs,
+    /// When the certificate that this load rejected becomes valid, in Unix seconds.
+    retry_at: Option<i64>,
 }
 
 pub(crate) struct Snapshot {
@@ -70,8 +77,16 @@ struct Inputs {
 
 impl Endpoint {
     pub fn load(port: Port, values: &BrokerValues, caches: &Caches) -> Result<Self, SettingError> {
-        let inputs = Mutex::new(port.inputs(values));
-        Ok(Endpoint { current: RwLock::new(Arc::new(port.load(values, caches)?)), inputs, port })
+        let last_load = Mutex::new(LastLoad { inputs: port.inputs(values), retry_at: None });
+        let snapshot = port.load(values, caches)?;
+        // Not an error: a dynamic config may name a newer store, and other listeners still work.
+        if let Err(InvalidCertificate { problem, .. }) =
+            snapshot.check_validity(None, validity::now())
+        {
+            let listener = &port.listener;
+            warn!(listener, "{problem}, so TLS handshakes fail; replace the key store");
+        }
+        Ok(Endpoint { current: RwLock::new(Arc::new(snapshot)), last_load, port })
     }
 
     pub fn current(&self) -> Arc<Snapshot> {
@@ -80,15 +95,22 @@ impl Endpoint {
 
     /// Reloads if a key or a file has changed. The inputs are read first, so a file that changes
     /// during the load is loaded again next time.
-    pub fn refresh(&self, values: &BrokerValues, caches: &Caches) {
-        let (inputs, mut last) = (self.port.inputs(values), self.inputs.lock().expect(NO_PANIC));
-        if inputs == *last {
+    pub fn refresh(&self, values: &BrokerValues, caches: &Caches, now: i64) {
+        let (inputs, mut last) = (self.port.inputs(values), self.last_load.lock().expect(NO_PANIC));
+        if inputs == last.inputs && last.retry_at.is_none_or(|at| now < at) {
             return;
         }
-        *last = inputs;
+        *last = LastLoad { inputs, retry_at: None };
         let listener = &self.port.listener;
         match self.port.load(values, caches) {
             Ok(snapshot) => {
+                if let Err(InvalidCertificate { problem, valid_from }) =
+                    snapshot.check_validity(Some(&self.current()), now)
+                {
+                    last.retry_at = valid_from;
+                    warn!(listener, "{problem}; the previous security configuration stays");
+                    return;
+                }
                 *self.current.write().expect(NO_PANIC) = Arc::new(snapshot);
                 info!(listener, "reloaded the security configuration");
             }
@@ -113,6 +135,12 @@ impl Endpoint {
             return Ok(());
         }
         let (old, new) = (self.current(), self.port.load(after, caches)?);
+        if let Err(InvalidCertificate { problem, .. }) =
+            new.check_validity(Some(&old), validity::now())
+        {
+            warn!(listener, "rejected a dynamic config: {problem}");
+            return Err(SettingError::new(&format!("listener {listener}"), problem));
+        }
         let (Some(old), Some(new)) = (&old.tls, &new.tls) else { return Ok(()) };
         let require =
             |key: &str, what: &str, is_kept: fn(&Certificate<'_>, &Certificate<'_>) -> bool| {
@@ -208,6 +236,11 @@ impl Port {
 }
 
 impl Snapshot {
+    fn check_validity(&self, current: Option<&Self>, now: i64) -> Result<(), InvalidCertificate> {
+        let current = current.and_then(|it| it.tls.as_ref()).map(|tls| &tls.context);
+        self.tls.as_ref().map_or(Ok(()), |tls| validity::check(&tls.context, current, now))
+    }
+
     /// The principal name of a verified certificate.
     pub fn certificate_name(&self, certificate: &[u8]) -> Result<String, String> {
         let subject = Certificate::parse(certificate).and_then(|certificate| certificate.subject());

@@ -18,6 +18,7 @@ mod node;
 mod peers;
 mod rules;
 mod scope;
+mod validity;
 
 pub use accounts::Accounts;
 pub use http_login::{HttpCredentials, HttpSecurity, HttpVerdict};

@@ -116,7 +116,9 @@ impl NodeAuthentication {
     /// Reloads the endpoints whose keys or files have changed, and the key sets that are due.
     /// Blocks. Open connections keep what they negotiated.
     pub fn refresh(&self, values: &BrokerValues, now_ms: i64) {
-        self.endpoints.iter().for_each(|endpoint| endpoint.refresh(values, &self.caches));
+        self.endpoints
+            .iter()
+            .for_each(|endpoint| endpoint.refresh(values, &self.caches, now_ms / 1000));
         self.caches.key_sources.refresh(now_ms);
     }
 
