@@ -91,6 +91,9 @@ impl Loader<'_> {
         let is_secured = findings.values.uses_security();
         for (name, unresolved) in std::mem::take(&mut findings.security) {
             match is_secured {
+                true if findings.values.is_for_unknown_listener(&name) => {
+                    findings.ignore(&name, reasons::UNKNOWN_LISTENER);
+                }
                 true => findings.errors.extend(unresolved),
                 false => findings.ignore(&name, reasons::NOTHING_SECURED),
             }

@@ -105,6 +105,18 @@ impl BrokerValues {
         names.filter_map(|name| Some((name.to_owned(), self.get(name)?.to_owned()))).collect()
     }
 
+    /// Whether `key` has the prefix of a listener that this node does not have.
+    pub(crate) fn is_for_unknown_listener(&self, key: &str) -> bool {
+        let Some(rest) = key.strip_prefix("listener.name.") else { return false };
+        let mut names = self.list("listeners");
+        names.extend(self.list("controller.listener.names"));
+        names.extend([self.peer_listener().name, "HTTP".to_owned()]);
+        !names.iter().any(|text| {
+            let name = text.split("://").next().unwrap_or_default().to_ascii_lowercase();
+            rest.starts_with(&format!("{name}."))
+        })
+    }
+
     /// Whether any listener, the peer connections or the HTTP port use TLS or SASL.
     pub(crate) fn uses_security(&self) -> bool {
         let is_secured = |text: &String| {
@@ -120,6 +132,27 @@ impl BrokerValues {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_security_key_of_a_listener_that_does_not_exist_is_reported() {
+        let warnings = |listener: &str| {
+            let text = format!(
+                "listeners=SASL_SSL://:1\ninter.broker.listener.name=SASL_SSL\n\
+                 controller.listener.names=C\n\
+                 listener.security.protocol.map=C:SSL,SASL_SSL:SASL_SSL\n\
+                 listener.name.{listener}.ssl.client.auth=required"
+            );
+            let (_, warnings) = BrokerValues::from_properties(&text).unwrap();
+            warnings.iter().map(ToString::to_string).collect::<String>()
+        };
+        for unknown in ["sasl-ssl", "sasl", "SASL_SSL"] {
+            let expected = format!("listener.name.{unknown}.ssl.client.auth has no effect");
+            assert!(warnings(unknown).starts_with(&expected), "{}", warnings(unknown));
+        }
+        for known in ["sasl_ssl", "c", "http"] {
+            assert_eq!(warnings(known), "");
+        }
+    }
 
     #[test]
     fn peers_follow_the_controller_listener_unless_the_inter_broker_listener_is_stronger() {

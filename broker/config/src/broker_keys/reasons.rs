@@ -63,3 +63,5 @@ pub const LARGEST_BATCH: &str = "is above the largest supported value; batches a
 pub const SINGLE_NODE: &str = "cannot be honored: this node is not part of a cluster, so \
                                __consumer_offsets has one replica";
 pub const UNSTABLE: &str = "Millrace offers stable versions only";
+pub const UNKNOWN_LISTENER: &str =
+    "this node has no such listener; the prefix takes a name from `listeners`, in lower case";
