@@ -121,3 +121,14 @@ proptest! {
         prop_assert!(step(&mut server, text.as_bytes()).is_err());
     }
 }
+
+/// `Users::verify` compares every PLAIN and HTTP password, as fixed-size digests with `subtle`.
+#[test]
+fn the_constant_time_comparison_rejects_a_difference_at_any_position_or_in_length() {
+    let users = sasl::plain::Users::new([("ada", "secret")]);
+    assert!(users.verify("ada", "secret").is_ok());
+    let failure = |password| format!("{:?}", users.verify("ada", password).unwrap_err());
+    for password in ["Xecret", "secXet", "secreX", "secre", "secretX", "secret\0", ""] {
+        assert_eq!(failure(password), failure("unrelated"), "{password:?}");
+    }
+}
