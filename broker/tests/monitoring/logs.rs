@@ -13,6 +13,7 @@ use crate::node::process::{binary, rejected};
 use crate::node::records::create;
 use crate::node::requests::{alter, alter_broker, alter_topic, batch, name, produce, text};
 
+const TOPIC: i8 = 2;
 const BROKER_LOGGER: i8 = 8;
 /// Ends a line, forges another, and clears a terminal.
 const HOSTILE: &str = "g\"\n2026-01-01T00:00:00Z ERROR forged\x1b[2J\u{9b}";
@@ -130,6 +131,16 @@ fn a_rejection_is_logged_once_with_its_client_and_cause_and_names_stay_text() {
 }
 
 #[test]
+fn a_rejected_config_is_logged_with_its_cause_unless_it_may_be_secret() {
+    let it = Observed::start(&[]);
+    create(&it.node, "t", 1, &[]);
+    assert_ne!(alter_broker(&it.node, "1", "message.max.bytes", "s3cret"), ErrorCode::None);
+    alter(&mut it.node.connect(), TOPIC, "t", "retention.ms", Some("abc"));
+    it.log.wait_for("cause=\"Invalid value abc for configuration retention.ms");
+    assert!(!it.log.so_far().contains("s3cret"));
+}
+
+#[test]
 fn broker_loggers_describe_and_change_the_levels() {
     let it = Observed::start(&[]);
     let set =
@@ -150,6 +161,10 @@ fn broker_loggers_describe_and_change_the_levels() {
     assert_eq!(set("1", "monitoring", None), ErrorCode::None);
     create(&it.node, "after", 1, &[]);
 
+    for (logger, level) in [("cluster.isr_monitor", "DEBUG"), ("cluster::isr_monitor", "ERROR")] {
+        assert_eq!(set("1", logger, Some(level)), ErrorCode::None);
+        assert_eq!(level_of("cluster.isr_monitor"), level);
+    }
     assert_eq!(set("1", "kafka.server", Some("INFO")), ErrorCode::InvalidConfig);
     assert_eq!(set("1", "root", Some("LOUD")), ErrorCode::InvalidConfig);
     assert_eq!(set("1", "root", None), ErrorCode::InvalidRequest);

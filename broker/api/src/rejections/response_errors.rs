@@ -2,8 +2,8 @@
 //!
 //! A row is a request, in brackets its field that names a group or transaction, and the layout of
 //! its response: `list[name] { ... }` for a list whose entries may have a name, `code;` for an error
-//! code, and `code, message;` for one with a message. The messages about altered configs are left
-//! out, because they may quote a secret.
+//! code, and `code, message;` for one with a message. The messages about altered broker configs
+//! are left out, because they may quote a secret.
 
 use protocol::messages::*;
 use protocol::{ApiRequest, ErrorCode, StrBytes};
@@ -84,6 +84,29 @@ macro_rules! layouts {
     )*};
 }
 
+/// The resource types whose configs hold no secrets: topics, broker loggers and groups.
+const WITHOUT_SECRETS: [i8; 3] = [2, 8, 32];
+
+macro_rules! config_layouts {
+    ($($request:ident),*) => {$(
+        impl Rejectable for $request {
+            fn subject(&self) -> &str {
+                ""
+            }
+
+            fn report(response: &Self::Response, _: &str, out: &mut Rejections<'_>) {
+                for it in &response.responses {
+                    let is_public = WITHOUT_SECRETS.contains(&it.resource_type);
+                    let cause = if is_public { it.error_message.text() } else { "" };
+                    note(out, it.error_code, &[it.resource_name.text()], &[cause]);
+                }
+            }
+        }
+    )*};
+}
+
+config_layouts!(AlterConfigsRequest, IncrementalAlterConfigsRequest);
+
 layouts! {
     ListOffsetsRequest { topics[name] { partitions { error_code; } } }
     MetadataRequest { error_code; topics[name] { error_code; partitions { error_code; } } }
@@ -126,7 +149,6 @@ layouts! {
         filter_results { error_code, error_message; matching_acls { error_code, error_message; } }
     }
     DescribeConfigsRequest { results[resource_name] { error_code, error_message; } }
-    AlterConfigsRequest { responses[resource_name] { error_code; } }
     AlterReplicaLogDirsRequest { results[topic_name] { partitions { error_code; } } }
     DescribeLogDirsRequest { error_code; results { error_code; } }
     CreatePartitionsRequest { results[name] { error_code, error_message; } }
@@ -139,7 +161,6 @@ layouts! {
         error_code;
         replica_election_results[topic] { partition_result { error_code, error_message; } }
     }
-    IncrementalAlterConfigsRequest { responses[resource_name] { error_code; } }
     AlterPartitionReassignmentsRequest {
         error_code, error_message;
         responses[name] { partitions { error_code, error_message; } }

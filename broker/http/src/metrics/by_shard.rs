@@ -45,8 +45,9 @@ pub(super) fn write_followers(page: &mut Exposition, metrics: &NodeMetrics) {
     let followers = metrics.follower_lag().into_iter();
     let rows: Rows<_> =
         followers.map(|(id, lag)| (format!("follower=\"{}\"", id.0), lag)).collect();
-    let help = "Committed bytes that a follower lacks, summed over the Raft groups led here, as far \
-                as their logs reach back";
+    let help = "Committed Raft entries that a follower lacks (payload plus 256 bytes each), summed \
+                over the Raft groups led here; if its position is unknown or before the log, the \
+                group's whole Raft log in WAL frames of at least 4 KiB";
     page.gauge("millrace_replica_lag_bytes", help, &rows, |lag| Some(lag.bytes));
     let help = "Longest time since a follower had everything committed in a Raft group led here";
     page.gauge("millrace_replica_lag_seconds", help, &rows, |lag| Some(lag.time.as_secs_f64()));

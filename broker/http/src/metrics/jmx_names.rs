@@ -86,7 +86,9 @@ pub(super) fn write_partitions(page: &mut Exposition, image: &Image, rows: &Rows
     gauge("atminisr", "1 at min.insync.replicas", &|isr, _, least| (isr == least).into());
 }
 
-/// As in Kafka, the counts for the whole cluster are 0 except on the active controller.
+/// As in Kafka, the counts for the whole cluster are 0 except on the active controller. Offline
+/// partitions are also reported by a node that knows no controller, or a lost majority would hide
+/// them.
 pub(super) fn write_health(
     page: &mut Exposition,
     node: &NodeContext,
@@ -136,12 +138,14 @@ pub(super) fn write_health(
     gauge("fencedbrokercount", "Fenced brokers", brokers(true));
     gauge("globaltopiccount", "Topics", image.topics().count());
     gauge("globalpartitioncount", "Partitions", partitions(false));
-    gauge("offlinepartitionscount", "Partitions without a leader", health.without_leader as usize);
     gauge(
         "preferredreplicaimbalancecount",
         "Partitions not led by their first replica",
         partitions(true),
     );
+    let offline = health.without_leader * health.metadata_leader.max(health.metadata_unreachable);
+    let name = "kafka_controller_kafkacontroller_offlinepartitionscount";
+    page.single(name, "Partitions without a leader", Some(offline));
     let name = "kafka_controller_controllerstats_uncleanleaderelections";
     page.single_counter(name, "Always 0: Raft elects only replicas with all committed records", 0);
 }

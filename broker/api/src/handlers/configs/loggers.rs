@@ -1,6 +1,9 @@
 //! Describes and alters the log levels of this node (KIP-412). They are not metadata: a request
 //! must go to the node itself, and its changes end with the process.
 //!
+//! Logger names have dots on the wire, because `kafka-configs.sh` rejects the colons of a module
+//! path. Requests may use either.
+//!
 //! Source: Kafka's `RuntimeLoggerManager`.
 
 use config::{AlterOp, Alteration, ConfigEntry, ConfigSource};
@@ -15,7 +18,7 @@ use crate::request_context::{Authorized, RequestContext};
 /// One entry per logger.
 pub(super) fn describe(levels: Option<&LogLevels>) -> Vec<ConfigEntry> {
     let entry = |(name, level): (String, &str)| ConfigEntry {
-        name,
+        name: name.replace("::", "."),
         value: Some(level.to_owned()),
         source: ConfigSource::DynamicBrokerLogger,
         synonyms: Vec::new(),
@@ -43,7 +46,9 @@ pub(super) fn alter(
     }
     let levels = ctx.log_levels(requested);
     let levels = levels.ok_or_else(|| ApiError::invalid_request("This node has no log."))?;
-    let changes = alterations.iter().map(|it| Ok((&*it.name, new_level(levels, it)?)));
+    let targets: Vec<String> = alterations.iter().map(|it| target(levels, &it.name)).collect();
+    let changes = alterations.iter().zip(&targets);
+    let changes = changes.map(|(it, target)| Ok((target.as_str(), new_level(levels, it)?)));
     let changes = changes.collect::<Result<Vec<_>, ApiError>>()?;
     if !validate_only {
         for (logger, level) in &changes {
@@ -57,6 +62,11 @@ pub(super) fn alter(
     Ok(())
 }
 
+/// The module path that a logger name stands for.
+fn target(levels: &LogLevels, logger: &str) -> String {
+    if levels.has(logger) { logger.to_owned() } else { logger.replace('.', "::") }
+}
+
 /// The level that an alteration sets, or `None` if it deletes the logger's level.
 fn new_level(levels: &LogLevels, change: &Alteration) -> Result<Option<&'static str>, ApiError> {
     let invalid = |message| ApiError::new(ErrorCode::InvalidConfig, message);
@@ -65,7 +75,9 @@ fn new_level(levels: &LogLevels, change: &Alteration) -> Result<Option<&'static 
         AlterOp::Append | AlterOp::Subtract => {
             Err(ApiError::invalid_request("A log level can only be set or deleted."))
         }
-        _ if !levels.has(logger) => Err(invalid(format!("Logger {logger} does not exist!"))),
+        _ if !levels.has(&target(levels, logger)) => {
+            Err(invalid(format!("Logger {logger} does not exist!")))
+        }
         AlterOp::Delete if logger == ROOT_LOGGER => {
             Err(ApiError::invalid_request("The root logger must have a level."))
         }
