@@ -20,6 +20,13 @@ fn a_topic_is_altered_trimmed_and_described() {
         "millrace topic describe t => retention.ms = 9000000",
         "millrace topic alter t --delete-config retention.ms => the default retention.ms",
         r#"millrace topic describe t -o json => "configs": {}"#,
+        "millrace topic alter t --delete-config nope !> nope is not a topic config",
+        "millrace topic create c -c cleanup.policy=compact => created",
+        "millrace topic trim c --before end --dry-run !> POLICY_VIOLATION",
+        "millrace topic trim c --before end !> POLICY_VIOLATION",
+        "millrace topic alter c -c cleanup.policy=compact,delete => c has",
+        "millrace topic trim c --before now => 0 0 0",
+        "millrace topic trim t --before 2962-12-01 !> in the future; to delete all records, use --before end",
         "millrace topic trim t --before 4 !> past the end of t-1",
         "millrace topic trim t --before end --dry-run => 0 0 10 1 0 0",
         "millrace topic trim t --before 4 -p 0 == partition old start new start 0 0 4",
@@ -97,6 +104,15 @@ fn the_current_profile_applies_only_without_an_address() {
         "millrace profile delete login && millrace profile list -o json => \"current\": false",
         "millrace topic list --profile login !> profile login does not exist",
     ]);
+}
+
+#[test]
+fn health_fails_if_an_advertised_address_leads_to_another_cluster() {
+    let other = Shell::start(&[]);
+    let listeners = format!("listeners=PLAINTEXT://{}:9092", own_host());
+    let advertised = format!("advertised.listeners=PLAINTEXT://{}", other.node.address);
+    Shell::start(&[&listeners, &advertised])
+        .transcript(&["millrace cluster health !> it belongs to another cluster"]);
 }
 
 #[test]

@@ -5,6 +5,15 @@ use crate::node::address::own_host;
 use crate::node::eventually;
 
 #[test]
+fn top_finds_the_metrics_of_a_group_with_control_characters_in_its_name() {
+    Shell::start(&[&format!("millrace.metrics.listen={}:9644", own_host())]).transcript(&[
+        "seq 5 | millrace produce t => 5 records",
+        r"millrace group seek $(printf 'a\033c') --to end -t t => t 0 - 5",
+        r"millrace top --interval 1ms => a\u{1b}c classic Empty 0 0 0.0 s",
+    ]);
+}
+
+#[test]
 fn perf_accounts_for_every_record_and_top_shows_the_lag_without_metrics() {
     let shell = Shell::start(&[]);
     let result = shell.json("millrace perf e2e t -p 2 --rate 2000 --records 100 --record-size 16");

@@ -53,6 +53,18 @@ fn produce_stores_exactly_the_json_that_consume_prints() {
 }
 
 #[test]
+fn json_names_its_encodings_so_that_a_copy_is_exact() {
+    let encoded = "millrace consume t -o json --key-encoding hex --value-encoding base64";
+    Shell::start(&[]).transcript(&[
+        "echo k:v | millrace produce t -k : => 1 records",
+        &format!("{encoded} | millrace produce copy -i json => 1 records"),
+        &format!("{encoded} | millrace produce copy -i json --value-encoding base64 => 1 records"),
+        "millrace consume copy --format '%k:%s ' == k:v k:v",
+        r#"echo '{"value":"a","value_encoding":"b"}' | millrace produce t -i json !> not raw, hex or base64"#,
+    ]);
+}
+
+#[test]
 fn follow_sees_added_partitions_and_survives_a_restart() {
     let (shell, restart) = Shell::start_restartable();
     shell.output("echo a | millrace produce t");

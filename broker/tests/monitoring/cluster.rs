@@ -1,5 +1,7 @@
 //! Lag and logs on three nodes, through a failover and the loss of the majority.
 
+use std::process::Command;
+
 use client::Connection;
 use protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
@@ -9,7 +11,7 @@ use protocol::messages::{AlterPartitionReassignmentsRequest, BrokerId};
 use super::observed::{KEEP_FOR_EVER, Page, append, commit};
 use crate::node::cluster::{Cluster, NODES};
 use crate::node::eventually;
-use crate::node::process::CapturedLog;
+use crate::node::process::{CapturedLog, binary};
 use crate::node::requests::name;
 use crate::share_groups::consumer::{ACCEPT, Consumer, configure, heartbeat};
 
@@ -93,6 +95,16 @@ fn each_figure_is_reported_once_and_the_log_follows_a_failover_and_a_lost_majori
     cluster.kill(second);
     logs[last].wait_for("partitions have no reachable leader");
     logs[last].wait_for("no metadata leader: a majority of the voters is down");
+    let offline = "kafka_controller_kafkacontroller_offlinepartitionscount";
+    eventually("offline partitions on the survivor", || {
+        (scrape_all(&cluster, "/metrics/kafka").sum(offline) > 0.0).then_some(())
+    });
+    let mut top = Command::new(binary());
+    let top = top.args(["top", "--interval", "1ms", "-b", &cluster.bootstrap()]).output().unwrap();
+    let printed = String::from_utf8_lossy(&top.stdout);
+    for part in ["nodes: 1,", "WARNING: no majority", "not respond", "without a working leader"] {
+        assert!(printed.contains(part), "no {part} in {top:?}");
+    }
     cluster.restart(second);
     logs[last].wait_for("partitions have a reachable leader again");
     logs[last].wait_for(&format!("node registered node={}", second + 1));

@@ -48,7 +48,7 @@ pub struct SchemaFlags {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum Encoding {
+pub enum Encoding {
     Raw,
     Hex,
     Base64,
@@ -118,6 +118,20 @@ impl Transcoder {
             }
         }
         Ok(transcoder)
+    }
+
+    /// Prefers the encodings that a record names to those of the flags.
+    pub fn overridden(&self, key: Option<Encoding>, value: Option<Encoding>) -> Self {
+        Self { key: key.unwrap_or(self.key), value: value.unwrap_or(self.value) }
+    }
+
+    /// The name of a field's encoding, unless it is raw.
+    pub fn name(&self, field: Field) -> Option<&'static str> {
+        match self.encoding(field) {
+            Encoding::Raw => None,
+            Encoding::Hex => Some("hex"),
+            Encoding::Base64 => Some("base64"),
+        }
     }
 
     /// From stored bytes to printed bytes.

@@ -100,13 +100,23 @@ fn observe(client: &mut Client) -> Result<Observation, ClientError> {
             partitions[at].replicas.retain(|node| !moving.adding.contains(node));
         }
     }
-    let (unreachable, low_on_space) = probe_all(&client.live_nodes()?, client.security());
-    let diagnose = |node: &i32| {
+    let live = client.live_nodes()?;
+    let (mut unreachable, low_on_space) = probe_all(&live, client.security());
+    let mut diagnose = |node: &i32| {
         let error = Partitions::of(client).reach(*node).err()?;
         Some(format!("node {node}: {error}"))
     };
     // One is enough: each attempt may cost a timeout.
-    let diagnosis = unreachable.first().and_then(diagnose);
+    let mut diagnosis = unreachable.first().and_then(&mut diagnose);
+    // An address that responds may still lead to a node of another cluster.
+    for node in &live {
+        if !unreachable.contains(&node.id)
+            && let Some(problem) = diagnose(&node.id)
+        {
+            unreachable.push(node.id);
+            diagnosis.get_or_insert(problem);
+        }
+    }
     Ok(Observation {
         diagnosis,
         has_majority,
@@ -197,6 +207,13 @@ fn problems_in(seen: &Observation) -> Vec<Problem> {
 /// One check, as `cluster health -o json` prints it.
 pub fn report(client: &mut Client) -> Result<Value> {
     Ok(as_json(&problems_in(&observe(client)?)))
+}
+
+/// One check for `top`: the unreachable nodes, and one line for each problem.
+pub fn warnings(client: &mut Client) -> Result<(Vec<i32>, Vec<String>), ClientError> {
+    let seen = observe(client)?;
+    let messages = problems_in(&seen).into_iter().map(|problem| problem.message).collect();
+    Ok((seen.unreachable, messages))
 }
 
 fn as_json(problems: &[Problem]) -> Value {

@@ -1,8 +1,11 @@
 //! The JSON form of a record, which `consume` writes and `produce` reads.
 //!
 //! Bytes are a string if they are valid UTF-8, otherwise a list of numbers, so nothing is lost.
+//! A key or value in hex or base64 has a field that names the encoding.
 
+use crate::encoding::{Encoding, Field, Transcoder};
 use anyhow::{Context, Result, anyhow, bail};
+use clap::ValueEnum;
 use client::ReadRecord;
 use serde_json::{Value, json};
 
@@ -14,6 +17,8 @@ pub struct InputRecord {
     pub key: Option<Vec<u8>>,
     pub value: Option<Vec<u8>>,
     pub headers: Vec<(String, Option<Vec<u8>>)>,
+    pub key_encoding: Option<Encoding>,
+    pub value_encoding: Option<Encoding>,
 }
 
 pub fn write(topic: &str, record: &ReadRecord) -> Value {
@@ -27,6 +32,15 @@ pub fn write(topic: &str, record: &ReadRecord) -> Value {
         "value": write_bytes(&record.value),
         "headers": headers.collect::<Vec<_>>(),
     })
+}
+
+/// Adds the encodings that `transcoder` applied to the key and value of a written record.
+pub fn name_encodings(record: &mut Value, transcoder: &Transcoder) {
+    for (name, field) in [("key_encoding", Field::Key), ("value_encoding", Field::Value)] {
+        if let Some(encoding) = transcoder.name(field) {
+            record[name] = json!(encoding);
+        }
+    }
 }
 
 fn write_bytes(bytes: &Option<Vec<u8>>) -> Value {
@@ -55,6 +69,8 @@ pub fn read(line: &[u8]) -> Result<InputRecord> {
             "topic" | "offset" => {}
             "key" => record.key = read_bytes(&name, value)?,
             "value" => record.value = read_bytes(&name, value)?,
+            "key_encoding" => record.key_encoding = Some(read_encoding(&name, &value)?),
+            "value_encoding" => record.value_encoding = Some(read_encoding(&name, &value)?),
             "headers" => record.headers = read_headers(value)?,
             "partition" => record.partition = read_number(&name, &value)?,
             // Kafka writes -1 for a record without a timestamp.
@@ -62,11 +78,16 @@ pub fn read(line: &[u8]) -> Result<InputRecord> {
             "timestamp" => record.timestamp_ms = read_number(&name, &value)?,
             _ => bail!(
                 "has the unknown field `{name}`; the fields are key, value, headers, timestamp, \
-                 partition, topic and offset"
+                 partition, key_encoding, value_encoding, topic and offset"
             ),
         }
     }
     Ok(record)
+}
+
+fn read_encoding(name: &str, value: &Value) -> Result<Encoding> {
+    let encoding = value.as_str().and_then(|text| Encoding::from_str(text, false).ok());
+    encoding.with_context(|| format!("has a {name} that is not raw, hex or base64: {value}"))
 }
 
 fn read_number<T: TryFrom<u64>>(name: &str, value: &Value) -> Result<Option<T>> {
@@ -125,7 +146,8 @@ mod tests {
                 (&json!(i64::MAX), &json!([255]))
             );
             let (partition, timestamp_ms, headers) = (Some(1), Some(7), headers.clone());
-            let expected = InputRecord { partition, timestamp_ms, key: None, value, headers };
+            let expected =
+                InputRecord { partition, timestamp_ms, value, headers, ..Default::default() };
             assert_eq!(read(json.to_string().as_bytes()).unwrap(), expected);
         }
     }

@@ -43,7 +43,9 @@ impl<'a> Printer<'a> {
                 write_bytes(out, bytes, is_terminal.then_some(&['\n', '\t']))
             })?,
             (None, Output::Json) => {
-                writeln!(out, "{}", printable_json(record_json::write(topic, &record).to_string()))?
+                let mut json = record_json::write(topic, &record);
+                record_json::name_encodings(&mut json, &self.transcoder);
+                writeln!(out, "{}", printable_json(json.to_string()))?
             }
             (None, Output::Table) => {
                 if self.args.topics.len() > 1 {

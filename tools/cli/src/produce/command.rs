@@ -185,6 +185,7 @@ fn parse(
         InputFormat::Json if text.trim_ascii().is_empty() => return Ok(None),
         InputFormat::Json => record_json::read(text)?,
     };
+    let transcoder = transcoder.overridden(record.key_encoding, record.value_encoding);
     record.key = record.key.map(|key| transcoder.encode(Field::Key, key)).transpose()?;
     record.value = record.value.map(|value| transcoder.encode(Field::Value, value)).transpose()?;
     record.partition = args.partition.or(record.partition.filter(|_| !args.repartition));

@@ -107,6 +107,7 @@ fn print(report: &Report, output: Output) -> Result<()> {
     }
     report.notes.iter().for_each(|it| note(&format!("millrace: {it}")));
     lines([&report.summary])?;
+    lines(report.warnings.iter().map(|it| format!("WARNING: {it}")))?;
     for section in report.sections.iter().filter(|section| !section.rows.is_empty()) {
         lines([""])?;
         table(&section.headings(), section.rows.iter().map(|row| section.cells(row)))?;

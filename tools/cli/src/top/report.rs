@@ -57,6 +57,7 @@ pub struct Report {
     pub summary: String,
     pub sections: [Section; 3],
     pub notes: Vec<String>,
+    pub warnings: Vec<String>,
 }
 
 /// The values of one shard, topic or group in two samples.
@@ -106,11 +107,12 @@ impl Report {
                 Section { title: "groups", columns: GROUP_COLUMNS, rows: group_rows(new) },
             ],
             notes: new.notes.clone(),
+            warnings: new.warnings.clone(),
         }
     }
 
     pub fn as_json(&self) -> Value {
-        let mut value = json!({ "notes": self.notes });
+        let mut value = json!({ "notes": self.notes, "warnings": self.warnings });
         for section in &self.sections {
             let fields = || section.columns.iter().map(|(_, field, _)| (*field).to_owned());
             let object =
@@ -186,7 +188,7 @@ fn topic_rows(old: Option<&Sample>, new: &Sample, seconds: f64) -> Vec<Vec<Value
 /// The group with the most lag comes first.
 fn group_rows(new: &Sample) -> Vec<Vec<Value>> {
     let rows = new.groups.iter().map(|(group, lag)| {
-        let values = Change { old: None, new: new.metrics.groups.get(&group.id), seconds: 0.0 };
+        let values = Change { old: None, new: new.metrics.group(&group.id), seconds: 0.0 };
         vec![
             json!(group.id),
             json!(group.group_type),
@@ -237,6 +239,7 @@ pub mod tests {
                 groups: vec![(Group { id, group_type, protocol_type, state }, Some(1234))],
                 metrics,
                 notes: Vec::new(),
+                warnings: Vec::new(),
             }
         };
         Report::new(Some(&sample(0)), &sample(1))

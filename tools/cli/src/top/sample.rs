@@ -1,13 +1,17 @@
 //! One reading of a cluster: its metrics where they can be scraped, and the Kafka API for the rest.
 
+use crate::health;
 use crate::metrics::{self, MetricsFlags, Series};
 use anyhow::Result;
 use client::{Client, Group, GroupAdmin, MetricsEndpoint, Node, Partitions, TopicOffsets};
 use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Instant;
 
 /// Without metrics, the lag of each group costs two requests.
 const GROUPS_QUERIED_MAX: usize = 500;
+/// Separates a label that the broker had to clean or shorten from the hash of the original.
+const HASH_MARK: char = char::REPLACEMENT_CHARACTER;
 
 /// Values by metric name, without the prefix `millrace_`.
 pub type Values = BTreeMap<String, f64>;
@@ -18,11 +22,13 @@ pub struct Metrics {
     pub shards: BTreeMap<(String, u32), Values>,
     /// Summed over the nodes.
     pub topics: BTreeMap<String, Values>,
-    pub groups: BTreeMap<String, Values>,
+    /// By id, or by [`HASH_MARK`] and hash if the label is not the id.
+    groups: BTreeMap<String, Values>,
 }
 
 pub struct Sample {
     pub taken_at: Instant,
+    /// The brokers that respond.
     pub nodes: usize,
     /// The partition count of each topic.
     pub topics: BTreeMap<String, usize>,
@@ -34,6 +40,8 @@ pub struct Sample {
     pub metrics: Metrics,
     /// What is missing, and why.
     pub notes: Vec<String>,
+    /// The problems that `cluster health` reports.
+    pub warnings: Vec<String>,
 }
 
 pub struct Sampler {
@@ -50,20 +58,31 @@ impl Sampler {
     }
 
     pub fn sample(&mut self) -> Result<Sample> {
-        let nodes = self.client.live_nodes()?;
+        let mut nodes = self.client.live_nodes()?;
+        let (listed, mut notes) = (nodes.len(), Vec::new());
+        let checked = health::warnings(&mut self.client);
+        let checked = checked.inspect_err(|error| notes.push(format!("health unknown: {error}")));
+        let (unreachable, warnings) = checked.unwrap_or_default();
+        // Requests to a dead node that is still listed would be retried until their timeout.
+        nodes.retain(|node| !unreachable.contains(&node.id));
         if nodes != self.nodes {
             self.endpoints = self.flags.endpoints(&mut self.client, &nodes);
             self.nodes = nodes;
         }
-        let (taken_at, mut notes) = (Instant::now(), Vec::new());
+        let taken_at = Instant::now();
         let end_offsets = Partitions::of(&mut self.client).end_offsets()?;
         let metrics = self.scrape(&mut notes);
         let topics = self.client.topics()?.into_iter().filter(|topic| !topic.internal);
         let topics = topics.map(|topic| (topic.name, topic.partitions)).collect();
         let sizes = if metrics.topics.is_empty() { self.sizes() } else { BTreeMap::new() };
-        let groups = self.groups(&metrics, &end_offsets, &mut notes);
         let nodes = self.nodes.len();
-        Ok(Sample { taken_at, nodes, topics, end_offsets, sizes, groups, metrics, notes })
+        let groups = if nodes == listed {
+            self.groups(&metrics, &end_offsets, &mut notes)
+        } else {
+            notes.push("groups cannot be listed while a node does not respond".to_owned());
+            Vec::new()
+        };
+        Ok(Sample { taken_at, nodes, topics, end_offsets, sizes, groups, metrics, notes, warnings })
     }
 
     fn scrape(&self, notes: &mut Vec<String>) -> Metrics {
@@ -96,8 +115,7 @@ impl Sampler {
     ) -> Vec<(Group, Option<i64>)> {
         let listed = self.client.groups().inspect_err(|error| notes.push(error.to_string()));
         let mut groups: Vec<_> = listed.into_iter().flatten().map(|group| (group, None)).collect();
-        let lacking =
-            groups.iter_mut().filter(|(group, _)| !metrics.groups.contains_key(&group.id));
+        let lacking = groups.iter_mut().filter(|(group, _)| metrics.group(&group.id).is_none());
         for (number, (group, lag)) in lacking.enumerate() {
             if number == GROUPS_QUERIED_MAX {
                 notes.push(format!("without metrics, only {GROUPS_QUERIED_MAX} groups show a lag"));
@@ -122,6 +140,13 @@ impl Sampler {
 }
 
 impl Metrics {
+    pub fn group(&self, id: &str) -> Option<&Values> {
+        let mut hasher = DefaultHasher::new();
+        id.hash(&mut hasher);
+        let hashed = format!("{HASH_MARK}{:016x}", hasher.finish());
+        self.groups.get(&hashed).or_else(|| self.groups.get(id))
+    }
+
     /// Adds the series of one node that have a shard, a topic or a group as their only label.
     pub fn add(&mut self, address: &str, text: &str) {
         let all: Vec<Series<'_>> = text.lines().filter_map(Series::parse).collect();
@@ -133,7 +158,10 @@ impl Metrics {
                     self.shards.entry((node.to_owned(), shard.parse().unwrap_or(0))).or_default()
                 }
                 Some(("topic", topic)) => self.topics.entry(topic.to_owned()).or_default(),
-                Some(("group", group)) => self.groups.entry(group.to_owned()).or_default(),
+                Some(("group", group)) => {
+                    let key = &group[group.rfind(HASH_MARK).unwrap_or(0)..];
+                    self.groups.entry(key.to_owned()).or_default()
+                }
                 _ => continue,
             };
             let name = series.name.trim_start_matches("millrace_");

@@ -45,8 +45,14 @@ impl Screen {
     }
 
     pub fn draw(&mut self, frame: &mut Frame<'_>) {
-        let lines = [1, frame.area().height.saturating_sub(3), 1, 1].map(Constraint::Length);
-        let [header, body, message, keys] = Layout::vertical(lines).areas(frame.area());
+        let free = frame.area().height.saturating_sub(3);
+        let warned = free.min(self.report.warnings.len() as u16);
+        let lines = [1, warned, free - warned, 1, 1].map(Constraint::Length);
+        let [header, warnings, body, message, keys] = Layout::vertical(lines).areas(frame.area());
+        for (text, row) in self.report.warnings.iter().zip(warnings.rows()) {
+            let text = printable(&format!("WARNING: {text}"));
+            frame.render_widget(Line::styled(text, Style::new().fg(Color::Red).bold()), row);
+        }
         let title = printable(&format!("{}   {}", self.title, self.report.summary));
         frame.render_widget(Line::styled(title, Style::new().bold()), header);
         if let Some(text) = self.failure.as_ref().or(self.report.notes.first()) {
@@ -131,6 +137,8 @@ mod tests {
         assert!(drawn(&mut screen, 80, 12).contains("2.00 KiB"));
         screen.press(KeyCode::PageDown);
         assert!(!drawn(&mut screen, 80, 12).contains("2.00 KiB"));
+        screen.report.warnings.push("fenced nodes (1): 2".to_owned());
+        assert!(drawn(&mut screen, 80, 12).contains("WARNING: fenced nodes (1): 2"));
         assert!(drawn(&mut screen, 3, 3).contains("a:1"));
     }
 }

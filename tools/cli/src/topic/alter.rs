@@ -5,7 +5,7 @@ use crate::cluster::{self, PlanOptions};
 use crate::connect::{Connect, Output};
 use crate::output::{json, lines};
 use crate::plan;
-use anyhow::Result;
+use anyhow::{Result, bail};
 use clap::ArgGroup;
 use client::{Client, ConfigResource, Configs, Partitions};
 use serde_json::json;
@@ -38,6 +38,7 @@ pub fn run(args: &Args) -> Result<()> {
     let mut client = args.connect.client()?;
     client.describe_topic(topic)?;
     // Everything is checked first, so that an invalid option leaves the topic unchanged.
+    check_deleted_keys(&mut client, args)?;
     alter(&mut client, args, true)?;
     let mut steps = replication_steps(&mut client, args)?;
     if !args.dry_run {
@@ -53,6 +54,20 @@ pub fn run(args: &Args) -> Result<()> {
         }
     }
     report(args)
+}
+
+/// The broker accepts the deletion of any key, as Kafka does, which would hide a misspelt one.
+fn check_deleted_keys(client: &mut Client, args: &Args) -> Result<()> {
+    for key in args.deleted_configs.iter().filter(|key| config::topic_key(key).is_none()) {
+        // The cluster may be newer than this program.
+        let known = Configs::of(client).describe(&ConfigResource::Topic(args.topic.clone()))?;
+        if !known.iter().any(|entry| entry.name == *key) {
+            bail!(
+                "{key} is not a topic config; `millrace topic describe` lists those that are set"
+            );
+        }
+    }
+    Ok(())
 }
 
 fn alter(client: &mut Client, args: &Args, validate_only: bool) -> Result<()> {

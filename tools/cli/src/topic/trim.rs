@@ -4,7 +4,7 @@ use crate::connect::{Connect, Output};
 use crate::output::{json, note, table};
 use crate::position::{self, FORMS, Position};
 use anyhow::{Result, bail};
-use client::{Consumer, Isolation, Partitions, Start};
+use client::{Client, ConfigResource, Configs, Consumer, Isolation, Partitions, Start};
 use serde_json::json;
 use std::collections::BTreeMap;
 
@@ -27,6 +27,12 @@ pub struct Args {
 
 pub fn run(args: &Args) -> Result<()> {
     let (topic, topics) = (&args.topic, [args.topic.clone()]);
+    // A mistyped year must not empty the topic.
+    if let Position::At(Start::Time(ms)) = args.before
+        && ms > position::now_ms()
+    {
+        bail!("{} is in the future; to delete all records, use --before end", position::show(ms));
+    }
     let mut consumer = Consumer::new(args.connect.client()?, Isolation::ReadUncommitted);
     let mut locate = |position: Position| -> Result<BTreeMap<i32, i64>> {
         let offsets = position.locate(&mut consumer, &topics, args.partition)?;
@@ -42,6 +48,7 @@ pub fn run(args: &Args) -> Result<()> {
              --partition, or delete all records with --before end"
         );
     }
+    check_cleanup_policy(consumer.client(), args)?;
     match args.dry_run {
         true => note("dry run: nothing is deleted"),
         false => new = Partitions::of(consumer.client()).delete_records(topic, &new)?,
@@ -56,4 +63,27 @@ pub fn run(args: &Args) -> Result<()> {
     let rows =
         rows.map(|(index, old, new)| vec![index.to_string(), old.to_string(), new.to_string()]);
     table(&["partition", "old start", "new start"], rows)
+}
+
+/// DeleteRecords cannot validate only, so a dry run depends on this copy of the broker's rule.
+fn check_cleanup_policy(client: &mut Client, args: &Args) -> Result<()> {
+    let topic = &args.topic;
+    let entries = match Configs::of(client).describe(&ConfigResource::Topic(topic.clone())) {
+        Ok(entries) => entries,
+        // Deleting records does not require the permission to describe configs.
+        Err(error) => {
+            if args.dry_run {
+                note(&format!("millrace: cleanup.policy is not checked: {error}"));
+            }
+            return Ok(());
+        }
+    };
+    let policy = entries.into_iter().find(|it| it.name == "cleanup.policy").and_then(|it| it.value);
+    if policy.is_some_and(|it| it.contains("compact") && !it.contains("delete")) {
+        bail!(
+            "cannot delete records of {topic}, which has cleanup.policy=compact \
+             (POLICY_VIOLATION); set cleanup.policy=compact,delete to allow it"
+        );
+    }
+    Ok(())
 }
