@@ -7,6 +7,7 @@ use crate::broker_values::BrokerValues;
 use crate::error::InvalidConfig;
 use crate::group_keys::{broker_key_of_group, group_key};
 use crate::rules;
+use crate::share_config::{DEAD_LETTER_TOPIC, ShareGroupConfig};
 use crate::value::Value;
 use crate::warning::Warning;
 
@@ -41,10 +42,25 @@ impl GroupOverrides {
             changed.extend(is_altered(name).then_some(inherited));
         }
         let mut violations = rules::check_group(&values).into_iter();
-        match violations.find(|violation| violation.keys.iter().any(|key| changed.contains(key))) {
-            Some(violation) => Err(violation.into()),
-            None => Ok(GroupOverrides(altered)),
+        if let Some(mut violation) =
+            violations.find(|it| it.keys.iter().any(|key| changed.contains(key)))
+        {
+            for name in altered.keys() {
+                if let Some(inherited) = broker_key_of_group(name) {
+                    violation.rename(inherited, name);
+                }
+            }
+            return Err(violation.into());
         }
+        let altered = GroupOverrides(altered);
+        if is_altered(DEAD_LETTER_TOPIC)
+            && let Some(config) = ShareGroupConfig::resolve(&altered, broker).dead_letters
+            && let Some(problem) = config.topic_name_problem()
+        {
+            let (name, reason) = (DEAD_LETTER_TOPIC.to_owned(), format!("the topic {problem}"));
+            return Err(InvalidConfig::Value { name, value: config.topic, reason });
+        }
+        Ok(altered)
     }
 
     /// Warnings about the overrides that are new or changed since `before`.
@@ -86,5 +102,44 @@ impl GroupConfig {
 
     pub fn text(&self, name: &str) -> Option<String> {
         self.0.get(name).map(Value::to_text)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::alter::AlterOp;
+
+    fn set(stored: &GroupOverrides, broker: &str, name: &str, value: &str) -> Result<(), String> {
+        let (broker, _) = BrokerValues::from_properties(&format!("node.id=1\n{broker}")).unwrap();
+        let change = Alteration { name: name.into(), op: AlterOp::Set, value: Some(value.into()) };
+        stored.altered(&[change], &broker).map(drop).map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn an_error_names_the_key_of_the_group() {
+        let error = set(&GroupOverrides::default(), "", "consumer.session.timeout.ms", "1");
+        let expected = "consumer.session.timeout.ms=1 must be greater than or equal to \
+                        group.consumer.min.session.timeout.ms=45000";
+        assert_eq!(error.unwrap_err(), expected);
+    }
+
+    #[test]
+    fn unusable_dead_letter_topic_names_are_rejected() {
+        let check = |broker, name| set(&GroupOverrides::default(), broker, DEAD_LETTER_TOPIC, name);
+        let (no_prefix, long) = ("errors.deadletterqueue.topic.name.prefix=", "a".repeat(250));
+        for (broker, name) in [("", "dlq.a"), ("", ""), (no_prefix, "jobs")] {
+            assert_eq!(check(broker, name), Ok(()), "{name}");
+        }
+        assert!(check("", "jobs").unwrap_err().contains("topic.name.prefix=dlq."));
+        for name in ["dlq.a b/", "__consumer_offsets", "..", &long] {
+            assert!(check(no_prefix, name).unwrap_err().contains("the topic has"), "{name}");
+        }
+    }
+
+    #[test]
+    fn a_stored_dead_letter_topic_name_does_not_block_other_changes() {
+        let stored = GroupOverrides::from_stored([(DEAD_LETTER_TOPIC.into(), "__x".into())].into());
+        assert_eq!(set(&stored, "", "share.delivery.count.limit", "3"), Ok(()));
     }
 }

@@ -24,6 +24,13 @@ pub(crate) struct Violation {
     message: String,
 }
 
+impl Violation {
+    /// Names a group's key in the message, instead of the broker key that it overrides.
+    pub fn rename(&mut self, broker_key: &str, group_key: &str) {
+        self.message = self.message.replace(&format!("{broker_key}="), &format!("{group_key}="));
+    }
+}
+
 impl From<Violation> for InvalidConfig {
     fn from(violation: Violation) -> InvalidConfig {
         InvalidConfig::Rule(violation.message)

@@ -3,6 +3,9 @@
 use crate::broker_values::BrokerValues;
 use crate::group_config::{GroupConfig, GroupOverrides};
 
+pub(crate) const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
+const TOPIC_NAME_BYTES_MAX: usize = 249;
+
 /// Where a share group starts in a partition that it has not read before.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ShareOffsetReset {
@@ -68,12 +71,32 @@ pub struct DeadLetterConfig {
     pub auto_creates_topic: bool,
 }
 
+impl DeadLetterConfig {
+    /// Why a topic of this name cannot take dead letters, as a phrase that follows "the topic".
+    pub fn topic_name_problem(&self) -> Option<String> {
+        let (name, prefix) = (self.topic.as_str(), &self.topic_prefix);
+        let is_legal = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
+        if name.starts_with("__") || name == "." || name == ".." {
+            Some("has a reserved name".to_owned())
+        } else if name.len() > TOPIC_NAME_BYTES_MAX || !name.chars().all(is_legal) {
+            Some(format!(
+                "has an invalid name; use at most {TOPIC_NAME_BYTES_MAX} ASCII letters, digits, \
+                 '.', '_' and '-'"
+            ))
+        } else if !name.starts_with(prefix) {
+            Some(format!("does not begin with {DEAD_LETTER_TOPIC}.prefix={prefix}"))
+        } else {
+            None
+        }
+    }
+}
+
 impl ShareGroupConfig {
     pub fn resolve(overrides: &GroupOverrides, broker: &BrokerValues) -> ShareGroupConfig {
         let group = GroupConfig::resolve(overrides, broker);
         let integer = |name, default| group.integer(name).unwrap_or(default);
         let text = |name| group.text(name).unwrap_or_default();
-        let topic = text("errors.deadletterqueue.topic.name");
+        let topic = text(DEAD_LETTER_TOPIC);
         let offset_reset = ShareOffsetReset::parse(&text("share.auto.offset.reset"));
         ShareGroupConfig {
             lock_duration_ms: integer("share.record.lock.duration.ms", 30_000) as i32,

@@ -24,7 +24,6 @@ use crate::leader_call::append;
 const ENABLE_KEY: &str = "errors.deadletterqueue.group.enable";
 /// Maximum dead letters in one batch.
 const LETTERS_MAX: usize = 500;
-const TOPIC_NAME_BYTES_MAX: usize = 249;
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -86,13 +85,8 @@ async fn write(hosted: &Hosted, letters: &mut Vec<Letter>) -> Result<(), Failure
 async fn topic(shard: &ShareShard, config: &DeadLetterConfig) -> Result<Arc<Topic>, Failure> {
     let name = &config.topic;
     let unusable = |problem: &str| Failure::Permanent(format!("topic {name} {problem}"));
-    if !name.starts_with(&config.topic_prefix) {
-        return Err(unusable("does not begin with errors.deadletterqueue.topic.name.prefix"));
-    }
-    let is_legal = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
-    let is_reserved = name.starts_with("__") || name == "." || name == "..";
-    if is_reserved || name.len() > TOPIC_NAME_BYTES_MAX || !name.chars().all(is_legal) {
-        return Err(unusable("has an invalid name"));
+    if let Some(problem) = config.topic_name_problem() {
+        return Err(unusable(&problem));
     }
     let Some(topic) = shard.replicas.image().topic(name).cloned() else {
         if !config.auto_creates_topic {
