@@ -102,6 +102,7 @@ fn offsets_of_an_empty_group_can_be_reset_and_deleted() {
     assert_eq!(reset(2), ErrorCode::NonEmptyGroup);
     heartbeat(&mut [node.connect()], -1);
     assert_eq!((reset(2), position(&mut admin)), (ErrorCode::None, Some((2, 18))));
+    assert_eq!((reset(-5), position(&mut admin)), (ErrorCode::InvalidRequest, Some((2, 18))));
     // The open session has kept the share partition loaded with its old state.
     assert_eq!(Consumer::new(node.connect(), "a").acquire(), [(2, 11, 1)]);
     assert_eq!(stale.acknowledge(&[(5, 9, ACCEPT)]), ErrorCode::InvalidRecordState);

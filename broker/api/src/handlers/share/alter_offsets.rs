@@ -9,6 +9,8 @@ use protocol::{ErrorCode, Uuid};
 use super::member_request::{Failure, share_group};
 use crate::request_context::{Operation, RequestContext, TopicError};
 
+/// Clears the state of a partition, so that `share.auto.offset.reset` applies again.
+const START_OFFSET_UNSET: i64 = -1;
 /// Far beyond any log, and low enough that offset arithmetic cannot overflow.
 const START_OFFSET_MAX: i64 = i64::MAX / 2;
 
@@ -32,6 +34,10 @@ async fn alter(
     let group = share_group(ctx, Operation::Read, &request.group_id)?;
     if request.group_id.is_empty() {
         return Err(Failure::new(ErrorCode::InvalidGroupId, "The group id is empty."));
+    }
+    let mut partitions = request.topics.iter().flat_map(|topic| &topic.partitions);
+    if partitions.any(|partition| partition.start_offset < START_OFFSET_UNSET) {
+        return Err(Failure::new(ErrorCode::InvalidRequest, "A start offset is less than -1."));
     }
     let (view, mut offsets, mut topics) = (ctx.metadata(), Vec::new(), Vec::new());
     for requested in &request.topics {
