@@ -8,7 +8,7 @@ use regex_automata::dfa::{Automaton, StartKind, dense};
 use regex_automata::{Anchored, Input, nfa::thompson, util::syntax};
 
 /// The client attributes that the config `match` can select on.
-pub const SELECTORS: [&str; 6] = [
+const SELECTORS: [&str; 6] = [
     "client_instance_id",
     "client_id",
     "client_software_name",
@@ -21,6 +21,14 @@ const INTERVAL_MS_DEFAULT: i32 = 300_000;
 const ALL_METRICS: &str = "*";
 /// A pattern that compiles to more than this matches no client.
 const PATTERN_BYTES_MAX: usize = 256 << 10;
+
+/// The pattern of a new `match` entry; `None` unless the entry is a selector, `=`, and a pattern
+/// that is not empty and has no `=`.
+pub fn selector_pattern(entry: &str) -> Option<&str> {
+    let (name, pattern) = entry.trim().split_once('=')?;
+    let is_valid = SELECTORS.contains(&name.trim()) && !pattern.is_empty();
+    (is_valid && !pattern.contains('=')).then_some(pattern)
+}
 
 /// The sender of a request.
 #[derive(Clone, Debug, Default)]
@@ -133,4 +141,17 @@ fn compile_pattern(pattern: &str) -> Option<dense::DFA<Vec<u32>>> {
     builder.syntax(syntax::Config::new().unicode(false).utf8(false));
     builder.thompson(thompson::Config::new().utf8(false).nfa_size_limit(limit));
     builder.build(&format!("(?:{pattern})$")).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::selector_pattern;
+
+    #[test]
+    fn a_match_entry_is_one_selector_and_one_pattern() {
+        assert_eq!(selector_pattern(" client_id =a.*"), Some("a.*"));
+        for entry in ["client_id=a=b", "client_id=", "client_id", "other=a"] {
+            assert_eq!(selector_pattern(entry), None, "{entry}");
+        }
+    }
 }

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use config::{AlterOp, Alteration};
 use protocol::ErrorCode;
 use regex_syntax::ast::parse::Parser;
-use telemetry::SELECTORS;
+use telemetry::selector_pattern;
 
 use super::api_error::ApiError;
 
@@ -73,8 +73,8 @@ fn check_interval(value: &str) -> Result<(), ApiError> {
 
 fn check_selector(selector: &str) -> Result<(), ApiError> {
     let invalid = |message: String| Err(ApiError::new(ErrorCode::InvalidConfig, message));
-    match selector.split_once('=') {
-        Some((name, pattern)) if SELECTORS.contains(&name.trim()) => {
+    match selector_pattern(selector) {
+        Some(pattern) => {
             let long = pattern.len() > SELECTOR_BYTES_MAX;
             // Parsed but not compiled: this runs while the metadata is locked.
             match !long && Parser::new().parse(pattern.trim()).is_ok() {
@@ -82,7 +82,7 @@ fn check_selector(selector: &str) -> Result<(), ApiError> {
                 false => invalid(format!("Illegal regular expression in {selector}")),
             }
         }
-        _ => invalid(format!("Illegal client matching pattern: {selector}")),
+        None => invalid(format!("Illegal client matching pattern: {selector}")),
     }
 }
 
