@@ -4,7 +4,7 @@
 
 use crate::client::{Client, name, retry};
 use crate::error::ClientError;
-use crate::groups::Group;
+use crate::groups::{CommittedOffset, Group, GroupDescription};
 use crate::partitions::TopicOffsets;
 use protocol::messages::alter_share_group_offsets_request::{
     AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
@@ -48,6 +48,18 @@ impl<'a> GroupAdmin<'a> {
             false => retry(|| self.client.committed(&id))?,
         };
         Ok(offsets.into_iter().filter(|(_, offset)| *offset >= 0).collect())
+    }
+
+    /// The lag of each partition, where it is known. A share group's lag comes from its
+    /// coordinator, because records after the start offset may be finished.
+    pub fn lags(&mut self, group: &GroupDescription) -> Result<TopicOffsets, ClientError> {
+        if group.group_type == SHARE {
+            let lags =
+                self.client.share_offsets(&group_id(&group.id), |partition| partition.lag)?;
+            return Ok(lags.into_iter().collect());
+        }
+        let lag = |it: &CommittedOffset| Some(((it.topic.clone(), it.partition), it.lag()?));
+        Ok(group.offsets.iter().filter_map(lag).collect())
     }
 
     /// Sets the offsets of a group without members. A missing group is created as a classic group.
@@ -201,4 +213,31 @@ fn check_group(group: &str, what: impl FnOnce() -> String, code: i16) -> Result<
         return Err(ClientError::NoGroup { group: group.to_owned() });
     }
     ClientError::check(what, code, None)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::mock_cluster;
+
+    #[test]
+    fn the_lag_of_a_share_group_excludes_finished_records() {
+        let (address, _cluster) = mock_cluster::start(1, &[1]);
+        let mut client = Client::connect(&address).unwrap();
+        let (topic, committed, end_offset) = ("t".to_owned(), Some(0), Some(100));
+        let offset = CommittedOffset { topic, partition: 0, committed, end_offset, member: None };
+        for (group_type, lag) in [(SHARE, 1), ("consumer", 100)] {
+            let group = GroupDescription {
+                id: "g".to_owned(),
+                state: "Empty".to_owned(),
+                group_type: group_type.to_owned(),
+                protocol_type: group_type.to_owned(),
+                protocol: String::new(),
+                members: Vec::new(),
+                offsets: vec![offset.clone()],
+            };
+            let lags = GroupAdmin::of(&mut client).lags(&group).unwrap();
+            assert_eq!(lags, TopicOffsets::from([(("t".to_owned(), 0), lag)]));
+        }
+    }
 }

@@ -2,7 +2,12 @@
 //! nodes, drop responses and change leaders.
 
 use bytes::Bytes;
+use protocol::messages::describe_share_group_offsets_response::{
+    DescribeShareGroupOffsetsResponseGroup, DescribeShareGroupOffsetsResponsePartition,
+    DescribeShareGroupOffsetsResponseTopic,
+};
 use protocol::messages::fetch_response::{FetchableTopicResponse, PartitionData};
+use protocol::messages::find_coordinator_response::Coordinator;
 use protocol::messages::list_offsets_response::{
     ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
 };
@@ -11,9 +16,10 @@ use protocol::messages::metadata_response::{
 };
 use protocol::messages::produce_response::{PartitionProduceResponse, TopicProduceResponse};
 use protocol::messages::{
-    BrokerId, DescribeConfigsResponse, FetchRequest, FetchResponse, InitProducerIdResponse,
-    ListOffsetsRequest, ListOffsetsResponse, MetadataResponse, ProduceRequest, ProduceResponse,
-    ProducerId, SaslHandshakeResponse,
+    BrokerId, DescribeConfigsResponse, DescribeShareGroupOffsetsResponse, FetchRequest,
+    FetchResponse, FindCoordinatorResponse, InitProducerIdResponse, ListOffsetsRequest,
+    ListOffsetsResponse, MetadataResponse, ProduceRequest, ProduceResponse, ProducerId,
+    SaslHandshakeResponse,
 };
 use protocol::{
     ApiKey, ApiRequest, ApiResponse, ErrorCode, RequestHeader, StrBytes, decode_request,
@@ -99,6 +105,16 @@ fn write<T: ApiResponse>(header: &RequestHeader, response: &T) -> Bytes {
     encode_response(header, response).unwrap()
 }
 
+/// Every share group has one unfinished record, at offset 0 of partition 0.
+fn share_offsets() -> DescribeShareGroupOffsetsResponse {
+    let partition = DescribeShareGroupOffsetsResponsePartition::default().with_lag(1);
+    let topic = DescribeShareGroupOffsetsResponseTopic::default()
+        .with_topic_name(name("t").0)
+        .with_partitions(vec![partition]);
+    let group = DescribeShareGroupOffsetsResponseGroup::default().with_topics(vec![topic]);
+    DescribeShareGroupOffsetsResponse::default().with_groups(vec![group])
+}
+
 impl Cluster {
     fn response(&mut self, header: &RequestHeader, body: Bytes) -> Bytes {
         match ApiKey::try_from(header.api_key).unwrap() {
@@ -121,8 +137,21 @@ impl Cluster {
             ApiKey::Produce => write(header, &self.produce(read(header, body))),
             ApiKey::ListOffsets => write(header, &self.list_offsets(read(header, body))),
             ApiKey::Fetch => write(header, &self.fetch(read(header, body))),
+            ApiKey::FindCoordinator => write(header, &self.coordinator(header.api_version)),
+            ApiKey::DescribeShareGroupOffsets => write(header, &share_offsets()),
             other => panic!("{other:?} is not mocked"),
         }
+    }
+
+    /// Node 1 coordinates every group.
+    fn coordinator(&self, version: i16) -> FindCoordinatorResponse {
+        let (host, port) = (StrBytes::from_static_str("127.0.0.1"), self.nodes[&1].into());
+        let (response, node) = (FindCoordinatorResponse::default(), BrokerId(1));
+        if version < 4 {
+            return response.with_node_id(node).with_host(host).with_port(port);
+        }
+        let coordinator = Coordinator::default().with_node_id(node).with_host(host);
+        response.with_coordinators(vec![coordinator.with_port(port)])
     }
 
     fn metadata(&self) -> MetadataResponse {

@@ -4,6 +4,7 @@ use crate::client::{Client, retry};
 use crate::error::ClientError;
 use crate::groups::{Committed, GroupDescription, GroupMember};
 use protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
+use protocol::messages::describe_share_group_offsets_response::DescribeShareGroupOffsetsResponsePartition;
 use protocol::messages::{
     ConsumerGroupDescribeRequest, DescribeShareGroupOffsetsRequest, GroupId,
     ShareGroupDescribeRequest, StreamsGroupDescribeRequest,
@@ -29,15 +30,24 @@ impl Client {
         &mut self,
         id: &GroupId,
     ) -> Result<Vec<Committed>, ClientError> {
+        self.share_offsets(id, |partition| partition.start_offset)
+    }
+
+    /// One field of each share-partition, where the coordinator knows its value.
+    pub(crate) fn share_offsets(
+        &mut self,
+        id: &GroupId,
+        field: fn(&DescribeShareGroupOffsetsResponsePartition) -> i64,
+    ) -> Result<Vec<Committed>, ClientError> {
         let group = DescribeShareGroupOffsetsRequestGroup { group_id: id.0.clone(), topics: None };
         let request = DescribeShareGroupOffsetsRequest { groups: vec![group] };
         let response = call(self, id, &request, |it| it.groups.first().map(|it| it.error_code))?;
         let groups = response.into_iter().flat_map(|response| response.groups);
         let mut offsets = Vec::new();
         for topic in groups.flat_map(|group| group.topics) {
-            for partition in topic.partitions.iter().filter(|it| it.start_offset >= 0) {
+            for partition in topic.partitions.iter().filter(|it| field(it) >= 0) {
                 let at = (topic.topic_name.to_string(), partition.partition_index);
-                offsets.push((at, partition.start_offset));
+                offsets.push((at, field(partition)));
             }
         }
         Ok(offsets)

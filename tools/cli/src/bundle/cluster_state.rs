@@ -97,7 +97,7 @@ fn reassignments(client: &mut Client) -> Result<Value> {
 fn groups(client: &mut Client) -> Result<Value> {
     let mut all = Vec::new();
     for listed in client.groups()? {
-        match client.describe_group(&listed.id) {
+        match group::describe(client, &listed.id) {
             // Each further group would wait for the same timeout.
             Err(error) if error.is_transient() => {
                 all.push(json!({"error": format!("{error}; the other groups are omitted")}));

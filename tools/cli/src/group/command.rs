@@ -6,7 +6,9 @@ use crate::examples::examples;
 use crate::output::{done, json, lines, number_or_dash, table};
 use anyhow::Result;
 use clap::Subcommand;
-use client::{CommittedOffset, Group, GroupAdmin, GroupDescription};
+use client::{
+    Client, ClientError, CommittedOffset, Group, GroupAdmin, GroupDescription, TopicOffsets,
+};
 use serde_json::json;
 
 #[derive(Debug, Subcommand)]
@@ -49,7 +51,7 @@ pub fn run(command: Command) -> Result<()> {
     match command {
         Command::List { connect } => print_list(&connect.client()?.groups()?, connect.output),
         Command::Describe { group, connect } => {
-            print_description(&connect.client()?.describe_group(&group)?, connect.output)
+            print_description(&describe(&mut connect.client()?, &group)?, connect.output)
         }
         Command::Seek(args) => seek::run(&args),
         Command::Delete { group, topic: None, connect } => {
@@ -64,6 +66,23 @@ pub fn run(command: Command) -> Result<()> {
     }
 }
 
+/// A group with the lag of its partitions.
+pub struct Described {
+    group: GroupDescription,
+    lags: TopicOffsets,
+}
+
+impl Described {
+    fn lag(&self, offset: &CommittedOffset) -> Option<i64> {
+        self.lags.get(&(offset.topic.clone(), offset.partition)).copied()
+    }
+}
+
+pub fn describe(client: &mut Client, group: &str) -> Result<Described, ClientError> {
+    let group = client.describe_group(group)?;
+    Ok(Described { lags: GroupAdmin::of(client).lags(&group)?, group })
+}
+
 fn print_list(groups: &[Group], output: Output) -> Result<()> {
     if output == Output::Json {
         let values = groups.iter().map(|group| {
@@ -76,16 +95,18 @@ fn print_list(groups: &[Group], output: Output) -> Result<()> {
             .map(|text| dash_if_empty(text).to_owned())
             .to_vec()
     });
-    table(&["group", "state", "type", "protocol"], rows)
+    // The released column `type` is the protocol type.
+    table(&["group", "state", "type", "group-type"], rows)
 }
 
-fn print_description(group: &GroupDescription, output: Output) -> Result<()> {
+fn print_description(described: &Described, output: Output) -> Result<()> {
     if output == Output::Json {
-        return json(&as_json(group));
+        return json(&as_json(described));
     }
+    let group = &described.group;
     let (id, state, assignor) = (&group.id, &group.state, dash_if_empty(&group.protocol));
     lines([format!(
-        "group {id}, state {state}, assignor {assignor}, protocol {}",
+        "group {id}, state {state}, assignor {assignor}, group type {}",
         group.group_type
     )])?;
     if !group.members.is_empty() {
@@ -104,7 +125,7 @@ fn print_description(group: &GroupDescription, output: Output) -> Result<()> {
                 offset.partition.to_string(),
                 number_or_dash(offset.committed),
                 number_or_dash(offset.end_offset),
-                number_or_dash(offset.lag()),
+                number_or_dash(described.lag(offset)),
                 dash_if_empty(offset.member.as_deref().unwrap_or_default()).to_owned(),
             ]
         };
@@ -120,7 +141,8 @@ fn dash_if_empty(text: &str) -> &str {
     if text.is_empty() { "-" } else { text }
 }
 
-pub fn as_json(group: &GroupDescription) -> serde_json::Value {
+pub fn as_json(described: &Described) -> serde_json::Value {
+    let group = &described.group;
     let members = group.members.iter().map(|member| {
         let assigned = member
             .assigned
@@ -140,7 +162,7 @@ pub fn as_json(group: &GroupDescription) -> serde_json::Value {
             "partition": offset.partition,
             "committed": offset.committed,
             "end_offset": offset.end_offset,
-            "lag": offset.lag(),
+            "lag": described.lag(offset),
             "member": offset.member,
         })
     });

@@ -3,4 +3,4 @@
 mod command;
 mod seek;
 
-pub use command::{Command, as_json, run};
+pub use command::{Command, as_json, describe, run};
