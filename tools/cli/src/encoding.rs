@@ -120,17 +120,12 @@ impl Transcoder {
         Ok(transcoder)
     }
 
-    /// Prefers the encodings that a record names to those of the flags.
-    pub fn overridden(&self, key: Option<Encoding>, value: Option<Encoding>) -> Self {
-        Self { key: key.unwrap_or(self.key), value: value.unwrap_or(self.value) }
-    }
-
-    /// The name of a field's encoding, unless it is raw.
+    /// The name of a field's encoding, if it is hex or base64.
     pub fn name(&self, field: Field) -> Option<&'static str> {
         match self.encoding(field) {
-            Encoding::Raw => None,
             Encoding::Hex => Some("hex"),
             Encoding::Base64 => Some("base64"),
+            _ => None,
         }
     }
 
@@ -146,10 +141,10 @@ impl Transcoder {
         })
     }
 
-    /// From input bytes to stored bytes.
-    pub fn encode(&self, field: Field, input: Vec<u8>) -> Result<Vec<u8>> {
+    /// From input bytes to stored bytes. An encoding that the record names overrides the flags.
+    pub fn encode(&self, field: Field, named: Option<Encoding>, input: Vec<u8>) -> Result<Vec<u8>> {
         let name = if field == Field::Key { "key" } else { "value" };
-        match self.encoding(field) {
+        match named.unwrap_or(self.encoding(field)) {
             Encoding::Raw => Ok(input),
             Encoding::Hex => from_hex(&input)
                 .with_context(|| format!("has a {name} that is not pairs of hexadecimal digits")),
@@ -188,8 +183,8 @@ mod tests {
         let mut transcoder = Transcoder::without_schemas(Encoding::Hex, Encoding::Base64);
         for (field, text) in [(Field::Key, "00ff0a"), (Field::Value, "AP8K")] {
             assert_eq!(transcoder.decode(field, vec![0, 255, 10]).unwrap(), text.as_bytes());
-            assert_eq!(transcoder.encode(field, text.into()).unwrap(), [0, 255, 10]);
-            assert!(transcoder.encode(field, text[1..].into()).is_err());
+            assert_eq!(transcoder.encode(field, None, text.into()).unwrap(), [0, 255, 10]);
+            assert!(transcoder.encode(field, None, text[1..].into()).is_err());
         }
     }
 }

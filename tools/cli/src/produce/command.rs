@@ -185,9 +185,14 @@ fn parse(
         InputFormat::Json if text.trim_ascii().is_empty() => return Ok(None),
         InputFormat::Json => record_json::read(text)?,
     };
-    let transcoder = transcoder.overridden(record.key_encoding, record.value_encoding);
-    record.key = record.key.map(|key| transcoder.encode(Field::Key, key)).transpose()?;
-    record.value = record.value.map(|value| transcoder.encode(Field::Value, value)).transpose()?;
+    record.key = record
+        .key
+        .map(|key| transcoder.encode(Field::Key, record.key_encoding, key))
+        .transpose()?;
+    record.value = record
+        .value
+        .map(|value| transcoder.encode(Field::Value, record.value_encoding, value))
+        .transpose()?;
     record.partition = args.partition.or(record.partition.filter(|_| !args.repartition));
     let added = args.headers.iter().map(|(name, value)| (name.clone(), Some(value.clone().into())));
     record.headers.extend(added);
