@@ -12,7 +12,7 @@ use crate::systems::{Durability, Place, System};
 /// Scenarios that share the running nodes of a block.
 pub const SHARED: &[u8] = &[1, 2, 3, 4, 5, 6, 9, 12, 13, 17, 18, 21, 32];
 /// Scenarios that start their own nodes. Scenarios 14 and 20 need a cluster.
-pub const OWN: &[u8] = &[10, 14, 15, 20, 30, 31, 35, 38, 40, 41, 42];
+pub const OWN: &[u8] = &[10, 14, 15, 20, 30, 31, 35, 36, 38, 40, 41, 42];
 const CLUSTER_NODES_MIN: u16 = 3;
 
 pub fn title(number: u8) -> &'static str {
@@ -39,6 +39,7 @@ pub fn title(number: u8) -> &'static str {
         31 => "many groups: one of seven nodes is killed; time until leaders settle",
         32 => "large assignment: 1 000 members, 10 000 partitions; the longest hold of the shard",
         35 => "metrics: scrapes of 10 000 topics and groups, and what they add to a request",
+        36 => "schema registry: 10 000 schemas; registration, loading and lookup latency",
         38 => "console search: produce latency with and without a search of a backlog",
         40 => "TLS ingest: 1 KiB records in 1 MiB batches, 16 partitions, 4 producers",
         41 => "TLS handshakes: latency of 2 000 records a second beside 200 handshakes a second",
@@ -84,6 +85,7 @@ pub fn run_own(
         30 if system == System::Millrace => super::many_topics::run(place, settings),
         31 if system == System::Millrace => super::many_groups::run(place, settings),
         35 if system == System::Millrace => super::scrape::run(place, settings),
+        36 if system == System::Millrace => super::registry::run(place, settings),
         38 if system == System::Millrace => super::console_search::run(place, settings),
         40 => super::encryption::ingest(system, durabilities, place, settings),
         41 => super::encryption::handshakes(system, durabilities, place, settings),

@@ -17,6 +17,7 @@ mod many_producers;
 mod many_topics;
 mod paced;
 mod ping;
+mod registry;
 mod rejoin;
 mod scrape;
 mod share_group;
