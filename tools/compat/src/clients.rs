@@ -165,19 +165,29 @@ fn kcat(_: &Client, _: &Cache) -> Result<Program> {
 
 /// The three Python clients share one virtual environment.
 fn python(cache: &Cache, script: &str) -> Result<Program> {
-    let requirements = folder("python/requirements.txt");
-    let venv = cache.folder("python", std::slice::from_ref(&requirements), |folder| {
+    Ok(words([python_environment(cache, "python", "python")?, folder("python").join(script)]))
+}
+
+/// The interpreter of a virtual environment with the requirements in a folder of `clients/`.
+pub fn python_environment(cache: &Cache, name: &str, source: &str) -> Result<PathBuf> {
+    let requirements = folder(source).join("requirements.txt");
+    let venv = cache.folder(name, std::slice::from_ref(&requirements), |folder| {
         must(PYTHON.command()?.args(["-m", "venv"]).arg(folder))?;
         let mut pip = std::process::Command::new(folder.join("bin/pip"));
         must(pip.args(["install", "--quiet", "--requirement"]).arg(&requirements))
     })?;
-    Ok(words([venv.join("bin/python"), folder("python").join(script)]))
+    Ok(venv.join("bin/python"))
 }
 
 fn node(_: &Client, cache: &Cache) -> Result<Program> {
+    Ok(words([OsString::from("node"), npm_install(cache, "node", "node", "kafkajs.js")?.into()]))
+}
+
+/// A copy of a script in a folder of `clients/`, next to its installed packages.
+pub fn npm_install(cache: &Cache, name: &str, source: &str, script: &str) -> Result<PathBuf> {
     let sources =
-        ["package.json", "package-lock.json", "kafkajs.js"].map(|file| folder("node").join(file));
-    let installed = cache.folder("node", &sources, |folder| {
+        ["package.json", "package-lock.json", script].map(|file| folder(source).join(file));
+    let installed = cache.folder(name, &sources, |folder| {
         for source in &sources {
             std::fs::copy(
                 source,
@@ -191,16 +201,19 @@ fn node(_: &Client, cache: &Cache) -> Result<Program> {
                 .current_dir(folder),
         )
     })?;
-    Ok(words([OsString::from("node"), installed.join("kafkajs.js").into()]))
+    Ok(installed.join(script))
 }
 
-/// The three Go clients share one build.
 fn go(client: &Client, cache: &Cache) -> Result<Program> {
-    let binaries = cache.folder("go", &[folder("go")], |folder_out| {
+    Ok(words([go_binaries(cache)?.join(client.name)]))
+}
+
+/// The Go programs share one build.
+pub fn go_binaries(cache: &Cache) -> Result<PathBuf> {
+    cache.folder("go", &[folder("go")], |folder_out| {
         let mut go = GO.command()?;
         must(go.current_dir(folder("go")).args(["build", "-o"]).arg(folder_out).arg("./cmd/..."))
-    })?;
-    Ok(words([binaries.join(client.name)]))
+    })
 }
 
 /// A separate cargo project outside the workspace, because librdkafka takes a minute to build.

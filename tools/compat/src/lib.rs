@@ -36,6 +36,7 @@ mod own_client;
 pub mod process;
 mod program;
 mod quick_start;
+mod registry;
 pub mod run;
 mod scenarios;
 mod secured_clients;

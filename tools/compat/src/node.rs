@@ -70,13 +70,19 @@ impl Brokers {
 
     /// A broker of this kind on a directory that may hold data.
     pub fn start(&self, kind: Broker, data: &Path) -> Result<Node> {
-        let members = [member(1, data.to_path_buf())?];
-        if kind == Broker::Kafka {
-            return self.start_configured(kind, &members, data);
+        match kind {
+            Broker::Kafka => self.start_configured(kind, &[member(1, data.to_path_buf())?], data),
+            Broker::Millrace => self.dev(data, &[]),
         }
+    }
+
+    /// `millrace dev` with more arguments.
+    pub fn dev(&self, data: &Path, args: &[&str]) -> Result<Node> {
+        let members = [member(1, data.to_path_buf())?];
         let mut dev = Command::new(self.binary()?);
         dev.args(["dev", "--port", &members[0].address.port().to_string(), "--data"]).arg(data);
-        self.launch(kind, &members, vec![dev], data)
+        dev.args(args);
+        self.launch(Broker::Millrace, &members, vec![dev], data)
     }
 
     /// A single node whose `server.properties` ends with the lines in `more`.

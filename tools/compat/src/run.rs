@@ -9,7 +9,7 @@ use crate::outcome::{Kind, Outcome, Report};
 use crate::scenarios::{self, Bench};
 use crate::{
     cluster_tools, debezium, differential, exactly_once, failover, group_protocols, matrix,
-    own_client, quick_start, segment_files, share_groups, tools, transaction_tools,
+    own_client, quick_start, registry, segment_files, share_groups, tools, transaction_tools,
 };
 use anyhow::{Context, Result};
 use std::collections::VecDeque;
@@ -43,7 +43,7 @@ const NEXT_RELEASE: Suite = Suite::List {
 };
 
 /// Suites for a single node: its segment files and the everyday tools.
-const LISTS: [Suite; 10] = [
+const LISTS: [Suite; 11] = [
     Suite::List {
         name: "access-tools",
         title: "Apache Kafka's tools for ACLs, users, tokens and quotas",
@@ -51,6 +51,7 @@ const LISTS: [Suite; 10] = [
     },
     Suite::List { name: "mirror-maker", title: "MirrorMaker 2", run: crate::mirror_maker::run },
     EXACTLY_ONCE,
+    Suite::List { name: "schema-registry", title: "Schema registry", run: registry::run },
     Suite::List { name: "debezium", title: "Debezium", run: debezium::run },
     Suite::List {
         name: "transaction-tools",
