@@ -45,7 +45,7 @@ pub struct Dependency {
 pub struct Schema(Parsed);
 
 enum Parsed {
-    Avro(avro::Avro),
+    Avro(Box<avro::Avro>),
     Protobuf(protobuf::Protobuf),
     Json(json::JsonSchema),
 }
@@ -70,7 +70,7 @@ impl Schema {
         let bytes = dependencies.iter().map(|dependency| dependency.text.len()).sum();
         SchemaError::check("the size of the references in bytes", bytes, DEPENDENCY_BYTES_MAX)?;
         Ok(Schema(match schema_type {
-            SchemaType::Avro => Parsed::Avro(avro::Avro::parse(text, dependencies)?),
+            SchemaType::Avro => Parsed::Avro(Box::new(avro::Avro::parse(text, dependencies)?)),
             SchemaType::Protobuf => Parsed::Protobuf(protobuf::compile(text, dependencies)?),
             SchemaType::Json => Parsed::Json(json::JsonSchema::parse(text, dependencies)?),
         }))

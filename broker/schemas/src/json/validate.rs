@@ -50,8 +50,11 @@ fn compile(schema: &JsonSchema, has_patterns: bool) -> Result<Validator, SchemaE
     let (_, root) = documents.remove(0);
     // Replaces the default loader, which reads files.
     compiler.use_loader(Box::new(References(documents)));
-    let compiled = compiler.add_resource(ROOT_URL, root);
-    match compiled.and_then(|()| compiler.compile(ROOT_URL, &mut schemas)) {
+    let compiled = match compiler.add_resource(ROOT_URL, root) {
+        Ok(()) => compiler.compile(ROOT_URL, &mut schemas),
+        Err(error) => Err(error),
+    };
+    match compiled {
         Ok(index) => Ok(Validator(schemas, index)),
         Err(boon::CompileError::ValidationError { src, .. }) => {
             Err(SchemaError::invalid(last_cause(&src)))
