@@ -70,7 +70,7 @@
 /**
  * @typedef {object} RecordPage
  * @property {TopicRecord[]} records
- * @property {unknown} cursor
+ * @property {?[partition: number, ...position: number[]][]} cursor
  * @property {number} scanned
  * @property {number} remaining
  * @property {number} scannedBytes

@@ -2,6 +2,8 @@
 //!
 //! Without a filter, the page is the exact merge of all partitions by timestamp. A search visits the
 //! partitions in turn instead, so that it reads nothing twice, and sorts only what it has found.
+//!
+//! Invariant: a partition leaves the cursor only when it has been read, never for lack of a leader.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
@@ -28,6 +30,8 @@ const SEARCH_TIME_MAX: Duration = Duration::from_millis(400);
 const BROWSE_TIME_MAX: Duration = Duration::from_secs(5);
 /// The first backward span of a search, in offsets.
 const SEARCH_SPAN: i64 = 1024;
+/// The end of a range whose partition has not been reached yet. JavaScript represents it exactly.
+const END_UNKNOWN: i64 = (1 << 53) - 1;
 
 #[derive(Clone, Copy, Default, PartialEq, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -42,6 +46,14 @@ enum Origin {
 /// The offsets of a partition that remain, and the length of its next backward step.
 #[derive(Clone, Copy, Deserialize, Serialize)]
 struct Remaining(i32, i64, i64, i64);
+
+impl Remaining {
+    /// The number of offsets, or 0 if it is not known.
+    fn count(&self) -> i64 {
+        let Remaining(_, start, end, _) = *self;
+        if end == END_UNKNOWN { 0 } else { end.saturating_sub(start).max(0) }
+    }
+}
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
@@ -85,7 +97,7 @@ fn read(call: &Call<'_>, body: &Body, matcher: Option<&Matcher>) -> Result<Value
     let mut scanner = Scanner::open(&mut client, call.name(), body.partition, isolation)?;
     let ends = scanner.offsets(Start::End)?;
     let span = if matcher.is_some() { SEARCH_SPAN } else { limit as i64 };
-    let mut pending = plan(&mut scanner, body, &ends, span)?;
+    let (mut pending, deferred) = plan(&mut scanner, body, &ends, span)?;
     let remaining =
         |pending: &[Pending]| pending.iter().map(|it| it.range.end - it.range.start).sum::<i64>();
     let (before, unavailable) = (remaining(&pending), scanner.unavailable().to_vec());
@@ -105,43 +117,52 @@ fn read(call: &Call<'_>, body: &Body, matcher: Option<&Matcher>) -> Result<Value
         None => merge_all(&mut scan, &mut pending, limit)?,
     };
     pending.retain(|it| !it.range.is_empty());
-    let cursor =
+    let unread =
         pending.iter().map(|it| Remaining(it.partition, it.range.start, it.range.end, it.span));
+    let cursor: Vec<Remaining> = unread.chain(deferred).collect();
+    let unread_count = cursor.iter().map(Remaining::count).fold(0, i64::saturating_add);
     Ok(json!({
         "records": render::records(call, &page),
-        "cursor": (!pending.is_empty()).then(|| cursor.collect::<Vec<_>>()),
+        "cursor": (!cursor.is_empty()).then_some(&cursor),
         "scanned": before - remaining(&pending),
-        "remaining": remaining(&pending),
+        "remaining": unread_count,
         "scannedBytes": scan.bytes,
         "ends": ends,
         "unavailable": unavailable,
     }))
 }
 
-/// The ranges to read. They are always within the logs, whatever the cursor claims.
+/// The ranges to read, and those of unavailable partitions, which are deferred to a later request.
+/// The former are always within the logs, whatever the cursor claims.
 fn plan(
     scanner: &mut Scanner<'_>,
     body: &Body,
     ends: &BTreeMap<i32, i64>,
     span: i64,
-) -> Result<Vec<Pending>> {
-    let starts = scanner.offsets(match (body.from, &body.cursor) {
-        (Origin::Offset(offset), None) => Start::Offset(offset),
-        (Origin::Time(time), None) => Start::Time(time.max(0)),
+) -> Result<(Vec<Pending>, Vec<Remaining>)> {
+    let needs_origin =
+        body.cursor.as_ref().is_none_or(|cursor| cursor.iter().any(|it| it.2 == END_UNKNOWN));
+    let starts = scanner.offsets(match body.from {
+        Origin::Offset(offset) if needs_origin => Start::Offset(offset),
+        Origin::Time(time) if needs_origin => Start::Time(time.max(0)),
         _ => Start::Beginning,
     })?;
     let whole = |partition: &i32| {
-        Remaining(*partition, body.after.get(partition).copied().unwrap_or(0), i64::MAX, span)
+        Remaining(*partition, body.after.get(partition).copied().unwrap_or(0), END_UNKNOWN, span)
     };
-    let wanted = body.cursor.clone().unwrap_or_else(|| ends.keys().map(whole).collect());
-    if wanted.len() > ends.len() + scanner.unavailable().len() {
+    let unavailable = scanner.unavailable();
+    let wanted: Vec<Remaining> =
+        body.cursor.clone().unwrap_or_else(|| ends.keys().chain(unavailable).map(whole).collect());
+    if wanted.len() > ends.len() + unavailable.len() {
         return Err(ApiError::invalid("the cursor does not belong to this topic"));
     }
     let within_log = |Remaining(partition, start, end, span)| {
         let range = start.max(*starts.get(&partition)?)..end.min(*ends.get(&partition)?);
         (!range.is_empty()).then_some(Pending { partition, range, span: span.max(1) })
     };
-    Ok(wanted.into_iter().filter_map(within_log).collect())
+    let deferred: Vec<Remaining> =
+        wanted.iter().filter(|it| unavailable.contains(&it.0)).copied().collect();
+    Ok((wanted.into_iter().filter_map(within_log).collect(), deferred))
 }
 
 fn visit_in_turn(scan: &mut Scan<'_>, pending: &mut Vec<Pending>, limit: usize) -> Result<Page> {

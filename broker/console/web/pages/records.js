@@ -68,12 +68,15 @@ export function recordBrowser(view, topic, partitionCount) {
   let state = { cursor: null, scanned: 0, bytes: 0, found: 0, remaining: 0 };
   /** @type {Mode} */
   let mode = 'idle';
+  /** Only unavailable partitions remain to be read, so another request would not make progress. */
+  let isBlocked = false;
 
   const wanted = () => (query.filter && !query.filter.regex ? query.filter.text : '');
   const empty = () => {
     if (mode === 'reading') return h('div', 'empty muted', query.filter ? 'Searching…' : 'Loading…');
     if (mode === 'tailing') return emptyState('Waiting for records', 'New records appear here as they are produced.');
     if (mode === 'failed') return h('div', 'empty muted', 'No records were read.');
+    if (isBlocked) return emptyState('Incomplete', 'Nothing was found in the available partitions.');
     if (!query.filter) return emptyState('No records', 'There are no records at this position. Produce one, or start elsewhere.');
     return emptyState('No matches', state.cursor ? 'No record has matched so far.' : 'No record matches the search.');
   };
@@ -100,10 +103,12 @@ export function recordBrowser(view, topic, partitionCount) {
     tail.ariaPressed = String(mode === 'tailing');
     cancel.hidden = mode !== 'reading' || !query.filter;
     more.hidden = mode === 'reading' || mode === 'tailing' || !state.cursor;
-    more.textContent = query.filter ? 'Continue searching' : 'Load more';
+    more.textContent = isBlocked ? 'Retry unavailable partitions' : query.filter ? 'Continue searching' : 'Load more';
     const total = state.scanned + state.remaining;
     if (mode === 'tailing') {
       fill(status, badge('Live', 'good'), plural(state.found, 'new record'), state.remaining > 0 && ` · ${count(state.remaining)} skipped to keep up`);
+    } else if (isBlocked) {
+      fill(status, badge('Incomplete', 'warn'), `${count(state.found)} found so far`);
     } else if (query.filter && total > 0) {
       const scanned = `Searched ${count(state.scanned)} of ${plural(total, 'record')} (${percent(state.scanned / total)}, ${bytes(state.bytes)})`;
       fill(status, progress(state.scanned, total), `${scanned} · ${count(state.found)} found`);
@@ -123,6 +128,7 @@ export function recordBrowser(view, topic, partitionCount) {
   };
   const clear = () => {
     [query, rows, state] = [controls.query(), [], { cursor: null, scanned: 0, bytes: 0, found: 0, remaining: 0 }];
+    isBlocked = false;
     warn();
   };
   /**
@@ -132,7 +138,7 @@ export function recordBrowser(view, topic, partitionCount) {
   const request = async (more, signal) => {
     /** @type {RecordPage} */
     const page = await call('POST', path`topics/${topic}/search`, { ...query, ...more }, signal);
-    warn(page.unavailable.length > 0 ? notice(`Partitions without a leader are left out: ${page.unavailable.join(', ')}.`, 'warn') : undefined);
+    warn(page.unavailable.length > 0 ? notice(`Partitions without a leader cannot be read: ${page.unavailable.join(', ')}.`, 'warn') : undefined);
     state.found += page.records.length;
     return page;
   };
@@ -144,10 +150,11 @@ export function recordBrowser(view, topic, partitionCount) {
         show('reading');
         const page = await request({ cursor: state.cursor, limit: goal - state.found }, signal);
         const { cursor, remaining } = page;
+        isBlocked = cursor !== null && cursor.every(([partition]) => page.unavailable.includes(partition));
         state = { ...state, cursor, remaining, scanned: state.scanned + page.scanned, bytes: state.bytes + page.scannedBytes };
         rows = [...rows, ...page.records].slice(-ROWS_MAX);
         if (query.filter) rows.sort((a, b) => (query.from === 'newest' ? -1 : 1) * (a.timestamp - b.timestamp));
-      } while (query.filter && state.cursor && state.found < goal);
+      } while (query.filter && state.cursor && !isBlocked && state.found < goal);
       show('idle');
     } catch (error) {
       if (signal.aborted) return;
