@@ -42,6 +42,14 @@ fn bad_schemas_are_rejected_with_the_reason() {
     }
 }
 
+#[test]
+fn an_avro_namespace_may_contain_a_hyphen_but_a_name_may_not() {
+    let text = "{'type':'record','name':'R','namespace':'my-db.pub','fields':[{'name':'a',
+        'type':['null','R',{'type':'fixed','name':'my_db.pub.R','size':1}]}]}";
+    assert!(parse(Avro, text).text(false).contains("my-db.pub"));
+    assert!(try_parse(Avro, "{'type':'fixed','name':'my-db.a-b','size':1}", &[]).is_err());
+}
+
 fn reference(n: usize) -> String {
     format!("{{'$ref':'#/$defs/d{n}'}}")
 }

@@ -44,11 +44,16 @@ fn avro_input_may_wrap_unions_and_omit_defaults() {
 #[test]
 fn json_that_does_not_match_is_rejected() {
     let avro = record("{'name':'a','type':'int'}");
+    let money = "{'type':'bytes','logicalType':'decimal','precision':5,'scale':2}";
+    assert!(parse(Avro, money).encode(1, None, "\"-999.99\"").is_ok());
     let cases = [
         (Avro, &avro[..], "{}", "field a is missing"),
         (Avro, &avro, "{'a':4294967296}", "field a needs a value of type int"),
         (Avro, &avro, "{'a':1,'b':1}", "no field b"),
         (Avro, &avro, "{", "not valid JSON"),
+        (Avro, money, "'1000.00'", "a decimal with precision 5 and scale 2"),
+        (Avro, money, "'1.234'", "a decimal with precision 5 and scale 2"),
+        (Avro, "'float'", "1e300", "a value of type float"),
         (Protobuf, "message M {}", "{'a':1}", "'a'"),
         (Json, "{'properties':{'a':{'pattern':'^x'}}}", "{'a':'y'}", "#/a"),
     ];

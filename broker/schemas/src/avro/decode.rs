@@ -99,7 +99,7 @@ impl<'a> Decoder<'a> {
     /// As in Avro's JSON encoding, each byte becomes the character with its value.
     fn bytes(&mut self, it: &Type, size: usize) -> Result<(), RecordError> {
         let bytes = self.take(size)?;
-        let number = decimal::scale_of(it).and_then(|scale| decimal::to_text(bytes, scale));
+        let number = decimal::digits_of(it).and_then(|(_, scale)| decimal::to_text(bytes, scale));
         let characters = || bytes.iter().copied().map(char::from).collect();
         self.out += &quote(&number.unwrap_or_else(characters));
         Ok(())

@@ -89,7 +89,11 @@ impl<'a> Encoder<'a> {
             Kind::Boolean => self.out.push(value.as_bool()?.into()),
             Kind::Int => write_varint(self.out, i32::try_from(value.as_i64()?).ok()?.into()),
             Kind::Long => write_varint(self.out, value.as_i64()?),
-            Kind::Float => self.out.extend((float()? as f32).to_le_bytes()),
+            Kind::Float => {
+                let in_range =
+                    float().filter(|wide| (*wide as f32).is_finite() == wide.is_finite())?;
+                self.out.extend((in_range as f32).to_le_bytes());
+            }
             Kind::Double => self.out.extend(float()?.to_le_bytes()),
             Kind::String => self.with_length(value.as_str()?.as_bytes()),
             Kind::Bytes => self.with_length(&self.bytes(it, value, None)?),
@@ -106,9 +110,9 @@ impl<'a> Encoder<'a> {
     }
 
     fn bytes(&self, it: &Type, value: &Value, size: Option<usize>) -> Option<Vec<u8>> {
-        match (decimal::scale_of(it).filter(|_| !self.is_default), value) {
-            (Some(scale), Value::Number(it)) => decimal::from_text(&it.to_string(), scale, size),
-            (Some(scale), _) => decimal::from_text(value.as_str()?, scale, size),
+        match (decimal::digits_of(it).filter(|_| !self.is_default), value) {
+            (Some(digits), Value::Number(it)) => decimal::from_text(&it.to_string(), digits, size),
+            (Some(digits), _) => decimal::from_text(value.as_str()?, digits, size),
             (None, _) => value.as_str()?.chars().map(|c| u8::try_from(c).ok()).collect(),
         }
     }
@@ -202,9 +206,15 @@ impl<'a> Encoder<'a> {
     }
 
     fn expected(&self, it: &Type) -> RecordError {
+        let wanted = match decimal::digits_of(it).filter(|_| !self.is_default) {
+            Some((precision, scale)) if matches!(it.kind, Kind::Bytes | Kind::Fixed(_)) => {
+                format!("a decimal with precision {precision} and scale {scale}")
+            }
+            _ => format!("a value of type {}", it.name),
+        };
         RecordError::mismatch(match self.field {
-            "" => format!("expected a value of type {}", it.name),
-            field => format!("field {field} needs a value of type {}", it.name),
+            "" => format!("expected {wanted}"),
+            field => format!("field {field} needs {wanted}"),
         })
     }
 }

@@ -18,8 +18,7 @@ pub(crate) fn validate(avro: &Avro) -> Result<(), SchemaError> {
 /// both without a bound, so those are left out. Types of dependencies become empty records.
 fn outline(avro: &Avro, id: TypeId, defined: &mut BTreeSet<TypeId>) -> Value {
     let it = &avro.types[id];
-    // The leading dot keeps a name without a namespace from inheriting one.
-    let name = if it.name.contains('.') { it.name.clone() } else { format!(".{}", it.name) };
+    let name = outline_name(&it.name, id);
     if it.is_named() && !defined.insert(id) {
         return name.into();
     }
@@ -44,6 +43,21 @@ fn outline(avro: &Avro, id: TypeId, defined: &mut BTreeSet<TypeId>) -> Value {
         Kind::Map(values) => object([("type", "map".into()), ("values", inner(values))]),
         Kind::Union(branches) => branches.iter().map(inner).collect(),
         _ => it.name.clone().into(),
+    }
+}
+
+/// Confluent's registry accepts namespaces that the specification and the library do not, such as
+/// `my-db.public`. Those are replaced with one that is unique to the type.
+fn outline_name(full_name: &str, id: TypeId) -> String {
+    let is_identifier = |part: &str| {
+        part.starts_with(|c: char| !c.is_ascii_digit())
+            && part.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
+    };
+    match full_name.rsplit_once('.') {
+        // The leading dot keeps a name without a namespace from inheriting one.
+        None => format!(".{full_name}"),
+        Some((namespace, _)) if namespace.split('.').all(is_identifier) => full_name.to_owned(),
+        Some((_, name)) => format!("_namespace{id}.{name}"),
     }
 }
 
