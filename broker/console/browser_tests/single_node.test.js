@@ -137,6 +137,11 @@ test('schemas are registered and compared, and records are encoded and decoded w
   await open('schemas');
   await row('users-value').waitFor();
   await screenshot('schemas');
+  await click('Register schema');
+  await submit({ Subject: 'teams-value', Schema: '"string"', References: 'users-value' }, 'Register');
+  await dialog.getByRole('alert').getByText('NAME=SUBJECT:VERSION').waitFor();
+  await submit({ References: 'User=users-value:1' }, 'Register');
+  await page.getByRole('link', { name: 'User (version 1)' }).waitFor();
   await api('POST', 'topics', { name: 'users' });
   await open('topics/users');
   await click('Produce record');

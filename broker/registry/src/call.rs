@@ -131,7 +131,8 @@ fn topic_of(subject: &str) -> Resource<'_> {
 pub(crate) fn subject_name(name: &str) -> Result<&str, ApiError> {
     let name = name.strip_prefix(":.:").unwrap_or(name);
     let reason = match name {
-        "" | "__GLOBAL" | "__EMPTY" => "the name is empty or reserved",
+        // Browsers resolve `.` and `..` in a URL, even if they are percent-encoded.
+        "" | "." | ".." | "__GLOBAL" | "__EMPTY" => "the name is empty or reserved",
         _ if name.len() > SUBJECT_BYTES_MAX => "the name exceeds the limit of 1000 bytes",
         _ if name.contains(char::is_control) => "the name contains a control character",
         _ if name.starts_with(":.") => "only the default context is supported",

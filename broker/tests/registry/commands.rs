@@ -26,7 +26,7 @@ fn schemas_are_managed_and_records_converted_from_the_command_line() {
         "schema register t-value - --type protobuf --reference m.proto=money:latest",
         order,
     ));
-    assert_eq!(registered, "the schema is version 1 of t-value, with id 2\n");
+    assert_eq!(registered, "the schema is version 1 of t-value, with id 2 and type PROTOBUF\n");
     stdout(run("schema register t-key -", "\"long\""));
     assert!(stdout(run("schema list", "")).contains("t-value  1        2   PROTOBUF"));
     assert_eq!(stdout(run("schema get --id 3", "")), "\"long\"\n");
@@ -52,4 +52,10 @@ fn schemas_are_managed_and_records_converted_from_the_command_line() {
         "permanently deleted version 1 of t-key\n"
     );
     assert!(failure(run("schema get t-key", "")).contains("40401"));
+
+    let files = tempfile::tempdir().unwrap();
+    let file = files.path().join("order.json");
+    std::fs::write(&file, r#"{"type":"record","name":"O","fields":[]}"#).unwrap();
+    let registered = stdout(run(&format!("schema register o {}", file.display()), ""));
+    assert!(registered.ends_with("type AVRO\n"), "{registered}");
 }

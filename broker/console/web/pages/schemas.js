@@ -109,20 +109,34 @@ function references({ references: all = [] }) {
 }
 
 /**
- * @param {?Schema} previous The version to start from, which also supplies the references.
+ * Parses one reference per line, in the syntax of `millrace schema register --reference`.
+ * @param {string} text
+ */
+function parseReferences(text) {
+  return text.split('\n').map((line) => line.trim()).filter(Boolean).map((line) => {
+    const [, name, subject, version] = /^([^=]+)=(.+):(\d+|latest)$/.exec(line) ?? [];
+    if (!version) throw new Error(`Write the reference "${line}" as NAME=SUBJECT:VERSION.`);
+    return { name, subject, version: version === 'latest' ? -1 : Number(version) };
+  });
+}
+
+/**
+ * @param {?Schema} previous The version to start from.
  * @param {() => unknown} [done]
  */
 function register(previous, done) {
   const subject = input({ required: true, value: previous?.subject ?? '', readOnly: previous !== null, placeholder: 'orders-value' });
   const type = select(['AVRO', 'PROTOBUF', 'JSON'], previous ? typeOf(previous) : undefined);
   const text = h('textarea', { required: true, rows: 16, spellcheck: false, value: previous ? sourceOf(previous) : '' });
+  const inherited = (previous?.references ?? []).map((it) => `${it.name}=${it.subject}:${it.version}`).join('\n');
+  const referenced = h('textarea', { rows: 2, spellcheck: false, value: inherited, placeholder: 'money.proto=money:1' });
   openDialog({
     title: previous ? 'Register a new version' : 'Register a schema',
     submit: 'Register',
     wide: true,
-    body: [h('div', 'editor', field('Subject', subject), field('Type', type)), field('Schema', text)],
+    body: [h('div', 'editor', field('Subject', subject), field('Type', type)), field('Schema', text), field('References', referenced, 'One NAME=SUBJECT:VERSION per line.')],
     action: async () => {
-      const body = { schemaType: type.value, schema: text.value, references: previous?.references };
+      const body = { schemaType: type.value, schema: text.value, references: parseReferences(referenced.value) };
       /** @type {{id: number}} */
       const { id } = await call('POST', path`registry/subjects/${subject.value}/versions`, body);
       return `Registered schema ${id}.`;

@@ -21,6 +21,9 @@ pub(crate) fn route(call: &Call<'_>, method: &Method, path: &[&str]) -> Result<S
 }
 
 fn is_known(path: &[&str]) -> bool {
+    if let ["schemas", "ids", id] = path {
+        return id.parse::<i32>().is_ok();
+    }
     matches!(
         path,
         [] | ["subjects" | "config" | "mode"]
@@ -28,7 +31,6 @@ fn is_known(path: &[&str]) -> bool {
             | ["subjects", _, "versions"]
             | ["subjects", _, "versions", _]
             | ["schemas"]
-            | ["schemas", "ids", _]
             | ["compatibility", "subjects", _, "versions"]
             | ["compatibility", "subjects", _, "versions", _]
     )

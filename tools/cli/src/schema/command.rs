@@ -92,7 +92,7 @@ pub struct Submission {
     subject: String,
     /// The file with the schema, or - for standard input
     file: PathBuf,
-    /// Default: protobuf for .proto, json for .json, otherwise avro
+    /// Default: protobuf for .proto, json for .json unless it holds an Avro schema, otherwise avro
     #[arg(long = "type", value_enum, ignore_case = true, value_name = "TYPE")]
     schema_type: Option<TypeName>,
     /// An import, $ref or Avro type name that another subject provides; may be repeated
@@ -195,11 +195,14 @@ fn register(submission: &Submission) -> Result<()> {
     rest.call("POST", &format!("{path}/versions?normalize={normalize}"), Some(&body))?;
     let found = rest.call("POST", &format!("{path}?normalize={normalize}"), Some(&body))?;
     let (version, id) = (&found["version"], &found["id"]);
-    let sentence = format!("the schema is version {version} of {subject}, with id {id}");
+    let schema_type = text(&body["schemaType"]);
+    let sentence = format!(
+        "the schema is version {version} of {subject}, with id {id} and type {schema_type}"
+    );
     done(
         target.connect.output,
         &sentence,
-        &json!({"subject": subject, "version": version, "id": id}),
+        &json!({"subject": subject, "version": version, "id": id, "type": schema_type}),
     )
 }
 
