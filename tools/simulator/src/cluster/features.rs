@@ -17,6 +17,8 @@ pub enum Feature {
     Memory,
     /// A share group with a dead-letter topic
     ShareGroup,
+    /// Schema registries that race for ids, and a topic that validates them
+    Registry,
     /// Every crash keeps the page cache, and some come right after an acknowledgement
     ProcessCrashes,
     /// More idempotent producers than `millrace.producer.ids.max`
@@ -62,6 +64,7 @@ impl Feature {
             Feature::BitRot | Feature::LaggingReplica => 25,
             Feature::FailingPartition | Feature::WalTail => 20,
             Feature::ProcessCrashes | Feature::ProducerBound | Feature::FullDisks => 15,
+            Feature::Registry => 25,
             Feature::SmallVolume => 5,
         }
     }

@@ -34,6 +34,7 @@ mod produce;
 mod progress;
 mod raft_rules;
 mod reassign;
+mod registry;
 mod replicas;
 mod retention;
 mod rot;

@@ -18,7 +18,8 @@ pub fn are_the_same(cluster: &Rc<Cluster>) {
     for (index, node) in cluster.nodes.iter().enumerate() {
         for path in node.with_disk(|disk| disk.files(".log")) {
             let Some((topic, partition)) = partition_of(&path) else { continue };
-            if topic.starts_with("__") || TopicKind::of(topic) == TopicKind::Compacted {
+            let is_internal = topic.starts_with("__") || topic == registry_log::TOPIC;
+            if is_internal || TopicKind::of(topic) == TopicKind::Compacted {
                 continue;
             }
             let content = node.with_disk(|disk| disk.read(&path)).unwrap_or_default();

@@ -214,6 +214,7 @@ async fn live(cluster: Rc<Cluster>) -> Result<(), String> {
         created.map_err(|_| format!("topic {name} was not created in {FINISH_TIMEOUT:?}"))??;
     }
     super::share::prepare(&cluster).await?;
+    super::registry::prepare(&cluster).await?;
     let mut clients = start_clients(&cluster);
     let access = access::start(&cluster, &mut clients);
     let watermark_monitors = workloads::monitor_watermarks(&cluster);

@@ -33,6 +33,9 @@ pub fn start_clients(cluster: &Rc<Cluster>) -> Vec<Task<()>> {
     if cluster.has(Feature::ShareGroup) {
         tasks.push(spawn(Class::Latency, share::run(cluster.clone())));
     }
+    if cluster.has(Feature::Registry) {
+        tasks.push(spawn(Class::Latency, super::registry::run(cluster.clone())));
+    }
     if cluster.has(Feature::ProducerBound) {
         tasks.push(spawn(Class::Latency, short_lived_producers(cluster.clone())));
     }

@@ -23,7 +23,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 pub const GROUP: &str = "shared";
-const TOPIC_RESOURCE: i8 = 2;
+pub const TOPIC_RESOURCE: i8 = 2;
 const GROUP_RESOURCE: i8 = 32;
 const CONSUMERS: usize = 3;
 /// The setup, and after healing the remaining deliveries, must end within this time.
@@ -67,7 +67,7 @@ pub fn reads_committed(cluster: &Cluster) -> bool {
 }
 
 /// Sets a config, and waits until every node reports it.
-async fn configure(
+pub async fn configure(
     client: &mut Client,
     kind: i8,
     name: &str,

@@ -8,4 +8,4 @@ mod consumer;
 mod dead_letters;
 mod group;
 
-pub use group::{prepare, run};
+pub use group::{TOPIC_RESOURCE, configure, prepare, run};
