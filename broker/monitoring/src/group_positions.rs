@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use context::snapshot::{GroupStats, PartitionLag};
-use coordinator::{GroupSummary, GroupType};
+use coordinator::{GroupReader, GroupSummary, GroupType};
 use metadata::{PartitionId, Topic};
 
 use crate::MonitorShard;
@@ -70,7 +70,10 @@ pub(crate) async fn read(shard: &MonitorShard) -> Groups {
     let (mut groups, mut slice) = (Groups::default(), TimeSlice::begin());
     for coordinator in shard.groups.partitions() {
         let next = |after: Option<&str>| {
-            shard.groups.inspect_partition(coordinator, |it| it.next_group(after)).flatten()
+            shard
+                .groups
+                .inspect_partition(coordinator, |it| GroupReader(it).next_group(after))
+                .flatten()
         };
         let mut last: Option<Arc<str>> = None;
         while let Some(summary) = next(last.as_deref()) {
@@ -92,14 +95,17 @@ async fn read_offsets(
 ) {
     let (image, id) = (shard.replicas.image(), groups.stats[group].name.clone());
     let next = |after: Option<&str>| {
-        shard.groups.inspect_partition(coordinator, |it| it.next_topic(&id, after)).flatten()
+        shard
+            .groups
+            .inspect_partition(coordinator, |it| GroupReader(it).next_topic(&id, after))
+            .flatten()
     };
     let mut last: Option<Arc<str>> = None;
     while let Some(name) = next(last.as_deref()) {
         slice.step().await;
         let Some(topic) = image.topic(last.insert(name)) else { continue };
         let offsets = shard.groups.inspect_partition(coordinator, |it| {
-            it.committed_offsets(&id, &topic.name, topic.id.0)
+            GroupReader(it).committed_offsets(&id, &topic.name, topic.id.0)
         });
         for (index, offset) in offsets.unwrap_or_default() {
             groups.add_position(group, (topic, index), offset, 0);

@@ -1,3 +1,5 @@
+//! Parsing, formatting and limits of the three schema languages.
+
 use base64::Engine;
 use prost_reflect::prost::Message;
 use schemas::SchemaType::{Avro, Json, Protobuf};

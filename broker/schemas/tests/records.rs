@@ -1,3 +1,5 @@
+//! Records in Confluent's wire format, to and from JSON.
+
 use schemas::SchemaType::{Avro, Json, Protobuf};
 use schemas::{RecordError, schema_id};
 

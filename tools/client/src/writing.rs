@@ -90,18 +90,18 @@ impl Client {
             sends: 0,
         })
     }
+}
 
-    /// Requests a producer id, without retries.
-    fn new_producer(&mut self) -> Result<ProducerFields, ClientError> {
-        let request = InitProducerIdRequest::default().with_transactional_id(None);
-        let response = self.any()?.call(&request)?;
-        ClientError::check(|| "get a producer id".to_owned(), response.error_code, None)?;
-        Ok(ProducerFields {
-            producer_id: response.producer_id.0,
-            producer_epoch: response.producer_epoch,
-            base_sequence: 0,
-        })
-    }
+/// Requests a producer id, without retries.
+fn new_producer(client: &mut Client) -> Result<ProducerFields, ClientError> {
+    let request = InitProducerIdRequest::default().with_transactional_id(None);
+    let response = client.any()?.call(&request)?;
+    ClientError::check(|| "get a producer id".to_owned(), response.error_code, None)?;
+    Ok(ProducerFields {
+        producer_id: response.producer_id.0,
+        producer_epoch: response.producer_epoch,
+        base_sequence: 0,
+    })
 }
 
 impl Writer<'_> {
@@ -156,7 +156,7 @@ impl Writer<'_> {
         for partition in &self.topic.partitions {
             let producer = retry(|| {
                 self.client.node(partition.leader_id.0)?;
-                self.client.new_producer()
+                new_producer(self.client)
             })?;
             self.producers.entry(partition.partition_index).or_insert(producer);
         }
@@ -218,7 +218,7 @@ impl Writer<'_> {
     ) -> Result<(), ClientError> {
         let known = match *producer {
             Some(known) => known,
-            None => *producer.insert(self.client.new_producer()?),
+            None => *producer.insert(new_producer(self.client)?),
         };
         batch.set_producer(known);
         let sent = self.request(partition, Bytes::copy_from_slice(batch.finish()?));

@@ -26,7 +26,7 @@ use crate::fetch::{
 };
 use crate::rejections::{self, Rejections};
 use crate::request_context::{
-    AuthorizedTopic, ByShard, MetadataView, Operation, RequestContext, TopicError,
+    AuthorizedTopic, ByShard, MetadataView, Monitoring, Operation, RequestContext, TopicError,
 };
 
 /// Consumers may read from followers from this version on.
@@ -323,7 +323,13 @@ fn write_response(
         }
         for response in topic {
             let leader = response.result.as_ref().err().and_then(|code| {
-                let name = || ctx.partition_name(&key.topic_name, key.topic_id, response.key.index);
+                let name = || {
+                    Monitoring::of(ctx).partition_name(
+                        &key.topic_name,
+                        key.topic_id,
+                        response.key.index,
+                    )
+                };
                 rejections.note(*code, || (name(), String::new()));
                 hints.hint(|| find_topic(view, by_id, key).ok(), response.key.index, *code)
             });

@@ -26,7 +26,7 @@ use super::leader_hints::LeaderHints;
 use crate::error_codes::KafkaCode;
 use crate::rejections::{self, Rejections};
 use crate::request_context::{
-    Authorized, AuthorizedTopic, ByShard, MetadataView, Operation, RequestContext,
+    Authorized, AuthorizedTopic, ByShard, MetadataView, Monitoring, Operation, RequestContext,
 };
 
 /// From this version on topics are named by their ids.
@@ -104,7 +104,7 @@ fn report_failures(ctx: &RequestContext, request: &ProduceRequestView, outcomes:
                     Outcome::Done(Err(rejected)) => rejected.error.to_string(),
                     _ => String::new(),
                 };
-                (ctx.partition_name(topic.name, id, partition.index), cause)
+                (Monitoring::of(ctx).partition_name(topic.name, id, partition.index), cause)
             });
         }
     }

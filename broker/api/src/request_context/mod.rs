@@ -27,6 +27,7 @@ pub use authorized::{Authorized, Denied};
 pub use change::{CommitError, SECURITY_RECORDS_MAX};
 pub use cluster::Cluster;
 pub use metadata_view::{MetadataView, TopicError};
+pub(crate) use monitoring::Monitoring;
 pub use partitions::{ByShard, Partition};
 pub use request::RequestContext;
 pub use security::{Operation, Resource};

@@ -57,6 +57,6 @@ pub use offsets::CommittedOffset;
 pub use request::*;
 pub use response::*;
 pub use settings::{ProtocolSettings, Settings};
-pub use summary::GroupSummary;
+pub use summary::{GroupReader, GroupSummary};
 pub use topic_regex::TopicRegex;
 pub use transactional::TransactionRef;

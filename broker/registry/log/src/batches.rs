@@ -5,6 +5,8 @@ use record::{BatchBuilder, BatchError, BuildError, Decompressor, Records};
 use crate::entry::Entry;
 use crate::store::Store;
 
+/// The topic. It has one partition.
+pub const TOPIC: &str = "_schemas";
 const DECOMPRESSED_BYTES_MAX: usize = 64 << 20;
 
 /// Applies the batches of a fetch at [`Store::next_offset`]. The caller repeats that until the store

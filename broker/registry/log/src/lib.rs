@@ -19,7 +19,7 @@ mod registration;
 mod settings;
 mod store;
 
-pub use batches::{conditional_batch, read_batches};
+pub use batches::{TOPIC, conditional_batch, read_batches};
 pub use change::Change;
 pub use deletion::{delete_subject, delete_version};
 pub use entry::{Definition, Entry, Reference, Settings, Version};
@@ -27,6 +27,3 @@ pub use error::RegistryError;
 pub use registration::{Registration, register};
 pub use settings::{Level, Mode, check_writable, delete_config, set_config, set_mode};
 pub use store::Store;
-
-/// The topic. It has one partition.
-pub const TOPIC: &str = "_schemas";

@@ -18,7 +18,7 @@ use super::api_error::ApiError;
 use super::{client_metrics, loggers, resource};
 use crate::error_codes::KafkaCode;
 use crate::handlers::access::roles;
-use crate::request_context::{Operation, RequestContext};
+use crate::request_context::{Monitoring, Operation, RequestContext};
 
 /// Maximum values in one response. Each takes a few hundred bytes, and ten request bytes can ask
 /// for dozens of them. A long value counts as several.
@@ -53,7 +53,7 @@ pub async fn handle(
     });
     let mut response = match checked {
         Some(checked) => {
-            let (view, levels) = (ctx.metadata(), ctx.log_levels(&checked));
+            let (view, levels) = (ctx.metadata(), Monitoring::of(&ctx).log_levels(&checked));
             describe(view.image_for(&checked), levels, &request, VALUES_MAX).await
         }
         None => DescribeConfigsResponse::default(),
