@@ -46,8 +46,8 @@ pub struct Schema(Parsed);
 
 enum Parsed {
     Avro(Box<avro::Avro>),
-    Protobuf(protobuf::Protobuf),
-    Json(json::JsonSchema),
+    Protobuf(Box<protobuf::Protobuf>),
+    Json(Box<json::JsonSchema>),
 }
 
 impl Schema {
@@ -71,8 +71,12 @@ impl Schema {
         SchemaError::check("the size of the references in bytes", bytes, DEPENDENCY_BYTES_MAX)?;
         Ok(Schema(match schema_type {
             SchemaType::Avro => Parsed::Avro(Box::new(avro::Avro::parse(text, dependencies)?)),
-            SchemaType::Protobuf => Parsed::Protobuf(protobuf::compile(text, dependencies)?),
-            SchemaType::Json => Parsed::Json(json::JsonSchema::parse(text, dependencies)?),
+            SchemaType::Protobuf => {
+                Parsed::Protobuf(Box::new(protobuf::compile(text, dependencies)?))
+            }
+            SchemaType::Json => {
+                Parsed::Json(Box::new(json::JsonSchema::parse(text, dependencies)?))
+            }
         }))
     }
 
