@@ -1,5 +1,5 @@
 //! A client that sends ApiVersions requests one after another. They need no work, so the slowest
-//! response shows the longest time for which the broker served nobody else.
+//! response shows the longest time for which the broker served no other client.
 
 use anyhow::{Context, Result};
 use protocol::messages::ApiVersionsRequest;

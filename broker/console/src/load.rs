@@ -1,6 +1,6 @@
 //! The recent load of the cluster, for the overview's charts.
 //!
-//! A thread samples all nodes only while somebody has had the overview open recently, so an unused
+//! A thread samples all nodes only while a user has had the overview open recently, so an unused
 //! console costs nothing.
 
 use std::collections::{BTreeMap, VecDeque};

@@ -71,7 +71,7 @@ fn time(text: &str, now: Timestamp) -> Option<Timestamp> {
         return Timestamp::from_millisecond(ms.parse().ok()?).ok();
     }
     if let Ok(age) = text.parse::<Span>() {
-        // `+1h` would be in the future, which nobody means by an age.
+        // `+1h` would be in the future, so it is not an age.
         let then = now.to_zoned_datetime(TimeZone::UTC).checked_sub(age.abs()).ok()?;
         return (!text.starts_with('+')).then(|| then.timestamp());
     }

@@ -12,7 +12,7 @@ const SECRET_BYTES_MIN: usize = 4;
 /// PEM lines have 64 characters; the ids in a log are shorter.
 const BASE64_RUN_MIN: usize = 60;
 
-/// Judges a key of a broker or a client by its name.
+/// Checks a key of a broker or a client by its name.
 pub fn is_secret_key(key: &str) -> bool {
     let key = key.to_ascii_lowercase().replace(['_', '-'], ".");
     SECRET_WORDS.iter().any(|word| key.contains(word))

@@ -1,7 +1,7 @@
 //! Passes requests for a snapshot from side threads to shard 0, and collections back.
 //!
-//! Nothing is collected unless somebody asks, and concurrent requests share one collection. Shard 0
-//! takes only the lock `handover`, which nobody holds for more than a few moves.
+//! Nothing is collected until it is requested, and concurrent requests share one collection. Shard 0
+//! takes only the lock `handover`, which is never held for more than a few moves.
 
 use std::future::poll_fn;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
