@@ -72,6 +72,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("rpc", &["sasl", "transport", "runtime"]),
     ("authentication", &["config", "server", "rpc", "sasl", "tls"]),
     ("storage", &["record", "runtime"]),
+    ("remote_store", &[]),
     ("raft_group", &["storage", "runtime"]),
     ("client", &["security", "protocol", "record", "sasl", "tls"]),
     ("cli", &["schemas", "security", "client", "config"]),
