@@ -25,8 +25,10 @@ impl FormatVersion {
     pub const V3: FormatVersion = FormatVersion(3);
     /// Adds the topic configs and peer calls that `docs/upgrades.md` lists under version 4.
     pub const V4: FormatVersion = FormatVersion(4);
+    /// Adds the records, entry items and peer calls that `docs/upgrades.md` lists under version 5.
+    pub const V5: FormatVersion = FormatVersion(5);
     /// The highest version that this build reads and writes.
-    pub const LATEST: FormatVersion = FormatVersion::V4;
+    pub const LATEST: FormatVersion = FormatVersion::V5;
 }
 
 impl fmt::Display for FormatVersion {
