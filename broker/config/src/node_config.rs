@@ -126,6 +126,10 @@ pub struct NodeConfig {
     pub durability: Durability,
     pub wal_backend: WalBackend,
     pub wal_file_bytes: u64,
+    /// The memory budget; `None` derives it from the cgroup's limit or the RAM.
+    pub memory_bytes: Option<u64>,
+    /// Partition replicas per node; `None` derives the limit from the memory budget.
+    pub node_partitions_max: Option<usize>,
     /// Per shard.
     pub tail_cache_bytes: usize,
     pub checkpoint_interval: Duration,
@@ -226,6 +230,8 @@ impl NodeConfig {
                 _ => WalBackend::CommitThread,
             },
             wal_file_bytes: v.number("millrace.wal.file.bytes"),
+            memory_bytes: values.integer("millrace.memory.bytes").map(|bytes| bytes as u64),
+            node_partitions_max: values.integer("millrace.node.partitions.max").map(|n| n as usize),
             tail_cache_bytes: v.size("millrace.tail.cache.bytes"),
             checkpoint_interval: v.millis("millrace.checkpoint.interval.ms"),
             checkpoint_syncfs_partitions_min: v.size("millrace.checkpoint.syncfs.partitions"),

@@ -13,6 +13,7 @@ use crate::addresses::Addresses;
 use crate::data_dir::Identity;
 use crate::descriptors::Descriptors;
 use crate::log_levels::LogLevels;
+use crate::memory::{HostMemory, MemoryBudget};
 use crate::metrics::NodeMetrics;
 use crate::space_plan::SpacePlan;
 
@@ -21,6 +22,8 @@ use crate::space_plan::SpacePlan;
 pub struct NodeContext {
     /// The configuration at startup.
     pub config: NodeConfig,
+    /// The memory budget and its shares.
+    pub memory: MemoryBudget,
     /// Counters of all shards.
     pub metrics: NodeMetrics,
     /// The log levels. Set before the shards start, by a process that has a log.
@@ -69,6 +72,7 @@ impl NodeContext {
         Arc::new(NodeContext {
             connections,
             quota_buckets: QuotaBuckets::default(),
+            memory: MemoryBudget::new(&config, shards, HostMemory::detect()),
             config,
             metrics: NodeMetrics::new(shards),
             log_levels: OnceLock::new(),

@@ -31,6 +31,10 @@ pub(super) const KEYS: &[Key] = &[
         .applied("How the WAL is written. commit_thread uses a blocking thread per shard (or the shard itself while it is idle and the disk is fast); io_uring uses the shard's ring, whose synced writes wait for a kernel worker on the core that handles the disk's interrupts."),
     long("millrace.wal.file.bytes").default("134217728").valid(Between(1 << 20, 1 << 34))
         .applied("Maximum size of a WAL file; if unset, 1/64 of the data volume per shard where that is smaller, but at least 2 MiB. The first file is 4 MiB, and each new one is twice the size of the previous. Files are zeroed once, then written in place and recycled. A batch must fit into a file of this size and is limited to 32 MiB, regardless of message.max.bytes."),
+    long("millrace.memory.bytes").valid(AtLeast(64 << 20)).high()
+        .applied("Memory budget of the node, for caches, requests, responses and partitions; clients are slowed down to stay within it. Unset: 70% of the cgroup's memory limit, or half of the RAM where there is none."),
+    int("millrace.node.partitions.max").valid(AtLeast(1)).dynamic()
+        .applied("Maximum partition replicas on a node; requests that would add more fail with POLICY_VIOLATION. Unset: one per 25 KiB of the memory budget."),
     long("millrace.tail.cache.bytes").default("134217728").valid(AtLeast(1 << 20))
         .applied("Bytes of recent batches that each shard keeps in memory for consumers and for flushing to segments."),
     long("millrace.replica.lag.max.bytes").default("16777216").valid(Between(1 << 10, 1 << 32))
