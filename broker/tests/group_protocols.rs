@@ -1,7 +1,7 @@
 //! Consumer, share and streams groups on a whole node: what the handlers add to the state machine,
 //! whose transcripts are in `broker/coordinator/group/tests/modern`.
 
-use client::{Connection, NewTopic};
+use client::{Connection, GroupAdmin, NewTopic, Typed};
 use protocol::ErrorCode;
 use protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
@@ -50,9 +50,9 @@ fn regex_heartbeat(regex: &str, epoch: i32) -> ConsumerGroupHeartbeatRequest {
 
 /// The group's type, and the partitions of its only member, as `millrace group describe` has them.
 fn describe(node: &Node) -> (String, Vec<String>) {
-    let mut group = node.client().describe_group("g").unwrap();
+    let Typed { group_type, mut group } = GroupAdmin::of(&mut node.client()).describe("g").unwrap();
     let assigned = group.members.remove(0).assigned.into_iter();
-    (group.group_type, assigned.map(|(topic, index)| format!("{topic}-{index}")).collect())
+    (group_type, assigned.map(|(topic, index)| format!("{topic}-{index}")).collect())
 }
 
 #[test]

@@ -18,6 +18,19 @@ struct Unreachable {
     source_address: String,
 }
 
+/// The cause of a [`ClientError::Connect`] whose handshake failed.
+#[derive(Debug, thiserror::Error)]
+#[error("TLS failed: {0}")]
+struct TlsFailure(io::Error);
+
+pub(crate) fn tls_failure(address: String, cause: io::Error) -> ClientError {
+    ClientError::Connect { address, cause: io::Error::new(cause.kind(), TlsFailure(cause)) }
+}
+
+pub(crate) fn is_tls_failure(cause: &io::Error) -> bool {
+    cause.get_ref().is_some_and(|cause| cause.is::<TlsFailure>())
+}
+
 pub(crate) fn cluster_id(connection: &mut Connection) -> Result<ClusterId, ClientError> {
     Ok(connection.call(&MetadataRequest::default().with_topics(Some(Vec::new())))?.cluster_id)
 }
@@ -37,7 +50,6 @@ pub(crate) fn diagnose(
         }
         Ok(_) => return Ok(()),
         Err(ClientError::Connect { cause, .. }) => cause.to_string(),
-        Err(ClientError::Tls { cause, .. }) => format!("TLS failed: {cause}"),
         Err(ClientError::Address { .. }) => "it is not a valid address".to_owned(),
         Err(ClientError::Closed { .. }) => "it closed the connection".to_owned(),
         Err(ClientError::AnswerSize { .. }) => "it does not speak the Kafka protocol".to_owned(),
@@ -54,6 +66,9 @@ pub(crate) fn remedy(cause: &io::Error) -> String {
             "{source_address} responds and advertises this address for a node: if that node is \
              running, set its advertised.listeners to an address that this host can reach"
         ),
+        None if is_tls_failure(cause) => {
+            "check the certificates, and that the listener uses TLS".to_owned()
+        }
         None => "is the broker running? name it with --bootstrap host:port".to_owned(),
     }
 }

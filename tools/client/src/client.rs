@@ -329,8 +329,8 @@ pub(crate) fn retry<T>(
 
 pub(crate) fn is_transient(error: &ClientError) -> bool {
     match error {
+        ClientError::Connect { cause, .. } => !crate::advertised::is_tls_failure(cause),
         ClientError::NoLeader { .. }
-        | ClientError::Connect { .. }
         | ClientError::Broken { .. }
         | ClientError::Silent { .. }
         | ClientError::Closed { .. } => true,

@@ -1,5 +1,6 @@
 //! A connection to one node, with at most one request in flight.
 
+use crate::advertised::tls_failure;
 use crate::error::ClientError;
 use crate::login::log_in;
 use crate::security::Security;
@@ -57,7 +58,7 @@ impl Connection {
         timeouts.and_then(|()| stream.set_nodelay(true)).map_err(|cause| broken(address, cause))?;
         let mut stream = Socket::plain(stream);
         if let Some(config) = security.tls.clone() {
-            let failed = |cause| ClientError::Tls { address: address.to_owned(), cause };
+            let failed = |cause| tls_failure(address.to_owned(), cause);
             stream.start_tls(config, address).map_err(failed)?;
         }
         let mut connection = Self::over(address, Channel::Socket(stream))?;
@@ -243,7 +244,7 @@ fn broken(address: &str, cause: std::io::Error) -> ClientError {
         }
         ErrorKind::WouldBlock | ErrorKind::TimedOut => ClientError::Silent { address },
         // With TLS 1.3, a rejected client certificate is reported after the handshake.
-        ErrorKind::InvalidData => ClientError::Tls { address, cause },
+        ErrorKind::InvalidData => tls_failure(address, cause),
         _ => ClientError::Broken { address, cause },
     }
 }

@@ -4,6 +4,7 @@ use crate::advertised;
 use protocol::{DecodeError, EncodeError, ErrorCode};
 use record::{BatchError, BuildError};
 
+/// Released programs match on this exhaustively, so it gains no variants.
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
     #[error("`{address}` is not an address; write host:port, for example localhost:9092")]
@@ -41,8 +42,6 @@ pub enum ClientError {
     NoPartition { topic: String, partition: i32, partitions: usize },
     #[error("group {group} does not exist; `millrace group list` shows those that do")]
     NoGroup { group: String },
-    #[error("transactional id {id} does not exist; `millrace txn list` shows those that do")]
-    NoTransactionalId { id: String },
     #[error("partition {partition} of topic {topic} has no leader now; try again")]
     NoLeader { topic: String, partition: i32 },
     #[error("partition {partition} of {topic} contains invalid records: {cause}")]
@@ -53,14 +52,6 @@ pub enum ClientError {
     Decode(#[from] DecodeError),
     #[error("the request cannot be encoded: {0}")]
     Encode(#[from] EncodeError),
-    #[error(transparent)]
-    Setting(#[from] tls::SettingError),
-    #[error(
-        "TLS with {address} failed ({cause}); check the certificates, and that the listener uses TLS"
-    )]
-    Tls { address: String, cause: std::io::Error },
-    #[error("log in to {address}: {cause}")]
-    Login { address: String, cause: sasl::client::ServerError },
 }
 
 impl ClientError {

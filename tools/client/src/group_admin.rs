@@ -1,10 +1,10 @@
-//! Resets and deletes the offsets of groups of every type, and deletes groups.
+//! Lists, describes and deletes groups of every type, and resets and deletes their offsets.
 //!
 //! A share group has start offsets with their own APIs (KIP-932); the other types commit offsets.
 
 use crate::client::{Client, name, retry};
 use crate::error::ClientError;
-use crate::groups::{CommittedOffset, Group, GroupDescription};
+use crate::groups::{CommittedOffset, Group, GroupDescription, Typed};
 use crate::partitions::TopicOffsets;
 use protocol::messages::alter_share_group_offsets_request::{
     AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
@@ -18,7 +18,7 @@ use protocol::messages::offset_delete_request::{
 };
 use protocol::messages::{
     AlterShareGroupOffsetsRequest, DeleteGroupsRequest, DeleteShareGroupOffsetsRequest, GroupId,
-    OffsetCommitRequest, OffsetDeleteRequest,
+    ListGroupsRequest, OffsetCommitRequest, OffsetDeleteRequest,
 };
 use protocol::{ErrorCode, StrBytes};
 use std::collections::BTreeMap;
@@ -27,9 +27,10 @@ use std::collections::BTreeMap;
 const OFFSET_COMMIT_BY_NAME_MAX: i16 = 9;
 /// The generation of a commit that does not come from a member.
 const NO_GENERATION: i32 = -1;
+const CLASSIC: &str = "classic";
 const SHARE: &str = "share";
 
-/// The requests of a client that change groups.
+/// The requests of a client about groups.
 pub struct GroupAdmin<'a> {
     client: &'a mut Client,
 }
@@ -39,9 +40,53 @@ impl<'a> GroupAdmin<'a> {
         Self { client }
     }
 
+    /// [`Client::groups`] with their types.
+    pub fn list(&mut self) -> Result<Vec<Typed<Group>>, ClientError> {
+        let mut groups = retry(|| {
+            let mut groups = Vec::new();
+            for node in self.client.metadata()?.brokers {
+                let response =
+                    self.client.node(node.node_id.0)?.call(&ListGroupsRequest::default())?;
+                ClientError::check(|| "list groups".to_owned(), response.error_code, None)?;
+                groups.extend(response.groups.into_iter().map(|listed| Typed {
+                    group_type: match &*listed.group_type {
+                        "" => CLASSIC.to_owned(),
+                        name => name.to_lowercase(),
+                    },
+                    group: Group {
+                        id: listed.group_id.to_string(),
+                        protocol_type: listed.protocol_type.to_string(),
+                        state: listed.group_state.to_string(),
+                    },
+                }));
+            }
+            Ok(groups)
+        })?;
+        groups.sort_by(|a, b| a.id.cmp(&b.id));
+        Ok(groups)
+    }
+
+    /// [`Client::describe_group`] with the group's type.
+    pub fn describe(&mut self, group: &str) -> Result<Typed<GroupDescription>, ClientError> {
+        let id = group_id(group);
+        let mut described = match self.client.describe_classic_group(&id)? {
+            Some(group) => Typed { group_type: CLASSIC.to_owned(), group },
+            None => self
+                .client
+                .describe_modern_group(&id)?
+                .ok_or_else(|| ClientError::NoGroup { group: group.to_owned() })?,
+        };
+        let offsets = match described.group_type == SHARE {
+            true => self.client.share_start_offsets(&id)?,
+            false => retry(|| self.client.committed(&id))?,
+        };
+        described.group.offsets = self.client.group_offsets(offsets, &described.members)?;
+        Ok(described)
+    }
+
     /// The committed offsets of a listed group, or the start offsets of a share group. Cheaper than
     /// [`Client::describe_group`].
-    pub fn offsets(&mut self, group: &Group) -> Result<TopicOffsets, ClientError> {
+    pub fn offsets(&mut self, group: &Typed<Group>) -> Result<TopicOffsets, ClientError> {
         let id = group_id(&group.id);
         let offsets = match group.group_type == SHARE {
             true => self.client.share_start_offsets(&id)?,
@@ -52,7 +97,7 @@ impl<'a> GroupAdmin<'a> {
 
     /// The lag of each partition, where it is known. A share group's lag comes from its
     /// coordinator, because records after the start offset may be finished.
-    pub fn lags(&mut self, group: &GroupDescription) -> Result<TopicOffsets, ClientError> {
+    pub fn lags(&mut self, group: &Typed<GroupDescription>) -> Result<TopicOffsets, ClientError> {
         if group.group_type == SHARE {
             let lags =
                 self.client.share_offsets(&group_id(&group.id), |partition| partition.lag)?;
@@ -230,12 +275,12 @@ mod tests {
             let group = GroupDescription {
                 id: "g".to_owned(),
                 state: "Empty".to_owned(),
-                group_type: group_type.to_owned(),
                 protocol_type: group_type.to_owned(),
                 protocol: String::new(),
                 members: Vec::new(),
                 offsets: vec![offset.clone()],
             };
+            let group = Typed { group_type: group_type.to_owned(), group };
             let lags = GroupAdmin::of(&mut client).lags(&group).unwrap();
             assert_eq!(lags, TopicOffsets::from([(("t".to_owned(), 0), lag)]));
         }

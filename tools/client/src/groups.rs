@@ -3,16 +3,16 @@
 use crate::client::{Client, retry};
 use crate::consumer_protocol::decode_assignment;
 use crate::error::ClientError;
+use crate::group_admin::GroupAdmin;
 use protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
-use protocol::messages::{DescribeGroupsRequest, GroupId, ListGroupsRequest, OffsetFetchRequest};
-use protocol::{ApiKey, ErrorCode, StrBytes};
+use protocol::messages::{DescribeGroupsRequest, GroupId, OffsetFetchRequest};
+use protocol::{ApiKey, ErrorCode};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// From version 8, OffsetFetch takes several groups; from version 10, it names topics by id only.
 const OFFSET_FETCH_BATCHED: i16 = 8;
 const OFFSET_FETCH_BY_NAME_MAX: i16 = 9;
 const DEAD: &str = "Dead";
-const CLASSIC: &str = "classic";
 
 /// Topic and partition, and the offset committed there.
 pub(crate) type Committed = ((String, i32), i64);
@@ -20,8 +20,6 @@ pub(crate) type Committed = ((String, i32), i64);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Group {
     pub id: String,
-    /// `classic`, `consumer`, `share` or `streams`.
-    pub group_type: String,
     pub protocol_type: String,
     pub state: String,
 }
@@ -30,13 +28,28 @@ pub struct Group {
 pub struct GroupDescription {
     pub id: String,
     pub state: String,
-    /// `classic`, `consumer`, `share` or `streams`.
-    pub group_type: String,
     pub protocol_type: String,
     /// The assignor.
     pub protocol: String,
     pub members: Vec<GroupMember>,
     pub offsets: Vec<CommittedOffset>,
+}
+
+/// A [`Group`] or a [`GroupDescription`] with the group's type. Released programs construct those
+/// two, so they gain no fields.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Typed<T> {
+    /// `classic`, `consumer`, `share` or `streams`.
+    pub group_type: String,
+    pub group: T,
+}
+
+impl<T> std::ops::Deref for Typed<T> {
+    type Target = T;
+
+    fn deref(&self) -> &T {
+        &self.group
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -71,45 +84,15 @@ impl CommittedOffset {
 impl Client {
     /// All groups, sorted by name. Each node lists the groups that it coordinates.
     pub fn groups(&mut self) -> Result<Vec<Group>, ClientError> {
-        let mut groups = retry(|| {
-            let mut groups = Vec::new();
-            for node in self.metadata()?.brokers {
-                let response = self.node(node.node_id.0)?.call(&ListGroupsRequest::default())?;
-                ClientError::check(|| "list groups".to_owned(), response.error_code, None)?;
-                groups.extend(response.groups.into_iter().map(|group| Group {
-                    id: group.group_id.to_string(),
-                    group_type: match &*group.group_type {
-                        "" => CLASSIC.to_owned(),
-                        name => name.to_lowercase(),
-                    },
-                    protocol_type: group.protocol_type.to_string(),
-                    state: group.group_state.to_string(),
-                }));
-            }
-            Ok(groups)
-        })?;
-        groups.sort_by(|a, b| a.id.cmp(&b.id));
-        Ok(groups)
+        Ok(GroupAdmin::of(self).list()?.into_iter().map(|typed| typed.group).collect())
     }
 
     pub fn describe_group(&mut self, group: &str) -> Result<GroupDescription, ClientError> {
-        let id = GroupId(StrBytes::from_string(group.to_owned()));
-        let mut described = match self.describe_classic_group(&id)? {
-            Some(described) => described,
-            None => self
-                .describe_modern_group(&id)?
-                .ok_or_else(|| ClientError::NoGroup { group: group.to_owned() })?,
-        };
-        let offsets = match described.group_type.as_str() {
-            "share" => self.share_start_offsets(&id)?,
-            _ => retry(|| self.committed(&id))?,
-        };
-        described.offsets = self.group_offsets(offsets, &described.members)?;
-        Ok(described)
+        Ok(GroupAdmin::of(self).describe(group)?.group)
     }
 
     /// A classic group without its offsets, or `None` if the group is missing or of another type.
-    fn describe_classic_group(
+    pub(crate) fn describe_classic_group(
         &mut self,
         id: &GroupId,
     ) -> Result<Option<GroupDescription>, ClientError> {
@@ -140,7 +123,6 @@ impl Client {
             })
             .collect();
         Ok(Some(GroupDescription {
-            group_type: CLASSIC.to_owned(),
             id: group.to_owned(),
             state: described.group_state.to_string(),
             protocol_type: described.protocol_type.to_string(),
@@ -151,7 +133,7 @@ impl Client {
     }
 
     /// One entry for each partition that has a committed offset or an owner.
-    fn group_offsets(
+    pub(crate) fn group_offsets(
         &mut self,
         offsets: Vec<Committed>,
         members: &[GroupMember],

@@ -31,7 +31,12 @@ pub(crate) fn log_in(
         let response = connection.call(&request)?;
         ClientError::check(what, response.error_code, response.error_message.as_deref())?;
         let next = client.respond(&response.auth_bytes);
-        match next.map_err(|cause| ClientError::Login { address: address.to_owned(), cause })? {
+        let code = ErrorCode::SaslAuthenticationFailed;
+        match next.map_err(|it| ClientError::Refused {
+            what: what(),
+            code,
+            reason: it.to_string(),
+        })? {
             Some(next) => message = next,
             None => {
                 let lifetime_ms = u64::try_from(response.session_lifetime_ms).ok();

@@ -2,7 +2,7 @@
 
 use crate::client::{Client, retry};
 use crate::error::ClientError;
-use crate::groups::{Committed, GroupDescription, GroupMember};
+use crate::groups::{Committed, GroupDescription, GroupMember, Typed};
 use protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
 use protocol::messages::describe_share_group_offsets_response::DescribeShareGroupOffsetsResponsePartition;
 use protocol::messages::{
@@ -12,7 +12,7 @@ use protocol::messages::{
 use protocol::{ApiRequest, ErrorCode, StrBytes};
 use std::collections::BTreeSet;
 
-type Found = Result<Option<GroupDescription>, ClientError>;
+type Found = Result<Option<Typed<GroupDescription>>, ClientError>;
 
 impl Client {
     /// A group of any of the three types, without its offsets.
@@ -152,14 +152,14 @@ fn describe(
     state: &str,
     assignor: &str,
     members: Vec<GroupMember>,
-) -> GroupDescription {
-    GroupDescription {
+) -> Typed<GroupDescription> {
+    let group = GroupDescription {
         id: id.0.to_string(),
         state: state.to_owned(),
-        group_type: group_type.to_owned(),
         protocol_type: group_type.to_owned(),
         protocol: assignor.to_owned(),
         members,
         offsets: Vec::new(),
-    }
+    };
+    Typed { group_type: group_type.to_owned(), group }
 }

@@ -9,7 +9,6 @@ use sasl::{Mechanism, jaas};
 use tls::rustls::ClientConfig;
 use tls::{Setting, SettingError, Settings};
 
-use crate::error::ClientError;
 use crate::transport::Transport;
 
 type Properties = BTreeMap<String, String>;
@@ -28,7 +27,7 @@ impl Security {
     /// the stores that they name. librdkafka's `ssl.ca.location`, `ssl.certificate.location`,
     /// `ssl.key.location`, `sasl.username` and `sasl.password` work too, and `sasl.oauthbearer.token`
     /// holds an OAuth token. Other keys are ignored.
-    pub fn from_properties(properties: &Properties) -> Result<Security, ClientError> {
+    pub fn from_properties(properties: &Properties) -> Result<Security, SettingError> {
         let protocol = properties.get("security.protocol").map(|name| name.to_ascii_uppercase());
         let (has_tls, has_sasl) = match protocol.as_deref() {
             None | Some("PLAINTEXT") => (false, false),
@@ -37,7 +36,7 @@ impl Security {
             Some("SASL_SSL") => (true, true),
             Some(_) => {
                 let problem = "use PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL";
-                return Err(SettingError::new("security.protocol", problem).into());
+                return Err(SettingError::new("security.protocol", problem));
             }
         };
         let tls = || Settings::collect(|key| setting(properties, key)).load()?.client();

@@ -74,8 +74,11 @@ impl Client {
             let found = response.transaction_states.into_iter().next();
             let found =
                 found.filter(|it| it.error_code != ErrorCode::TransactionalIdNotFound.code());
-            let found =
-                found.ok_or_else(|| ClientError::NoTransactionalId { id: id.to_owned() })?;
+            let found = found.ok_or_else(|| ClientError::Refused {
+                what: format!("transactional id {id} does not exist"),
+                code: ErrorCode::TransactionalIdNotFound,
+                reason: "`millrace txn list` shows those that do".to_owned(),
+            })?;
             ClientError::check(|| format!("describe transaction {id}"), found.error_code, None)?;
             Ok(found)
         })?;

@@ -55,7 +55,7 @@ pub fn list_of_topic(call: &Call<'_>) -> Result<Value> {
 }
 
 pub fn describe(call: &Call<'_>) -> Result<Value> {
-    let group = call.client()?.describe_group(call.name())?;
+    let group = GroupAdmin::of(&mut call.client()?).describe(call.name())?;
     let lags = visible(call, Some(call.name())).into_iter().flat_map(|group| group.partitions);
     let ages: BTreeMap<_, _> =
         lags.map(|GroupLag { topic, index, age_ms, .. }| ((topic, index), age_ms)).collect();

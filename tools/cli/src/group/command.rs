@@ -7,7 +7,7 @@ use crate::output::{done, json, lines, number_or_dash, table};
 use anyhow::Result;
 use clap::Subcommand;
 use client::{
-    Client, ClientError, CommittedOffset, Group, GroupAdmin, GroupDescription, TopicOffsets,
+    Client, ClientError, CommittedOffset, Group, GroupAdmin, GroupDescription, TopicOffsets, Typed,
 };
 use serde_json::json;
 
@@ -49,7 +49,9 @@ pub enum Command {
 
 pub fn run(command: Command) -> Result<()> {
     match command {
-        Command::List { connect } => print_list(&connect.client()?.groups()?, connect.output),
+        Command::List { connect } => {
+            print_list(&GroupAdmin::of(&mut connect.client()?).list()?, connect.output)
+        }
         Command::Describe { group, connect } => {
             print_description(&describe(&mut connect.client()?, &group)?, connect.output)
         }
@@ -68,7 +70,7 @@ pub fn run(command: Command) -> Result<()> {
 
 /// A group with the lag of its partitions.
 pub struct Described {
-    group: GroupDescription,
+    group: Typed<GroupDescription>,
     lags: TopicOffsets,
 }
 
@@ -79,11 +81,11 @@ impl Described {
 }
 
 pub fn describe(client: &mut Client, group: &str) -> Result<Described, ClientError> {
-    let group = client.describe_group(group)?;
+    let group = GroupAdmin::of(client).describe(group)?;
     Ok(Described { lags: GroupAdmin::of(client).lags(&group)?, group })
 }
 
-fn print_list(groups: &[Group], output: Output) -> Result<()> {
+fn print_list(groups: &[Typed<Group>], output: Output) -> Result<()> {
     if output == Output::Json {
         let values = groups.iter().map(|group| {
             json!({"group": group.id, "state": group.state, "protocol_type": group.protocol_type, "group_type": group.group_type})

@@ -211,7 +211,7 @@ fn descending(mut rows: Vec<Vec<Value>>, column: usize) -> Vec<Vec<Value>> {
 pub mod tests {
     use super::super::sample::Metrics;
     use super::*;
-    use client::Group;
+    use client::{Group, Typed};
     use std::time::{Duration, Instant};
 
     /// Two seconds in which topic `b` gets 10 records.
@@ -236,7 +236,10 @@ pub mod tests {
                 topics: [("a".to_owned(), 1), ("b".to_owned(), 1)].into(),
                 end_offsets: [(("b".to_owned(), 0), i64::from(step) * 10)].into(),
                 sizes: BTreeMap::new(),
-                groups: vec![(Group { id, group_type, protocol_type, state }, Some(1234))],
+                groups: vec![(
+                    Typed { group_type, group: Group { id, protocol_type, state } },
+                    Some(1234),
+                )],
                 metrics,
                 notes: Vec::new(),
                 warnings: Vec::new(),

@@ -3,7 +3,7 @@
 use crate::health;
 use crate::metrics::{self, MetricsFlags, Series};
 use anyhow::Result;
-use client::{Client, Group, GroupAdmin, MetricsEndpoint, Node, Partitions, TopicOffsets};
+use client::{Client, Group, GroupAdmin, MetricsEndpoint, Node, Partitions, TopicOffsets, Typed};
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Instant;
@@ -36,7 +36,7 @@ pub struct Sample {
     /// The size of each topic's largest replicas, if the metrics lack it.
     pub sizes: BTreeMap<String, u64>,
     /// With the lag in records, if the metrics lack it.
-    pub groups: Vec<(Group, Option<i64>)>,
+    pub groups: Vec<(Typed<Group>, Option<i64>)>,
     pub metrics: Metrics,
     /// What is missing, and why.
     pub notes: Vec<String>,
@@ -112,8 +112,10 @@ impl Sampler {
         metrics: &Metrics,
         ends: &TopicOffsets,
         notes: &mut Vec<String>,
-    ) -> Vec<(Group, Option<i64>)> {
-        let listed = self.client.groups().inspect_err(|error| notes.push(error.to_string()));
+    ) -> Vec<(Typed<Group>, Option<i64>)> {
+        let listed = GroupAdmin::of(&mut self.client)
+            .list()
+            .inspect_err(|error| notes.push(error.to_string()));
         let mut groups: Vec<_> = listed.into_iter().flatten().map(|group| (group, None)).collect();
         let lacking = groups.iter_mut().filter(|(group, _)| metrics.group(&group.id).is_none());
         for (number, (group, lag)) in lacking.enumerate() {
