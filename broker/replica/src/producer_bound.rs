@@ -49,6 +49,12 @@ impl ProducerBound {
         let (wall_ms, at) = self.started;
         wall_ms + at.elapsed().as_millis() as i64
     }
+
+    /// Restored states are aged by the wall clock, which may have been wrong at the start. None is
+    /// therefore removed before the node has run for as long as a producer may retry.
+    fn has_run_for(&self, period: Duration) -> bool {
+        self.started.1.elapsed() >= period
+    }
 }
 
 /// Bounds producer state.
@@ -116,12 +122,18 @@ impl ProducerLimiter<'_> {
 
     /// Removes the producers that were idle for `producer.id.expiration.ms`.
     pub(crate) fn expire_producers(self, partition: &Partition) {
-        let idle_ms = self.shard.settings().producer_id_expiration.as_millis();
-        let idle_ms = i64::try_from(idle_ms).unwrap_or(i64::MAX);
+        let idle = self.shard.settings().producer_id_expiration;
+        let idle_ms = i64::try_from(idle.as_millis()).unwrap_or(i64::MAX);
         let before_ms = self.shard.producer_bound.clock_ms().saturating_sub(idle_ms);
-        partition.state.borrow_mut().producers.expire(before_ms);
+        if self.shard.producer_bound.has_run_for(idle.min(self.retry_window())) {
+            partition.state.borrow_mut().producers.expire(before_ms);
+        }
         partition.log.forget_producers(self.shard.clock_ms().saturating_sub(idle_ms));
         self.audit_producers_if_due();
+    }
+
+    fn retry_window(self) -> Duration {
+        self.shard.node.config.limits.producer_retry_window
     }
 
     fn audit_producers_if_due(self) {
@@ -135,8 +147,12 @@ impl ProducerLimiter<'_> {
             .iter()
             .flat_map(|p| p.state.borrow().producers.seen_ms().collect::<Vec<i64>>());
         let now_ms = self.shard.producer_bound.clock_ms();
-        let mut evicted = 0;
-        if let Some(before_ms) = budget.evict_before_ms(states, last_appends_ms, now_ms) {
+        let (mut evicted, mut spared) = (0, 0);
+        let before_ms = budget.evict_before_ms(states, last_appends_ms.clone(), now_ms);
+        if !self.shard.producer_bound.has_run_for(self.retry_window()) {
+            spared =
+                before_ms.map_or(0, |before| last_appends_ms.filter(|at| *at < before).count());
+        } else if let Some(before_ms) = before_ms {
             evicted = partitions.iter().map(|p| self.evict_producers(p, before_ms)).sum();
             self.shard.metrics.producer_state_evictions.add(evicted as u64);
             if self.shard.producer_bound.eviction_log.is_due(LOG_INTERVAL) {
@@ -148,7 +164,7 @@ impl ProducerLimiter<'_> {
                 );
             }
         }
-        budget.audited(now, states - evicted);
+        budget.audited(now, states - evicted, spared);
         self.shard.metrics.producer_states.set(budget.states() as u64);
     }
 

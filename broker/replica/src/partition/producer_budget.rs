@@ -26,12 +26,14 @@ pub struct ProducerBudget {
     /// Time and result of the last audit. Before the first one, restored states are uncounted.
     audited: Option<(Instant, usize)>,
     added: usize,
+    /// States that only the first retry window after the start protects. They take no room.
+    spared: usize,
 }
 
 impl ProducerBudget {
     /// A budget of `states_max` states, each protected for `retry_window` after its last append.
     pub fn new(states_max: usize, retry_window: Duration) -> ProducerBudget {
-        ProducerBudget { states_max, retry_window, audited: None, added: 0 }
+        ProducerBudget { states_max, retry_window, audited: None, added: 0, spared: 0 }
     }
 
     /// The estimated number of states.
@@ -41,7 +43,7 @@ impl ProducerBudget {
 
     /// Whether a new producer is known to fit.
     pub fn has_room(&self) -> bool {
-        self.audited.is_some() && self.states() < self.states_max
+        self.audited.is_some() && self.states() < self.states_max + self.spared
     }
 
     /// Records one more state.
@@ -81,9 +83,9 @@ impl ProducerBudget {
         Some(*idle.select_nth_unstable(newest_evicted).1 + 1)
     }
 
-    /// Records the exact count after an audit.
-    pub fn audited(&mut self, now: Instant, states: usize) {
-        (self.audited, self.added) = (Some((now, states)), 0);
+    /// Records the exact count after an audit, and how many of those states were due for eviction.
+    pub fn audited(&mut self, now: Instant, states: usize, spared: usize) {
+        (self.audited, self.added, self.spared) = (Some((now, states)), 0, spared);
     }
 
     fn headroom(&self) -> usize {
@@ -117,7 +119,16 @@ mod tests {
     fn no_producer_is_admitted_before_the_first_audit_or_at_the_bound() {
         let mut budget = ProducerBudget::new(32, WINDOW);
         assert!(!budget.has_room() && budget.is_audit_due(START));
-        budget.audited(START, 31);
+        budget.audited(START, 31, 0);
+        assert!(budget.has_room());
+        budget.add();
+        assert!(!budget.has_room());
+    }
+
+    #[test]
+    fn spared_states_leave_room_for_new_producers() {
+        let mut budget = ProducerBudget::new(32, WINDOW);
+        budget.audited(START, 35, 4);
         assert!(budget.has_room());
         budget.add();
         assert!(!budget.has_room());
@@ -126,7 +137,7 @@ mod tests {
     #[test]
     fn an_audit_is_due_after_enough_new_states_or_time() {
         let mut budget = ProducerBudget::new(32, WINDOW);
-        budget.audited(START, 0);
+        budget.audited(START, 0, 0);
         budget.add();
         assert!(!budget.is_audit_due(START));
         assert!(budget.is_audit_due(START + AUDIT_INTERVAL_MAX));

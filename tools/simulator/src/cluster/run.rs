@@ -382,11 +382,6 @@ impl Cluster {
         let text = self.plan.properties(index, &ips, shards);
         let (config, _) = NodeConfig::from_properties(&text).expect("the plan's configuration");
         self.check_last_exit(index);
-        if self.has(Feature::ProducerBound) {
-            // A starting node cannot tell a clock that was set ahead from downtime that outlasted
-            // the retry window, so it may evict producers. Clocks still jump while nodes run.
-            self.nodes[index].set_clock(0, 0);
-        }
         let context = NodeContext::new(config, shards, |_| ());
         self.incarnations.borrow_mut()[index] = Some(context.clone());
         self.starts.borrow_mut()[index] += 1;
