@@ -312,9 +312,9 @@ impl PeerLink<'_> {
             }
         };
         let accept = async move { peers.accept(listener, hand_over).await };
-        task::spawn(Class::Latency, accept).detach();
-        self.shard.spawn(Class::Latency, |shard| async move { shard.link().run_tick_loop().await });
-        self.shard.spawn(Class::Latency, |shard| async move {
+        task::spawn(Class::Control, accept).detach();
+        self.shard.spawn(Class::Control, |shard| async move { shard.link().run_tick_loop().await });
+        self.shard.spawn(Class::Control, |shard| async move {
             shard.leaders().run_leader_announcement_loop().await
         });
         self.shard.spawn(Class::Latency, |shard| async move { shard.isr().run_isr_loop().await });
@@ -326,7 +326,7 @@ impl PeerLink<'_> {
                 shard.formation().run_publish_loop().await
             });
             self.shard
-                .spawn(Class::Latency, |shard| async move { run_heartbeat_loop(&shard).await });
+                .spawn(Class::Control, |shard| async move { run_heartbeat_loop(&shard).await });
             let announce = offline_announcer::run_announcer_loop(self.shard.clone());
             task::spawn(Class::Latency, announce).detach();
             self.shard.spawn(Class::Latency, |shard| async move {

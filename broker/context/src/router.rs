@@ -12,10 +12,12 @@
 use std::any::{Any, TypeId};
 use std::cell::{Cell, RefCell};
 use std::future::Future;
+use std::pin::pin;
 use std::rc::{Rc, Weak};
 
 use futures_util::future::join_all;
 use runtime::collections::HashMap;
+use runtime::load;
 use runtime::shards::{Mailbox, ShardId};
 use runtime::sync::{Notify, oneshot};
 use runtime::task::{self, Class};
@@ -99,6 +101,10 @@ impl Router {
     /// Runs the receive loop; spawned once per shard.
     pub async fn receive(self: &Rc<Self>) {
         loop {
+            // Not deferred with the long work, because short calls wait in the same mailbox.
+            if task::is_slice_used() {
+                task::yield_now().await;
+            }
             let (_, message) = self.mailbox.recv().await;
             match message {
                 Message::Call(call) => call(self),
@@ -189,9 +195,11 @@ pub trait Sharded: Sized + 'static {
         router.open.borrow_mut().insert(call, tx);
         let from = router.id;
         let run = move |there: &Rc<Router>| {
+            let activity = std::any::type_name::<F>();
+            load::set_activity(activity);
             let (there, work) = (there.clone(), f(there.service()));
             let response = async move {
-                let value = Box::new(work.await);
+                let value = Box::new(load::named(activity, pin!(work)).await);
                 there.mailbox.send(from, Message::Reply { call, value });
             };
             task::spawn(Class::Latency, response).detach();

@@ -60,7 +60,7 @@ impl GroupHost<'_> {
             }
             shard.hosting.committed.notify_waiters();
         };
-        task::spawn(Class::Latency, commit).detach();
+        task::spawn(Class::Control, commit).detach();
         self.shard.retention().run_retention();
         self.shard.compactor().run_compaction();
         self.shard.transactions().run_gauges();

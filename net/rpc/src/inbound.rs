@@ -44,7 +44,7 @@ pub(crate) fn start_handshake(
     let number = shared.number();
     let task = {
         let shared = Rc::clone(shared);
-        spawn(Class::Latency, async move {
+        spawn(Class::Control, async move {
             greet_and_route(&shared, stream, address, transfer).await;
             let this = shared.greeting.borrow_mut().remove(&number);
             if let Some(this) = this {
@@ -119,7 +119,7 @@ fn adopt(
     let number = shared.number();
     let task = {
         let shared = Rc::clone(shared);
-        spawn(Class::Latency, async move {
+        spawn(Class::Control, async move {
             let ended = serve(&shared, stream, leftover, &hello, verdict).await;
             log_end(&shared, address, &ended);
             let this = shared.inbound.borrow_mut().remove(&number);

@@ -317,7 +317,7 @@ impl Peers {
             return Err(SendError::UnknownNode(to.node));
         }
         let link = Rc::new(Link::new(to, &self.shared.options));
-        let task = spawn(Class::Latency, Rc::clone(&link).run(Rc::clone(&self.shared)));
+        let task = spawn(Class::Control, Rc::clone(&link).run(Rc::clone(&self.shared)));
         self.links.borrow_mut().insert(to, (Rc::clone(&link), task));
         Ok(link)
     }

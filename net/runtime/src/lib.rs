@@ -1,7 +1,7 @@
 //! The only interface between Millrace and the operating system.
 //!
 //! A shard (one thread, one executor, one core) may use only what this crate offers: the monotonic
-//! and the wall clock, timers, local tasks in two priority classes, randomness, files, TCP, and the
+//! and the wall clock, timers, local tasks in three priority classes, randomness, files, TCP, and the
 //! mailbox between shards. No other crate calls the operating system.
 //!
 //! The API has two implementations, chosen at compile time:

@@ -4,6 +4,7 @@
 //! too low, because the kernel sends a shard's responses within the system call that it sleeps in.
 //! Stalls and the queue depth come from the built-in executor, and stay 0 on any other.
 
+use std::cell::Cell;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -13,6 +14,25 @@ pub const STALL_MIN: Duration = Duration::from_millis(10);
 
 thread_local! {
     static CURRENT: Arc<Load> = Arc::new(Load { clock: cpu_clock::current(), ..Load::default() });
+    pub(crate) static ACTIVITY: Cell<&'static str> = const { Cell::new("") };
+}
+
+/// Names the work of the running task, such as its API, in the log line of a stall. The name holds
+/// until the task yields; without one the line names the function that the task runs.
+pub fn set_activity(name: &'static str) {
+    ACTIVITY.set(name);
+}
+
+/// Runs `work` under the name `activity`; see [`set_activity`]. It takes a pinned future because
+/// an `async fn` would store an owned one twice.
+pub fn named<F: Future + Unpin>(
+    activity: &'static str,
+    mut work: F,
+) -> impl Future<Output = F::Output> {
+    std::future::poll_fn(move |cx| {
+        set_activity(activity);
+        std::pin::Pin::new(&mut work).poll(cx)
+    })
 }
 
 /// The counters of one thread. Only that thread writes them.
@@ -35,9 +55,13 @@ impl Load {
 
     /// The CPU time that the thread has spent on work.
     pub fn busy(&self) -> Duration {
-        let cpu_ns = self.clock.and_then(cpu_clock::read_ns).unwrap_or(0);
-        let busy_ns = cpu_ns.saturating_sub(self.spin_ns.load(Ordering::Relaxed));
+        let busy_ns = self.cpu_ns().saturating_sub(self.spin_ns.load(Ordering::Relaxed));
         Duration::from_nanos(self.busy_ns.fetch_max(busy_ns, Ordering::Relaxed).max(busy_ns))
+    }
+
+    /// The thread's CPU time, including idle polling.
+    pub(crate) fn cpu_ns(&self) -> u64 {
+        self.clock.and_then(cpu_clock::read_ns).unwrap_or(0)
     }
 
     /// The number of stalls, and their total length.

@@ -9,7 +9,10 @@ use crate::world;
 /// Which scheduling queue a task runs in.
 #[derive(Copy, Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Class {
-    /// Latency-sensitive work: connections, commits, coordinators.
+    /// Raft ticks, commits and peer connections. They wait for at most one turn of the executor,
+    /// however many other tasks are ready, so that load on a shard causes no elections.
+    Control,
+    /// Latency-sensitive work: client connections, coordinators.
     Latency,
     /// Retention, compaction and replica catch-up. It gets a small share of the CPU while latency
     /// work is ready, so nothing latency-sensitive may wait for it.
@@ -52,6 +55,27 @@ pub async fn yield_now() {
 /// not: call it in every loop whose length a client or a file decides.
 pub async fn yield_if_needed() {
     world::task::yield_if_needed().await;
+}
+
+/// Whether this task has used up its time slice. About 25 ns. For a loop that must release a borrow
+/// before it calls [`yield_if_slice_used`].
+///
+/// In the simulator a slice lasts a fixed number of calls, so no random number is drawn.
+pub fn is_slice_used() -> bool {
+    world::task::is_slice_used()
+}
+
+/// Yields if this task has used up its time slice: call it in loops over partitions, topics or
+/// groups. Unlike [`yield_if_needed`] it ignores pending input, so a short loop never yields and a
+/// long one advances by a whole slice on a saturated shard too.
+///
+/// A latency task that yields here continues after the tasks with short work, so hundreds of long
+/// requests delay a short one by one slice, not by one slice each.
+pub async fn yield_if_slice_used() {
+    if is_slice_used() {
+        world::task::defer();
+        yield_now().await;
+    }
 }
 
 /// Runs a computation of milliseconds, such as a signature, on the shard's low-priority compute

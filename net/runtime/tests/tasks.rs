@@ -8,7 +8,7 @@ use bytes::{Bytes, BytesMut};
 use runtime::block_on;
 use runtime::net::{Shutdown, TcpListener, TcpStream};
 use runtime::sync::Notify;
-use runtime::task::{Class, spawn, yield_if_needed, yield_now};
+use runtime::task::{Class, spawn, yield_if_needed, yield_if_slice_used, yield_now};
 use runtime::time::{Instant, sleep, sleep_until, timeout};
 
 #[test]
@@ -235,5 +235,35 @@ fn random_numbers_stay_below_their_bound() {
         let id = runtime::random::uuid_bytes();
         assert_eq!(id[6] >> 4, 4);
         assert_ne!(id, runtime::random::uuid_bytes());
+    });
+}
+
+#[cfg(not(feature = "glommio"))]
+#[test]
+fn a_control_task_does_not_wait_for_a_backlog_of_latency_tasks() {
+    block_on(async {
+        let ran = Rc::new(Cell::new(0));
+        let count = |ran: Rc<Cell<u32>>| async move { ran.replace(ran.get() + 1) };
+        (0..5000).for_each(|_| spawn(Class::Latency, count(ran.clone())).detach());
+        let ran_before = spawn(Class::Control, count(ran.clone())).await;
+        assert!(ran_before <= 64, "{ran_before} tasks ran first");
+    });
+}
+
+#[test]
+fn a_loop_that_checks_its_time_slice_lets_timers_fire() {
+    block_on(async {
+        let fired = Rc::new(Cell::new(false));
+        let flag = fired.clone();
+        let _timer = spawn(Class::Control, async move {
+            sleep(Duration::from_millis(2)).await;
+            flag.set(true);
+        });
+        let mut rounds = 0u64;
+        while !fired.get() {
+            yield_if_slice_used().await;
+            rounds += 1;
+            assert!(rounds < 1 << 30, "the loop never yields");
+        }
     });
 }

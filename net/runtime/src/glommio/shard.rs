@@ -13,13 +13,16 @@ use super::cpu_latency::SyncedWrites;
 use super::file_io::FileIo;
 use super::heartbeat::Activity;
 
-/// Shares of the CPU while both classes have ready tasks.
+/// Shares of the CPU while several classes have ready tasks. glommio has no strict priorities, but
+/// it runs the queue that has used the least of its share first.
+const SHARES_CONTROL: usize = 1000;
 const SHARES_LATENCY: usize = 1000;
 const SHARES_BACKGROUND: usize = 100;
 
 pub(super) struct Shard {
     pub files: FileIo,
     pub threads: Threads,
+    pub control: TaskQueueHandle,
     pub latency: TaskQueueHandle,
     pub background: TaskQueueHandle,
     pub live: LiveTasks,
@@ -43,6 +46,11 @@ impl Shard {
         let shard = Rc::new(Shard {
             files,
             threads,
+            control: executor.create_task_queue(
+                Shares::Static(SHARES_CONTROL),
+                Latency::Matters(slice),
+                "control",
+            ),
             latency: executor.create_task_queue(
                 Shares::Static(SHARES_LATENCY),
                 Latency::Matters(slice),

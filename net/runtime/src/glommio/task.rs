@@ -26,6 +26,7 @@ impl<T: 'static> Future for Task<T> {
 pub fn spawn<T: 'static>(class: Class, f: impl Future<Output = T> + 'static) -> Task<T> {
     let shard = Shard::current();
     let queue = match class {
+        Class::Control => shard.control,
         Class::Latency => shard.latency,
         Class::Background => shard.background,
     };
@@ -36,6 +37,13 @@ pub fn spawn<T: 'static>(class: Class, f: impl Future<Output = T> + 'static) -> 
 pub async fn yield_if_needed() {
     glommio::executor().yield_if_needed().await;
 }
+
+pub fn is_slice_used() -> bool {
+    glommio::executor().need_preempt()
+}
+
+/// glommio cannot move a task to another queue.
+pub fn defer() {}
 
 /// A spawned future that is dropped when its shard closes.
 struct Live<F> {

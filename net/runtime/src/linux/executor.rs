@@ -1,4 +1,4 @@
-//! The executor of a shard: tasks, two run queues, timers, parking.
+//! The executor of a shard: tasks, run queues, timers, parking.
 //!
 //! A wake-up from the shard's own thread pushes to its run queue. From another thread it pushes to
 //! a lock-free queue and, if the shard's `parked` flag is set, writes to its eventfd. The shard
@@ -7,7 +7,7 @@
 //! it is polled, so a wake-up during the poll queues it again.
 
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::future::Future;
 use std::io;
 use std::os::fd::{AsRawFd, FromRawFd, OwnedFd};
@@ -19,23 +19,27 @@ use std::task::{Context, Poll, Wake, Waker};
 use super::queue::Queue;
 use super::reactor::{Poller, Reactor};
 use super::realtime::Realtime;
+use super::run_queues::{Cause, Phase, RunQueues};
 use super::shard::Shard;
+use super::stall_detector::StallDetector;
 use super::time::now_ns;
-use crate::load::{Load, STALL_MIN};
+use crate::load::{ACTIVITY, Load};
 use crate::shards::{self, Options};
 use crate::task::Class;
 
-/// Latency tasks polled for each background task while both are ready.
-const LATENCY_POLLS_PER_BACKGROUND: u32 = 16;
-/// Tasks polled between checks of the reactor, the timers and remote wake-ups.
-const POLLS_PER_TURN: u32 = 64;
+/// The most tasks polled in one phase of a turn. The reactor, the timers and remote wake-ups are
+/// checked between turns.
+const POLLS_PER_PHASE: u32 = 64;
+/// The activity of the executor itself, in the log line of a stall.
+const REACTOR_ACTIVITY: &str = "timers and I/O events";
 /// The longest sleep without a timer.
 const SLEEP_MAX_NS: u64 = 3600 * 1_000_000_000;
 
 pub(super) struct Executor {
     tasks: RefCell<Tasks>,
-    latency: RefCell<VecDeque<Arc<Header>>>,
-    background: RefCell<VecDeque<Arc<Header>>>,
+    ready: RefCell<RunQueues<Arc<Header>>>,
+    /// The slot of the task that is being polled, and what a wake-up of that task means.
+    running: Cell<Option<(usize, Cause)>>,
     cancelled: RefCell<Vec<Arc<Header>>>,
     timers: RefCell<BTreeMap<(u64, u64), Waker>>,
     timer_number: Cell<u64>,
@@ -46,8 +50,7 @@ pub(super) struct Executor {
     spin_ns: u64,
     realtime: Realtime,
     polled_since: Cell<u64>,
-    /// When the shard last began a poll or woke up.
-    running_since: Cell<u64>,
+    stalls: RefCell<StallDetector>,
     load: Arc<Load>,
 }
 
@@ -59,6 +62,7 @@ struct Tasks {
 
 struct Task {
     header: Arc<Header>,
+    name: &'static str,
     future: Option<Pin<Box<dyn Future<Output = ()>>>>,
 }
 
@@ -129,8 +133,8 @@ impl Executor {
         let eventfd = unsafe { OwnedFd::from_raw_fd(eventfd) };
         Ok(Executor {
             tasks: RefCell::default(),
-            latency: RefCell::default(),
-            background: RefCell::default(),
+            ready: RefCell::default(),
+            running: Cell::new(None),
             cancelled: RefCell::default(),
             timers: RefCell::default(),
             timer_number: Cell::new(0),
@@ -144,13 +148,18 @@ impl Executor {
             spin_ns: opts.spin.as_nanos() as u64,
             realtime: Realtime::of_this_thread(realtime_priority, is_required)?,
             polled_since: Cell::new(0),
-            running_since: Cell::new(u64::MAX),
+            stalls: RefCell::new(StallDetector::new(Load::current())),
             load: Load::current(),
         })
     }
 
     /// Adds a task; it runs later.
-    pub fn spawn(&self, class: Class, future: Pin<Box<dyn Future<Output = ()>>>) -> Arc<Header> {
+    pub fn spawn(
+        &self,
+        class: Class,
+        name: &'static str,
+        future: Pin<Box<dyn Future<Output = ()>>>,
+    ) -> Arc<Header> {
         let header = {
             let mut tasks = self.tasks.borrow_mut();
             let slot = tasks.free.pop().unwrap_or_else(|| {
@@ -164,7 +173,8 @@ impl Executor {
                 ended: AtomicBool::new(false),
                 remote: Arc::clone(&self.remote),
             });
-            tasks.slots[slot] = Some(Task { header: Arc::clone(&header), future: Some(future) });
+            tasks.slots[slot] =
+                Some(Task { header: Arc::clone(&header), name, future: Some(future) });
             header
         };
         self.queue(Arc::clone(&header));
@@ -179,10 +189,14 @@ impl Executor {
     }
 
     fn queue(&self, header: Arc<Header>) {
-        match header.class {
-            Class::Latency => self.latency.borrow_mut().push_back(header),
-            Class::Background => self.background.borrow_mut().push_back(header),
-        }
+        let running = self.running.get().filter(|(slot, _)| *slot == header.slot);
+        let (class, cause) = (header.class, running.map_or(Cause::Woken, |(_, cause)| cause));
+        self.ready.borrow_mut().push(header, class, cause);
+    }
+
+    /// Queues the running task with the long work if it wakes itself in this poll.
+    pub fn defer(&self) {
+        self.running.set(self.running.get().map(|(slot, _)| (slot, Cause::SliceUsed)));
     }
 
     pub fn add_timer(&self, deadline: u64, waker: Waker) -> (u64, u64) {
@@ -199,15 +213,17 @@ impl Executor {
 
     /// Whether the running task should yield: its time slice is over, or events are pending.
     pub fn should_yield(&self, reactor: &Reactor) -> bool {
-        reactor.has_events()
-            || !self.remote.woken.is_empty()
-            || now_ns().saturating_sub(self.polled_since.get()) > self.slice_ns
+        reactor.has_events() || !self.remote.woken.is_empty() || self.is_slice_used()
+    }
+
+    pub fn is_slice_used(&self) -> bool {
+        now_ns().saturating_sub(self.polled_since.get()) > self.slice_ns
     }
 
     /// Runs until `done`.
     pub fn run(&self, reactor: &Reactor, done: impl Fn() -> bool) {
         while !done() {
-            let ready = self.latency.borrow().len() + self.background.borrow().len();
+            let ready = self.ready.borrow().len();
             self.load.ready_tasks.store(ready as u64, Ordering::Relaxed);
             self.run_tasks();
             self.fire_timers();
@@ -237,25 +253,28 @@ impl Executor {
     }
 
     fn has_ready(&self) -> bool {
-        !self.latency.borrow().is_empty()
-            || !self.background.borrow().is_empty()
-            || !self.cancelled.borrow().is_empty()
+        self.ready.borrow().len() > 0 || !self.cancelled.borrow().is_empty()
     }
 
     fn run_tasks(&self) {
-        for turn in 0..POLLS_PER_TURN {
-            self.drop_cancelled();
-            let background_first =
-                turn % (LATENCY_POLLS_PER_BACKGROUND + 1) == LATENCY_POLLS_PER_BACKGROUND;
-            let Some(header) = self.next(background_first) else { return };
-            self.poll(&header);
-        }
+        self.ready.borrow_mut().begin_turn();
+        self.end_stretch(REACTOR_ACTIVITY);
+        self.run_phase(Phase::Control, 2 * self.slice_ns);
+        self.run_phase(Phase::Main, 2 * self.slice_ns);
+        self.run_phase(Phase::Deferred, self.slice_ns);
     }
 
-    fn next(&self, background_first: bool) -> Option<Arc<Header>> {
-        let latency = || self.latency.borrow_mut().pop_front();
-        let background = || self.background.borrow_mut().pop_front();
-        if background_first { background().or_else(latency) } else { latency().or_else(background) }
+    fn run_phase(&self, phase: Phase, duration_ns: u64) {
+        let end = self.polled_since.get() + duration_ns;
+        for _ in 0..POLLS_PER_PHASE {
+            self.drop_cancelled();
+            let Some(header) = self.ready.borrow_mut().pop(phase) else { return };
+            self.poll(&header);
+            self.end_stretch(ACTIVITY.get());
+            if self.polled_since.get() >= end {
+                return;
+            }
+        }
     }
 
     fn poll(&self, header: &Arc<Header>) {
@@ -264,12 +283,14 @@ impl Executor {
             return;
         }
         let slot = header.slot;
-        let future = self.tasks.borrow_mut().slots[slot].as_mut().and_then(|t| t.future.take());
-        let Some(mut future) = future else { return };
-        self.polled_since.set(now_ns());
-        self.check_stall(self.polled_since.get());
+        let take = |task: &mut Task| Some((task.name, task.future.take()?));
+        let taken = self.tasks.borrow_mut().slots[slot].as_mut().and_then(take);
+        let Some((name, mut future)) = taken else { return };
+        ACTIVITY.set(name);
+        self.running.set(Some((slot, Cause::Yielded)));
         let waker = Waker::from(Arc::clone(header));
         let polled = future.as_mut().poll(&mut Context::from_waker(&waker));
+        self.running.set(None);
         if polled == Poll::Ready(()) {
             drop(future);
             header.ended.store(true, Ordering::Relaxed);
@@ -279,13 +300,10 @@ impl Executor {
         }
     }
 
-    /// Ends a stretch without a task switch, and counts it if it was a stall.
-    fn check_stall(&self, now: u64) {
-        let held_ns = now.saturating_sub(self.running_since.replace(now));
-        if held_ns > STALL_MIN.as_nanos() as u64 {
-            self.load.stalls.fetch_add(1, Ordering::Relaxed);
-            self.load.stalled_ns.fetch_add(held_ns, Ordering::Relaxed);
-        }
+    /// Ends a stretch without a task switch, and begins the time slice of the next task.
+    fn end_stretch(&self, activity: &'static str) {
+        self.polled_since.set(now_ns());
+        self.stalls.borrow_mut().end_stretch(self.polled_since.get(), activity);
     }
 
     /// Frees a task's slot. A task that was cancelled in the very poll in which it ended comes here
@@ -343,12 +361,13 @@ impl Executor {
         }
         self.load.ready_tasks.store(0, Ordering::Relaxed);
         let mut now = now_ns();
-        self.check_stall(now);
+        self.stalls.borrow_mut().end_stretch(now, REACTOR_ACTIVITY);
         if self.spin_ns > 0 {
             let (began, has_work) = (now, self.spin(reactor));
             now = now_ns();
             self.load.spin_ns.fetch_add(now - began, Ordering::Relaxed);
-            self.running_since.set(now);
+            self.stalls.borrow_mut().spun(now - began);
+            self.stalls.borrow_mut().resume(now);
             if has_work {
                 return;
             }
@@ -359,8 +378,9 @@ impl Executor {
             let next = self.timers.borrow().keys().next().map(|key| key.0);
             let wait = next.map_or(SLEEP_MAX_NS, |at| at.saturating_sub(now));
             reactor.wait(wait.clamp(1, SLEEP_MAX_NS));
-            self.running_since.set(now_ns());
-            self.realtime.parked(now, self.running_since.get());
+            let woke = now_ns();
+            self.stalls.borrow_mut().resume(woke);
+            self.realtime.parked(now, woke);
         }
         self.remote.parked.store(false, Ordering::Relaxed);
     }
@@ -396,7 +416,7 @@ impl Executor {
             }
             drop(tasks);
         }
-        let queues = (self.latency.take(), self.background.take(), self.timers.take());
+        let queues = (self.ready.take(), self.timers.take());
         drop(queues);
         drop(self.remote.woken.take());
         self.cancelled.borrow_mut().clear();

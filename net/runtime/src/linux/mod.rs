@@ -36,6 +36,8 @@ mod reactor;
 mod readiness;
 mod realtime;
 mod ring;
+mod run_queues;
 mod shard;
+mod stall_detector;
 mod syscalls;
 mod watch;

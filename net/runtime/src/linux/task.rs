@@ -53,7 +53,7 @@ impl<T> Drop for Task<T> {
     }
 }
 
-pub fn spawn<T: 'static>(class: Class, f: impl Future<Output = T> + 'static) -> Task<T> {
+pub fn spawn<T: 'static, F: Future<Output = T> + 'static>(class: Class, f: F) -> Task<T> {
     let join = Rc::new(RefCell::new(Join { output: None, waker: None }));
     let result = Rc::clone(&join);
     let future = Box::pin(async move {
@@ -67,7 +67,16 @@ pub fn spawn<T: 'static>(class: Class, f: impl Future<Output = T> + 'static) -> 
             waker.wake();
         }
     });
-    Task { header: Some(Shard::current().executor.spawn(class, future)), join }
+    let name = std::any::type_name::<F>();
+    Task { header: Some(Shard::current().executor.spawn(class, name, future)), join }
+}
+
+pub fn is_slice_used() -> bool {
+    Shard::with(|shard| shard.is_some_and(|shard| shard.executor.is_slice_used()))
+}
+
+pub fn defer() {
+    Shard::current().executor.defer();
 }
 
 pub async fn yield_if_needed() {

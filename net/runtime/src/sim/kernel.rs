@@ -23,6 +23,11 @@ use crate::task::Class;
 
 /// Virtual time that polling a task takes, at most.
 const POLL_NS_MAX: u64 = 2_000;
+/// The checks after which a task's time slice is used up.
+const SLICE_CHECKS: u32 = 64;
+/// With more runnable tasks than this, every second poll goes to a control task. With fewer the
+/// order is arbitrary, as it is within one turn of the built-in executor.
+const TURN_TASKS_MAX: usize = 64;
 
 /// Where a task runs.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
@@ -33,6 +38,13 @@ pub(super) struct Location {
 
 pub(super) type TaskId = u64;
 
+/// A runnable task.
+#[derive(Copy, Clone)]
+struct Ready {
+    id: TaskId,
+    class: Class,
+}
+
 struct Slot {
     location: Location,
     future: Option<Pin<Box<dyn Future<Output = ()>>>>,
@@ -42,9 +54,9 @@ struct Slot {
 }
 
 struct TaskWaker {
-    id: TaskId,
+    task: Ready,
     queued: AtomicBool,
-    ready: Arc<Mutex<Vec<TaskId>>>,
+    ready: Arc<Mutex<Vec<Ready>>>,
 }
 
 impl Wake for TaskWaker {
@@ -54,7 +66,7 @@ impl Wake for TaskWaker {
 
     fn wake_by_ref(self: &Arc<Self>) {
         if !self.queued.swap(true, Ordering::Relaxed) {
-            self.ready.lock().expect("no panic while locked").push(self.id);
+            self.ready.lock().expect("no panic while locked").push(self.task);
         }
     }
 }
@@ -86,11 +98,14 @@ pub(super) struct Kernel {
     /// The task that is being polled.
     running: Cell<Option<TaskId>>,
     tasks: RefCell<BTreeMap<TaskId, Slot>>,
-    ready: Arc<Mutex<Vec<TaskId>>>,
+    ready: Arc<Mutex<Vec<Ready>>>,
+    /// How often the running task has checked its time slice.
+    slice_checks: Cell<u32>,
+    control_ran_last: Cell<bool>,
     /// Clocks that run faster or slower than the world's, by node.
     pub clock_rates: RefCell<BTreeMap<usize, ClockRate>>,
     /// Nodes that get no CPU, with their tasks that could run.
-    paused: RefCell<BTreeMap<usize, Vec<TaskId>>>,
+    paused: RefCell<BTreeMap<usize, Vec<Ready>>>,
     cancelled: RefCell<Vec<TaskId>>,
     pending_crashes: RefCell<Vec<(Location, Crash)>>,
     events: RefCell<BTreeMap<EventKey, Event>>,
@@ -116,6 +131,8 @@ impl Kernel {
             running: Cell::new(None),
             tasks: RefCell::default(),
             ready: Arc::default(),
+            slice_checks: Cell::new(0),
+            control_ran_last: Cell::new(false),
             clock_rates: RefCell::default(),
             paused: RefCell::default(),
             cancelled: RefCell::default(),
@@ -192,6 +209,11 @@ impl Kernel {
         self.rng.borrow_mut().chance(p)
     }
 
+    pub fn is_slice_used(&self) -> bool {
+        self.slice_checks.set(self.slice_checks.get().saturating_add(1));
+        self.slice_checks.get() > SLICE_CHECKS
+    }
+
     pub fn at(&self, time: u64, event: Event) -> EventKey {
         let key = (time.max(self.now()), self.number());
         self.events.borrow_mut().insert(key, event);
@@ -212,14 +234,14 @@ impl Kernel {
         let id = self.number();
         let spawned_by = self.running.get().map(|spawner| (spawner, class));
         let waker = Arc::new(TaskWaker {
-            id,
+            task: Ready { id, class },
             queued: AtomicBool::new(true),
             ready: Arc::clone(&self.ready),
         });
         self.tasks
             .borrow_mut()
             .insert(id, Slot { location, future: Some(future), waker, spawned_by });
-        self.ready.lock().expect("no panic while locked").push(id);
+        self.ready.lock().expect("no panic while locked").push(Ready { id, class });
         id
     }
 
@@ -336,23 +358,29 @@ impl Kernel {
         let tasks = self.tasks.borrow();
         let mut paused = self.paused.borrow_mut();
         if !paused.is_empty() {
-            ready.retain(|id| {
-                let node = tasks.get(id).map(|slot| slot.location.node);
+            ready.retain(|task| {
+                let node = tasks.get(&task.id).map(|slot| slot.location.node);
                 let held = node.and_then(|node| paused.get_mut(&node));
-                held.map(|held| held.push(*id)).is_none()
+                held.map(|held| held.push(*task)).is_none()
             });
         }
         if ready.is_empty() {
             return None;
         }
         let mut index = self.below(ready.len() as u64) as usize;
-        let spawned_by = |id: &TaskId| tasks.get(id).and_then(|slot| slot.spawned_by);
+        if ready.len() > TURN_TASKS_MAX && !self.control_ran_last.get() {
+            let control =
+                (index..ready.len()).chain(0..index).find(|at| ready[*at].class == Class::Control);
+            index = control.unwrap_or(index);
+        }
+        self.control_ran_last.set(ready[index].class == Class::Control);
+        let spawned_by = |task: &Ready| tasks.get(&task.id).and_then(|slot| slot.spawned_by);
         if let Some(spawner) = spawned_by(&ready[index]) {
             let siblings =
-                ready.iter().enumerate().filter(|(_, id)| spawned_by(id) == Some(spawner));
-            index = siblings.min_by_key(|(_, id)| **id).map_or(index, |(first, _)| first);
+                ready.iter().enumerate().filter(|(_, task)| spawned_by(task) == Some(spawner));
+            index = siblings.min_by_key(|(_, task)| task.id).map_or(index, |(first, _)| first);
         }
-        Some(ready.swap_remove(index))
+        Some(ready.swap_remove(index).id)
     }
 
     fn poll(self: &Rc<Self>, id: TaskId) {
@@ -365,6 +393,7 @@ impl Kernel {
             (future, slot.location, Waker::from(Arc::clone(&slot.waker)))
         };
         self.trace(id);
+        self.slice_checks.set(0);
         let before = self.location.replace(Some(location));
         let spawner = self.running.replace(Some(id));
         let mut cx = std::task::Context::from_waker(&waker);

@@ -94,3 +94,10 @@ pub async fn yield_if_needed() {
         futures_lite::future::yield_now().await;
     }
 }
+
+pub fn is_slice_used() -> bool {
+    Kernel::try_current().is_some_and(|kernel| kernel.is_slice_used())
+}
+
+/// Tasks of one class already run in any order.
+pub fn defer() {}
