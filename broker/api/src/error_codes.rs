@@ -72,6 +72,7 @@ impl KafkaCode for AppendError {
             AppendError::TooManyProducers | AppendError::SchemasUnavailable => {
                 ErrorCode::NotEnoughReplicas
             }
+            AppendError::ReadOnly => ErrorCode::PolicyViolation,
             AppendError::Schema(_) => ErrorCode::InvalidRecord,
             AppendError::ConditionFailed { .. } => ErrorCode::OffsetOutOfRange,
             AppendError::DiskFull | AppendError::Offline => ErrorCode::KafkaStorageError,
@@ -80,6 +81,16 @@ impl KafkaCode for AppendError {
             AppendError::Unverified(e) => e.code(),
             AppendError::TooLarge { .. } => ErrorCode::RecordListTooLarge,
             AppendError::TimedOut => ErrorCode::RequestTimedOut,
+        }
+    }
+}
+
+impl KafkaCode for replica::CopyAppendError {
+    fn code(&self) -> ErrorCode {
+        match self {
+            Self::Append(error) => error.code(),
+            Self::Writable => ErrorCode::PolicyViolation,
+            Self::Batch(_) | Self::GapTooLarge { .. } => ErrorCode::InvalidRecord,
         }
     }
 }

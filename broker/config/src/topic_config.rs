@@ -74,6 +74,8 @@ pub struct TopicConfig {
     /// The subjects of the schema ids that keys and values must have; `None` without validation.
     pub key_schema: Option<SubjectNameStrategy>,
     pub value_schema: Option<SubjectNameStrategy>,
+    /// The topic is a copy that has not been promoted. This is topic state rather than a key.
+    pub read_only: bool,
     /// The effective text of every key, for `DescribeConfigs`, in table order.
     texts: Vec<(&'static str, Option<String>)>,
 }
@@ -129,6 +131,7 @@ impl TopicConfig {
             follower_throttled: view.replicas("follower.replication.throttled.replicas"),
             key_schema: view.schema("key"),
             value_schema: view.schema("value"),
+            read_only: false,
             texts,
         }
     }

@@ -86,6 +86,8 @@ pub struct Topic {
     pub config: Arc<TopicConfig>,
     /// `__consumer_offsets`, `__transaction_state`, `__share_group_state`.
     pub internal: bool,
+    /// Set if the topic is or was copied from elsewhere.
+    pub copy: Option<Arc<crate::TopicCopy>>,
 }
 
 /// Everything a handler needs to know about one partition.
@@ -307,6 +309,7 @@ impl Image {
             MetadataRecord::RegisterBroker(broker) => self.register(broker, true),
             MetadataRecord::RegisterController(node) => self.register(node, false),
             MetadataRecord::Security(record) => Arc::make_mut(&mut self.security).apply(record),
+            MetadataRecord::Copy(copy) => copy.apply_to(&mut self.topics).map_err(contradiction)?,
             MetadataRecord::Fence { node } => self.fence(*node, true),
             MetadataRecord::Unfence { node } => self.fence(*node, false),
             MetadataRecord::RemoveNode { node } => self.remove_node(*node, false),
@@ -354,6 +357,7 @@ impl Image {
                     config: self.topics.resolve(&overrides),
                     overrides,
                     internal: INTERNAL_TOPICS.contains(&name.as_str()),
+                    copy: None,
                 });
             }
             MetadataRecord::AddPartitions { topic, partitions } => {

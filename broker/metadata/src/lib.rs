@@ -22,6 +22,7 @@ mod record;
 mod snapshot;
 mod snapshot_encoder;
 mod stored_configs;
+mod topic_copy;
 mod topics;
 pub mod visits;
 
@@ -44,3 +45,4 @@ pub use record::{
 };
 pub use snapshot_encoder::SnapshotEncoder;
 pub use stored_configs::StoredConfigs;
+pub use topic_copy::{CopyRecord, CopyWriter, TopicCopy};

@@ -160,6 +160,8 @@ pub enum MetadataRecord {
     RegisterController(BrokerRecord),
     /// Changes ACLs, roles, credentials, delegation tokens or quotas.
     Security(SecurityRecord),
+    /// Makes a topic a read-only copy, or promotes it.
+    Copy(crate::CopyRecord),
 }
 
 impl MetadataRecord {
@@ -169,6 +171,7 @@ impl MetadataRecord {
             MetadataRecord::FinalizeFormat { version } => *version,
             MetadataRecord::RegisterController(_) => FormatVersion::V2,
             MetadataRecord::Security(_) => FormatVersion::V3,
+            MetadataRecord::Copy(_) => FormatVersion::V5,
             _ => FormatVersion::V1,
         }
     }

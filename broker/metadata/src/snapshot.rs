@@ -5,6 +5,10 @@ use crate::image::{Image, Topic};
 use crate::record::{ConfigChange, MetadataRecord};
 
 impl Topic {
+    pub(crate) fn to_records(&self) -> impl Iterator<Item = MetadataRecord> {
+        [self.to_record()].into_iter().chain(self.copy_records())
+    }
+
     pub(crate) fn to_record(&self) -> MetadataRecord {
         MetadataRecord::CreateTopic {
             topic: self.id,
@@ -19,7 +23,7 @@ impl Image {
     /// The records that recreate this image (leadership is not part of it).
     pub fn to_records(&self) -> Vec<MetadataRecord> {
         let mut out = self.records_before_topics();
-        out.extend(self.topics().map(|topic| topic.to_record()));
+        out.extend(self.topics().flat_map(|topic| topic.to_records()));
         out.extend(self.records_after_topics());
         out
     }

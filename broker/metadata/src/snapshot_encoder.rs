@@ -64,7 +64,8 @@ impl SnapshotEncoder {
         for bucket in changed.collect::<BTreeSet<_>>() {
             let first = bucket << BUCKET_SHIFT;
             let members = topics.with_ids(first..=first | (u128::MAX >> BUCKET_BITS));
-            self.buckets.insert(bucket, EncodedRecords::of(members.map(|topic| topic.to_record())));
+            self.buckets
+                .insert(bucket, EncodedRecords::of(members.flat_map(|topic| topic.to_records())));
         }
     }
 }

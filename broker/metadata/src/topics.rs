@@ -140,7 +140,10 @@ impl Topics {
     }
 
     /// Adds a topic, or replaces the one with its id.
-    pub(crate) fn insert(&mut self, topic: Topic) {
+    pub(crate) fn insert(&mut self, mut topic: Topic) {
+        if topic.config.read_only != topic.is_read_only() {
+            Arc::make_mut(&mut topic.config).read_only = topic.is_read_only();
+        }
         self.replace(topic.id, Some(Arc::new(topic)));
     }
 

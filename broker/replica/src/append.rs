@@ -327,6 +327,9 @@ impl Appender<'_> {
             return Err(AppendError::DiskFull);
         }
         let config = partition.state.borrow().config.clone();
+        if config.read_only {
+            return Err(AppendError::ReadOnly);
+        }
         let all = is_marker || matches!(origin, Origin::Client { all: true, .. });
         let replica_acks = self.shard.acknowledger().required_replica_acks(
             partition.state.borrow().group,

@@ -63,6 +63,9 @@ pub enum AppendError {
         /// The actual one.
         log_end_offset: i64,
     },
+    /// The topic is a copy that has not been promoted.
+    #[error("the topic is a read-only copy until its import finishes or its link promotes it")]
+    ReadOnly,
     /// The shard no longer accepts anything.
     #[error("the node is stopping")]
     Stopping,
@@ -124,6 +127,7 @@ pub(crate) fn will_be_retried(error: &AppendError) -> bool {
         | AppendError::TooLarge { .. }
         | AppendError::Schema(_)
         | AppendError::ConditionFailed { .. }
+        | AppendError::ReadOnly
         | AppendError::TimedOut
         | AppendError::Stopping => false,
     }

@@ -130,7 +130,11 @@ impl LogStartProposer<'_> {
     }
 
     /// Appends the new log start offset to the open window. Returns false if there is no room now.
-    fn propose_log_start(self, partition: &Partition, to: i64) -> Result<bool, LookupError> {
+    pub(crate) fn propose_log_start(
+        self,
+        partition: &Partition,
+        to: i64,
+    ) -> Result<bool, LookupError> {
         let state = partition.state.borrow();
         if !state.accepts_batches() {
             return Err(LookupError::NotLeader);
@@ -170,5 +174,5 @@ fn deletion_target(partition: &Partition, before: i64) -> Result<i64, LookupErro
 }
 
 fn may_delete(config: &TopicConfig) -> bool {
-    !config.cleanup_policy.compact || config.cleanup_policy.delete
+    !config.read_only && (!config.cleanup_policy.compact || config.cleanup_policy.delete)
 }

@@ -63,8 +63,8 @@ pub enum LookupError {
     /// Beyond the high watermark, or negative.
     #[error("the offset is outside of the log")]
     OutOfRange,
-    /// Compacted topics keep their records.
-    #[error("records of a compacted topic cannot be deleted")]
+    /// Compacted and read-only topics keep their records.
+    #[error("records of a compacted or read-only topic cannot be deleted")]
     PolicyViolation,
     /// This node is not the leader.
     #[error("this node does not lead the partition")]

@@ -117,6 +117,10 @@ impl ImageInstaller<'_> {
             partition.created_at.set(image.index);
         }
         state.sealed = image.is_sealed(placement.id);
+        if state.config.read_only && !topic.config.read_only {
+            // No later leader may accept copied batches after a producer's.
+            partition.created_at.set(image.index);
+        }
         let has_replicas = placement.replicas.len() > 1;
         if !Arc::ptr_eq(&state.config, &topic.config)
             || has_replicas != partition.log.config().has_replicas

@@ -196,7 +196,12 @@ impl PartitionReader<'_> {
                 true => read.last_stable_offset.0,
                 false => read.high_watermark.0,
             };
-            let start = state.read(part.offset.0, limit, bytes_max, first, &mut read.records);
+            let mut start = state.read(part.offset.0, limit, bytes_max, first, &mut read.records);
+            if part.offset.0 < state.tail.empty_end && matches!(start, ReadStart::Cache(_)) {
+                // `read_stored` leaves out the batches without records.
+                read.records.clear();
+                start = ReadStart::Segments;
+            }
             let has_data = matches!(start, ReadStart::Cache(_) | ReadStart::Segments);
             if has_data && part.bytes_max.is_none() {
                 return Err(ReadError::NegativeLimit);
@@ -243,8 +248,7 @@ impl PartitionReader<'_> {
     ) -> Result<StoredRead, ReadError> {
         let mut stored = StoredRead::new(request);
         while let Some(next) = stored.next_request() {
-            let cached = (next.offset > request.offset).then(|| read_cached(partition, &next));
-            let read = match cached.flatten() {
+            let read = match read_cached(partition, &next) {
                 Some(read) => Ok(read),
                 None => self.read_segments(partition, next).await,
             };
@@ -326,7 +330,7 @@ impl PartitionReader<'_> {
     }
 }
 
-/// Continues a read that has skipped empty batches up to the tail cache. It copies, which is rare.
+/// Reads from the tail cache for a consumer that skips empty batches. It copies, which is rare.
 fn read_cached(partition: &Partition, request: &ReadRequest) -> Option<ReadBatches> {
     let ReadRequest { offset, bytes_max, min_one_batch, offset_end } = *request;
     let mut batches = Vec::new();

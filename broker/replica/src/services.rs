@@ -35,6 +35,11 @@ impl ReplicaShard {
         Compactor { shard: self }
     }
 
+    /// Appends batches of another cluster at their original offsets.
+    pub fn copy_appender(self: &Rc<Self>) -> crate::CopyAppender<'_> {
+        crate::CopyAppender { shard: self }
+    }
+
     /// Tracks the free space of the data volume.
     pub fn disk(self: &Rc<Self>) -> DiskSpace<'_> {
         DiskSpace { shard: self }

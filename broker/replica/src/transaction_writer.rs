@@ -202,6 +202,7 @@ impl TransactionWriter<'_> {
         let partition = self.shard.partition(partition).ok_or_else(absent)?;
         let state = partition.state.borrow();
         match state.accepts_batches() {
+            true if state.config.read_only => Err(AppendError::ReadOnly),
             true => Ok(state.transaction_guard(producer_id, epoch)?),
             false => Err(AppendError::NotLeader),
         }
@@ -213,13 +214,15 @@ impl TransactionWriter<'_> {
         partition.is_some_and(|it| it.state.borrow().is_guard_valid(producer_id, guard))
     }
 
-    /// Starts the task that updates the gauges of the partitions that this shard leads.
+    /// Starts the task that updates the gauges of the partitions that this shard leads, and ends
+    /// the transactions that a promotion left open.
     pub fn run_gauges(self) {
         let shard = self.shard.clone();
         let run = async move {
             loop {
                 sleep(pause_between_passes(&shard, GAUGE_INTERVAL)).await;
                 shard.transactions().update_gauges();
+                crate::topic_copy::abort_copied_transactions(&shard).await;
             }
         };
         task::spawn(Class::Background, run).detach();

@@ -12,6 +12,7 @@
 pub mod api;
 pub mod api_versions;
 pub mod codec;
+pub mod copy;
 pub mod fetch;
 pub mod guard;
 pub mod matrix;

@@ -10,6 +10,7 @@ pub mod append;
 pub mod builder;
 pub mod codec;
 pub mod control;
+pub mod copied;
 pub mod header;
 pub mod layout;
 pub mod patch;

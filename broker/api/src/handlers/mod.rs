@@ -26,6 +26,7 @@ pub mod produce;
 pub mod raft_voters;
 pub mod share;
 pub mod telemetry;
+pub mod topic_copy;
 pub mod topics;
 pub mod transactions;
 pub mod unregister_broker;

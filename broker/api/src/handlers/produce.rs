@@ -52,6 +52,10 @@ pub async fn handle(ctx: RequestContext, body: Bytes) -> Reply {
         Ok(request) => request,
         Err(e) => return rejections::close(&ctx, ErrorCode::InvalidRequest, e),
     };
+    if request.acks == protocol::copy::ACKS {
+        // Boxed to keep the future of every produce small.
+        return Box::pin(super::topic_copy::append::handle(ctx, request)).await;
+    }
     let transaction = transaction_of(&ctx, &request);
     let (mut outcomes, parts) = plan(&ctx, &request, transaction.as_ref().err().copied());
     let wait = request.acks != 0;
@@ -281,6 +285,7 @@ fn write_partition(
     if matches!(
         error,
         AppendError::TooManyProducers
+            | AppendError::ReadOnly
             | AppendError::SchemasUnavailable
             | AppendError::Unverified(
                 VerifyError::Unavailable | VerifyError::NotInTransaction { is_abortable: false }

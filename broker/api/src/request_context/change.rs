@@ -125,6 +125,9 @@ fn describe(image: &Image, record: &MetadataRecord) -> Option<String> {
         MetadataRecord::AddPartitions { topic, partitions } => {
             format!("added {} partition(s) to topic {}", partitions.len(), name(topic))
         }
+        MetadataRecord::Copy(metadata::CopyRecord::Promote { topic }) => {
+            format!("promoted topic {}", name(topic))
+        }
         MetadataRecord::DeleteTopic { topic } => format!("deleted topic {}", name(topic)),
         MetadataRecord::BeginReassignment { topic, index, .. } => {
             format!("started reassigning partition {}-{index}", name(topic))

@@ -122,6 +122,7 @@ fn as_failure(error: &AppendError) -> AppendFailure {
         | AppendError::Schema(_)
         | AppendError::SchemasUnavailable
         | AppendError::ConditionFailed { .. }
+        | AppendError::ReadOnly
         | AppendError::TooManyProducers
         | AppendError::TimedOut => AppendFailure::NotAvailable,
     }

@@ -223,6 +223,9 @@ impl PartitionState {
         if is_new {
             let (base_offset, last_offset) = (batch.base_offset, batch.last_offset());
             self.tail.push(TailBatch { base_offset, last_offset, bytes });
+            if batch.records_count == 0 {
+                self.tail.empty_end = last_offset + 1;
+            }
         }
         is_new
     }
@@ -268,20 +271,25 @@ impl PartitionState {
             self.id
         );
         if last_offset >= self.log_end_offset {
-            let source = match batch.is_control().then(|| EndTxnMarker::of(bytes)).flatten() {
-                // Guards exist only on a leader, so `bumps_epoch` has no effect here.
-                Some(EndTxnMarker { coordinator_epoch, .. }) => {
-                    BatchSource::Marker { coordinator_epoch, bumps_epoch: true }
-                }
-                None => BatchSource::Client,
-            };
-            self.remember(batch, source, now_ms);
-            self.log_end_offset = last_offset + 1;
+            self.extend(batch, bytes, now_ms);
         }
         self.transactions.apply(batch, bytes);
         self.epochs.assign(batch.partition_leader_epoch, base_offset);
         self.high_watermark = last_offset + 1;
         true
+    }
+
+    /// Moves the log end offset past a batch that has its offsets, without checking its producer.
+    pub fn extend(&mut self, batch: &BatchHeader, bytes: &[u8], now_ms: i64) {
+        let source = match batch.is_control().then(|| EndTxnMarker::of(bytes)).flatten() {
+            // Guards exist only on a leader, so `bumps_epoch` has no effect here.
+            Some(EndTxnMarker { coordinator_epoch, .. }) => {
+                BatchSource::Marker { coordinator_epoch, bumps_epoch: true }
+            }
+            None => BatchSource::Client,
+        };
+        self.remember(batch, source, now_ms);
+        self.log_end_offset = batch.next_offset();
     }
 
     /// Notifies waiters of the high watermark. Called once per commit window.

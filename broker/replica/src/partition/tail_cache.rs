@@ -31,6 +31,8 @@ pub struct TailCache {
     flushed: usize,
     bytes: usize,
     flushed_bytes: usize,
+    /// The offset after the last batch without records, which consumers must not be sent.
+    pub empty_end: i64,
 }
 
 impl TailCache {

@@ -56,6 +56,11 @@ impl OpenTransactions {
         self.producer_ids.values().next().copied()
     }
 
+    /// The highest producer id with an open transaction.
+    pub fn highest_producer(&self) -> Option<i64> {
+        self.first_offsets.keys().next_back().copied()
+    }
+
     /// The number of open transactions.
     pub fn len(&self) -> usize {
         self.first_offsets.len()

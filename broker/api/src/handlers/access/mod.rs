@@ -9,4 +9,4 @@ pub mod roles;
 pub mod scram;
 pub mod tokens;
 
-mod outcome;
+pub(super) mod outcome;

@@ -132,6 +132,10 @@ pub async fn change(
     {
         return roles::alter(&ctx, role, validate_only).await;
     }
+    let mut types = request.resources.iter().map(|it| it.resource_type).peekable();
+    if types.peek().is_some() && types.all(|it| it == protocol::copy::RESOURCE_TYPE) {
+        return crate::handlers::topic_copy::state::promote(&ctx, request).await;
+    }
     let results = alter(&ctx, incremental(request), validate_only).await;
     let responses = results.into_iter().map(|AlterResult { kind, name, api_error }| {
         let (code, message) = wire(api_error);

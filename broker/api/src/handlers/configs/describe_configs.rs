@@ -35,6 +35,10 @@ pub async fn handle(
     {
         return roles::describe(&ctx, role);
     }
+    let mut types = request.resources.iter().map(|it| it.resource_type).peekable();
+    if types.peek().is_some() && types.all(|it| it == protocol::copy::RESOURCE_TYPE) {
+        return crate::handlers::topic_copy::state::describe(&ctx, &request);
+    }
     let (mut checked, mut denied) = (None, Vec::new());
     request.resources.retain(|requested| {
         let guard = resource::guard(requested.resource_type, &requested.resource_name);

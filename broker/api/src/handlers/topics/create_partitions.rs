@@ -110,6 +110,10 @@ fn plan<'a>(
             "This server does not host this topic-partition.",
         )
     })?;
+    if topic.is_read_only() {
+        let message = "A read-only copy has the partitions of its source until it is promoted.";
+        return Err(ApiError::new(ErrorCode::PolicyViolation, message));
+    }
     let added = check_count(topic, requested.count)?;
     if let Some(lists) = &requested.assignments
         && lists.len() != added

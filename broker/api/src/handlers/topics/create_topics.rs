@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cluster::Change;
 use config::{ConfigEntry, ConfigSource, NodeConfig, TopicOverrides};
-use metadata::{Image, MetadataRecord, PartitionRecord, Placer, TopicId};
+use metadata::{CopyRecord, CopyWriter, Image, MetadataRecord, PartitionRecord, Placer, TopicId};
 use protocol::messages::create_topics_request::CreatableTopic;
 use protocol::messages::create_topics_response::{CreatableTopicConfigs, CreatableTopicResult};
 use protocol::messages::{CreateTopicsRequest, CreateTopicsResponse, TopicName};
@@ -18,6 +18,7 @@ use super::name::{check_collision, check_name};
 use super::{ApiError, NEW_PARTITIONS_MAX, leader_wait_timeout};
 use crate::error_codes::KafkaCode;
 use crate::handlers::configs::overrides::{check_topic, log_warnings};
+use crate::handlers::topic_copy::state::{is_copy, source_of};
 use crate::request_context::{Operation, RequestContext, Resource};
 
 /// The name of Kafka's metadata log, which no topic may use.
@@ -31,7 +32,9 @@ pub async fn handle(ctx: RequestContext, mut request: CreateTopicsRequest) -> Cr
     let (mut authorized, mut denied) = (Vec::new(), BTreeMap::new());
     for topic in std::mem::take(&mut request.topics) {
         let name = topic.name.clone();
-        match view.authorize_topic(Operation::Create, &name, topic) {
+        let may_copy =
+            if is_copy(&topic) { ctx.cluster(Operation::Alter).map(drop) } else { Ok(()) };
+        match may_copy.and_then(|()| view.authorize_topic(Operation::Create, &name, topic)) {
             Ok(topic) => authorized.push(topic),
             Err(denial) => drop(denied.insert(name, denial.into())),
         }
@@ -98,7 +101,12 @@ pub(super) fn decide(
                 response.push(plan.describe(image, result));
                 if !request.validate_only {
                     log_warnings(&topic.name, &plan.overrides.warnings(&TopicOverrides::default()));
+                    let (id, source) = (plan.id, plan.copy_source.clone());
                     records.push(plan.into_record(&topic.name));
+                    records.extend(source.map(|source| {
+                        let writer = CopyWriter::Client;
+                        MetadataRecord::Copy(CopyRecord::Begin { topic: id, writer, source })
+                    }));
                 }
             }
             Err(api_error) => response.push(rejected(result, api_error)),
@@ -125,6 +133,8 @@ struct Plan {
     partitions: Vec<PartitionRecord>,
     replicas: usize,
     overrides: TopicOverrides,
+    /// Set if the topic is to be a read-only copy.
+    copy_source: Option<String>,
 }
 
 fn plan(
@@ -144,7 +154,8 @@ fn plan(
         let message = format!("Topic '{name}' already exists.");
         return Err(ApiError::new(ErrorCode::TopicAlreadyExists, message));
     }
-    let pairs = topic.configs.iter();
+    let copy_source = source_of(image, topic)?;
+    let pairs = topic.configs.iter().filter(|c| *c.name != *protocol::copy::SOURCE_KEY);
     let pairs = pairs.map(|c| (&*c.name, c.value.as_deref()));
     let overrides = TopicOverrides::from_request(pairs)
         .and_then(|new| check_topic(image, &TopicOverrides::default(), &new).map(|()| new))
@@ -155,7 +166,7 @@ fn plan(
         false => place_as_assigned(image, placer, topic)?,
     };
     let id = TopicId::random();
-    Ok(Plan { id, partitions, replicas, overrides })
+    Ok(Plan { id, partitions, replicas, overrides, copy_source })
 }
 
 fn place_anywhere(

@@ -122,6 +122,9 @@ impl Requested {
             checked.extend(indexes.iter().map(|index| {
                 let topic = topic?;
                 topic.partition(*index).ok_or(ErrorCode::UnknownTopicOrPartition)?;
+                if topic.is_read_only() {
+                    return Err(replica::AppendError::ReadOnly.code());
+                }
                 Ok((topic.name.clone(), *index))
             }));
         }

@@ -1,0 +1,10 @@
+//! Fills read-only topics with the batches of another cluster, at their original offsets.
+
+mod append;
+mod open_transactions;
+mod plan;
+#[cfg(test)]
+mod tests;
+
+pub use append::{CopyAppend, CopyAppendError, CopyAppender, CopyPosition, PlacedCopy};
+pub(crate) use open_transactions::abort_copied_transactions;
