@@ -62,6 +62,7 @@ pub mod predecessor;
 mod producer_ids;
 mod quorum;
 mod reassignment;
+mod recent_metadata;
 mod registration;
 mod repair;
 mod replica_events;

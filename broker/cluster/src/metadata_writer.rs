@@ -26,9 +26,11 @@ use metadata::{
     SnapshotEncoder, decode_records, encode_records,
 };
 use raft_group::{EntryKind, Leadership, ProposeError};
+use replica::{MetadataChanges, StoredMetadata};
 use runtime::sync::{Notify, Permit, Semaphore, oneshot};
 use runtime::time::timeout;
 
+use crate::recent_metadata::RecentMetadata;
 use crate::shard::ClusterShard;
 
 /// The outcome of a validation: the records to commit (none if rejected) and the caller's result.
@@ -62,6 +64,7 @@ pub struct MetadataWriter {
     /// The last announced leader of each group that the image does not have yet.
     early: RefCell<BTreeMap<u64, LeaderAnnouncement>>,
     snapshots: RefCell<SnapshotEncoder>,
+    recent: RefCell<RecentMetadata>,
 }
 
 /// How long a change waits for earlier entries to be applied.
@@ -80,6 +83,7 @@ impl MetadataWriter {
             expected: RefCell::default(),
             early: RefCell::default(),
             snapshots: RefCell::default(),
+            recent: RefCell::new(RecentMetadata::after(applied_index)),
         }
     }
 
@@ -93,19 +97,26 @@ impl MetadataWriter {
         self.snapshots.borrow_mut().encode(&self.latest())
     }
 
-    /// Starts from a snapshot that covers the entries up to `index`, instead of an empty image.
+    /// The newest image, and the entries after the index `since`, which a checkpoint has.
+    pub(crate) fn changes(&self, since: Option<u64>) -> MetadataChanges {
+        let index = self.applied_index();
+        let since = since.filter(|since| *since <= index);
+        let entries = since.and_then(|since| self.recent.borrow_mut().since(since));
+        MetadataChanges { index, image: self.latest(), entries }
+    }
+
+    /// Starts from the metadata of a checkpoint, instead of an empty image.
     ///
     /// # Errors
     /// A message if the snapshot is of another version or is inconsistent.
-    pub fn restore(&self, records: &[u8], index: u64) -> Result<(), String> {
+    pub fn restore(&self, stored: &StoredMetadata) -> Result<(), String> {
         let mut image = (*self.latest()).clone();
-        for record in decode_records(records)? {
-            image.apply(&record).map_err(|e| e.to_string())?;
-        }
+        stored.apply_to(&mut image)?;
         image.version += 1;
-        image.index = index;
         self.latest.replace(Arc::new(image));
-        self.applied_index.set(index);
+        self.applied_index.set(stored.index);
+        let last = stored.parts.last().map_or(stored.index, |(index, _)| *index);
+        self.recent.replace(RecentMetadata::after(last));
         Ok(())
     }
 
@@ -132,6 +143,7 @@ impl MetadataWriter {
         self.note_early(&mut image);
         image.version = before.version + 1;
         self.latest.replace(Arc::new(image));
+        self.recent.replace(RecentMetadata::after(index));
         self.passed(index, 0);
         Ok(())
     }
@@ -152,6 +164,7 @@ impl MetadataWriter {
         self.note_early(&mut image);
         image.version += 1;
         self.latest.replace(Arc::new(image));
+        self.recent.borrow_mut().push(index, payload);
         self.passed(index, term);
     }
 

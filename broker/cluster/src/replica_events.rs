@@ -55,6 +55,10 @@ impl ClusterEvents for ClusterShard {
         (writer.applied_index(), writer.snapshot())
     }
 
+    fn metadata_changes(&self, since: Option<u64>) -> replica::MetadataChanges {
+        self.metadata_writer().changes(since)
+    }
+
     fn metadata_leadership_changed(self: Rc<Self>, change: LeadershipChange) {
         let controller = match change.leadership {
             Leadership::Ready => Some(self.node.node_id()),

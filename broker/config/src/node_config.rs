@@ -135,6 +135,8 @@ pub struct NodeConfig {
     pub checkpoint_interval: Duration,
     /// The number of changed logs at which a checkpoint syncs the whole file system.
     pub checkpoint_syncfs_partitions_min: usize,
+    /// The most logs per shard that a shutdown closes as Kafka does.
+    pub stop_close_partitions_max: usize,
     /// `None` derives the reserve from the volume size and the number of shards.
     pub disk_reserve_bytes: Option<u64>,
     pub retention_check_interval: Duration,
@@ -235,6 +237,7 @@ impl NodeConfig {
             tail_cache_bytes: v.size("millrace.tail.cache.bytes"),
             checkpoint_interval: v.millis("millrace.checkpoint.interval.ms"),
             checkpoint_syncfs_partitions_min: v.size("millrace.checkpoint.syncfs.partitions"),
+            stop_close_partitions_max: v.size("millrace.stop.close.partitions.max"),
             disk_reserve_bytes: u64::try_from(v.integer("millrace.disk.reserve.bytes")).ok(),
             retention_check_interval: v.millis("log.retention.check.interval.ms"),
             scrub_bytes_per_second: v.number("millrace.scrub.bytes.per.second"),

@@ -2,7 +2,8 @@
 //!
 //! Lives on: every shard, in the segment flush task and at a clean shutdown. This order makes every
 //! crash point safe: record the applied indexes -> flush to segments -> sync the segments -> write
-//! the checkpoint -> release the Raft logs and the WAL.
+//! the checkpoint -> release the Raft logs and the WAL. Only the partitions that may have changed
+//! are visited (`checkpoint_update.rs`).
 //!
 //! After a change of the shard count, this shard's stream may hold logs that another shard hosts
 //! now. They are carried along until every shard has written its own checkpoint, so a crash in
@@ -19,21 +20,25 @@ use context::checkpoint_path;
 use metadata::{Extensions, FormatError, METADATA_GROUP, METADATA_SHARD, PartitionId, TopicId};
 use raft_group::{GroupCheckpoint, GroupError, RaftIndex};
 use runtime::Mutant;
+use runtime::task::yield_if_slice_used;
 use runtime::time::Instant;
 use serde::{Deserialize, Serialize};
-use storage::checkpoint::{Checkpoint, CheckpointError, LogCheckpoint, OwnerCheckpoint};
+use storage::checkpoint::{
+    ChangeList, Checkpoint, CheckpointError, CheckpointWriter, LogCheckpoint, OwnerCheckpoint,
+};
 use storage::log::{Leave, LogError, LogState, topic_id_from_text};
 
+use crate::checkpoint_audit::audit_checkpoint;
+use crate::checkpoint_logs::CheckpointedLogs;
+use crate::checkpoint_update::CheckpointUpdate;
 use crate::offline::OfflineCheckpoint;
-use crate::pace::{Pace, has_spare_time, pause_after_write};
+use crate::pace::Pace;
 use crate::partition_extra::PartitionExtra;
 use crate::segments::RecoveredLog;
 use crate::shard::{Partition, ReplicaShard};
 
 /// A checkpoint is due when more than this many WAL files are in use.
 const WAL_FILES_MAX: u64 = 4;
-/// Logs are synced one by one for at most this fraction of the checkpoint interval.
-const ONE_BY_ONE_SHARE: u32 = 10;
 
 /// The reason why a checkpoint failed; the previous one stays valid.
 #[derive(Debug, thiserror::Error)]
@@ -79,7 +84,7 @@ impl CheckpointFailure {
 pub struct OwnerState {
     /// [`GroupCheckpoint`].
     pub raft: Vec<u8>,
-    /// The metadata image as records, for raft group 0.
+    /// The metadata image as records, for raft group 0, unless the checkpoint's journal has it.
     pub snapshot: Option<Vec<u8>>,
     /// Last entry in the snapshot.
     pub snapshot_index: u64,
@@ -109,12 +114,17 @@ pub fn parse_log_name(name: &str) -> Option<PartitionId> {
 
 /// The checkpoint state of a shard.
 pub(crate) struct CheckpointState {
-    carried_logs: RefCell<BTreeMap<String, LogCheckpoint>>,
+    pub carried_logs: RefCell<BTreeMap<String, LogCheckpoint>>,
     last_checkpoint: Cell<Instant>,
     /// Logs that changed shards at startup are durable on their new shards.
     settled: Cell<bool>,
     /// A checkpoint was written after settling, so it lists no recovered log that was not opened.
     checkpoint_pruned: Cell<bool>,
+    pub changes: Rc<ChangeList>,
+    /// Absent while a checkpoint is written, and after one that did not complete.
+    pub writer: Cell<Option<Box<CheckpointWriter>>>,
+    /// The last checkpoint of a shutdown has closed every log as Kafka does.
+    logs_closed: Cell<bool>,
 }
 
 impl Default for CheckpointState {
@@ -124,6 +134,9 @@ impl Default for CheckpointState {
             last_checkpoint: Cell::new(Instant::now()),
             settled: Cell::new(false),
             checkpoint_pruned: Cell::new(false),
+            changes: Rc::default(),
+            writer: Cell::new(None),
+            logs_closed: Cell::new(false),
         }
     }
 }
@@ -152,7 +165,7 @@ impl Checkpointer<'_> {
 
     /// Writes a checkpoint of everything applied so far. The caller holds the maintenance lock.
     pub(crate) async fn checkpoint(self, pace: Pace) -> Result<(), CheckpointFailure> {
-        self.checkpoint_and(Leave::Open, pace).await
+        self.checkpoint_and(None, pace).await
     }
 
     /// Takes the maintenance lock and writes a checkpoint.
@@ -161,10 +174,25 @@ impl Checkpointer<'_> {
         self.checkpoint(Pace::Urgent).await
     }
 
-    /// The last checkpoint, at a clean shutdown: segments are closed as Kafka closes them.
+    /// The last checkpoint, at a clean shutdown. Segments are closed as Kafka closes them, unless
+    /// too many logs need it: each costs several file operations, even if it has long been idle.
     pub(crate) async fn final_checkpoint(self) -> Result<(), CheckpointFailure> {
         let _lock = self.shard.maintenance.acquire(1).await;
-        self.checkpoint_and(Leave::Closed, Pace::Urgent).await
+        let closed_max = self.shard.node.config.stop_close_partitions_max;
+        let open: Vec<_> = {
+            let partitions = self.shard.partitions.borrow();
+            let open = partitions.values().filter(|it| it.queued.get() || it.log.needs_closing());
+            open.map(|partition| partition.id).take(closed_max.saturating_add(1)).collect()
+        };
+        let closes = open.len() <= closed_max;
+        self.checkpoint_and(closes.then_some(open), Pace::Urgent).await?;
+        self.shard.checkpoints.logs_closed.set(closes);
+        Ok(())
+    }
+
+    /// Whether the shutdown has left all logs so that Kafka need not recover them.
+    pub fn has_closed_logs(self) -> bool {
+        self.shard.checkpoints.logs_closed.get()
     }
 
     /// Makes a metadata image durable that was installed from a snapshot. During startup, groups in
@@ -177,7 +205,8 @@ impl Checkpointer<'_> {
         let _lock = self.shard.maintenance.acquire(1).await;
         let path = checkpoint_path(&self.shard.node.config.data_dir, self.shard.id.0);
         let mut checkpoint = Checkpoint::load(&path).await?.unwrap_or_default();
-        let snapshot = self.metadata_snapshot();
+        self.shard.checkpoints.writer.take();
+        let snapshot = self.metadata_snapshot().map(|(index, records)| (index, Some(records)));
         let applied = self.shard.raft.checkpoint(&BTreeMap::new())?;
         let metadata = applied.groups.iter().filter(|group| group.raft_group == METADATA_GROUP);
         checkpoint.owners.extend(metadata.map(|group| owner(group, &snapshot)));
@@ -190,20 +219,32 @@ impl Checkpointer<'_> {
         (self.shard.id == METADATA_SHARD).then(|| self.shard.events().metadata_snapshot())
     }
 
-    async fn checkpoint_and(self, leave: Leave, pace: Pace) -> Result<(), CheckpointFailure> {
+    /// `to_close` lists the logs to close, if this is the last checkpoint and it closes any.
+    async fn checkpoint_and(
+        self,
+        to_close: Option<Vec<PartitionId>>,
+        pace: Pace,
+    ) -> Result<(), CheckpointFailure> {
         self.shard.checkpoints.last_checkpoint.set(Instant::now());
         let settled = self.shard.checkpoints.settled.get();
-        let (snapshot, retired) = (self.metadata_snapshot(), self.shard.offline.retired_count());
+        let is_sweep = !self.shard.checkpoints.checkpoint_pruned.get();
+        let mut update = CheckpointUpdate::begin(self.shard, is_sweep).await?;
+        let (snapshot, retired) = (update.snapshot.take(), self.shard.offline.retired_count());
+        let logs = CheckpointedLogs { shard: self.shard };
+        let leave = if to_close.is_some() { Leave::Closed } else { Leave::Open };
+        to_close.into_iter().flatten().for_each(|id| update.include(id));
         // The unsynced batches of a replica that goes offline here must reach its spill log first.
-        let (mut applied, logs) = loop {
+        let (mut applied, synced) = loop {
             let applied = self.shard.flusher().flush_to_segments(pace).await?;
             let failures = self.shard.offline.failures();
-            self.sync_one_by_one(pace).await?;
-            let logs = self.sync_logs(leave).await?;
+            let partitions = update.partitions().await;
+            logs.sync_one_by_one(&partitions, pace).await?;
+            let synced = logs.sync_logs(partitions, leave).await?;
             if failures == self.shard.offline.failures() {
-                break (applied, logs);
+                break (applied, synced);
             }
         };
+        let recorded = logs.record_logs(&mut update, synced).await?;
         if let Some((index, _)) = &snapshot {
             // After a snapshot, the image may be ahead of the entries that Raft has delivered.
             let delivered = self.shard.raft.status(METADATA_GROUP).map_or(0, |s| s.delivered.0);
@@ -218,22 +259,21 @@ impl Checkpointer<'_> {
         let raft = self.shard.raft.checkpoint(&applied)?;
         let owners = raft.groups.iter().map(|group| owner(group, &snapshot)).collect();
         let replay_from = self.shard.wal.replay_point(raft.release_before);
-        let checkpoint = Checkpoint { replay_from, owners, logs };
-        checkpoint
-            .store(&checkpoint_path(&self.shard.node.config.data_dir, self.shard.id.0))
-            .await?;
-        for (name, log) in &checkpoint.logs {
-            if let Some(partition) = parse_log_name(name).and_then(|id| self.shard.partition(id)) {
-                partition.flush_log().mark_checkpointed(&log.state);
-                partition.state.borrow_mut().release_aborted(log.state.end_offset);
-                self.shard.retention().follow_log_start(&partition);
-            }
+        update.store(Checkpoint { replay_from, owners, ..Checkpoint::default() }).await?;
+        for (partition, state) in recorded {
+            logs.log_checkpointed(&partition, state);
+            yield_if_slice_used().await;
         }
         self.shard.raft.checkpointed(&raft);
         self.shard.wal.release_before(raft.release_before);
         self.shard.segment_flush.checkpointed();
         self.shard.checkpoints.checkpoint_pruned.set(settled);
         self.shard.metrics.checkpoints.add(1);
+        let image = update.metadata.take().map(|metadata| metadata.image);
+        update.finish();
+        if cfg!(any(simulation, test)) && settled {
+            audit_checkpoint(self.shard, image.as_deref()).await;
+        }
         self.shard.offline().delete_retired_spills(retired).await;
         Ok(())
     }
@@ -244,25 +284,27 @@ impl Checkpointer<'_> {
     pub(crate) async fn amend_checkpoint(self) -> Result<(), CheckpointFailure> {
         let _lock = self.shard.maintenance.acquire(1).await;
         let path = checkpoint_path(&self.shard.node.config.data_dir, self.shard.id.0);
-        let Some(mut checkpoint) = Checkpoint::load(&path).await? else { return Ok(()) };
-        let mut amended = Vec::new();
+        let Some(checkpoint) = Checkpoint::load(&path).await? else { return Ok(()) };
+        let (mut amended, mut log_starts) = (Vec::new(), BTreeMap::new());
         for partition in
             self.shard.owned().into_iter().filter(|partition| !partition.resetting.get())
         {
-            if let Some(log) = checkpoint.logs.get_mut(&log_name(partition.id))
+            if let Some(log) = checkpoint.logs.get(&log_name(partition.id))
                 && !OfflineCheckpoint::matches(&log.blob)
             {
                 let state = partition.log.with_log_start(&log.state);
                 if state != log.state {
-                    log.state = state;
+                    log_starts.insert(log_name(partition.id), state.log_start_offset);
                     amended.push((partition, state));
                 }
             }
+            yield_if_slice_used().await;
         }
         if amended.is_empty() {
             return Ok(());
         }
-        checkpoint.store_without_space(&path).await?;
+        self.shard.checkpoints.writer.take();
+        Checkpoint::amend_log_starts(&path, log_starts).await?;
         for (partition, state) in amended {
             partition.log.mark_checkpointed(&state);
             self.shard.retention().follow_log_start(&partition);
@@ -270,55 +312,21 @@ impl Checkpointer<'_> {
         Ok(())
     }
 
-    /// Syncs logs one at a time ahead of a checkpoint, while there is time. Syncing them all
-    /// concurrently would delay requests.
-    async fn sync_one_by_one(self, pace: Pace) -> Result<(), LogError> {
-        let mut dirty = self.shard.owned();
-        dirty.retain(|partition| !partition.is_offline() && partition.log.is_dirty());
-        if dirty.len() >= self.shard.node.config.checkpoint_syncfs_partitions_min {
-            return Ok(());
-        }
-        let until = Instant::now() + self.shard.node.config.checkpoint_interval / ONE_BY_ONE_SHARE;
-        for partition in dirty {
-            let began = Instant::now();
-            if began >= until || !has_spare_time(self.shard, pace) {
-                break;
-            }
-            let synced =
-                self.shard.log_store.sync_each(std::slice::from_ref(&partition.log), Leave::Open);
-            if let Some(Err(error)) = synced.await?.pop() {
-                self.shard.offline().contain_failure(&partition, error)?;
-            }
-            pause_after_write(self.shard, began.elapsed(), pace).await;
-        }
-        Ok(())
-    }
-
-    async fn sync_logs(
-        self,
-        leave: Leave,
-    ) -> Result<BTreeMap<String, LogCheckpoint>, CheckpointFailure> {
-        let mut logs = self.shard.checkpoints.carried_logs.borrow().clone();
-        let held = |p: &Rc<Partition>| !p.state.borrow().is_untouched();
-        let partitions: Vec<_> = self.shard.owned().into_iter().filter(held).collect();
-        let of_partitions: Vec<_> = partitions.iter().map(|p| p.flush_log()).collect();
-        let states = self.shard.log_store.sync_each(&of_partitions, leave).await?;
-        for ((partition, log), state) in partitions.iter().zip(&of_partitions).zip(states) {
-            match state {
-                // The state of a spill log is meaningless without the spill log.
-                Ok(_) if !Rc::ptr_eq(log, &partition.flush_log()) => {}
-                Ok(state) => {
-                    logs.insert(log_name(partition.id), log_checkpoint(partition, state));
-                }
-                Err(error) => self.shard.offline().contain_failure(partition, error)?,
-            }
-        }
-        Ok(logs)
-    }
-
     /// Keeps the logs from the checkpoints of this shard's streams until `Checkpointer::drop_carried`.
     pub fn carry(self, logs: BTreeMap<String, LogCheckpoint>) {
         self.shard.checkpoints.carried_logs.replace(logs);
+    }
+
+    /// Keeps `log` in this shard's checkpoints while it does not own the partition, until
+    /// [`Checkpointer::drop_log`]. Startup must be complete.
+    pub fn keep_log(self, id: PartitionId, log: LogCheckpoint) {
+        self.shard.checkpoints.carried_logs.borrow_mut().insert(log_name(id), log);
+    }
+
+    /// Ends [`Checkpointer::keep_log`], with the next checkpoint that begins.
+    pub fn drop_log(self, id: PartitionId) {
+        self.shard.checkpoints.carried_logs.borrow_mut().remove(&log_name(id));
+        self.shard.checkpoints.changes.new_mark((id.topic.0, id.index));
     }
 
     /// Whether this shard carries logs that it does not host; they may be in no other checkpoint
@@ -358,12 +366,15 @@ impl Checkpointer<'_> {
     }
 }
 
-fn owner(group: &GroupCheckpoint, snapshot: &Option<(u64, Vec<u8>)>) -> (u64, OwnerCheckpoint) {
+fn owner(
+    group: &GroupCheckpoint,
+    snapshot: &Option<(u64, Option<Vec<u8>>)>,
+) -> (u64, OwnerCheckpoint) {
     let mut state = OwnerState { raft: group.encode(), ..OwnerState::default() };
     if group.raft_group == METADATA_GROUP
         && let Some((index, records)) = snapshot
     {
-        state.snapshot = Some(records.clone());
+        state.snapshot = records.clone();
         state.snapshot_index = *index + u64::from(Mutant::SnapshotClaimsTooMuch.is_on());
     }
     let blob = state.encode();
@@ -377,11 +388,11 @@ fn owner(group: &GroupCheckpoint, snapshot: &Option<(u64, Vec<u8>)>) -> (u64, Ow
 
 /// Records appended since the flush may already be deleted, which puts the log start offset past
 /// the end of the segments. Replay restores both the records and the offset.
-fn within_segments(state: LogState) -> LogState {
+pub(crate) fn within_segments(state: LogState) -> LogState {
     LogState { log_start_offset: state.log_start_offset.min(state.end_offset), ..state }
 }
 
-fn log_checkpoint(partition: &Rc<Partition>, state: LogState) -> LogCheckpoint {
+pub(crate) fn log_checkpoint(partition: &Rc<Partition>, state: LogState) -> LogCheckpoint {
     let state = within_segments(state);
     let mut extra = PartitionExtra::of(&partition.state.borrow(), state.end_offset).encode();
     if let Some(spill) = &*partition.spill.borrow() {
@@ -426,44 +437,4 @@ pub fn newest_logs(
         Some((id?, RecoveredLog { state: log.state, extra: log.blob.to_vec() }))
     };
     newest.into_iter().filter_map(parse).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use storage::log::ActiveState;
-
-    use super::*;
-
-    #[test]
-    fn a_checkpoint_has_no_log_that_starts_after_its_end() {
-        let deleted = LogState { log_start_offset: 63, ..LogState::new(0, 0) };
-        assert_eq!(within_segments(deleted).log_start_offset, 0);
-        let whole = LogState { end_offset: 70, ..deleted };
-        assert_eq!(within_segments(whole), whole);
-    }
-
-    #[test]
-    fn a_log_name_round_trips_and_the_later_of_two_states_wins() {
-        let id = PartitionId { topic: TopicId([0xfe; 16]), index: 12 };
-        assert_eq!(parse_log_name(&log_name(id)), Some(id));
-        assert_eq!(parse_log_name("orders-3"), None);
-        let log = |end| {
-            let state = LogState { end_offset: end, ..LogState::new(0, 0) };
-            (log_name(id), LogCheckpoint { state, blob: Bytes::new() })
-        };
-        let newest = newest_logs([log(5), log(9), log(7), ("x".to_owned(), log(1).1)]);
-        assert_eq!(newest.len(), 1);
-        assert_eq!(newest[&id].state.end_offset, 9);
-    }
-
-    #[test]
-    fn of_two_states_with_the_same_end_the_one_with_a_rolled_segment_wins() {
-        let id = PartitionId { topic: TopicId([7; 16]), index: 0 };
-        let before = LogState { end_offset: 56, ..LogState::new(0, 0) };
-        let rolled = LogState { active: ActiveState::new(56, 0), closed_bytes: 15_900, ..before };
-        let log = |state| (log_name(id), LogCheckpoint { state, blob: Bytes::new() });
-        for all in [[log(before), log(rolled)], [log(rolled), log(before)]] {
-            assert_eq!(newest_logs(all)[&id].state, rolled);
-        }
-    }
 }

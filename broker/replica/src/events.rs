@@ -12,6 +12,7 @@ use raft_group::{Committed, LeadershipChange, SnapshotOffer};
 use storage::log::{AbortedTransaction, ReadBatches, ReadRequest};
 
 use crate::aborted::AbortQuery;
+use crate::checkpoint_update::MetadataChanges;
 use crate::copy_buffer::CopyBuffer;
 use crate::copy_error::CopyError;
 use crate::read::ReadError;
@@ -32,6 +33,8 @@ pub trait ClusterEvents: OtherReplicas {
     fn metadata_committed(self: Rc<Self>, entry: &Committed);
     /// The applied index of the metadata log and the image as records; on the metadata shard.
     fn metadata_snapshot(&self) -> (u64, Vec<u8>);
+    /// The metadata, and its entries after the index `since`; on the metadata shard.
+    fn metadata_changes(&self, since: Option<u64>) -> MetadataChanges;
     /// The leadership of the metadata group changed.
     fn metadata_leadership_changed(self: Rc<Self>, change: LeadershipChange);
     /// This node leads a data group and has applied the entries of earlier terms.

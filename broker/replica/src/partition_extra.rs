@@ -18,10 +18,11 @@ pub(crate) struct PartitionExtra {
 }
 
 impl PartitionExtra {
-    /// The part of `state` that belongs to segments ending at `end`.
+    /// The part of `state` that belongs to segments ending at `end`. An epoch without batches is
+    /// left out, so that an election does not change the entries of all its partitions.
     pub fn of(state: &PartitionState, end: i64) -> PartitionExtra {
         let starts = state.epochs.entries().iter();
-        let epochs = starts.filter(|e| e.start_offset <= end).map(|e| (e.epoch, e.start_offset));
+        let epochs = starts.filter(|e| e.start_offset < end).map(|e| (e.epoch, e.start_offset));
         PartitionExtra { epochs: epochs.collect(), producers: state.producers.snapshot(end) }
     }
 

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 
 use config::{NodeConfig, WalBackend};
 use context::data_dir;
+use metadata::METADATA_GROUP;
 use raft_group::{GroupCheckpoint, RaftOptions, RecoveredGroup, RecoveryError, StreamReplay};
 use runtime::fs::WriteBackend;
 use storage::checkpoint::{Checkpoint, CheckpointError, LogCheckpoint};
@@ -15,6 +16,7 @@ use storage::wal::{WalError, WalOptions, WalReader};
 
 use crate::checkpointing::OwnerState;
 use crate::partition_extra::PartitionExtra;
+use crate::stored_metadata::StoredMetadata;
 
 /// The contents of one stream.
 pub struct RecoveredStream {
@@ -22,8 +24,8 @@ pub struct RecoveredStream {
     pub groups: Vec<RecoveredGroup>,
     /// Segments, by [name](crate::checkpointing::newest_logs).
     pub logs: BTreeMap<String, LogCheckpoint>,
-    /// A metadata snapshot as records, and the last index that it covers.
-    pub metadata: Option<(Vec<u8>, u64)>,
+    /// The metadata image, in the stream of the metadata shard.
+    pub metadata: Option<StoredMetadata>,
     /// The reader at the end of the stream, from which writing continues.
     pub reader: WalReader,
 }
@@ -128,7 +130,7 @@ async fn replay(
     dir: &Path,
     stream: u16,
     config: &NodeConfig,
-    checkpoint: Checkpoint,
+    mut checkpoint: Checkpoint,
 ) -> Result<RecoveredStream, StreamError> {
     let version = |reason: String| StreamError::Version { stream, reason };
     for (name, log) in &checkpoint.logs {
@@ -136,11 +138,15 @@ async fn replay(
     }
     let mut groups = Vec::new();
     let mut metadata = None;
-    for owner in checkpoint.owners.values() {
+    for (group, owner) in &checkpoint.owners {
         let state = OwnerState::decode(&owner.blob).map_err(|e| version(e.to_string()))?;
         groups.push(GroupCheckpoint::decode(&state.raft).map_err(|e| version(e.to_string()))?);
+        let index = state.snapshot_index;
         if let Some(records) = state.snapshot {
-            metadata = Some((records, state.snapshot_index));
+            metadata = Some(StoredMetadata { parts: vec![(index, records)], index });
+        } else if *group == METADATA_GROUP.0 && !checkpoint.history.is_empty() {
+            let parts = std::mem::take(&mut checkpoint.history);
+            metadata = Some(StoredMetadata { parts, index });
         }
     }
     let wal_dir = data_dir::stream_dir(dir, stream);

@@ -16,6 +16,7 @@ use metadata::{PartitionId, PartitionPlacement, Topic};
 use record::{BatchHeader, BatchView, Codec, Decompressor, Records};
 use runtime::Mutant;
 use runtime::sync::Semaphore;
+use storage::checkpoint::Tracked;
 use storage::log::{
     LeaderEpochs, Log, LogConfig, LogError, LogState, LogStore, LogStoreOptions, TimestampHit,
 };
@@ -142,10 +143,17 @@ impl LogOpener<'_> {
         log: Rc<Log>,
         created_at: u64,
     ) -> Rc<Partition> {
+        let (id, state) = (state.id, Tracked::new(state));
+        let mark = self.shard.checkpoints.changes.new_mark((id.topic.0, id.index));
+        state.track(&mark);
+        if !Mutant::CheckpointMissesLogChanges.is_on() {
+            log.track_changes(&mark);
+        }
         Rc::new(Partition {
-            id: state.id,
-            traffic: self.shard.traffic.of(state.id.topic),
-            state: RefCell::new(state),
+            id,
+            traffic: self.shard.traffic.of(id.topic),
+            state,
+            mark,
             log,
             incarnation: self
                 .shard

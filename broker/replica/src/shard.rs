@@ -17,6 +17,7 @@ use runtime::collections::HashMap;
 use runtime::shards::ShardId;
 use runtime::sync::{Notify, Semaphore};
 use runtime::time::{Instant, timeout};
+use storage::checkpoint::{ChangeMark, Tracked};
 use storage::log::{Log, LogStore};
 use storage::wal::Wal;
 
@@ -52,7 +53,9 @@ pub struct Partition {
     /// The topic id and partition index.
     pub id: PartitionId,
     /// Offsets and caches.
-    pub state: RefCell<PartitionState>,
+    pub state: Tracked<PartitionState>,
+    /// Set by every mutable borrow of `state`, and by every change of `log`.
+    pub(crate) mark: Rc<ChangeMark>,
     /// Segments.
     pub log: Rc<Log>,
     /// Distinguishes it from earlier partitions with the same id that were removed or replaced.

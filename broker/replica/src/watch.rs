@@ -62,7 +62,7 @@ impl Watcher<'_> {
                 signal.fire();
                 break;
             };
-            let mut state = partition.state.borrow_mut();
+            let mut state = partition.state.borrow_mut_untracked();
             if state.high_watermark() != seen.0 {
                 signal.fire();
                 break;
@@ -90,7 +90,7 @@ impl Watcher<'_> {
         };
         for (partition, _) in &parts {
             if let Some(partition) = self.shard.partition(*partition) {
-                partition.state.borrow_mut().waiters.forget(&signal);
+                partition.state.borrow_mut_untracked().waiters.forget(&signal);
             }
         }
         signal.fire();

@@ -64,7 +64,7 @@ pub enum BootMessage {
 struct Start {
     reader: WalReader,
     carried: BTreeMap<String, LogCheckpoint>,
-    metadata: Option<(Vec<u8>, u64)>,
+    metadata: Option<replica::StoredMetadata>,
 }
 
 /// The groups and logs that a shard will host. On shard 0, also the stale copies of groups in
@@ -148,8 +148,8 @@ async fn run_shard(
     shard.replicas.group_host().keep_recovered(hosted.groups);
     shard.replicas.logs().keep_recovered_logs(hosted.logs);
     shard.replicas.checkpointer().carry(start.carried);
-    if let Some((records, index)) = start.metadata.filter(|_| id == METADATA_SHARD) {
-        shard.cluster.metadata_writer().restore(&records, index).map_err(BootError::Metadata)?;
+    if let Some(stored) = start.metadata.filter(|_| id == METADATA_SHARD) {
+        shard.cluster.metadata_writer().restore(&stored).map_err(BootError::Metadata)?;
     }
     shard.start_tasks();
     if id == METADATA_SHARD {

@@ -139,10 +139,10 @@ pub async fn survey(config: &NodeConfig) -> Result<RecoveryReport, BootError> {
     let (mut found, mut logs) = (Vec::new(), Vec::new());
     for stream in data_dir::streams(dir).await? {
         let stream = recovery::read_stream(dir, stream, config).await?;
-        if let Some((records, index)) = stream.metadata
-            && index > writer.applied_index()
+        if let Some(stored) = stream.metadata
+            && stored.index > writer.applied_index()
         {
-            writer.restore(&records, index).map_err(BootError::Metadata)?;
+            writer.restore(&stored).map_err(BootError::Metadata)?;
         }
         found.extend(stream.groups);
         logs.extend(stream.logs);

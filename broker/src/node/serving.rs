@@ -106,11 +106,16 @@ impl Shard {
 
 /// Writes the files that Kafka writes at a clean shutdown.
 async fn write_shutdown_files(shard: &Rc<Shard>) {
-    let left = join_all(
-        shard.shards().map(|to| shard.on(to, |there| async move { final_offsets(&there).await })),
-    )
+    let has_closed =
+        |there: Rc<Shard>| async move { there.replicas.checkpointer().has_closed_logs() };
+    let is_closed =
+        !join_all(shard.shards().map(|to| shard.on(to, has_closed))).await.contains(&false);
+    let left = join_all(shard.shards().map(|to| {
+        shard.on(to, move |there| async move { final_offsets(&there, is_closed).await })
+    }))
     .await;
-    if let Err(error) = takeover::write(&shard.node.config.data_dir, left.concat()).await {
+    if let Err(error) = takeover::write(&shard.node.config.data_dir, left.concat(), is_closed).await
+    {
         tracing::warn!(%error, "failed to write Kafka's clean shutdown files");
     }
 }

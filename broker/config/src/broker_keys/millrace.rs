@@ -43,6 +43,8 @@ pub(super) const KEYS: &[Key] = &[
         .applied("How often each shard syncs its segments and releases WAL files."),
     int("millrace.checkpoint.syncfs.partitions").default("256").valid(AtLeast(1))
         .applied("Number of changed partitions on a shard at which a checkpoint or shutdown syncs the data directory's whole file system once instead of each file. That also waits for other programs' writes, so on a shared file system set a large value to keep per-file syncs."),
+    int("millrace.stop.close.partitions.max").default("500").valid(AtLeast(0))
+        .applied("Most partitions per shard for which a clean stop writes the files that let Kafka start on the directory without log recovery. With more partitions in use, the stop skips these files, and Kafka recovers the segments as after a crash. Millrace itself never needs them."),
     long("millrace.disk.reserve.bytes").default("-1").valid(AtLeast(-1)).high()
         .applied("Free space below which produce requests get a retriable error while all other requests are still served; -1: an eighth of the data volume up to 256 MiB, or one WAL file per shard if that is more."),
     long("millrace.scrub.bytes.per.second").default("8388608").valid(AtLeast(0))

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use runtime::fs::{self, File, OpenOptions};
 
 use super::error::CheckpointError;
+use super::journal::{JournalRecord, JournalRef, read_journal};
 use crate::log::LogState;
 use crate::wal::ReplayPoint;
 
@@ -20,6 +21,9 @@ pub struct Checkpoint {
     pub owners: BTreeMap<u64, OwnerCheckpoint>,
     /// By name of the log's directory, such as `orders-3`.
     pub logs: BTreeMap<String, LogCheckpoint>,
+    /// Opaque entries with ascending indexes: a snapshot of some state, then its changes. Only a
+    /// journal stores them.
+    pub history: Vec<(u64, Vec<u8>)>,
 }
 
 /// The state that an owner of frames needs in addition to its frames.
@@ -77,53 +81,111 @@ impl Default for Checkpoint {
             replay_from: ReplayPoint::START,
             owners: BTreeMap::new(),
             logs: BTreeMap::new(),
+            history: Vec::new(),
         }
     }
 }
 
+pub(super) fn directory_of(path: &Path) -> &Path {
+    path.parent().unwrap_or(Path::new("."))
+}
+
+/// Reads the checkpoint file, but not its journal.
+pub(super) async fn read_file(
+    path: &Path,
+) -> Result<Option<(Checkpoint, Option<JournalRef>)>, CheckpointError> {
+    let io = |operation| CheckpointError::io(operation, path);
+    if !fs::exists(path).await.map_err(io("stat"))? {
+        return Ok(None);
+    }
+    let decoded = Checkpoint::decode(&fs::read(path).await.map_err(io("read"))?);
+    decoded.map(Some).map_err(|reason| CheckpointError::Corrupt { file: path.to_owned(), reason })
+}
+
+/// Replaces the checkpoint file, and keeps a spare file that is `growth_bytes` larger.
+pub(super) async fn store_file(
+    path: &Path,
+    bytes: &[u8],
+    growth_bytes: usize,
+) -> Result<(), CheckpointError> {
+    fs::write_atomic(path, bytes).await.map_err(CheckpointError::io("write", path))?;
+    keep_spare(&spare_of(path), (bytes.len() + growth_bytes) as u64).await;
+    Ok(())
+}
+
 impl Checkpoint {
-    /// Reads the checkpoint at `path`; `None` if there is none.
+    /// Reads the checkpoint at `path` and its journal; `None` if there is none.
     pub async fn load(path: &Path) -> Result<Option<Checkpoint>, CheckpointError> {
-        let io = |operation| CheckpointError::io(operation, path);
-        if !fs::exists(path).await.map_err(io("stat"))? {
-            return Ok(None);
+        let Some((mut checkpoint, journal)) = read_file(path).await? else { return Ok(None) };
+        if let Some(journal) = journal {
+            read_journal(path, &journal, |record, _| checkpoint.apply(record)).await?;
+            checkpoint.set_log_starts(&journal.log_starts);
         }
-        let bytes = fs::read(path).await.map_err(io("read"))?;
-        let decoded = Checkpoint::decode(&bytes);
-        decoded
-            .map(Some)
-            .map_err(|reason| CheckpointError::Corrupt { file: path.to_path_buf(), reason })
+        Ok(Some(checkpoint))
     }
 
-    /// Replaces the checkpoint at `path`, durably on return. A crash in the middle leaves the old
-    /// one. Also keeps a spare file of the same size next to it, if the disk has space.
+    fn apply(&mut self, record: JournalRecord) {
+        match record {
+            JournalRecord::Log(name, log) => _ = self.logs.insert(name, log),
+            JournalRecord::Removed(name) => _ = self.logs.remove(&name),
+            JournalRecord::History(index, piece) => match self.history.last_mut() {
+                Some((last, entry)) if *last == index => entry.extend_from_slice(&piece),
+                _ => self.history.push((index, piece.into())),
+            },
+        }
+    }
+
+    fn set_log_starts(&mut self, log_starts: &BTreeMap<String, i64>) {
+        for (name, offset) in log_starts {
+            if let Some(log) = self.logs.get_mut(name) {
+                log.state.log_start_offset = *offset;
+            }
+        }
+    }
+
+    /// Replaces the checkpoint at `path` by one without a journal or a history, durably on return.
+    /// A crash in the middle leaves the old one. Also keeps a spare file of the same size next to
+    /// it, if the disk has space.
     pub async fn store(&self, path: &Path) -> Result<(), CheckpointError> {
-        let bytes = self.encode();
-        fs::write_atomic(path, &bytes).await.map_err(CheckpointError::io("write", path))?;
-        keep_spare(&spare_of(path), bytes.len() as u64).await;
-        Ok(())
+        store_file(path, &self.encode(None), 0).await
     }
 
-    /// Like [`Checkpoint::store`], for a full disk: a checkpoint no larger than the previous one
-    /// reuses the blocks of the spare file.
-    pub async fn store_without_space(&self, path: &Path) -> Result<(), CheckpointError> {
+    /// Changes log start offsets in the checkpoint at `path`. Works on a full disk, because it
+    /// reuses the blocks of the spare file. An open [`CheckpointWriter`](super::CheckpointWriter)
+    /// must be given these logs with its next checkpoint.
+    pub async fn amend_log_starts(
+        path: &Path,
+        log_starts: BTreeMap<String, i64>,
+    ) -> Result<(), CheckpointError> {
+        let Some((mut checkpoint, mut journal)) = read_file(path).await? else {
+            return Err(CheckpointError::Corrupt {
+                file: path.to_owned(),
+                reason: "it is missing",
+            });
+        };
+        match &mut journal {
+            Some(journal) => journal.log_starts.extend(log_starts),
+            None => checkpoint.set_log_starts(&log_starts),
+        }
+        let bytes = checkpoint.encode(journal.as_ref());
         let spare = spare_of(path);
         let replaced = async {
-            let bytes = self.encode();
             let options = OpenOptions { write: true, ..OpenOptions::default() };
             let file = File::open(&spare, &options).await?;
             let len = bytes.len() as u64;
+            // Later amendments may name more logs.
+            let reserved = if journal.is_some() { file.len().await?.max(len) } else { len };
             file.write_all_at(0, bytes.into()).await?;
             file.set_len(len).await?;
             file.sync_data().await?;
             file.close().await?;
             fs::rename(&spare, path).await?;
-            fs::sync_dir(path.parent().unwrap_or(Path::new("."))).await?;
-            Ok(len)
+            fs::sync_dir(directory_of(path)).await?;
+            Ok((len, reserved))
         };
-        let len = replaced.await.map_err(CheckpointError::io("write", &spare))?;
+        let (len, reserved) = replaced.await.map_err(CheckpointError::io("write", &spare))?;
         // The blocks of the old checkpoint are now free for the next spare file.
-        keep_spare(&spare, len).await;
+        keep_spare(&spare, len.max(reserved.saturating_sub(SPARE_MARGIN_BYTES as u64))).await;
         Ok(())
     }
 }

@@ -31,6 +31,7 @@ use super::reaper::Reaper;
 use super::state::LogState;
 use super::sync_together::SYNCFS_LOGS_MIN;
 use super::time_index::TimestampOffset;
+use crate::checkpoint::{ChangeMark, Tracked};
 
 /// State shared by the logs of one shard.
 pub struct LogStore {
@@ -182,7 +183,7 @@ pub struct Log {
     pub(super) id: u64,
     dir: RefCell<Rc<PathBuf>>,
     topic_id: TopicId,
-    pub(super) inner: RefCell<Inner>,
+    pub(super) inner: Tracked<Inner>,
     pub(super) mutation: Semaphore,
     /// Held while closed segments are removed or replaced.
     pub(super) maintenance: Semaphore,
@@ -212,7 +213,7 @@ impl Log {
             id,
             dir: RefCell::new(Rc::new(dir)),
             topic_id,
-            inner: RefCell::new(Inner {
+            inner: Tracked::new(Inner {
                 config,
                 state,
                 pending: PendingIndexes::default(),
@@ -243,6 +244,11 @@ impl Log {
             mutation: Semaphore::new(1),
             maintenance: Semaphore::new(1),
         })
+    }
+
+    /// Sets `mark` from now on whenever the log may have changed.
+    pub fn track_changes(&self, mark: &Rc<ChangeMark>) {
+        self.inner.track(mark);
     }
 
     /// The log's directory.

@@ -62,6 +62,18 @@ impl Log {
         Ok(unsynced.made_durable())
     }
 
+    /// The result of [`Log::sync`], if the log has not changed since the last one.
+    pub fn state_if_synced(&self) -> Option<LogState> {
+        let inner = self.inner.borrow();
+        let is_clean = !self.is_dirty() && !inner.dir_dirty && inner.failed.is_none();
+        Some(inner.synced).filter(|synced| is_clean && *synced == inner.state_to_checkpoint())
+    }
+
+    /// Whether [`Log::close`] writes files that [`Log::sync`] does not.
+    pub fn needs_closing(&self) -> bool {
+        Syncer::of(self).needs_shutdown_files()
+    }
+
     /// Closes the log for a clean shutdown. Everything is durable afterwards, and the files match
     /// what Kafka leaves (a final time index entry, a producer snapshot at the log end offset).
     /// Nothing may be appended afterwards.

@@ -96,20 +96,30 @@ impl LogStore {
         if !Mutant::WrittenOutNotSynced.is_on() {
             self.sync_file_system().await?;
         }
-        let placed = written.iter_mut().map(|written| async move {
-            let Ok(unsynced) = written else { return false };
-            unsynced.place_epochs().await.unwrap_or_else(|error| {
-                *written = Err(error);
-                false
-            })
-        });
-        if join_all(placed).await.contains(&true) {
+        let mut has_renamed = false;
+        for together in written.chunks_mut(CONCURRENT_LOGS_MAX) {
+            let placed = together.iter_mut().map(|written| async move {
+                let Ok(unsynced) = written else { return false };
+                unsynced.place_epochs().await.unwrap_or_else(|error| {
+                    *written = Err(error);
+                    false
+                })
+            });
+            has_renamed |= join_all(placed).await.contains(&true);
+            runtime::task::yield_if_needed().await;
+        }
+        if has_renamed {
             self.sync_file_system().await?;
         }
-        if closes {
-            logs.iter().for_each(|log| Syncer::of(log).forget_files());
+        let mut states = Vec::with_capacity(logs.len());
+        for (log, unsynced) in logs.iter().zip(written) {
+            if closes {
+                Syncer::of(log).forget_files();
+            }
+            states.push(unsynced.map(Unsynced::made_durable));
+            runtime::task::yield_if_needed().await;
         }
-        Ok(written.into_iter().map(|unsynced| unsynced.map(Unsynced::made_durable)).collect())
+        Ok(states)
     }
 
     /// Creates the directories of new logs in bulk, if there are many; [`Log::append`] would need

@@ -1,0 +1,136 @@
+//! The steps of a checkpoint that concern partitions: syncing their logs, recording their states,
+//! and releasing what the durable checkpoint covers.
+//!
+//! Lives on: every shard, under the maintenance lock. Every loop yields, because a checkpoint may
+//! visit all partitions.
+
+use std::rc::Rc;
+
+use runtime::task::yield_if_slice_used;
+use runtime::time::Instant;
+use storage::checkpoint::CheckpointError;
+use storage::log::{Leave, Log, LogError, LogState};
+
+use crate::checkpoint_update::CheckpointUpdate;
+use crate::checkpointing::{CheckpointFailure, log_checkpoint, log_name, within_segments};
+use crate::pace::{Pace, has_spare_time, pause_after_write};
+use crate::shard::{Partition, ReplicaShard};
+
+/// Logs are synced one by one for at most this fraction of the checkpoint interval.
+const ONE_BY_ONE_SHARE: u32 = 10;
+
+/// The logs of a shard, as a checkpoint sees them.
+#[derive(Clone, Copy)]
+pub(crate) struct CheckpointedLogs<'a> {
+    pub shard: &'a Rc<ReplicaShard>,
+}
+
+impl CheckpointedLogs<'_> {
+    /// Syncs logs one at a time ahead of a checkpoint, while there is time. Syncing them all
+    /// concurrently would delay requests.
+    pub async fn sync_one_by_one(self, all: &[Rc<Partition>], pace: Pace) -> Result<(), LogError> {
+        let syncfs_min = self.shard.node.config.checkpoint_syncfs_partitions_min;
+        let mut dirty = Vec::new();
+        for partition in all {
+            if !partition.is_offline() && partition.log.is_dirty() {
+                dirty.push(partition);
+            }
+            yield_if_slice_used().await;
+        }
+        if dirty.len() >= syncfs_min {
+            return Ok(());
+        }
+        let until = Instant::now() + self.shard.node.config.checkpoint_interval / ONE_BY_ONE_SHARE;
+        for partition in dirty {
+            let began = Instant::now();
+            if began >= until || !has_spare_time(self.shard, pace) {
+                break;
+            }
+            let synced =
+                self.shard.log_store.sync_each(std::slice::from_ref(&partition.log), Leave::Open);
+            if let Some(Err(error)) = synced.await?.pop() {
+                self.shard.offline().contain_failure(partition, error)?;
+            }
+            pause_after_write(self.shard, began.elapsed(), pace).await;
+        }
+        Ok(())
+    }
+
+    /// Returns the durable state of each partition's log, except for those that fail.
+    pub async fn sync_logs(
+        self,
+        partitions: Vec<Rc<Partition>>,
+        leave: Leave,
+    ) -> Result<Vec<(Rc<Partition>, Rc<Log>, LogState)>, CheckpointFailure> {
+        let mut synced = Vec::with_capacity(partitions.len());
+        let (mut unsynced, mut logs) = (Vec::new(), Vec::new());
+        for partition in partitions {
+            let log = partition.flush_log();
+            match log.state_if_synced().filter(|_| leave == Leave::Open || !log.needs_closing()) {
+                Some(state) => synced.push((partition, log, state)),
+                None => {
+                    unsynced.push(partition);
+                    logs.push(log);
+                }
+            }
+            yield_if_slice_used().await;
+        }
+        let states = self.shard.log_store.sync_each(&logs, leave).await?;
+        for ((partition, log), state) in unsynced.into_iter().zip(logs).zip(states) {
+            match state {
+                Ok(state) => synced.push((partition, log, state)),
+                Err(error) => self.shard.offline().contain_failure(&partition, error)?,
+            }
+        }
+        Ok(synced)
+    }
+
+    /// Passes the synced logs and the carried ones to `update`. Returns the former.
+    pub async fn record_logs(
+        self,
+        update: &mut CheckpointUpdate<'_>,
+        synced: Vec<(Rc<Partition>, Rc<Log>, LogState)>,
+    ) -> Result<Vec<(Rc<Partition>, LogState)>, CheckpointError> {
+        let mut recorded = Vec::with_capacity(synced.len());
+        for (partition, log, state) in synced {
+            // The state of a spill log is meaningless without the spill log.
+            if Rc::ptr_eq(&log, &partition.flush_log()) {
+                if self.shard.still_has(&partition) {
+                    partition.mark.take();
+                }
+                update.put(log_name(partition.id), log_checkpoint(&partition, state)).await?;
+                recorded.push((partition, state));
+            }
+            yield_if_slice_used().await;
+        }
+        let carried = self.shard.checkpoints.carried_logs.borrow().clone();
+        for (name, log) in carried {
+            if !update.has(&name) {
+                update.put(name, log).await?;
+            }
+            yield_if_slice_used().await;
+        }
+        Ok(recorded)
+    }
+
+    /// Follows a durable checkpoint that holds `state`. The partition's mark stays set only if the
+    /// partition differs from that checkpoint.
+    pub fn log_checkpointed(self, partition: &Rc<Partition>, state: LogState) {
+        if !self.shard.still_has(partition) {
+            return partition.mark.set();
+        }
+        let (has_changed, start) =
+            (partition.mark.take(), partition.state.borrow().log_start_offset());
+        partition.flush_log().mark_checkpointed(&within_segments(state));
+        partition.state.borrow_mut().release_aborted(state.end_offset);
+        self.shard.retention().follow_log_start(partition);
+        // An offline replica keeps its mark, because its spill log sets none.
+        if !has_changed
+            && partition.state.borrow().log_start_offset() == start
+            && !partition.is_offline()
+            && partition.log.state_if_synced() == Some(state)
+        {
+            partition.mark.take();
+        }
+    }
+}
