@@ -145,6 +145,7 @@ pub struct NodeConfig {
     pub scrub_interval: Duration,
     pub cleaner_enabled: bool,
     pub cleaner_backoff: Duration,
+    pub cleaner_buffer_bytes: usize,
     /// Throttled reassignment rates in bytes per second: outbound, then inbound.
     pub leader_copy_rate: u64,
     pub follower_copy_rate: u64,
@@ -243,6 +244,7 @@ impl NodeConfig {
             scrub_bytes_per_second: v.number("millrace.scrub.bytes.per.second"),
             scrub_interval: v.millis("millrace.scrub.interval.ms"),
             cleaner_enabled: values.boolean("log.cleaner.enable"),
+            cleaner_buffer_bytes: v.size("log.cleaner.dedupe.buffer.size"),
             cleaner_backoff: v.millis("log.cleaner.backoff.ms"),
             leader_copy_rate: v.number("leader.replication.throttled.rate"),
             follower_copy_rate: v.number("follower.replication.throttled.rate"),

@@ -8,6 +8,7 @@ use crate::warning::Warning;
 /// Key, smallest and largest value in use.
 const RANGES: &[(&str, i64, i64)] = &[
     ("log.cleaner.backoff.ms", 10, i64::MAX),
+    ("log.cleaner.dedupe.buffer.size", 1 << 20, i64::MAX),
     ("log.retention.check.interval.ms", 10, i64::MAX),
     ("offsets.retention.check.interval.ms", 100, i64::MAX),
     ("broker.heartbeat.interval.ms", 50, i64::MAX),

@@ -1,30 +1,36 @@
 //! Compacts the partitions of compacted topics, including `__consumer_offsets`.
 //!
-//! Lives on: every shard, one background task every `log.cleaner.backoff.ms`, one partition at a
-//! time. Appends and reads continue meanwhile. Only committed, closed segments are compacted, when
+//! Lives on: every shard, one background task, one partition at a time. It sleeps for
+//! `log.cleaner.backoff.ms` only after a round that compacted nothing. Appends and reads continue meanwhile. Only committed, closed segments are compacted, when
 //! Kafka's `min.cleanable.dirty.ratio` calls for it. Compaction continues on a full disk: its
 //! output is removed if it does not fit, and nothing else frees space for a compact-only topic.
+//!
+//! A pass whose key map was full is continued in the next round whatever the ratio, or obsolete
+//! records would stay until the log has doubled.
 //!
 //! `max.compaction.lag.ms` counts from the oldest record that was not compacted, wherever it is. An
 //! overdue record is flushed, its segment closed and a checkpoint written in the same round, even
 //! if the partition gets no more writes. Rounds are more frequent while a topic has a short lag,
 //! because people use it as an erasure deadline.
 
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
 use config::NodeConfig;
-use metadata::Image;
+use metadata::{Image, PartitionId};
 use record::BatchHeader;
 use runtime::task::{self, Class};
-use storage::log::{CompactionBounds, LogError};
+use runtime::time::Instant;
+use storage::log::{Compacted, CompactionBounds, LogError};
 
 use crate::checkpointing::CheckpointFailure;
+use crate::cleaner_buffer::with_cleaner_buffer;
 use crate::settings::sleep_for_setting;
 use crate::shard::{Partition, ReplicaShard};
 
-/// Memory of the key map of one pass; a log with more keys is compacted in several passes.
-const MAP_BYTES_MAX: usize = 32 << 20;
+/// The least time between two checkpoints that only make closed segments compactible.
+const CHECKPOINT_PAUSE_MIN: Duration = Duration::from_secs(1);
 /// The shortest `max.compaction.lag.ms` is checked this many times before it expires.
 const ROUNDS_PER_LAG: i64 = 30;
 /// A short lag does not make rounds more frequent than this.
@@ -44,29 +50,74 @@ impl Compactor<'_> {
         }
         let shard = self.shard.clone();
         let run = async move {
+            let (mut unfinished, mut checkpointed) = (BTreeSet::new(), Instant::now());
             loop {
                 sleep_for_setting(&shard, |settings| pause(settings, &shard.image())).await;
-                if let Err(error) = shard.compactor().close_overdue_segments().await {
-                    tracing::warn!(%error, "failed to close segments for max.compaction.lag.ms");
-                }
-                for partition in shard.owned() {
-                    if let Err(error) = shard.compactor().compact_if_due(&partition).await {
-                        tracing::warn!(partition = ?partition.id, %error, "compaction failed; will retry");
-                        shard.offline().suspect_files(&partition, &error);
+                if checkpointed.elapsed() >= CHECKPOINT_PAUSE_MIN {
+                    checkpointed = Instant::now();
+                    if let Err(error) = shard.compactor().checkpoint_rolled_segments().await {
+                        tracing::debug!(%error, "new segments wait for the next checkpoint");
                     }
-                    shard.reader().repair_if_corrupt(&partition);
-                    task::yield_if_needed().await;
                 }
+                while shard.compactor().run_round(&mut unfinished).await {}
             }
         };
         task::spawn(Class::Background, run).detach();
     }
 
+    /// Gives each partition at most one pass, and returns whether any made progress. `unfinished`
+    /// lists those whose last pass was partial.
+    async fn run_round(self, unfinished: &mut BTreeSet<PartitionId>) -> bool {
+        if let Err(error) = self.close_overdue_segments().await {
+            tracing::warn!(%error, "failed to close segments for max.compaction.lag.ms");
+        }
+        let (continued, mut has_progressed) = (std::mem::take(unfinished), false);
+        for partition in self.shard.owned() {
+            let cleaned_offset = partition.log.cleaned_offset();
+            match self.compact_if_due(&partition, continued.contains(&partition.id)).await {
+                Ok(compacted) => {
+                    has_progressed |= compacted.cleaned_offset > cleaned_offset;
+                    unfinished.extend(compacted.is_partial.then_some(partition.id));
+                }
+                Err(_) if !self.shard.still_has(&partition) => {}
+                Err(error) => {
+                    tracing::warn!(partition = ?partition.id, %error, "compaction failed; will retry");
+                    self.shard.offline().suspect_files(&partition, &error);
+                }
+            }
+            self.shard.reader().repair_if_corrupt(&partition);
+            task::yield_if_needed().await;
+        }
+        has_progressed
+    }
+
+    /// Writes a checkpoint if it makes more segments compactible. A pass without them would leave
+    /// too little dirty data to reach the ratio again.
+    async fn checkpoint_rolled_segments(self) -> Result<(), CheckpointFailure> {
+        let (now_ms, mut has_rolled) = (self.shard.clock_ms(), false);
+        for partition in self.shard.owned() {
+            has_rolled = has_rolled || (is_compacted(&partition) && rolls(&partition, now_ms));
+            task::yield_if_slice_used().await;
+        }
+        if !has_rolled || !self.shard.checkpointer().is_settled() {
+            return Ok(());
+        }
+        self.shard.flusher().flush_throttled().await?;
+        self.shard.segment_flush.schedule_checkpoint();
+        self.shard.checkpointer().checkpoint_now().await
+    }
+
     /// Makes overdue records compactible by moving them into closed, checkpointed segments. All
     /// partitions share one flush and one checkpoint.
     async fn close_overdue_segments(self) -> Result<(), CheckpointFailure> {
-        let mut partitions = self.shard.owned();
-        partitions.retain(|partition| lag_ms_max(partition).is_some());
+        if self.shard.image().compaction_lag_ms_min().is_none_or(|lag_ms| lag_ms == i64::MAX) {
+            return Ok(());
+        }
+        let mut partitions = Vec::new();
+        for partition in self.shard.owned() {
+            partitions.extend(lag_ms_max(&partition).map(|_| partition));
+            task::yield_if_slice_used().await;
+        }
         if partitions.is_empty() || !self.shard.checkpointer().is_settled() {
             return Ok(());
         }
@@ -115,23 +166,24 @@ impl Compactor<'_> {
         Ok(())
     }
 
-    pub(crate) async fn compact_if_due(self, partition: &Rc<Partition>) -> Result<(), LogError> {
+    /// Runs one pass if the partition is dirty enough, or if the pass `continues` a partial one.
+    pub(crate) async fn compact_if_due(
+        self,
+        partition: &Rc<Partition>,
+        continues: bool,
+    ) -> Result<Compacted, LogError> {
+        if !is_compacted(partition) {
+            return Ok(Compacted::default());
+        }
         let (ratio, stable_offset) = {
             let state = partition.state.borrow();
-            if !state.config.cleanup_policy.compact
-                || state.is_untouched()
-                || partition.resetting.get()
-                || partition.is_offline()
-            {
-                return Ok(());
-            }
             (state.config.min_cleanable_dirty_ratio, state.flushed_stable_offset())
         };
         let now_ms = self.shard.clock_ms();
         let dirty = partition.log.dirty(now_ms).await?;
-        let is_due = dirty.overdue || dirty.bytes as f64 >= ratio * dirty.total as f64;
+        let is_due = continues || dirty.overdue || dirty.bytes as f64 >= ratio * dirty.total as f64;
         if dirty.bytes == 0 || !is_due {
-            return Ok(());
+            return Ok(Compacted::default());
         }
         let markers_needed_from = match self.shard.has_other_replicas(partition.id) {
             _ if self.shard.image().reassignment_of(partition.id).is_some() => 0,
@@ -139,7 +191,11 @@ impl Compactor<'_> {
             false => i64::MAX,
         };
         let bounds = CompactionBounds { stable_offset, markers_needed_from };
-        let compacted = partition.log.compact(now_ms, bounds, MAP_BYTES_MAX).await?;
+        let pass = async |map_bytes| match is_compacted(partition) {
+            true => partition.log.compact(now_ms, bounds, map_bytes).await,
+            false => Ok(Compacted::default()),
+        };
+        let compacted = with_cleaner_buffer(self.shard, dirty.offsets, pass).await?;
         let freed = compacted.bytes_before.saturating_sub(compacted.bytes_after);
         self.shard.metrics.compacted_bytes.add(freed);
         if compacted.segments_before > 0 {
@@ -147,8 +203,28 @@ impl Compactor<'_> {
             let held = partition.state.borrow_mut().tail.trim(compacted.cleaned_offset);
             self.shard.tail_shrank(held);
         }
-        Ok(())
+        Ok(compacted)
     }
+}
+
+/// Whether the cleaner may work on the partition.
+fn is_compacted(partition: &Partition) -> bool {
+    let state = partition.state.borrow();
+    state.config.cleanup_policy.compact
+        && !state.is_untouched()
+        && !partition.resetting.get()
+        && !partition.is_offline()
+}
+
+/// Whether the next checkpoint records a newly closed segment of the partition.
+fn rolls(partition: &Partition, now_ms: i64) -> bool {
+    let state = partition.state.borrow();
+    let last = state.tail.iter_unflushed().last();
+    let last = last.and_then(|batch| BatchHeader::parse_prefix(&batch.bytes).ok());
+    partition.log.has_rolled_since_checkpoint()
+        || last.is_some_and(|last| {
+            partition.log.would_roll(&last, state.tail.unflushed_bytes(), now_ms)
+        })
 }
 
 /// The pause between two rounds.

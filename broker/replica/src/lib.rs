@@ -19,6 +19,7 @@ mod checkpoint_logs;
 mod checkpoint_tests;
 mod checkpoint_update;
 mod checkpointing;
+mod cleaner_buffer;
 mod cluster_member;
 mod compaction;
 mod conditional_append;

@@ -22,6 +22,7 @@ use storage::log::{Log, LogStore};
 use storage::wal::Wal;
 
 use crate::checkpointing::CheckpointState;
+use crate::cleaner_buffer::CleanerBuffer;
 use crate::cluster_member::ClusterMember;
 use crate::disk_monitor::DiskMonitor;
 use crate::events::{ClusterEvents, ImageSubscriber};
@@ -113,6 +114,7 @@ pub struct ReplicaShard {
     pub(crate) unreadable_segment_log: LogRateLimiter,
 
     pub(crate) checkpoints: CheckpointState,
+    pub(crate) cleaner_buffer: CleanerBuffer,
     pub(crate) disk_monitor: DiskMonitor,
     pub(crate) hosting: HostingState,
     pub(crate) leadership: LeadershipState,
@@ -168,6 +170,7 @@ impl ReplicaShard {
             touched: RefCell::default(),
             unreadable_segment_log: LogRateLimiter::default(),
             checkpoints: CheckpointState::default(),
+            cleaner_buffer: CleanerBuffer::default(),
             disk_monitor: DiskMonitor::default(),
             hosting: HostingState::default(),
             leadership: LeadershipState::default(),

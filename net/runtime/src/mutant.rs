@@ -35,6 +35,7 @@ mutants! {
     CheckpointClaimsTooMuch = "checkpoint-claims-too-much",
     CheckpointMissesLogChanges = "checkpoint-misses-log-changes",
     CheckpointWithoutSync = "checkpoint-without-sync",
+    CleanerDropsUnchangedBatches = "cleaner-drops-unchanged-batches",
     CleanerKeepsAborted = "cleaner-keeps-aborted",
     CommitBeforeDurable = "commit-before-durable",
     CommittedWithoutMajority = "committed-without-majority",

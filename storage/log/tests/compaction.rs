@@ -15,11 +15,11 @@ use record::{
 use storage::log::{CompactionBounds, Dirty, Log, LogError, LogState, ReadRequest};
 
 /// Key and value of a record.
-type Change = (u8, Option<u16>);
+pub type Change = (u8, Option<u16>);
 /// Offset, key and value of a record.
-type Read = (i64, u8, Option<u16>);
+pub type Read = (i64, u8, Option<u16>);
 
-async fn append(log: &Log, changes: &[Change], codec: Codec) {
+pub async fn append(log: &Log, changes: &[Change], codec: Codec) {
     let mut builder =
         BatchBuilder::new().base_offset(log.end_offset()).leader_epoch(0).codec(codec);
     for (key, value) in changes {
@@ -32,7 +32,7 @@ async fn append(log: &Log, changes: &[Change], codec: Codec) {
 }
 
 /// All records of the log: offset, key, value.
-async fn records(log: &Log) -> Vec<Read> {
+pub async fn records(log: &Log) -> Vec<Read> {
     let mut found = Vec::new();
     let mut offset = log.log_start_offset();
     let mut decompressor = Decompressor::default();
@@ -79,7 +79,7 @@ fn latest(records: &[Read]) -> BTreeMap<u8, u16> {
     latest
 }
 
-async fn checkpoint(log: &Log) -> LogState {
+pub async fn checkpoint(log: &Log) -> LogState {
     let state = log.sync().await.unwrap();
     log.mark_checkpointed(&state);
     state
@@ -377,7 +377,7 @@ fn segments_with_more_keys_than_the_memory_holds_are_compacted_to_the_end_in_sev
             passes += 1;
             assert!(passes <= 80, "compaction does not finish");
             // The map has room for four keys.
-            log.compact(NOW, CompactionBounds::NONE, 200).await.unwrap();
+            log.compact(NOW, CompactionBounds::NONE, 120).await.unwrap();
         }
         assert!(passes > 10, "{passes}");
         let after = records(&log).await;

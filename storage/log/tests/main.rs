@@ -3,6 +3,7 @@
 mod compacted;
 mod compaction;
 mod compaction_corruption;
+mod compaction_cost;
 mod corruption;
 mod idle_files;
 mod kafka_files;

@@ -25,7 +25,7 @@ pub const COORDINATOR_LOG: &str = "a coordinator runs on the shard that owns its
     shares that shard's WAL and write batching";
 pub const FLUSH: &str = "syncing is controlled by millrace.durability: data is synced before it \
     is acknowledged (disk) or milliseconds afterwards (memory)";
-pub const CLEANER: &str = "compaction is paced by its shard, not by buffers and rates";
+pub const CLEANER: &str = "compaction is paced by its shard, not by I/O buffers and rates";
 pub const PREALLOCATE: &str = "segments are written in large pieces from the WAL and need no \
                                preallocation";
 pub const ONE_DIRECTORY: &str = "a node keeps its data in one directory";

@@ -9,6 +9,8 @@
 //! The resulting delete horizon is written into the batch, in place of its base timestamp. A
 //! transaction marker expires the same way, once no batch of its transaction is left.
 
+use std::ops::Deref;
+
 use record::varint::{write_i32, write_i64};
 use record::{
     Attributes, BatchError, BatchHeader, BatchView, Codec, Compressor, Decompressor, EndTxnMarker,
@@ -30,21 +32,10 @@ pub enum Kept {
     Nothing,
 }
 
-impl Kept {
-    /// Whether any record remains of the batch with this header.
-    pub fn has_records(&self, header: &BatchHeader) -> bool {
-        match self {
-            Kept::All => header.records_count > 0,
-            Kept::Rewritten(batch) => batch.len() > layout::RECORDS,
-            Kept::Nothing => false,
-        }
-    }
-}
-
 /// Applies the compaction rules to a sequence of batches.
-pub struct BatchFilter<'a> {
-    map: &'a OffsetMap,
-    aborted: &'a AbortedBatches,
+pub struct BatchFilter<M, A> {
+    map: M,
+    aborted: A,
     markers: UnusedMarkers,
     markers_needed_from: i64,
     now_ms: i64,
@@ -54,14 +45,9 @@ pub struct BatchFilter<'a> {
     compressor: Compressor,
 }
 
-impl<'a> BatchFilter<'a> {
+impl<M: Deref<Target = OffsetMap>, A: Deref<Target = AbortedBatches>> BatchFilter<M, A> {
     /// A filter for consecutive batches. It retains all markers.
-    pub fn new(
-        map: &'a OffsetMap,
-        aborted: &'a AbortedBatches,
-        now_ms: i64,
-        delete_retention_ms: i64,
-    ) -> BatchFilter<'a> {
+    pub fn new(map: M, aborted: A, now_ms: i64, delete_retention_ms: i64) -> BatchFilter<M, A> {
         BatchFilter {
             map,
             aborted,
@@ -114,7 +100,7 @@ impl<'a> BatchFilter<'a> {
                 match is_marker {
                     true => retains_tombstone,
                     false => is_retained(
-                        self.map,
+                        &self.map,
                         records.offset_of(&record),
                         &record,
                         retains_tombstone,
@@ -138,7 +124,7 @@ impl<'a> BatchFilter<'a> {
         }
         if kept.is_empty() {
             return Ok(if keep_header {
-                Kept::Rewritten(empty(bytes, &header))
+                Kept::Rewritten(empty_batch(bytes, &header))
             } else {
                 Kept::Nothing
             });
@@ -208,7 +194,7 @@ fn rewrite(
 }
 
 /// An empty batch that preserves the original's offsets, producer and sequence.
-fn empty(original: &[u8], header: &BatchHeader) -> Vec<u8> {
+pub fn empty_batch(original: &[u8], header: &BatchHeader) -> Vec<u8> {
     let mut out = original[..layout::RECORDS].to_vec();
     let attributes = Attributes(header.attributes.0 & !DELETE_HORIZON_BIT).with_codec(Codec::None);
     finish(&mut out, attributes, header.max_timestamp, header.max_timestamp, 0);

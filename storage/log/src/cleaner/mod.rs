@@ -5,13 +5,13 @@
 //! reads closed segments twice, writes `.cleaned` files, and swaps them in.
 //!
 //! The rules are those of Kafka's `Cleaner`, `MemoryRecords.filterTo` and `SkimpyOffsetMap`, with
-//! two differences: the map holds whole keys instead of their MD5, so that keys never collide, and
-//! a transaction marker is retained while another replica may need it.
+//! two differences: unchanged segments are not rewritten, and a transaction marker is retained
+//! while another replica may need it.
 
 mod batch_filter;
 mod offset_map;
 mod transactions;
 
-pub use batch_filter::{BatchFilter, Kept};
+pub use batch_filter::{BatchFilter, Kept, empty_batch};
 pub use offset_map::OffsetMap;
 pub use transactions::AbortedBatches;

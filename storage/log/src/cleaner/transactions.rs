@@ -37,8 +37,6 @@ impl AbortedBatches {
 pub(super) struct UnusedMarkers {
     /// The producers with a transactional batch since their last marker.
     in_transaction: BTreeSet<i64>,
-    /// The offset of the last marker and the result for it; a batch may be filtered twice.
-    last: Option<(i64, bool)>,
 }
 
 impl UnusedMarkers {
@@ -51,12 +49,6 @@ impl UnusedMarkers {
 
     /// Accepts the next marker, and returns whether it is unused.
     pub fn accept_marker(&mut self, header: &BatchHeader) -> bool {
-        let known = self.last.filter(|(offset, _)| *offset == header.base_offset);
-        let is_unused = match known {
-            Some((_, is_unused)) => is_unused,
-            None => !self.in_transaction.remove(&header.producer_id),
-        };
-        self.last = Some((header.base_offset, is_unused));
-        is_unused
+        !self.in_transaction.remove(&header.producer_id)
     }
 }

@@ -1,37 +1,31 @@
 //! Compaction of closed segments: the I/O around [`crate::cleaner`].
 //!
 //! Makes two passes over the segments before the active one: the first collects the newest offset
-//! of each key, the second writes the retained records. Segments that have become small are merged.
+//! of each key, the second filters the batches and passes the retained ones to `cleaner_output.rs`.
 //! Replacing a group of segments is crash-safe at every step (`replacement.rs`).
 //!
 //! A corrupt segment and all segments before it are skipped (`uncleanable.rs`).
-//!
-//! A segment must end at the offset where the next one begins, or a missing segment could not be
-//! detected (`segment_check.rs`). So a group whose last batch is removed absorbs the next segment.
-//! That batch is kept as an empty batch only at the end of the pass, as in Kafka, or when the group
-//! has reached `segment.bytes`.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use bytes::Bytes;
-use record::{BatchError, BatchView, Decompressor, layout};
+use record::{BatchError, BatchHeader, BatchView, Decompressor, layout};
 
 use super::aborted::TxnIndexReader;
 use super::append::SegmentWriter;
+use super::cleaner_chunks::{Batch, Chunk};
+use super::cleaner_output::CleanerOutput;
 use super::error::LogError;
 use super::file_names::FileKind;
 use super::partition_log::{ClosedSegment, Inner, Log};
 use super::read::SegmentReader;
-use super::replacement::Cleaned;
-use super::replacement::SegmentSwap;
 use super::segment_scan::SegmentScan;
 use super::timestamps::TimeSearch;
-use super::txn_index::AbortedTransaction;
-use crate::cleaner::{AbortedBatches, BatchFilter, Kept, OffsetMap};
+use crate::cleaner::{AbortedBatches, BatchFilter, Kept, OffsetMap, empty_batch};
 
 const READ_BYTES: usize = 1 << 20;
-/// Leaves room below the format's limit of 2 GiB for batches that grow when they are rewritten.
-const MERGED_BYTES_MAX: u64 = 7 << 28;
+/// A larger key map is freed on another thread; unmapping takes about 0.1 ms per MiB.
+const FREED_ON_SHARD_BYTES_MAX: usize = 4 << 20;
 
 /// What a compaction must leave for the sake of transactions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,6 +53,8 @@ pub struct Compacted {
     pub segments_after: usize,
     /// Records before this offset have been deduplicated.
     pub cleaned_offset: i64,
+    /// The key map was full, so the next call has more to do.
+    pub is_partial: bool,
 }
 
 /// The dirty (not yet compacted) portion of a log.
@@ -68,6 +64,8 @@ pub struct Dirty {
     pub bytes: u64,
     /// Bytes of all closed segments. `bytes / total` is compared with `min.cleanable.dirty.ratio`.
     pub total: u64,
+    /// The number of offsets in the dirty portion; an upper bound on its keys.
+    pub offsets: u64,
     /// A dirty record is older than `max.compaction.lag.ms`: compact regardless of the ratio.
     pub overdue: bool,
 }
@@ -107,6 +105,17 @@ impl Log {
         self.prepare().await?;
         let is_empty = self.inner.borrow().state.active.log_bytes == 0;
         if is_empty { Ok(()) } else { SegmentWriter::of(self).roll(now_ms).await }
+    }
+
+    /// Whether appending `bytes` of batches that end with `last` would close the active segment.
+    pub fn would_roll(&self, last: &BatchHeader, bytes: usize, now_ms: i64) -> bool {
+        let inner = self.inner.borrow();
+        bytes > inner.config.segment_bytes as usize
+            || inner.state.active.should_roll(
+                &BatchHeader { size: bytes, ..*last },
+                &inner.config,
+                now_ms,
+            )
     }
 
     /// Whether a segment was closed since the last checkpoint, and so cannot be compacted yet.
@@ -173,38 +182,35 @@ impl<'a> Compactor<'a> {
         let end_offset = self.log.inner.borrow().segment_after(last.base_offset).unwrap_or(0);
         let start = segments[0].base_offset;
         let aborted = TxnIndexReader::of(self.log).aborted_from(|| start, end_offset).await?;
-        let aborted_batches = AbortedBatches::new(&aborted);
-        let map = self.build_map(&segments, end_offset, &aborted_batches, map_bytes_max).await?;
+        let aborted_batches = Arc::new(AbortedBatches::new(&aborted));
         let active_since_ms = now_ms.saturating_sub(self.log.config().producer_id_expiration_ms);
         let producers = self.scan_producers(&segments, &aborted, active_since_ms).await?;
+        let map = self.build_map(&segments, end_offset, &aborted_batches, map_bytes_max).await?;
+        let (cleaned_offset, map) = (map.end_offset(), Arc::new(map));
         let delete_retention_ms = self.log.config().delete_retention_ms;
-        let mut filter = BatchFilter::new(&map, &aborted_batches, now_ms, delete_retention_ms);
+        let mut filter =
+            BatchFilter::new(map.clone(), aborted_batches, now_ms, delete_retention_ms);
         if is_corrupt {
             filter.keep_tombstones();
         } else {
             filter.remove_markers_before(bounds.markers_needed_from);
         }
-        let mut compacted = Compacted { cleaned_offset: map.end_offset(), ..Compacted::default() };
-        let mut rest =
-            &segments[..segments.partition_point(|it| it.base_offset < map.end_offset())];
-        while let Some(first) = rest.first() {
-            let result = self.clean_group(rest, &mut filter, &producers, &aborted).await;
-            if !matches!(result, Ok((_, Some(_)))) {
-                SegmentSwap::of(self.log).drop_cleaned(first.base_offset).await;
-            }
-            let (count, cleaned) = result?;
-            let group;
-            (group, rest) = rest.split_at(count);
-            let Some(cleaned) = cleaned else { continue };
-            compacted.segments_before += group.len();
-            compacted.segments_after += 1;
-            compacted.bytes_before += group.iter().map(|segment| segment.bytes).sum::<u64>();
-            compacted.bytes_after += cleaned.bytes;
-            let _permit = self.log.lock().await?;
-            SegmentSwap::of(self.log).swap_in(group, cleaned).await?;
+        let mapped = &segments[..segments.partition_point(|it| it.base_offset < cleaned_offset)];
+        let mut output = CleanerOutput::new(self.log, &aborted);
+        let cleaned = self.clean(mapped, Filtering { filter, producers }, &mut output).await;
+        if map.bytes() > FREED_ON_SHARD_BYTES_MAX {
+            runtime::task::compute(move || drop(map)).await;
         }
-        self.log.inner.borrow_mut().state.cleaned_offset = compacted.cleaned_offset;
-        Ok(compacted)
+        if let Err(error) = cleaned {
+            output.discard().await;
+            return Err(error);
+        }
+        self.log.inner.borrow_mut().state.cleaned_offset = cleaned_offset;
+        Ok(Compacted {
+            cleaned_offset,
+            is_partial: cleaned_offset < end_offset,
+            ..output.compacted
+        })
     }
 
     pub(super) async fn scan_closed(
@@ -221,122 +227,121 @@ impl<'a> Compactor<'a> {
         self,
         segments: &[ClosedSegment],
         end_offset: i64,
-        aborted: &AbortedBatches,
+        aborted: &Arc<AbortedBatches>,
         map_bytes_max: usize,
     ) -> Result<OffsetMap, LogError> {
-        let mut map = OffsetMap::new(map_bytes_max);
-        let mut decompressor = Decompressor::default();
-        let cleaned = self.log.inner.borrow().state.cleaned_offset;
-        let begun = segments.partition_point(|segment| segment.base_offset <= cleaned);
-        for segment in &segments[begun.saturating_sub(1)..] {
+        let from = self.log.cleaned_offset().max(segments[0].base_offset);
+        let needed = OffsetMap::bytes_for(u64::try_from(end_offset - from).unwrap_or(0));
+        let mut keys = KeyCollector {
+            map: OffsetMap::allocate(needed.min(map_bytes_max)).await,
+            aborted: aborted.clone(),
+            decompressor: Decompressor::default(),
+            from,
+            is_full: false,
+        };
+        let begun = segments.partition_point(|segment| segment.base_offset <= from);
+        for segment in &segments[begun - 1..] {
             let mut scan = self.scan_closed(segment).await?;
-            while let Some((header, bytes)) = scan.next_verified().await? {
-                // Resume at the cleaned offset, or the map would fill up at the same batch again.
-                let is_new = header.next_offset() > cleaned;
-                if is_new && map.is_full() {
-                    return Ok(map);
+            while let Some(chunk) = Chunk::read(self.log, &mut scan).await? {
+                let collected = chunk.process(keys, KeyCollector::collect).await;
+                keys = collected.map_err(|error| scan.corrupt(error.to_string()))?.0;
+                if keys.is_full {
+                    return Ok(keys.map);
                 }
-                if is_new && !header.is_control() && !aborted.contains(&header) {
-                    collect_keys(&bytes, &mut decompressor, &mut map)
-                        .map_err(|error| scan.corrupt(error.to_string()))?;
-                }
-                map.set_end(header.next_offset());
-                runtime::task::yield_if_needed().await;
             }
         }
-        map.set_end(end_offset);
-        Ok(map)
+        keys.map.set_end(end_offset);
+        Ok(keys.map)
     }
 
-    /// Cleans a group of segments from the start of `segments` into synced `.cleaned` files.
-    /// Returns the size of the group and its replacement. The replacement is `None` if nothing
-    /// changes; the caller then discards the files ([`SegmentSwap::drop_cleaned`]).
-    async fn clean_group(
+    /// Filters every batch of `segments`, and replaces the segments that change.
+    async fn clean(
         self,
         segments: &[ClosedSegment],
-        filter: &mut BatchFilter<'_>,
-        producers: &BTreeMap<i64, i64>,
-        aborted: &[AbortedTransaction],
-    ) -> Result<(usize, Option<ClosedSegment>), LogError> {
-        let base = segments[0].base_offset;
-        let mut cleaned = Cleaned::create(self.log, base).await?;
-        let interval = self.log.config().index_interval_bytes;
-        let (mut count, mut changed) = (0, false);
-        loop {
-            let end_offset = self.log.inner.borrow().end_of(&segments[count]);
-            let mut scan = self.scan_closed(&segments[count]).await?;
-            let mut removed_last = None;
-            while let Some((header, bytes)) = scan.next_verified().await? {
-                let keep_header = producers.get(&header.producer_id) == Some(&header.base_offset);
-                let kept = filter.apply(&bytes, keep_header);
-                let kept = kept.map_err(|error| scan.corrupt(error.to_string()))?;
-                // An entry lives as long as its marker: consumers need both or neither.
-                if header.is_control()
-                    && kept.has_records(&header)
-                    && let Ok(at) =
-                        aborted.binary_search_by_key(&header.base_offset, |it| it.last_offset)
-                {
-                    aborted[at].push_to(&mut cleaned.indexes.txn_index);
-                }
-                match kept {
-                    Kept::Nothing if header.next_offset() >= end_offset => {
-                        removed_last = Some(bytes)
+        mut filtering: Filtering,
+        output: &mut CleanerOutput<'_>,
+    ) -> Result<(), LogError> {
+        for segment in segments {
+            let end_offset = self.log.inner.borrow().end_of(segment);
+            let mut scan = self.scan_closed(segment).await?;
+            let (mut unchanged_bytes, mut has_changed, mut last_batch) = (0, false, None);
+            while let Some(chunk) = Chunk::read(self.log, &mut scan).await? {
+                let filtered = chunk.process(filtering, Filtering::apply).await;
+                let results;
+                (filtering, results) = filtered.map_err(|error| scan.corrupt(error.to_string()))?;
+                for (Batch { header, bytes }, kept) in chunk.batches().iter().zip(results) {
+                    if kept == Kept::Nothing && header.next_offset() >= end_offset {
+                        last_batch = Some(empty_batch(bytes, header));
+                        if header.records_count == 0 {
+                            continue;
+                        }
                     }
-                    kept => changed |= push_kept(&mut cleaned, &bytes, kept, interval).await?,
+                    if !has_changed && kept == Kept::All {
+                        unchanged_bytes += bytes.len() as u64;
+                        continue;
+                    }
+                    if !std::mem::replace(&mut has_changed, true) {
+                        output.begin_changed(segment, unchanged_bytes).await?;
+                    }
+                    match kept {
+                        Kept::All => output.push(bytes).await?,
+                        Kept::Rewritten(batch) => output.push(&batch).await?,
+                        Kept::Nothing => {}
+                    }
                 }
-                runtime::task::yield_if_needed().await;
             }
-            count += 1;
-            let joins = |next| {
-                self.log.inner.borrow().joins(base, cleaned.bytes(), removed_last.is_some(), next)
-            };
-            if segments.get(count).is_some_and(joins) {
-                continue;
+            if !has_changed {
+                output.accept_unchanged(segment, unchanged_bytes).await?;
             }
-            if let Some(bytes) = removed_last {
-                let kept = filter.apply(&bytes, true);
-                let kept = kept.map_err(|error| scan.corrupt(error.to_string()))?;
-                changed |= push_kept(&mut cleaned, &bytes, kept, interval).await?;
-            }
-            break;
+            output.end_segment(last_batch);
         }
-        if !changed && count == 1 {
-            return Ok((count, None));
-        }
-        let swap = SegmentSwap::of(self.log);
-        Ok((count, Some(swap.finish_cleaned(cleaned, base, segments[0].written_ms).await?)))
+        output.finish_group().await
     }
 }
 
-/// Writes the retained part of `batch`. Returns whether it differs from the batch.
-async fn push_kept(
-    cleaned: &mut Cleaned,
-    batch: &Bytes,
-    kept: Kept,
-    index_interval_bytes: u32,
-) -> Result<bool, LogError> {
-    match &kept {
-        Kept::All => cleaned.push(batch, index_interval_bytes).await?,
-        Kept::Rewritten(batch) => cleaned.push(batch, index_interval_bytes).await?,
-        Kept::Nothing => {}
-    }
-    Ok(kept != Kept::All)
+/// The state of the first pass.
+struct KeyCollector {
+    map: OffsetMap,
+    aborted: Arc<AbortedBatches>,
+    decompressor: Decompressor,
+    /// Earlier records are clean. Adding them could fill the map at the same record again.
+    from: i64,
+    is_full: bool,
 }
 
-fn collect_keys(
-    bytes: &[u8],
-    decompressor: &mut Decompressor,
-    map: &mut OffsetMap,
-) -> Result<(), BatchError> {
-    let batch = BatchView::parse(bytes)?;
-    let mut records = batch.plain_records(decompressor)?;
-    while let Some(record) = records.next() {
-        let record = record?;
-        if let Some(key) = record.key {
-            map.insert(key, records.offset_of(&record));
+impl KeyCollector {
+    fn collect(&mut self, Batch { header, bytes }: &Batch) -> Result<(), BatchError> {
+        let has_keys = !header.is_control() && !self.aborted.contains(header);
+        if self.is_full || header.next_offset() <= self.from || !has_keys {
+            return Ok(());
         }
+        let batch = BatchView::parse(bytes)?;
+        let mut records = batch.plain_records(&mut self.decompressor)?;
+        while let Some(record) = records.next() {
+            let record = record?;
+            let offset = records.offset_of(&record);
+            if offset >= self.from && record.key.is_some_and(|key| !self.map.insert(key, offset)) {
+                self.map.set_end(offset);
+                self.is_full = true;
+                break;
+            }
+        }
+        Ok(())
     }
-    Ok(())
+}
+
+/// The state of the second pass.
+struct Filtering {
+    filter: BatchFilter<Arc<OffsetMap>, Arc<AbortedBatches>>,
+    /// The base offset of each active producer's last batch.
+    producers: BTreeMap<i64, i64>,
+}
+
+impl Filtering {
+    fn apply(&mut self, Batch { header, bytes }: &Batch) -> Result<Kept, BatchError> {
+        let keep_header = self.producers.get(&header.producer_id) == Some(&header.base_offset);
+        self.filter.apply(bytes, keep_header)
+    }
 }
 
 impl Inner {
@@ -373,27 +378,13 @@ impl Inner {
         let mut oldest = None;
         // A partly compacted segment counts as entirely dirty.
         let dirty = self.closed_and_ends().filter(|(_, end)| *end > self.state.cleaned_offset);
-        for (segment, _) in dirty.take_while(|(segment, _)| self.is_old_enough(segment, now_ms)) {
+        for (segment, end) in dirty.take_while(|(segment, _)| self.is_old_enough(segment, now_ms)) {
             let age = now_ms.saturating_sub(segment.largest_ms(now_ms));
             found.overdue |= age > self.config.max_compaction_lag_ms;
             found.bytes += segment.bytes;
+            found.offsets += end.abs_diff(segment.base_offset.max(self.state.cleaned_offset));
             oldest.get_or_insert(*segment);
         }
         (found, oldest)
-    }
-
-    /// Whether `next` joins the group that begins at `base_offset` and has kept `kept_bytes`.
-    fn joins(
-        &self,
-        base_offset: i64,
-        kept_bytes: u64,
-        lacks_last_batch: bool,
-        next: &ClosedSegment,
-    ) -> bool {
-        let segment_bytes = u64::from(self.config.segment_bytes);
-        let bytes = kept_bytes + next.bytes;
-        (bytes <= segment_bytes || (lacks_last_batch && kept_bytes < segment_bytes))
-            && bytes <= MERGED_BYTES_MAX
-            && self.end_of(next) - base_offset <= i64::from(i32::MAX)
     }
 }

@@ -11,6 +11,8 @@
 mod aborted;
 mod active_segment;
 mod append;
+mod cleaner_chunks;
+mod cleaner_output;
 mod compaction;
 mod config;
 mod corruption;
