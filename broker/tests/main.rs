@@ -35,6 +35,7 @@ mod listeners;
 mod log_start;
 mod many_connections;
 mod many_partitions;
+mod memory;
 mod monitoring;
 mod moving;
 mod node;

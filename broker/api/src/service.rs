@@ -8,6 +8,7 @@ use protocol::{ApiKey, ErrorCode, RequestHeader};
 use security::{Identity, Principal};
 use server::{ConnectionInfo, Pipelining, Reply, Request, Service};
 
+use crate::fetch::response_budget::listing_delay;
 use crate::request_context::RequestContext;
 use crate::shard::ApiShard;
 use crate::{rejections, table, unsupported};
@@ -87,6 +88,9 @@ impl Service for KafkaService {
             peer = %ctx.connection.peer,
             "received a request"
         );
+        if let Some(delay) = listing_delay(&self.shard, ctx.header.api_key) {
+            delay.await;
+        }
         let reply = match ctx.meter() {
             None => table::dispatch(row, ctx, body, permit).await,
             Some(meter) => meter.measure(table::dispatch(row, ctx, body, permit)).await,

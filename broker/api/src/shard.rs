@@ -14,7 +14,7 @@ use server::RunningServer;
 use share::ShareShard;
 
 use crate::client_telemetry::ClientTelemetry;
-use crate::fetch::FetchSessions;
+use crate::fetch::{FetchSessions, SESSION_PARTITION_BYTES};
 use crate::handlers::AutoCreations;
 use crate::quota_state::QuotaState;
 use crate::rejections::RejectionLimiter;
@@ -77,7 +77,7 @@ impl ApiShard {
             share: ShareShard::new(groups),
             telemetry: RefCell::new(ClientTelemetry::new(&replicas.node)),
             server: RefCell::new(None),
-            sessions: RefCell::new(FetchSessions::new(sessions_max)),
+            sessions: RefCell::new(FetchSessions::new(sessions_max).within(&replicas.node.memory)),
             topic_rights: TopicRights::default(),
             response_bytes_reserved: Cell::new(0),
             auto_creations: AutoCreations::default(),
@@ -85,6 +85,11 @@ impl ApiShard {
             rejections: RefCell::default(),
             unsupported: RefCell::default(),
         })
+    }
+
+    /// The memory of this shard's fetch sessions.
+    pub fn session_bytes(&self) -> usize {
+        self.sessions.borrow().partitions() * SESSION_PARTITION_BYTES
     }
 
     /// The image currently installed on this shard.

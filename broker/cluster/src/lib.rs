@@ -34,6 +34,7 @@
 //! - `messages.rs`: the peer protocol's messages; `peer_calls.rs`: the calls of the layers above.
 #![forbid(unsafe_code)]
 
+pub mod capacity;
 mod catch_up;
 mod change;
 mod cluster_state;

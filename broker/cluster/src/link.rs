@@ -275,12 +275,21 @@ impl PeerLink<'_> {
         }
     }
 
+    /// The bytes that this shard has queued for other nodes.
+    pub fn queued_bytes(self) -> usize {
+        self.shard.cluster().map_or(0, |cluster| cluster.peers.stats().queued_bytes)
+    }
+
     /// Starts peer communication; on every shard, before the metadata group starts.
     pub async fn start_cluster(self) -> Result<(), String> {
         let node = &self.shard.node;
         let identity = node.identity.get().expect("the data directory is open");
         let (me, directory) = (node.node_id(), identity.directory.0);
-        let options = rpc::Options::new(me.0, directory, self.shard.id, self.shard.count as u16);
+        let mut options =
+            rpc::Options::new(me.0, directory, self.shard.id, self.shard.count as u16);
+        for bytes in [&mut options.queue_bytes_max, &mut options.response_queue_bytes_max] {
+            *bytes = node.memory.peer_queue_bytes_max(*bytes);
+        }
         let receiver = Rc::new(Receiver { shard: Rc::downgrade(self.shard) });
         let peers = Rc::new(Peers::new(options, receiver));
         if let Some(security) = self.shard.peer_security.get() {

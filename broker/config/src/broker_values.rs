@@ -20,6 +20,8 @@ pub struct BrokerValues {
     pub(crate) placeholders: BTreeMap<String, String>,
     pub(crate) dynamic_default: BTreeMap<String, String>,
     pub(crate) dynamic_node: BTreeMap<String, String>,
+    /// Defaults that follow from the memory budget, in place of those of the tables.
+    pub(crate) derived: BTreeMap<&'static str, String>,
 }
 
 /// Names only: values may be secrets.
@@ -47,7 +49,8 @@ impl BrokerValues {
 
     /// The effective value as text: from the highest layer that has the key, else the default.
     pub fn get(&self, name: &str) -> Option<&str> {
-        self.set_value(name).or_else(|| broker_key(name)?.default)
+        let derived = || self.derived.get(name).map(String::as_str);
+        self.set_value(name).or_else(derived).or_else(|| broker_key(name)?.default)
     }
 
     /// The effective value, if any layer sets it.

@@ -9,6 +9,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use crate::access::AccessConfig;
+use crate::broker_keys::broker_key;
 use crate::broker_values::BrokerValues;
 use crate::connection_overrides::{ConnectionOverrides, IP_OVERRIDES};
 use crate::error::ConfigError;
@@ -279,6 +280,22 @@ impl NodeConfig {
             values: values.clone(),
         };
         Ok(config)
+    }
+
+    /// Lowers the defaults of these keys, which are [`Limits`] or other bounds on memory, to the
+    /// given values. A key that is set keeps its value.
+    pub fn lower_defaults(&mut self, bounds: &[(&'static str, usize)]) {
+        for (name, bound) in bounds {
+            let default = broker_key(name).and_then(|key| key.default?.parse::<usize>().ok());
+            if default.is_none_or(|default| *bound < default) {
+                self.values.derived.insert(name, bound.to_string());
+            }
+        }
+        let v = Reader(&self.values);
+        self.limits = limits(&v);
+        self.tail_cache_bytes = v.size("millrace.tail.cache.bytes");
+        self.replica_lag_bytes_max = v.size("millrace.replica.lag.max.bytes");
+        self.node_partitions_max = v.0.integer("millrace.node.partitions.max").map(|n| n as usize);
     }
 }
 

@@ -172,6 +172,12 @@ shard_metrics! {
         share_dead_letters_dropped,
         /// Data points pushed by clients that were dropped at a limit.
         telemetry_points_dropped,
+        /// Times that a request waited for the memory of unsent responses.
+        response_memory_waits,
+        /// Times that memory was returned to the system, after a burst or at the budget.
+        memory_releases,
+        /// Bytes that entered the tail caches.
+        tail_cache_added_bytes,
         /// Partition reads served from the tail cache.
         tail_cache_hits,
         /// Partition reads served from segments.
@@ -229,7 +235,7 @@ shard_metrics! {
         share_partitions,
         /// Partitions owned.
         partitions,
-        /// Bytes held by tail caches.
+        /// Memory of the tail caches: their batches and the overhead of each.
         tail_cache_bytes,
         /// Bytes not yet in segments.
         undestaged_bytes,

@@ -62,7 +62,13 @@ pub struct NodeContext {
 
 impl NodeContext {
     /// Creates the context of a node with `shards` shards.
-    pub fn new(config: NodeConfig, shards: usize, on_ready: fn(&NodeContext)) -> Arc<NodeContext> {
+    pub fn new(
+        mut config: NodeConfig,
+        shards: usize,
+        on_ready: fn(&NodeContext),
+    ) -> Arc<NodeContext> {
+        let memory = MemoryBudget::new(&config, shards, HostMemory::detect());
+        memory.fit_config(&mut config);
         let limits = &config.limits;
         let connections = ConnectionLimits::new(
             limits.connections_max,
@@ -72,7 +78,7 @@ impl NodeContext {
         Arc::new(NodeContext {
             connections,
             quota_buckets: QuotaBuckets::default(),
-            memory: MemoryBudget::new(&config, shards, HostMemory::detect()),
+            memory,
             config,
             metrics: NodeMetrics::new(shards),
             log_levels: OnceLock::new(),

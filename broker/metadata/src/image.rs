@@ -21,6 +21,7 @@ use runtime::shards::ShardId;
 use runtime::time::Instant;
 use security::SecurityImage;
 
+use crate::capacity::CapacityRecord;
 use crate::format_version::FormatVersion;
 use crate::group_leaders::RaftGroupView;
 use crate::group_partitions::GroupPartitions;
@@ -64,6 +65,8 @@ pub struct Image {
     pub next_producer_id: i64,
     /// Partition reassignments in progress.
     pub reassignments: Reassignments,
+    /// The limits on replicas that nodes have published.
+    pub(crate) partition_limits: OrdMap<NodeId, u32>,
     format_version: FormatVersion,
     security: Arc<SecurityImage>,
     pub(crate) topics: Topics,
@@ -147,6 +150,7 @@ impl Image {
             configs: StoredConfigs::default(),
             next_producer_id: 0,
             reassignments: Reassignments::default(),
+            partition_limits: OrdMap::new(),
             format_version: FormatVersion::V1,
             security: Arc::default(),
             topics: Topics::new(defaults.clone()),
@@ -310,6 +314,9 @@ impl Image {
             MetadataRecord::RegisterController(node) => self.register(node, false),
             MetadataRecord::Security(record) => Arc::make_mut(&mut self.security).apply(record),
             MetadataRecord::Copy(copy) => copy.apply_to(&mut self.topics).map_err(contradiction)?,
+            MetadataRecord::Capacity(CapacityRecord::Partitions { node, partitions_max }) => {
+                self.partition_limits.insert(*node, *partitions_max);
+            }
             MetadataRecord::Fence { node } => self.fence(*node, true),
             MetadataRecord::Unfence { node } => self.fence(*node, false),
             MetadataRecord::RemoveNode { node } => self.remove_node(*node, false),

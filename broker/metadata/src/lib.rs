@@ -5,6 +5,7 @@
 //! a time.
 #![forbid(unsafe_code)]
 
+mod capacity;
 mod delta;
 mod extensions;
 mod format_version;
@@ -26,6 +27,7 @@ mod topic_copy;
 mod topics;
 pub mod visits;
 
+pub use capacity::{CapacityRecord, PartitionLimitError, PartitionRoom};
 pub use delta::{ImageDelta, TopicChange};
 pub use extensions::{Extensions, FormatError};
 pub use format_version::FormatVersion;

@@ -118,6 +118,11 @@ impl<'a> Placer<'a> {
         self.place_in(nodes, fits).map(|placed| placed.group)
     }
 
+    /// The records that [`Placer::take_created`] would take.
+    pub fn created(&self) -> &[MetadataRecord] {
+        &self.created
+    }
+
     /// Takes the records that create groups for the partitions placed so far. They must precede the
     /// partitions' records.
     pub fn take_created(&mut self) -> Vec<MetadataRecord> {

@@ -162,6 +162,8 @@ pub enum MetadataRecord {
     Security(SecurityRecord),
     /// Makes a topic a read-only copy, or promotes it.
     Copy(crate::CopyRecord),
+    /// Publishes a limit of a node.
+    Capacity(crate::CapacityRecord),
 }
 
 impl MetadataRecord {
@@ -172,6 +174,7 @@ impl MetadataRecord {
             MetadataRecord::RegisterController(_) => FormatVersion::V2,
             MetadataRecord::Security(_) => FormatVersion::V3,
             MetadataRecord::Copy(_) => FormatVersion::V5,
+            MetadataRecord::Capacity(_) => FormatVersion::V5,
             _ => FormatVersion::V1,
         }
     }

@@ -1,5 +1,6 @@
 //! An image as the records that recreate it: the snapshot of the metadata log.
 
+use crate::capacity::CapacityRecord;
 use crate::format_version::FormatVersion;
 use crate::image::{Image, Topic};
 use crate::record::{ConfigChange, MetadataRecord};
@@ -38,6 +39,9 @@ impl Image {
         }
         out.extend(self.nodes.iter().map(|(id, node)| node.to_record(*id)));
         out.extend(self.removed.iter().flat_map(|(id, node)| node.to_records(*id)));
+        out.extend(self.partition_limits.iter().map(|(&node, &partitions_max)| {
+            MetadataRecord::Capacity(CapacityRecord::Partitions { node, partitions_max })
+        }));
         for (group, view) in &self.groups {
             let voters = view.voters.to_vec();
             out.push(MetadataRecord::CreateRaftGroup { group: *group, voters });

@@ -16,8 +16,12 @@ use runtime::Mutant;
 
 use crate::entry::{self, Item, ItemKind};
 use crate::leadership::Held;
+use crate::partition::cached_bytes;
 use crate::replica_acks::ReplicaAcks;
 use crate::shard::{Partition, ReplicaShard};
+
+/// Batches below this size are copied out of their frames.
+const COPIED_BYTES_END: usize = 2048;
 
 /// Hands committed entries to the shard.
 pub struct Applier {
@@ -61,8 +65,7 @@ fn apply_items(shard: &Rc<ReplicaShard>, group: RaftGroupId, payload: &Bytes, ea
 
 /// Copies a small batch out of its frame, because a slice would keep 4 KiB in memory.
 fn unpinned(batch: Bytes) -> Bytes {
-    const SMALL: usize = 2048;
-    if batch.len() < SMALL { Bytes::copy_from_slice(&batch) } else { batch }
+    if batch.len() < COPIED_BYTES_END { Bytes::copy_from_slice(&batch) } else { batch }
 }
 
 /// Returns whether anything became visible.
@@ -91,8 +94,12 @@ fn apply_item(
                 shard.producers().producer_added();
             }
             if news {
-                shard.tail_grew(bytes);
+                shard.tail_grew(cached_bytes(bytes));
                 shard.segment_flush.mark_dirty(partition);
+                shard.node.memory.note_batch(bytes);
+                if bytes < COPIED_BYTES_END {
+                    shard.segment_flush.copy_cached(cached_bytes(bytes));
+                }
             }
             news
         }

@@ -154,7 +154,10 @@ impl Checkpointer<'_> {
             return false;
         }
         let interval = self.shard.node.config.checkpoint_interval;
+        // A start after a crash reads everything since the last checkpoint into memory.
+        let replayed_bytes_max = self.shard.node.memory.per_shard_bytes() / 4;
         self.wal_exceeds_limit()
+            || self.shard.segment_flush.since_checkpoint.get() > replayed_bytes_max
             || self.shard.checkpoints.last_checkpoint.get().elapsed() >= interval
     }
 

@@ -59,8 +59,13 @@ impl Bench {
 
     /// Appends one record with this timestamp to a partition, and returns when it is committed.
     pub async fn write(&self, index: i32, timestamp: i64) {
+        self.write_value(index, timestamp, b"v").await;
+    }
+
+    /// Like [`Bench::write`], with this value.
+    pub async fn write_value(&self, index: i32, timestamp: i64, value: &[u8]) {
         let mut batch = BatchBuilder::new();
-        batch.push(timestamp, None, Some(b"v"), &[]).unwrap();
+        batch.push(timestamp, None, Some(value), &[]).unwrap();
         let records = Bytes::copy_from_slice(batch.finish().unwrap());
         let id = PartitionId { topic: TOPIC, index };
         let part = AppendPart { slot: 0, partition: id, records, missing: None };

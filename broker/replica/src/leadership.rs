@@ -152,7 +152,8 @@ impl LeaderTracker<'_> {
     pub fn is_hold_limit_reached(self, group: RaftGroupId) -> bool {
         let held = self.shard.leadership.held.borrow();
         let bytes = || held.values().map(|of_group| of_group.bytes).sum::<usize>();
-        held.contains_key(&group) && bytes() >= HELD_BYTES_MAX
+        let bytes_max = HELD_BYTES_MAX.min(self.shard.node.memory.retained_log_bytes_max());
+        held.contains_key(&group) && bytes() >= bytes_max
     }
 
     /// Applies the deferred events that were waiting for the current image.

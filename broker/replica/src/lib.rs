@@ -13,6 +13,7 @@ mod append_rules;
 #[cfg(test)]
 mod append_tests;
 mod apply;
+mod cache_eviction;
 mod checkpoint_audit;
 mod checkpoint_logs;
 #[cfg(test)]

@@ -229,6 +229,9 @@ impl PartitionReader<'_> {
             read.has_more = stored.has_more();
             read.records = stored.finish();
             read.bytes = read.records.iter().map(Bytes::len).sum();
+            if read.bytes > bytes_max {
+                self.shard.node.memory.note_batch(read.bytes);
+            }
         }
         if limits.read_committed
             && partition.state.borrow().transactions.may_have_aborts_from(part.offset.0)

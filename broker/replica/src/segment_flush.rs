@@ -9,8 +9,8 @@
 //! the budget.
 
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, VecDeque};
-use std::rc::{Rc, Weak};
+use std::collections::BTreeMap;
+use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -23,11 +23,13 @@ use runtime::task::{self, Class};
 use runtime::time::{self, Instant};
 use storage::log::LogError;
 
+use crate::cache_eviction::CachedWrites;
 use crate::checkpointing::CheckpointFailure;
 use crate::copy_buffer::CopyBuffer;
 use crate::copy_error::CopyError;
 use crate::offline::backfill_spills;
 use crate::pace::{Pace, is_throttled, pause_after_write};
+use crate::partition::cached_bytes;
 use crate::shard::{Partition, ReplicaShard};
 
 /// Bytes per segment write of one partition, unthrottled and throttled. They are gathered without
@@ -39,8 +41,6 @@ const CONCURRENT_WRITES_MAX: usize = 32;
 const CONCURRENT_BYTES_MAX: usize = 256 << 10;
 /// The delay before a failed flush (a full disk) is retried.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
-/// The most writes whose batches stay cached; the list of them takes memory too.
-const CACHED_WRITES_MAX: usize = 1 << 16;
 /// A commit pins at least one unit of the WAL.
 const FRAME_BYTES_MIN: usize = 4096;
 
@@ -49,10 +49,11 @@ const FRAME_BYTES_MIN: usize = 4096;
 pub struct SegmentFlush {
     /// Also lists forgotten partitions, which are no longer `queued`, until the next flush.
     dirty: RefCell<Vec<Rc<Partition>>>,
-    /// Writes whose batches are flushed and still cached, oldest first.
-    cached: RefCell<VecDeque<(Weak<Partition>, usize)>>,
-    /// Frame bytes committed and not known to be in segments.
+    pub(crate) cached: CachedWrites,
+    /// Bytes of committed frames, and of copies from them, that are not known to be in segments.
     pub(crate) pinned: Cell<usize>,
+    /// The bytes that were flushed since the last checkpoint, in the measure of `pinned`.
+    pub(crate) since_checkpoint: Cell<usize>,
     /// Last entry applied of each group.
     applied: RefCell<BTreeMap<RaftGroupId, RaftIndex>>,
     /// Segments have changed since the last checkpoint.
@@ -68,6 +69,11 @@ impl SegmentFlush {
         self.wake_if_idle();
         self.applied.borrow_mut().insert(group, index);
         self.pinned.set(self.pinned.get() + bytes.max(FRAME_BYTES_MIN));
+    }
+
+    /// An unflushed batch was copied out of its frame, which stays in memory too.
+    pub fn copy_cached(&self, bytes: usize) {
+        self.pinned.set(self.pinned.get() + bytes);
     }
 
     /// Called before work is added, so that the checkpoint interval starts now.
@@ -111,6 +117,7 @@ impl SegmentFlush {
     /// Records that a checkpoint is durable.
     pub fn checkpointed(&self) {
         self.checkpoint_needed.set(false);
+        self.since_checkpoint.set(0);
         self.checkpoint.notify_waiters();
     }
 
@@ -384,7 +391,10 @@ impl Flusher<'_> {
         assert!(pinned <= unflushed, "flushed {pinned} bytes, but only {unflushed} were pending");
         self.shard.segment_flush.pinned.set(unflushed - pinned);
         self.shard.metrics.undestaged_bytes.set(self.shard.segment_flush.pinned.get() as u64);
-        self.evict();
+        self.shard.segment_flush.since_checkpoint.update(|bytes| bytes + pinned);
+        let retained = self.shard.node.memory.retained_log_bytes_max();
+        self.shard.raft.release_excess(&applied, unflushed - pinned + retained);
+        self.evict_to(self.shard.node.config.tail_cache_bytes / 2);
         self.shard.segment_flush.room.notify_waiters();
         Ok(applied)
     }
@@ -403,6 +413,8 @@ impl Flusher<'_> {
         while partition.state.borrow().flushed_end() < until {
             let is_throttled = is_throttled(self.shard, pace);
             let bytes_max = if is_throttled { THROTTLED_WRITE_BYTES } else { WRITE_BYTES };
+            // The write's buffer stays resident.
+            let bytes_max = bytes_max.min(self.shard.node.memory.per_shard_bytes() / 64);
             let batches = partition.state.borrow().tail.unflushed(bytes_max);
             if batches.is_empty() {
                 return Ok(());
@@ -421,11 +433,8 @@ impl Flusher<'_> {
             }
             partition.state.borrow_mut().mark_flushed(log.end_offset());
             self.shard.metrics.destaged_bytes.add(bytes as u64);
-            self.shard
-                .segment_flush
-                .cached
-                .borrow_mut()
-                .push_back((Rc::downgrade(partition), bytes));
+            let cached = batches.iter().map(|batch| cached_bytes(batch.len())).sum();
+            self.shard.segment_flush.cached.push(partition, cached);
             // Small writes run concurrently and need no pause.
             if is_throttled && bytes >= CONCURRENT_BYTES_MAX {
                 pause_after_write(self.shard, began.elapsed(), pace).await;
@@ -434,23 +443,6 @@ impl Flusher<'_> {
             }
         }
         Ok(())
-    }
-
-    /// Evicts the oldest flushed batches until the tail caches fit half of the budget and the list
-    /// of cached writes is within its limit.
-    fn evict(self) {
-        let budget = self.shard.node.config.tail_cache_bytes / 2;
-        while self.shard.tail_bytes() > budget
-            || self.shard.segment_flush.cached.borrow().len() > CACHED_WRITES_MAX
-        {
-            let Some((partition, bytes)) = self.shard.segment_flush.cached.borrow_mut().pop_front()
-            else {
-                return;
-            };
-            let Some(partition) = partition.upgrade() else { continue };
-            let freed = partition.state.borrow_mut().tail.evict(bytes);
-            self.shard.tail_shrank(freed);
-        }
     }
 }
 

@@ -146,6 +146,7 @@ impl ReplicaShard {
         let image = Image::empty(&identity.cluster_id, node.node_id(), count, defaults);
         let options = RaftOptions::new(replica_of(node.node_id()), id.0);
         let options = node.space().fit_raft(within_wal_files(options, &node.config));
+        let options = node.memory.fit_raft(options);
         let metrics = node.metrics.shards[id.index()].clone();
         wal.observe_writes(move |took| metrics.wal_sync.record(took));
         router.register(ReplicaShard {
@@ -240,6 +241,7 @@ impl ReplicaShard {
     /// Records that the tail caches grew by `bytes`.
     pub(crate) fn tail_grew(&self, bytes: usize) {
         self.tail_bytes.set(self.tail_bytes.get() + bytes);
+        self.metrics.tail_cache_added_bytes.add(bytes as u64);
         self.metrics.tail_cache_bytes.set(self.tail_bytes.get() as u64);
     }
 

@@ -21,13 +21,14 @@ impl ShareShard {
     /// Acquires records, and waits until `deadline` while there are none. Returns the partitions
     /// with records or errors.
     ///
-    /// `limits` is called before each attempt, and its second value is kept during the attempt.
+    /// `limits` is called before each attempt, and its second value is kept during the attempt. It
+    /// may wait for memory, and ends the fetch with `None`.
     /// `gone` resolves when the client disconnects.
     pub async fn fetch<Reservation>(
         self: &Rc<Self>,
         member: &Member,
         parts: Vec<FetchPart>,
-        limits: impl Fn() -> (FetchLimits, Reservation),
+        limits: impl AsyncFn() -> Option<(FetchLimits, Reservation)>,
         deadline: Instant,
         gone: impl Future<Output = ()>,
     ) -> Vec<(PartitionId, Result<Acquired, ShareGroupError>)> {
@@ -40,7 +41,7 @@ impl ShareShard {
             });
         }
         loop {
-            let (limits, reservation) = limits();
+            let Some((limits, reservation)) = limits().await else { return Vec::new() };
             let mut progress =
                 Progress { limits, results: Vec::new(), seen: Vec::new(), has_records: false };
             for (to, parts) in self.by_shard(parts.iter().copied(), |part| part.id) {

@@ -22,6 +22,8 @@ use crate::{ShareGroupError, ShareShard, persistence};
 
 /// Maximum share partitions on one shard.
 const HOSTED_MAX: usize = 100_000;
+/// The memory of a share partition with few records in flight.
+const HOSTED_BYTES: usize = 1 << 10;
 /// The assumed size of a record until some have been read.
 const RECORD_BYTES_INITIAL: usize = 1024;
 
@@ -81,7 +83,7 @@ impl Hosted {
             return Ok(hosted);
         }
         let mut all = shard.hosted.borrow_mut();
-        if all.len() >= HOSTED_MAX {
+        if all.len() >= shard.replicas.node.memory.client_items_max(HOSTED_BYTES, HOSTED_MAX) {
             return Err(ShareGroupError::TooManyPartitions);
         }
         let hosted = Rc::new(Hosted {

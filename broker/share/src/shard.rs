@@ -51,6 +51,8 @@ impl ShareShard {
     /// The layer above `groups`. The caller subscribes [`Self::coordinators`] to images.
     pub fn new(groups: &Rc<GroupShard>) -> Rc<ShareShard> {
         let replicas = groups.replicas.clone();
+        let session_partitions =
+            replicas.node.memory.client_items_max(2 * size_of::<PartitionKey>(), usize::MAX);
         crate::leader_call::register(&groups.cluster);
         groups.router().register(ShareShard {
             coordinators: ShareStateShard::new(&groups.cluster),
@@ -58,7 +60,7 @@ impl ShareShard {
             metrics: replicas.metrics.clone(),
             config: ShareNodeConfig::of(&replicas.node.config.values),
             hosted: RefCell::default(),
-            sessions: RefCell::default(),
+            sessions: RefCell::new(ShareSessions::within(session_partitions)),
             session_connections: RefCell::default(),
             dead_letter_log: LogRateLimiter::default(),
             configs: RefCell::default(),

@@ -75,6 +75,7 @@ pub fn inspect(data: &Path) -> Vec<Finding> {
     findings.extend([open_files(&trial), locked_memory()]);
     findings.extend([cpus(), directory(data), free_space(&trial)]);
     findings.extend(storage(&existing_parent(data)));
+    findings.push(super::memory_plan::host_finding());
     findings.extend([swappiness(), fresh_memory(), realtime(), cpu_latency()]);
     findings
 }

@@ -52,7 +52,7 @@ fn inspect_prepared(Prepared { context, addresses, options }: Prepared) -> Vec<F
         options.count,
         config.data_dir.display()
     );
-    let mut findings = vec![good("node", summary)];
+    let mut findings = vec![good("node", summary), super::memory_plan::node_finding(&context)];
     let is_running = is_locked(&config.data_dir);
     findings.push(match &is_running {
         Ok(true) => advice("data", "a node is running on this directory; stop it before a start"),

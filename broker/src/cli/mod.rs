@@ -15,6 +15,7 @@ mod log_format;
 mod log_queue;
 mod logs;
 mod manual;
+mod memory_plan;
 mod recover;
 mod run_cluster;
 mod run_node;

@@ -140,6 +140,9 @@ fn run(config: NodeConfig) -> Result<(), String> {
     super::audit_log::install(&config.access.audit)?;
     let Prepared { context, addresses, options } = startup::prepare(config, announce)?;
     logs::attach(&context);
+    if context.memory.is_tight() {
+        runtime::memory::prefer_small_footprint();
+    }
     free_ports::wait_until_free(&addresses).map_err(|e| e.to_string())?;
     if let Some(metrics) = &addresses.metrics {
         http_server::serve_node(metrics.address, context.clone())?;

@@ -10,11 +10,12 @@ use std::ffi::OsString;
 use std::sync::Arc;
 
 use config::{CpuLatency, NodeConfig, Realtime, Warning, parse_properties};
+use context::memory::HostMemory;
 use context::{Addresses, Descriptors, NodeContext};
 use runtime::shards;
 
 use super::args::{ConfigSources, StartOptions};
-use super::{check, config_file, data_directory, environment, logs};
+use super::{check, config_file, data_directory, environment, logs, memory_plan};
 
 const STANDALONE: &str = "millrace.quorum.standalone=true";
 
@@ -75,19 +76,22 @@ pub(super) struct Prepared {
 
 /// Resolves the listeners and reads the key stores, keytabs and JAAS modules.
 pub(super) fn prepare(config: NodeConfig, on_ready: fn(&NodeContext)) -> Result<Prepared, String> {
-    let options = shard_options(&config);
+    let host = HostMemory::detect();
+    let options = shard_options(&config, host);
     let addresses = Addresses::resolve_blocking(&config).map_err(|e| e.to_string())?;
     let context = NodeContext::new(config, options.count, on_ready);
     let _ = context.addresses.set(addresses.clone());
     context.load_authentication().map_err(|e| e.to_string())?;
     share_descriptors(&context, &options);
+    memory_plan::log_warnings(&context, host);
     Ok(Prepared { context, addresses, options })
 }
 
-fn shard_options(config: &NodeConfig) -> shards::Options {
+fn shard_options(config: &NodeConfig, host: HostMemory) -> shards::Options {
     let cpus = std::thread::available_parallelism().map_or(1, usize::from);
+    let automatic = memory_plan::automatic_shards(cpus, host.budget(config).0);
     shards::Options {
-        count: if config.shards == 0 { cpus } else { config.shards },
+        count: if config.shards == 0 { automatic } else { config.shards },
         io_backend: io_backend(config),
         pin: match config.pin_shards {
             None => shards::Pinning::IfCpusFilled,

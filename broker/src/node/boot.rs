@@ -398,6 +398,7 @@ async fn coordinate_boot(
         task::spawn(Class::Background, predecessor::watch(shard.cluster.clone(), is_new)).detach();
     }
     start_disk_monitor(&shard.replicas);
+    super::memory_monitor::start(shard);
     super::credentials::start(shard).await;
     if awaits_users {
         open_listeners().await?;

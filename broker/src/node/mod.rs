@@ -9,6 +9,7 @@ mod credentials;
 mod data_dir_checks;
 mod foreign_data;
 mod lost_majority;
+mod memory_monitor;
 mod security;
 mod serving;
 mod shard;

@@ -4,7 +4,7 @@ use std::rc::Rc;
 
 use api::KafkaService;
 use config::NodeConfig;
-use context::{Addresses, NodeContext, Sharded, addresses};
+use context::{Addresses, MemoryBudget, MemoryShare, NodeContext, Sharded, addresses};
 use futures_util::future::join_all;
 use runtime::net::PortClaim;
 use runtime::task::{self, Class};
@@ -26,7 +26,10 @@ pub(super) async fn claim_peer_port(node: &NodeContext) -> Result<PortClaim, Str
     addresses::claim(resolved(node).await?.peers.as_slice()).await.map_err(|e| e.to_string())
 }
 
-fn options(config: &NodeConfig) -> Options {
+/// The memory of a running request beyond its bytes: its future, its parts and its waiters.
+const REQUEST_OVERHEAD_BYTES: usize = 2 << 10;
+
+fn options(config: &NodeConfig, memory: &MemoryBudget) -> Options {
     let limits = &config.limits;
     // Kafka's default of 50 drops connections in a storm that `connection_rate_max` spreads over
     // several seconds.
@@ -37,8 +40,13 @@ fn options(config: &NodeConfig) -> Options {
     Options {
         frame_bytes_max: limits.frame_bytes_max,
         request_bytes_max: limits.request_memory_bytes,
+        request_overhead_bytes: REQUEST_OVERHEAD_BYTES,
         in_flight_max: limits.connection_requests_max,
         unsent_bytes_max: limits.connection_unsent_bytes_max,
+        // The other half is for the minimal responses that fetches get above this limit.
+        unsent_bytes_shard_max: (memory.shard_bytes(MemoryShare::Responses) / 2)
+            .min(Options::default().unsent_bytes_shard_max),
+        detaches_early: memory.is_tight(),
         partial_frame_timeout: limits.frame_timeout,
         idle_timeout: limits.idle_timeout,
         accepts_per_second: limits.connection_rate_max,
@@ -60,7 +68,8 @@ impl Shard {
 
     fn bind(&self, listeners: &[Listener]) -> Result<Vec<Listener>, String> {
         let limits = self.node.connections.clone();
-        let server = Server::bind(options(&self.replicas.settings()), limits, listeners);
+        let options = options(&self.replicas.settings(), &self.node.memory);
+        let server = Server::bind(options, limits, listeners);
         let server = server.map_err(|e| {
             format!("{e}; stop the process that uses the address or change `listeners`")
         })?;

@@ -25,6 +25,9 @@ pub(super) fn log_ready(shard: &Shard, took: Duration) {
         metadata_leader = image.controller.map(|leader| leader.0),
         format_version = %image.format_version(),
         replicas = image.replicas_on(image.node),
+        partitions_max = image.partitions_max(image.node),
+        memory_budget_bytes = node.memory.total_bytes(),
+        memory_budget_from = node.memory.source().to_string(),
         ?took,
         "node started"
     );

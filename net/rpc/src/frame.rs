@@ -33,6 +33,11 @@ thread_local! {
     static RESTS: RefCell<SlabRemainders> = const { RefCell::new(SlabRemainders::new(1)) };
 }
 
+/// Gives up this thread's partly used slab, which is then freed with its last frame.
+pub fn release_slab_remainder() {
+    RESTS.with_borrow_mut(SlabRemainders::clear);
+}
+
 /// The type of a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]

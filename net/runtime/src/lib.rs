@@ -24,6 +24,7 @@
 pub mod collections;
 pub mod fs;
 pub mod load;
+pub mod memory;
 mod mutant;
 pub mod net;
 pub mod random;

@@ -99,6 +99,7 @@ mutants! {
     TransactionNotVerified = "transaction-not-verified",
     TwoMembersOnOnePartition = "two-members-on-one-partition",
     UncommittedMarkerKept = "uncommitted-marker-kept",
+    UnflushedEntriesReleased = "unflushed-entries-released",
     UnreleasedPartitionAssigned = "unreleased-partition-assigned",
     UnreleasedPartitionForgotten = "unreleased-partition-forgotten",
     UnstableOffsetsFetched = "unstable-offsets-fetched",

@@ -212,7 +212,9 @@ where
         };
         let header = RequestHeader::parse(&mut body)?;
         self.may_start(pipelining).await;
-        let permit = self.account.issue_permit(request_bytes);
+        let overhead = shard.options.request_overhead_bytes;
+        self.account.charge(overhead);
+        let permit = self.account.issue_permit(request_bytes + overhead);
         let request = Request { header, body, received, permit };
         let mut future = Some(start(Rc::clone(service), Rc::clone(info), request));
         shard.counters.requests.add(1);
@@ -261,6 +263,7 @@ where
         let Connection { shard, deadlines, .. } = &self.connection;
         let unsent = deadlines.unsent.get();
         self.requests.borrow().may_start(pipelining)
+            && (self.requests.borrow().running() == 0 || !shard.budget.is_used_up())
             && unsent < shard.options.unsent_bytes_max
             && !(unsent > 0 && shard.is_over_unsent_limit())
             && self.responses.borrow().end().is_none()
@@ -403,6 +406,7 @@ where
         let Connection { shard, deadlines, .. } = &self.connection;
         deadlines.unsent.set(deadlines.unsent.get() - bytes);
         shard.counters.unsent_bytes.subtract(bytes);
+        shard.response_room.notify_freed();
     }
 
     /// The writing half. Ends the connection.
@@ -414,7 +418,9 @@ where
                 return reason;
             }
             let bytes = self.responses.borrow_mut().take_batch(&mut batch);
-            if let Err(error) = write_batch(transport, deadlines, &self.responses, &mut batch).await
+            let early = shard.options.detaches_early;
+            if let Err(error) =
+                write_batch(transport, deadlines, &self.responses, &mut batch, early).await
             {
                 return error.into();
             }

@@ -128,6 +128,7 @@ impl ConnectionDeadlines {
         if self.unsent.get() > 0 {
             let waited = now.saturating_duration_since(self.last_write.get());
             let timeout = match pressure.responses {
+                true if pressure.blocks_requests => 2 * timeouts.stall_timeout(),
                 true => timeouts.partial_frame,
                 false => timeouts.idle,
             };
@@ -143,6 +144,8 @@ impl ConnectionDeadlines {
 pub struct Pressure {
     pub requests: bool,
     pub responses: bool,
+    /// Requests of other connections wait for the memory of unsent responses.
+    pub blocks_requests: bool,
 }
 
 /// How long connections may be inactive.
@@ -214,7 +217,7 @@ mod tests {
     #[test]
     fn a_stalled_partial_frame_times_out_sooner_when_others_wait_for_memory() {
         let deadlines = deadlines();
-        let pressure = Pressure { requests: true, responses: false };
+        let pressure = Pressure { requests: true, ..Pressure::default() };
         deadlines.partial_frame.set(Some((at(0), 1 << 30)));
         deadlines.active.set(at(100));
         assert!(deadlines.overdue(at(103), &TIMEOUTS, pressure).is_none());
@@ -225,7 +228,7 @@ mod tests {
     #[test]
     fn a_trickling_partial_frame_times_out_sooner_when_others_wait_for_memory() {
         let deadlines = deadlines();
-        let pressure = Pressure { requests: true, responses: false };
+        let pressure = Pressure { requests: true, ..Pressure::default() };
         deadlines.partial_frame.set(Some((at(0), 13 << 20)));
         deadlines.active.set(at(16));
         assert!(deadlines.overdue(at(16), &TIMEOUTS, pressure).is_none());
@@ -249,11 +252,14 @@ mod tests {
     fn a_client_that_reads_no_responses_times_out_sooner_when_memory_is_short() {
         let deadlines = deadlines();
         deadlines.unsent.set(1);
-        let pressure = Pressure { responses: true, requests: false };
+        let pressure = Pressure { responses: true, ..Pressure::default() };
         assert!(deadlines.overdue(at(30), &TIMEOUTS, Pressure::default()).is_none());
         let reason = deadlines.overdue(at(30), &TIMEOUTS, pressure);
         assert!(matches!(reason, Some(CloseReason::SlowReader { .. })), "{reason:?}");
         assert!(deadlines.overdue(at(600), &TIMEOUTS, Pressure::default()).is_some());
+        let blocking = Pressure { blocks_requests: true, ..pressure };
+        assert!(deadlines.overdue(at(7), &TIMEOUTS, blocking).is_none());
+        assert!(deadlines.overdue(at(8), &TIMEOUTS, blocking).is_some());
     }
 
     #[test]

@@ -9,6 +9,8 @@ pub struct Options {
     pub frame_bytes_max: usize,
     /// Bytes of requests in memory on this shard (`queued.max.request.bytes`); see `byte_budget`.
     pub request_bytes_max: usize,
+    /// The memory that a running request is charged beyond its bytes.
+    pub request_overhead_bytes: usize,
     /// Maximum concurrent requests per connection, among those that may overlap.
     pub in_flight_max: usize,
     /// A connection starts no further request while it has this many bytes of unsent responses.
@@ -16,6 +18,9 @@ pub struct Options {
     /// Bytes of unsent responses on this shard. Above it, a connection with unsent responses starts
     /// no requests, and one that reads none of them for `partial_frame_timeout` is closed.
     pub unsent_bytes_shard_max: usize,
+    /// Whether responses are copied out of shared buffers as soon as a write has to wait, instead
+    /// of when the client has stalled for seconds.
+    pub detaches_early: bool,
     /// A frame must be complete within this time plus one second for each 64 KiB received, or
     /// sooner if other connections wait for memory (`deadlines`).
     pub partial_frame_timeout: Duration,
@@ -39,9 +44,11 @@ impl Default for Options {
         Options {
             frame_bytes_max: 100 << 20,
             request_bytes_max: 256 << 20,
+            request_overhead_bytes: 0,
             in_flight_max: 64,
             unsent_bytes_max: 16 << 20,
             unsent_bytes_shard_max: 256 << 20,
+            detaches_early: false,
             partial_frame_timeout: Duration::from_secs(30),
             idle_timeout: Duration::from_secs(600),
             accepts_per_second: 500,

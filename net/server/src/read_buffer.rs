@@ -34,16 +34,25 @@ const POOLED_BYTES_MAX: usize = 2 << 20;
 /// The limits of the pool, in buffers and in bytes.
 const POOL_LENGTH_MAX: usize = 32;
 const POOL_BYTES_MAX: usize = 8 << 20;
+/// A reused buffer is charged at the size that was asked for, so it may not be much larger.
+const REUSED_RATIO_MAX: usize = 4;
 const GROWTH: usize = 8;
 const GROWTH_FLOOR: usize = 512;
 /// The most that a connection may reserve at once because it has completed a frame of that size.
 const REMEMBERED_FRAME_MAX: usize = POOLED_BYTES_MAX;
 
 /// Read memory of one shard.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct ReadPool {
     chunk: RefCell<BytesMut>,
     retired: RefCell<Retired>,
+    bytes_max: usize,
+}
+
+impl Default for ReadPool {
+    fn default() -> ReadPool {
+        ReadPool::within(POOL_BYTES_MAX)
+    }
 }
 
 /// Buffers that requests may still refer to; each is reused once nothing does.
@@ -54,6 +63,17 @@ struct Retired {
 }
 
 impl ReadPool {
+    /// A pool that keeps at most `bytes_max`.
+    pub fn within(bytes_max: usize) -> ReadPool {
+        let bytes_max = bytes_max.min(POOL_BYTES_MAX);
+        ReadPool { chunk: RefCell::default(), retired: RefCell::default(), bytes_max }
+    }
+
+    /// Drops the buffers that are kept for reuse.
+    pub fn clear(&self) {
+        self.retired.take();
+    }
+
     fn poll_read_chunk(
         &self,
         read: impl FnOnce(&mut BytesMut) -> Poll<io::Result<usize>>,
@@ -78,7 +98,9 @@ impl ReadPool {
     fn take(&self, capacity: usize) -> BytesMut {
         if capacity >= POOLED_BYTES_MIN {
             let mut retired = self.retired.borrow_mut();
-            let free = |(buffer, _): &mut (BytesMut, usize)| buffer.try_reclaim(capacity);
+            let free = |(buffer, _): &mut (BytesMut, usize)| {
+                buffer.try_reclaim(capacity) && buffer.capacity() <= REUSED_RATIO_MAX * capacity
+            };
             if let Some(place) = retired.buffers.iter_mut().position(free) {
                 let (buffer, size) =
                     retired.buffers.remove(place).expect("the index was just found");
@@ -99,7 +121,7 @@ impl ReadPool {
         let mut retired = self.retired.borrow_mut();
         retired.bytes += capacity;
         retired.buffers.push_back((buffer, capacity));
-        while retired.bytes > POOL_BYTES_MAX || retired.buffers.len() > POOL_LENGTH_MAX {
+        while retired.bytes > self.bytes_max || retired.buffers.len() > POOL_LENGTH_MAX {
             let Some((_, size)) = retired.buffers.pop_front() else {
                 break;
             };

@@ -16,6 +16,7 @@ use crate::{
     counters::Counters,
     options::{Listener, Options},
     request_queue::RequestSlots,
+    response_room::ResponseRoom,
     service::{Reply, Request, Service},
     shard_state::ShardState,
 };
@@ -132,6 +133,16 @@ impl RunningServer {
     pub fn unsent_bytes_left(&self) -> usize {
         let unsent = self.shard.counters.unsent_bytes.get() as usize;
         self.shard.options.unsent_bytes_shard_max.saturating_sub(unsent)
+    }
+
+    /// Where requests wait for the memory of unsent responses.
+    pub fn response_room(&self) -> Rc<ResponseRoom> {
+        Rc::clone(&self.shard.response_room)
+    }
+
+    /// Frees the pooled read buffers, and has unsent responses copied out of shared buffers.
+    pub fn release_buffers(&self) {
+        self.shard.release_buffers();
     }
 
     /// Changes `max.connection.creation.rate` on this shard, from the next connection on.

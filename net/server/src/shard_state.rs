@@ -19,6 +19,7 @@ use crate::{
     frame::FrameSplitter,
     options::Options,
     read_buffer::ReadPool,
+    response_room::ResponseRoom,
 };
 
 /// Maximum log lines about bad input per second; the rest is only counted.
@@ -31,6 +32,7 @@ pub struct ShardState {
     pub timeouts: Timeouts,
     pub budget: Rc<ByteBudget>,
     pub pool: ReadPool,
+    pub response_room: Rc<ResponseRoom>,
     pub counters: Arc<Counters>,
     /// As configured now; may change while the server runs.
     pub accepts_per_second: Cell<u32>,
@@ -50,7 +52,8 @@ impl ShardState {
             splitter: FrameSplitter::new(options.frame_bytes_max),
             timeouts: Timeouts::new(&options),
             budget: Rc::new(ByteBudget::new(options.request_bytes_max, counters.clone())),
-            pool: ReadPool::default(),
+            pool: ReadPool::within(options.request_bytes_max / 2),
+            response_room: Rc::default(),
             counters,
             accepts_per_second: Cell::new(options.accepts_per_second),
             connections: RefCell::default(),
@@ -126,12 +129,22 @@ impl ShardState {
         let pressure = Pressure {
             requests: self.budget.is_exhausted(),
             responses: self.is_over_unsent_limit(),
+            blocks_requests: self.is_over_unsent_limit() && self.response_room.is_awaited(),
         };
         for deadlines in self.connections.borrow().values() {
             if let Some(reason) = deadlines.overdue(now, &self.timeouts, pressure) {
                 deadlines.close(reason);
             }
             deadlines.check_stalled_reader(now, &self.timeouts);
+        }
+    }
+
+    /// Frees the pooled read buffers, and has unsent responses copied out of shared buffers.
+    pub fn release_buffers(&self) {
+        self.pool.clear();
+        for deadlines in self.connections.borrow().values().filter(|it| it.unsent.get() > 0) {
+            deadlines.stalled.set(true);
+            deadlines.wake();
         }
     }
 

@@ -15,6 +15,7 @@ pub async fn write_batch(
     deadlines: &ConnectionDeadlines,
     queued: &RefCell<ResponseQueue>,
     batch: &mut Vec<Bytes>,
+    detaches_early: bool,
 ) -> io::Result<()> {
     let mut is_detached = false;
     deadlines.stalled.set(false);
@@ -23,6 +24,7 @@ pub async fn write_batch(
             let mut writing = pin!(stream.write_all(batch));
             poll_fn(|cx| match writing.as_mut().poll(cx) {
                 Poll::Pending if deadlines.stalled.take() => Poll::Ready(None),
+                Poll::Pending if detaches_early && !is_detached => Poll::Ready(None),
                 polled => polled.map(Some),
             })
             .await

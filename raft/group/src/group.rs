@@ -66,6 +66,8 @@ pub(crate) struct Group {
     pub(crate) window: Option<Window>,
     pub(crate) replica: ReplicaId,
     pub(crate) limits: WindowLimits,
+    /// With a lag limit, the leader takes no batches while more than this is uncommitted.
+    pub(crate) uncommitted_bytes_max: usize,
     pub(crate) election_seed: u64,
     /// Initial capacity of the next window, based on the sizes of recent ones.
     pub(crate) window_capacity: usize,
@@ -151,6 +153,7 @@ impl Group {
             window: None,
             replica: options.replica,
             limits: options.window_limits(),
+            uncommitted_bytes_max: 2 * options.queued_bytes_max,
             election_seed: options.election_seed,
             window_capacity: 0,
             tickets: VecDeque::new(),

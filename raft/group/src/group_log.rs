@@ -20,6 +20,8 @@ use crate::{EntryKind, HardState, LogStart, Membership, RaftIndex, Term};
 
 /// Added to each payload when messages to peers are bounded by size.
 pub(crate) const ENTRY_OVERHEAD_BYTES: u64 = 32;
+/// Capacity for this many entries is never given up.
+const ENTRIES_KEPT: usize = 256;
 /// Approximate overhead of a frame, before alignment.
 const FRAME_HEADER_BYTES: usize = 128;
 
@@ -230,6 +232,9 @@ impl GroupLog {
             if at > self.released_to {
                 self.memory_bytes -= dropped.memory_bytes();
             }
+        }
+        if self.entries.capacity() > ENTRIES_KEPT.max(8 * (self.entries.len() + count)) {
+            self.entries.shrink_to(2 * (self.entries.len() + count));
         }
         self.start_index = index;
         self.start_term = term;

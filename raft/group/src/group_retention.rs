@@ -6,6 +6,7 @@
 //! wrong index from a leader therefore costs a snapshot or bounded memory, never an entry.
 
 use raft::eraftpb::{Message, MessageType};
+use runtime::Mutant;
 
 use crate::RaftIndex;
 use crate::group::Group;
@@ -43,6 +44,17 @@ impl Group {
     /// See [`crate::RaftShard::release_payloads`].
     pub(crate) fn release_payloads(&mut self, index: RaftIndex) {
         let index = self.applied_up_to(index).min(self.unneeded());
+        self.raft.raft_log.store.release_payloads(index);
+    }
+
+    /// Frees payloads up to `index` that only members outside the ISR need, until the log takes at
+    /// most `bytes_max`. Those members then get a snapshot.
+    pub(crate) fn release_excess(&mut self, index: RaftIndex, bytes_max: usize) {
+        let within = self.raft.raft_log.store.index_within(bytes_max);
+        let index = match Mutant::UnflushedEntriesReleased.is_on() {
+            true => self.raft.raft_log.last_index(),
+            false => self.applied_up_to(index).min(within).min(self.unneeded_by_in_sync()),
+        };
         self.raft.raft_log.store.release_payloads(index);
     }
 

@@ -6,8 +6,9 @@
 //! group takes no new batches. The broker also decides when a follower is too slow to wait for.
 //!
 //! Invariants:
-//! - uncommitted entries do not count, so the majority's pipeline is never limited; the lag can
-//!   exceed the bound by the entries that were in flight when it was reached;
+//! - uncommitted entries do not count as lag, which can therefore exceed the bound by the entries
+//!   that were in flight when it was reached. They have a bound of their own, because producers
+//!   with `acks=0` do not wait for commits;
 //! - the log keeps every entry that an in-sync follower lacks, so that one never needs a snapshot.
 
 use std::collections::VecDeque;
@@ -88,6 +89,10 @@ pub(crate) struct LagLimit {
     bytes_max: u64,
     in_sync: Vec<ReplicaId>,
     committed: CommittedBytes,
+    /// The last index that `appended_bytes` covers.
+    appended: u64,
+    /// The running total of `committed`, continued over the uncommitted entries.
+    appended_bytes: u64,
     /// The lowest match index among the in-sync followers whose lag is known.
     slowest: Option<u64>,
     /// A batch was delayed since the lag last exceeded the bound.
@@ -125,8 +130,17 @@ impl<'a> LagControl<'a> {
         self.group.lag_limit.take_if(|limit| Some(limit.term) != leads_in);
         let Some(limit) = &mut self.group.lag_limit else { return };
         let log = &self.group.raft.raft_log;
+        let payload_bytes = |index| log.store.entry(index).map_or(0, |entry| entry.payload.len());
         for index in limit.committed.last() + 1..=log.committed {
-            limit.committed.push(log.store.entry(index).map_or(0, |entry| entry.payload.len()));
+            limit.committed.push(payload_bytes(index));
+        }
+        if limit.appended <= limit.committed.last() {
+            (limit.appended, limit.appended_bytes) =
+                (limit.committed.last(), limit.committed.total());
+        }
+        while limit.appended < log.store.last_index_known() {
+            limit.appended += 1;
+            limit.appended_bytes += payload_bytes(limit.appended) as u64 + ENTRY_OVERHEAD_BYTES;
         }
         let members = self.group.raft.prs();
         let needed = members.iter().map(|(_, at)| at.matched).min().unwrap_or_default();
@@ -138,10 +152,18 @@ impl<'a> LagControl<'a> {
         limit.is_delaying &= limit.excess().is_some();
     }
 
-    /// Fails while an in-sync follower lags by more than the bound.
+    /// Fails while an in-sync follower lags by more than the bound, or too much is uncommitted.
     pub(crate) fn check_lag(&mut self) -> Result<(), ProposeError> {
         let Some(limit) = &mut self.group.lag_limit else { return Ok(()) };
-        let Some(bytes) = limit.excess() else { return Ok(()) };
+        let Some(bytes) = limit.excess() else {
+            let queued_bytes =
+                limit.appended_bytes.saturating_sub(limit.committed.total()) as usize;
+            let queued_bytes_max = self.group.uncommitted_bytes_max;
+            return match queued_bytes > queued_bytes_max {
+                true => Err(ProposeError::Backlog { queued_bytes, queued_bytes_max }),
+                false => Ok(()),
+            };
+        };
         limit.waits += u64::from(!limit.is_delaying);
         limit.is_delaying = true;
         let (queued_bytes, queued_bytes_max) = (bytes as usize, limit.bytes_max as usize);
@@ -158,6 +180,8 @@ impl<'a> LagControl<'a> {
                 committed: CommittedBytes::starting_after(
                     self.group.raft.raft_log.store.start_index(),
                 ),
+                appended: 0,
+                appended_bytes: 0,
                 slowest: None,
                 is_delaying: false,
                 waits: 0,

@@ -293,6 +293,22 @@ impl<W: FrameLog> RaftShard<W> {
         }
     }
 
+    /// Like [`RaftShard::release_payloads`] for each of `flushed`, but also frees payloads that
+    /// members outside the ISR need, if the logs of all groups take more than `bytes_max`.
+    pub fn release_excess(&self, flushed: &BTreeMap<RaftGroupId, RaftIndex>, bytes_max: usize) {
+        let mut state = self.state.borrow_mut();
+        let log_bytes = state.stats().log_bytes;
+        if log_bytes <= bytes_max {
+            return;
+        }
+        for (id, index) in flushed {
+            let Some((group, _, _)) = state.group_mut(*id) else { continue };
+            // Every group keeps the same fraction of its log.
+            let own = group.raft.raft_log.store.memory_bytes() as u128;
+            group.release_excess(*index, (own * bytes_max as u128 / log_bytes as u128) as usize);
+        }
+    }
+
     /// The payload of an entry that is still in memory.
     pub fn entry(&self, raft_group: RaftGroupId, index: RaftIndex) -> Option<Bytes> {
         let state = self.state.borrow();

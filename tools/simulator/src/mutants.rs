@@ -119,6 +119,8 @@ pub const ALL: &[MutantSpec] = &[
         "producer state is evicted while its producer may retry",
     )
     .with(&[Feature::ProducerBound]),
+    in_cluster(Mutant::UnflushedEntriesReleased, "a short log frees entries that are not flushed")
+        .with(&[Feature::SmallBudget]),
     in_cluster(Mutant::RetentionPerReplica, "each replica advances its own log start offset")
         .with(&[Feature::Retention, Feature::Watermarks]),
     in_cluster(

@@ -17,7 +17,7 @@ use replica::{ReadError, ReadLimits, ReadPart, ReadResult, ReplicaShard, WatchId
 use runtime::shards::ShardId;
 use runtime::time::Instant;
 
-use super::response_budget::response_budget;
+use super::response_budget::{response_budget, wait_for_room};
 use crate::shard::ApiShard;
 
 /// The parts of a fetch by owning shard.
@@ -45,6 +45,12 @@ pub async fn fetch(
     let parts = plan.values().flat_map(|parts| parts.iter());
     let partition_limits_sum = parts.map(|part| part.bytes_max.unwrap_or(0)).sum();
     loop {
+        if !wait_for_room(shard, gone.as_mut()).await {
+            // If the node is stopping, the client still gets this response, and retries elsewhere.
+            let parts = plan.values().flat_map(|parts| parts.iter());
+            let results = parts.map(|part| (part.slot, Err(ReadError::NotLeader))).collect();
+            return Fetched { results, bytes_max: 0 };
+        }
         let budget = response_budget(shard, limits.bytes_max, partition_limits_sum, plan.len());
         let (bytes_max, shard_bytes_max) = (budget.bytes_max(), budget.shard_bytes_max());
         let mut results =

@@ -11,5 +11,5 @@ mod session_partitions;
 
 pub use long_poll::{Fetched, Plan, fetch};
 pub use rack::{Reader, preferred_replica};
-pub use session::{FetchContext, FetchSessions, SessionError};
+pub use session::{FetchContext, FetchSessions, SESSION_PARTITION_BYTES, SessionError};
 pub use session_partitions::{CachedPartition, PartitionKey, Partitions, SentState};

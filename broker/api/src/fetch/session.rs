@@ -12,6 +12,7 @@
 //! Invariants: an incremental request changes the session only if its epoch matches; a partition
 //! that returned records moves to the end of the order, so no partition starves.
 
+use context::MemoryBudget;
 use metadata::TopicId;
 use runtime::collections::HashMap;
 
@@ -21,8 +22,10 @@ use super::session_partitions::{
 
 /// `min.incremental.fetch.session.eviction.ms`.
 pub const EVICTION_MS: u64 = 120_000;
-/// Maximum partitions in all sessions of a shard; each takes about 100 bytes.
+/// Maximum partitions in all sessions of a shard; a small memory budget lowers it.
 const PARTITIONS_MAX: usize = 500_000;
+/// The memory of a partition in a session.
+pub const SESSION_PARTITION_BYTES: usize = 128;
 /// Maximum length of a topic name. Sessions also cache unknown topics, but never longer names.
 const NAME_BYTES_MAX: usize = 249;
 
@@ -111,6 +114,12 @@ impl FetchSessions {
     /// `max.incremental.fetch.session.cache.slots`.
     pub fn new(slots: usize) -> FetchSessions {
         FetchSessions { slots, partitions_max: PARTITIONS_MAX, by_id: HashMap::default() }
+    }
+
+    /// The same cache, with no more partitions than fit the budget.
+    pub fn within(self, memory: &MemoryBudget) -> FetchSessions {
+        let partitions_max = memory.client_items_max(SESSION_PARTITION_BYTES, self.partitions_max);
+        FetchSessions { partitions_max, ..self }
     }
 
     /// The number of open sessions.
@@ -240,7 +249,7 @@ impl FetchSessions {
     }
 
     /// The number of partitions in all sessions.
-    fn partitions(&self) -> usize {
+    pub fn partitions(&self) -> usize {
         self.by_id.values().map(|session| session.partitions.len() + session.lent).sum()
     }
 

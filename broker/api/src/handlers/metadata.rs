@@ -135,6 +135,7 @@ fn topics_by_name(
 ) -> Vec<MetadataResponseTopic> {
     let creator = create.then(|| ctx.metadata().or_on_cluster(Operation::Create));
     let mut missing = Vec::new();
+    let is_full = std::cell::LazyCell::new(|| view.is_full_for_auto_creation());
     let describe = |name: &str| {
         let entry = MetadataResponseTopic::default()
             .with_name(Some(TopicName(StrBytes::from_string(name.to_owned()))));
@@ -149,6 +150,9 @@ fn topics_by_name(
         let error = match creation.transpose() {
             Err(denied) => denied.code(),
             Ok(_) if !is_valid_name(name) => ErrorCode::InvalidTopicException,
+            Ok(Some(_)) if !INTERNAL_TOPICS.contains(&name) && *is_full => {
+                ErrorCode::PolicyViolation
+            }
             Ok(creation) => {
                 missing.extend(creation);
                 ErrorCode::UnknownTopicOrPartition

@@ -11,6 +11,7 @@ use security::{Operation, Resource};
 
 use super::topic::TopicRef;
 use super::{Authorized, AuthorizedTopic, Denied, RequestContext};
+use crate::handlers::topics::partition_limit::auto_creation_error;
 
 /// Why a client does not get a topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -46,6 +47,17 @@ impl MetadataView<'_> {
     pub fn or_on_cluster(mut self, operation: Operation) -> Self {
         self.all_topics = self.ctx.permitted(&self.image, Resource::CLUSTER).contains(operation);
         self
+    }
+
+    /// Whether the partition limit of a node rejects the next auto-created topic. Logs why.
+    pub fn is_full_for_auto_creation(&self) -> bool {
+        let error = auto_creation_error(&self.image, &self.ctx.shard.node.config);
+        if let Some(error) = error
+            && self.ctx.shard.auto_creations.is_warning_due()
+        {
+            tracing::warn!(%error, "failed to auto-create a topic");
+        }
+        error.is_some()
     }
 
     /// Checks an operation on a topic that need not exist, and wraps the part of the request that

@@ -12,7 +12,7 @@ use share::{Acquired, FetchLimits, FetchPart, Member, Position, ShareGroupError}
 use share_coordinator::{Acknowledgements, PartitionKey, SessionError, SessionFetch};
 
 use super::{Authorized, Denied, Partition, RequestContext};
-use crate::fetch::response_budget::response_budget;
+use crate::fetch::response_budget::{response_budget, wait_for_room};
 
 /// A share group, which need not exist.
 pub struct ShareGroup<'a> {
@@ -98,9 +98,11 @@ impl ShareGroup<'_> {
         deadline: Instant,
     ) -> Vec<(PartitionId, Result<Acquired, ShareGroupError>)> {
         let shard = &self.ctx.shard;
-        let budgeted = || {
-            let budget = response_budget(shard, limits.bytes_max, limits.bytes_max, 1);
-            (FetchLimits { bytes_max: budget.bytes_max(), ..limits }, budget)
+        let budgeted = async || {
+            wait_for_room(shard, self.ctx.connection.gone()).await.then(|| {
+                let budget = response_budget(shard, limits.bytes_max, limits.bytes_max, 1);
+                (FetchLimits { bytes_max: budget.bytes_max(), ..limits }, budget)
+            })
         };
         let parts = parts.into_iter().map(|part| part.0).collect();
         shard.share.fetch(member, parts, budgeted, deadline, self.ctx.connection.gone()).await

@@ -3,10 +3,13 @@
 use crate::key::{Key, boolean, int, long, password, string};
 use crate::validator::Validator::{AtLeast, Between, OneOf};
 
+/// The simulator's workloads are too small to reach the limits of a real budget.
+const MEMORY_BYTES_MIN: i64 = if cfg!(simulation) { 1 << 20 } else { 64 << 20 };
+
 #[rustfmt::skip]
 pub(super) const KEYS: &[Key] = &[
     int("millrace.shards").default("0").valid(Between(0, 1024)).high()
-        .applied("Number of shards, each a thread on its own core; 0 uses every core available to the process."),
+        .applied("Number of shards, each a thread on its own core; 0 uses every core available to the process, but at most one per 64 MiB of the memory budget."),
     boolean("millrace.shards.pin")
         .applied("Whether each shard is pinned to one CPU; unset: only if there are as many shards as CPUs that the process may use."),
     string("millrace.io.backend").default("auto").valid(OneOf(&["auto", "io_uring", "epoll"]))
@@ -31,12 +34,12 @@ pub(super) const KEYS: &[Key] = &[
         .applied("How the WAL is written. commit_thread uses a blocking thread per shard (or the shard itself while it is idle and the disk is fast); io_uring uses the shard's ring, whose synced writes wait for a kernel worker on the core that handles the disk's interrupts."),
     long("millrace.wal.file.bytes").default("134217728").valid(Between(1 << 20, 1 << 34))
         .applied("Maximum size of a WAL file; if unset, 1/64 of the data volume per shard where that is smaller, but at least 2 MiB. The first file is 4 MiB, and each new one is twice the size of the previous. Files are zeroed once, then written in place and recycled. A batch must fit into a file of this size and is limited to 32 MiB, regardless of message.max.bytes."),
-    long("millrace.memory.bytes").valid(AtLeast(64 << 20)).high()
+    long("millrace.memory.bytes").valid(AtLeast(MEMORY_BYTES_MIN)).high()
         .applied("Memory budget of the node, for caches, requests, responses and partitions; clients are slowed down to stay within it. Unset: 70% of the cgroup's memory limit, or half of the RAM where there is none."),
     int("millrace.node.partitions.max").valid(AtLeast(1)).dynamic()
         .applied("Maximum partition replicas on a node; requests that would add more fail with POLICY_VIOLATION. Unset: one per 25 KiB of the memory budget."),
     long("millrace.tail.cache.bytes").default("134217728").valid(AtLeast(1 << 20))
-        .applied("Bytes of recent batches that each shard keeps in memory for consumers and for flushing to segments."),
+        .applied("Bytes of recent batches that each shard keeps in memory for consumers and for flushing to segments. A small memory budget lowers the default."),
     long("millrace.replica.lag.max.bytes").default("16777216").valid(Between(1 << 10, 1 << 32))
         .applied("Committed bytes of one Raft group by which an in-sync replica may lag before producers wait for it. A replica that stalls or is much slower than the others leaves the ISR instead."),
     long("millrace.checkpoint.interval.ms").default("10000").valid(AtLeast(100))
@@ -86,7 +89,7 @@ pub(super) const KEYS: &[Key] = &[
     long("millrace.connection.unsent.bytes").default("16777216").valid(AtLeast(65_536))
         .applied("Maximum unsent response bytes per connection; above it the connection's requests are not read."),
     long("millrace.request.memory.bytes").default("268435456").valid(AtLeast(1 << 20)).high()
-        .applied("Memory per shard for requests in flight; above it sockets are not read."),
+        .applied("Memory per shard for requests in flight; above it sockets are not read. A small memory budget lowers the default."),
     int("millrace.request.partitions.max").default("200000").valid(AtLeast(1))
         .applied("Maximum partitions in one Produce or Fetch request; a request with more closes its connection. The default is far above what clients need, although a consumer's first request lists every partition that it reads from a node."),
     int("millrace.producer.ids.max").default("250000").valid(AtLeast(1))

@@ -11,6 +11,7 @@ use config::NodeConfig;
 
 use super::host::{BudgetSource, HostMemory};
 use super::share::MemoryShare;
+use crate::metrics::NodeMetrics;
 
 /// The memory budget of a node.
 #[derive(Debug)]
@@ -19,23 +20,38 @@ pub struct MemoryBudget {
     source: BudgetSource,
     shards: usize,
     reserved: [Arc<AtomicUsize>; MemoryShare::ALL.len()],
+    largest_batch_bytes: AtomicUsize,
 }
 
 impl MemoryBudget {
     /// The budget of a node with `shards` shards on `host`.
     pub fn new(config: &NodeConfig, shards: usize, host: HostMemory) -> MemoryBudget {
-        let (bytes, source) = host.budget(config);
+        MemoryBudget::of_size(host.budget(config), shards)
+    }
+
+    /// The default budget on `host`, undivided.
+    pub fn of_host(host: HostMemory) -> MemoryBudget {
+        MemoryBudget::of_size(host.default_budget(), 1)
+    }
+
+    fn of_size((bytes, source): (u64, BudgetSource), shards: usize) -> MemoryBudget {
         MemoryBudget {
             total_bytes: usize::try_from(bytes).unwrap_or(usize::MAX),
             source,
             shards: shards.max(1),
             reserved: Default::default(),
+            largest_batch_bytes: AtomicUsize::new(0),
         }
     }
 
     /// The whole budget.
     pub fn total_bytes(&self) -> usize {
         self.total_bytes
+    }
+
+    /// One shard's part of the whole budget.
+    pub fn per_shard_bytes(&self) -> usize {
+        self.total_bytes / self.shards
     }
 
     /// Where the size comes from.
@@ -56,6 +72,30 @@ impl MemoryBudget {
     /// The bytes of a share that reservations hold.
     pub fn reserved_bytes(&self, share: MemoryShare) -> usize {
         self.reserved[share as usize].load(Ordering::Relaxed)
+    }
+
+    /// The bytes of a share that are in use: reserved, or counted by a gauge of the shards.
+    pub fn used_bytes(&self, share: MemoryShare, metrics: &NodeMetrics) -> usize {
+        let counted = metrics.shards.iter().map(|shard| match (share, shard.network.get()) {
+            (MemoryShare::TailCache, _) => shard.tail_cache_bytes.get(),
+            (MemoryShare::Requests, Some(network)) => network.request_bytes.get(),
+            (MemoryShare::Responses, Some(network)) => network.unsent_bytes.get(),
+            _ => 0,
+        });
+        counted.sum::<u64>() as usize + self.reserved_bytes(share)
+    }
+
+    /// The largest batch that the node has committed or read since its start. A fetch returns its
+    /// first batch whatever its limits, so it reserves this much.
+    pub fn largest_batch_bytes(&self) -> usize {
+        self.largest_batch_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Records the size of a batch.
+    pub fn note_batch(&self, bytes: usize) {
+        if bytes > self.largest_batch_bytes() {
+            self.largest_batch_bytes.fetch_max(bytes, Ordering::Relaxed);
+        }
     }
 
     /// Counts `bytes` as used until the result is dropped, for a caller with its own bound.

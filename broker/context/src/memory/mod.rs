@@ -2,8 +2,10 @@
 
 mod budget;
 mod host;
+mod limits;
 mod share;
 
 pub use budget::{MemoryBudget, MemoryReservation};
 pub use host::{BudgetSource, HostMemory};
+pub use limits::{CONNECTION_BYTES, PARTITION_BYTES, PRODUCER_STATE_BYTES, SHARD_BYTES_MIN};
 pub use share::MemoryShare;

@@ -64,10 +64,10 @@ impl MemoryShare {
 
     fn name_and_percent(self) -> (&'static str, usize) {
         match self {
-            MemoryShare::TailCache => ("tail_cache", 16),
-            MemoryShare::Wal => ("wal", 10),
-            MemoryShare::Requests => ("requests", 10),
-            MemoryShare::Responses => ("responses", 10),
+            MemoryShare::TailCache => ("tail_cache", 14),
+            MemoryShare::Wal => ("wal", 9),
+            MemoryShare::Requests => ("requests", 9),
+            MemoryShare::Responses => ("responses", 14),
             MemoryShare::Listings => ("listings", 4),
             MemoryShare::Peers => ("peers", 4),
             MemoryShare::Compression => ("compression", 5),

@@ -130,6 +130,10 @@ impl GroupCoordinator {
         let old_bytes = old.map_or(0, |old| offset_bytes(group, old));
         let new_bytes = offset_bytes(group, new);
         let settings = &self.settings;
+        // Known offsets can always be committed, in a transaction too.
+        if (old.is_none() || new_bytes > old_bytes) && self.is_shard_full() {
+            return false;
+        }
         // Pending offsets are stored beside the committed ones, and have the same limits again.
         let pending = &self.pending_offsets;
         if is_transactional

@@ -32,6 +32,8 @@ pub struct GroupCoordinator {
     pub(crate) members_bytes: usize,
     /// Memory used by members of the shard's other coordinators.
     pub(crate) members_bytes_elsewhere: usize,
+    /// Memory used by groups and offsets of the shard's other coordinators.
+    stored_bytes_elsewhere: usize,
     pub(crate) deadlines: Deadlines,
     pub(crate) appends: Appends,
     /// The time of the event being handled; meaningless between events.
@@ -72,6 +74,7 @@ impl GroupCoordinator {
             offsets_bytes: 0,
             members_bytes: 0,
             members_bytes_elsewhere: 0,
+            stored_bytes_elsewhere: 0,
             deadlines: Deadlines::default(),
             appends: Appends::default(),
             clock: Clock::default(),
@@ -131,6 +134,25 @@ impl GroupCoordinator {
     /// Memory used by all members, as counted against [`Settings::shard_members_bytes_max`].
     pub fn members_bytes(&self) -> usize {
         self.members_bytes
+    }
+
+    /// Memory used by groups and offsets, as counted against [`Settings::shard_stored_bytes_max`].
+    pub fn stored_bytes(&self) -> usize {
+        const GROUP_BYTES: usize = 1 << 10;
+        const OFFSET_BYTES: usize = 128;
+        let offsets = self.offsets_count + self.pending_offsets.count;
+        let client_bytes = self.offsets_bytes + self.pending_offsets.bytes;
+        self.groups.len() * GROUP_BYTES + offsets * OFFSET_BYTES + client_bytes
+    }
+
+    /// Sets the sum of [`Self::stored_bytes`] over the shard's other coordinators.
+    pub fn set_stored_bytes_elsewhere(&mut self, bytes: usize) {
+        self.stored_bytes_elsewhere = bytes;
+    }
+
+    /// Whether the shard's groups and offsets may not grow.
+    pub(crate) fn is_shard_full(&self) -> bool {
+        self.stored_bytes_elsewhere + self.stored_bytes() >= self.settings.shard_stored_bytes_max
     }
 
     /// Sets the sum of [`Self::members_bytes`] over the shard's other coordinators. Call this

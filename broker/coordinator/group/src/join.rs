@@ -40,7 +40,9 @@ impl GroupCoordinator {
             Some(GroupError::InvalidSessionTimeout)
         } else if is_new_group && !is_unknown_member {
             Some(GroupError::UnknownMemberId)
-        } else if existing.is_none() && self.groups.len() >= settings.groups_max {
+        } else if existing.is_none()
+            && (self.groups.len() >= settings.groups_max || self.is_shard_full())
+        {
             Some(GroupError::GroupMaxSizeReached)
         } else {
             None

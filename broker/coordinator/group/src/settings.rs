@@ -27,8 +27,10 @@ pub struct Settings {
     pub pending_joins_max: usize,
     /// Maximum memory of one group's members, including pending members; not configurable.
     pub members_bytes_max: usize,
-    /// Maximum memory of the members of all groups on a shard; not configurable.
+    /// Maximum memory of the members of all groups on a shard; follows the memory budget.
     pub shard_members_bytes_max: usize,
+    /// Maximum memory of the groups and offsets on a shard; follows the memory budget.
+    pub shard_stored_bytes_max: usize,
     /// Maximum groups per coordinator; not configurable.
     pub groups_max: usize,
     /// Maximum committed offsets per coordinator; not configurable.
@@ -137,6 +139,7 @@ impl Default for Settings {
             pending_joins_max: 10_000,
             members_bytes_max: 32 << 20,
             shard_members_bytes_max: 128 << 20,
+            shard_stored_bytes_max: usize::MAX,
             groups_max: 20_000,
             offsets_max: 500_000,
             offsets_bytes_max: 64 << 20,

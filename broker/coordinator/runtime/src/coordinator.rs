@@ -4,6 +4,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use config::NodeConfig;
+use context::MemoryBudget;
 use coordinator_core::StateMachine;
 use metadata::PartitionId;
 
@@ -26,7 +27,16 @@ pub trait Coordinator: StateMachine {
     fn topic_settings(config: &NodeConfig) -> TopicSettings;
 
     /// Creates a state machine that is ready to replay its partition.
-    fn create(config: &NodeConfig) -> Self;
+    fn create(config: &NodeConfig, memory: &MemoryBudget) -> Self;
+
+    /// The memory of stored state that [`StateMachine::shared_bytes`] does not count.
+    fn stored_bytes(&self) -> usize {
+        0
+    }
+
+    /// Sets the sum of [`Self::stored_bytes`] over the shard's other state machines. Called before
+    /// each request that may append.
+    fn set_stored_bytes_elsewhere(&mut self, _bytes: usize) {}
 
     /// The timeout of requests with [`coordinator_core::RequestPolicy::has_commit_timeout`].
     fn commit_timeout(config: &NodeConfig) -> Duration {

@@ -143,6 +143,16 @@ impl<S: Coordinator> CoordinatorRuntime<S> {
         self.coordinator_shards.borrow().values().filter_map(|it| it.inspect(&read)).collect()
     }
 
+    /// The sum of a value over the loaded state machines of this shard.
+    pub(crate) fn sum(&self, read: impl Fn(&S) -> usize) -> usize {
+        self.coordinator_shards.borrow().values().filter_map(|it| it.inspect(&read)).sum()
+    }
+
+    /// The memory of the state that clients have created on this shard.
+    pub fn memory_bytes(&self) -> usize {
+        self.sum(|machine| machine.shared_bytes() + machine.stored_bytes())
+    }
+
     /// The partitions of the internal topic that have a coordinator on this shard.
     pub fn partitions(&self) -> Vec<i32> {
         self.coordinator_shards.borrow().keys().copied().collect()

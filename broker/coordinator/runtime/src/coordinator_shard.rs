@@ -113,6 +113,10 @@ impl<S: Coordinator> CoordinatorShard<S> {
         if policy.may_append && self.outbox.borrow().is_full() {
             return Err(RuntimeError::NotAvailable);
         }
+        if policy.may_append {
+            let all = shard.sum(S::stored_bytes);
+            self.modify(|machine| machine.set_stored_bytes_elsewhere(all - machine.stored_bytes()));
+        }
         if policy.uses_shared_memory {
             let all: usize = shard.inspect(S::shared_bytes).into_iter().sum();
             self.modify(|machine| machine.set_shared_bytes_elsewhere(all - machine.shared_bytes()));

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use config::NodeConfig;
+use context::{MemoryBudget, MemoryShare};
 use coordinator::{Call, CallResult, GroupCoordinator, GroupError, Settings, TransactionRef};
 use replica::VerifyError;
 
@@ -37,7 +38,7 @@ impl Coordinator for GroupCoordinator {
         }
     }
 
-    fn create(config: &NodeConfig) -> Self {
+    fn create(config: &NodeConfig, memory: &MemoryBudget) -> Self {
         let ms = |duration: Duration| i64::try_from(duration.as_millis()).unwrap_or(i64::MAX);
         let text = |key| config.values.get(key).unwrap_or_default().trim().to_lowercase();
         let policy = text("group.consumer.migration.policy");
@@ -56,8 +57,18 @@ impl Coordinator for GroupCoordinator {
             allows_upgrade: matches!(&*policy, "upgrade" | "bidirectional"),
             allows_downgrade: matches!(&*policy, "downgrade" | "bidirectional"),
             regex_refresh_interval_ms: refresh_ms.unwrap_or(defaults.regex_refresh_interval_ms),
+            shard_members_bytes_max: memory.client_items_max(1, defaults.shard_members_bytes_max),
+            shard_stored_bytes_max: memory.shard_bytes(MemoryShare::ClientState),
             ..defaults
         }))
+    }
+
+    fn stored_bytes(&self) -> usize {
+        GroupCoordinator::stored_bytes(self)
+    }
+
+    fn set_stored_bytes_elsewhere(&mut self, bytes: usize) {
+        GroupCoordinator::set_stored_bytes_elsewhere(self, bytes);
     }
 
     async fn perform(context: CallContext<Self>, call: Call) -> CallResult {

@@ -146,7 +146,7 @@ impl<S: Coordinator> CoordinatorShard<S> {
             let state = partition.state.borrow();
             (state.log_start_offset(), state.high_watermark())
         };
-        let coordinator = S::create(&shard.node.config);
+        let coordinator = S::create(&shard.node.config, &shard.node.memory);
         let mut replay = Replay { coordinator, log_start_offset: start, offset: start };
         while replay.offset < end {
             let before = replay.offset;

@@ -3,6 +3,7 @@
 use std::convert::Infallible;
 
 use config::{NodeConfig, ShareNodeConfig};
+use context::MemoryBudget;
 use share_coordinator::{ShareCoordinator, ShareError};
 
 use crate::{CallContext, Coordinator, CoordinatorRuntime, RuntimeError, TopicSettings};
@@ -33,7 +34,7 @@ impl Coordinator for ShareCoordinator {
         }
     }
 
-    fn create(_: &NodeConfig) -> Self {
+    fn create(_: &NodeConfig, _: &MemoryBudget) -> Self {
         ShareCoordinator::default()
     }
 

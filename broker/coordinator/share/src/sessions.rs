@@ -50,15 +50,21 @@ struct Session<Connection> {
 pub struct ShareSessions<Connection> {
     sessions: BTreeMap<SessionKey, Session<Connection>>,
     partitions: usize,
+    partitions_max: usize,
 }
 
 impl<Connection> Default for ShareSessions<Connection> {
     fn default() -> Self {
-        ShareSessions { sessions: BTreeMap::new(), partitions: 0 }
+        ShareSessions { sessions: BTreeMap::new(), partitions: 0, partitions_max: PARTITIONS_MAX }
     }
 }
 
 impl<Connection: PartialEq> ShareSessions<Connection> {
+    /// Sessions with at most `partitions_max` partitions in total, if that is below the default.
+    pub fn within(partitions_max: usize) -> Self {
+        ShareSessions { partitions_max: partitions_max.min(PARTITIONS_MAX), ..Self::default() }
+    }
+
     pub fn count(&self) -> usize {
         self.sessions.len()
     }
@@ -75,7 +81,7 @@ impl<Connection: PartialEq> ShareSessions<Connection> {
         if !is_replacement && self.sessions.len() >= sessions_max {
             return Err(SessionError::LimitReached);
         }
-        if self.partitions + partitions.len() > PARTITIONS_MAX {
+        if self.partitions + partitions.len() > self.partitions_max {
             return Err(SessionError::LimitReached);
         }
         let session =
@@ -95,7 +101,7 @@ impl<Connection: PartialEq> ShareSessions<Connection> {
         let session = self.sessions.get_mut(key).ok_or(SessionError::NotFound)?;
         let mut added = BTreeSet::from_iter(requested);
         added.retain(|partition| !session.partitions.contains(partition));
-        if self.partitions + added.len() > PARTITIONS_MAX {
+        if self.partitions + added.len() > self.partitions_max {
             return Err(SessionError::LimitReached);
         }
         session.advance(epoch)?;

@@ -6,6 +6,7 @@ mod exposition;
 mod jmx_names;
 mod kafka_exporter_names;
 mod latency_buckets;
+mod memory;
 mod pages;
 mod process;
 mod selection;

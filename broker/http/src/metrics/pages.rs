@@ -12,7 +12,7 @@ use runtime::time::wall_clock_ms;
 use super::exposition::{Exposition, label};
 use super::jmx_names::{self, LatencyWindow};
 use super::selection::Selection;
-use super::{by_name, by_shard, kafka_exporter_names, process, totals};
+use super::{by_name, by_shard, kafka_exporter_names, memory, process, totals};
 use crate::readiness;
 use crate::replica_health::ReplicaHealth;
 
@@ -42,6 +42,7 @@ impl MetricsPages {
         by_shard::write_apis(&mut page, &node.metrics.api_stats());
         by_shard::write_followers(&mut page, &node.metrics);
         self.write_identity(&mut page);
+        memory::write(&mut page, node);
         process::write(&mut page, self.started_ms);
         node.metrics.client_series.render(wall_clock_ms(), &mut page.0);
         let is_ready = readiness::reasons(node.is_ready(), &node.metrics).is_empty();

@@ -16,4 +16,5 @@ pub use partition_state::{AppendOutcome, PartitionState, ReadStart, StoredLog};
 pub use producer::{ActiveProducer, SequenceError};
 pub use producer_budget::ProducerBudget;
 pub use producer_state::{MissingBatch, ProducerStates};
+pub use tail_cache::cached_bytes;
 pub use waiters::{FetchSignal, ProduceJoin, ProduceTicket};

@@ -12,6 +12,15 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 
+/// The memory of a cached batch beyond its bytes: its slot in a queue that is half full, the
+/// allocator's header and a reference count. That is more than the smallest batches take.
+const BATCH_OVERHEAD_BYTES: usize = 2 * size_of::<TailBatch>() + 48;
+
+/// The memory of a batch of `bytes` in the cache. All sizes but those of reads are in this measure.
+pub fn cached_bytes(bytes: usize) -> usize {
+    bytes + BATCH_OVERHEAD_BYTES
+}
+
 /// One committed batch.
 #[derive(Clone, Debug)]
 pub struct TailBatch {
@@ -47,7 +56,7 @@ impl TailCache {
                 last.last_offset
             );
         }
-        self.bytes += batch.bytes.len();
+        self.bytes += cached_bytes(batch.bytes.len());
         self.batches.push_back(batch);
     }
 
@@ -123,7 +132,7 @@ impl TailCache {
             if b.last_offset >= end {
                 break;
             }
-            self.flushed_bytes += b.bytes.len();
+            self.flushed_bytes += cached_bytes(b.bytes.len());
             self.flushed += 1;
         }
     }
@@ -134,6 +143,7 @@ impl TailCache {
         while freed < bytes && self.flushed > 0 {
             freed += self.pop_front();
         }
+        self.shrink();
         freed
     }
 
@@ -143,6 +153,7 @@ impl TailCache {
         while self.batches.front().is_some_and(|b| b.last_offset < log_start_offset) {
             freed += self.pop_front();
         }
+        self.shrink();
         freed
     }
 
@@ -155,12 +166,20 @@ impl TailCache {
         let Some(b) = self.batches.pop_front() else {
             return 0;
         };
-        self.bytes -= b.bytes.len();
+        let bytes = cached_bytes(b.bytes.len());
+        self.bytes -= bytes;
         if self.flushed > 0 {
             self.flushed -= 1;
-            self.flushed_bytes -= b.bytes.len();
+            self.flushed_bytes -= bytes;
         }
-        b.bytes.len()
+        bytes
+    }
+
+    /// Otherwise every partition would keep the capacity of its largest burst.
+    fn shrink(&mut self) {
+        if self.batches.len() <= self.batches.capacity() / 4 {
+            self.batches.shrink_to(2 * self.batches.len());
+        }
     }
 }
 
@@ -181,7 +200,7 @@ mod tests {
     fn clearing_frees_the_cached_bytes_once() {
         let mut c = cache(3);
         c.mark_flushed(2);
-        assert_eq!((c.clear(), c.clear()), (30, 0));
+        assert_eq!((c.clear(), c.clear()), (3 * cached_bytes(10), 0));
         c.mark_flushed(6);
         assert_eq!((c.evict(30), c.bytes(), c.unflushed_bytes()), (0, 0, 0));
     }
@@ -205,12 +224,23 @@ mod tests {
         assert_eq!(c.evict(1000), 0);
         c.mark_flushed(4);
         assert_eq!(c.unflushed(1000).len(), 2);
-        assert_eq!(c.unflushed_bytes(), 20);
-        assert_eq!(c.evict(15), 20);
-        assert_eq!((c.bytes(), c.start()), (20, Some(4)));
+        let one = cached_bytes(10);
+        assert_eq!(c.unflushed_bytes(), 2 * one);
+        assert_eq!(c.evict(one + 1), 2 * one);
+        assert_eq!((c.bytes(), c.start()), (2 * one, Some(4)));
         let mut out = Vec::new();
         assert_eq!(c.read(1, 8, 100, true, &mut out), None, "evicted offsets are not here");
-        assert_eq!(c.trim(6), 10);
+        assert_eq!(c.trim(6), one);
         assert!(c.is_dirty());
+    }
+
+    #[test]
+    fn the_queue_shrinks_with_the_batches_of_a_burst() {
+        let mut c = cache(10_000);
+        c.mark_flushed(20_000);
+        c.evict(9_990 * cached_bytes(10));
+        assert!(c.batches.capacity() <= 40, "{}", c.batches.capacity());
+        c.trim(20_000);
+        assert_eq!((c.batches.capacity(), c.bytes()), (0, 0));
     }
 }

@@ -17,6 +17,8 @@ use std::task::{Poll, Waker};
 pub const FETCH_SIGNALS_MAX: usize = 10_000;
 /// Queue capacity that is kept while no fetch waits.
 const FETCH_SIGNALS_KEPT: usize = 16;
+/// Queue capacity that is kept while no produce waits.
+const PRODUCE_TICKETS_KEPT: usize = 256;
 
 /// Completion of one produce request on this shard.
 #[derive(Debug, Default)]
@@ -190,6 +192,9 @@ impl Waiters {
     pub fn advanced(&mut self, high_watermark: i64) {
         while self.produce.front().is_some_and(|(last, _)| *last < high_watermark) {
             self.produce.pop_front();
+        }
+        if self.produce.is_empty() {
+            self.produce.shrink_to(PRODUCE_TICKETS_KEPT);
         }
         self.wake_fetches();
     }

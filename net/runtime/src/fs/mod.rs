@@ -22,5 +22,5 @@ pub use names::{
     DirEntry, DiskSpace, create_dir_all, disk_space, exists, read, read_dir, remove_dir_all,
     remove_file, rename, rename_if, sync_dir, temp_path, write_atomic, write_temp_file,
 };
-pub use slab::{SLAB_BYTES, release_free_slabs};
+pub use slab::{SLAB_BYTES, release_all_free_slabs, release_free_slabs};
 pub use slab_remainders::SlabRemainders;

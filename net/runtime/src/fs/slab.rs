@@ -75,6 +75,11 @@ pub fn release_free_slabs() {
     FREE_LIST.with_borrow_mut(FreeList::release);
 }
 
+/// Returns all of this thread's free slabs to the operating system.
+pub fn release_all_free_slabs() {
+    FREE_LIST.set(FreeList::new());
+}
+
 /// Memory of [`SLAB_BYTES`]; not cleared.
 pub(super) struct Slab {
     mapping: Option<Mapping>,

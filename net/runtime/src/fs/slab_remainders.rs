@@ -20,9 +20,12 @@ impl SlabRemainders {
     }
 
     /// The smallest piece that fits `bytes` (at most [`SLAB_BYTES`]), or a new slab. The caller
-    /// should return its remainder.
+    /// should return its remainder. A process with a small footprint gets a plain allocation.
     pub fn take(&mut self, bytes: usize) -> AlignedBuf {
         assert!(bytes <= SLAB_BYTES, "{bytes} bytes in a slab");
+        if crate::memory::has_small_footprint() {
+            return AlignedBuf::with_capacity(bytes);
+        }
         let fits = self.pieces.iter().enumerate().filter(|(_, piece)| piece.capacity() >= bytes);
         let smallest = fits.min_by_key(|(_, piece)| piece.capacity()).map(|(at, _)| at);
         smallest.map_or_else(AlignedBuf::in_slab, |at| self.pieces.swap_remove(at))
@@ -35,6 +38,11 @@ impl SlabRemainders {
             self.keep(remainder);
         }
         piece
+    }
+
+    /// Drops all remainders, each of which pins its slab.
+    pub fn clear(&mut self) {
+        self.pieces.clear();
     }
 
     /// Keeps the remainder of a buffer.

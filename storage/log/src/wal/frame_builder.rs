@@ -14,6 +14,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use runtime::fs::{AlignedBuf, SLAB_BYTES, SlabRemainders};
+use runtime::memory::MAPPED_BYTES_MIN;
 
 use super::FRAME_ALIGNMENT;
 use super::frame::{FrameHeader, HEADER_BYTES, frame_bytes};
@@ -24,6 +25,8 @@ pub const PAYLOAD_BYTES_MAX: usize = (64 << 20) - HEADER_BYTES;
 /// Payloads up to this size are copied out of their frame, whose padding may be most of it.
 const COPIED_PAYLOAD_BYTES_MAX: usize = 4 << 10;
 
+/// A payload that fills less than this fraction of its buffer is copied too.
+const SPARSE_DIVISOR: usize = 4;
 /// Frames that expect less than this do not come from slabs.
 const SLAB_FRAME_BYTES_MIN: usize = 128 << 10;
 
@@ -33,6 +36,11 @@ const RESTS_MAX: usize = 4;
 thread_local! {
     /// The unused remainders of this thread's slabs.
     static RESTS: RefCell<SlabRemainders> = const { RefCell::new(SlabRemainders::new(RESTS_MAX)) };
+}
+
+/// Gives up this thread's partly used slabs, which are then freed with their last frames.
+pub fn release_slab_remainders() {
+    RESTS.with_borrow_mut(SlabRemainders::clear);
 }
 
 fn room_for(bytes: usize) -> AlignedBuf {
@@ -137,9 +145,12 @@ impl FrameBuilder {
         if let Some(rest) = self.buffer.split_remainder() {
             RESTS.with_borrow_mut(|rests| rests.keep(rest));
         }
+        // Room that was reserved for a larger window. In a mapping it was never touched.
+        let capacity = self.buffer.capacity();
+        let is_sparse = capacity < MAPPED_BYTES_MIN && end < capacity / SPARSE_DIVISOR;
         let frame = self.buffer.freeze();
         let payload = frame.slice(HEADER_BYTES..end);
-        if payload.len() <= COPIED_PAYLOAD_BYTES_MAX {
+        if payload.len() <= COPIED_PAYLOAD_BYTES_MAX || is_sparse {
             let copied = Bytes::copy_from_slice(&payload);
             return (frame, copied);
         }

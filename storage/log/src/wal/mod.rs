@@ -31,7 +31,7 @@ mod write_queue;
 
 pub use error::{Found, WalError};
 pub use frame::{FRAME_ALIGNMENT, FrameTag, SealedFrame};
-pub use frame_builder::{FrameBuilder, PAYLOAD_BYTES_MAX};
+pub use frame_builder::{FrameBuilder, PAYLOAD_BYTES_MAX, release_slab_remainders};
 pub use options::WalOptions;
 pub use position::{ReplayPoint, WalPosition};
 pub use reader::{RecoveredFrame, WalReader};

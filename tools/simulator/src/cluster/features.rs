@@ -25,6 +25,8 @@ pub enum Feature {
     ProducerBound,
     /// Volumes of 64 MiB that fill up
     SmallVolume,
+    /// A memory budget so small that fetches wait and Raft entries are released early
+    SmallBudget,
     /// All disks are full at the same time
     FullDisks,
     /// The scrubber runs every few seconds
@@ -65,6 +67,7 @@ impl Feature {
             Feature::FailingPartition | Feature::WalTail => 20,
             Feature::ProcessCrashes | Feature::ProducerBound | Feature::FullDisks => 15,
             Feature::Registry => 25,
+            Feature::SmallBudget => 20,
             Feature::SmallVolume => 5,
         }
     }

@@ -412,6 +412,10 @@ impl Plan {
         if self.has(Feature::Compaction) {
             properties.push(("log.cleaner.backoff.ms", 500 + self.choice("cleaner", 3_000)));
         }
+        if self.has(Feature::SmallBudget) {
+            properties.push(("millrace.memory.bytes", 2 << (20 + 2 * self.choice("budget", 2))));
+            properties.push(("millrace.node.partitions.max", 1_000));
+        }
         if self.has(Feature::ProducerBound) {
             properties.push(("millrace.producer.ids.max", 2 + self.choice("producers", 10)));
         }

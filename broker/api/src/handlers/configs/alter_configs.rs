@@ -300,7 +300,12 @@ fn altered(
         }
         ConfigResource::Broker(node) => {
             let scope = node.map_or(DynamicScope::Cluster, |_| DynamicScope::Node);
-            alter_broker(image, scope, from, alterations, requested.replaces)?
+            let after = alter_broker(image, scope, from, alterations, requested.replaces)?;
+            let own_key = |name: &str| {
+                config::broker_key(name).filter(|_| name.starts_with("millrace.node."))
+            };
+            overrides::check_format(image, &after, own_key)?;
+            after
         }
         ConfigResource::ClientMetrics(_) => client_metrics::altered(from, alterations)?,
     };

@@ -27,6 +27,7 @@ pub(super) fn check_format(
 ) -> Result<(), InvalidConfig> {
     let needed = |name: &str| match find(name) {
         Some(key) if key.name.starts_with(config::SCHEMA_KEY_PREFIX) => FormatVersion::V4,
+        Some(key) if key.name == "millrace.node.partitions.max" => FormatVersion::V5,
         Some(key) if key.since_kafka_4_4 => FormatVersion::V2,
         _ => FormatVersion::V1,
     };

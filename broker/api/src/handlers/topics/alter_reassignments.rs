@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cluster::Change;
-use metadata::{Image, MetadataRecord, NodeId, PartitionId, Placer, RaftGroupId};
+use metadata::{Image, MetadataRecord, NodeId, PartitionId, PartitionRoom, Placer, RaftGroupId};
 use protocol::messages::alter_partition_reassignments_request::ReassignablePartition;
 use protocol::messages::alter_partition_reassignments_response::{
     ReassignablePartitionResponse, ReassignableTopicResponse,
@@ -80,13 +80,13 @@ pub(super) fn decide(
     request: &AlterPartitionReassignmentsRequest,
 ) -> Change<AlterPartitionReassignmentsResponse> {
     let allow = request.allow_replication_factor_change;
-    let mut placer = Placer::new(image);
+    let (mut placer, mut room) = (Placer::new(image), PartitionRoom::new(image));
     let mut plans: BTreeMap<PartitionId, Plan> = BTreeMap::new();
     let mut responses = Vec::with_capacity(request.topics.len());
     for topic in &request.topics {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for requested in &topic.partitions {
-            let outcome = plan(image, &mut placer, &topic.name, requested, allow);
+            let outcome = plan(image, &mut placer, &mut room, &topic.name, requested, allow);
             let response = ReassignablePartitionResponse::default()
                 .with_partition_index(requested.partition_index)
                 .with_error_message(None);
@@ -152,6 +152,7 @@ fn records(
 fn plan(
     image: &Image,
     placer: &mut Placer<'_>,
+    room: &mut PartitionRoom<'_>,
     name: &str,
     requested: &ReassignablePartition,
     allow_other_factor: bool,
@@ -184,6 +185,9 @@ fn plan(
     if image.reassignment_of(id).is_some_and(|moving| image.voters(moving.to) == target) {
         return Ok((id, Plan::Keep));
     }
+    let moving = image.reassignment_of(id).map_or(&[][..], |moving| image.voters(moving.to));
+    let is_added = |node: &NodeId| !image.voters(from).contains(node) && !moving.contains(node);
+    room.add(target.iter().copied().filter(is_added))?;
     let to = placer.place_reassignment(from, &target).ok_or_else(|| {
         let message = format!("No raft group can have the voters {list:?}.");
         ApiError::new(ErrorCode::InvalidReplicaAssignment, message)

@@ -2,14 +2,19 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
+use std::time::Duration;
+
+use context::LogRateLimiter;
 
 /// The most topics that a shard auto-creates at a time; others are created on a later request.
 const CREATING_MAX: usize = 1000;
+const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The names of the topics whose creation has not completed.
 #[derive(Default)]
 pub(crate) struct AutoCreations {
     creating: RefCell<BTreeSet<String>>,
+    warning: LogRateLimiter,
 }
 
 impl AutoCreations {
@@ -31,6 +36,11 @@ impl AutoCreations {
     /// Whether the creation of a topic has begun and not ended.
     pub fn is_creating(&self, name: &str) -> bool {
         self.creating.borrow().contains(name)
+    }
+
+    /// Rate-limits the warning about rejected creations.
+    pub fn is_warning_due(&self) -> bool {
+        self.warning.is_due(WARNING_INTERVAL)
     }
 
     /// Unmarks topics whose creation has succeeded or failed.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use cluster::Change;
 use coordinator_runtime::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
-use metadata::{Image, MetadataRecord, PartitionRecord, Placer, Topic};
+use metadata::{Image, MetadataRecord, PartitionRecord, PartitionRoom, Placer, Topic};
 use protocol::ErrorCode;
 use protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
@@ -12,6 +12,7 @@ use protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse};
 
 use super::assignment::{check_replicas, place, place_on};
 use super::name::partitions_max;
+use super::partition_limit::admit;
 use super::{ApiError, NEW_PARTITIONS_MAX, leader_wait_timeout};
 use crate::error_codes::KafkaCode;
 use crate::request_context::{Operation, RequestContext};
@@ -58,11 +59,14 @@ pub(super) fn decide(
     for topic in &request.topics {
         *counts.entry(&topic.name).or_default() += 1;
     }
-    let mut placer = Placer::new(image);
+    let (mut placer, mut on_nodes) = (Placer::new(image), PartitionRoom::new(image));
     let (mut records, mut results, mut room) = (Vec::new(), Vec::new(), NEW_PARTITIONS_MAX);
     for requested in &request.topics {
         let plan = match counts.get_mut(&**requested.name) {
-            Some(1) => plan(image, &mut placer, requested, &mut room),
+            Some(1) => plan(image, &mut placer, requested, &mut room).and_then(|plan| {
+                admit(&mut on_nodes, &placer, &plan.1)?;
+                Ok(plan)
+            }),
             Some(0) | None => continue,
             Some(count) => {
                 *count = 0; // A duplicate topic gets one result.

@@ -7,7 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cluster::Change;
 use config::{ConfigEntry, ConfigSource, NodeConfig, TopicOverrides};
-use metadata::{CopyRecord, CopyWriter, Image, MetadataRecord, PartitionRecord, Placer, TopicId};
+use metadata::{
+    CopyRecord, CopyWriter, Image, MetadataRecord, PartitionRecord, PartitionRoom, Placer, TopicId,
+};
 use protocol::messages::create_topics_request::CreatableTopic;
 use protocol::messages::create_topics_response::{CreatableTopicConfigs, CreatableTopicResult};
 use protocol::messages::{CreateTopicsRequest, CreateTopicsResponse, TopicName};
@@ -15,6 +17,7 @@ use protocol::{ErrorCode, StrBytes, Uuid};
 
 use super::assignment::{check_replicas, place, place_on};
 use super::name::{check_collision, check_name};
+use super::partition_limit::{admit, is_exempt};
 use super::{ApiError, NEW_PARTITIONS_MAX, leader_wait_timeout};
 use crate::error_codes::KafkaCode;
 use crate::handlers::configs::overrides::{check_topic, log_warnings};
@@ -81,7 +84,7 @@ pub(super) fn decide(
     for topic in &request.topics {
         *counts.entry(topic.name.to_string()).or_default() += 1;
     }
-    let mut placer = Placer::new(image);
+    let (mut placer, mut room) = (Placer::new(image), PartitionRoom::new(image));
     let (mut records, mut response, mut seen) = (Vec::new(), Vec::new(), BTreeSet::new());
     for topic in &request.topics {
         let result = CreatableTopicResult::default().with_name(topic.name.clone());
@@ -90,7 +93,12 @@ pub(super) fn decide(
                 ErrorCode::PolicyViolation,
                 "Excessively large number of partitions per request.",
             )),
-            1 => plan(image, config, &mut placer, topic),
+            1 => plan(image, config, &mut placer, topic).and_then(|plan| {
+                if !is_exempt(&topic.name, plan.partitions.len()) {
+                    admit(&mut room, &placer, &plan.partitions)?;
+                }
+                Ok(plan)
+            }),
             _ => Err(ApiError::new(ErrorCode::InvalidRequest, "Duplicate topic name.")),
         };
         if !seen.insert(&**topic.name) {

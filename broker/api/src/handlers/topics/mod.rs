@@ -15,6 +15,7 @@ pub mod delete_topics;
 mod limits;
 pub mod list_reassignments;
 mod name;
+pub(crate) mod partition_limit;
 #[cfg(test)]
 mod reassignment_tests;
 #[cfg(test)]

@@ -189,3 +189,19 @@ fn reassignments_survive_a_metadata_snapshot_and_end_with_their_topic() {
     apply(&mut image, vec![MetadataRecord::DeleteTopic { topic: TOPIC }]);
     assert!(image.reassignments.is_empty());
 }
+
+#[test]
+fn a_node_at_its_partition_limit_can_lose_replicas_but_not_gain_any() {
+    let mut image = image();
+    let limit = metadata::ConfigChange {
+        key: "millrace.node.partitions.max".to_owned(),
+        value: Some("2".to_owned()),
+    };
+    let resource = metadata::ConfigResource::Broker(None);
+    apply(&mut image, vec![MetadataRecord::AlterConfig { resource, changes: vec![limit] }]);
+    let to_three = [0, 1, 2].map(|index| (index, Some(&[1, 3][..])));
+    let expected = [ErrorCode::None, ErrorCode::None, ErrorCode::PolicyViolation];
+    assert_eq!(alter(&mut image, "t", true, &to_three), expected);
+    assert_eq!(alter(&mut image, "t", true, &to_three), expected, "adding replicas count once");
+    assert_eq!(alter(&mut image, "t", true, &[(2, Some(&[1, 4]))]), [ErrorCode::None]);
+}

@@ -219,3 +219,17 @@ fn a_topic_is_deleted_by_name_or_id_and_gets_another_id_when_it_is_created_again
     create(&mut image, vec![topic("a", 1)]);
     assert_ne!(id(&image, "a"), first);
 }
+
+#[test]
+fn the_topics_of_one_request_and_added_partitions_count_towards_the_limit_of_the_node() {
+    let text = "node.id=1\nlog.dirs=/x\nmillrace.node.partitions.max=10";
+    let limited = NodeConfig::from_properties(text).expect("a good file").0;
+    let records = image().to_records();
+    let mut image = Image::empty("cluster", NodeId(1), 2, Arc::new(limited.values));
+    apply(&mut image, records);
+    let full = protocol::ErrorCode::PolicyViolation.code();
+    let topics = vec![topic("a", 6), topic("b", 5), topic("c", 3)];
+    assert_eq!(create(&mut image, topics), [0, full, 0]);
+    assert_eq!([grow(&mut image, "c", 5), grow(&mut image, "c", 4)], [full, 0]);
+    assert_eq!(create(&mut image, vec![topic("_schemas", 1), topic("d", 1)]), [0, full]);
+}

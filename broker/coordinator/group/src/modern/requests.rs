@@ -81,7 +81,7 @@ impl GroupCoordinator {
         if !is_usable {
             return Err(not_found(id, group_type, !is_new));
         }
-        if is_new && self.groups.len() >= self.settings.groups_max {
+        if is_new && (self.groups.len() >= self.settings.groups_max || self.is_shard_full()) {
             let message = "The coordinator has reached its limit on groups.";
             return Err(GroupError::GroupMaxSizeReached.because(message));
         }

@@ -4,6 +4,7 @@ use std::rc::Rc;
 
 use cluster::{ClusterShard, next_producer_id};
 use config::NodeConfig;
+use context::MemoryBudget;
 use coordinator_core::Marker;
 use coordinator_transaction::{
     Call, CallResult, EndCause, Markers, Protocol, Settings, TransactionCoordinator,
@@ -52,14 +53,18 @@ impl Coordinator for TransactionCoordinator {
         }
     }
 
-    fn create(config: &NodeConfig) -> Self {
+    fn create(config: &NodeConfig, memory: &MemoryBudget) -> Self {
         let config = &config.transactions;
+        let defaults = Settings::default();
+        let shard_bytes_max = memory.client_items_max(1, defaults.shard_bytes_max);
         TransactionCoordinator::new(Settings {
             timeout_ms_max: config.timeout_ms_max,
             timeout_check_interval_ms: config.timeout_check_interval_ms,
             id_expiration_ms: config.id_expiration_ms,
             expiration_check_interval_ms: config.expiration_check_interval_ms,
-            ..Settings::default()
+            shard_ids_bytes_max: shard_bytes_max / 4 * 3,
+            shard_bytes_max,
+            ..defaults
         })
     }
 

@@ -1,0 +1,33 @@
+//! Publishes this node's limit on partition replicas in the metadata log.
+//!
+//! Runs on the metadata shard of a cluster node, once per start. The limit is not part of the
+//! registration, because a node may register long before format version 5 is finalized.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use metadata::{FormatVersion, Image};
+use runtime::time::sleep;
+
+use crate::metadata_writer::Change;
+use crate::shard::ClusterShard;
+
+const RETRY_AFTER: Duration = Duration::from_secs(1);
+
+/// Returns once the metadata has this node's limit.
+pub async fn publish(shard: Rc<ClusterShard>) {
+    while shard.image().format_version() < FormatVersion::V5 {
+        shard.replicas.next_image().await;
+    }
+    while shard.image().unpublished_capacity().is_some() {
+        let publish = |image: &Image| Change {
+            records: Vec::from_iter(image.unpublished_capacity()),
+            response: (),
+        };
+        match shard.controller().change_metadata(publish).await {
+            Ok(()) => return,
+            Err(error) => tracing::debug!(%error, "failed to publish the partition limit"),
+        }
+        sleep(RETRY_AFTER).await;
+    }
+}

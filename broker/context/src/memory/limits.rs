@@ -1,0 +1,159 @@
+//! The limits of each layer that follow from the memory budget.
+//!
+//! A budget only lowers a default, and never changes a configured value. Every limit has a floor
+//! that admits one batch or request, so a node makes progress with any budget.
+
+use config::NodeConfig;
+use raft_group::RaftOptions;
+
+use super::budget::MemoryBudget;
+use super::share::MemoryShare;
+
+const KIB: usize = 1 << 10;
+const MIB: usize = 1 << 20;
+
+/// The floor of the limits on Raft entries. The simulator's entries are small.
+const LOG_BYTES_MIN: usize = if cfg!(simulation) { 16 * KIB } else { MIB };
+/// The automatic shard count leaves each shard at least this much of the budget.
+pub const SHARD_BYTES_MIN: usize = 64 * MIB;
+/// With less per shard, the rounding to whole slabs could exceed the budget.
+const SLAB_SHARD_BYTES_MIN: usize = 512 * MIB;
+/// The memory of a replica that has been written and read, with its metadata.
+pub const PARTITION_BYTES: usize = 4 * KIB;
+/// The memory of one producer's state in one partition.
+pub const PRODUCER_STATE_BYTES: usize = 256;
+/// The memory of an idle connection.
+pub const CONNECTION_BYTES: usize = 2 * KIB;
+
+impl MemoryBudget {
+    /// Whether the node should give up speed to keep resident memory close to the bytes in use.
+    pub fn is_tight(&self) -> bool {
+        self.per_shard_bytes() < SLAB_SHARD_BYTES_MIN
+    }
+
+    /// The default of `millrace.node.partitions.max`.
+    pub fn partitions_max(&self) -> usize {
+        (self.bytes(MemoryShare::Partitions) / PARTITION_BYTES).clamp(1, i32::MAX as usize)
+    }
+
+    /// Lowers the defaults of `config` to this budget.
+    pub fn fit_config(&self, config: &mut NodeConfig) {
+        config.lower_defaults(&self.key_limits());
+    }
+
+    fn key_limits(&self) -> [(&'static str, usize); 8] {
+        let share = |share| self.shard_bytes(share);
+        let producers = share(MemoryShare::ClientState) / PRODUCER_STATE_BYTES;
+        let connections = self.bytes(MemoryShare::Connections) / CONNECTION_BYTES;
+        [
+            // Unflushed batches take up to this much, and flushed ones half as much again.
+            ("millrace.tail.cache.bytes", (share(MemoryShare::TailCache) / 2).max(MIB)),
+            // Complete and partial requests each take up to this much.
+            ("millrace.request.memory.bytes", (share(MemoryShare::Requests) / 2).max(MIB)),
+            // One request per shard may exceed the share.
+            ("socket.request.max.bytes", (self.per_shard_bytes() / 4).max(8 * MIB)),
+            ("millrace.connection.unsent.bytes", (share(MemoryShare::Responses) / 16).max(MIB)),
+            ("millrace.replica.lag.max.bytes", (share(MemoryShare::Wal) / 2).max(2 * MIB)),
+            ("millrace.producer.ids.max", producers.max(10_000)),
+            ("max.connections", connections.max(1_000)),
+            ("millrace.node.partitions.max", self.partitions_max()),
+        ]
+    }
+
+    /// Warnings about configured values that let the node exceed the budget.
+    pub fn warnings(&self, config: &NodeConfig) -> Vec<String> {
+        let budget_mib = self.total_bytes() / MIB;
+        let mut warnings = Vec::new();
+        for (name, fitting) in self.key_limits() {
+            let configured = config.values.set_value(name).and_then(|it| it.trim().parse().ok());
+            if let Some(configured) = configured.filter(|it: &usize| *it > fitting) {
+                warnings.push(format!(
+                    "{name}={configured} lets the node exceed its memory budget of {budget_mib} \
+                     MiB; lower it to {fitting}, or raise millrace.memory.bytes"
+                ));
+            }
+        }
+        if self.per_shard_bytes() < SHARD_BYTES_MIN / 2 {
+            warnings.push(format!(
+                "the memory budget of {budget_mib} MiB leaves each shard less than {} MiB, so the \
+                 node may exceed it; lower millrace.shards, or raise millrace.memory.bytes",
+                SHARD_BYTES_MIN / 2 / MIB
+            ));
+        }
+        warnings
+    }
+
+    /// `options` with queues and windows that fit a shard's part of the WAL share.
+    pub fn fit_raft(&self, options: RaftOptions) -> RaftOptions {
+        let share = self.shard_bytes(MemoryShare::Wal);
+        // Without slabs, a frame above 4 MiB is copied whenever it grows.
+        let window = if self.is_tight() { (share / 8).clamp(MIB, 4 * MIB) } else { usize::MAX };
+        RaftOptions {
+            window_bytes_max: options.window_bytes_max.min(window),
+            queued_bytes_max: options.queued_bytes_max.min((share / 4).max(2 * LOG_BYTES_MIN)),
+            peer_log_bytes_max: options.peer_log_bytes_max.min(self.retained_log_bytes_max()),
+            ..options
+        }
+    }
+
+    /// The bytes of flushed Raft entries that a shard keeps for replicas outside the ISR.
+    pub fn retained_log_bytes_max(&self) -> usize {
+        (self.shard_bytes(MemoryShare::Wal) / 2).max(LOG_BYTES_MIN)
+    }
+
+    /// The bytes that a shard may queue for one peer, at most `default`.
+    pub fn peer_queue_bytes_max(&self, default: usize) -> usize {
+        default.min(self.shard_bytes(MemoryShare::Peers).max(4 * MIB))
+    }
+
+    /// How many items of `item_bytes` one kind of client state may have on a shard, at most
+    /// `default`. Each kind may fill half of the share, since few nodes have much of every kind.
+    pub fn client_items_max(&self, item_bytes: usize, default: usize) -> usize {
+        default.min((self.shard_bytes(MemoryShare::ClientState) / 2).max(MIB) / item_bytes)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::memory::HostMemory;
+
+    fn fitted(settings: &str, shards: usize) -> (MemoryBudget, NodeConfig) {
+        let text = format!("node.id=1\nlog.dirs=/x\n{settings}");
+        let mut config = NodeConfig::from_properties(&text).unwrap().0;
+        let host = HostMemory { ram_bytes: 16 << 30, cgroup_bytes: None };
+        let budget = MemoryBudget::new(&config, shards, host);
+        budget.fit_config(&mut config);
+        (budget, config)
+    }
+
+    #[test]
+    fn a_large_budget_keeps_the_defaults_and_has_room_for_300_000_partitions() {
+        let (budget, config) = fitted("", 2);
+        assert_eq!(config.tail_cache_bytes, 128 * MIB);
+        assert_eq!(config.limits.request_memory_bytes, 256 * MIB);
+        assert_eq!(config.limits.connections_max, 10_000);
+        assert!(config.node_partitions_max > Some(300_000));
+        assert!(!budget.is_tight() && budget.warnings(&config).is_empty());
+    }
+
+    #[test]
+    fn a_small_budget_lowers_defaults_also_after_a_dynamic_change() {
+        let (budget, config) = fitted("millrace.memory.bytes=268435456", 2);
+        assert!(budget.is_tight() && budget.warnings(&config).is_empty());
+        for config in [NodeConfig::with_values(config.values.clone()).unwrap(), config] {
+            assert_eq!(config.tail_cache_bytes / MIB, 8);
+            assert_eq!(config.limits.request_memory_bytes / MIB, 5);
+            assert_eq!(config.node_partitions_max, Some(10_485));
+        }
+    }
+
+    #[test]
+    fn a_configured_value_is_used_as_it_is_with_a_warning() {
+        let text = "millrace.memory.bytes=268435456\nmillrace.request.memory.bytes=134217728";
+        let (budget, config) = fitted(text, 2);
+        assert_eq!(config.limits.request_memory_bytes, 128 * MIB);
+        let warnings = budget.warnings(&config);
+        assert!(matches!(&warnings[..], [only] if only.starts_with("millrace.request.memory")));
+    }
+}

@@ -1,0 +1,51 @@
+//! The memory of the process: how much is resident, and how readily it returns to the system.
+//!
+//! By default freed memory is kept for reuse, in slabs and in the allocator's arenas, because fresh
+//! pages are expensive. A process with little memory calls [`prefer_small_footprint`] instead. The
+//! simulated world has no resident memory, and there these functions do nothing.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+
+static HAS_SMALL_FOOTPRINT: AtomicBool = AtomicBool::new(false);
+
+/// With a small footprint, each allocation of at least this size is a mapping of its own.
+pub const MAPPED_BYTES_MIN: usize = 256 << 10;
+
+/// Makes the whole process use neither slabs nor huge pages, and unmap large buffers when they are
+/// freed. Resident memory then follows the bytes in use, at the cost of page faults. Call it before
+/// the shards start.
+pub fn prefer_small_footprint() {
+    HAS_SMALL_FOOTPRINT.store(true, Ordering::Relaxed);
+    // SAFETY: these calls take plain integers and only change later allocations.
+    #[cfg(all(target_env = "gnu", not(simulation)))]
+    unsafe {
+        /// Free memory that an arena keeps at its end.
+        const KEPT_BYTES: libc::c_int = 1 << 20;
+        libc::mallopt(libc::M_MMAP_THRESHOLD, MAPPED_BYTES_MIN as libc::c_int);
+        libc::mallopt(libc::M_TRIM_THRESHOLD, KEPT_BYTES);
+        let (on, unused): (libc::c_ulong, libc::c_ulong) = (1, 0);
+        libc::prctl(libc::PR_SET_THP_DISABLE, on, unused, unused, unused);
+    }
+}
+
+pub(crate) fn has_small_footprint() -> bool {
+    HAS_SMALL_FOOTPRINT.load(Ordering::Relaxed)
+}
+
+/// The resident memory of the process; `None` if `/proc` cannot be read.
+pub fn resident_bytes() -> Option<usize> {
+    if cfg!(simulation) {
+        return None;
+    }
+    let status = std::fs::read_to_string("/proc/self/status").ok()?;
+    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
+    line.split_whitespace().next()?.parse::<usize>().ok().map(|kib| kib << 10)
+}
+
+/// Returns the free pages of all allocator arenas to the system, from another thread. Each arena is
+/// locked meanwhile, which can delay its shard for milliseconds, so this is not for steady load.
+pub async fn trim_heap() {
+    // SAFETY: `malloc_trim` is thread-safe and touches only free memory.
+    #[cfg(all(target_env = "gnu", not(simulation)))]
+    crate::task::blocking(|| unsafe { libc::malloc_trim(0) }).await;
+}
