@@ -12,7 +12,7 @@ use crate::systems::{Durability, Place, System};
 /// Scenarios that share the running nodes of a block.
 pub const SHARED: &[u8] = &[1, 2, 3, 4, 5, 6, 9, 12, 13, 17, 18, 21, 32];
 /// Scenarios that start their own nodes. Scenarios 14 and 20 need a cluster.
-pub const OWN: &[u8] = &[10, 14, 15, 20, 30, 31, 35, 36, 38, 40, 41, 42];
+pub const OWN: &[u8] = &[10, 14, 15, 20, 30, 31, 35, 36, 38, 40, 41, 42, 55, 56, 57];
 const CLUSTER_NODES_MIN: u16 = 3;
 
 pub fn title(number: u8) -> &'static str {
@@ -44,6 +44,9 @@ pub fn title(number: u8) -> &'static str {
         40 => "TLS ingest: 1 KiB records in 1 MiB batches, 16 partitions, 4 producers",
         41 => "TLS handshakes: latency of 2 000 records a second beside 200 handshakes a second",
         42 => "ACLs: broker CPU per produce request without an authorizer and with 10 000 ACLs",
+        55 => "bursts of small batches to 4 and 40 topics in turn: resident memory afterwards",
+        56 => "256 MiB budget: 10 and 100 producers and as many slow consumers",
+        57 => "partition limit: 100 000 and 1 000 000 partitions, created in steps",
         _ => "unknown",
     }
 }
@@ -90,6 +93,9 @@ pub fn run_own(
         40 => super::encryption::ingest(system, durabilities, place, settings),
         41 => super::encryption::handshakes(system, durabilities, place, settings),
         42 if system == System::Millrace => super::acls::run(durabilities, place, settings),
+        55 if system == System::Millrace => super::memory::bursts::run(place, settings),
+        56 if system == System::Millrace => super::memory::slow_consumers::run(place, settings),
+        57 if system == System::Millrace => super::memory::partition_limit::run(place, settings),
         _ => Ok(vec![]),
     }
 }

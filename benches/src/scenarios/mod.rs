@@ -15,6 +15,7 @@ mod many_groups;
 mod many_partitions;
 mod many_producers;
 mod many_topics;
+mod memory;
 mod paced;
 mod ping;
 mod registry;
