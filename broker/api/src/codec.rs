@@ -1,61 +1,65 @@
 //! Decodes a request for its handler, and encodes the response with its throttle time.
 //!
-//! The handler's future is boxed: these APIs are rare, or the allocation is small compared with
-//! their work.
+//! The whole future is boxed: these APIs are rare, or the allocation is small compared with their
+//! work. Large bodies are decoded and encoded on the compute thread, since neither can be sliced.
 
 use bytes::Bytes;
 use context::excerpt;
 use protocol::{ApiRequest, ApiResponse, ErrorCode, encode_response, guard};
+use runtime::task::{compute, yield_if_slice_used};
 use server::{MemoryPermit, Reply};
 
 use crate::rejections::{Rejectable, Rejections, close};
 use crate::request_context::RequestContext;
 
+/// The largest body that a shard decodes or encodes itself, in about a millisecond.
+const INLINE_BYTES_MAX: usize = 128 << 10;
+
 /// Finds the `throttle_time_ms` of a response, if it has one.
 type ThrottleField<T> = fn(&mut T) -> Option<&mut i32>;
 
 /// Decodes a request, handles it and encodes the response.
-pub async fn serve<R, Fut>(
+pub fn serve<R, Fut>(
     mut ctx: RequestContext,
     body: Bytes,
     mut permit: MemoryPermit,
     handle: impl FnOnce(RequestContext, R) -> Fut,
     throttle: ThrottleField<R::Response>,
-) -> Reply
+) -> impl Future<Output = Reply>
 where
-    R: Rejectable,
+    R: Rejectable<Response: Send + 'static> + Send + 'static,
     Fut: Future<Output = R::Response>,
 {
-    let (subject, handler) = match decode::<R>(&mut ctx, body, &mut permit) {
-        Ok(request) => (subject_of(&request), Box::pin(handle(ctx.clone(), request))),
-        Err(reply) => return reply,
-    };
-    let response = handler.await;
-    R::report(&response, &subject, &mut Rejections::of(&ctx));
-    encode(&ctx, response, throttle)
+    Box::pin(async move {
+        let (subject, response) = match decode::<R>(&mut ctx, body, &mut permit).await {
+            Ok(request) => (subject_of(&request), handle(ctx.clone(), request).await),
+            Err(reply) => return reply,
+        };
+        respond::<R>(&ctx, &subject, response, throttle).await
+    })
 }
 
 /// Like [`serve`], for requests that may wait as long as a rebalance. The handler also gets the
 /// request's memory permit, and releases it once it has dropped the request.
-pub async fn serve_deferred<R, Fut>(
+pub fn serve_deferred<R, Fut>(
     mut ctx: RequestContext,
     body: Bytes,
     mut permit: MemoryPermit,
     handle: impl FnOnce(RequestContext, R, MemoryPermit) -> Fut,
     throttle: ThrottleField<R::Response>,
-) -> Reply
+) -> impl Future<Output = Reply>
 where
-    R: Rejectable,
+    R: Rejectable<Response: Send + 'static> + Send + 'static,
     Fut: Future<Output = R::Response>,
 {
-    ctx.header.detach();
-    let (subject, handler) = match decode::<R>(&mut ctx, body, &mut permit) {
-        Ok(request) => (subject_of(&request), Box::pin(handle(ctx.clone(), request, permit))),
-        Err(reply) => return reply,
-    };
-    let response = handler.await;
-    R::report(&response, &subject, &mut Rejections::of(&ctx));
-    encode(&ctx, response, throttle)
+    Box::pin(async move {
+        ctx.header.detach();
+        let (subject, response) = match decode::<R>(&mut ctx, body, &mut permit).await {
+            Ok(request) => (subject_of(&request), handle(ctx.clone(), request, permit).await),
+            Err(reply) => return reply,
+        };
+        respond::<R>(&ctx, &subject, response, throttle).await
+    })
 }
 
 /// A copy of the request's group or transactional id, which does not keep the request in memory.
@@ -65,36 +69,53 @@ pub fn subject_of(request: &impl Rejectable) -> String {
 
 /// Request bytes that the decoder ignores are freed immediately instead of being held until the
 /// response.
-pub fn decode<R: ApiRequest>(
+pub async fn decode<R: ApiRequest + Send + 'static>(
     ctx: &mut RequestContext,
     body: Bytes,
     permit: &mut MemoryPermit,
 ) -> Result<R, Reply> {
-    let received = body.len();
-    let body = guard::check(R::API as i16, ctx.version(), body);
-    let body = body.map_err(|e| close(ctx, ErrorCode::InvalidRequest, e))?;
-    if body.len() < received {
+    let (received, version) = (body.len(), ctx.version());
+    let decode = move || -> Result<(usize, R), String> {
+        let body = guard::check(R::API as i16, version, body).map_err(|e| e.to_string())?;
+        Ok((body.len(), R::decode_body(body, version).map_err(|e| e.to_string())?))
+    };
+    let decoded = if received > INLINE_BYTES_MAX { compute(decode).await } else { decode() };
+    let (kept, request) = decoded.map_err(|e| close(ctx, ErrorCode::InvalidRequest, e))?;
+    if kept < received {
         ctx.header.detach();
-        permit.shrink(body.len());
+        permit.shrink(kept);
     }
-    R::decode_body(body, ctx.version()).map_err(|e| close(ctx, ErrorCode::InvalidRequest, e))
+    Ok(request)
 }
 
-fn encode<T: ApiResponse>(
+/// Reports the errors of a response, and encodes it.
+pub async fn respond<R: Rejectable<Response: Send + 'static>>(
     ctx: &RequestContext,
-    mut response: T,
-    throttle: ThrottleField<T>,
+    subject: &str,
+    mut response: R::Response,
+    throttle: ThrottleField<R::Response>,
 ) -> Reply {
+    R::report(&response, subject, &mut Rejections::of(ctx));
+    yield_if_slice_used().await;
     let mut throttle_time_ms = ctx.throttle_time_ms();
     if let Some(field) = throttle(&mut response) {
         throttle_time_ms = throttle_time_ms.max(*field);
         *field = throttle_time_ms;
     }
-    match encode_response(&ctx.header, &response) {
+    let frame = if response.encoded_len(ctx.version()).is_ok_and(|len| len > INLINE_BYTES_MAX) {
+        let header = ctx.header.clone();
+        compute(move || encode_response(&header, &response)).await
+    } else {
+        encode_response(&ctx.header, &response)
+    };
+    match frame {
         Ok(frame) => ctx.throttled(Reply::frame(frame), throttle_time_ms),
-        Err(e) => {
-            tracing::error!("failed to encode response: {e}");
-            Reply::close(e.to_string())
-        }
+        Err(e) => encoding_failed(&e),
     }
+}
+
+/// Closes the connection of a response that cannot be encoded, which is a bug.
+pub fn encoding_failed(error: &protocol::EncodeError) -> Reply {
+    tracing::error!("failed to encode response: {error}");
+    Reply::close(error.to_string())
 }

@@ -7,6 +7,7 @@ mod error_codes;
 mod fetch;
 mod handlers;
 pub mod in_process;
+mod metadata_cache;
 pub mod node_stats;
 mod quota_state;
 mod rejections;

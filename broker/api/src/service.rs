@@ -1,10 +1,12 @@
 //! The entry point of every request: finds its row in the API table, builds its context, and
 //! applies the quotas that hold for every API.
 
+use std::pin::pin;
 use std::rc::Rc;
 
 use context::excerpt;
 use protocol::{ApiKey, ErrorCode, RequestHeader};
+use runtime::load::named;
 use security::{Identity, Principal};
 use server::{ConnectionInfo, Pipelining, Reply, Request, Service};
 
@@ -91,9 +93,10 @@ impl Service for KafkaService {
         if let Some(delay) = listing_delay(&self.shard, ctx.header.api_key) {
             delay.await;
         }
+        let api = table::APIS[row].name;
         let reply = match ctx.meter() {
-            None => table::dispatch(row, ctx, body, permit).await,
-            Some(meter) => meter.measure(table::dispatch(row, ctx, body, permit)).await,
+            None => named(api, pin!(table::dispatch(row, ctx, body, permit))).await,
+            Some(meter) => named(api, meter.measure(table::dispatch(row, ctx, body, permit))).await,
         };
         self.shard.api_metrics[row].completed(received.elapsed());
         if delay.is_zero() { reply } else { reply.then_mute(delay) }

@@ -10,17 +10,22 @@ use coordinator_runtime::GroupShard;
 use metadata::{Image, ImageDelta};
 use replica::{ImageSubscriber, ReplicaShard};
 use runtime::shards::ShardId;
+use runtime::sync::Semaphore;
 use server::RunningServer;
 use share::ShareShard;
 
 use crate::client_telemetry::ClientTelemetry;
 use crate::fetch::{FetchSessions, SESSION_PARTITION_BYTES};
 use crate::handlers::AutoCreations;
+use crate::metadata_cache::MetadataCache;
 use crate::quota_state::QuotaState;
 use crate::rejections::RejectionLimiter;
 use crate::table::APIS;
 use crate::topic_rights::TopicRights;
 use crate::unsupported::UnsupportedLog;
+
+/// The listings of ACLs, quotas and the like that a shard builds at a time.
+const LISTINGS_MAX: usize = 2;
 
 /// The state that the handlers of a shard share between requests.
 pub struct ApiShard {
@@ -51,6 +56,8 @@ pub struct ApiShard {
     /// Bytes reserved for the responses that fetches are currently reading.
     pub(crate) response_bytes_reserved: Cell<usize>,
     pub(crate) topic_rights: TopicRights,
+    pub(crate) metadata_cache: MetadataCache,
+    pub(crate) listings: Semaphore,
     pub(crate) auto_creations: AutoCreations,
     pub(crate) quotas: QuotaState,
     pub(crate) rejections: RefCell<RejectionLimiter>,
@@ -80,6 +87,8 @@ impl ApiShard {
             sessions: RefCell::new(FetchSessions::new(sessions_max).within(&replicas.node.memory)),
             topic_rights: TopicRights::default(),
             response_bytes_reserved: Cell::new(0),
+            metadata_cache: MetadataCache::default(),
+            listings: Semaphore::new(LISTINGS_MAX),
             auto_creations: AutoCreations::default(),
             quotas: QuotaState::default(),
             rejections: RefCell::default(),
@@ -107,5 +116,6 @@ impl Sharded for ApiShard {
 impl ImageSubscriber for ApiShard {
     fn image_installed(self: Rc<Self>, delta: &ImageDelta<'_>) {
         self.quotas.update(delta.image.security().quotas());
+        self.metadata_cache.image_installed();
     }
 }

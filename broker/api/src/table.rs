@@ -10,6 +10,7 @@
 //! |---|---|
 //! | `decoded` | `(ctx, request) -> response` |
 //! | `deferred` | `(ctx, request, permit) -> response`; drops the permit before a long wait |
+//! | `listing` | like `decoded`, for a response that grows with the metadata; few are built at once |
 //! | `unthrottled` | like `decoded`, for a response without `throttle_time_ms` |
 //! | `raw`, `raw_boxed` | `(ctx, bytes[, permit]) -> Reply`; `raw` does not allocate its future |
 
@@ -19,7 +20,7 @@ use server::{MemoryPermit, Reply};
 
 use crate::codec::{serve, serve_deferred};
 use crate::handlers::*;
-use crate::request_context::RequestContext;
+use crate::request_context::{RequestContext, listing_permit};
 
 /// One row of the table.
 pub struct Api {
@@ -38,6 +39,12 @@ macro_rules! call {
     };
     (decoded, $handler:path, $ctx:ident, $body:ident, $permit:ident) => {
         serve($ctx, $body, $permit, $handler, |response| Some(&mut response.throttle_time_ms))
+    };
+    (listing, $handler:path, $ctx:ident, $body:ident, $permit:ident) => {
+        Box::pin(async move {
+            let _building = listing_permit(&$ctx).await;
+            call!(decoded, $handler, $ctx, $body, $permit).await
+        })
     };
     (deferred, $handler:path, $ctx:ident, $body:ident, $permit:ident) => {
         serve_deferred($ctx, $body, $permit, $handler, |it| Some(&mut it.throttle_time_ms))
@@ -71,7 +78,7 @@ api_table! {
     Produce => raw(produce::handle),
     Fetch => raw_boxed(fetch::handle),
     ListOffsets => decoded(list_offsets::handle),
-    Metadata => decoded(metadata::handle),
+    Metadata => raw_boxed(metadata::handle),
     OffsetCommit => decoded(groups::offset_commit::handle),
     OffsetFetch => decoded(groups::offset_fetch::handle),
     FindCoordinator => decoded(groups::find_coordinator::handle),
@@ -92,7 +99,7 @@ api_table! {
     EndTxn => decoded(transactions::end_txn::handle),
     WriteTxnMarkers => unthrottled(transactions::write_txn_markers::handle),
     TxnOffsetCommit => decoded(groups::txn_offset_commit::handle),
-    DescribeAcls => decoded(access::acls::describe),
+    DescribeAcls => listing(access::acls::describe),
     CreateAcls => decoded(access::acls::create),
     DeleteAcls => decoded(access::acls::delete),
     DescribeConfigs => decoded(configs::describe_configs::handle),
@@ -103,16 +110,16 @@ api_table! {
     CreateDelegationToken => decoded(access::tokens::create),
     RenewDelegationToken => decoded(access::tokens::renew),
     ExpireDelegationToken => decoded(access::tokens::expire),
-    DescribeDelegationToken => decoded(access::tokens::describe),
+    DescribeDelegationToken => listing(access::tokens::describe),
     DeleteGroups => decoded(groups::delete_groups::handle),
     ElectLeaders => decoded(elect_leaders::handle),
     IncrementalAlterConfigs => decoded(configs::alter_configs::change),
     AlterPartitionReassignments => decoded(topics::alter_reassignments::handle),
-    ListPartitionReassignments => decoded(topics::list_reassignments::handle),
+    ListPartitionReassignments => listing(topics::list_reassignments::handle),
     OffsetDelete => decoded(groups::offset_delete::handle),
-    DescribeClientQuotas => decoded(access::quotas::describe),
+    DescribeClientQuotas => listing(access::quotas::describe),
     AlterClientQuotas => decoded(access::quotas::alter),
-    DescribeUserScramCredentials => decoded(access::scram::describe),
+    DescribeUserScramCredentials => listing(access::scram::describe),
     AlterUserScramCredentials => decoded(access::scram::alter),
     DescribeQuorum => unthrottled(describe_quorum::handle),
     UpdateFeatures => decoded(update_features::handle),
@@ -125,7 +132,7 @@ api_table! {
     ConsumerGroupDescribe => decoded(groups::modern::consumer::describe),
     GetTelemetrySubscriptions => decoded(self::telemetry::subscriptions),
     PushTelemetry => decoded(self::telemetry::push),
-    ListConfigResources => decoded(configs::list_config_resources::handle),
+    ListConfigResources => listing(configs::list_config_resources::handle),
     DescribeTopicPartitions => decoded(describe_topic_partitions::handle),
     ShareGroupHeartbeat => decoded(groups::modern::share::heartbeat),
     ShareGroupDescribe => decoded(groups::modern::share::describe),

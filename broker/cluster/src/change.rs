@@ -9,6 +9,7 @@
 //! A change completes when this node has applied it and all its shards have the image.
 
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -58,7 +59,7 @@ impl ChangeLeases<'_> {
     /// Performs a change under a lease from the leader; on the metadata shard.
     pub(crate) async fn change_under_lease<T: 'static>(
         self,
-        validate: impl FnOnce(&Image) -> Change<T> + 'static,
+        validate: impl AsyncFnOnce(Arc<Image>) -> Change<T>,
     ) -> Result<T, ChangeError> {
         let writer = self.shard.metadata_writer();
         let _lock = writer.lock().await;
@@ -68,7 +69,7 @@ impl ChangeLeases<'_> {
                 return self.shard.controller().change_with_lock(validate).await;
             }
             if let Some((leader, lease)) = self.acquire_lease().await {
-                let change = validate(&writer.latest());
+                let change = validate(writer.latest()).await;
                 let is_change = !change.records.is_empty();
                 let records = if is_change { encode_records(&change.records) } else { Vec::new() };
                 let index = self.commit_under_lease(leader, lease, records).await;

@@ -28,6 +28,7 @@ use metadata::{
 use raft_group::{EntryKind, Leadership, ProposeError};
 use replica::{MetadataChanges, StoredMetadata};
 use runtime::sync::{Notify, Permit, Semaphore, oneshot};
+use runtime::task::compute_urgent;
 use runtime::time::timeout;
 
 use crate::recent_metadata::RecentMetadata;
@@ -271,11 +272,28 @@ impl Controller<'_> {
         T: Send + 'static,
         F: FnOnce(&Image) -> Change<T> + Send + 'static,
     {
-        self.shard
-            .on(METADATA_SHARD, move |shard| async move {
-                shard.controller().change_here(validate).await
-            })
-            .await
+        let change = move |shard: Rc<ClusterShard>| async move {
+            shard.controller().change_here(validate).await
+        };
+        self.shard.on(METADATA_SHARD, change).await
+    }
+
+    /// Like [`Controller::change_metadata`], but `validate` runs off the shard: for a client's
+    /// request, whose validation may take far longer than a time slice.
+    ///
+    /// # Errors
+    /// [`ChangeError`]; the change may still take effect.
+    pub async fn change_metadata_off_shard<T, F>(self, validate: F) -> Result<T, ChangeError>
+    where
+        T: Send + 'static,
+        F: FnOnce(&Image) -> Change<T> + Send + 'static,
+    {
+        let change = move |shard: Rc<ClusterShard>| async move {
+            let validate =
+                async move |image: Arc<Image>| compute_urgent(move || validate(&image)).await;
+            shard.controller().change_with(validate).await
+        };
+        self.shard.on(METADATA_SHARD, change).await
     }
 
     /// `Controller::change_metadata` on the metadata shard itself; `validate` may read its local
@@ -283,6 +301,13 @@ impl Controller<'_> {
     pub(crate) async fn change_here<T: 'static>(
         self,
         validate: impl FnOnce(&Image) -> Change<T> + 'static,
+    ) -> Result<T, ChangeError> {
+        self.change_with(async move |image: Arc<Image>| validate(&image)).await
+    }
+
+    async fn change_with<T: 'static>(
+        self,
+        validate: impl AsyncFnOnce(Arc<Image>) -> Change<T>,
     ) -> Result<T, ChangeError> {
         if !self.changes_metadata() {
             return match self.shard.cluster() {
@@ -297,10 +322,10 @@ impl Controller<'_> {
     /// `Controller::change_metadata` on the leader of the metadata group; the caller holds the lock.
     pub(crate) async fn change_with_lock<T>(
         self,
-        validate: impl FnOnce(&Image) -> Change<T>,
+        validate: impl AsyncFnOnce(Arc<Image>) -> Change<T>,
     ) -> Result<T, ChangeError> {
         let seen = self.wait_metadata_applied().await;
-        let change = validate(&self.shard.metadata_writer().latest());
+        let change = validate(self.shard.metadata_writer().latest()).await;
         if !change.records.is_empty() {
             self.commit_records(&change.records, seen).await?;
             self.publish_metadata().await;

@@ -148,6 +148,8 @@ shard_metrics! {
         produce_refused,
         /// Batches recognised as duplicates.
         produce_duplicates,
+        /// Batches that were validated or recompressed off the shard because of their size.
+        produce_offloaded_batches,
         /// Idle producer states evicted to stay within millrace.producer.ids.max.
         producer_state_evictions,
         /// Batches of new producers rejected at millrace.producer.ids.max.

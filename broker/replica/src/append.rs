@@ -1,9 +1,9 @@
 //! Appends batches to this shard's partitions: validate, assign offsets, copy into the open window,
 //! wait.
 //!
-//! Lives on: the shard that owns the partitions. Everything up to the copy is synchronous. The
-//! payload is copied exactly once, into the WAL frame of the Raft group's open window; base offset
-//! and leader epoch are stamped there.
+//! Lives on: the shard that owns the partitions. Everything up to the copy is synchronous, except
+//! for large batches (`large_batch.rs`). The payload is copied exactly once, into the WAL frame of
+//! the Raft group's open window; base offset and leader epoch are stamped there.
 //!
 //! Order: requests that share a partition, from clients and coordinators alike, get their offsets
 //! in arrival order. A batch that finds no room takes its partition's append lock and waits; later
@@ -15,6 +15,7 @@
 //! on `min.insync.replicas` voters. Cost: no allocation per batch beyond the waiter.
 
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -33,6 +34,7 @@ use crate::append_error::{AppendError, Rejected, will_be_retried};
 use crate::append_rules::{is_rejected_by_the_log, validate};
 use crate::conditional_append::check_condition;
 use crate::entry::{self, ItemKind};
+use crate::large_batch::{Validation, validate_large};
 use crate::offline::access::{check_online_replicas, rejects_as_offline};
 use crate::partition::{AppendOutcome, BatchSource, MissingBatch, ProduceJoin, ProduceTicket};
 use crate::partitions::raft_durability;
@@ -96,6 +98,7 @@ enum Attempt {
     Done(Appended),
     NoRoom,
     NeedsSchemas(Unconfirmed),
+    IsLarge(Arc<TopicConfig>),
 }
 
 /// The state shared by the parts of one append request.
@@ -201,9 +204,9 @@ impl Appender<'_> {
         {
             return None;
         }
-        match self.try_append(partition, part, request) {
+        match self.try_append(partition, part, request, Validation::Bounded) {
             Ok(Attempt::Done(appended)) => Some(Ok(appended)),
-            Ok(Attempt::NoRoom | Attempt::NeedsSchemas(_)) => None,
+            Ok(Attempt::NoRoom | Attempt::NeedsSchemas(_) | Attempt::IsLarge(_)) => None,
             Err(e) => Some(Err(self.rejected(part, e))),
         }
     }
@@ -217,10 +220,11 @@ impl Appender<'_> {
     ) -> Result<Appended, Rejected> {
         let lock =
             self.shard.partition(part.partition).map(|partition| partition.append_lock.clone());
-        let _lock = match &lock {
+        let mut lock = match &lock {
             Some(lock) => Some(lock.acquire(1).await),
             None => None,
         };
+        let mut large = None;
         loop {
             while self.waits_for_flush() {
                 self.shard.flusher().room().await;
@@ -232,12 +236,13 @@ impl Appender<'_> {
                 self.shard.raft.window_closed().await;
                 continue;
             }
+            let validation = large.as_deref().map_or(Validation::Bounded, Validation::Done);
             let attempt = match one_at_a_time {
-                None => self.try_append(partition, part, request),
+                None => self.try_append(partition, part, request, validation),
                 Some(pace) => {
                     let _alone = pace.acquire(1).await;
                     yield_if_needed().await;
-                    self.try_append(self.shard.partition(part.partition), part, request)
+                    self.try_append(self.shard.partition(part.partition), part, request, validation)
                 }
             };
             match attempt {
@@ -247,6 +252,14 @@ impl Appender<'_> {
                     // Boxed to keep the future of every produce small.
                     let confirmed = Box::pin(confirm_schema_ids(self.shard, ids)).await;
                     confirmed.map_err(|e| self.rejected(part, e))?;
+                }
+                Ok(Attempt::IsLarge(config)) => {
+                    // An outdated result holds memory that the new one needs.
+                    drop((large.take(), lock.take_if(|_| Mutant::LargeBatchOvertaken.is_on())));
+                    let (records, Request { origin, now_ms, .. }) = (part.records.clone(), request);
+                    let valid =
+                        Box::pin(validate_large(self.shard, records, config, *origin, *now_ms));
+                    large = Some(valid.await.map_err(|e| self.rejected(part, e))?);
                 }
                 Err(e) => return Err(self.rejected(part, e)),
             }
@@ -311,6 +324,7 @@ impl Appender<'_> {
         partition: Option<Rc<Partition>>,
         part: &AppendPart,
         request: &Request<'_>,
+        validation: Validation<'_>,
     ) -> Result<Attempt, AppendError> {
         let (origin, source) = (request.origin, (request.source_of)(part));
         let is_marker = matches!(source, BatchSource::Marker { .. });
@@ -342,17 +356,19 @@ impl Appender<'_> {
             let replica_acks = replica_acks.filter(|acks| *acks != ReplicaAcks::Held);
             return self.place(&partition, &config, part, &validated, replica_acks, request);
         }
-        let validated = match validate(self.shard, &part.records, &config, origin, request.now_ms) {
+        let (records, now_ms) = (&part.records, request.now_ms);
+        let validated = match validate(self.shard, records, &config, origin, now_ms, validation) {
             Err(BatchRejection::BaseOffset { base_offset }) => {
                 let part = check_condition(self.shard, &partition, part, base_offset)?;
-                return self.try_append(Some(partition), &part, request);
+                return self.try_append(Some(partition), &part, request, Validation::Unbounded);
             }
             validated => validated?,
         };
+        let Some(validated) = validated else { return Ok(Attempt::IsLarge(config)) };
         if (config.key_schema.is_some() || config.value_schema.is_some())
             && origin != Origin::Coordinator
             && let Some(ids) =
-                check_schema_ids(self.shard, partition.id.topic, &config, &part.records)?
+                check_schema_ids(self.shard, partition.id.topic, &config, records, validation)?
         {
             return Ok(Attempt::NeedsSchemas(ids));
         }

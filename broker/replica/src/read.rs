@@ -11,6 +11,7 @@
 //!
 //! Limits (KIP-74): the first partition with data returns at least one whole batch regardless of
 //! the limits; every other batch fits both its partition's limit and the rest of the request's.
+//! Once the response is full (`read_budget.rs`), no more files are read.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -19,11 +20,13 @@ use bytes::Bytes;
 use metadata::{LeaderEpoch, NodeId, Offset, PartitionId};
 use record::BatchHeader;
 use runtime::Mutant;
+use runtime::task::yield_if_slice_used;
 use runtime::time::Instant;
 use storage::log::{AbortedTransaction, LogError, ReadBatches, ReadRequest};
 
 use crate::offline::access::rejects_as_offline;
 use crate::partition::{PartitionState, ReadStart};
+use crate::read_budget::ReadBudget;
 use crate::shard::{Partition, ReplicaShard};
 use crate::stored_read::StoredRead;
 
@@ -89,6 +92,8 @@ pub struct Read {
     /// More data follows the records read: it exceeded the limits, or is in another segment or in
     /// the tail cache.
     pub has_more: bool,
+    /// The next records are in files, which the budget did not allow to be read.
+    pub is_deferred: bool,
 }
 
 /// Why a partition could not be read.
@@ -140,16 +145,26 @@ impl PartitionReader<'_> {
         }
     }
 
-    /// Reads `parts` in order within the limits. Awaits only where segments are read.
+    /// Reads `parts` in order within the limits.
     pub async fn read_parts(self, parts: &[ReadPart], limits: &ReadLimits) -> Vec<ReadResult> {
-        let mut left = limits.bytes_max;
-        let mut first = true;
+        self.read_within(parts, limits, ReadBudget::new(limits.bytes_max)).await
+    }
+
+    /// Like [`PartitionReader::read_parts`], with `budget` in place of the limit on bytes.
+    pub async fn read_within(
+        self,
+        parts: &[ReadPart],
+        limits: &ReadLimits,
+        mut budget: ReadBudget,
+    ) -> Vec<ReadResult> {
         let mut results = Vec::with_capacity(parts.len());
         for part in parts {
-            let result = self.read_part(part, left, first, limits).await;
+            if !results.is_empty() {
+                yield_if_slice_used().await;
+            }
+            let result = self.read_part(part, budget, limits).await;
             if let Ok(read) = &result {
-                left = left.saturating_sub(read.bytes);
-                first &= read.bytes == 0;
+                budget.spend(part.bytes_max.unwrap_or(0), read);
             }
             results.push((part.slot, result));
         }
@@ -159,8 +174,7 @@ impl PartitionReader<'_> {
     async fn read_part(
         self,
         part: &ReadPart,
-        left: usize,
-        first: bool,
+        budget: ReadBudget,
         limits: &ReadLimits,
     ) -> Result<Read, ReadError> {
         let partition = self.shard.partition(part.partition).ok_or_else(|| {
@@ -172,7 +186,8 @@ impl PartitionReader<'_> {
         if rejects_as_offline(self.shard, &partition) {
             return Err(ReadError::Storage);
         }
-        let bytes_max = part.bytes_max.unwrap_or(0).min(left);
+        let bytes_max = part.bytes_max.unwrap_or(0).min(budget.bytes_left());
+        let first = budget.is_empty();
         let (mut read, limit, start) = {
             let state = partition.state.borrow();
             if !state.leads && (state.is_adding || !limits.from_any_replica) {
@@ -218,6 +233,9 @@ impl PartitionReader<'_> {
             }
             (read, limit, start)
         };
+        if start == ReadStart::Segments && !budget.reads_files() {
+            return Ok(Read { is_deferred: true, ..read });
+        }
         if start == ReadStart::Segments && (bytes_max > 0 || first) {
             let request = ReadRequest {
                 offset: part.offset.0,
@@ -363,6 +381,7 @@ fn empty_read(state: &PartitionState) -> Read {
         preferred: None,
         is_ahead: false,
         has_more: false,
+        is_deferred: false,
     }
 }
 

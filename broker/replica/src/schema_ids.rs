@@ -6,17 +6,19 @@
 //! id is accepted as soon as its registration is acknowledged, and batches keep their order.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use config::{SubjectNameStrategy, TopicConfig};
 use metadata::TopicId;
-use record::{BatchRejection, BatchView, Records};
+use record::{BatchRejection, BatchView, Decompressor, Records};
 use runtime::collections::HashMap;
 use runtime::time::Instant;
 
 use crate::append_error::AppendError;
+use crate::large_batch::Validation;
 use crate::shard::ReplicaShard;
 
 /// An id is confirmed again after this time, so that a permanent deletion takes effect.
@@ -70,20 +72,67 @@ pub(crate) struct Unconfirmed(BTreeMap<Usage, (i32, SubjectNameStrategy)>);
 #[derive(Default)]
 pub(crate) struct SchemaIdCache(RefCell<HashMap<Usage, Instant>>);
 
+/// A schema id in a batch, and the first record that has it.
+#[derive(Clone, Copy)]
+pub(crate) struct SchemaUse {
+    index: i32,
+    is_key: bool,
+    strategy: SubjectNameStrategy,
+    id: i32,
+}
+
 /// Checks a valid batch against the cache. Null keys and values pass.
 pub(crate) fn check_schema_ids(
     shard: &ReplicaShard,
     topic: TopicId,
+    config: &Arc<TopicConfig>,
+    batch: &[u8],
+    validation: Validation<'_>,
+) -> Result<Option<Unconfirmed>, AppendError> {
+    let (cache, now) = (shard.schema_ids.0.borrow(), Instant::now());
+    let mut unconfirmed = BTreeMap::new();
+    let mut check = |SchemaUse { index, is_key, strategy, id }: SchemaUse| {
+        let usage = Usage { topic, is_key, strategy: strategy as u8, id };
+        if unconfirmed.len() < LOOKUP_IDS_MAX
+            && cache.get(&usage).is_none_or(|confirmed| now - *confirmed >= CACHE_TTL)
+        {
+            unconfirmed.entry(usage).or_insert((index, strategy));
+        }
+    };
+    match validation.result(config) {
+        Some(large) => large.schema_uses.iter().copied().for_each(&mut check),
+        None => visit_uses(config, batch, shard.scratch.borrow_mut().decompressor(), &mut check)?,
+    }
+    Ok((!unconfirmed.is_empty()).then_some(Unconfirmed(unconfirmed)))
+}
+
+/// The distinct ids of a valid batch that the topic requires to be registered; on any thread.
+pub(crate) fn schema_uses(
     config: &TopicConfig,
     batch: &[u8],
-) -> Result<Option<Unconfirmed>, AppendError> {
+    decompressor: &mut Decompressor,
+) -> Result<Vec<SchemaUse>, AppendError> {
+    let (mut uses, mut seen) = (Vec::new(), BTreeSet::new());
+    if config.key_schema.is_some() || config.value_schema.is_some() {
+        let keep =
+            |used: SchemaUse| uses.extend(seen.insert((used.is_key, used.id)).then_some(used));
+        visit_uses(config, batch, decompressor, keep)?;
+    }
+    Ok(uses)
+}
+
+/// Visits each id that differs from that of the previous record.
+fn visit_uses(
+    config: &TopicConfig,
+    batch: &[u8],
+    decompressor: &mut Decompressor,
+    mut visit: impl FnMut(SchemaUse),
+) -> Result<(), AppendError> {
     let batch = BatchView::parse(batch).map_err(BatchRejection::Corrupt)?;
     let codec = batch.header.attributes.codec().map_err(BatchRejection::Corrupt)?;
-    let mut scratch = shard.scratch.borrow_mut();
-    let plain = scratch.decompressor().decompress(codec, batch.records_bytes());
+    let plain = decompressor.decompress(codec, batch.records_bytes());
     let records = Records::new(&batch.header, plain.map_err(BatchRejection::Undecodable)?);
-    let (cache, now) = (shard.schema_ids.0.borrow(), Instant::now());
-    let (mut unconfirmed, mut previous) = (BTreeMap::new(), [None; 2]);
+    let mut previous = [None; 2];
     // Validation has parsed every record.
     for (index, record) in (0..).zip(records.map_while(Result::ok)) {
         let fields = [(config.key_schema, record.key), (config.value_schema, record.value)];
@@ -94,16 +143,12 @@ pub(crate) fn check_schema_ids(
                 return Err(InvalidSchemaId { index, is_key, id: None }.into());
             };
             let id = i32::from_be_bytes([a, b, c, d]);
-            let usage = Usage { topic, is_key, strategy: strategy as u8, id };
-            if previous.replace(id) != Some(id)
-                && cache.get(&usage).is_none_or(|confirmed| now - *confirmed >= CACHE_TTL)
-                && unconfirmed.len() < LOOKUP_IDS_MAX
-            {
-                unconfirmed.entry(usage).or_insert((index, strategy));
+            if previous.replace(id) != Some(id) {
+                visit(SchemaUse { index, is_key, strategy, id });
             }
         }
     }
-    Ok((!unconfirmed.is_empty()).then_some(Unconfirmed(unconfirmed)))
+    Ok(())
 }
 
 /// Looks the ids up and caches those that are registered. While `_schemas` is unavailable, ids that

@@ -7,6 +7,7 @@
 //! Progress is not stored. Each pass begins at a random partition, so a node that restarts more
 //! often than it completes a pass still covers all partitions over time.
 
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -77,8 +78,9 @@ impl Scrubber {
     }
 
     async fn scrub_all(&mut self) {
-        let mut ids: Vec<_> = self.shard.owned().iter().map(|partition| partition.id).collect();
-        ids.sort_unstable();
+        let ids = self.shard.owned().into_iter().map(|partition| partition.id);
+        let ids: BTreeSet<_> = task::collect_sliced(ids).await;
+        let mut ids = Vec::from_iter(ids);
         let first = runtime::random::below(ids.len().max(1) as u64);
         ids.rotate_left(first as usize);
         self.corrupt_segments = 0;

@@ -13,12 +13,13 @@ use bytes::Bytes;
 use config::TopicConfig;
 use context::NodeContext;
 use metadata::{PartitionId, PartitionPlacement, Topic};
-use record::{BatchHeader, BatchView, Codec, Decompressor, Records};
+use record::BatchHeader;
 use runtime::Mutant;
 use runtime::sync::Semaphore;
 use storage::checkpoint::Tracked;
 use storage::log::{
     LeaderEpochs, Log, LogConfig, LogError, LogState, LogStore, LogStoreOptions, TimestampHit,
+    first_record,
 };
 
 use crate::lookups::FoundOffset;
@@ -232,12 +233,22 @@ impl Partition {
         timestamp: i64,
     ) -> Result<Option<FoundOffset>, LogError> {
         let start = self.log.log_start_offset();
-        let fits = |t: i64, offset: i64| t >= timestamp && offset >= start;
-        let cached = {
-            let state = self.state.borrow();
-            let mut batches = state.tail.iter_unflushed();
-            batches.find_map(|b| first_record(&b.bytes, timestamp, &fits))
+        let fits = move |t: i64, offset: i64| t >= timestamp && offset >= start;
+        let may_fit = |batch: &Bytes| {
+            BatchHeader::parse(batch).is_ok_and(|it| fits(it.max_timestamp, it.last_offset()))
         };
+        // Only the batch that contains the log start offset can lack a match, so two suffice.
+        let candidates: Vec<Bytes> = {
+            let state = self.state.borrow();
+            let batches = state.tail.iter_unflushed().map(|batch| &batch.bytes);
+            batches.filter(|batch| may_fit(batch)).take(2).cloned().collect()
+        };
+        let mut cached = None;
+        for batch in candidates {
+            if cached.is_none() {
+                cached = first_record(batch, fits).await.ok().flatten().map(found);
+            }
+        }
         let stored = self.log.offset_for_timestamp(timestamp).await?.map(found);
         Ok(stored.into_iter().chain(cached).min_by_key(|found| found.offset))
     }
@@ -248,9 +259,11 @@ impl Partition {
             let state = self.state.borrow();
             first_of_largest_timestamp(state.tail.iter_unflushed().map(|batch| &batch.bytes))
         };
-        let cached = newest.and_then(|(largest, batch)| {
-            first_record(&batch, largest, &|timestamp, _| timestamp == largest)
-        });
+        let mut cached = None;
+        if let Some((largest, batch)) = newest {
+            let hit = first_record(batch, move |timestamp, _| timestamp == largest).await;
+            cached = hit.ok().flatten().map(found);
+        }
         let stored = self.log.offset_of_max_timestamp().await?.map(found);
         let both = stored.into_iter().chain(cached);
         Ok(both.max_by_key(|found| (found.timestamp, Reverse(found.offset))))
@@ -276,33 +289,6 @@ fn first_of_largest_timestamp<'a>(
         false => best,
     });
     newest.map(|(timestamp, batch)| (timestamp, batch.clone()))
-}
-
-/// The first record of a stored batch whose timestamp and offset satisfy `fits`. A batch whose
-/// largest timestamp is below `at_least` is not decompressed.
-fn first_record(
-    batch: &Bytes,
-    at_least: i64,
-    fits: &impl Fn(i64, i64) -> bool,
-) -> Option<FoundOffset> {
-    let view = BatchView::parse(batch).ok()?;
-    if view.header.max_timestamp < at_least {
-        return None;
-    }
-    let mut decompressor = Decompressor::default();
-    let plain = match view.header.attributes.codec().ok()? {
-        Codec::None => view.records_bytes(),
-        codec => decompressor.decompress(codec, view.records_bytes()).ok()?,
-    };
-    let mut records = Records::new(&view.header, plain);
-    while let Some(Ok(record)) = records.next() {
-        let (timestamp, offset) = (records.timestamp_of(&record), records.offset_of(&record));
-        if fits(timestamp, offset) {
-            let leader_epoch = view.header.partition_leader_epoch;
-            return Some(FoundOffset::new(offset, timestamp, leader_epoch));
-        }
-    }
-    None
 }
 
 #[cfg(test)]

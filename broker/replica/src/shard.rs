@@ -27,6 +27,7 @@ use crate::cluster_member::ClusterMember;
 use crate::disk_monitor::DiskMonitor;
 use crate::events::{ClusterEvents, ImageSubscriber};
 use crate::hosting::{HostingState, replica_of};
+use crate::large_batch::LargeBatches;
 use crate::leadership::LeadershipState;
 use crate::offline::{self, OfflineState};
 use crate::partition::PartitionState;
@@ -108,6 +109,7 @@ pub struct ReplicaShard {
     /// Serializes segment flushes, checkpoints and retention; a log guards its own compaction.
     pub(crate) maintenance: Semaphore,
     pub(crate) scratch: RefCell<Scratch>,
+    pub(crate) large_batches: LargeBatches,
     /// Partitions changed by the entry that is being applied; empty between entries.
     pub(crate) touched: RefCell<Vec<Rc<Partition>>>,
     /// Rate-limits the log line about unreadable segments.
@@ -168,6 +170,7 @@ impl ReplicaShard {
             log_store: segments::log_store(&node),
             maintenance: Semaphore::new(1),
             scratch: RefCell::new(Scratch::new(DECOMPRESSED_BYTES_MAX)),
+            large_batches: LargeBatches::new(&node),
             touched: RefCell::default(),
             unreadable_segment_log: LogRateLimiter::default(),
             checkpoints: CheckpointState::default(),

@@ -221,17 +221,18 @@ impl TransactionWriter<'_> {
         let run = async move {
             loop {
                 sleep(pause_between_passes(&shard, GAUGE_INTERVAL)).await;
-                shard.transactions().update_gauges();
+                shard.transactions().update_gauges().await;
                 crate::topic_copy::abort_copied_transactions(&shard).await;
             }
         };
         task::spawn(Class::Background, run).detach();
     }
 
-    pub(crate) fn update_gauges(self) {
+    pub(crate) async fn update_gauges(self) {
         let now_ms = self.shard.producer_bound.clock_ms();
         let (mut open, mut oldest_ms, mut lag) = (0, now_ms, 0);
-        for partition in self.shard.partitions.borrow().values() {
+        for partition in self.shard.owned() {
+            task::yield_if_slice_used().await;
             let state = partition.state.borrow();
             if state.leads && !state.transactions.open().is_empty() {
                 open += state.transactions.open().len();

@@ -17,6 +17,7 @@ pub mod fetch;
 pub mod guard;
 pub mod matrix;
 pub mod messages;
+pub mod metadata_response;
 pub mod produce;
 pub mod wire;
 

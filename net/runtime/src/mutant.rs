@@ -55,6 +55,7 @@ mutants! {
     IndexPointsTooFar = "index-points-too-far",
     IsrJoinedEarly = "isr-joined-early",
     JournalNotSynced = "journal-not-synced",
+    LargeBatchOvertaken = "large-batch-overtaken",
     LogStartTooFar = "log-start-too-far",
     LostEntriesNotFetched = "lost-entries-not-fetched",
     LostLeadAcknowledges = "lost-lead-acknowledges",

@@ -78,6 +78,16 @@ pub async fn yield_if_slice_used() {
     }
 }
 
+/// Collects `items` like [`Iterator::collect`], yielding whenever the time slice is used up.
+pub async fn collect_sliced<T, C: Default + Extend<T>>(items: impl IntoIterator<Item = T>) -> C {
+    let mut collected = C::default();
+    for item in items {
+        collected.extend([item]);
+        yield_if_slice_used().await;
+    }
+    collected
+}
+
 /// Runs a computation of milliseconds, such as a signature, on the shard's low-priority compute
 /// thread, so that it does not delay other tasks. Computations run one at a time, in order. If the
 /// future is dropped before `f` starts, `f` never runs.
@@ -86,6 +96,26 @@ pub async fn compute<R: Send + 'static>(f: impl FnOnce() -> R + Send + 'static) 
     return world::blocking::compute(f).await;
     #[cfg(simulation)]
     return f();
+}
+
+/// Like [`compute`], on a thread of normal priority: for work that holds a lock of the cluster.
+pub async fn compute_urgent<R: Send + 'static>(f: impl FnOnce() -> R + Send + 'static) -> R {
+    #[cfg(not(simulation))]
+    return world::blocking::compute_urgent(f).await;
+    #[cfg(simulation)]
+    return f();
+}
+
+/// Like [`compute`], for compression that may take seconds. It has a thread of its own, so that
+/// logins and TLS handshakes do not wait for it.
+pub async fn compress<R: Send + 'static>(f: impl FnOnce() -> R + Send + 'static) -> R {
+    #[cfg(not(simulation))]
+    return world::blocking::compress(f).await;
+    #[cfg(simulation)]
+    {
+        crate::time::sleep(std::time::Duration::from_millis(3)).await;
+        f()
+    }
 }
 
 /// Runs `f`, which may block for seconds, on a thread of its own.

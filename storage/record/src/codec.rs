@@ -105,6 +105,11 @@ impl Decompressor {
         Self { bytes_max, out: Vec::new(), lz4: Lz4Decoder::default(), zstd: None }
     }
 
+    /// Changes the bound on the output of one call.
+    pub fn set_bytes_max(&mut self, bytes_max: usize) {
+        self.bytes_max = bytes_max;
+    }
+
     /// The plain bytes of `input`; valid until the next call. `Codec::None` copies.
     ///
     /// Errors: `Corrupt`, `TooLarge`. Cost: time linear in the output, no allocation once the

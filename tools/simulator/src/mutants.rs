@@ -61,6 +61,7 @@ pub const ALL: &[MutantSpec] = &[
     mutant(Mutant::IndexPointsTooFar, "entries of the offset index point past their batch"),
     mutant(Mutant::DeletedTopicKeepsFiles, "the files of a deleted topic stay"),
     mutant(Mutant::AnswersOutOfOrder, "a response that is ready overtakes others"),
+    mutant(Mutant::LargeBatchOvertaken, "later batches overtake one that is off the shard"),
     mutant(Mutant::TwoMembersOnOnePartition, "all members of a group get the same assignment"),
     in_cluster(Mutant::CommitBeforeDurable, "the next coordinator lacks an acknowledged commit"),
     in_cluster(Mutant::NewPartitionsIgnored, "a group does not notice new topics and partitions")

@@ -1,6 +1,6 @@
 //! A fetch across shards: read from all of them, then respond, or wait and read again.
 //!
-//! Runs on the shard that accepted the connection. A read costs one message per shard; a wait costs
+//! Runs on the shard that accepted the connection. A tail read costs one message per shard; a wait costs
 //! one per remote shard, and one more to end it. The fetch completes when Kafka's `DelayedFetch`
 //! would: on enough bytes, any error, a diverging epoch, a preferred read replica, or the deadline.
 //! It also completes when more data exists than one read can return (because of the limits or a
@@ -11,13 +11,14 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use context::Sharded;
-use futures_util::future::{Either, join_all, select, select_all};
+use futures_util::future::{Either, select, select_all};
 use metadata::{Offset, PartitionId};
-use replica::{ReadError, ReadLimits, ReadPart, ReadResult, ReplicaShard, WatchId};
+use replica::{ReadBudget, ReadError, ReadLimits, ReadPart, ReadResult, ReplicaShard, WatchId};
 use runtime::shards::ShardId;
 use runtime::time::Instant;
 
 use super::response_budget::{response_budget, wait_for_room};
+use super::shard_reads::{is_deferred, read_all, read_deferred};
 use crate::shard::ApiShard;
 
 /// The parts of a fetch by owning shard.
@@ -53,9 +54,17 @@ pub async fn fetch(
         }
         let budget = response_budget(shard, limits.bytes_max, partition_limits_sum, plan.len());
         let (bytes_max, shard_bytes_max) = (budget.bytes_max(), budget.shard_bytes_max());
-        let mut results =
-            read_all(&shard.replicas, plan, ReadLimits { bytes_max: shard_bytes_max, ..limits })
+        let is_ordered = plan.len() > 1 && partition_limits_sum > bytes_max;
+        let room = ReadBudget::new(shard_bytes_max);
+        let room = if is_ordered { room.cached_only() } else { room };
+        let mut results = read_all(&shard.replicas, plan, limits, room).await;
+        if is_ordered && results.iter().any(is_deferred) {
+            let bytes_max = bytes_max.min(shard_bytes_max.saturating_mul(plan.len()));
+            let limits = ReadLimits { bytes_max, ..limits };
+            // Boxed to keep the future of every fetch small.
+            Box::pin(read_deferred(&shard.replicas, plan, limits, shard_bytes_max, &mut results))
                 .await;
+        }
         drop(budget);
         let wait = limits.deadline.saturating_duration_since(Instant::now());
         if wait.is_zero() || is_due(&results, limits.bytes_min) {
@@ -101,29 +110,6 @@ fn is_due(results: &[ReadResult], bytes_min: usize) -> bool {
         }
     }
     results.is_empty() || bytes >= bytes_min || (has_more && bytes > 0)
-}
-
-async fn read_all(shard: &Rc<ReplicaShard>, plan: &Plan, limits: ReadLimits) -> Vec<ReadResult> {
-    let mut only = plan.iter();
-    if let (Some((to, parts)), None) = (only.next(), only.next()) {
-        return read_on(shard, *to, parts, limits).await;
-    }
-    let reads = plan.iter().map(|(to, parts)| read_on(shard, *to, parts, limits));
-    join_all(reads).await.concat()
-}
-
-async fn read_on(
-    shard: &Rc<ReplicaShard>,
-    to: ShardId,
-    parts: &Rc<[ReadPart]>,
-    limits: ReadLimits,
-) -> Vec<ReadResult> {
-    if to == shard.id {
-        return shard.reader().read_parts(parts, &limits).await;
-    }
-    let parts = parts.to_vec();
-    // The deadline is on this shard's clock, which is harmless: reads do not check it.
-    shard.on(to, move |there| async move { there.reader().read_parts(&parts, &limits).await }).await
 }
 
 /// Resolves at the first update from any shard of the plan, or after `wait`. Safe to cancel.

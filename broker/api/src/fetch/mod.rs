@@ -8,6 +8,7 @@ pub(crate) mod response_budget;
 mod session;
 pub(crate) mod session_migration;
 mod session_partitions;
+mod shard_reads;
 
 pub use long_poll::{Fetched, Plan, fetch};
 pub use rack::{Reader, preferred_replica};

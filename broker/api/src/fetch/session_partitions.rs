@@ -131,11 +131,15 @@ pub(super) fn record_sent<'a>(
     response: impl IntoIterator<Item = (&'a PartitionKey, SentState)>,
 ) -> Vec<bool> {
     let mut any_returned_records = false;
-    let mut record_sent = |(key, sent): (&PartitionKey, SentState)| {
+    let mut record_sent = |(at, (key, sent)): (usize, (&PartitionKey, SentState))| {
         any_returned_records |= sent.bytes > 0;
-        partitions.get_mut(key).is_none_or(|cached| cached.record_sent(&sent))
+        // A response is normally in the session's order, which saves hashing its keys.
+        match partitions.get_index_mut(at) {
+            Some((known, cached)) if known == key => cached.record_sent(&sent),
+            _ => partitions.get_mut(key).is_none_or(|cached| cached.record_sent(&sent)),
+        }
     };
-    let changed = response.into_iter().map(&mut record_sent).collect();
+    let changed = response.into_iter().enumerate().map(&mut record_sent).collect();
     if any_returned_records {
         partitions.sort_by(|_, a, _, b| a.returned_records.cmp(&b.returned_records));
     }

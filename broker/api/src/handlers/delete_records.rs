@@ -14,6 +14,7 @@ use protocol::messages::delete_records_response::{
     DeleteRecordsPartitionResult, DeleteRecordsTopicResult,
 };
 use protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse, TopicName};
+use runtime::task::yield_if_slice_used;
 
 use crate::error_codes::KafkaCode;
 use crate::request_context::{Operation, RequestContext};
@@ -24,16 +25,20 @@ pub async fn handle(ctx: RequestContext, request: DeleteRecordsRequest) -> Delet
     let timeout = Duration::from_millis(request.timeout_ms.max(0) as u64);
     let mut wanted: BTreeMap<&TopicName, BTreeMap<i32, i64>> = BTreeMap::new();
     for topic in request.topics.iter().filter(|topic| !topic.partitions.is_empty()) {
-        let offsets =
-            topic.partitions.iter().map(|requested| (requested.partition_index, requested.offset));
-        wanted.entry(&topic.name).or_default().extend(offsets);
+        let offsets = wanted.entry(&topic.name).or_default();
+        for requested in &topic.partitions {
+            offsets.insert(requested.partition_index, requested.offset);
+            yield_if_slice_used().await;
+        }
     }
     let mut orders = Vec::new();
     let mut topics = Vec::with_capacity(wanted.len());
     for (t, (name, offsets)) in wanted.into_iter().enumerate() {
+        yield_if_slice_used().await;
         let known = view.topic(Operation::Delete, name);
         let mut partitions = Vec::with_capacity(offsets.len());
         for (p, (index, offset)) in offsets.into_iter().enumerate() {
+            yield_if_slice_used().await;
             let error = match known.map(|topic| (topic.internal, topic.partition(index))) {
                 Err(error) => error.code(),
                 Ok((true, _)) => ErrorCode::InvalidTopicException,
@@ -52,11 +57,15 @@ pub async fn handle(ctx: RequestContext, request: DeleteRecordsRequest) -> Delet
         // Run concurrently, so that they share commits.
         let moves = parts.into_iter().map(|(id, (place, before))| {
             let moved = replicas.log_start().delete_records(id, Offset(before), timeout);
-            async move { (place, moved.await) }
+            async move {
+                yield_if_slice_used().await;
+                (place, moved.await)
+            }
         });
         join_all(moves).await
     });
     for ((t, p), moved) in done.await {
+        yield_if_slice_used().await;
         let slot = &mut topics[t].partitions[p];
         *slot = match moved {
             Ok(low_watermark) => {

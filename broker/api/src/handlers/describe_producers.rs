@@ -12,6 +12,7 @@ use protocol::messages::describe_producers_response::{
 use protocol::messages::{DescribeProducersRequest, DescribeProducersResponse, ProducerId};
 use protocol::{ErrorCode, StrBytes};
 use replica::ActiveProducer;
+use runtime::task::{collect_sliced, yield_if_slice_used};
 
 use super::topics::is_valid_name;
 use crate::error_codes::KafkaCode;
@@ -26,9 +27,11 @@ pub async fn handle(
     let (mut queries, mut seen) = (Vec::new(), BTreeSet::new());
     let mut topics = Vec::with_capacity(request.topics.len());
     for (t, topic) in request.topics.iter().enumerate() {
+        yield_if_slice_used().await;
         let known = view.topic(Operation::Read, &topic.name);
         let mut partitions = Vec::with_capacity(topic.partition_indexes.len());
         for index in &topic.partition_indexes {
+            yield_if_slice_used().await;
             let error = match known.map(|topic| topic.partition(*index)) {
                 Ok(Some(located)) if !seen.insert(located.id) => continue,
                 Ok(Some(located)) => {
@@ -49,9 +52,11 @@ pub async fn handle(
     }
     let found = ctx.scatter(queries, |replicas, parts| async move {
         let lookups = replicas.lookups();
-        parts.into_iter().map(|(id, place)| (place, lookups.active_producers(id))).collect()
+        let found = parts.into_iter().map(|(id, place)| (place, lookups.active_producers(id)));
+        collect_sliced(found).await
     });
     for ((t, p), found) in found.await {
+        yield_if_slice_used().await;
         let slot = &mut topics[t].partitions[p];
         match found {
             Ok(producers) => {

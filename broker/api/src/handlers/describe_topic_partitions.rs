@@ -15,6 +15,7 @@ use protocol::messages::{
     BrokerId, DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse, TopicName,
 };
 use protocol::{ErrorCode, StrBytes, Uuid};
+use runtime::task::{collect_sliced, yield_if_slice_used};
 
 use super::topics::is_valid_name;
 use crate::error_codes::KafkaCode;
@@ -28,7 +29,7 @@ pub async fn handle(
     request: DescribeTopicPartitionsRequest,
 ) -> DescribeTopicPartitionsResponse {
     let view = ctx.metadata();
-    let Some(names) = names(&request) else {
+    let Some(names) = names(&request).await else {
         return reject(&request, ErrorCode::InvalidRequest);
     };
     if request.cursor.is_none() && names.contains("") {
@@ -41,19 +42,21 @@ pub async fn handle(
     let cursor = request.cursor.as_ref();
     if request.topics.is_empty() {
         let first = cursor.map_or("", |cursor| &cursor.topic_name);
-        return page(&ctx, view.visible_topics(first).map(Ok), cursor, limit);
+        // The cursor's topic may have no partitions left, and one more topic names the next page.
+        let topics = view.visible_topics(first, limit + 2).await;
+        return page(&ctx, topics.into_iter().map(Ok), cursor, limit).await;
     }
-    let (found, denied) = look_up(&view, names);
-    let mut response = page(&ctx, found.into_iter(), cursor, limit);
+    let (found, denied) = look_up(&view, names).await;
+    let mut response = page(&ctx, found.into_iter(), cursor, limit).await;
     response.topics.extend(denied.into_iter().map(|name| failed(name, TopicError::Denied.code())));
     response
 }
 
 /// The requested names from the cursor on; `None` if the cursor is invalid for this request.
-fn names(request: &DescribeTopicPartitionsRequest) -> Option<BTreeSet<&str>> {
+async fn names(request: &DescribeTopicPartitionsRequest) -> Option<BTreeSet<&str>> {
     let from = request.cursor.as_ref().map_or("", |cursor| &cursor.topic_name);
     let names = request.topics.iter().map(|topic| &**topic.name);
-    let names: BTreeSet<&str> = names.filter(|name| *name >= from).collect();
+    let names: BTreeSet<&str> = collect_sliced(names.filter(|name| *name >= from)).await;
     match &request.cursor {
         Some(cursor) if cursor.partition_index < 0 => None,
         Some(_) if !request.topics.is_empty() && !names.contains(from) => None,
@@ -65,12 +68,13 @@ fn names(request: &DescribeTopicPartitionsRequest) -> Option<BTreeSet<&str>> {
 type Found<'a> = Result<AuthorizedTopic<'a>, &'a str>;
 
 /// Separates the names that the client may describe from the others.
-fn look_up<'a>(
+async fn look_up<'a>(
     view: &'a MetadataView<'_>,
     names: BTreeSet<&'a str>,
 ) -> (Vec<Found<'a>>, Vec<&'a str>) {
     let (mut found, mut denied) = (Vec::new(), Vec::new());
     for name in names {
+        yield_if_slice_used().await;
         match view.topic(Operation::Describe, name) {
             Err(TopicError::Denied) => denied.push(name),
             topic => found.push(topic.map_err(|_| name)),
@@ -79,7 +83,7 @@ fn look_up<'a>(
     (found, denied)
 }
 
-fn page<'a>(
+async fn page<'a>(
     ctx: &RequestContext,
     topics: impl Iterator<Item = Found<'a>>,
     cursor: Option<&RequestCursor>,
@@ -88,6 +92,7 @@ fn page<'a>(
     let mut response = DescribeTopicPartitionsResponse::default();
     let mut room = limit;
     for found in topics {
+        yield_if_slice_used().await;
         let name = found.as_ref().map_or_else(|name| *name, |topic| &*topic.name);
         if room == 0 {
             return response.with_next_cursor(Some(at(name, 0)));

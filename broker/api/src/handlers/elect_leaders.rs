@@ -17,6 +17,7 @@ use protocol::messages::elect_leaders_request::TopicPartitions;
 use protocol::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
 use protocol::messages::{ElectLeadersRequest, ElectLeadersResponse, TopicName};
 use protocol::{ErrorCode, StrBytes};
+use runtime::task::compute;
 use runtime::time::{Instant, sleep};
 
 use super::topics::echoed_name;
@@ -68,19 +69,21 @@ pub async fn handle(ctx: RequestContext, request: ElectLeadersRequest) -> ElectL
         Ok(cluster) => cluster,
         Err(denied) => return reject(&request, ctx.version(), denied.code(), denied.message()),
     };
-    let kind = request.election_type;
+    let (kind, timeout_ms) = (request.election_type, request.timeout_ms);
     if kind != PREFERRED && kind != UNCLEAN {
         let message = format!("Unknown election type {kind}");
         return reject(&request, ctx.version(), ErrorCode::InvalidRequest, &message);
     }
-    let image = cluster.image();
-    let requested: Vec<RequestedTopic> = match &request.topic_partitions {
+    let (image, asks_all) = (cluster.image(), request.topic_partitions.is_none());
+    let plan = compute(move || match &request.topic_partitions {
         Some(topics) => topics.iter().map(|topic| named(&image, topic, kind)).collect(),
         None => image.topics().map(|topic| whole(&image, topic, kind)).collect(),
-    };
-    let limit = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
+    });
+    let requested: Vec<RequestedTopic> = plan.await;
+    let limit = Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0));
     elect(&cluster, &requested, limit.clamp(WAIT_MIN, WAIT_MAX)).await;
-    build_response(&cluster.image(), requested, request.topic_partitions.is_none())
+    let image = cluster.image();
+    compute(move || build_response(&image, requested, asks_all)).await
 }
 
 fn named(image: &Image, topic: &TopicPartitions, kind: i8) -> RequestedTopic {

@@ -16,6 +16,7 @@ use protocol::fetch::{
 use protocol::produce::CurrentLeader;
 use protocol::{ErrorCode, Uuid};
 use replica::{Read, ReadLimits, ReadPart};
+use runtime::task::yield_if_slice_used;
 use security::QuotaKind;
 use server::{MemoryPermit, Reply};
 
@@ -35,6 +36,9 @@ const ANY_REPLICA_FROM: i16 = 11;
 const PARTITION_BYTES: usize = size_of::<(PartitionKey, CachedPartition)>()
     + size_of::<PartitionResponse>()
     + size_of::<ReadPart>();
+
+/// The partitions handled between two checks of the time slice.
+const PARTITIONS_PER_CHECK: usize = 128;
 
 /// One partition of the response.
 struct PartitionResponse {
@@ -61,14 +65,14 @@ pub async fn handle(mut ctx: RequestContext, body: Bytes, mut permit: MemoryPerm
         return reject_request(&ctx, &request, ErrorCode::UnknownServerError);
     }
     ctx.migrate_fetch_session(request.session_id).await;
-    let context = match open_session(&ctx, &request) {
+    let context = match open_session(&ctx, &request).await {
         Ok(context) => context,
         Err(code) => return session_error(&ctx, code),
     };
     if ctx.is_over_quota(QuotaKind::ConsumerByteRate) {
         return over_quota(&ctx, context);
     }
-    let (mut results, plan, limits) = prepare(&ctx, &request, context.partitions());
+    let (mut results, plan, limits) = prepare(&ctx, &request, context.partitions()).await;
     let (by_id, authorized_at) = (request.names_topics_by_id(), plan.authorized_at);
     drop(request);
     ctx.header.detach();
@@ -78,13 +82,20 @@ pub async fn handle(mut ctx: RequestContext, body: Bytes, mut permit: MemoryPerm
     if view.index() != authorized_at {
         withhold_revoked(&view, by_id, &mut results);
     }
-    let reply = write_response(&ctx, &view, by_id, limits.read_committed, context, results);
+    let reply = write_response(&ctx, &view, by_id, limits.read_committed, context, results).await;
     ctx.metrics().fetch_requests.add(1);
     ctx.metrics().fetch_latency.record(ctx.received.elapsed());
     reply
 }
 
-fn open_session(
+/// Yields between the partitions of a large fetch; a small one does not even read the clock.
+async fn pace(partitions_done: usize) {
+    if partitions_done % PARTITIONS_PER_CHECK == PARTITIONS_PER_CHECK - 1 {
+        yield_if_slice_used().await;
+    }
+}
+
+async fn open_session(
     ctx: &RequestContext,
     request: &FetchRequestView,
 ) -> Result<FetchContext, ErrorCode> {
@@ -94,7 +105,7 @@ fn open_session(
         topic_name: name.clone(),
         index,
     };
-    let mut named = Partitions::default();
+    let mut named = Partitions::with_capacity_and_hasher(request.partition_count(), <_>::default());
     for topic in request.topics() {
         let name: Rc<str> = topic.name.into();
         for p in topic.partitions() {
@@ -105,6 +116,7 @@ fn open_session(
                 p.last_fetched_epoch,
             );
             named.insert(key(&name, topic.topic_id, p.partition), requested);
+            pace(named.len()).await;
         }
     }
     let mut forgotten = Vec::new();
@@ -123,7 +135,7 @@ fn open_session(
 ///
 /// As in Kafka, an unknown partition does not end the wait for the others; otherwise a consumer
 /// assigned a deleted partition would poll in a busy loop.
-fn prepare(
+async fn prepare(
     ctx: &RequestContext,
     request: &FetchRequestView,
     partitions: &Partitions,
@@ -171,6 +183,7 @@ fn prepare(
             Err(code) => Err(code),
         };
         results.push(PartitionResponse { key: key.clone(), result });
+        pace(slot).await;
     }
     let plan = Plan { parts, authorized_at: view.index() };
     let bytes_max = request.max_bytes.clamp(0, i32::MAX) as usize;
@@ -275,7 +288,7 @@ fn sent(response: &PartitionResponse) -> SentState {
     }
 }
 
-fn write_response(
+async fn write_response(
     ctx: &RequestContext,
     view: &MetadataView<'_>,
     by_id: bool,
@@ -283,22 +296,7 @@ fn write_response(
     context: FetchContext,
     mut results: Vec<PartitionResponse>,
 ) -> Reply {
-    let (mut sessions, now_ms) = ctx.fetch_sessions();
-    let session_id = match context {
-        FetchContext::Sessionless(_) => 0,
-        FetchContext::Incremental { id, partitions } => {
-            let response = results.iter().map(|response| (&response.key, sent(response)));
-            let mut included = sessions.record_sent(id, partitions, response).into_iter();
-            results.retain(|_| included.next().unwrap_or(true));
-            id
-        }
-        FetchContext::Full { partitions, uses_topic_ids } => {
-            let all: Vec<SentState> = results.iter().map(sent).collect();
-            sessions.create(partitions, &all, uses_topic_ids, now_ms, runtime::random::u64)
-        }
-    };
-    ctx.metrics().fetch_sessions.set(sessions.len() as u64);
-    drop(sessions);
+    let session_id = update_session(ctx, context, &mut results);
     let same_topic = |a: &PartitionResponse, b: &PartitionResponse| is_same_topic(&a.key, &b.key);
     let topics = results.chunk_by(same_topic).count();
     let (version, correlation_id) = (ctx.version(), ctx.header.correlation_id);
@@ -313,7 +311,7 @@ fn write_response(
         topics,
     );
     let mut hints = LeaderHints::new(view, &ctx.connection.listener);
-    let mut rejections = Rejections::of(ctx);
+    let (mut rejections, mut written) = (Rejections::of(ctx), 0);
     for topic in results.chunk_by(same_topic) {
         let key = &topic[0].key;
         writer.topic(&key.topic_name, Uuid::from_bytes(key.topic_id.0), topic.len());
@@ -334,10 +332,37 @@ fn write_response(
                 hints.hint(|| find_topic(view, by_id, key).ok(), response.key.index, *code)
             });
             write_partition(&mut writer, response, read_committed, leader);
+            written += 1;
+            pace(written).await;
         }
     }
     ctx.metrics().fetch_bytes.add(bytes as u64);
     ctx.throttled(Reply::segments(writer.finish(&hints.endpoints())), throttle_ms)
+}
+
+/// Records a response in its session, and removes the partitions that it need not include. Returns
+/// the session id.
+fn update_session(
+    ctx: &RequestContext,
+    context: FetchContext,
+    results: &mut Vec<PartitionResponse>,
+) -> i32 {
+    let (mut sessions, now_ms) = ctx.fetch_sessions();
+    let session_id = match context {
+        FetchContext::Sessionless(_) => 0,
+        FetchContext::Incremental { id, partitions } => {
+            let response = results.iter().map(|response| (&response.key, sent(response)));
+            let mut included = sessions.record_sent(id, partitions, response).into_iter();
+            results.retain(|_| included.next().unwrap_or(true));
+            id
+        }
+        FetchContext::Full { partitions, uses_topic_ids } => {
+            let all: Vec<SentState> = results.iter().map(sent).collect();
+            sessions.create(partitions, &all, uses_topic_ids, now_ms, runtime::random::u64)
+        }
+    };
+    ctx.metrics().fetch_sessions.set(sessions.len() as u64);
+    session_id
 }
 
 fn write_partition(

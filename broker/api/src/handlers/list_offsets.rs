@@ -15,6 +15,7 @@ use protocol::messages::list_offsets_response::{
 };
 use protocol::messages::{ListOffsetsRequest, ListOffsetsResponse, TopicName};
 use replica::{FoundOffset, timestamp};
+use runtime::task::yield_if_slice_used;
 
 use crate::error_codes::KafkaCode;
 use crate::request_context::{Operation, RequestContext, TopicError};
@@ -26,13 +27,15 @@ const LEADER_EPOCH_FROM: i16 = 4;
 pub async fn handle(ctx: RequestContext, request: ListOffsetsRequest) -> ListOffsetsResponse {
     let (version, isolation) = (ctx.version(), request.isolation_level);
     let view = ctx.metadata();
-    let requested_topics = by_name(&request);
+    let requested_topics = by_name(&request).await;
     let mut queries = Vec::new();
     let mut topics = Vec::with_capacity(requested_topics.len());
     for (t, (name, requested_partitions)) in requested_topics.into_iter().enumerate() {
+        yield_if_slice_used().await;
         let known = view.topic(Operation::Describe, name);
         let mut partitions = Vec::with_capacity(requested_partitions.len());
         for (p, (index, (requested, times))) in requested_partitions.into_iter().enumerate() {
+            yield_if_slice_used().await;
             let rejected = if let Err(denied @ TopicError::Denied) = known {
                 Some(denied.code())
             } else if times > 1 {
@@ -63,12 +66,14 @@ pub async fn handle(ctx: RequestContext, request: ListOffsetsRequest) -> ListOff
     let found = ctx.scatter(queries, move |replicas, parts| async move {
         let mut found = Vec::with_capacity(parts.len());
         for (id, (place, (timestamp, epoch))) in parts {
+            yield_if_slice_used().await;
             let offset = replicas.lookups().list_offset(id, timestamp, epoch, read_committed).await;
             found.push((place, offset));
         }
         found
     });
     for ((t, p), found) in found.await {
+        yield_if_slice_used().await;
         let slot = &mut topics[t].partitions[p];
         *slot = match found {
             Ok(found) => {
@@ -86,11 +91,12 @@ pub async fn handle(ctx: RequestContext, request: ListOffsetsRequest) -> ListOff
 /// Each partition's first entry in the request, and its number of entries.
 type RequestedPartitions<'a> = BTreeMap<i32, (&'a ListOffsetsPartition, u32)>;
 
-fn by_name(request: &ListOffsetsRequest) -> BTreeMap<&TopicName, RequestedPartitions<'_>> {
+async fn by_name(request: &ListOffsetsRequest) -> BTreeMap<&TopicName, RequestedPartitions<'_>> {
     let mut topics: BTreeMap<&TopicName, RequestedPartitions<'_>> = BTreeMap::new();
     for topic in request.topics.iter().filter(|topic| !topic.partitions.is_empty()) {
         let partitions = topics.entry(&topic.name).or_default();
         for requested in &topic.partitions {
+            yield_if_slice_used().await;
             partitions.entry(requested.partition_index).or_insert((requested, 0)).1 += 1;
         }
     }

@@ -7,64 +7,61 @@
 
 use std::collections::BTreeSet;
 
-use metadata::RegisteredNode;
-use metadata::{INTERNAL_TOPICS, NodeId};
+use bytes::Bytes;
+use metadata::{INTERNAL_TOPICS, NodeId, RegisteredNode};
 use protocol::messages::metadata_request::MetadataRequestTopic;
-use protocol::messages::metadata_response::{
-    MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
-};
-use protocol::messages::{BrokerId, MetadataRequest, MetadataResponse, TopicName};
+use protocol::messages::metadata_response::{MetadataResponseBroker, MetadataResponseTopic};
+use protocol::messages::{BrokerId, MetadataRequest, MetadataResponse};
+use protocol::metadata_response::frame_with_topics;
 use protocol::{ErrorCode, StrBytes, Uuid};
+use runtime::task::{collect_sliced, yield_if_slice_used};
+use server::{MemoryPermit, Reply};
 
 use super::topics::{auto_create, is_valid_name};
+use crate::codec::{decode, encoding_failed, respond};
 use crate::error_codes::KafkaCode;
-use crate::request_context::{
-    AuthorizedTopic, MetadataView, Operation, PartitionState, RequestContext, Resource, TopicError,
-};
+use crate::request_context::{MetadataView, Operation, RequestContext, TopicError, TopicList};
 
 /// Topics may be named by id from this version on.
 const IDS_FROM: i16 = 12;
-/// LISTENER_NOT_FOUND is known from this version on.
-const LISTENER_NOT_FOUND_FROM: i16 = 6;
 /// Versions that carry the cluster's authorized operations; later clients use DescribeCluster.
 const CLUSTER_OPERATIONS: std::ops::RangeInclusive<i16> = 8..=10;
 
 /// Handles a Metadata request.
-pub async fn handle(ctx: RequestContext, request: MetadataRequest) -> MetadataResponse {
+pub async fn handle(mut ctx: RequestContext, body: Bytes, mut permit: MemoryPermit) -> Reply {
+    let request: MetadataRequest = match decode(&mut ctx, body, &mut permit).await {
+        Ok(request) => request,
+        Err(reply) => return reply,
+    };
     if let Err(error) = check(&request, ctx.version()) {
-        return reject(&request, error);
+        let response = reject(&request, error).await;
+        return respond::<MetadataRequest>(&ctx, "", response, |it| Some(&mut it.throttle_time_ms))
+            .await;
     }
     ctx.wait_leaders_confirmed().await;
-    let view = ctx.metadata();
-    let writer = Writer { listener: &ctx.connection.listener, version: ctx.version() };
-    let mut topics: Vec<_> = match wanted(&request, ctx.version()) {
-        Wanted::All => view.visible_topics("").map(|topic| writer.topic(topic)).collect(),
-        Wanted::Ids(ids) => ids.into_iter().map(|id| writer.topic_by_id(&view, id)).collect(),
+    let mut topics = TopicList::new(&ctx, request.include_topic_authorized_operations);
+    let view = match wanted(&request, ctx.version()).await {
+        Wanted::All => topics.push_all().await,
+        Wanted::Ids(ids) => push_by_id(&ctx, &mut topics, ids).await,
         Wanted::Names(names) => {
             let create = request.allow_auto_topic_creation && ctx.config().auto_create_topics;
-            topics_by_name(&ctx, &view, &writer, names, create)
+            push_by_name(&ctx, &mut topics, names, create).await
         }
     };
-    if request.include_topic_authorized_operations {
-        // They are also reported for a nonexistent topic.
-        let denied = TopicError::Denied.code().code();
-        for topic in topics.iter_mut().filter(|topic| topic.error_code != denied) {
-            if let Some(name) = &topic.name {
-                topic.topic_authorized_operations =
-                    ctx.authorized_operations(Resource::topic(name));
-            }
-        }
-    }
     let mut response = MetadataResponse::default()
-        .with_brokers(writer.brokers(view.nodes()))
+        .with_brokers(brokers(view.nodes(), &ctx.connection.listener))
         .with_cluster_id(Some(StrBytes::from_string(view.cluster_id().to_owned())))
         .with_controller_id(BrokerId(view.controller().0))
-        .with_topics(topics);
+        .with_throttle_time_ms(ctx.throttle_time_ms());
     if request.include_cluster_authorized_operations && CLUSTER_OPERATIONS.contains(&ctx.version())
     {
         response.cluster_authorized_operations = ctx.cluster_operations();
     }
-    response
+    let (count, topics) = topics.finish();
+    match frame_with_topics(&ctx.header, &response, count, topics) {
+        Ok(frame) => ctx.throttled(Reply::segments(frame), response.throttle_time_ms),
+        Err(error) => encoding_failed(&error),
+    }
 }
 
 enum Wanted<'a> {
@@ -74,23 +71,20 @@ enum Wanted<'a> {
 }
 
 /// The requested topics, without duplicates. Ids take precedence over names.
-fn wanted(request: &MetadataRequest, version: i16) -> Wanted<'_> {
+async fn wanted(request: &MetadataRequest, version: i16) -> Wanted<'_> {
     let Some(topics) = &request.topics else {
         return Wanted::All;
     };
     if topics.is_empty() && version == 0 {
         return Wanted::All;
     }
-    let ids: BTreeSet<Uuid> = topics
-        .iter()
-        .filter(|topic| !topic.topic_id.is_nil())
-        .map(|topic| topic.topic_id)
-        .collect();
+    let ids = topics.iter().map(|topic| topic.topic_id).filter(|id| !id.is_nil());
+    let ids: BTreeSet<Uuid> = collect_sliced(ids).await;
     if !ids.is_empty() {
         return Wanted::Ids(ids);
     }
     let names = topics.iter().filter_map(|topic| topic.name.as_deref());
-    Wanted::Names(names.map(|name| &**name).collect())
+    Wanted::Names(collect_sliced(names.map(|name| &**name)).await)
 }
 
 fn check(request: &MetadataRequest, version: i16) -> Result<(), ErrorCode> {
@@ -109,7 +103,7 @@ fn check(request: &MetadataRequest, version: i16) -> Result<(), ErrorCode> {
     }
 }
 
-fn reject(request: &MetadataRequest, error: ErrorCode) -> MetadataResponse {
+async fn reject(request: &MetadataRequest, error: ErrorCode) -> MetadataResponse {
     let topic = |requested: &MetadataRequestTopic| {
         MetadataResponseTopic::default()
             .with_error_code(error.code())
@@ -120,34 +114,43 @@ fn reject(request: &MetadataRequest, error: ErrorCode) -> MetadataResponse {
     MetadataResponse::default()
         .with_cluster_id(None)
         .with_controller_id(BrokerId(-1))
-        .with_topics(topics.iter().map(topic).collect())
+        .with_topics(collect_sliced(topics.iter().map(topic)).await)
         .with_error_code(error.code())
+}
+
+async fn push_by_id<'a>(
+    ctx: &'a RequestContext,
+    topics: &mut TopicList<'_>,
+    ids: BTreeSet<Uuid>,
+) -> MetadataView<'a> {
+    let view = ctx.metadata();
+    for id in ids {
+        match view.topic_by_id(Operation::Describe, id) {
+            Ok(topic) => topics.push(&view, topic).await,
+            Err(error) => topics.push_error(error.code(), None, id, false),
+        }
+        yield_if_slice_used().await;
+    }
+    view
 }
 
 /// Describes topics by name. With `create`, a missing topic is created in the background if the
 /// client may create it, and is a denial otherwise.
-fn topics_by_name(
-    ctx: &RequestContext,
-    view: &MetadataView<'_>,
-    writer: &Writer<'_>,
+async fn push_by_name<'a>(
+    ctx: &'a RequestContext,
+    topics: &mut TopicList<'_>,
     names: BTreeSet<&str>,
     create: bool,
-) -> Vec<MetadataResponseTopic> {
+) -> MetadataView<'a> {
+    let view = ctx.metadata();
     let creator = create.then(|| ctx.metadata().or_on_cluster(Operation::Create));
     let mut missing = Vec::new();
-    let is_full = std::cell::LazyCell::new(|| view.is_full_for_auto_creation());
-    let describe = |name: &str| {
-        let entry = MetadataResponseTopic::default()
-            .with_name(Some(TopicName(StrBytes::from_string(name.to_owned()))));
-        match view.topic(Operation::Describe, name) {
-            Ok(topic) => return writer.topic(topic),
-            Err(denied @ TopicError::Denied) => return entry.with_error_code(denied.code().code()),
-            Err(TopicError::UnknownName | TopicError::UnknownId) => {}
-        }
+    let is_full = std::cell::LazyCell::new(|| ctx.metadata().is_full_for_auto_creation());
+    let mut error_of_missing = |name: &str| {
         let creation = creator.as_ref();
         let creation =
             creation.map(|it| it.authorize_topic(Operation::Create, name, name.to_owned()));
-        let error = match creation.transpose() {
+        match creation.transpose() {
             Err(denied) => denied.code(),
             Ok(_) if !is_valid_name(name) => ErrorCode::InvalidTopicException,
             Ok(Some(_)) if !INTERNAL_TOPICS.contains(&name) && *is_full => {
@@ -157,80 +160,41 @@ fn topics_by_name(
                 missing.extend(creation);
                 ErrorCode::UnknownTopicOrPartition
             }
-        };
-        entry.with_error_code(error.code()).with_is_internal(INTERNAL_TOPICS.contains(&name))
-    };
-    let topics = names.into_iter().map(describe).collect();
-    auto_create(ctx, missing);
-    topics
-}
-
-/// Writes nodes and topics as seen from one listener.
-struct Writer<'a> {
-    listener: &'a str,
-    version: i16,
-}
-
-impl Writer<'_> {
-    fn brokers<'a>(
-        &self,
-        nodes: impl Iterator<Item = (NodeId, &'a RegisteredNode)>,
-    ) -> Vec<MetadataResponseBroker> {
-        let brokers =
-            nodes.filter(|(_, node)| node.is_broker && !node.fenced).filter_map(|(id, node)| {
-                let (host, port) = node.endpoint(self.listener)?;
-                let broker = MetadataResponseBroker::default()
-                    .with_node_id(BrokerId(id.0))
-                    .with_host(StrBytes::from_string(host.to_owned()))
-                    .with_port(port.into());
-                let rack = node.rack.as_deref();
-                Some(broker.with_rack(rack.map(|rack| StrBytes::from_string(rack.to_owned()))))
-            });
-        brokers.collect()
-    }
-
-    fn topic_by_id(&self, view: &MetadataView<'_>, id: Uuid) -> MetadataResponseTopic {
-        match view.topic_by_id(Operation::Describe, id) {
-            Ok(topic) => self.topic(topic),
-            Err(error) => MetadataResponseTopic::default()
-                .with_error_code(error.code().code())
-                .with_name(None)
-                .with_topic_id(id),
         }
-    }
-
-    fn topic(&self, topic: AuthorizedTopic<'_>) -> MetadataResponseTopic {
-        let states = (0..topic.partitions.len() as i32).filter_map(|i| topic.partition_state(i));
-        MetadataResponseTopic::default()
-            .with_name(Some(TopicName(StrBytes::from_string(topic.name.to_string()))))
-            .with_topic_id(Uuid::from_bytes(topic.id.0))
-            .with_is_internal(topic.internal)
-            .with_partitions(states.map(|state| self.partition(topic, state)).collect())
-    }
-
-    fn partition(
-        &self,
-        topic: AuthorizedTopic<'_>,
-        state: PartitionState,
-    ) -> MetadataResponsePartition {
-        let ids =
-            |nodes: &[NodeId]| -> Vec<BrokerId> { nodes.iter().map(|n| BrokerId(n.0)).collect() };
-        let (error, leader) = match state.leader {
-            Some(leader) if topic.is_reachable(leader, self.listener) => {
-                (ErrorCode::None, leader.0)
+    };
+    for name in names {
+        match view.topic(Operation::Describe, name) {
+            Ok(topic) => topics.push(&view, topic).await,
+            Err(denied @ TopicError::Denied) => {
+                topics.push_error(denied.code(), Some(name), Uuid::nil(), false);
             }
-            Some(_) if self.version >= LISTENER_NOT_FOUND_FROM => (ErrorCode::ListenerNotFound, -1),
-            _ => (ErrorCode::LeaderNotAvailable, -1),
-        };
-        MetadataResponsePartition::default()
-            .with_error_code(error.code())
-            .with_partition_index(state.index)
-            .with_leader_id(BrokerId(leader))
-            .with_leader_epoch(state.leader_epoch)
-            .with_isr_nodes(ids(&state.in_sync))
-            .with_replica_nodes(ids(&state.replicas))
-            .with_offline_replicas(ids(&state.offline))
+            Err(TopicError::UnknownName | TopicError::UnknownId) => {
+                let is_internal = INTERNAL_TOPICS.contains(&name);
+                topics.push_error(error_of_missing(name), Some(name), Uuid::nil(), is_internal);
+            }
+        }
+        yield_if_slice_used().await;
     }
+    auto_create(ctx, missing);
+    view
+}
+
+/// The brokers as seen from one listener.
+fn brokers<'a>(
+    nodes: impl Iterator<Item = (NodeId, &'a RegisteredNode)>,
+    listener: &str,
+) -> Vec<MetadataResponseBroker> {
+    let brokers =
+        nodes.filter(|(_, node)| node.is_broker && !node.fenced).filter_map(|(id, node)| {
+            let (host, port) = node.endpoint(listener)?;
+            let broker = MetadataResponseBroker::default()
+                .with_node_id(BrokerId(id.0))
+                .with_host(StrBytes::from_string(host.to_owned()))
+                .with_port(port.into());
+            let rack = node.rack.as_deref();
+            Some(broker.with_rack(rack.map(|rack| StrBytes::from_string(rack.to_owned()))))
+        });
+    brokers.collect()
 }
 
 #[cfg(test)]
@@ -241,6 +205,7 @@ mod tests {
     use metadata::{Image, TopicId};
 
     use super::*;
+    use crate::request_context::decoded_topics;
     use metadata::RaftGroupId;
     use metadata::{LeaderAnnouncement, MetadataRecord, PartitionRecord};
 
@@ -281,14 +246,24 @@ mod tests {
     }
 
     #[test]
+    fn topics_are_written_as_the_protocol_library_writes_them_in_every_version() {
+        for version in 0..=13 {
+            let topic = decoded_topics(image(), "INSIDE", version).topics.remove(0);
+            assert_eq!(topic.name.as_deref().map(|name| &**name), Some("t"));
+            assert_eq!(topic.topic_id.is_nil(), version < 10);
+            let partition = &topic.partitions[0];
+            assert_eq!((partition.leader_id.0, partition.replica_nodes.len()), (2, 2));
+        }
+    }
+
+    #[test]
     fn a_client_gets_its_listeners_endpoints_and_a_leader_without_one_is_an_error() {
         let image = image();
         let reported = |listener, version| {
-            let writer = Writer { listener, version };
-            let brokers = writer.brokers(image.nodes.iter().map(|(id, node)| (*id, node)));
+            let brokers = brokers(image.nodes.iter().map(|(id, node)| (*id, node)), listener);
             let brokers = brokers.into_iter().map(|b| format!("{}:{}", b.host, b.port));
             let partition =
-                writer.topic(AuthorizedTopic::unchecked(&image, "t")).partitions.remove(0);
+                decoded_topics(image.clone(), listener, version).topics[0].partitions.remove(0);
             let code = ErrorCode::from_code(partition.error_code).expect("a code of Kafka");
             (brokers.collect::<Vec<_>>().join(" "), code, partition.leader_id.0)
         };

@@ -6,6 +6,7 @@ use protocol::messages::offset_for_leader_epoch_response::{
     EpochEndOffset, OffsetForLeaderTopicResult,
 };
 use protocol::messages::{OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse};
+use runtime::task::{collect_sliced, yield_if_slice_used};
 
 use crate::error_codes::KafkaCode;
 use crate::request_context::{Operation, RequestContext, TopicError};
@@ -19,9 +20,11 @@ pub async fn handle(
     let mut queries = Vec::new();
     let mut topics = Vec::with_capacity(request.topics.len());
     for (t, topic) in request.topics.iter().enumerate() {
+        yield_if_slice_used().await;
         let known = view.topic(Operation::Describe, &topic.topic);
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for (p, requested) in topic.partitions.iter().enumerate() {
+            yield_if_slice_used().await;
             let partition = known.and_then(|topic| {
                 topic.partition(requested.partition).ok_or(TopicError::UnknownName)
             });
@@ -44,9 +47,10 @@ pub async fn handle(
     let ends = ctx.scatter(queries, |replicas, parts| async move {
         let lookups = replicas.lookups();
         let end = |(id, (place, (epoch, current)))| (place, lookups.epoch_end(id, epoch, current));
-        parts.into_iter().map(end).collect()
+        collect_sliced(parts.into_iter().map(end)).await
     });
     for ((t, p), end) in ends.await {
+        yield_if_slice_used().await;
         let slot = &mut topics[t].partitions[p];
         *slot = match end {
             Ok((epoch, end)) => partition_result(slot.partition, ErrorCode::None, (epoch.0, end.0)),

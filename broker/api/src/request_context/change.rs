@@ -5,6 +5,7 @@ use cluster::{Change, ChangeError};
 use context::excerpt;
 use metadata::{ConfigChange, ConfigResource, FormatVersion, Image, MetadataRecord, TopicId};
 use protocol::ApiKey;
+use runtime::task::yield_if_slice_used;
 use security::{QuotaKind, SecurityImage, SecurityRecord};
 
 use super::RequestContext;
@@ -52,10 +53,14 @@ impl RequestContext {
             Change { records, response: (response, mutations, changes, access) }
         };
         let (response, mutations, changes, access) =
-            self.shard.cluster.controller().change_metadata(observed).await?;
+            self.shard.cluster.controller().change_metadata_off_shard(observed).await?;
         self.debt(QuotaKind::ControllerMutationRate, mutations as f64);
-        changes.iter().for_each(|change| self.audit().changed(change));
+        for change in &changes {
+            self.audit().changed(change);
+            yield_if_slice_used().await;
+        }
         for change in access {
+            yield_if_slice_used().await;
             let principal = self.identity.principal.to_string();
             let (change, principal) = (excerpt(&change), excerpt(&principal));
             tracing::info!(change, principal, "access control changed");

@@ -7,6 +7,7 @@ use context::Sharded;
 use coordinator::{GroupError, Request, Response};
 use futures_util::future::join_all;
 use metadata::NodeId;
+use runtime::task::yield_if_slice_used;
 use security::{Operation, Resource};
 use server::MemoryPermit;
 
@@ -49,6 +50,7 @@ impl RequestContext {
         let mut responses: Vec<_> = join_all(calls).await.into_iter().flatten().collect();
         if !self.allows(Operation::Describe, Resource::CLUSTER) {
             for response in &mut responses {
+                yield_if_slice_used().await;
                 if let Ok(Response::ListGroups(listed)) = response {
                     let is_visible =
                         |id: &str| self.allows(Operation::Describe, Resource::group(id));

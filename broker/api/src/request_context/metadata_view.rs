@@ -30,7 +30,7 @@ pub enum TopicError {
 /// The image that was current when the view was made.
 pub struct MetadataView<'a> {
     ctx: &'a RequestContext,
-    image: Arc<Image>,
+    pub(super) image: Arc<Image>,
     /// An operation on the cluster stands in for the checks of single topics.
     all_topics: bool,
 }
@@ -38,11 +38,15 @@ pub struct MetadataView<'a> {
 impl RequestContext {
     /// A view of the image currently installed on this shard.
     pub fn metadata(&self) -> MetadataView<'_> {
-        MetadataView { ctx: self, image: self.shard.image(), all_topics: false }
+        MetadataView::of(self, self.shard.image())
     }
 }
 
 impl MetadataView<'_> {
+    pub(super) fn of(ctx: &RequestContext, image: Arc<Image>) -> MetadataView<'_> {
+        MetadataView { ctx, image, all_topics: false }
+    }
+
     /// Passes every check of a topic if the client may perform `operation` on the cluster.
     pub fn or_on_cluster(mut self, operation: Operation) -> Self {
         self.all_topics = self.ctx.permitted(&self.image, Resource::CLUSTER).contains(operation);
@@ -122,13 +126,18 @@ impl MetadataView<'_> {
         if by_id { self.topic_by_id(operation, id) } else { self.topic(operation, name) }
     }
 
-    /// The topics that the client may describe, by name, from `first` on.
-    pub fn visible_topics(&self, first: &str) -> impl Iterator<Item = AuthorizedTopic<'_>> {
-        let topics = self.image.topics_from(first).map(|topic| self.wrap(topic));
-        topics.filter(|topic| {
+    /// The first `count` topics that the client may describe, by name, from `first` on.
+    pub async fn visible_topics(&self, first: &str, count: usize) -> Vec<AuthorizedTopic<'_>> {
+        let mut visible = Vec::new();
+        for topic in self.image.topics_from(first) {
+            if visible.len() == count {
+                break;
+            }
             let permitted = self.ctx.permitted(&self.image, Resource::topic(&topic.name));
-            permitted.contains(Operation::Describe)
-        })
+            visible.extend(permitted.contains(Operation::Describe).then(|| self.wrap(topic)));
+            runtime::task::yield_if_slice_used().await;
+        }
+        visible
     }
 
     /// The whole image, for a pure function that reads only what `_checked` covers.

@@ -20,6 +20,7 @@ mod share_group;
 mod telemetry;
 mod tokens;
 mod topic;
+mod topic_list;
 mod transaction;
 mod transactional_produce;
 
@@ -34,4 +35,7 @@ pub use security::{Operation, Resource};
 pub use share_group::ShareGroup;
 pub use tokens::TokenStore;
 pub use topic::{AuthorizedTopic, PartitionState};
+#[cfg(test)]
+pub(crate) use topic_list::decoded_topics;
+pub use topic_list::{TopicList, listing_permit};
 pub use transaction::Transaction;

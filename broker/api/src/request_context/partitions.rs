@@ -12,6 +12,7 @@ use replica::{
     AppendPart, AppendResponse, Origin, ReadLimits, ReadPart, ReplicaShard, RetryTracker,
 };
 use runtime::shards::ShardId;
+use runtime::task::yield_if_slice_used;
 
 use super::{Authorized, RequestContext};
 use crate::fetch::session_migration::migrate_session;
@@ -123,6 +124,7 @@ impl RequestContext {
         let mut results: Vec<Option<A>> = parts.iter().map(|_| None).collect();
         let mut by_shard: BTreeMap<ShardId, (Vec<usize>, Vec<_>)> = BTreeMap::new();
         for (at, (partition, part)) in parts.into_iter().enumerate() {
+            yield_if_slice_used().await;
             let (places, parts) = by_shard.entry(partition.shard).or_default();
             places.push(at);
             parts.push((partition.id, part));
@@ -135,6 +137,7 @@ impl RequestContext {
         for (places, got) in join_all(calls).await {
             assert_eq!(places.len(), got.len(), "a shard returns a result for every part");
             for (place, result) in places.into_iter().zip(got) {
+                yield_if_slice_used().await;
                 results[place] = Some(result);
             }
         }

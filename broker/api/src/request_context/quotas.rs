@@ -84,7 +84,7 @@ impl RequestContext {
     pub fn measure(
         self: Box<Self>,
         handler: impl Future<Output = Reply>,
-    ) -> impl Future<Output = Reply> {
+    ) -> impl Future<Output = Reply> + Unpin {
         // Boxed, so that requests without a quota do not carry a second copy of the handler.
         let (mut handler, mut busy) = (Box::pin(handler), Duration::ZERO);
         poll_fn(move |cx| {

@@ -72,11 +72,3 @@ impl TopicRef<'_> {
         preferred_replica(self.image, self.topic, index, reader)
     }
 }
-
-#[cfg(test)]
-impl<'a> AuthorizedTopic<'a> {
-    /// A topic without an access check, for tests that have no request.
-    pub fn unchecked(image: &'a Image, name: &str) -> AuthorizedTopic<'a> {
-        Authorized(TopicRef { image, topic: image.topic(name).expect("the topic exists") })
-    }
-}

@@ -59,16 +59,19 @@ impl RequestContext {
         let mut listings = Vec::new();
         for response in join_all(calls).await.into_iter().flatten() {
             match response.flatten() {
-                Ok(Reply::Listed(listed)) => listings.extend(listed),
+                Ok(Reply::Listed(listed)) => {
+                    listings.extend(listed.into_iter().filter(|it| {
+                        let id = Resource::transactional_id(&it.transactional_id);
+                        self.allows(Operation::Describe, id)
+                    }));
+                    runtime::task::yield_if_slice_used().await;
+                }
                 Ok(other) => unreachable!("{other:?} is not a list of transactions"),
                 // The partition has moved to another node, which lists it.
                 Err(TransactionError::NotCoordinator) => {}
                 Err(error) => return Err(error),
             }
         }
-        listings.retain(|it| {
-            self.allows(Operation::Describe, Resource::transactional_id(&it.transactional_id))
-        });
         Ok(listings)
     }
 

@@ -134,7 +134,10 @@ impl<S: Coordinator> CoordinatorRuntime<S> {
     where
         S::Request: Clone,
     {
-        let call = |index| self.call_partition(self.replicas.id, index, request.clone());
+        let call = async |index| {
+            task::yield_if_slice_used().await;
+            self.call_partition(self.replicas.id, index, request.clone()).await
+        };
         join_all(self.partitions().into_iter().map(call)).await
     }
 

@@ -102,7 +102,7 @@ fn the_oldest_open_transaction_holds_back_readers_and_shows_in_the_gauges() {
         end(&bench, 2, true).await;
         assert_eq!(visible(&bench, 0).await, (1, vec![]));
         assert_eq!(read_committed(&bench, 1).await.bytes, 0);
-        bench.shard.transactions().update_gauges();
+        bench.shard.transactions().update_gauges().await;
         let metrics = &bench.shard.metrics;
         assert_eq!(
             (metrics.open_transactions.get(), metrics.last_stable_offset_lag_max.get()),

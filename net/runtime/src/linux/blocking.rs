@@ -1,5 +1,5 @@
-//! A shard's threads for blocking calls: one for the disk, one for DNS, one for cryptography, and
-//! one per long call.
+//! A shard's threads for blocking calls: one for the disk, one for DNS, two for computations, one
+//! for compression, and one per long call.
 //!
 //! DNS has its own thread because an unresponsive name server blocks a lookup for seconds, which
 //! would delay file operations, including the creation of the next WAL file.
@@ -16,6 +16,8 @@ type Job = Box<dyn FnOnce() + Send>;
 
 /// The compute thread may share a pinned shard's core, and then gets about a tenth of it.
 const COMPUTE_NICE: i32 = 10;
+/// The compression thread gets about a quarter, because producers wait for it.
+const COMPRESS_NICE: i32 = 5;
 
 /// The helper threads of one shard. The essential ones start with the shard, so that a thread limit
 /// fails the startup and never a running node.
@@ -24,12 +26,15 @@ pub(super) struct Threads {
     helper: HelperThread,
     resolver: OnceCell<HelperThread>,
     compute: OnceCell<HelperThread>,
+    urgent: OnceCell<HelperThread>,
+    compress: OnceCell<HelperThread>,
 }
 
 impl Threads {
     pub fn start() -> io::Result<Threads> {
         let (commit, helper) = (CommitThread::start()?, HelperThread::start("helper")?);
-        Ok(Threads { commit, helper, resolver: OnceCell::new(), compute: OnceCell::new() })
+        let [resolver, compute, urgent, compress] = Default::default();
+        Ok(Threads { commit, helper, resolver, compute, urgent, compress })
     }
 
     /// Blocks until writes whose futures were dropped have completed; called at shard shutdown.
@@ -44,16 +49,33 @@ impl Threads {
         Ok(self.resolver.get().expect("set just now"))
     }
 
-    /// The compute thread, or the helper thread if none can be started.
     fn compute(&self) -> &HelperThread {
-        if self.compute.get().is_none()
-            && let Ok(thread) = HelperThread::start("compute")
+        self.started(&self.compute, "compute", COMPUTE_NICE)
+    }
+
+    fn urgent(&self) -> &HelperThread {
+        self.started(&self.urgent, "urgent", 0)
+    }
+
+    fn compress(&self) -> &HelperThread {
+        self.started(&self.compress, "compress", COMPRESS_NICE)
+    }
+
+    /// The thread in `cell`, which starts at its first use, or the helper thread if it cannot.
+    fn started<'a>(
+        &'a self,
+        cell: &'a OnceCell<HelperThread>,
+        name: &str,
+        nice: i32,
+    ) -> &'a HelperThread {
+        if cell.get().is_none()
+            && let Ok(thread) = HelperThread::start(name)
         {
             // SAFETY: the call takes no pointers. On Linux it changes only the calling thread.
-            thread.queue(|| _ = unsafe { libc::setpriority(libc::PRIO_PROCESS, 0, COMPUTE_NICE) });
-            let _ = self.compute.set(thread);
+            thread.queue(move || _ = unsafe { libc::setpriority(libc::PRIO_PROCESS, 0, nice) });
+            let _ = cell.set(thread);
         }
-        self.compute.get().unwrap_or(&self.helper)
+        cell.get().unwrap_or(&self.helper)
     }
 }
 
@@ -101,8 +123,25 @@ pub(super) async fn look_up<R: Send + 'static>(
 
 /// Runs `f` on the compute thread. If the future is dropped before `f` starts, `f` never runs.
 pub async fn compute<R: Send + 'static>(f: impl FnOnce() -> R + Send + 'static) -> R {
+    run_if_awaited(Threads::compute, f).await
+}
+
+/// Like [`compute`], on the thread of normal priority.
+pub async fn compute_urgent<R: Send + 'static>(f: impl FnOnce() -> R + Send + 'static) -> R {
+    run_if_awaited(Threads::urgent, f).await
+}
+
+/// Like [`compute`], on the compression thread.
+pub async fn compress<R: Send + 'static>(f: impl FnOnce() -> R + Send + 'static) -> R {
+    run_if_awaited(Threads::compress, f).await
+}
+
+async fn run_if_awaited<R: Send + 'static>(
+    thread: fn(&Threads) -> &HelperThread,
+    f: impl FnOnce() -> R + Send + 'static,
+) -> R {
     let (completer, completion) = completion_pair();
-    Shard::current().threads.compute().queue(move || {
+    thread(&Shard::current().threads).queue(move || {
         if completer.is_awaited() {
             completer.complete(f());
         }

@@ -73,5 +73,5 @@ pub use scrub::{SCRUB_STEP_BYTES, ScrubStep, SegmentScrub};
 pub use state::{ActiveState, LogState};
 pub use sync_together::{Leave, SYNCFS_LOGS_MIN};
 pub use time_index::TimestampOffset;
-pub use timestamps::TimestampHit;
+pub use timestamps::{TimestampHit, first_record};
 pub use txn_index::AbortedTransaction;

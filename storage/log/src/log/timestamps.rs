@@ -1,7 +1,7 @@
 //! Looking offsets up by timestamp (`UnifiedLog.fetchOffsetByTimestamp` of Kafka).
 
 use bytes::Bytes;
-use record::{BatchHeader, BatchView, Decompressor};
+use record::{BatchError, BatchHeader, BatchView, Decompressor};
 
 use super::append::SegmentWriter;
 use super::error::LogError;
@@ -10,8 +10,10 @@ use super::index_search::time_entry_for;
 use super::partition_log::Log;
 use super::read::SegmentReader;
 use super::replacement::SegmentSwap;
-use super::segment_scan::SegmentScan;
 use super::time_index::{self, TimestampOffset};
+
+/// The largest batch, before and after decompression, that a shard searches itself.
+const INLINE_BYTES_MAX: usize = 1 << 20;
 
 const SCAN_BYTES: usize = 256 << 10;
 
@@ -90,7 +92,7 @@ impl<'a> TimeSearch<'a> {
         let Some((_, largest)) = best else { return Ok(None) };
         let from = largest.offset.max(self.log.log_start_offset());
         let exactly = |header: &BatchHeader| header.max_timestamp == largest.timestamp;
-        self.scan_records(from, exactly, |timestamp, _| timestamp == largest.timestamp).await
+        self.scan_records(from, exactly, move |timestamp, _| timestamp == largest.timestamp).await
     }
 
     /// Base offset and largest timestamp of each segment, oldest first.
@@ -155,7 +157,7 @@ impl<'a> TimeSearch<'a> {
         let log_start_offset = self.log.log_start_offset();
         let from = indexed.max(log_start_offset).max(base);
         let late = |header: &BatchHeader| header.max_timestamp >= timestamp;
-        self.scan_records(from, late, |found, offset| {
+        self.scan_records(from, late, move |found, offset| {
             found >= timestamp && offset >= log_start_offset
         })
         .await
@@ -196,7 +198,7 @@ impl<'a> TimeSearch<'a> {
         self,
         offset: i64,
         batch_fits: impl Fn(&BatchHeader) -> bool,
-        record_fits: impl Fn(i64, i64) -> bool,
+        record_fits: impl Fn(i64, i64) -> bool + Copy + Send + 'static,
     ) -> Result<Option<TimestampHit>, LogError> {
         if offset >= self.log.end_offset() {
             return Ok(None);
@@ -207,14 +209,14 @@ impl<'a> TimeSearch<'a> {
         else {
             return Ok(None);
         };
-        let mut decompressor = Decompressor::default();
         while let Some(header) = scan.header().await? {
             if !batch_fits(&header) {
                 scan.skip(&header);
                 continue;
             }
             let bytes = scan.peek(header.size).await?;
-            if let Some(hit) = first_record(&bytes, &mut decompressor, &record_fits, &scan)? {
+            let hit = first_record(bytes, record_fits).await;
+            if let Some(hit) = hit.map_err(|error| scan.corrupt(error.to_string()))? {
                 return Ok(Some(hit));
             }
             scan.skip(&header);
@@ -224,19 +226,30 @@ impl<'a> TimeSearch<'a> {
     }
 }
 
-/// The first record of a batch that passes `fits`.
-fn first_record(
-    bytes: &Bytes,
+/// The first record of a stored batch whose timestamp and offset pass `fits`. A large batch is
+/// searched on the compute thread.
+pub async fn first_record(
+    batch: Bytes,
+    fits: impl Fn(i64, i64) -> bool + Send + 'static,
+) -> Result<Option<TimestampHit>, BatchError> {
+    if batch.len() <= INLINE_BYTES_MAX
+        && let Ok(hit) = search_batch(&batch, &mut Decompressor::new(INLINE_BYTES_MAX), &fits)
+    {
+        return Ok(hit);
+    }
+    runtime::task::compute(move || search_batch(&batch, &mut Decompressor::default(), &fits)).await
+}
+
+fn search_batch(
+    bytes: &[u8],
     decompressor: &mut Decompressor,
     fits: &impl Fn(i64, i64) -> bool,
-    scan: &SegmentScan,
-) -> Result<Option<TimestampHit>, LogError> {
-    let corrupt = |error: record::BatchError| scan.corrupt(error.to_string());
-    let batch = BatchView::parse(bytes).map_err(corrupt)?;
-    batch.verify_crc().map_err(corrupt)?;
-    let mut records = batch.plain_records(decompressor).map_err(corrupt)?;
+) -> Result<Option<TimestampHit>, BatchError> {
+    let batch = BatchView::parse(bytes)?;
+    batch.verify_crc()?;
+    let mut records = batch.plain_records(decompressor)?;
     while let Some(record) = records.next() {
-        let record = record.map_err(corrupt)?;
+        let record = record?;
         let (timestamp, offset) = (records.timestamp_of(&record), records.offset_of(&record));
         if fits(timestamp, offset) {
             let leader_epoch = batch.header.partition_leader_epoch;

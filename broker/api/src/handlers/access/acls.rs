@@ -15,6 +15,7 @@ use protocol::messages::{
     DescribeAclsRequest, DescribeAclsResponse,
 };
 use protocol::{ErrorCode, StrBytes};
+use runtime::task::{collect_sliced, compute};
 use security::{
     Acl, AclFilter, Operation, PatternFilter, PatternType, Permission, Principal, ResourceType,
     SecurityImage, SecurityRecord,
@@ -48,8 +49,14 @@ pub async fn describe(ctx: RequestContext, request: DescribeAclsRequest) -> Desc
         .with_host_filter(request.host_filter)
         .with_operation(request.operation)
         .with_permission_type(request.permission_type);
-    let found = authorize(&ctx, Operation::Describe)
-        .and_then(|cluster| Ok(cluster.image().security().acls().matching(&filter(&requested)?)));
+    let image = authorize(&ctx, Operation::Describe).map(|cluster| cluster.image());
+    compute(move || {
+        described(image.and_then(|it| Ok(it.security().acls().matching(&filter(&requested)?))))
+    })
+    .await
+}
+
+fn described(found: Outcome<Vec<Acl>>) -> DescribeAclsResponse {
     let (code, message) = fields(&found);
     let pattern = |acl: &Acl| (acl.resource_type, acl.pattern_type);
     let found = found.unwrap_or_default();
@@ -81,7 +88,7 @@ pub async fn create(ctx: RequestContext, request: CreateAclsRequest) -> CreateAc
     let created = async {
         let cluster = authorize(&ctx, Operation::Alter)?;
         check_count(count)?;
-        let acls = request.creations.iter().map(acl).collect();
+        let acls = collect_sliced(request.creations.iter().map(acl)).await;
         Ok(cluster.change_security(|image| decide_creations(image, acls)).await?)
     };
     let outcomes = created.await.unwrap_or_else(|error: ApiError| vec![Err(error); count]);

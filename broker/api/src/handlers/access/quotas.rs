@@ -13,6 +13,7 @@ use protocol::messages::{
     describe_client_quotas_response as described,
 };
 use protocol::{ErrorCode, StrBytes};
+use runtime::task::{compute, yield_if_slice_used};
 use security::{Operation, QuotaEntity, QuotaKind, SecurityImage, SecurityRecord};
 
 use super::outcome::{ApiError, Outcome, fields, invalid, too_many, wire};
@@ -34,8 +35,10 @@ pub async fn describe(
     request: DescribeClientQuotasRequest,
 ) -> DescribeClientQuotasResponse {
     let cluster = ctx.cluster(Operation::DescribeConfigs).map_err(ApiError::from);
-    let entries = cluster.and_then(|cluster| {
-        let (filter, image) = (filter(&request.components)?, cluster.image());
+    let image = cluster.map(|cluster| cluster.image());
+    let entries = compute(move || {
+        let image = image?;
+        let filter = filter(&request.components)?;
         let quotas = image.security().quotas().iter();
         let entries = quotas.filter(|(entity, _)| matches(&filter, request.strict, entity));
         let entries = entries.map(|(entity, limits)| {
@@ -51,6 +54,7 @@ pub async fn describe(
         });
         Ok(entries.collect())
     });
+    let entries: Outcome<Vec<_>> = entries.await;
     let (code, message) = fields(&entries);
     DescribeClientQuotasResponse::default()
         .with_error_code(code)
@@ -101,6 +105,7 @@ pub async fn alter(
 ) -> AlterClientQuotasResponse {
     let mut entries: BTreeMap<Named, Outcome<Vec<OpData>>> = BTreeMap::new();
     for entry in request.entries {
+        yield_if_slice_used().await;
         let named = entry.entity.into_iter().map(|it| (it.entity_type, it.entity_name));
         let duplicate = |ops: &mut Outcome<_>| *ops = Err(invalid("Ignoring duplicate entity."));
         entries.entry(named.collect()).and_modify(duplicate).or_insert(Ok(entry.ops));

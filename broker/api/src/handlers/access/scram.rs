@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use protocol::messages::alter_user_scram_credentials_request::ScramCredentialUpsertion;
 use protocol::messages::alter_user_scram_credentials_response::AlterUserScramCredentialsResult;
+use protocol::messages::describe_user_scram_credentials_request::UserName;
 use protocol::messages::describe_user_scram_credentials_response::{
     CredentialInfo, DescribeUserScramCredentialsResult,
 };
@@ -15,6 +16,7 @@ use protocol::messages::{
     DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse,
 };
 use protocol::{ErrorCode, StrBytes};
+use runtime::task::compute;
 use security::{
     NAME_BYTES_MAX, Operation, ScramCredential, ScramMechanism, SecurityImage, SecurityRecord,
 };
@@ -42,19 +44,28 @@ pub async fn describe(
             return response.with_results(results.collect());
         }
     };
+    let results = compute(move || describe_users(image.security(), &requested)).await;
+    response.with_results(results)
+}
+
+/// Describes the requested users, or all if there are none.
+fn describe_users(
+    image: &SecurityImage,
+    requested: &[UserName],
+) -> Vec<DescribeUserScramCredentialsResult> {
     let mut times: BTreeMap<&str, usize> = BTreeMap::new();
     requested.iter().for_each(|user| *times.entry(&user.name).or_default() += 1);
     if requested.is_empty() {
-        times.extend(image.security().scram_users().map(|user| (user, 1)));
+        times.extend(image.scram_users().map(|user| (user, 1)));
     }
     let results = times.into_iter().map(|(user, times)| match times {
-        1 => described(user, credentials(image.security(), user)),
+        1 => described(user, credentials(image, user)),
         _ => {
             let message = "Cannot describe SCRAM credentials for the same user twice.";
             described(user, Err(ApiError::new(ErrorCode::DuplicateResource, message)))
         }
     });
-    response.with_results(results.collect())
+    results.collect()
 }
 
 fn credentials(image: &SecurityImage, user: &str) -> Outcome<Vec<CredentialInfo>> {

@@ -13,6 +13,7 @@ use protocol::messages::{
     DescribeDelegationTokenResponse, ExpireDelegationTokenRequest, ExpireDelegationTokenResponse,
     RenewDelegationTokenRequest, RenewDelegationTokenResponse,
 };
+use runtime::task::collect_sliced;
 use runtime::time::wall_clock_ms;
 use security::{
     DelegationToken, NAME_BYTES_MAX, Operation, Principal, Resource, ResourceType, SecurityRecord,
@@ -215,7 +216,7 @@ pub async fn describe(
         }
         described
     });
-    DescribeDelegationTokenResponse::default().with_tokens(described.collect())
+    DescribeDelegationTokenResponse::default().with_tokens(collect_sliced(described).await)
 }
 
 #[cfg(test)]

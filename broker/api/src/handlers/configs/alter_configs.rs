@@ -21,6 +21,7 @@ use protocol::messages::{
     IncrementalAlterConfigsResponse, alter_configs_response, incremental_alter_configs_response,
 };
 use protocol::{ErrorCode, StrBytes};
+use runtime::task::yield_if_slice_used;
 use security::Roles;
 
 use super::api_error::ApiError;
@@ -191,6 +192,7 @@ async fn alter(
     listener_security::validate(ctx, &mut requested).await;
     let (mut authorized, mut local) = (Vec::new(), Vec::new());
     for requested in requested {
+        yield_if_slice_used().await;
         let (kind, name) = (requested.kind, requested.name.clone());
         match ctx.authorize(Operation::AlterConfigs, resource::guard(kind, &name), requested) {
             Ok(requested) if kind == resource::BROKER_LOGGER && !requested.replaces => {

@@ -40,11 +40,14 @@ pub async fn handle(
         return crate::handlers::topic_copy::state::describe(&ctx, &request);
     }
     let (mut checked, mut denied) = (None, Vec::new());
-    request.resources.retain(|requested| {
+    for requested in std::mem::take(&mut request.resources) {
+        runtime::task::yield_if_slice_used().await;
         let guard = resource::guard(requested.resource_type, &requested.resource_name);
-        let outcome = ctx.authorize(Operation::DescribeConfigs, guard, ());
-        match outcome {
-            Ok(authorized) => checked = Some(authorized),
+        match ctx.authorize(Operation::DescribeConfigs, guard, ()) {
+            Ok(authorized) => {
+                checked = Some(authorized);
+                request.resources.push(requested);
+            }
             Err(denial) => denied.push(
                 DescribeConfigsResult::default()
                     .with_resource_type(requested.resource_type)
@@ -53,8 +56,7 @@ pub async fn handle(
                     .with_error_message(denial.wire_message()),
             ),
         }
-        outcome.is_ok()
-    });
+    }
     let mut response = match checked {
         Some(checked) => {
             let (view, levels) = (ctx.metadata(), Monitoring::of(&ctx).log_levels(&checked));
@@ -102,7 +104,7 @@ pub(super) async fn describe(
         let result = show.resource(image, requested, entries);
         values += result.configs.iter().map(weight).sum::<usize>();
         results.push(result);
-        runtime::task::yield_if_needed().await;
+        runtime::task::yield_if_slice_used().await;
     }
     DescribeConfigsResponse::default().with_results(results)
 }

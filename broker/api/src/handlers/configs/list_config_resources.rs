@@ -4,6 +4,7 @@ use metadata::ConfigResource;
 use protocol::messages::list_config_resources_response::ConfigResource as Listed;
 use protocol::messages::{ListConfigResourcesRequest, ListConfigResourcesResponse};
 use protocol::{ErrorCode, StrBytes};
+use runtime::task::collect_sliced;
 
 use super::resource::{BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP, TOPIC, is_known};
 use crate::error_codes::KafkaCode;
@@ -34,15 +35,12 @@ pub async fn handle(
                 });
                 brokers.map(|(id, _)| id.0.to_string()).collect()
             }
-            TOPIC => image.topics().map(|topic| topic.name.to_string()).collect(),
-            _ => stored().filter_map(|resource| name_of(kind, resource)).collect(),
+            TOPIC => collect_sliced(image.topics().map(|topic| topic.name.to_string())).await,
+            _ => collect_sliced(stored().filter_map(|resource| name_of(kind, resource))).await,
         };
         let of_kind = Listed::default().with_resource_type(kind);
-        listed.extend(
-            names
-                .into_iter()
-                .map(|it| of_kind.clone().with_resource_name(StrBytes::from_string(it))),
-        );
+        let entry = |name| of_kind.clone().with_resource_name(StrBytes::from_string(name));
+        listed.append(&mut collect_sliced(names.into_iter().map(entry)).await);
     }
     response.with_config_resources(listed)
 }

@@ -61,7 +61,11 @@ where
     F: Future<Output = A>,
 {
     let mut results = Vec::new();
-    let mut items = items.into_iter().map(ask).peekable();
+    let paced = |query: F| async {
+        task::yield_if_slice_used().await;
+        query.await
+    };
+    let mut items = items.into_iter().map(ask).map(paced).peekable();
     while items.peek().is_some() {
         results.extend(join_all(items.by_ref().take(CONCURRENT_QUERIES_MAX)).await);
         task::yield_now().await;
@@ -70,7 +74,7 @@ where
 }
 
 /// The distinct group ids, in order of first appearance.
-pub(super) fn distinct(ids: &[GroupId]) -> Vec<Arc<str>> {
+pub(super) fn distinct(ids: &[GroupId]) -> impl Iterator<Item = Arc<str>> {
     let mut seen = std::collections::BTreeSet::new();
-    ids.iter().map(|id| text(id)).filter(|id| seen.insert(id.clone())).collect()
+    ids.iter().map(|id| text(id)).filter(move |id| seen.insert(id.clone()))
 }

@@ -7,6 +7,7 @@ use metadata::NodeId;
 use protocol::ErrorCode;
 use protocol::messages::find_coordinator_response::Coordinator;
 use protocol::messages::{BrokerId, FindCoordinatorRequest, FindCoordinatorResponse};
+use runtime::task::collect_sliced;
 
 use super::convert::wire;
 use crate::error_codes::KafkaCode;
@@ -45,7 +46,7 @@ pub async fn handle(
     ctx.wait_leaders_confirmed().await;
     if ctx.version() >= BATCHED_FROM {
         let find = |key: &protocol::StrBytes| coordinator(key, find(&ctx, request.key_type, key));
-        let coordinators = keys.iter().map(find).collect();
+        let coordinators = collect_sliced(keys.iter().map(find)).await;
         return FindCoordinatorResponse::default().with_coordinators(coordinators);
     }
     let response = FindCoordinatorResponse::default();

@@ -3,6 +3,7 @@
 use coordinator::{MemberIdentity, Request, Response};
 use protocol::messages::leave_group_response::MemberResponse;
 use protocol::messages::{LeaveGroupRequest, LeaveGroupResponse};
+use runtime::task::collect_sliced;
 
 use super::convert::{code_of, nullable_text, nullable_wire, text, unexpected_response, wire};
 use crate::error_codes::KafkaCode;
@@ -19,14 +20,13 @@ pub async fn handle(ctx: RequestContext, request: LeaveGroupRequest) -> LeaveGro
     };
     let is_batched = ctx.version() >= BATCHED_FROM;
     let members = match is_batched {
-        true => request
-            .members
-            .iter()
-            .map(|member| MemberIdentity {
+        true => {
+            collect_sliced(request.members.iter().map(|member| MemberIdentity {
                 member_id: text(&member.member_id),
                 instance_id: nullable_text(&member.group_instance_id),
-            })
-            .collect(),
+            }))
+            .await
+        }
         false => vec![MemberIdentity { member_id: text(&request.member_id), instance_id: None }],
     };
     let query = coordinator::LeaveGroupRequest { group_id: text(&request.group_id), members };
@@ -48,5 +48,5 @@ pub async fn handle(ctx: RequestContext, request: LeaveGroupRequest) -> LeaveGro
     };
     LeaveGroupResponse::default()
         .with_error_code(code_of(left.error))
-        .with_members(left.members.iter().map(member).collect())
+        .with_members(collect_sliced(left.members.iter().map(member)).await)
 }

@@ -3,6 +3,7 @@
 use coordinator::{GroupError, GroupType, Response};
 use protocol::messages::list_groups_response::ListedGroup;
 use protocol::messages::{ListGroupsRequest, ListGroupsResponse};
+use runtime::task::yield_if_slice_used;
 
 use super::convert::{code_of, group_id, text, unexpected_response, wire};
 use crate::request_context::RequestContext;
@@ -19,6 +20,7 @@ pub async fn handle(ctx: RequestContext, request: ListGroupsRequest) -> ListGrou
     let states = request.states_filter.iter().map(|state| text(state)).collect();
     let mut groups = Vec::new();
     for reply in ctx.list_groups(coordinator::ListGroupsRequest { states }).await {
+        yield_if_slice_used().await;
         let listed = match reply {
             Ok(Response::ListGroups(listed)) => listed,
             Ok(other) => unexpected_response(&other),

@@ -16,6 +16,7 @@ use protocol::messages::offset_commit_response::{
 };
 use protocol::messages::{OffsetCommitRequest, OffsetCommitResponse, TopicName};
 use protocol::{ErrorCode, Uuid};
+use runtime::task::yield_if_slice_used;
 
 use super::convert::{nullable_text, text, topic_name, unexpected_response};
 use crate::error_codes::KafkaCode;
@@ -49,11 +50,11 @@ pub(super) async fn commit(
     let (version, view) = (ctx.version(), ctx.metadata());
     let by_id = version >= TOPIC_IDS_FROM;
     let mut rejected = Merged::new(by_id);
-    let queries: Vec<_> = request
-        .topics
-        .iter()
-        .filter_map(|topic| query(&view, topic, by_id, &mut rejected))
-        .collect();
+    let mut queries = Vec::new();
+    for topic in &request.topics {
+        queries.extend(query(&view, topic, by_id, &mut rejected));
+        yield_if_slice_used().await;
+    }
     if queries.is_empty() {
         return OffsetCommitResponse::default().with_topics(rejected.topics);
     }
@@ -79,6 +80,7 @@ pub(super) async fn commit(
         Err(error) => Err(error.code()),
     };
     for (t, topic) in accepted.iter_mut().enumerate() {
+        yield_if_slice_used().await;
         for (p, partition) in topic.partitions.iter_mut().enumerate() {
             let code = match &results {
                 Ok(results) => results[t].partitions[p].1.map_or(ErrorCode::None, |e| e.code()),

@@ -8,6 +8,7 @@ use protocol::messages::offset_delete_response::{
     OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,
 };
 use protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse, TopicName};
+use runtime::task::yield_if_slice_used;
 
 use super::convert::{code_of, text, topic_name, unexpected_response};
 use crate::error_codes::KafkaCode;
@@ -25,6 +26,7 @@ pub async fn handle(ctx: RequestContext, request: OffsetDeleteRequest) -> Offset
     let mut rejected = Merged::default();
     let mut queries = Vec::with_capacity(request.topics.len());
     for topic in &request.topics {
+        yield_if_slice_used().await;
         let indexes = topic.partitions.iter().map(|partition| partition.partition_index);
         let found = view.topic(Operation::Read, &topic.name);
         let (known, unknown): (Vec<i32>, Vec<i32>) =
@@ -51,6 +53,7 @@ pub async fn handle(ctx: RequestContext, request: OffsetDeleteRequest) -> Offset
     // Keep the request's layout, unless something was rejected: then merge duplicate topics.
     let merges = !rejected.topics.is_empty();
     for result in deleted.topics {
+        yield_if_slice_used().await;
         let partitions = result.partitions.into_iter().map(|(index, e)| (index, code_of(e)));
         match merges {
             true => rejected.add(&topic_name(&result.name), partitions),

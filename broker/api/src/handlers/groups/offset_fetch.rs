@@ -14,6 +14,7 @@ use protocol::messages::offset_fetch_response::{
 };
 use protocol::messages::{OffsetFetchRequest, OffsetFetchResponse};
 use protocol::{ErrorCode, StrBytes, Uuid};
+use runtime::task::{collect_sliced, yield_if_slice_used};
 
 use super::convert::{nullable_text, query_each, text, topic_name, unexpected_response, wire};
 use crate::error_codes::KafkaCode;
@@ -30,8 +31,7 @@ const GROUP_ERROR_FROM: i16 = 2;
 pub async fn handle(ctx: RequestContext, request: OffsetFetchRequest) -> OffsetFetchResponse {
     if ctx.version() >= BATCHED_FROM {
         let mut seen = BTreeSet::new();
-        let mut groups = request.groups;
-        groups.retain(|group| seen.insert(group.group_id.clone()));
+        let groups = request.groups.into_iter().filter(|group| seen.insert(group.group_id.clone()));
         let groups =
             query_each(groups, |group| fetch_group(&ctx, group, request.require_stable)).await;
         return OffsetFetchResponse::default().with_groups(groups);
@@ -48,11 +48,11 @@ pub async fn handle(ctx: RequestContext, request: OffsetFetchRequest) -> OffsetF
     let group =
         OffsetFetchRequestGroup::default().with_group_id(request.group_id).with_topics(topics);
     let fetched = fetch_group(&ctx, group, request.require_stable).await;
-    as_single(ctx.version(), fetched, requested)
+    as_single(ctx.version(), fetched, requested).await
 }
 
 /// Converts a per-group result into the single-group response of older versions.
-fn as_single(
+async fn as_single(
     version: i16,
     fetched: OffsetFetchResponseGroup,
     requested: Option<Vec<OffsetFetchRequestTopics>>,
@@ -88,7 +88,7 @@ fn as_single(
     };
     OffsetFetchResponse::default()
         .with_error_code(fetched.error_code)
-        .with_topics(fetched.topics.into_iter().map(topic).collect())
+        .with_topics(collect_sliced(fetched.topics.into_iter().map(topic)).await)
 }
 
 async fn fetch_group(
@@ -102,10 +102,12 @@ async fn fetch_group(
         Err(denied) => return response.with_error_code(denied.code().code()),
     };
     let (by_id, view) = (ctx.version() >= TOPIC_IDS_FROM, ctx.metadata());
-    let requested = request.topics.map(|topics| {
-        let resolve = |topic| resolve(&view, topic, by_id);
-        topics.into_iter().map(resolve).collect::<Vec<_>>()
-    });
+    let requested: Option<Vec<_>> = match request.topics {
+        Some(topics) => {
+            Some(collect_sliced(topics.into_iter().map(|it| resolve(&view, it, by_id))).await)
+        }
+        None => None,
+    };
     let known =
         requested.as_ref().map(|topics| topics.iter().filter_map(RequestedTopic::query).collect());
     let query = coordinator::OffsetFetchRequest {
@@ -124,15 +126,23 @@ async fn fetch_group(
         return response.with_error_code(client_error(error).code().code());
     }
     let mut fetched = fetched.topics.into_iter();
-    let topics = match requested {
+    let mut topics = Vec::new();
+    match requested {
         Some(requested) => {
-            requested.into_iter().map(|topic| topic.response(&mut fetched)).collect()
+            for topic in requested {
+                topics.push(topic.response(&mut fetched).await);
+                yield_if_slice_used().await;
+            }
         }
-        None => fetched
-            .filter(|topic| ctx.allows(Operation::Describe, Resource::topic(&topic.name)))
-            .filter_map(|topic| listed_topic(&view, topic, by_id))
-            .collect(),
-    };
+        None => {
+            for topic in fetched {
+                if ctx.allows(Operation::Describe, Resource::topic(&topic.name)) {
+                    topics.extend(listed_topic(&view, topic, by_id).await);
+                }
+                yield_if_slice_used().await;
+            }
+        }
+    }
     response.with_topics(topics)
 }
 
@@ -172,7 +182,7 @@ impl RequestedTopic {
     }
 
     /// Consumes the next item of `fetched` if this topic was sent to the coordinator.
-    fn response(
+    async fn response(
         self,
         fetched: &mut impl Iterator<Item = coordinator::FetchedTopic>,
     ) -> OffsetFetchResponseTopics {
@@ -180,12 +190,15 @@ impl RequestedTopic {
             .with_name(self.topic.name)
             .with_topic_id(self.topic.topic_id);
         let partitions = match self.known {
-            Ok(_) => fetched.next().as_ref().map(partition_responses).unwrap_or_default(),
+            Ok(_) => match fetched.next() {
+                Some(topic) => partition_responses(&topic).await,
+                None => Vec::new(),
+            },
             Err(error) => {
                 let failed = |index: &i32| {
                     partition_response(&(*index, None)).with_error_code(error.code().code())
                 };
-                self.topic.partition_indexes.iter().map(failed).collect()
+                collect_sliced(self.topic.partition_indexes.iter().map(failed)).await
             }
         };
         response.with_partitions(partitions)
@@ -194,13 +207,13 @@ impl RequestedTopic {
 
 /// One topic of a response for all topics. With topic ids, deleted topics have no id and are
 /// omitted.
-fn listed_topic(
+async fn listed_topic(
     view: &MetadataView<'_>,
     topic: coordinator::FetchedTopic,
     by_id: bool,
 ) -> Option<OffsetFetchResponseTopics> {
     let response =
-        OffsetFetchResponseTopics::default().with_partitions(partition_responses(&topic));
+        OffsetFetchResponseTopics::default().with_partitions(partition_responses(&topic).await);
     if by_id {
         let known = view.topic(Operation::Describe, &topic.name).ok()?;
         return Some(response.with_topic_id(Uuid::from_bytes(known.id.0)));
@@ -208,7 +221,9 @@ fn listed_topic(
     Some(response.with_name(topic_name(&topic.name)))
 }
 
-fn partition_responses(topic: &coordinator::FetchedTopic) -> Vec<OffsetFetchResponsePartitions> {
+async fn partition_responses(
+    topic: &coordinator::FetchedTopic,
+) -> Vec<OffsetFetchResponsePartitions> {
     let responses =
         topic.partitions.iter().map(|fetched| match topic.unstable.contains(&fetched.0) {
             true => {
@@ -216,7 +231,7 @@ fn partition_responses(topic: &coordinator::FetchedTopic) -> Vec<OffsetFetchResp
             }
             false => partition_response(fetched),
         });
-    responses.collect()
+    collect_sliced(responses).await
 }
 
 fn partition_response(

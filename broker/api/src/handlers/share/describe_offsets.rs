@@ -14,6 +14,7 @@ use protocol::messages::describe_share_group_offsets_response::{
 };
 use protocol::messages::{DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse};
 use protocol::{ErrorCode, StrBytes, Uuid};
+use runtime::task::collect_sliced;
 use share::Position;
 
 use super::member_request::{Failure, share_group};
@@ -58,16 +59,18 @@ async fn describe(
         visible(id.topic).as_ref().is_some_and(|topic| is_named(&topic.name))
     };
     let positions = group.describe_offsets(is_wanted).await?;
-    let positions: Positions = positions.into_iter().map(|it| (it.id, it)).collect();
+    let positions: Positions = collect_sliced(positions.into_iter().map(|it| (it.id, it))).await;
     if let Some(topics) = &requested.topics {
-        return Ok(topics.iter().map(|topic| describe_topic(&view, topic, &positions)).collect());
+        return Ok(
+            collect_sliced(topics.iter().map(|it| describe_topic(&view, it, &positions))).await
+        );
     }
     let ids: BTreeSet<TopicId> = positions.keys().map(|id| id.topic).collect();
     let whole = ids.into_iter().filter_map(visible).map(|topic| RequestedTopic {
         topic_name: StrBytes::from_string(topic.name.to_string()),
         partitions: (0..topic.partitions.len() as i32).collect(),
     });
-    Ok(whole.map(|topic| describe_topic(&view, &topic, &positions)).collect())
+    Ok(collect_sliced(whole.map(|topic| describe_topic(&view, &topic, &positions))).await)
 }
 
 fn describe_topic(

@@ -39,7 +39,7 @@ type Partitions = BTreeMap<PartitionKey, PartitionData>;
 /// Handles a ShareFetch request.
 pub async fn handle(mut ctx: RequestContext, body: Bytes, mut permit: MemoryPermit) -> Reply {
     ctx.header.detach();
-    let request: ShareFetchRequest = match decode(&mut ctx, body, &mut permit) {
+    let request: ShareFetchRequest = match decode(&mut ctx, body, &mut permit).await {
         Ok(request) => request,
         Err(reply) => return reply,
     };

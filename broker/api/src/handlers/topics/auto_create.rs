@@ -20,7 +20,9 @@ pub fn auto_create(ctx: &RequestContext, mut names: Vec<Authorized<String>>) {
     if begun.is_empty() {
         return;
     }
-    names.retain(|name| begun.contains(name));
+    // `begun` is a subsequence of `names`.
+    let mut remaining = begun.iter().peekable();
+    names.retain(|name| remaining.next_if(|next| next.as_str() == name.as_str()).is_some());
     let mut ctx = ctx.clone();
     ctx.header.detach();
     let create = async move {

@@ -9,6 +9,7 @@ use protocol::ErrorCode;
 use protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
 use protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse};
+use runtime::task::yield_if_slice_used;
 
 use super::assignment::{check_replicas, place, place_on};
 use super::name::partitions_max;
@@ -25,6 +26,7 @@ pub async fn handle(
     let view = ctx.metadata();
     let (mut authorized, mut denied) = (Vec::new(), BTreeMap::new());
     for topic in std::mem::take(&mut request.topics) {
+        yield_if_slice_used().await;
         let name = topic.name.clone();
         match view.authorize_topic(Operation::Alter, &name, topic) {
             Ok(topic) => authorized.push(topic),

@@ -14,6 +14,7 @@ use protocol::messages::create_topics_request::CreatableTopic;
 use protocol::messages::create_topics_response::{CreatableTopicConfigs, CreatableTopicResult};
 use protocol::messages::{CreateTopicsRequest, CreateTopicsResponse, TopicName};
 use protocol::{ErrorCode, StrBytes, Uuid};
+use runtime::task::yield_if_slice_used;
 
 use super::assignment::{check_replicas, place, place_on};
 use super::name::{check_collision, check_name};
@@ -34,6 +35,7 @@ pub async fn handle(ctx: RequestContext, mut request: CreateTopicsRequest) -> Cr
     let view = ctx.metadata().or_on_cluster(Operation::Create);
     let (mut authorized, mut denied) = (Vec::new(), BTreeMap::new());
     for topic in std::mem::take(&mut request.topics) {
+        yield_if_slice_used().await;
         let name = topic.name.clone();
         let may_copy =
             if is_copy(&topic) { ctx.cluster(Operation::Alter).map(drop) } else { Ok(()) };
@@ -54,6 +56,7 @@ pub async fn handle(ctx: RequestContext, mut request: CreateTopicsRequest) -> Cr
     });
     let mut created = Vec::new();
     for topic in topics.iter_mut().filter(|topic| topic.error_code == 0) {
+        yield_if_slice_used().await;
         created.push(TopicId(topic.topic_id.into_bytes()));
         if !ctx.allows(Operation::DescribeConfigs, Resource::topic(&topic.name)) {
             hide_configs(topic, ctx.version());

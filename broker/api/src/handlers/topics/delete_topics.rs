@@ -8,6 +8,7 @@ use protocol::messages::delete_topics_request::DeleteTopicState;
 use protocol::messages::delete_topics_response::DeletableTopicResult;
 use protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse, TopicName};
 use protocol::{ErrorCode, StrBytes, Uuid};
+use runtime::task::yield_if_slice_used;
 
 use super::ApiError;
 use crate::error_codes::KafkaCode;
@@ -39,6 +40,7 @@ pub async fn handle(ctx: RequestContext, request: DeleteTopicsRequest) -> Delete
     let view = ctx.metadata().or_on_cluster(Operation::Delete);
     let (mut authorized, mut denied) = (Vec::new(), Vec::new());
     for state in requested {
+        yield_if_slice_used().await;
         match authorize(&view, state) {
             Ok(state) => authorized.push(state),
             Err(result) => denied.push(*result),

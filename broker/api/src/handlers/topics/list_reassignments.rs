@@ -12,6 +12,7 @@ use protocol::messages::list_partition_reassignments_response::{
 use protocol::messages::{
     BrokerId, ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse, TopicName,
 };
+use runtime::task::compute;
 
 use crate::error_codes::KafkaCode;
 use crate::request_context::{Operation, RequestContext};
@@ -22,7 +23,10 @@ pub async fn handle(
     request: ListPartitionReassignmentsRequest,
 ) -> ListPartitionReassignmentsResponse {
     match ctx.cluster(Operation::Describe) {
-        Ok(cluster) => list(&cluster.image(), &request),
+        Ok(cluster) => {
+            let image = cluster.image();
+            compute(move || list(&image, &request)).await
+        }
         Err(denied) => ListPartitionReassignmentsResponse::default()
             .with_error_code(denied.code().code())
             .with_error_message(denied.wire_message()),

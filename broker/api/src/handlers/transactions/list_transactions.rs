@@ -11,6 +11,7 @@ use regex_automata::dfa::{Automaton, StartKind, dense};
 use regex_automata::nfa::thompson;
 use regex_automata::{Anchored, Input};
 use regex_syntax::hir::{Hir, Look};
+use runtime::task::{collect_sliced, compute, yield_if_slice_used};
 
 use crate::error_codes::KafkaCode;
 use crate::handlers::groups::convert::wire;
@@ -18,7 +19,7 @@ use crate::request_context::RequestContext;
 
 /// States that Kafka has only in memory. They are valid filters that match nothing.
 const TRANSIENT_STATES: [&str; 2] = ["Dead", "PrepareEpochFence"];
-/// Limits on a pattern and on each stage of its compilation, which runs on the shard.
+/// Limits on a pattern and on each stage of its compilation, which runs on the compute thread.
 const PATTERN_BYTES_MAX: usize = 1 << 10;
 const AUTOMATON_BYTES_MAX: usize = 2 << 20;
 
@@ -29,35 +30,42 @@ pub async fn handle(
 ) -> ListTransactionsResponse {
     let response = ListTransactionsResponse::default();
     let pattern = request.transactional_id_pattern.as_deref().filter(|it| !it.is_empty());
-    let pattern = match pattern.map(compile) {
-        Some(None) => return response.with_error_code(ErrorCode::InvalidRegularExpression.code()),
-        compiled => compiled.flatten(),
+    let pattern = match pattern.map(str::to_owned) {
+        Some(pattern) => match compute(move || compile(&pattern)).await {
+            None => return response.with_error_code(ErrorCode::InvalidRegularExpression.code()),
+            compiled => compiled,
+        },
+        None => None,
     };
-    let mut names: BTreeSet<StrBytes> = request.state_filters.into_iter().collect();
+    let mut names: BTreeSet<StrBytes> = collect_sliced(request.state_filters).await;
     let has_states = !names.is_empty();
     let states =
         State::ALL.into_iter().filter(|it| names.remove(&StrBytes::from_static_str(it.name())));
-    let producer_ids: BTreeSet<i64> = request.producer_id_filters.iter().map(|id| id.0).collect();
+    let producer_ids: BTreeSet<i64> =
+        collect_sliced(request.producer_id_filters.iter().map(|id| id.0)).await;
     let filter = ListFilter {
         states: has_states.then(|| states.collect()),
         producer_ids: Some(producer_ids).filter(|ids| !ids.is_empty()),
         duration_ms: Some(request.duration_filter).filter(|ms| *ms >= 0),
     };
     names.retain(|name| !TRANSIENT_STATES.contains(&name.as_str()));
-    let mut listings = match ctx.list_transactions(filter).await {
+    let listings = match ctx.list_transactions(filter).await {
         Ok(listings) => listings,
         Err(error) => return response.with_error_code(error.code().code()),
     };
-    listings.retain(|it| pattern.as_ref().is_none_or(|dfa| is_match(dfa, &it.transactional_id)));
-    let states = listings.iter().map(|listing| {
-        TransactionState::default()
-            .with_transactional_id(wire(&listing.transactional_id).into())
-            .with_producer_id(ProducerId(listing.producer_id))
-            .with_transaction_state(StrBytes::from_static_str(listing.state.name()))
-    });
-    response
-        .with_unknown_state_filters(names.into_iter().collect())
-        .with_transaction_states(states.collect())
+    let mut states = Vec::new();
+    for listing in listings {
+        yield_if_slice_used().await;
+        if pattern.as_ref().is_none_or(|dfa| is_match(dfa, &listing.transactional_id)) {
+            let state = TransactionState::default()
+                .with_transactional_id(wire(&listing.transactional_id).into())
+                .with_producer_id(ProducerId(listing.producer_id));
+            states.push(
+                state.with_transaction_state(StrBytes::from_static_str(listing.state.name())),
+            );
+        }
+    }
+    response.with_unknown_state_filters(names.into_iter().collect()).with_transaction_states(states)
 }
 
 /// Compiles a pattern that must match a whole id; `None` if it is invalid or too large.

@@ -12,10 +12,12 @@ pub(super) async fn resolve(
     ctx: &RequestContext,
     query: RegexTopics,
 ) -> Result<RegexTopics, Failure> {
-    let mut regex = TopicRegex::compile(&query.regex).map_err(|reason| {
-        let message = format!("SubscribedTopicRegex `{}` is invalid: {reason}.", query.regex);
-        Failure::new(ErrorCode::InvalidRegularExpression, message)
-    })?;
+    let pattern = query.regex.clone();
+    let mut regex =
+        task::compute(move || TopicRegex::compile(&pattern)).await.map_err(|reason| {
+            let message = format!("SubscribedTopicRegex `{}` is invalid: {reason}.", query.regex);
+            Failure::new(ErrorCode::InvalidRegularExpression, message)
+        })?;
     let mut topics = Vec::new();
     for name in query.topics {
         if regex.is_match(&name) && ctx.allows(Operation::Describe, Resource::topic(&name)) {

@@ -1,0 +1,247 @@
+//! Validates and recompresses large batches on the shard's helper threads.
+//!
+//! Lives on: the shard that owns the partition. A batch is large if validating it could hold the
+//! shard for more than a few milliseconds. The size after decompression is unknown beforehand, so
+//! the shard decompresses up to a bound and gives up beyond it.
+//!
+//! Order: a batch holds its partition's append lock while it is off the shard. Sequence numbers,
+//! transactions and leadership are checked afterwards, together with the append.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use config::{CompressionType, TopicConfig};
+use context::{MemoryReservation, MemoryShare, NodeContext};
+use record::codec::DECOMPRESSED_BYTES_MAX;
+use record::{BatchHeader, Codec, Scratch, Validated, validate_for_append};
+use runtime::sync::{Permit, Semaphore};
+use runtime::task::{compress, compute};
+
+use crate::append::Origin;
+use crate::append_error::AppendError;
+use crate::append_rules::{levels, rules, target_codec};
+use crate::schema_ids::{SchemaUse, schema_uses};
+use crate::shard::ReplicaShard;
+
+const KIB: usize = 1 << 10;
+/// The largest uncompressed batch that the shard validates itself, and its number of records.
+const PLAIN_BYTES_MAX: usize = 8192 * KIB;
+const PLAIN_RECORDS_MAX: i32 = 200_000;
+/// A compressed batch is assumed to expand at least this much.
+const RATIO_ASSUMED: usize = 2;
+/// A produced batch may expand to this size even if the shard's share of memory is smaller.
+const EXPANSION_BYTES_MIN: usize = 32 << 20;
+/// The compute thread also serves logins, which wait behind at most this many batches.
+const COMPUTE_JOBS_MAX: usize = 2;
+/// Simulated batches are small, so one compressed batch in this many counts as large.
+const SIMULATED_LARGE_ONE_IN: u32 = 4;
+
+/// Where a batch is validated.
+#[derive(Clone, Copy)]
+pub(crate) enum Validation<'a> {
+    /// On the shard, unless the batch is large.
+    Bounded,
+    /// On the shard, because no await may separate the batch from a check that it has passed.
+    Unbounded,
+    /// It has been validated off the shard.
+    Done(&'a ValidBatch),
+}
+
+impl<'a> Validation<'a> {
+    /// The result from off the shard, unless the topic's config has changed since.
+    pub fn result(self, config: &Arc<TopicConfig>) -> Option<&'a ValidBatch> {
+        match self {
+            Validation::Done(batch) if Arc::ptr_eq(&batch.config, config) => Some(batch),
+            _ => None,
+        }
+    }
+}
+
+/// A large batch that passed validation.
+pub(crate) struct ValidBatch {
+    config: Arc<TopicConfig>,
+    pub validated: Validated,
+    pub schema_uses: Vec<SchemaUse>,
+    _memory: Option<(Permit, MemoryReservation)>,
+}
+
+/// The limits on a shard's large batches.
+pub(crate) struct LargeBatches {
+    compute_jobs: Semaphore,
+    /// Bytes of rewritten batches that are not in a window yet.
+    rewritten_bytes: Semaphore,
+    decompressed_bytes_max: usize,
+}
+
+impl LargeBatches {
+    pub fn new(node: &NodeContext) -> LargeBatches {
+        let share = node.memory.shard_bytes(MemoryShare::Compression);
+        LargeBatches {
+            compute_jobs: Semaphore::new(COMPUTE_JOBS_MAX),
+            rewritten_bytes: Semaphore::new((share / 2).max(1)),
+            decompressed_bytes_max: share.clamp(EXPANSION_BYTES_MIN, DECOMPRESSED_BYTES_MAX),
+        }
+    }
+}
+
+/// The most bytes to which the shard decompresses this batch itself; `None` if it is large anyway.
+pub(crate) fn inline_bytes_max(records: &[u8], config: &TopicConfig) -> Option<usize> {
+    let header = BatchHeader::parse_prefix(records).ok();
+    // These faults are found before any record is read.
+    let header = header.filter(|it| it.base_offset == 0 && it.size <= config.max_message_bytes);
+    let Some((header, Ok(source))) = header.map(|it| (it, it.attributes.codec())) else {
+        return Some(0);
+    };
+    if cfg!(simulation) && source != Codec::None && header.crc % SIMULATED_LARGE_ONE_IN == 0 {
+        return None;
+    }
+    let (mut bytes_max, ratio) = match source {
+        Codec::None => (PLAIN_BYTES_MAX, 1),
+        Codec::Gzip => (1088 * KIB, RATIO_ASSUMED),
+        Codec::Snappy | Codec::Lz4 | Codec::Zstd => (2048 * KIB, RATIO_ASSUMED),
+    };
+    if target_codec(config).is_some_and(|target| target != source) {
+        bytes_max = bytes_max.min(rewritten_bytes_max(config.compression));
+    }
+    (header.size * ratio <= bytes_max && header.records_count <= PLAIN_RECORDS_MAX)
+        .then_some(bytes_max)
+}
+
+/// The input that a codec compresses in about 2 ms.
+fn rewritten_bytes_max(compression: CompressionType) -> usize {
+    match compression {
+        CompressionType::Zstd(16..) => 4 * KIB,
+        CompressionType::Zstd(10..) | CompressionType::Gzip(7..) => 16 * KIB,
+        CompressionType::Zstd(4..) | CompressionType::Gzip(_) => 64 * KIB,
+        CompressionType::Zstd(_) => 256 * KIB,
+        _ => 512 * KIB,
+    }
+}
+
+/// Validates a batch off the shard, and rewrites it if the topic has another codec.
+pub(crate) async fn validate_large(
+    shard: &ReplicaShard,
+    records: Bytes,
+    config: Arc<TopicConfig>,
+    origin: Origin,
+    now_ms: i64,
+) -> Result<Box<ValidBatch>, AppendError> {
+    let limits = &shard.large_batches;
+    let source = BatchHeader::parse_prefix(&records).and_then(|it| it.attributes.codec()).ok();
+    let target = target_codec(&config).filter(|target| Some(*target) != source);
+    let mut memory = None;
+    if target.is_some() {
+        let permit = limits.rewritten_bytes.acquire(config.max_message_bytes).await;
+        let reservation = shard.node.memory.reserve(MemoryShare::Compression, permit.count());
+        memory = Some((permit, reservation));
+    }
+    shard.metrics.produce_offloaded_batches.add(1);
+    let (topic, bytes_max) = (config.clone(), limits.decompressed_bytes_max);
+    let job = move || -> Result<_, AppendError> {
+        // Not reused: a context for a high zstd level keeps tens of megabytes.
+        let mut scratch = Scratch::new(bytes_max);
+        scratch.set_levels(levels(&topic));
+        let validated =
+            validate_for_append(&records, &rules(&topic, origin, now_ms), &mut scratch)?;
+        let uses = match origin {
+            Origin::Coordinator => Vec::new(),
+            _ => schema_uses(&topic, &records, scratch.decompressor())?,
+        };
+        Ok((validated, uses))
+    };
+    let is_slow = matches!(target, Some(Codec::Gzip | Codec::Zstd));
+    let (validated, schema_uses) = if is_slow || cfg!(simulation) {
+        compress(job).await?
+    } else {
+        let _job = limits.compute_jobs.acquire(1).await;
+        compute(job).await?
+    };
+    Ok(Box::new(ValidBatch { config, validated, schema_uses, _memory: memory }))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use futures_util::future::join_all;
+    use metadata::{ConfigChange, ConfigResource, MetadataRecord, PartitionId};
+    use record::{BatchBuilder, ProducerFields};
+
+    use super::*;
+    use crate::AppendPart;
+    use crate::fixture::{Bench, MIB, TOPIC, on_a_shard};
+
+    /// A batch of producer 7 with one record of this size.
+    fn part(index: i32, base_sequence: i32, codec: Codec, bytes: usize) -> AppendPart {
+        let producer = ProducerFields { producer_id: 7, producer_epoch: 0, base_sequence };
+        let mut batch = BatchBuilder::new().producer(producer).codec(codec);
+        batch.push(1_000, None, Some(&vec![b'v'; bytes]), &[]).unwrap();
+        let records = Bytes::copy_from_slice(batch.finish().unwrap());
+        AppendPart {
+            slot: 0,
+            partition: PartitionId { topic: TOPIC, index },
+            records,
+            missing: None,
+        }
+    }
+
+    async fn configure(bench: &Bench, configs: &[(&str, &str)]) {
+        let change = |(key, value): &(&str, &str)| ConfigChange {
+            key: (*key).to_owned(),
+            value: Some((*value).to_owned()),
+        };
+        let (resource, changes) =
+            (ConfigResource::Topic(TOPIC), configs.iter().map(change).collect());
+        bench.change(&[MetadataRecord::AlterConfig { resource, changes }]).await;
+    }
+
+    /// Sends each part in a request of its own, without waiting for the earlier ones.
+    async fn pipeline(bench: &Bench, parts: Vec<AppendPart>) -> Vec<Result<i64, String>> {
+        let (origin, limit) =
+            (Origin::Client { api_version: 9, all: true }, Duration::from_secs(60));
+        let append = |part| bench.shard.appender().append(vec![part], origin, Some(limit));
+        let responses = bench.run_with(join_all(parts.into_iter().map(append))).await.concat();
+        let offset = |(_, response): crate::AppendResponse| {
+            response.map(|it| it.base_offset.0).map_err(|it| format!("{:?}", it.error))
+        };
+        responses.into_iter().map(offset).collect()
+    }
+
+    #[test]
+    fn large_batches_are_recompressed_off_the_shard_in_order_and_only_once() {
+        on_a_shard(|bench| async move {
+            configure(&bench, &[("compression.type", "zstd"), ("compression.zstd.level", "19")])
+                .await;
+            let sizes = [(0, 100 * KIB), (1, 10), (0, 100 * KIB), (2, 100 * KIB), (3, 10)];
+            let parts = sizes.map(|(sequence, bytes)| part(0, sequence, Codec::None, bytes));
+            assert_eq!(pipeline(&bench, parts.into()).await, [0, 1, 0, 2, 3].map(Ok));
+            assert_eq!(bench.shard.metrics.produce_offloaded_batches.get(), 3);
+            assert!(bench.shard.metrics.produce_bytes.get() < 1_000, "they are stored compressed");
+            assert_eq!(bench.shard.node.memory.reserved_bytes(MemoryShare::Compression), 0);
+        });
+    }
+
+    #[test]
+    fn a_small_batch_that_expands_is_validated_off_the_shard() {
+        on_a_shard(|bench| async move {
+            let parts = vec![part(0, 0, Codec::Zstd, 3 * MIB), part(0, 1, Codec::Zstd, MIB)];
+            assert_eq!(pipeline(&bench, parts).await, [Ok(0), Ok(1)]);
+            assert_eq!(bench.shard.metrics.produce_offloaded_batches.get(), 1);
+        });
+    }
+
+    #[test]
+    fn a_large_batch_is_rejected_like_a_small_one_and_does_not_block_its_partition() {
+        on_a_shard(|bench| async move {
+            configure(
+                &bench,
+                &[("compression.type", "uncompressed"), ("max.message.bytes", "9999")],
+            )
+            .await;
+            let parts = vec![part(0, 0, Codec::Zstd, MIB), part(0, 0, Codec::Zstd, 10)];
+            let results = pipeline(&bench, parts).await;
+            assert!(results[0].as_ref().is_err_and(|it| it.starts_with("Batch(TooLarge")));
+            assert_eq!(results[1], Ok(0));
+        });
+    }
+}
