@@ -17,8 +17,14 @@ const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Aborts such transactions in the partitions that this shard leads.
 pub(crate) async fn abort_copied_transactions(shard: &Rc<ReplicaShard>) {
+    let mut found = Vec::new();
+    for partition in shard.owned() {
+        runtime::task::yield_if_slice_used().await;
+        found.extend(Some(partition).filter(|it| !abort_markers(it).is_empty()));
+    }
+    // Built again without a yield, so that they describe the state that they are appended to.
     let mut markers = Vec::new();
-    for partition in shard.partitions.borrow().values() {
+    for partition in found.iter().filter(|it| shard.still_has(it)) {
         markers.extend(abort_markers(partition).into_iter().map(|marker| (partition.id, marker)));
     }
     if markers.is_empty() {

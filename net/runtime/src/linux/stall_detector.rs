@@ -13,7 +13,8 @@ use crate::load::{Load, STALL_MIN};
 const CPU_SAMPLE_INTERVAL_NS: u64 = 2_000_000;
 /// Within this time after a logged stall, only one of more than twice its length is logged.
 const LOG_INTERVAL_NS: u64 = 10_000_000_000;
-/// A stall of this length is a warning, and is logged even if the host caused it.
+/// A stall of this length is a warning even if the host caused it. Shorter ones are common on
+/// shared hosts, and are only counted.
 const WARNING_MIN: Duration = Duration::from_millis(250);
 
 pub(super) struct StallDetector {
@@ -70,11 +71,7 @@ impl StallDetector {
             None => tracing::debug!(
                 target: "runtime::stalls", shard, activity, held_ms, cpu_ms, "shard stalled"
             ),
-            Some(suppressed) if held >= WARNING_MIN => tracing::warn!(
-                target: "runtime::stalls", shard, activity, held_ms, cpu_ms, suppressed,
-                "shard stalled; if cpu_ms is far below held_ms, check the host's CPU load and limits"
-            ),
-            Some(suppressed) => tracing::info!(
+            Some(suppressed) => tracing::warn!(
                 target: "runtime::stalls", shard, activity, held_ms, cpu_ms, suppressed,
                 "shard stalled"
             ),
