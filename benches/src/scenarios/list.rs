@@ -12,7 +12,8 @@ use crate::systems::{Durability, Place, System};
 /// Scenarios that share the running nodes of a block.
 pub const SHARED: &[u8] = &[1, 2, 3, 4, 5, 6, 9, 12, 13, 17, 18, 21, 32];
 /// Scenarios that start their own nodes. Scenarios 14 and 20 need a cluster.
-pub const OWN: &[u8] = &[10, 14, 15, 20, 30, 31, 35, 36, 38, 40, 41, 42, 55, 56, 57];
+pub const OWN: &[u8] =
+    &[10, 14, 15, 20, 30, 31, 35, 36, 38, 40, 41, 42, 50, 51, 52, 53, 55, 56, 57];
 const CLUSTER_NODES_MIN: u16 = 3;
 
 pub fn title(number: u8) -> &'static str {
@@ -47,6 +48,10 @@ pub fn title(number: u8) -> &'static str {
         55 => "bursts of small batches to 4 and 40 topics in turn: resident memory afterwards",
         56 => "256 MiB budget: 10 and 100 producers and as many slow consumers",
         57 => "partition limit: 100 000 and 1 000 000 partitions, created in steps",
+        50 => "metadata storm: 200 clients request the metadata of 30 000 partitions at once",
+        51 => "large requests: 20 clients list offsets, configs and more of 30 000 partitions",
+        52 => "recompression: 0.9 MB batches for a topic with zstd at level 19",
+        53 => "full fetches: 1 MiB at a time from a backlog in 5 000 partitions",
         _ => "unknown",
     }
 }
@@ -93,6 +98,10 @@ pub fn run_own(
         40 => super::encryption::ingest(system, durabilities, place, settings),
         41 => super::encryption::handshakes(system, durabilities, place, settings),
         42 if system == System::Millrace => super::acls::run(durabilities, place, settings),
+        50 if system == System::Millrace => super::large_requests::run_metadata(place, settings),
+        51 if system == System::Millrace => super::large_requests::run_others(place, settings),
+        52 if system == System::Millrace => super::large_batches::run(place, settings),
+        53 if system == System::Millrace => super::full_fetch::run(place, settings),
         55 if system == System::Millrace => super::memory::bursts::run(place, settings),
         56 if system == System::Millrace => super::memory::slow_consumers::run(place, settings),
         57 if system == System::Millrace => super::memory::partition_limit::run(place, settings),

@@ -2,9 +2,10 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 
 use super::Settings;
+use super::own_node::{for_each_size, sizes};
 use crate::host::{Snapshot, cpu_seconds};
 use crate::sample::Sample;
 use crate::systems::{Cluster, Durability, Place, System};
@@ -25,21 +26,8 @@ const CHANGES: [(&str, Change); 3] = [
 ];
 
 pub fn run(place: &Place, settings: &Settings) -> Result<Vec<Sample>> {
-    let counts = match (settings.partitions.is_empty(), settings.quick) {
-        (false, _) => &settings.partitions[..],
-        (true, true) => &COUNTS_QUICK,
-        (true, false) => &COUNTS,
-    };
-    let run_count = |count: &i32| {
-        let dir = tempfile::Builder::new().prefix("topics-").tempdir_in(&place.dir)?;
-        let mut cluster = Cluster::format(System::Millrace, dir.path(), place)?;
-        cluster.start()?;
-        let sample = measure(&mut cluster, usize::try_from(*count)?, place, settings);
-        let sample = sample.with_context(|| cluster.log_tail())?;
-        cluster.kill()?;
-        Ok(sample)
-    };
-    counts.iter().map(run_count).collect()
+    let counts = sizes(settings, &COUNTS_QUICK, &COUNTS);
+    for_each_size(place, counts, |cluster, count| measure(cluster, count, place, settings))
 }
 
 /// Runs rounds for a whole window, so that checkpoints count and the clock's ticks average out.

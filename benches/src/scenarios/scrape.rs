@@ -3,8 +3,6 @@
 //! Each group lags by one record in a topic of its own, so every series has a value and every group
 //! needs a timestamp.
 
-use std::fs::OpenOptions;
-use std::io::Write;
 use std::net::SocketAddr;
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::thread::{scope, sleep};
@@ -16,6 +14,7 @@ use protocol::messages::offset_commit_request::{
 };
 use protocol::messages::{ApiVersionsRequest, GroupId, OffsetCommitRequest, TopicName};
 
+use super::own_node::{for_each_size, metrics_address, scrape, sizes, stalls};
 use super::{Settings, Stage, unbatched};
 use crate::host::Snapshot;
 use crate::sample::Sample;
@@ -33,34 +32,17 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 
 pub fn run(place: &Place, settings: &Settings) -> Result<Vec<Sample>> {
     let place = &Place { nodes: 1, ..place.clone() };
-    let counts = match (settings.partitions.is_empty(), settings.quick) {
-        (false, _) => &settings.partitions[..],
-        (true, true) => &[COUNT_QUICK],
-        (true, false) => &[COUNT],
-    };
-    let run_count = |count: &i32| {
-        let dir = tempfile::Builder::new().prefix("scrape-").tempdir_in(&place.dir)?;
-        let mut cluster = Cluster::format(System::Millrace, dir.path(), place)?;
-        // A single node leaves its peer port free.
-        let (http, file) = (cluster.members()[0].peer, cluster.members()[0].config_file());
-        writeln!(OpenOptions::new().append(true).open(file)?, "millrace.metrics.listen={http}")?;
-        cluster.start()?;
-        let sample = measure(&mut cluster, http, usize::try_from(*count)?, place, settings);
-        let sample = sample.with_context(|| cluster.log_tail())?;
-        cluster.kill()?;
-        Ok(sample)
-    };
-    counts.iter().map(run_count).collect()
+    let counts = sizes(settings, &[COUNT_QUICK], &[COUNT]);
+    for_each_size(place, counts, |cluster, count| measure(cluster, count, place, settings))
 }
 
 fn measure(
     cluster: &mut Cluster,
-    http: SocketAddr,
     count: usize,
     place: &Place,
     settings: &Settings,
 ) -> Result<Sample> {
-    let mut admin = cluster.ready()?;
+    let (mut admin, http) = (cluster.ready()?, metrics_address(cluster));
     populate(&mut admin, count)?;
     sleep(PAUSE_AFTER_SETUP);
     let point = format!("{count} topics and groups");
@@ -112,17 +94,6 @@ fn populate(admin: &mut Admin, count: usize) -> Result<()> {
         ensure!(code == 0, "committing for group {number}: error {code}");
     }
     Ok(())
-}
-
-fn scrape(http: SocketAddr) -> Result<String> {
-    let (status, page) = testkit::http::get(http, "/metrics", TIMEOUT)?;
-    ensure!(status == 200 && page.ends_with("# EOF\n"), "the scrape failed with status {status}");
-    Ok(page)
-}
-
-fn stalls(page: &str) -> Result<f64> {
-    let samples = page.lines().filter(|line| line.starts_with("millrace_shard_stalls_total{"));
-    samples.map(|line| Ok(line.rsplit(' ').next().unwrap_or_default().parse::<f64>()?)).sum()
 }
 
 /// Runs `work` while another thread scrapes. The first scrape comes after a fifth of `interval`,

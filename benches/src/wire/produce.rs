@@ -29,6 +29,24 @@ pub fn encode_produce(correlation: i32, topic: &str, batches: &[PartitionBatch])
     }
 }
 
+impl super::Admin {
+    /// Sends one request with `batch` for each of the partitions. Returns the errors.
+    pub fn produce_to_all(
+        &mut self,
+        topic: &str,
+        partitions: std::ops::Range<i32>,
+        batch: &Bytes,
+    ) -> Result<Vec<i16>> {
+        let batches: Vec<_> = partitions
+            .map(|partition| PartitionBatch { partition, batch: batch.clone() })
+            .collect();
+        self.send(&encode_produce(1, topic, &batches).concat())?;
+        let mut errors = Vec::new();
+        parse_produce(&self.receive()?, |code| errors.extend((code != 0).then_some(code)))?;
+        Ok(errors)
+    }
+}
+
 /// Calls `each` with the error code of every partition.
 pub fn parse_produce(frame: &[u8], mut each: impl FnMut(i16)) -> Result<()> {
     read_produce_response(frame, VERSION, |result| each(result.error_code))?;
