@@ -30,6 +30,7 @@ mod hanging_transactions;
 mod health;
 mod hosts;
 mod installation;
+mod large_requests;
 mod limits;
 mod listeners;
 mod log_start;
