@@ -56,6 +56,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "runtime",
         ],
     ),
+    ("balancer", &[]),
     ("checker", &[]),
     ("schemas", &[]),
     ("registry_log", &["record"]),
@@ -113,6 +114,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     (
         "cluster",
         &[
+            "balancer",
             "registry_log",
             "replica",
             "context",
