@@ -302,6 +302,7 @@ impl ReplicaCopier<'_> {
         pause: u32,
     ) -> Result<(), CopyError> {
         let id = PartitionId { topic: copy.topic, index: copy.index };
+        self.shard.replicas.moves().wait_arrived(id).await;
         let Some(mut partition) = self.shard.replicas.partition(id) else {
             return Ok(()); // The partition was deleted in the meantime.
         };

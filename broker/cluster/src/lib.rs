@@ -26,6 +26,7 @@
 //! - `offline_announcer.rs`, `offline_peers.rs`: announcing offline replicas, and what they need
 //!   from their peers;
 //! - `reassignment`: a partition changes its Raft group, and with it its replicas;
+//! - `balancing`: reassignments that even out the measured load;
 //! - `peer_disks.rs`, `entry_admission.rs`, `leader_log_start.rs`: how replicas cope with full
 //!   disks;
 //! - `left_over_groups.rs`: retiring groups without partitions;
@@ -34,6 +35,7 @@
 //! - `messages.rs`: the peer protocol's messages; `peer_calls.rs`: the calls of the layers above.
 #![forbid(unsafe_code)]
 
+mod balancing;
 pub mod capacity;
 mod catch_up;
 mod change;
@@ -77,6 +79,7 @@ mod unregistration;
 pub mod upgrade;
 mod voters;
 
+pub use balancing::{BalancerReport, MoveReport, describe_balancer, operator_holds};
 pub use catch_up::ReplicaCopier;
 pub use change::ChangeLeases;
 pub use formation::ClusterFormation;

@@ -159,9 +159,7 @@ impl MetadataWriter {
             decode_records(payload).unwrap_or_else(|e| panic!("metadata entry {index}: {e}"));
         let mut image = (*self.latest()).clone();
         image.index = index;
-        for record in &records {
-            image.apply(record).unwrap_or_else(|e| panic!("metadata entry {index}: {e}"));
-        }
+        image.apply_all(&records).unwrap_or_else(|e| panic!("metadata entry {index}: {e}"));
         self.note_early(&mut image);
         image.version += 1;
         self.latest.replace(Arc::new(image));

@@ -9,6 +9,7 @@ use metadata::{Image, METADATA_SHARD};
 use replica::{Raft, ReplicaShard};
 use runtime::shards::ShardId;
 
+use crate::balancing::{BalancingState, DescribeBalancer, MeasureLoad};
 use crate::cluster_state::Cluster;
 use crate::metadata_writer::MetadataWriter;
 use crate::offline_announcer::OfflineReports;
@@ -33,6 +34,7 @@ pub struct ClusterShard {
     pub(crate) raft: Rc<Raft>,
     pub(crate) producer_id_block: ProducerIdBlock,
     pub(crate) peer_methods: PeerMethods,
+    pub(crate) balancing: BalancingState,
     pub(crate) schema_index: SchemaIndex,
     pub(crate) offline_reports: OfflineReports,
     /// Rate-limits the log line about invalid Raft messages.
@@ -55,12 +57,15 @@ impl ClusterShard {
             raft: replicas.raft.clone(),
             producer_id_block: ProducerIdBlock::default(),
             peer_methods: PeerMethods::default(),
+            balancing: BalancingState::default(),
             schema_index: SchemaIndex::default(),
             offline_reports: OfflineReports::default(),
             rejected_message_log: LogRateLimiter::default(),
             metadata_writer: writes_metadata.then(|| MetadataWriter::new(replicas.image(), 0)),
             cluster: OnceCell::new(),
         });
+        shard.calls().register::<MeasureLoad>();
+        shard.calls().register::<DescribeBalancer>();
         shard.calls().register::<FindSchemaIds>();
         shard
     }

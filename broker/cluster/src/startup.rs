@@ -2,15 +2,17 @@
 
 use std::rc::Rc;
 
-use context::host_name;
+use context::{Sharded, host_name};
 use metadata::{
     FormatVersion, Image, LeaderAnnouncement, METADATA_GROUP, MetadataRecord, RaftGroupId,
     RaftGroupView,
 };
 use raft_group::{GroupError, Membership, RaftIndex};
 use replica::replica_of;
+use runtime::task::Class;
 use server::Listener;
 
+use crate::balancing::run_balancer_loop;
 use crate::metadata_writer::Change;
 use crate::shard::ClusterShard;
 
@@ -77,9 +79,14 @@ impl Startup<'_> {
     /// Registers this node with its endpoints and creates the data groups it lacks.
     pub async fn register_node(self, bound: &[Listener]) -> Result<(), StartError> {
         let endpoints = self.endpoints(bound).await;
+        self.shard.spawn(Class::Background, run_balancer_loop);
         if self.shard.cluster().is_some() {
             return self.shard.registration().join_cluster(endpoints).await;
         }
+        // For moves between shards. In a cluster the driver runs from the start.
+        self.shard.spawn(Class::Latency, |shard| async move {
+            shard.reassignment_driver().run_reassignment_driver_loop().await
+        });
         let (node, rack, shards) =
             (self.shard.node.node_id(), self.shard.node.config.rack.clone(), self.shard.count);
         let auto_finalize = self.shard.node.config.auto_finalize_format;

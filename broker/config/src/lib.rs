@@ -14,6 +14,7 @@
 
 mod access;
 mod alter;
+mod balancer_config;
 mod broker_keys;
 mod broker_values;
 mod connection_overrides;
@@ -47,6 +48,7 @@ mod working_range;
 
 pub use access::{AccessConfig, AuditConfig};
 pub use alter::{AlterOp, Alteration, check_lists, check_shape};
+pub use balancer_config::{BALANCER_KEY_PREFIX, BalancerConfig, BalancerMode};
 pub use broker_keys::{broker_key, broker_keys};
 pub use broker_values::BrokerValues;
 pub use connection_overrides::ConnectionOverrides;

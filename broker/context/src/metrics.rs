@@ -204,6 +204,16 @@ shard_metrics! {
         transactions_aborted,
         /// Transactions that coordinators on this node aborted because they timed out.
         transactions_timed_out,
+        /// Replicas that moved from one shard of this node to another.
+        shard_moves,
+        /// Plans that the balancer has made on this node.
+        balancer_plans,
+        /// Reassignments that the balancer has begun on this node.
+        balancer_moves,
+        /// Reassignments of the balancer that it cancelled on this node.
+        balancer_moves_cancelled,
+        /// Bytes copied to this node for reassignments of the balancer.
+        balancer_copied_bytes,
         /// Checkpoints written.
         checkpoints,
         /// Segments removed by retention.
@@ -253,6 +263,14 @@ shard_metrics! {
         replicas_offline,
         /// Bytes in the spill logs of offline replicas.
         spill_bytes,
+        /// Moves in the balancer's current plan; 0 except on the controller.
+        balancer_planned_moves,
+        /// Percent by which the node or shard with the most leaders exceeds its fair share.
+        balancer_leader_imbalance_percent,
+        /// Percent by which the node or shard with the most traffic exceeds its fair share.
+        balancer_traffic_imbalance_percent,
+        /// Percent by which the node or shard with the most stored bytes exceeds its fair share.
+        balancer_disk_imbalance_percent,
         /// Fetch sessions open.
         fetch_sessions,
         /// Idempotent producer states held, one per producer and partition.

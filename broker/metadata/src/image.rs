@@ -67,6 +67,8 @@ pub struct Image {
     pub reassignments: Reassignments,
     /// The limits on replicas that nodes have published.
     pub(crate) partition_limits: OrdMap<NodeId, u32>,
+    /// What the balancer owns or must leave alone.
+    pub balancer: crate::BalancerState,
     format_version: FormatVersion,
     security: Arc<SecurityImage>,
     pub(crate) topics: Topics,
@@ -151,6 +153,7 @@ impl Image {
             next_producer_id: 0,
             reassignments: Reassignments::default(),
             partition_limits: OrdMap::new(),
+            balancer: Default::default(),
             format_version: FormatVersion::V1,
             security: Arc::default(),
             topics: Topics::new(defaults.clone()),
@@ -279,8 +282,7 @@ impl Image {
     /// # Errors
     /// [`ImageError`] of the first that contradicts the image.
     pub fn check(&self, records: &[MetadataRecord]) -> Result<(), ImageError> {
-        let mut next = self.clone();
-        records.iter().try_for_each(|record| next.apply(record))
+        self.clone().apply_all(records)
     }
 
     /// Applies one committed record.
@@ -377,6 +379,7 @@ impl Image {
                 self.known(*topic)?;
                 self.topics.remove(*topic);
                 self.reassignments.forget_topic(*topic);
+                self.balancer.forget_topic(*topic);
             }
             MetadataRecord::AlterConfig { resource, changes } => {
                 self.alter_config(resource, changes)?;
@@ -400,15 +403,10 @@ impl Image {
                     .seal(PartitionId { topic: *topic, index: *index }, None)
                     .map_err(contradiction)?;
             }
-            MetadataRecord::FinishReassignment { topic, index, partition } => {
-                let id = PartitionId { topic: *topic, index: *index };
-                self.reassignments.end(id).map_err(contradiction)?;
-                self.check_groups(&[*partition]).map_err(contradiction)?;
-                let old = self.known(*topic)?.clone();
-                let mut partitions = old.partitions.to_vec();
-                partitions[*index as usize] = *partition;
-                self.topics.insert(Topic { partitions: partitions.into(), ..(*old).clone() });
+            MetadataRecord::FinishReassignment { topic, .. } => {
+                self.finish_reassignments(*topic, std::slice::from_ref(record))?;
             }
+            MetadataRecord::Balancer(record) => self.balancer.apply(record, self.index),
             MetadataRecord::CancelReassignment { topic, index } => {
                 self.reassignments
                     .end(PartitionId { topic: *topic, index: *index })
@@ -454,14 +452,14 @@ impl Image {
         }
     }
 
-    fn known(&self, id: TopicId) -> Result<&Arc<Topic>, ImageError> {
+    pub(crate) fn known(&self, id: TopicId) -> Result<&Arc<Topic>, ImageError> {
         self.topic_by_id(id).ok_or_else(|| ImageError {
             version: self.version,
             problem: format!("topic {id} does not exist"),
         })
     }
 
-    fn check_groups(&self, partitions: &[PartitionRecord]) -> Result<(), String> {
+    pub(crate) fn check_groups(&self, partitions: &[PartitionRecord]) -> Result<(), String> {
         match partitions.iter().find(|p| !self.groups.contains_key(&p.group)) {
             Some(p) => Err(format!("raft group {} does not exist", p.group.0)),
             None => Ok(()),

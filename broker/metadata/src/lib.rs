@@ -5,6 +5,7 @@
 //! a time.
 #![forbid(unsafe_code)]
 
+mod balancer_state;
 mod capacity;
 mod delta;
 mod extensions;
@@ -27,6 +28,7 @@ mod topic_copy;
 mod topics;
 pub mod visits;
 
+pub use balancer_state::{BalancerRecord, BalancerState};
 pub use capacity::{CapacityRecord, PartitionLimitError, PartitionRoom};
 pub use delta::{ImageDelta, TopicChange};
 pub use extensions::{Extensions, FormatError};
@@ -39,7 +41,9 @@ pub use ids::{
 pub use image::{INTERNAL_TOPICS, Image, ImageError, PartitionPlacement, Topic, hosting_shard};
 pub use nodes::{NodeLink, RegisteredNode, RemovedNode};
 pub use offline_replicas::{OfflineReplicas, OfflineSet};
-pub use placement::{Placer, left_over_groups, place_partitions};
+pub use placement::{
+    Placer, ShardMove, left_over_groups, place_partitions, plan_shard_moves, replica_lists,
+};
 pub use reassignment::{Reassignment, ReassignmentState, Reassignments};
 pub use record::{
     BrokerRecord, ConfigChange, ConfigResource, MetadataRecord, PartitionRecord, decode_records,

@@ -18,17 +18,19 @@
 //! identified by the entry that began it and a seal by the entry that set it, so a result obtained
 //! under one is never used for another.
 //!
-//! On every node that is in both groups, one shard hosts both ([`Image::fits`]). There the
-//! partition and its files stay in place, and only its group id changes.
+//! On a node that is in both groups the partition's files stay in place. If different shards host
+//! the two groups, one hands the partition to the other (`broker/replica/src/shard_moves.rs`).
+//! Nodes before format version 5 cannot, so until then one shard must host both ([`Image::fits`]).
 
 use std::ops::Deref;
 use std::sync::Arc;
 
-use imbl::OrdMap;
+use imbl::{OrdMap, OrdSet};
 
+use crate::format_version::FormatVersion;
 use crate::group_partitions::GroupPartitions;
 use crate::ids::{NodeId, PartitionId, RaftGroupId, TopicId};
-use crate::image::{Image, hosting_shard};
+use crate::image::{Image, ImageError, Topic, hosting_shard};
 use crate::record::MetadataRecord;
 
 /// Reassignments in progress; read it as a map.
@@ -36,6 +38,7 @@ use crate::record::MetadataRecord;
 pub struct Reassignments {
     by_partition: OrdMap<PartitionId, ReassignmentState>,
     by_target: GroupPartitions,
+    sealed: OrdSet<PartitionId>,
 }
 
 impl Deref for Reassignments {
@@ -125,8 +128,12 @@ impl Image {
         self.voters(reassignment.to).contains(&node) && !from.contains(&node)
     }
 
-    /// Whether a partition can be reassigned between these groups: every node that is in both must
-    /// host them on the same shard.
+    /// Whether a partition can be reassigned between these groups.
+    pub fn can_reassign(&self, from: RaftGroupId, to: RaftGroupId) -> bool {
+        self.format_version() >= FormatVersion::V5 || self.fits(from, to)
+    }
+
+    /// Whether every node that is in both groups hosts them on the same shard.
     pub fn fits(&self, from: RaftGroupId, to: RaftGroupId) -> bool {
         let both = self.voters(from).iter().filter(|node| self.voters(to).contains(node));
         both.into_iter().all(|node| {
@@ -139,6 +146,56 @@ impl Image {
     pub fn shards_of(&self, node: NodeId) -> usize {
         let link = self.nodes.get(&node).and_then(|node| node.link.as_ref());
         link.map_or(self.shards, |link| usize::from(link.shards)).max(1)
+    }
+
+    /// The number of slots of a replica list: the shards of its largest node.
+    pub fn slots_of(&self, voters: &[NodeId]) -> usize {
+        voters.iter().map(|node| self.shards_of(*node)).max().unwrap_or(1)
+    }
+
+    /// The slot of a group in its replica list: its shard on the largest of its nodes.
+    pub fn slot_of(&self, group: RaftGroupId) -> usize {
+        hosting_shard(group, self.slots_of(self.voters(group))).index()
+    }
+
+    /// Applies the records of one entry. Consecutive reassignments of a topic that finish share one
+    /// copy of its partition list, which keeps a large reassignment linear.
+    ///
+    /// # Errors
+    /// [`ImageError`] of the first record that contradicts the image.
+    pub fn apply_all(&mut self, records: &[MetadataRecord]) -> Result<(), ImageError> {
+        let finishes = |record: &MetadataRecord| match record {
+            MetadataRecord::FinishReassignment { topic, .. } => Some(*topic),
+            _ => None,
+        };
+        for run in records.chunk_by(|one, next| finishes(one) == finishes(next)) {
+            match finishes(&run[0]) {
+                Some(topic) => self.finish_reassignments(topic, run)?,
+                None => run.iter().try_for_each(|record| self.apply(record))?,
+            }
+        }
+        Ok(())
+    }
+
+    /// Applies `FinishReassignment` records of one topic.
+    pub(crate) fn finish_reassignments(
+        &mut self,
+        topic: TopicId,
+        records: &[MetadataRecord],
+    ) -> Result<(), ImageError> {
+        let (old, version) = (self.known(topic)?.clone(), self.version);
+        let mut partitions = old.partitions.to_vec();
+        for record in records {
+            let MetadataRecord::FinishReassignment { index, partition, .. } = record else {
+                continue;
+            };
+            self.check_groups(&[*partition])
+                .and_then(|()| self.reassignments.end(PartitionId { topic, index: *index }))
+                .map_err(|problem| ImageError { version, problem })?;
+            partitions[*index as usize] = *partition;
+        }
+        self.topics.insert(Topic { partitions: partitions.into(), ..(*old).clone() });
+        Ok(())
     }
 
     pub(crate) fn begin_reassignment(
@@ -164,22 +221,37 @@ impl Reassignments {
         &self.by_target
     }
 
+    /// The reassignments that are sealed.
+    pub fn sealed(&self) -> impl Iterator<Item = (PartitionId, ReassignmentState)> {
+        self.sealed.iter().map(|id| (*id, self.by_partition[id]))
+    }
+
     /// Sets the state of a partition's reassignment, without validation.
     pub fn insert(&mut self, id: PartitionId, state: ReassignmentState) {
         if let Some(replaced) = self.by_partition.insert(id, state) {
             self.by_target.remove(replaced.to, id);
         }
         self.by_target.insert(state.to, id);
+        self.index_seal(id, state.sealed);
+    }
+
+    fn index_seal(&mut self, id: PartitionId, sealed: Option<u64>) {
+        match sealed {
+            Some(_) => self.sealed.insert(id),
+            None => self.sealed.remove(&id),
+        };
     }
 
     pub(crate) fn seal(&mut self, id: PartitionId, at: Option<u64>) -> Result<(), String> {
         self.by_partition.get_mut(&id).ok_or_else(|| not_reassigned(id))?.sealed = at;
+        self.index_seal(id, at);
         Ok(())
     }
 
     pub(crate) fn end(&mut self, id: PartitionId) -> Result<(), String> {
         let ended = self.by_partition.remove(&id).ok_or_else(|| not_reassigned(id))?;
         self.by_target.remove(ended.to, id);
+        self.sealed.remove(&id);
         Ok(())
     }
 
@@ -187,6 +259,7 @@ impl Reassignments {
         for (id, state) in self.by_partition.clone().range(PartitionId::all_of(topic)) {
             self.by_partition.remove(id);
             self.by_target.remove(state.to, *id);
+            self.sealed.remove(id);
         }
     }
 

@@ -164,6 +164,8 @@ pub enum MetadataRecord {
     Copy(crate::CopyRecord),
     /// Publishes a limit of a node.
     Capacity(crate::CapacityRecord),
+    /// Changes what the balancer owns or must leave alone.
+    Balancer(crate::BalancerRecord),
 }
 
 impl MetadataRecord {
@@ -175,6 +177,7 @@ impl MetadataRecord {
             MetadataRecord::Security(_) => FormatVersion::V3,
             MetadataRecord::Copy(_) => FormatVersion::V5,
             MetadataRecord::Capacity(_) => FormatVersion::V5,
+            MetadataRecord::Balancer(_) => FormatVersion::V5,
             _ => FormatVersion::V1,
         }
     }

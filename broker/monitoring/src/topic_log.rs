@@ -68,7 +68,9 @@ fn log_reassignment(delta: &ImageDelta<'_>, id: PartitionId) {
     match (before.reassignment_of(id), image.reassignment_of(id)) {
         (old, Some(new)) if old.is_none_or(|old| old.id != new.id) => {
             let to = ids(image.voters(new.to));
-            info!(topic, partition, ?replicas, ?to, "reassignment started");
+            let shard = image.slot_of(new.to);
+            let by_balancer = image.balancer.owns(new);
+            info!(topic, partition, ?replicas, ?to, shard, by_balancer, "reassignment started");
         }
         (Some(_), None) if before.group_of(id) == Some(group) => {
             info!(topic, partition, ?replicas, "reassignment cancelled");

@@ -444,6 +444,7 @@ impl Appender<'_> {
                 self.shard.metrics.produce_bytes.add(stored.len() as u64);
                 self.shard.metrics.produce_records.add(data_records(batch));
                 partition.traffic.count_in(data_records(batch), stored.len());
+                partition.load.count_in(stored.len());
                 (base_offset, last_offset, validated.log_append_time_ms())
             }
             AppendOutcome::Duplicate(b) => {

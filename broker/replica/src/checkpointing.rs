@@ -409,9 +409,10 @@ pub(crate) fn log_checkpoint(partition: &Rc<Partition>, state: LogState) -> LogC
 /// Whether `one` is a later state of the log than `other`. None of these fields ever decreases. The
 /// active segment counts because a time-based roll changes neither end nor start, and the old
 /// segment may be deleted as soon as the roll is checkpointed.
-fn is_newer(one: &LogState, other: &LogState) -> bool {
-    let age = |log: &LogState| {
-        (log.end_offset, log.log_start_offset, log.active.base_offset, log.cleaned_offset)
+fn is_newer(one: &LogCheckpoint, other: &LogCheckpoint) -> bool {
+    let age = |LogCheckpoint { state: log, blob }: &LogCheckpoint| {
+        let moves = PartitionExtra::shard_moves_of(blob);
+        (moves, log.end_offset, log.log_start_offset, log.active.base_offset, log.cleaned_offset)
     };
     age(one) > age(other)
 }
@@ -419,7 +420,7 @@ fn is_newer(one: &LogState, other: &LogState) -> bool {
 /// Puts a log into `logs` unless a newer state of it is there.
 pub fn keep_newer(logs: &mut BTreeMap<String, LogCheckpoint>, name: String, log: LogCheckpoint) {
     let wrong = Mutant::OlderLogWins.is_on();
-    if logs.get(&name).is_none_or(|known| is_newer(&log.state, &known.state) != wrong) {
+    if logs.get(&name).is_none_or(|known| is_newer(&log, known) != wrong) {
         logs.insert(name, log);
     }
 }

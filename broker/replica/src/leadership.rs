@@ -126,6 +126,10 @@ impl LeaderTracker<'_> {
     }
 
     fn lacks(self, committed: &Committed) -> Option<u64> {
+        if self.shard.moves().blocks(committed) {
+            // No later image is needed: the arrival applies the deferred events.
+            return Some(0);
+        }
         let required =
             required_metadata(committed).filter(|index| *index > self.shard.image().index);
         let never_comes = self.shard.node.is_recovering_alone.load(Ordering::Relaxed);
@@ -221,7 +225,6 @@ impl LeaderTracker<'_> {
     /// image, and waits until the entry is applied here. Returns its index, or `None` if this node
     /// is not the leader, loses leadership or times out.
     pub async fn write_metadata_barrier(self, group: RaftGroupId) -> Option<RaftIndex> {
-        let cluster = self.shard.cluster()?;
         let index = self.shard.image().index;
         let ticket = match self.shard.raft.propose(group, EntryKind::Control, &index.to_le_bytes())
         {
@@ -231,7 +234,9 @@ impl LeaderTracker<'_> {
                 return None;
             }
         };
-        cluster.bind_metadata(group, index);
+        if let Some(cluster) = self.shard.cluster() {
+            cluster.bind_metadata(group, index);
+        }
         let applied = async {
             while self.shard.flusher().applied(group).is_none_or(|applied| applied < ticket.index) {
                 sleep(POLL_INTERVAL).await;

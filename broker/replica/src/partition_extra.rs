@@ -8,6 +8,8 @@ use serde::{Deserialize, Serialize};
 use crate::offline::OfflineCheckpoint;
 use crate::partition::{PartitionState, ProducerStates};
 
+const SHARD_MOVES_TAG: u16 = 6;
+
 /// The state of a partition as of the end of its segments.
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct PartitionExtra {
@@ -15,6 +17,9 @@ pub(crate) struct PartitionExtra {
     pub epochs: Vec<(i32, i64)>,
     /// [`ProducerStates::snapshot`] at the end of the segments.
     pub producers: Vec<u8>,
+    /// [`PartitionState::shard_moves`]; omitted while it is 0.
+    #[serde(skip)]
+    pub shard_moves: u64,
 }
 
 impl PartitionExtra {
@@ -23,17 +28,33 @@ impl PartitionExtra {
     pub fn of(state: &PartitionState, end: i64) -> PartitionExtra {
         let starts = state.epochs.entries().iter();
         let epochs = starts.filter(|e| e.start_offset < end).map(|e| (e.epoch, e.start_offset));
-        PartitionExtra { epochs: epochs.collect(), producers: state.producers.snapshot(end) }
+        PartitionExtra {
+            epochs: epochs.collect(),
+            producers: state.producers.snapshot(end),
+            shard_moves: state.shard_moves,
+        }
     }
 
     pub fn encode(&self) -> Vec<u8> {
-        Extensions::default().encode_after(self)
+        let mut extensions = Extensions::default();
+        if self.shard_moves > 0 {
+            extensions = extensions.with(SHARD_MOVES_TAG, &self.shard_moves);
+        }
+        extensions.encode_after(self)
     }
 
     pub fn decode(blob: &[u8]) -> Result<PartitionExtra, FormatError> {
-        let (extra, extensions) = Extensions::decode_after(blob)?;
+        let (mut extra, mut extensions) = Extensions::decode_after::<PartitionExtra>(blob)?;
+        extra.shard_moves = extensions.take(SHARD_MOVES_TAG)?.unwrap_or(0);
         extensions.finish()?;
         Ok(extra)
+    }
+
+    /// The moves between shards in the blob of an online or offline replica.
+    pub fn shard_moves_of(blob: &[u8]) -> u64 {
+        let offline = OfflineCheckpoint::decode(blob).ok().flatten();
+        let extra = PartitionExtra::decode(offline.as_ref().map_or(blob, |it| &it.extra));
+        extra.map_or(0, |extra| extra.shard_moves)
     }
 
     /// Checks that a partition can be opened from the blob of an online or offline replica.
@@ -53,9 +74,20 @@ mod tests {
 
     #[test]
     fn the_bytes_of_version_1_are_unchanged() {
-        let extra = PartitionExtra { epochs: vec![(0, 0), (3, 300)], producers: vec![7, 8] };
+        let extra = PartitionExtra {
+            epochs: vec![(0, 0), (3, 300)],
+            producers: vec![7, 8],
+            ..Default::default()
+        };
         assert_eq!(extra.encode(), GOLDEN);
         assert_eq!(PartitionExtra::decode(GOLDEN), Ok(extra));
+    }
+
+    #[test]
+    fn the_moves_between_shards_are_field_6() {
+        let extra = PartitionExtra { shard_moves: 3, ..PartitionExtra::decode(GOLDEN).unwrap() };
+        assert_eq!(extra.encode(), [GOLDEN, &[6, 1, 3]].concat());
+        assert_eq!(PartitionExtra::shard_moves_of(&extra.encode()), 3);
     }
 
     #[test]

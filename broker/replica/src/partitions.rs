@@ -70,6 +70,7 @@ impl ImageInstaller<'_> {
         delta: &ImageDelta<'_>,
     ) -> (Vec<Rc<Partition>>, Vec<Rc<Partition>>) {
         let image = delta.image;
+        self.shard.moves().expect_arrivals(delta);
         let adopt =
             |id: PartitionId| self.adopt_partition(image, image.topic_by_id(id.topic)?, id.index);
         let left = self.affected_partitions(delta).into_iter().filter_map(adopt).collect();
@@ -96,13 +97,22 @@ impl ImageInstaller<'_> {
     }
 
     /// Opens or updates a partition. Returns it if this shard no longer owns it.
-    fn adopt_partition(self, image: &Image, topic: &Topic, index: i32) -> Option<Rc<Partition>> {
+    pub(crate) fn adopt_partition(
+        self,
+        image: &Image,
+        topic: &Topic,
+        index: i32,
+    ) -> Option<Rc<Partition>> {
         let placement = image.placement(topic, index)?;
         if placement.shard != self.shard.id || !placement.replicas.contains(&image.node) {
-            return match self.stays_as_adding_replica(image, placement.id) {
+            let stays = self.stays_as_adding_replica(image, placement.id);
+            return match stays || self.shard.moves().awaits_departure(image, &placement) {
                 true => None,
                 false => self.shard.reassigned().leave(placement.id),
             };
+        }
+        if self.shard.moves().is_arriving(placement.id) {
+            return None;
         }
         let leads = self.shard.leadership().leads_in_image(image, placement.group);
         let Some(partition) = self.shard.partition(placement.id) else {

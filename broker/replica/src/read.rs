@@ -258,6 +258,7 @@ impl PartitionReader<'_> {
             let aborted = self.shard.aborts().for_fetch(&partition, part.offset.0, &read.records);
             read.aborted = Box::pin(aborted).await?;
         }
+        partition.load.count_out(read.bytes);
         Ok(read)
     }
 
@@ -322,6 +323,8 @@ impl PartitionReader<'_> {
             return Box::pin(partition.read_offline(request)).await;
         }
         match partition.log.read(request).await {
+            // Another shard may have changed the files since.
+            _ if !self.shard.still_has(partition) => Err(ReadError::NotLeader),
             // It went offline during the read, and may have been truncated.
             _ if partition.is_offline() => Err(ReadError::Storage),
             Ok(read) => Ok(read),

@@ -16,6 +16,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use context::Sharded;
+use futures_util::future::join_all;
 use metadata::{Image, PartitionId};
 use runtime::task::Class;
 use runtime::time::sleep;
@@ -29,6 +30,8 @@ use crate::shard::{Partition, ReplicaShard};
 /// The interval for polling whether startup is complete, and the delay between checkpoint attempts.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const RETRY_AFTER: Duration = Duration::from_secs(1);
+/// The directories that are created concurrently, so that their syncs share journal commits.
+const DIRS_AT_ONCE: usize = 64;
 
 /// Opens and removes the replicas that reassignments move.
 #[derive(Clone, Copy)]
@@ -56,6 +59,19 @@ impl ReassignedReplicas<'_> {
             let partition = self.shard.logs().open_partition(topic, &placement, false);
             partition.state.borrow_mut().is_adding = true;
             self.shard.partitions.borrow_mut().insert(id, partition);
+        }
+    }
+
+    /// Creates the directories of adding replicas together. Their first appends would each wait for
+    /// several syncs, one after the other. Those appends also report any error.
+    pub async fn make_dirs(self, partitions: &[Rc<Partition>]) {
+        let _lock = self.shard.maintenance.acquire(1).await;
+        let is_usable = |it: &&Rc<Partition>| !it.is_offline() && !it.resetting.get();
+        let logs: Vec<_> = partitions.iter().filter(is_usable).map(|it| it.log.clone()).collect();
+        if self.shard.log_store.make_dirs(&logs).await.is_ok() {
+            for together in logs.chunks(DIRS_AT_ONCE) {
+                join_all(together.iter().map(|log| log.append(&[], &[]))).await;
+            }
         }
     }
 
@@ -125,6 +141,9 @@ impl ReassignedReplicas<'_> {
             tracing::warn!(%error, "failed to checkpoint before removing reassigned replicas; will retry");
             sleep(RETRY_AFTER).await;
         }
+        for partition in &left {
+            self.shard.moves().wait_ended(partition.id).await;
+        }
         // Another shard may have hosted some of them before the number of shards changed.
         self.shard.strays().wait_checkpoints_pruned().await;
         match is_last_copy {
@@ -140,7 +159,8 @@ impl ReassignedReplicas<'_> {
     /// that await removal.
     pub(crate) fn is_gone(self, id: PartitionId, index: u64) -> bool {
         let removing = self.shard.cluster().is_some_and(|c| c.removing.borrow().contains(&id));
-        self.shard.image().index >= index && self.shard.partition(id).is_none() && !removing
+        let is_in_use = removing || self.shard.moves().is_moving(id);
+        self.shard.image().index >= index && self.shard.partition(id).is_none() && !is_in_use
     }
 
     /// Like `ReassignedReplicas::is_gone`, but the shard's checkpoint must omit the partition too. Otherwise a
@@ -209,6 +229,7 @@ impl ReassignedReplicas<'_> {
             Log::open(&self.shard.log_store, dir, partition.id.topic.0, log_config, log_state);
         let mut state = PartitionState::new(partition.id, group, config, stored);
         state.is_adding = is_adding;
+        state.shard_moves = partition.state.borrow().shard_moves;
         // Images update a partition only when they change it.
         state.sealed = partition.state.borrow().sealed;
         state.observe_epoch(partition.state.borrow().known_epoch());

@@ -86,8 +86,19 @@ impl LogOpener<'_> {
         placement: &PartitionPlacement,
         leads: bool,
     ) -> Rc<Partition> {
-        let now_ms = self.shard.clock_ms();
         let recovered = self.shard.opener.recovered_logs.borrow().get(&placement.id).cloned();
+        self.open_from(topic, placement, leads, recovered)
+    }
+
+    /// The partition as an entry of any shard's checkpoint describes it, or a new one.
+    pub(crate) fn open_from(
+        self,
+        topic: &Topic,
+        placement: &PartitionPlacement,
+        leads: bool,
+        recovered: Option<RecoveredLog>,
+    ) -> Rc<Partition> {
+        let now_ms = self.shard.clock_ms();
         let offline = recovered.as_ref().and_then(|log| {
             OfflineCheckpoint::decode(&log.extra).expect("recovery has checked the checkpoint")
         });
@@ -121,6 +132,7 @@ impl LogOpener<'_> {
         let mut state =
             PartitionState::new(placement.id, placement.group, topic.config.clone(), stored);
         state.observe_epoch(placement.leader_epoch);
+        state.shard_moves = extra.shard_moves;
         if leads {
             state.lead(placement.leader_epoch);
             state.leads = true;
@@ -162,6 +174,7 @@ impl LogOpener<'_> {
                 .incarnations
                 .replace(self.shard.opener.incarnations.get() + 1),
             spill: RefCell::new(None),
+            load: Default::default(),
             queued: Cell::new(false),
             resetting: Cell::new(false),
             created_at: Cell::new(created_at),

@@ -80,6 +80,11 @@ impl ReplicaShard {
         OffsetLookup { shard: self }
     }
 
+    /// Moves partitions between the shards of this node.
+    pub fn moves(self: &Rc<Self>) -> crate::ShardMoves<'_> {
+        crate::ShardMoves { shard: self }
+    }
+
     /// Takes replicas offline and brings them back.
     pub fn offline(self: &Rc<Self>) -> OfflineTransitions<'_> {
         OfflineTransitions { shard: self }

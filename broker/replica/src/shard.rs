@@ -60,6 +60,8 @@ pub struct Partition {
     pub(crate) mark: Rc<ChangeMark>,
     /// Segments.
     pub log: Rc<Log>,
+    /// Its recent traffic.
+    pub load: crate::PartitionLoad,
     /// Distinguishes it from earlier partitions with the same id that were removed or replaced.
     pub(crate) incarnation: u64,
     /// Takes the place of `log` for new batches while the replica is offline.
@@ -120,6 +122,7 @@ pub struct ReplicaShard {
     pub(crate) disk_monitor: DiskMonitor,
     pub(crate) hosting: HostingState,
     pub(crate) leadership: LeadershipState,
+    pub(crate) moves: crate::shard_moves::ShardMoveState,
     pub(crate) offline: OfflineState,
     pub(crate) opener: OpenerState,
     pub(crate) produce_timeouts: ProduceTimeouts,
@@ -178,6 +181,7 @@ impl ReplicaShard {
             disk_monitor: DiskMonitor::default(),
             hosting: HostingState::default(),
             leadership: LeadershipState::default(),
+            moves: Default::default(),
             offline: OfflineState::default(),
             opener: OpenerState::default(),
             produce_timeouts: ProduceTimeouts::default(),

@@ -100,7 +100,8 @@ pub(crate) async fn acquire_parts(
             Ok((Attempt::Acquired(acquired), hosted)) => {
                 let records: i64 = acquired.ranges.iter().map(AcquiredRange::records).sum();
                 shard.metrics.share_records_acquired.add(records as u64);
-                if shard.replicas.partition(id).is_some() {
+                if let Some(partition) = shard.replicas.partition(id) {
+                    partition.load.count_out(acquired.bytes());
                     shard.replicas.traffic.of(id.topic).count_out(records as u64, acquired.bytes());
                 }
                 progress.limits.records.records_max -= records;

@@ -11,6 +11,7 @@
 
 pub mod api;
 pub mod api_versions;
+pub mod balancing;
 pub mod codec;
 pub mod copy;
 pub mod fetch;

@@ -36,6 +36,8 @@ mod scenario;
 #[cfg(simulation)]
 mod seeds;
 #[cfg(simulation)]
+mod shard_moves;
+#[cfg(simulation)]
 mod shared;
 #[cfg(all(simulation, test))]
 mod starts;

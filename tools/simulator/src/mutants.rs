@@ -110,6 +110,9 @@ pub const ALL: &[MutantSpec] = &[
     in_cluster(Mutant::OtherReplicasNotRead, "a corrupt batch is not read from another replica"),
     in_cluster(Mutant::DamageStays, "a corrupt segment is not repaired"),
     in_cluster(Mutant::MissingCountsAsDeleted, "a replica treats lost segments as deleted"),
+    in_cluster(Mutant::ArrivalNotAwaited, "a shard skips the batches of an arriving partition")
+        .with(&[Feature::Balancing]),
+    mutant(Mutant::HandOverNotCheckpointed, "no checkpoint has a partition that changed shards"),
     in_cluster(Mutant::SealedTakesBatches, "a partition accepts batches while changing groups"),
     in_cluster(
         Mutant::MovedBeforeItsEnd,

@@ -79,6 +79,9 @@ async fn live(run: Rc<Run>) -> Result<(), String> {
         readers.push(spawn(Class::Latency, group::member(run.clone())));
     }
     readers.extend(topics::clients(&run));
+    if crate::shard_moves::is_drawn(&run) {
+        readers.push(spawn(Class::Latency, crate::shard_moves::move_partitions(run.clone())));
+    }
     if run.with(Client::StandaloneCommitter) {
         readers.push(spawn(Class::Latency, group::commit_standalone(run.clone())));
     }

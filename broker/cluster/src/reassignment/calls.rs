@@ -1,9 +1,11 @@
 //! The peer calls of a reassignment, and the handlers that respond without waiting.
 
+use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use bytes::Bytes;
 use context::{Sharded, run_to_completion};
+use futures_util::future::join_all;
 use metadata::{Image, NodeId, PartitionId, TopicId};
 use rpc::{CallError, CallFailure, PeerId};
 use runtime::shards::ShardId;
@@ -58,12 +60,30 @@ impl ReassignmentCalls<'_> {
         body: Bytes,
     ) -> Result<Vec<Bytes>, CallFailure> {
         let response = match method {
-            REASSIGNMENT_PROGRESS => encode(&self.near_copies(decode_call(&body)?)),
+            REASSIGNMENT_PROGRESS => {
+                let near = |there: Rc<ClusterShard>, asked| async move {
+                    there.reassignment_calls().near_copies(asked)
+                };
+                encode(
+                    &self.ask_holders(decode_call(&body)?, ReassignmentRef::partition, near).await,
+                )
+            }
             SEAL_PARTITIONS => {
                 encode(&self.shard.reassignment_copier().sealed_ends(decode_call(&body)?).await)
             }
             COMPLETE_COPIES => {
-                encode(&self.shard.reassignment_copier().complete_copies(decode_call(&body)?).await)
+                let asked: Vec<(ReassignmentRef, SealedAt)> = decode_call(&body)?;
+                // The shard that will receive a partition must know where it comes from.
+                let seals: Vec<ReassignmentRef> = asked.iter().map(|(seal, _)| *seal).collect();
+                let known = self.shard.reassignment_copier().check_seals(&seals).await;
+                let complete = |there: Rc<ClusterShard>, asked| async move {
+                    there.reassignment_copier().complete_copies(asked).await
+                };
+                let complete =
+                    self.ask_holders(asked, |(seal, _)| seal.partition(), complete).await;
+                encode(
+                    &known.iter().zip(complete).map(|(known, it)| *known && it).collect::<Vec<_>>(),
+                )
             }
             DESCRIBE_PARTITION => {
                 let copy = self.describe_led(decode_call(&body)?)?;
@@ -111,6 +131,37 @@ impl ReassignmentCalls<'_> {
         Ok(parts.pop().unwrap_or_default())
     }
 
+    /// Puts a question about each partition to the shard that holds this node's replica. Calls
+    /// arrive on the shard of the new group, which may be another.
+    async fn ask_holders<Q: Send + 'static, Fut: Future<Output = Vec<bool>> + 'static>(
+        self,
+        asked: Vec<Q>,
+        partition: impl Fn(&Q) -> PartitionId,
+        question: fn(Rc<ClusterShard>, Vec<Q>) -> Fut,
+    ) -> Vec<bool> {
+        let (image, mut results) = (self.shard.image(), vec![false; asked.len()]);
+        let mut by_shard: BTreeMap<ShardId, (Vec<usize>, Vec<Q>)> = BTreeMap::new();
+        for (position, one) in asked.into_iter().enumerate() {
+            let id = partition(&one);
+            let is_replica =
+                image.group_of(id).is_some_and(|it| image.voters(it).contains(&image.node));
+            let holder = image.shard_of(id).filter(|_| is_replica).unwrap_or(self.shard.id);
+            // An earlier hand-over must end first.
+            if !self.shard.replicas.moves().is_moving(id) {
+                let (positions, of_shard) = by_shard.entry(holder).or_default();
+                positions.push(position);
+                of_shard.push(one);
+            }
+        }
+        let calls = by_shard.into_iter().map(|(to, (positions, asked))| async move {
+            positions.into_iter().zip(self.shard.on(to, move |there| question(there, asked)).await)
+        });
+        for (position, result) in join_all(calls).await.into_iter().flatten() {
+            results[position] = result;
+        }
+        results
+    }
+
     /// For each reassignment, whether the local replica has nearly caught up.
     fn near_copies(self, asked: Vec<ReassignmentRef>) -> Vec<bool> {
         let image = self.shard.image();
@@ -123,13 +174,25 @@ impl ReassignmentCalls<'_> {
             if !image.is_adding_replica(id, image.node) {
                 // This node is in both groups, and must be able to reach the end of the old group's
                 // log soon.
-                return self.shard.replicas.partition(id).is_some()
-                    && !self.is_far_lagging(&image, id);
+                return self.can_change_group(&image, id) && !self.is_far_lagging(&image, id);
             }
             let progress = copy_progress.as_ref().and_then(|copy_progress| copy_progress.get(&id));
             progress.is_some_and(|progress| progress.id == asked.id && progress.near)
         };
         asked.iter().map(is_near).collect()
+    }
+
+    /// Whether this shard has the partition, and nothing would delay a hand-over to another shard:
+    /// that waits for checkpoints, and for a compaction in progress.
+    fn can_change_group(self, image: &Image, id: PartitionId) -> bool {
+        let replicas = &self.shard.replicas;
+        let Some(partition) = replicas.partition(id) else { return false };
+        let target = image.reassignment_of(id).and_then(|it| image.groups.get(&it.to));
+        let stays = target.is_some_and(|target| target.shard == self.shard.id);
+        let is_busy = partition.log.is_under_maintenance() || replicas.disk().is_full();
+        replicas.checkpointer().is_settled()
+            && !replicas.moves().is_moving(id)
+            && (stays || !is_busy)
     }
 
     /// Whether the partition's group is catching up from a snapshot here, or waits for metadata.

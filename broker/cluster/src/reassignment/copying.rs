@@ -1,23 +1,29 @@
 //! Copies a partition to the adding replicas, in rounds; the last round runs under the seal.
 //!
-//! Lives on: every shard of a cluster node. One task copies the shard's adding replicas, one
-//! partition at a time, and [`COMPLETE_COPIES`] copies the remainder of sealed partitions. Both
-//! copy from the leader of the old group.
+//! Lives on: every shard. On a cluster node one task copies the shard's adding replicas, and
+//! [`COMPLETE_COPIES`] copies the remainder of sealed partitions. Both copy from the leader of the
+//! old group.
+//!
+//! A partition that lacks much is copied alone, and paced. For one that lacks little, the cost is
+//! in round trips and syncs, so those are copied together and share the syncs.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
 use context::Sharded;
+use futures_util::future::join_all;
 use metadata::{Image, PartitionId, RaftGroupId};
 use raft_group::RaftIndex;
 use replica::CopyError;
 use rpc::PeerId;
 use runtime::Mutant;
+use runtime::task::yield_if_slice_used;
 use runtime::time::{Instant, sleep, timeout};
 
 use super::CopyProgress;
 use super::calls::{ReassignmentRef, SealedAt};
+use super::throttle::may_be_throttled;
 use crate::catch_up::PartitionCopy;
 use crate::messages::{DESCRIBE_PARTITION, decode_call, encode};
 use crate::shard::ClusterShard;
@@ -31,6 +37,27 @@ const METADATA_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long the last round may take.
 const LAST_ROUND_MAX: Duration = Duration::from_secs(4);
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// The time between two rounds of a partition that had nothing to copy.
+const IDLE_INTERVAL: Duration = Duration::from_secs(1);
+/// Partitions that share the syncs of their directories and a checkpoint.
+const CHUNK_PARTITIONS: usize = 512;
+/// Partitions with calls in flight. Each may hold one chunk of batches.
+const CONCURRENT_MAX: usize = 32;
+/// A partition that lacks at most this many offsets is copied together with others.
+const SMALL_OFFSETS_MAX: i64 = 64;
+/// From this many copies on, they are made durable before the seal, which keeps the seal short.
+const CHECKPOINT_COPIES_MIN: usize = 32;
+
+/// The leader of a partition that is being reassigned, and its state.
+struct Source {
+    id: PartitionId,
+    /// The id of the reassignment.
+    reassignment: u64,
+    peer: PeerId,
+    copy: PartitionCopy,
+    /// The offsets that the adding replica lacked.
+    lag: i64,
+}
 
 /// Fills the replicas that reassignments add to this shard.
 #[derive(Clone, Copy)]
@@ -58,22 +85,69 @@ impl ReassignmentCopier<'_> {
             if image.reassignments.is_empty() || !self.shard.replicas.checkpointer().is_settled() {
                 continue;
             }
-            let adding: Vec<PartitionId> = image
-                .reassignments
-                .keys()
-                .copied()
-                .filter(|id| self.shard.replicas.reassigned().is_adding_here(&image, *id))
-                .collect();
-            for id in adding {
-                let _permit = cluster.copying.acquire(1).await;
-                if let Err(error) = self.copy_round(id, true).await {
-                    if let Some(progress) = cluster.copy_progress.borrow_mut().get_mut(&id) {
-                        progress.near = false;
+            let (mut due, now) = (Vec::new(), Instant::now());
+            for id in image.reassignments.keys() {
+                if cluster.copy_progress.borrow().get(id).is_none_or(|progress| progress.due <= now)
+                    && self.shard.replicas.reassigned().is_adding_here(&image, *id)
+                {
+                    due.push(*id);
+                }
+                yield_if_slice_used().await;
+            }
+            for chunk in due.chunks(CHUNK_PARTITIONS) {
+                let permit = cluster.copying.acquire(1).await;
+                let large = self.copy_small(chunk).await;
+                drop(permit);
+                for id in large {
+                    let _permit = cluster.copying.acquire(1).await;
+                    if let Err(error) = self.copy_round(id, true).await {
+                        self.note_failure(id, &error);
                     }
-                    tracing::debug!(partition = ?id, %error, "reassignment copy round interrupted");
                 }
             }
         }
+    }
+
+    /// Runs a round for those of `ids` that lack little. Returns the others.
+    async fn copy_small(self, ids: &[PartitionId]) -> Vec<PartitionId> {
+        self.open_missing(ids).await;
+        let (mut small, mut large) = (Vec::new(), Vec::new());
+        for (id, source) in ids.iter().zip(concurrently(ids, |id| self.describe(*id)).await) {
+            match source {
+                Ok(Some(source)) if source.lag <= SMALL_OFFSETS_MAX => small.push(source),
+                Ok(Some(_)) => large.push(*id),
+                Ok(None) => {}
+                Err(error) => self.note_failure(*id, &error),
+            }
+        }
+        let lagging = small.iter().filter(|source| source.lag > 0);
+        let mut new: Vec<_> =
+            lagging.filter_map(|it| self.shard.replicas.partition(it.id)).collect();
+        new.retain(|partition| partition.state.borrow().is_untouched());
+        if new.len() > 1 && !self.shard.replicas.disk().is_scarce() {
+            self.shard.replicas.reassigned().make_dirs(&new).await;
+        }
+        // Concurrent copies would all pass a throttle before the first is charged to it.
+        let image = self.shard.image();
+        let (mut all, throttled): (Vec<_>, Vec<_>) =
+            small.into_iter().partition(|source| !may_be_throttled(&image, source.id));
+        let mut results = concurrently(&all, |source| self.copy(source, true, 0)).await;
+        for source in throttled {
+            results.push(self.copy(&source, true, 0).await);
+            all.push(source);
+        }
+        let copied = all.iter().zip(&results).filter(|(it, result)| it.lag > 0 && result.is_ok());
+        if copied.count() >= CHECKPOINT_COPIES_MIN && !new.is_empty() {
+            // The checkpoint under the seal reports a failure.
+            let _ = self.shard.replicas.checkpointer().checkpoint_now().await;
+        }
+        for (source, result) in all.iter().zip(results) {
+            match result {
+                Ok(()) => self.note_progress(source, true),
+                Err(error) => self.note_failure(source.id, &error),
+            }
+        }
+        large
     }
 
     /// Copies a partition up to its leader's current end, which may advance in the meantime.
@@ -84,26 +158,56 @@ impl ReassignmentCopier<'_> {
         if !self.shard.replicas.checkpointer().is_settled() {
             return Err(CopyError::TooEarly);
         }
-        let image = self.shard.image();
-        let Some(reassignment) = image
-            .reassignment_of(id)
-            .filter(|_| self.shard.replicas.reassigned().is_adding_here(&image, id))
-        else {
-            return Ok(());
-        };
-        if self.shard.replicas.partition(id).is_none() {
-            if !self.has_left_everywhere(id, image.index).await {
-                return Ok(());
-            }
-            let image = self.shard.image();
-            if self.shard.replicas.reassigned().is_adding_here(&image, id) {
-                self.shard.replicas.reassigned().open_adding_replica(&image, id);
+        self.open_missing(&[id]).await;
+        let began = Instant::now();
+        let Some(source) = self.describe(id).await? else { return Ok(()) };
+        // The round under the seal does not pause, because the partition is rejecting writes.
+        self.copy(&source, can_wait, u32::from(can_wait)).await?;
+        self.note_progress(&source, began.elapsed() <= NEAR);
+        Ok(())
+    }
+
+    /// Opens those adding replicas that no shard of this node still has, or has files of.
+    async fn open_missing(self, ids: &[PartitionId]) {
+        let mut missing = ids.to_vec();
+        missing.retain(|id| self.shard.replicas.partition(*id).is_none());
+        if missing.is_empty() {
+            return;
+        }
+        let index = self.shard.image().index;
+        let calls = self.shard.shards().map(|to| {
+            let ids = missing.clone();
+            self.shard.on(to, move |there| async move {
+                let mut removed = Vec::with_capacity(ids.len());
+                for id in ids {
+                    removed.push(there.replicas.reassigned().is_durably_removed(id, index).await);
+                }
+                removed
+            })
+        });
+        let by_shard = join_all(calls).await;
+        let (image, reassigned) = (self.shard.image(), self.shard.replicas.reassigned());
+        for (position, id) in missing.into_iter().enumerate() {
+            if by_shard.iter().all(|removed| removed[position])
+                && reassigned.is_adding_here(&image, id)
+            {
+                reassigned.open_adding_replica(&image, id);
             }
         }
-        if self.shard.replicas.partition(id).is_some_and(|partition| partition.is_offline()) {
+    }
+
+    /// Asks the partition's leader for its state; `None` unless its adding replica is open here.
+    async fn describe(self, id: PartitionId) -> Result<Option<Source>, CopyError> {
+        let image = self.shard.image();
+        let is_adding = self.shard.replicas.reassigned().is_adding_here(&image, id);
+        let reassignment = image.reassignment_of(id).filter(|_| is_adding);
+        let Some((reassignment, partition)) = reassignment.zip(self.shard.replicas.partition(id))
+        else {
+            return Ok(None);
+        };
+        if partition.is_offline() {
             return Err(CopyError::Paused);
         }
-        let began = Instant::now();
         let leader = image.placement_by_id(id).and_then(|placement| placement.leader);
         let leader = leader.ok_or(CopyError::UnknownNode)?;
         let group = image.group_of(id).ok_or(CopyError::UnknownNode)?;
@@ -112,23 +216,39 @@ impl ReassignmentCopier<'_> {
         let asked = encode(&(id.topic, id.index));
         let copy: PartitionCopy =
             decode_call(&self.shard.copier().call_peer(peer, DESCRIBE_PARTITION, asked).await?)?;
-        // The round under the seal does not pause, because the partition is rejecting writes.
-        let pause = u32::from(can_wait);
-        self.shard.copier().copy_partition(peer, &copy, can_wait, pause).await?;
-        if let Some(cluster) = self.shard.cluster() {
-            let progress = CopyProgress { id: reassignment.id, near: began.elapsed() <= NEAR };
-            cluster.copy_progress.borrow_mut().insert(id, progress);
-        }
-        Ok(())
+        let lag = copy.end - partition.state.borrow().high_watermark();
+        Ok(Some(Source { id, reassignment: reassignment.id, peer, copy, lag }))
     }
 
-    /// Whether no shard of this node still has the partition, or files of it to remove.
-    async fn has_left_everywhere(self, id: PartitionId, index: u64) -> bool {
-        self.shard
-            .all_shards(move |there| async move {
-                there.replicas.reassigned().is_durably_removed(id, index).await
-            })
-            .await
+    async fn copy(self, source: &Source, can_wait: bool, pause: u32) -> Result<(), CopyError> {
+        // The reassignment may have finished since, and the replica may be leading.
+        if self
+            .shard
+            .image()
+            .reassignment_of(source.id)
+            .is_none_or(|it| it.id != source.reassignment)
+        {
+            return Err(CopyError::NotNeeded);
+        }
+        self.shard.copier().copy_partition(source.peer, &source.copy, can_wait, pause).await
+    }
+
+    fn note_progress(self, source: &Source, near: bool) {
+        let due =
+            Instant::now() + if near && source.lag <= 0 { IDLE_INTERVAL } else { Duration::ZERO };
+        if let Some(cluster) = self.shard.cluster() {
+            let progress = CopyProgress { id: source.reassignment, near, due };
+            cluster.copy_progress.borrow_mut().insert(source.id, progress);
+        }
+    }
+
+    fn note_failure(self, id: PartitionId, error: &CopyError) {
+        if let Some(cluster) = self.shard.cluster()
+            && let Some(progress) = cluster.copy_progress.borrow_mut().get_mut(&id)
+        {
+            progress.near = false;
+        }
+        tracing::debug!(partition = ?id, %error, "reassignment copy round interrupted");
     }
 
     /// For each partition, whether it is durable here up to its sealed end. Always false until the
@@ -144,12 +264,11 @@ impl ReassignmentCopier<'_> {
         let reassignments: Vec<ReassignmentRef> =
             asked.iter().map(|(reassignment, _)| *reassignment).collect();
         let deadline = Instant::now() + LAST_ROUND_MAX;
-        let mut complete = Vec::with_capacity(asked.len());
-        for ((reassignment, at), is_sealed) in
-            asked.iter().zip(self.check_seals(&reassignments).await)
-        {
-            complete.push(is_sealed && self.reach(reassignment.partition(), *at, deadline).await);
-        }
+        let sealed: Vec<_> = asked.iter().zip(self.check_seals(&reassignments).await).collect();
+        let mut complete = concurrently(&sealed, |&((reassignment, at), is_sealed)| async move {
+            is_sealed && self.reach(reassignment.partition(), *at, deadline).await
+        })
+        .await;
         if complete.contains(&true)
             && let Err(error) = self.shard.replicas.checkpointer().checkpoint_now().await
         {
@@ -158,18 +277,17 @@ impl ReassignmentCopier<'_> {
         }
         // An offline replica may rely on the replicas that the reassignment removes.
         for (reassignment, complete) in reassignments.iter().zip(&mut complete) {
-            *complete &= self
-                .shard
-                .replicas
-                .partition(reassignment.partition())
-                .is_some_and(|it| !it.is_offline());
+            *complete &=
+                self.shard.replicas.partition(reassignment.partition()).is_some_and(|it| {
+                    !it.is_offline() && !self.shard.replicas.moves().is_moving(it.id)
+                });
         }
         complete
     }
 
     /// For each reassignment, whether it has the seal that the caller names. First waits for the
     /// metadata of those seals.
-    async fn check_seals(self, asked: &[ReassignmentRef]) -> Vec<bool> {
+    pub(super) async fn check_seals(self, asked: &[ReassignmentRef]) -> Vec<bool> {
         let newest = asked.iter().map(|reassignment| reassignment.sealed).max().unwrap_or_default();
         let known = async {
             while self.shard.image().index < newest {
@@ -249,6 +367,19 @@ impl ReassignmentCopier<'_> {
         let (end, leader_epoch) = (state.high_watermark(), state.leader_epoch);
         holds.then_some(SealedAt { end, leader_epoch, entry: barrier.0 })
     }
+}
+
+/// Runs `work` on all items, a few at a time, and returns the results in order.
+async fn concurrently<'a, T, F: Future>(
+    items: &'a [T],
+    work: impl Fn(&'a T) -> F,
+) -> Vec<F::Output> {
+    let mut results = Vec::with_capacity(items.len());
+    for together in items.chunks(CONCURRENT_MAX) {
+        results.extend(join_all(together.iter().map(&work)).await);
+        yield_if_slice_used().await;
+    }
+    results
 }
 
 fn has_same_seal(image: &Image, asked: &ReassignmentRef) -> bool {

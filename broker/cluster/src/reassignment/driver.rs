@@ -24,23 +24,44 @@ use crate::messages::{
 use crate::metadata_writer::Change;
 use crate::shard::ClusterShard;
 
-/// The time between two rounds.
+/// The pause after a round that committed nothing.
 const ROUND_INTERVAL: Duration = Duration::from_millis(100);
 /// Reassignments polled in one round; the others wait for a later round.
-const REASSIGNMENTS_MAX: usize = 256;
+const REASSIGNMENTS_MAX: usize = 2048;
 /// Timeout of the poll for copy progress.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(2);
-/// Maximum number of partitions that are sealed at the same time.
-const SEALED_AT_ONCE: usize = 16;
+/// The bounds of the number of partitions that are sealed at the same time, and its first value.
+const SEALED_MIN: usize = 16;
+const SEALED_MAX: usize = 1024;
+const SEALED_FIRST: usize = 128;
+/// Sealed partitions share their commits and checkpoints, but all wait for the slowest. Their
+/// number doubles after a round that completes them within this time, and halves otherwise.
+const COMPLETION_TARGET: Duration = Duration::from_secs(1);
 
 /// A shard of a node.
 type Host = (NodeId, ShardId);
 /// State that is kept between rounds.
-#[derive(Default)]
 struct Rounds {
     seals: Seals,
-    /// The round-robin position, so that stalled reassignments do not starve the others.
-    cursor: usize,
+    /// Where polling continues, so that stalled reassignments do not starve the others.
+    cursor: Option<PartitionId>,
+    sealed_max: usize,
+}
+
+impl Rounds {
+    fn new() -> Rounds {
+        Rounds { seals: Seals::default(), cursor: None, sealed_max: SEALED_FIRST }
+    }
+
+    /// The next reassignments to poll for their copy progress.
+    fn copying(&self, image: &Image) -> Vec<(PartitionId, ReassignmentState)> {
+        let Some(first) = self.cursor.or_else(|| image.reassignments.keys().next().copied()) else {
+            return Vec::new();
+        };
+        let all = image.reassignments.range(first..).chain(image.reassignments.range(..first));
+        let copying = all.filter(|(_, of)| of.sealed.is_none()).take(REASSIGNMENTS_MAX);
+        copying.map(|(id, of)| (*id, *of)).collect()
+    }
 }
 
 fn reassignment(id: PartitionId, of: &ReassignmentState) -> ReassignmentRef {
@@ -62,27 +83,32 @@ impl ReassignmentDriver<'_> {
     /// Drives all reassignments while this node leads the metadata group; runs as long as the
     /// metadata shard.
     pub(crate) async fn run_reassignment_driver_loop(self) {
-        let mut rounds = Rounds::default();
+        let mut rounds = Rounds::new();
         loop {
-            sleep(ROUND_INTERVAL).await;
             let image = self.shard.metadata_writer().latest();
-            if image.reassignments.is_empty() || !self.shard.controller().leads_metadata() {
-                rounds.seals.clear();
-                continue;
+            if image.reassignments.is_empty() {
+                rounds = Rounds::new();
+                self.shard.replicas.next_image().await;
+            } else if !self.shard.controller().leads_metadata() {
+                rounds = Rounds::new();
+                sleep(ROUND_INTERVAL).await;
+            } else if !self.drive_reassignments(&image, &mut rounds).await {
+                sleep(ROUND_INTERVAL).await;
             }
-            self.drive_reassignments(&image, &mut rounds).await;
         }
     }
 
-    async fn drive_reassignments(self, image: &Image, rounds: &mut Rounds) {
-        let (sealed, mut copying): (Vec<_>, Vec<_>) = image
-            .reassignments
-            .iter()
-            .map(|(id, of)| (*id, *of))
-            .partition(|(_, of)| of.sealed.is_some());
-        rounds.seals.follow(image, Instant::now());
-        let time_limit = rounds.seals.time_limit(&sealed, Instant::now());
+    /// Returns whether the round committed a step.
+    async fn drive_reassignments(self, image: &Image, rounds: &mut Rounds) -> bool {
+        let (sealed, began): (Vec<_>, _) = (image.reassignments.sealed().collect(), Instant::now());
+        rounds.seals.follow(image, began);
+        let time_limit = rounds.seals.time_limit(&sealed, began);
         let complete = self.ask_complete(image, &sealed, time_limit).await;
+        if began.elapsed() > COMPLETION_TARGET {
+            rounds.sealed_max = SEALED_MIN.max(rounds.sealed_max / 2);
+        } else if complete.len() >= rounds.sealed_max {
+            rounds.sealed_max = SEALED_MAX.min(rounds.sealed_max * 2);
+        }
         let now = Instant::now();
         let mut steps = Vec::new();
         for (id, of) in &sealed {
@@ -94,27 +120,25 @@ impl ReassignmentDriver<'_> {
             }
             steps.push((*id, *of, step));
         }
-        if copying.len() > REASSIGNMENTS_MAX {
-            rounds.cursor = (rounds.cursor + REASSIGNMENTS_MAX) % copying.len();
-            copying.rotate_left(rounds.cursor);
-        }
-        let asked = &copying[..copying.len().min(REASSIGNMENTS_MAX)];
-        let near = self.ask_near(image, asked).await;
-        let mut room = SEALED_AT_ONCE.saturating_sub(sealed.len());
-        for (id, of) in asked {
+        let asked = rounds.copying(image);
+        let near = self.ask_near(image, &asked).await;
+        let stay_sealed = steps.iter().filter(|(.., step)| *step == Step::Wait).count();
+        let mut room = rounds.sealed_max.saturating_sub(stay_sealed);
+        for (id, of) in &asked {
             let near = near.contains(id) && room > 0 && !rounds.seals.is_backing_off(*id, of, now);
             let seen = Seen { near, complete: None, is_overdue: false };
             let step = steps::next(image, *id, of, &seen);
             room -= usize::from(step == Step::Seal);
             steps.push((*id, *of, step));
         }
-        steps.retain(|(.., step)| *step != Step::Wait);
-        if !steps.is_empty() {
-            self.commit_steps(steps).await;
+        if asked.len() == REASSIGNMENTS_MAX && steps.iter().all(|(.., step)| *step != Step::Seal) {
+            rounds.cursor = asked.last().map(|(id, _)| *id);
         }
+        steps.retain(|(.., step)| *step != Step::Wait);
+        !steps.is_empty() && self.commit_steps(steps).await
     }
 
-    async fn commit_steps(self, steps: Vec<(PartitionId, ReassignmentState, Step)>) {
+    async fn commit_steps(self, steps: Vec<(PartitionId, ReassignmentState, Step)>) -> bool {
         for (id, of, step) in &steps {
             match step {
                 Step::Redirect => tracing::info!(
@@ -132,11 +156,14 @@ impl ReassignmentDriver<'_> {
             let records = steps
                 .iter()
                 .flat_map(|(id, of, step)| steps::records(image, &mut placer, *id, of, *step));
-            Change { records: records.collect(), response: () }
+            let records: Vec<_> = records.collect();
+            Change { response: !records.is_empty(), records }
         };
-        if let Err(error) = self.shard.controller().change_metadata(change).await {
+        let committed = self.shard.controller().change_metadata(change).await;
+        committed.unwrap_or_else(|error| {
             tracing::debug!(%error, "failed to commit reassignment steps");
-        }
+            false
+        })
     }
 
     /// The partitions that have nearly caught up on every replica of their new group.

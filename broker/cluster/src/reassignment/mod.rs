@@ -5,8 +5,8 @@
 //! reassignment continues or can be cancelled.
 //!
 //! 1. **Copy** (`copying.rs`): each adding replica repeatedly copies the leader's committed
-//!    batches, as a lagging replica does (`catch_up.rs`). The copy is paced, handles one partition
-//!    at a time per shard, and obeys the replication throttle (`throttle.rs`). The partition
+//!    batches, as a lagging replica does (`catch_up.rs`). The copy is paced, handles one large
+//!    partition or a few small ones at a time per shard, and obeys the replication throttle (`throttle.rs`). The partition
 //!    accepts writes meanwhile.
 //! 2. **Seal**: when all replicas of the new group have nearly caught up, the metadata leader
 //!    (`driver.rs`) commits `SealReassignment`. The old group's leader stops accepting batches and commits
@@ -24,7 +24,8 @@
 //!    are only in the old group drop the partition.
 //!
 //! A seal is identified by its entry, so an end offset found under one seal is never used under
-//! another. Nodes that are in both groups copy nothing: the partition stays in place.
+//! another. Nodes that are in both groups copy nothing: the partition stays in place, or
+//! is handed to the new group's shard (`broker/replica/src/shard_moves.rs`).
 //!
 //! Source: KIP-455 for the client-visible behaviour; the protocol is our own.
 

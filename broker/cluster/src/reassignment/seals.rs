@@ -41,11 +41,6 @@ pub(super) struct Seals {
 }
 
 impl Seals {
-    /// Forgets everything.
-    pub(super) fn clear(&mut self) {
-        *self = Seals::default();
-    }
-
     /// Updates from `image`: forgets reassignments that have ended, and notes new seals.
     pub(super) fn follow(&mut self, image: &Image, now: Instant) {
         let of = |id: &PartitionId| image.reassignment_of(*id);
@@ -54,9 +49,9 @@ impl Seals {
         });
         self.timeouts
             .retain(|(id, began), _| of(id).is_some_and(|reassignment| reassignment.id == *began));
-        for (id, reassignment) in image.reassignments.iter() {
+        for (id, reassignment) in image.reassignments.sealed() {
             if let Some(at) = reassignment.sealed {
-                self.since.entry((*id, at)).or_insert(now);
+                self.since.entry((id, at)).or_insert(now);
             }
         }
     }

@@ -45,7 +45,7 @@ pub(super) enum Step {
     /// The new group adopts the partition.
     Finish(End),
     /// Restart with another group of the same voters: the target no longer fits, because a node's
-    /// shard count has changed.
+    /// shard count has changed before format version 5.
     Redirect,
 }
 
@@ -56,7 +56,7 @@ pub(super) fn next(
     reassignment: &ReassignmentState,
     seen: &Seen,
 ) -> Step {
-    let fits = image.group_of(id).is_some_and(|from| image.fits(from, reassignment.to));
+    let fits = image.group_of(id).is_some_and(|from| image.can_reassign(from, reassignment.to));
     if !fits {
         return Step::Redirect;
     }
@@ -85,7 +85,7 @@ pub(super) fn records(
         return Vec::new();
     };
     let PartitionId { topic, index } = id;
-    match (step, image.fits(from, reassignment.to)) {
+    match (step, image.can_reassign(from, reassignment.to)) {
         (Step::Seal, true) => vec![MetadataRecord::SealReassignment { topic, index, at: 0 }],
         (Step::Unseal, _) => vec![MetadataRecord::UnsealReassignment { topic, index }],
         (Step::Finish(end), true) => {

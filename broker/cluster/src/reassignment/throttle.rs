@@ -1,5 +1,5 @@
 //! The replication throttle for reassignments (KIP-73), set by
-//! `kafka-reassign-partitions --throttle`.
+//! `kafka-reassign-partitions --throttle`, and that of the balancer's reassignments.
 //!
 //! Lives on: every shard, with its share of the node's rate. The throttle is a token bucket that
 //! can go into debt: copied bytes add debt, the rate pays it off, and copying stops while the debt
@@ -8,10 +8,11 @@
 //! throttled.
 
 use std::cell::Cell;
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
-use config::ThrottledReplicas;
-use metadata::PartitionId;
+use config::{BalancerConfig, ThrottledReplicas, TopicConfig};
+use metadata::{Image, PartitionId};
 use runtime::time::Instant;
 
 use crate::shard::ClusterShard;
@@ -53,6 +54,38 @@ impl TokenBucket {
 
 /// Bytes per second for this shard, if copies of this partition are throttled here.
 fn copy_rate(shard: &Rc<ClusterShard>, id: PartitionId, side: Side) -> Option<f64> {
+    let of_balancer = balancer_rate(&shard.image(), id).filter(|_| side == Side::Follower);
+    configured_rate(shard, id, side).into_iter().chain(of_balancer).reduce(f64::min)
+}
+
+/// The rate of a copy that the balancer began. The node's rate is shared by the shards that have
+/// such copies, which may be few.
+fn balancer_rate(image: &Image, id: PartitionId) -> Option<f64> {
+    if !is_for_balancer(image, id) {
+        return None;
+    }
+    let own = image.reassignments.iter().filter(|(_, it)| image.balancer.owns(it));
+    let adding = own.filter(|(id, _)| image.is_adding_replica(**id, image.node));
+    let shards: BTreeSet<_> =
+        adding.filter_map(|(_, it)| Some(image.groups.get(&it.to)?.shard)).collect();
+    Some(BalancerConfig::of(image.defaults()).bytes_per_second as f64 / shards.len().max(1) as f64)
+}
+
+fn is_for_balancer(image: &Image, id: PartitionId) -> bool {
+    image.reassignment_of(id).is_some_and(|reassignment| image.balancer.owns(reassignment))
+}
+
+/// Whether any throttle may apply to a copy of this partition, on either side.
+pub(crate) fn may_be_throttled(image: &Image, id: PartitionId) -> bool {
+    let has_throttle = |config: &TopicConfig| {
+        [&config.leader_throttled, &config.follower_throttled] != [&ThrottledReplicas::None; 2]
+    };
+    is_for_balancer(image, id)
+        || image.topic_by_id(id.topic).is_some_and(|it| has_throttle(&it.config))
+}
+
+/// The rate that `kafka-reassign-partitions --throttle` has set.
+fn configured_rate(shard: &Rc<ClusterShard>, id: PartitionId, side: Side) -> Option<f64> {
     let settings = shard.replicas.settings();
     let rate = match side {
         Side::Leader => settings.leader_copy_rate,
@@ -85,6 +118,9 @@ pub(crate) fn may_copy(shard: &Rc<ClusterShard>, id: PartitionId, side: Side) ->
 pub(crate) fn charge_throttle(shard: &Rc<ClusterShard>, id: PartitionId, side: Side, bytes: usize) {
     if let (Some(_), Some(cluster)) = (copy_rate(shard, id, side), shard.cluster()) {
         cluster.bucket(side).add(bytes);
+        if side == Side::Follower && is_for_balancer(&shard.image(), id) {
+            shard.metrics.balancer_copied_bytes.add(bytes as u64);
+        }
     }
 }
 

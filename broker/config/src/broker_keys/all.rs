@@ -8,7 +8,7 @@ use super::{
 };
 use crate::key::Key;
 
-const TABLES: [&[Key]; 14] = [
+const TABLES: &[&[Key]] = &[
     cluster::KEYS,
     network::KEYS,
     log::KEYS,
@@ -22,12 +22,13 @@ const TABLES: [&[Key]; 14] = [
     kafka_4_4::KEYS,
     access::KEYS,
     millrace::KEYS,
+    super::balancer::KEYS,
     http::KEYS,
 ];
 
 /// All broker keys, Kafka's first.
 pub fn broker_keys() -> impl Iterator<Item = &'static Key> {
-    TABLES.into_iter().flatten()
+    TABLES.iter().copied().flatten()
 }
 
 /// Looks up a key by exact name; listener prefixes are not stripped.

@@ -2,6 +2,7 @@
 
 mod access;
 mod all;
+mod balancer;
 mod cluster;
 mod groups;
 mod http;

@@ -175,5 +175,6 @@ fn used_spills(shard: &Rc<ReplicaShard>) -> Vec<PathBuf> {
     let active =
         shard.offline().offline_partitions().into_iter().map(|partition| partition.flush_log());
     let retired = shard.offline.retired.borrow().clone();
-    active.chain(retired).map(|log| log.dir().to_path_buf()).collect()
+    let dirs = active.chain(retired).map(|log| log.dir().to_path_buf());
+    dirs.chain(shard.moves().departed_spills()).collect()
 }

@@ -142,11 +142,17 @@ impl OfflineTransitions<'_> {
 
     /// Ends the offline state of a replica that was rebuilt or that this shard no longer owns.
     pub(crate) fn detach_spill(self, partition: &Partition) {
-        if let Some(spill) = partition.spill.take() {
-            self.shard.offline.ids.borrow_mut().remove(&partition.id);
-            self.shard.offline.changed.notify_one();
+        if let Some(spill) = self.take_spill(partition) {
             self.retire(spill);
         }
+    }
+
+    /// Like `OfflineTransitions::detach_spill`, but keeps the spill log's files.
+    pub(crate) fn take_spill(self, partition: &Partition) -> Option<Spill> {
+        let spill = partition.spill.take()?;
+        self.shard.offline.ids.borrow_mut().remove(&partition.id);
+        self.shard.offline.changed.notify_one();
+        Some(spill)
     }
 
     /// Replaces the spill log by an empty one at `offset`. Batches below it must be deleted or

@@ -95,6 +95,8 @@ pub struct PartitionState {
     pub sealed: bool,
     /// A reassignment is copying the partition to this node, which is not yet a replica.
     pub is_adding: bool,
+    /// How often the replica has moved between shards of this node.
+    pub shard_moves: u64,
     /// The leader epoch in the metadata image, even if another node leads.
     known_epoch: i32,
     /// How often leadership was lost, and the high watermark at the last loss.
@@ -133,6 +135,7 @@ impl PartitionState {
             leads: false,
             sealed: false,
             is_adding: false,
+            shard_moves: 0,
             known_epoch: 0,
             lost: (0, 0),
             log_start_offset,

@@ -9,14 +9,23 @@
 
 use super::requests::REQUESTS;
 
+/// Requests with a tagged field of Millrace's own ([`crate::balancing`]). These rows take
+/// precedence over Kafka's.
+const EXTENDED: &[(i16, i16, i16, &str)] = &[
+    (45, 0, 0, "4<80;c<56;4?<4;4>{}>{}>{10000:<2;2>}"),
+    (45, 1, 1, "4b<80;c<56;4?<4;4>{}>{}>{10000:<2;2>}"),
+    (46, 0, 0, "4?<80;c<4;4>{}>{10000:1}"),
+];
+
 /// Fields in the notation above: a whole request, an element, or the rest of either.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Schema(pub &'static [u8]);
 
 impl Schema {
     pub fn of_request(api_key: i16, version: i16) -> Option<Schema> {
-        REQUESTS
+        EXTENDED
             .iter()
+            .chain(REQUESTS)
             .find(|(key, min, max, _)| *key == api_key && (*min..=*max).contains(&version))
             .map(|(_, _, _, text)| Schema(text.as_bytes()))
     }

@@ -33,6 +33,7 @@ mod producer_snapshot;
 mod producers;
 mod read;
 mod reaper;
+mod release;
 mod removal;
 mod repair;
 mod replacement;

@@ -45,6 +45,8 @@ pub enum Feature {
     ModernGroups,
     /// An authorizer is on, and ACLs, roles, SCRAM users and quotas change
     Access,
+    /// Partitions move between shards, and the balancer runs
+    Balancing,
     /// Check: partitions with a healthy majority accept writes during faults
     Progress,
     /// Check: members of the ISR have the acknowledged records
@@ -68,6 +70,7 @@ impl Feature {
             Feature::ProcessCrashes | Feature::ProducerBound | Feature::FullDisks => 15,
             Feature::Registry => 25,
             Feature::SmallBudget => 20,
+            Feature::Balancing => 20,
             Feature::SmallVolume => 5,
         }
     }

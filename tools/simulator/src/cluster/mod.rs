@@ -7,6 +7,7 @@
 //! its seed, and [`features`] adds to that.
 
 mod access;
+mod balancing;
 mod bulk;
 mod churn;
 mod client;
@@ -51,6 +52,6 @@ mod watermarks;
 mod workloads;
 
 use crate::shared::TopicPartition;
-pub use features::{Feature, Features};
+pub use features::{Feature, Features, choice};
 use run::Cluster;
 pub use run::{run, run_with};

@@ -221,6 +221,10 @@ impl Plan {
         if self.has(Feature::SmallVolume) {
             self.kinds.retain(|kind| *kind != Fault::FullDisk);
         }
+        if self.has(Feature::Balancing) && !self.clients.contains(&Client::Reassigner) {
+            // Checks allow for moving replicas only with this client.
+            self.clients.push(Client::Reassigner);
+        }
         if self.has(Feature::FailingPartition) {
             self.tail_cache_bytes = 1 << 20;
         }
@@ -408,6 +412,9 @@ impl Plan {
         }
         if self.has(Feature::ModernGroups) {
             properties.extend(super::modern::PROPERTIES);
+        }
+        if self.has(Feature::Balancing) {
+            properties.extend(super::balancing::PROPERTIES);
         }
         if self.has(Feature::Compaction) {
             properties.push(("log.cleaner.backoff.ms", 500 + self.choice("cleaner", 3_000)));

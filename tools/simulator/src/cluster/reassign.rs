@@ -76,6 +76,9 @@ pub async fn send_request(
 
 /// Whether a node lists the partition as being reassigned.
 pub async fn is_in_progress(client: &mut Client, node: usize, at: &TopicPartition) -> bool {
+    if super::balancing::is_moving(client, node).await {
+        return true;
+    }
     let request = ListPartitionReassignmentsRequest::default().with_topics(None);
     let Ok(response) = client.send_request(node, &request).await else { return false };
     let topics = response.topics.iter().filter(|topic| topic.name.0.as_str() == at.0);
@@ -86,7 +89,10 @@ pub async fn is_in_progress(client: &mut Client, node: usize, at: &TopicPartitio
 pub async fn first_in_progress(client: &mut Client, node: usize) -> Option<String> {
     let request = ListPartitionReassignmentsRequest::default().with_topics(None);
     let response = client.send_request(node, &request).await.ok()?;
-    let topic = response.topics.first()?;
+    let Some(topic) = response.topics.first() else {
+        let is_moving = super::balancing::is_moving(client, node).await;
+        return is_moving.then(|| "a partition is moving between shards".to_owned());
+    };
     let at = topic.partitions.first()?;
     let (name, index) = (&topic.name, at.partition_index);
     let (adding, removing) = (&at.adding_replicas, &at.removing_replicas);

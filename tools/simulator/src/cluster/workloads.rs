@@ -27,6 +27,9 @@ pub fn start_clients(cluster: &Rc<Cluster>) -> Vec<Task<()>> {
     if cluster.has(Feature::ModernGroups) {
         tasks.push(spawn(Class::Latency, modern::run(cluster.clone())));
     }
+    if cluster.has(Feature::Balancing) {
+        tasks.push(spawn(Class::Latency, super::balancing::run(cluster.clone())));
+    }
     if cluster.has(Feature::Retention) {
         tasks.push(spawn(Class::Latency, retention::change_limit(cluster.clone())));
     }

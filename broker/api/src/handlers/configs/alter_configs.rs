@@ -301,6 +301,7 @@ fn altered(
             after.as_map().clone()
         }
         ConfigResource::Broker(node) => {
+            overrides::check_balancer_format(image, alterations)?;
             let scope = node.map_or(DynamicScope::Cluster, |_| DynamicScope::Node);
             let after = alter_broker(image, scope, from, alterations, requested.replaces)?;
             let own_key = |name: &str| {

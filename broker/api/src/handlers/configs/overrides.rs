@@ -41,6 +41,20 @@ pub(super) fn check_format(
     }
 }
 
+/// An older controller would store the balancer's keys and ignore them.
+pub(super) fn check_balancer_format(
+    image: &Image,
+    alterations: &[config::Alteration],
+) -> Result<(), InvalidConfig> {
+    let set = alterations.iter().filter(|it| it.op != config::AlterOp::Delete);
+    match set.map(|it| &it.name).find(|name| name.starts_with(config::BALANCER_KEY_PREFIX)) {
+        Some(name) if image.format_version() < FormatVersion::V5 => {
+            Err(InvalidConfig::Rule(crate::handlers::topics::needs_version_5(name)))
+        }
+        _ => Ok(()),
+    }
+}
+
 /// Logs the overrides of a topic or a group that are stored but not honored.
 pub(in crate::handlers) fn log_warnings(resource: &str, warnings: &[Warning]) {
     for warning in warnings {

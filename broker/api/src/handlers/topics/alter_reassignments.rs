@@ -1,14 +1,16 @@
 //! AlterPartitionReassignments (key 45): changes the replicas of partitions (KIP-455; KIP-860 for
 //! the replication factor).
 //!
-//! Responds once the reassignments are in the metadata log; `cluster/moves` executes them. A target
+//! Responds once the reassignments are in the metadata log; `cluster/reassignment` executes them. A target
 //! equal to the partition's current replicas cancels an ongoing reassignment. Source: Kafka's
 //! `ReplicationControlManager.alterPartitionReassignments`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cluster::Change;
-use metadata::{Image, MetadataRecord, NodeId, PartitionId, PartitionRoom, Placer, RaftGroupId};
+use cluster::{Change, operator_holds};
+use metadata::{
+    FormatVersion, Image, MetadataRecord, NodeId, PartitionId, PartitionRoom, Placer, RaftGroupId,
+};
 use protocol::messages::alter_partition_reassignments_request::ReassignablePartition;
 use protocol::messages::alter_partition_reassignments_response::{
     ReassignablePartitionResponse, ReassignableTopicResponse,
@@ -20,6 +22,7 @@ use protocol::{ErrorCode, StrBytes};
 
 use super::ApiError;
 use super::assignment::check_replicas;
+use super::balancing::needs_version_5;
 use crate::error_codes::KafkaCode;
 use crate::request_context::{Denied, Operation, RequestContext};
 
@@ -32,7 +35,12 @@ pub async fn handle(
         Ok(cluster) => cluster,
         Err(denied) => return deny(&request, denied),
     };
-    let alter = move |image: &Image| decide(image, &request);
+    let now_ms = runtime::time::wall_clock_ms();
+    let alter = move |image: &Image| {
+        let mut change = decide(image, &request);
+        change.records.extend(operator_holds(image, &change.records, now_ms));
+        change
+    };
     cluster.change_metadata(alter).await.unwrap_or_else(|error| {
         let message = StrBytes::from_string(error.to_string());
         AlterPartitionReassignmentsResponse::default()
@@ -81,12 +89,15 @@ pub(super) fn decide(
 ) -> Change<AlterPartitionReassignmentsResponse> {
     let allow = request.allow_replication_factor_change;
     let (mut placer, mut room) = (Placer::new(image), PartitionRoom::new(image));
+    // The request guard has validated the field.
+    let mut shards = protocol::balancing::shards(request).unwrap_or_default().into_iter();
     let mut plans: BTreeMap<PartitionId, Plan> = BTreeMap::new();
     let mut responses = Vec::with_capacity(request.topics.len());
     for topic in &request.topics {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for requested in &topic.partitions {
-            let outcome = plan(image, &mut placer, &mut room, &topic.name, requested, allow);
+            let shard = shards.next().and_then(|shard| usize::try_from(shard).ok());
+            let outcome = plan(image, &mut placer, &mut room, &topic.name, requested, shard, allow);
             let response = ReassignablePartitionResponse::default()
                 .with_partition_index(requested.partition_index)
                 .with_error_message(None);
@@ -155,6 +166,7 @@ fn plan(
     room: &mut PartitionRoom<'_>,
     name: &str,
     requested: &ReassignablePartition,
+    shard: Option<usize>,
     allow_other_factor: bool,
 ) -> Result<(PartitionId, Plan), ApiError> {
     let unknown = |message| ApiError::new(ErrorCode::UnknownTopicOrPartition, message);
@@ -179,20 +191,43 @@ fn plan(
         check_factor(image, id, from, list)?;
     }
     let target: Vec<NodeId> = list.iter().map(|node| NodeId(node.0)).collect();
-    if image.voters(from) == target {
+    if let Some(shard) = shard {
+        check_shard(image, &target, shard)?;
+    }
+    let is_target =
+        |group| image.voters(group) == target && shard.is_none_or(|it| it == image.slot_of(group));
+    if is_target(from) {
         return Ok((id, Plan::Cancel));
     }
-    if image.reassignment_of(id).is_some_and(|moving| image.voters(moving.to) == target) {
+    if image.reassignment_of(id).is_some_and(|moving| is_target(moving.to)) {
         return Ok((id, Plan::Keep));
     }
     let moving = image.reassignment_of(id).map_or(&[][..], |moving| image.voters(moving.to));
     let is_added = |node: &NodeId| !image.voters(from).contains(node) && !moving.contains(node);
     room.add(target.iter().copied().filter(is_added))?;
-    let to = placer.place_reassignment(from, &target).ok_or_else(|| {
+    placer.begin_topic(Some(topic));
+    let to = match shard {
+        Some(shard) => placer.place_in_slot(from, &target, shard),
+        None => placer.place_reassignment(from, &target),
+    };
+    let to = to.ok_or_else(|| {
         let message = format!("No raft group can have the voters {list:?}.");
         ApiError::new(ErrorCode::InvalidReplicaAssignment, message)
     })?;
     Ok((id, Plan::To(to)))
+}
+
+/// Validates the shard that Millrace's tagged field names ([`protocol::balancing`]).
+fn check_shard(image: &Image, target: &[NodeId], shard: usize) -> Result<(), ApiError> {
+    let shards = image.slots_of(target);
+    let message = if image.format_version() < FormatVersion::V5 {
+        needs_version_5("A move between shards")
+    } else if shard >= shards {
+        format!("There is no shard {shard}; the largest of the target nodes has {shards}.")
+    } else {
+        return Ok(());
+    };
+    Err(ApiError::new(ErrorCode::InvalidReplicaAssignment, message))
 }
 
 /// Source: `ReplicationControlManager.validatePartitionReplicationFactorUnchanged`.

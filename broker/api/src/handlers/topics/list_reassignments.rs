@@ -6,6 +6,7 @@
 
 use metadata::{Image, NodeId, PartitionId, Topic};
 use protocol::StrBytes;
+use protocol::balancing::Query;
 use protocol::messages::list_partition_reassignments_response::{
     OngoingPartitionReassignment, OngoingTopicReassignment,
 };
@@ -24,6 +25,9 @@ pub async fn handle(
 ) -> ListPartitionReassignmentsResponse {
     match ctx.cluster(Operation::Describe) {
         Ok(cluster) => {
+            if let Some(query) = Query::of(&request) {
+                return super::balancing::respond(cluster.shard(), query).await;
+            }
             let image = cluster.image();
             compute(move || list(&image, &request)).await
         }

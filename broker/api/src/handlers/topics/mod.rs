@@ -9,6 +9,7 @@ pub(super) mod api_error;
 mod assignment;
 mod auto_create;
 pub(crate) mod auto_creations;
+mod balancing;
 pub mod create_partitions;
 pub mod create_topics;
 pub mod delete_topics;
@@ -22,6 +23,7 @@ mod reassignment_tests;
 mod tests;
 
 pub use auto_create::auto_create;
+pub(super) use balancing::needs_version_5;
 pub use limits::NEW_PARTITIONS_MAX;
 pub use name::{echoed_name, is_valid_name};
 

@@ -1,0 +1,26 @@
+//! The balancer: measures the load of all partitions, plans moves with the `balancer` crate, and
+//! begins them as ordinary reassignments.
+//!
+//! Lives on: the metadata shard of every node; acts where that node leads the metadata group. The
+//! metadata log has what a new leader must know (`broker/metadata/src/balancer_state.rs`); the load
+//! it measures again.
+//!
+//! | file | job |
+//! |---|---|
+//! | `rounds.rs` | the loop: measure, publish a plan, confirm it, execute it |
+//! | `measurement.rs` | collects the traffic and size of every partition |
+//! | `survey.rs` | turns an image and a measurement into the planner's model, and its moves back |
+//! | `report.rs` | what `millrace cluster balancer` shows |
+//! | `operator.rs` | records what operators have reassigned, so that the balancer leaves it alone |
+
+mod measurement;
+mod operator;
+mod report;
+mod rounds;
+mod survey;
+
+pub(crate) use measurement::MeasureLoad;
+pub use operator::operator_holds;
+pub(crate) use report::DescribeBalancer;
+pub use report::{BalancerReport, MoveReport, describe_balancer};
+pub(crate) use rounds::{BalancingState, run_balancer_loop};

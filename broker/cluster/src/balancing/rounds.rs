@@ -1,0 +1,220 @@
+//! The balancer's loop.
+//!
+//! Each round measures one interval in which no partition was being reassigned. A plan is first
+//! only published. In mode `auto` the next round checks each of its moves against the new
+//! measurement and begins those that are still useful, so nothing moves that was not shown, and a
+//! short spike moves nothing. All moves of a plan begin in one metadata entry, whose index marks
+//! them as the balancer's.
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+use std::time::Duration;
+
+use balancer::Goal;
+use config::{BalancerConfig, BalancerMode};
+use metadata::{BalancerRecord, FormatVersion, Image, MetadataRecord, PartitionId, Placer};
+use runtime::sync::Semaphore;
+use runtime::task::compute;
+use runtime::time::{Instant, timeout};
+
+use super::measurement::{Measurement, measure};
+use super::report::BalancerReport;
+use super::survey::{PlannedMove, Survey, obstacle};
+use crate::metadata_writer::Change;
+use crate::shard::ClusterShard;
+
+/// How often a cancellation is attempted while no image arrives.
+const RETRY_AFTER: Duration = Duration::from_secs(1);
+
+/// A shard's part of the balancer.
+pub(crate) struct BalancingState {
+    /// When this shard last reported its load.
+    pub(super) sampled: Cell<Instant>,
+    /// The current plan of the loop, and when it was made; on the controller.
+    pub(super) published: RefCell<Option<(Instant, BalancerReport)>>,
+    /// The last report that was measured for a request, which concurrent requests share.
+    pub(super) requested: RefCell<Option<(Instant, BalancerReport)>>,
+    pub(super) requesting: Semaphore,
+}
+
+impl Default for BalancingState {
+    fn default() -> BalancingState {
+        BalancingState {
+            sampled: Cell::new(Instant::now()),
+            published: RefCell::default(),
+            requested: RefCell::default(),
+            requesting: Semaphore::new(1),
+        }
+    }
+}
+
+/// Runs as long as the metadata shard. It has no timer while the balancer is off.
+pub(crate) async fn run_balancer_loop(shard: Rc<ClusterShard>) {
+    let mut measurement = None;
+    loop {
+        cancel_unwanted_moves(&shard).await;
+        if !is_active(&shard) {
+            measurement = None;
+            set_imbalance(&shard, |_| 0);
+        }
+        if !shard.image().reassignments.is_empty() {
+            let _ = timeout(RETRY_AFTER, shard.replicas.next_image()).await;
+        } else if is_active(&shard) {
+            measurement = run_rounds(&shard, measurement).await;
+            shard.balancing.published.take();
+            shard.metrics.balancer_planned_moves.set(0);
+        } else {
+            shard.replicas.next_image().await;
+        }
+    }
+}
+
+fn is_active(shard: &Rc<ClusterShard>) -> bool {
+    let image = shard.image();
+    shard.controller().leads_metadata()
+        && image.format_version() >= FormatVersion::V5
+        && BalancerConfig::of(image.defaults()).mode != BalancerMode::Off
+}
+
+/// Plans until a reassignment begins or the balancer stops here. Returns the last measurement.
+async fn run_rounds(
+    shard: &Rc<ClusterShard>,
+    mut measurement: Option<Measurement>,
+) -> Option<Measurement> {
+    // Starts the first window.
+    measure(shard, None).await;
+    let mut published: Vec<PlannedMove> = Vec::new();
+    while passes_quiet_interval(shard).await {
+        let mut survey = survey(shard, measure(shard, measurement.take()).await).await;
+        if BalancerConfig::of(survey.image.defaults()).mode == BalancerMode::Auto {
+            survey.confirm(&published);
+            if !survey.planner.moves().is_empty() {
+                begin_moves(shard, survey.moves()).await;
+                return Some(survey.measurement);
+            }
+        }
+        let (survey, report) = complete_plan(survey).await;
+        let moves = survey.moves();
+        let ids = |moves: &[PlannedMove]| moves.iter().map(|it| it.id).collect::<Vec<_>>();
+        if ids(&moves) != ids(&published) {
+            let copied_bytes: u64 = report.plan.iter().map(|it| it.copied_bytes).sum();
+            tracing::info!(moves = moves.len(), copied_bytes, "the balancer's plan changed");
+        }
+        shard.metrics.balancer_plans.add(1);
+        shard.metrics.balancer_planned_moves.set(moves.len() as u64);
+        set_imbalance(shard, |goal| super::report::percent(survey.loads.imbalance(goal)));
+        shard.balancing.published.replace(Some((Instant::now(), report)));
+        (published, measurement) = (moves, Some(survey.measurement));
+    }
+    measurement
+}
+
+/// Builds the planner's model off the shard.
+pub(super) async fn survey(shard: &Rc<ClusterShard>, measurement: Measurement) -> Survey {
+    let (image, now_ms) = (shard.image(), shard.replicas.clock_ms());
+    compute(move || Survey::new(image, measurement, now_ms)).await
+}
+
+/// Searches off the shard, in steps between which logins get the compute thread.
+pub(super) async fn complete_plan(mut survey: Survey) -> (Survey, BalancerReport) {
+    let mut continues = true;
+    while continues {
+        (continues, survey) = compute(move || (survey.planner.step(), survey)).await;
+    }
+    let report = BalancerReport::of(&survey);
+    (survey, report)
+}
+
+fn set_imbalance(shard: &ClusterShard, percent: impl Fn(Goal) -> u64) {
+    shard.metrics.balancer_leader_imbalance_percent.set(percent(Goal::Leaders));
+    shard.metrics.balancer_traffic_imbalance_percent.set(percent(Goal::Traffic));
+    shard.metrics.balancer_disk_imbalance_percent.set(percent(Goal::Disk));
+}
+
+/// Waits for one interval. Returns false as soon as a reassignment begins or the balancer stops.
+async fn passes_quiet_interval(shard: &Rc<ClusterShard>) -> bool {
+    let began = Instant::now();
+    loop {
+        let image = shard.image();
+        if !is_active(shard) || !image.reassignments.is_empty() {
+            return false;
+        }
+        let left = BalancerConfig::of(image.defaults()).interval.saturating_sub(began.elapsed());
+        if left.is_zero() {
+            return true;
+        }
+        let _ = timeout(left, shard.replicas.next_image()).await;
+    }
+}
+
+async fn begin_moves(shard: &Rc<ClusterShard>, moves: Vec<PlannedMove>) {
+    let now_ms = shard.replicas.clock_ms();
+    match shard.controller().change_metadata(move |image| begin(image, &moves, now_ms)).await {
+        Ok(0) => {}
+        Ok(moves) => {
+            shard.metrics.balancer_moves.add(moves);
+            tracing::info!(moves, "the balancer began to move partitions");
+        }
+        Err(error) => tracing::debug!(%error, "failed to begin the balancer's moves"),
+    }
+}
+
+/// The records that begin those moves which the newest image still allows, and their number.
+fn begin(image: &Image, moves: &[PlannedMove], now_ms: i64) -> Change<u64> {
+    let config = BalancerConfig::of(image.defaults());
+    let may_move = config.mode == BalancerMode::Auto && obstacle(image).is_none();
+    let (mut placer, mut begun, mut partitions) = (Placer::new(image), Vec::new(), Vec::new());
+    for PlannedMove { id, from, replicas, slot, .. } in moves.iter().filter(|_| may_move) {
+        let gets_replica = |node: &&_| !image.voters(*from).contains(node);
+        if image.group_of(*id) == Some(*from)
+            && !image.balancer.is_held(*id, now_ms)
+            && !replicas.iter().filter(gets_replica).any(|node| image.is_drained(*node))
+            && let Some(to) = placer.place_in_slot(*from, replicas, *slot).filter(|to| to != from)
+        {
+            let PartitionId { topic, index } = *id;
+            begun.push(MetadataRecord::BeginReassignment { topic, index, to, id: 0 });
+            partitions.push(*id);
+        }
+    }
+    let (mut records, response) = (placer.take_created(), begun.len() as u64);
+    if response > 0 {
+        let until_ms = now_ms.saturating_add(config.cooldown_ms);
+        let own = [
+            BalancerRecord::Round { id: 0, now_ms },
+            BalancerRecord::Hold { partitions, until_ms },
+        ];
+        records.extend(own.map(MetadataRecord::Balancer));
+        records.extend(begun);
+    }
+    Change { records, response }
+}
+
+/// The balancer's own reassignments that must not continue: the mode is no longer `auto`, or they
+/// would wait for a fenced node.
+fn unwanted_moves(image: &Image) -> Vec<MetadataRecord> {
+    let mut own = image.reassignments.iter().filter(|(_, it)| image.balancer.owns(it)).peekable();
+    let is_auto =
+        own.peek().is_some() && BalancerConfig::of(image.defaults()).mode == BalancerMode::Auto;
+    let unwanted = own
+        .filter(|(_, it)| !is_auto || image.voters(it.to).iter().any(|node| !image.is_live(*node)));
+    unwanted
+        .map(|(id, _)| MetadataRecord::CancelReassignment { topic: id.topic, index: id.index })
+        .collect()
+}
+
+async fn cancel_unwanted_moves(shard: &Rc<ClusterShard>) {
+    if !shard.controller().leads_metadata() || unwanted_moves(&shard.image()).is_empty() {
+        return;
+    }
+    let cancel = |image: &Image| {
+        let records = unwanted_moves(image);
+        Change { response: records.len() as u64, records }
+    };
+    if let Ok(moves @ 1..) = shard.controller().change_metadata(cancel).await {
+        shard.metrics.balancer_moves_cancelled.add(moves);
+        tracing::info!(
+            moves,
+            "the balancer cancelled its moves: it was stopped, or a node is fenced"
+        );
+    }
+}

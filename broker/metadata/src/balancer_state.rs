@@ -1,0 +1,141 @@
+//! What the balancer must know after a controller failover: which reassignments are its own, and
+//! what it must leave alone.
+
+use imbl::OrdMap;
+use serde::{Deserialize, Serialize};
+
+use crate::ids::{NodeId, PartitionId, TopicId};
+use crate::image::Image;
+use crate::reassignment::ReassignmentState;
+use crate::record::MetadataRecord;
+
+/// One change of the [`BalancerState`]. Times are wall-clock milliseconds.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum BalancerRecord {
+    /// The reassignments that one entry begins are the balancer's.
+    Round {
+        /// Index of the entry; 0 means this entry.
+        id: u64,
+        /// Holds that ended before this time are forgotten.
+        now_ms: i64,
+    },
+    /// The balancer does not move these partitions for a while.
+    Hold {
+        /// Partitions that the balancer or an operator reassigns.
+        partitions: Vec<PartitionId>,
+        /// The end of the hold.
+        until_ms: i64,
+    },
+    /// An operator has moved all replicas off a node, or has assigned one to it again.
+    Drained {
+        /// The node.
+        node: NodeId,
+        /// The broker epoch during which the balancer adds no replica to it; `None` ends that.
+        epoch: Option<u64>,
+    },
+}
+
+/// The balancer's section of the image.
+#[derive(Clone, Debug, Default)]
+pub struct BalancerState {
+    round: Option<u64>,
+    held_until_ms: OrdMap<PartitionId, i64>,
+    drained: OrdMap<NodeId, u64>,
+}
+
+impl BalancerState {
+    /// Whether the balancer began this reassignment.
+    pub fn owns(&self, reassignment: &ReassignmentState) -> bool {
+        self.round == Some(reassignment.id)
+    }
+
+    /// Whether the balancer must not move the partition now.
+    pub fn is_held(&self, id: PartitionId, now_ms: i64) -> bool {
+        self.held_until_ms.get(&id).is_some_and(|until_ms| now_ms < *until_ms)
+    }
+
+    /// `index` is that of the record's entry.
+    pub(crate) fn apply(&mut self, record: &BalancerRecord, index: u64) {
+        match record {
+            BalancerRecord::Round { id, now_ms } => {
+                self.round = Some(if *id == 0 { index } else { *id });
+                for (id, _) in self.held_until_ms.clone().iter().filter(|(_, end)| *end < now_ms) {
+                    self.held_until_ms.remove(id);
+                }
+            }
+            BalancerRecord::Hold { partitions, until_ms } => {
+                self.held_until_ms.extend(partitions.iter().map(|id| (*id, *until_ms)));
+            }
+            BalancerRecord::Drained { node, epoch: Some(epoch) } => {
+                self.drained.insert(*node, *epoch);
+            }
+            BalancerRecord::Drained { node, epoch: None } => {
+                self.drained.remove(node);
+            }
+        }
+    }
+
+    pub(crate) fn forget_topic(&mut self, topic: TopicId) {
+        for (id, _) in self.held_until_ms.clone().range(PartitionId::all_of(topic)) {
+            self.held_until_ms.remove(id);
+        }
+    }
+
+    pub(crate) fn to_records(&self) -> impl Iterator<Item = MetadataRecord> {
+        let round = self.round.map(|id| BalancerRecord::Round { id, now_ms: 0 });
+        let holds = self.held_until_ms.iter().map(|(id, until_ms)| BalancerRecord::Hold {
+            partitions: vec![*id],
+            until_ms: *until_ms,
+        });
+        let drained = self.drained.iter();
+        let drained = drained
+            .map(|(node, epoch)| BalancerRecord::Drained { node: *node, epoch: Some(*epoch) });
+        round.into_iter().chain(holds).chain(drained).map(MetadataRecord::Balancer)
+    }
+}
+
+impl Image {
+    /// Whether an operator has drained the node since it last started.
+    pub fn is_drained(&self, node: NodeId) -> bool {
+        let link = self.nodes.get(&node).and_then(|node| node.link.as_ref());
+        link.is_some_and(|link| self.balancer.drained.get(&node) == Some(&link.epoch))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ids::RaftGroupId;
+
+    const ID: PartitionId = PartitionId { topic: TopicId([b'T'; 16]), index: 1 };
+
+    fn records() -> [BalancerRecord; 3] {
+        [
+            BalancerRecord::Round { id: 0, now_ms: 2 },
+            BalancerRecord::Hold { partitions: vec![ID], until_ms: 5 },
+            BalancerRecord::Drained { node: NodeId(3), epoch: Some(7) },
+        ]
+    }
+
+    #[test]
+    fn the_bytes_of_the_records_are_unchanged() {
+        let golden: [&[u8]; 3] =
+            [b"\0\0\x04", b"\x01\x01TTTTTTTTTTTTTTTT\x02\x0a", b"\x02\x06\x01\x07"];
+        assert_eq!(records().map(|record| postcard::to_allocvec(&record).unwrap()), golden);
+    }
+
+    #[test]
+    fn a_snapshot_keeps_the_round_and_the_holds_until_they_end() {
+        let (mut state, mut restored) = (BalancerState::default(), BalancerState::default());
+        records().iter().for_each(|record| state.apply(record, 9));
+        for record in state.to_records() {
+            let MetadataRecord::Balancer(record) = record else { panic!("{record:?}") };
+            restored.apply(&record, 0);
+        }
+        let begun_by = |id| ReassignmentState { to: RaftGroupId(1), id, sealed: None };
+        assert!(restored.owns(&begun_by(9)) && !restored.owns(&begun_by(10)));
+        assert!(restored.is_held(ID, 4) && !restored.is_held(ID, 5));
+        restored.apply(&BalancerRecord::Round { id: 0, now_ms: 6 }, 12);
+        assert_eq!(restored.to_records().count(), 2, "the hold is forgotten");
+    }
+}

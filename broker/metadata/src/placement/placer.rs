@@ -1,0 +1,299 @@
+//! Places partitions in Raft groups, and creates the groups that they need.
+//!
+//! A topic's partitions are spread over all nodes as leaders, in proportion to their shards, and
+//! then over the shards of each node. The load of other topics only breaks ties. One busy topic
+//! thus uses all nodes and cores however earlier topics were placed, and many small topics fill
+//! them evenly.
+
+use std::cmp::Ordering;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use raft_group::{EpochBase, Term};
+
+use super::replica_lists::replica_lists;
+use super::shard_counts::ShardCounts;
+use crate::ids::{METADATA_GROUP, NodeId, PartitionId, RaftGroupId, TopicId};
+use crate::image::{Image, Topic, hosting_shard};
+use crate::record::{MetadataRecord, PartitionRecord};
+
+/// A manual replica list gets another group only once each of its groups has this many partitions,
+/// or to spread the leaders of one topic. Every group costs heartbeats.
+const GROUP_PARTITIONS_MIN: usize = 4;
+
+type Lists = Arc<[Arc<[NodeId]>]>;
+
+/// Places the partitions of one change and tracks the load they add. Leader epochs start at 0.
+pub struct Placer<'a> {
+    image: &'a Image,
+    /// The groups of each list of voters, with the number of their partitions.
+    groups: BTreeMap<Arc<[NodeId]>, BTreeMap<RaftGroupId, usize>>,
+    newest: RaftGroupId,
+    in_all: ShardCounts,
+    /// The existing topic that `of_topic` counts; `None` for a new one.
+    topic: Option<TopicId>,
+    of_topic: ShardCounts,
+    /// The counts of earlier topics, to which a request may return any number of times.
+    of_other_topics: BTreeMap<TopicId, ShardCounts>,
+    created: Vec<MetadataRecord>,
+    /// The automatic replica lists of each replication factor.
+    lists: BTreeMap<usize, Lists>,
+    /// The replication factors whose groups have been created.
+    prepared: BTreeSet<usize>,
+}
+
+impl<'a> Placer<'a> {
+    /// Counts the load of the data groups. This visits every group, so call it once per change.
+    pub fn new(image: &'a Image) -> Placer<'a> {
+        let mut placer = Placer {
+            image,
+            groups: BTreeMap::new(),
+            newest: METADATA_GROUP,
+            in_all: ShardCounts::default(),
+            topic: None,
+            of_topic: ShardCounts::default(),
+            of_other_topics: BTreeMap::new(),
+            created: Vec::new(),
+            lists: BTreeMap::new(),
+            prepared: BTreeSet::new(),
+        };
+        for (id, group) in image.groups.iter().filter(|(id, _)| **id != METADATA_GROUP) {
+            let load = image.load_of(*id);
+            placer.groups.entry(group.voters.clone()).or_default().insert(*id, load);
+            placer.newest = placer.newest.max(*id);
+            placer.in_all.add(image, &group.voters, *id, load.cast_signed());
+        }
+        placer
+    }
+
+    /// Starts placing partitions of `topic`, or of a new topic if it is `None`.
+    pub fn begin_topic(&mut self, topic: Option<&Topic>) {
+        let id = topic.map(|topic| topic.id);
+        if id.is_some() && id == self.topic {
+            return;
+        }
+        let counts = std::mem::take(&mut self.of_topic);
+        if let Some(previous) = std::mem::replace(&mut self.topic, id) {
+            self.of_other_topics.insert(previous, counts);
+        }
+        let Some(topic) = topic else { return };
+        if let Some(counts) = self.of_other_topics.remove(&topic.id) {
+            self.of_topic = counts;
+            return;
+        }
+        for (index, partition) in (0..).zip(topic.partitions.iter()) {
+            let moving = self.image.reassignment_of(PartitionId { topic: topic.id, index });
+            let group = moving.map_or(partition.group, |moving| moving.to);
+            self.of_topic.add(self.image, self.image.voters(group), group, 1);
+        }
+    }
+
+    /// Places a partition with this many replicas; `None` if there are too few nodes.
+    pub fn place(&mut self, replicas: usize) -> Option<PartitionRecord> {
+        let lists = self.lists(replicas);
+        if self.prepared.insert(replicas) {
+            for list in lists.iter() {
+                self.missing_groups(list).into_iter().for_each(|group| self.create(group, list));
+            }
+        }
+        let with_groups = lists.iter().filter(|list| self.groups.contains_key(*list));
+        let list = with_groups.min_by(|one, other| self.by_leaders(one[0], other[0]))?;
+        self.place_on(list)
+    }
+
+    /// Places a partition on exactly these nodes, with the first as preferred leader; `None` if
+    /// that is impossible.
+    pub fn place_on(&mut self, nodes: &[NodeId]) -> Option<PartitionRecord> {
+        let group = self.best_group(nodes, None, |_| true)?;
+        self.put(nodes, group);
+        let term = self.image.groups.get(&group).map_or(0, |group| group.term);
+        Some(PartitionRecord { group, epoch_base: EpochBase::create(Term(term)).0 })
+    }
+
+    /// A group with exactly these voters to which a partition of group `from` can be reassigned: on
+    /// every node that is in both, one shard hosts both. `None` if that is impossible.
+    pub fn place_reassignment(
+        &mut self,
+        from: RaftGroupId,
+        nodes: &[NodeId],
+    ) -> Option<RaftGroupId> {
+        let image = self.image;
+        let both = nodes.iter().filter(|node| image.voters(from).contains(node));
+        // Groups whose numbers differ by a multiple of all these nodes' shard counts share their
+        // shards.
+        let step = both.map(|node| image.shards_of(*node) as u64).fold(1, lcm);
+        self.count(image.voters(from), from, -1);
+        self.place_where(nodes, |id| id.0 % step == from.0 % step)
+    }
+
+    /// A group with exactly these voters in one of their slots, for a partition of group `from`.
+    /// `None` if that is impossible.
+    pub fn place_in_slot(
+        &mut self,
+        from: RaftGroupId,
+        nodes: &[NodeId],
+        slot: usize,
+    ) -> Option<RaftGroupId> {
+        let slots = Some(self.image.slots_of(nodes)).filter(|slots| slot < *slots)?;
+        self.count(self.image.voters(from), from, -1);
+        self.place_where(nodes, |id| hosting_shard(id, slots).index() == slot)
+    }
+
+    /// The records that [`Placer::take_created`] would take.
+    pub fn created(&self) -> &[MetadataRecord] {
+        &self.created
+    }
+
+    /// Takes the records that create groups for the partitions placed so far. They must precede the
+    /// partitions' records.
+    pub fn take_created(&mut self) -> Vec<MetadataRecord> {
+        std::mem::take(&mut self.created)
+    }
+
+    /// Places a partition of the current topic again, on the nodes that it has. It stays in
+    /// `current` unless another group is strictly better.
+    pub(super) fn place_again(&mut self, voters: &[NodeId], current: RaftGroupId) -> RaftGroupId {
+        self.count(voters, current, -1);
+        let group = self.best_group(voters, Some(current), |_| true).unwrap_or(current);
+        self.put(voters, group);
+        group
+    }
+
+    fn place_where(
+        &mut self,
+        nodes: &[NodeId],
+        fits: impl Fn(RaftGroupId) -> bool,
+    ) -> Option<RaftGroupId> {
+        let group = self.best_group(nodes, None, &fits).or_else(|| {
+            let mut unused = (self.newest.0 + 1..).map(RaftGroupId);
+            self.can_create(nodes).then(|| unused.find(|id| fits(*id)))?
+        })?;
+        self.put(nodes, group);
+        Some(group)
+    }
+
+    /// The least loaded group of these voters that `fits`. It may not exist yet.
+    fn best_group(
+        &mut self,
+        voters: &[NodeId],
+        current: Option<RaftGroupId>,
+        fits: impl Fn(RaftGroupId) -> bool,
+    ) -> Option<RaftGroupId> {
+        let missing = self.missing_groups(voters);
+        let is_manual =
+            !missing.is_empty() && !self.lists(voters.len()).iter().any(|list| **list == *voters);
+        let existing = self.groups.get(voters).into_iter().flatten();
+        let existing = existing.map(|(id, load)| (*id, Some(*load))).filter(|(id, _)| fits(*id));
+        let has_room =
+            is_manual && existing.clone().any(|(_, load)| load < Some(GROUP_PARTITIONS_MIN));
+        let missing = missing.into_iter().filter(|id| fits(*id)).map(|id| (id, None));
+        let best = existing.chain(missing).min_by_key(|&(id, load)| {
+            let (of_topic, is_new) = (self.of_topic.beside(voters, id), load.is_none());
+            let in_all = self.in_all.beside(voters, id);
+            (
+                of_topic.leaders,
+                is_new && has_room,
+                of_topic,
+                in_all,
+                Some(id) != current,
+                is_new,
+                load,
+                id,
+            )
+        });
+        best.map(|(id, _)| id)
+    }
+
+    /// The lowest unused group number for each slot of these voters that has no group.
+    fn missing_groups(&self, voters: &[NodeId]) -> Vec<RaftGroupId> {
+        if !self.can_create(voters) {
+            return Vec::new();
+        }
+        let slots = self.image.slots_of(voters);
+        let mut is_taken = vec![false; slots];
+        for group in self.groups.get(voters).into_iter().flat_map(BTreeMap::keys) {
+            is_taken[hosting_shard(*group, slots).index()] = true;
+        }
+        let unused = (self.newest.0 + 1..).take(slots).map(RaftGroupId);
+        unused.filter(|group| !is_taken[hosting_shard(*group, slots).index()]).collect()
+    }
+
+    /// Whether all voters are registered in a cluster. A standalone node is not; its groups already
+    /// exist.
+    fn can_create(&self, voters: &[NodeId]) -> bool {
+        let is_linked = |id| self.image.nodes.get(id).is_some_and(|node| node.link.is_some());
+        !voters.is_empty() && voters.iter().all(is_linked)
+    }
+
+    fn lists(&mut self, replicas: usize) -> Lists {
+        let lists = || replica_lists(self.image, replicas).into_iter().map(Arc::from).collect();
+        self.lists.entry(replicas).or_insert_with(lists).clone()
+    }
+
+    fn create(&mut self, group: RaftGroupId, voters: &[NodeId]) {
+        self.newest = group;
+        self.created.push(MetadataRecord::CreateRaftGroup { group, voters: voters.to_vec() });
+        self.groups.entry(voters.into()).or_default().insert(group, 0);
+    }
+
+    /// Adds a partition to a group, which is created if it is new.
+    fn put(&mut self, voters: &[NodeId], group: RaftGroupId) {
+        if group > self.newest {
+            self.create(group, voters);
+        }
+        self.count(voters, group, 1);
+    }
+
+    fn count(&mut self, voters: &[NodeId], group: RaftGroupId, partitions: isize) {
+        if let Some(load) = self.groups.get_mut(voters).and_then(|groups| groups.get_mut(&group)) {
+            *load = load.saturating_add_signed(partitions);
+        }
+        self.in_all.add(self.image, voters, group, partitions);
+        self.of_topic.add(self.image, voters, group, partitions);
+    }
+
+    /// Orders candidate leaders by the partitions they lead per shard: first of this topic, then of
+    /// all topics.
+    fn by_leaders(&self, one: NodeId, other: NodeId) -> Ordering {
+        let [shards, others] = [one, other].map(|node| self.image.shards_of(node));
+        let by_share = |counts: &ShardCounts| {
+            (counts.leaders_on(one) * others).cmp(&(counts.leaders_on(other) * shards))
+        };
+        by_share(&self.of_topic).then_with(|| by_share(&self.in_all)).then(one.cmp(&other))
+    }
+}
+
+/// Groups that have no partitions and that automatic placement would not use: they were created for
+/// a manual assignment, or for a different set of nodes.
+pub fn left_over_groups(image: &Image) -> Vec<RaftGroupId> {
+    let mut placer = Placer::new(image);
+    let mut left_over = Vec::new();
+    for (voters, groups) in std::mem::take(&mut placer.groups) {
+        if !voters.is_empty() && !placer.lists(voters.len()).contains(&voters) {
+            left_over.extend(groups.into_iter().filter(|(_, load)| *load == 0).map(|(id, _)| id));
+        }
+    }
+    left_over.sort_unstable();
+    left_over
+}
+
+fn lcm(one: u64, other: u64) -> u64 {
+    let (mut a, mut b) = (one, other);
+    while b != 0 {
+        (a, b) = (b, a % b);
+    }
+    one / a * other
+}
+
+/// Places `count` partitions of one topic on `replicas` nodes each; `None` if there are too few
+/// nodes. Returns the records that create the necessary groups, and the partitions.
+pub fn place_partitions(
+    image: &Image,
+    count: usize,
+    replicas: usize,
+) -> Option<(Vec<MetadataRecord>, Vec<PartitionRecord>)> {
+    let mut placer = Placer::new(image);
+    placer.begin_topic(None);
+    let partitions = (0..count).map(|_| placer.place(replicas)).collect::<Option<Vec<_>>>()?;
+    Some((placer.take_created(), partitions))
+}

@@ -1,0 +1,52 @@
+//! The replica lists that automatic placement uses.
+//!
+//! For a replication factor, each live node leads one list. Each further node of a list comes from
+//! the rack that the list uses least, so one rack holds a majority only if there are too few other
+//! racks. Fenced nodes come last, never first, and only if there are too few live ones; live nodes
+//! must be a majority, or the group could not commit.
+
+use std::collections::BTreeMap;
+
+use crate::ids::NodeId;
+use crate::image::Image;
+
+/// The replica lists of `replicas` nodes, one starting with each live node; none if there are too
+/// few nodes. Each further node comes from the rack that the list uses least; ties go to the next
+/// node around the ring.
+pub fn replica_lists(image: &Image, replicas: usize) -> Vec<Vec<NodeId>> {
+    let (live, fenced) = (ring(image, false), ring(image, true));
+    let from_live = replicas.min(live.len());
+    if 2 * from_live <= replicas || replicas > live.len() + fenced.len() {
+        return Vec::new();
+    }
+    let rack = |id: &NodeId| image.nodes[id].rack.as_deref();
+    let list_from = |first: usize| {
+        let mut list = vec![live[first]];
+        while list.len() < replicas {
+            let ring = if list.len() < from_live { &live } else { &fenced };
+            let around = (0..ring.len()).map(|step| ring[(first + step) % ring.len()]);
+            let of_its_rack = |id: &NodeId| list.iter().filter(|at| rack(at) == rack(id)).count();
+            let next = around.filter(|id| !list.contains(id)).min_by_key(of_its_rack);
+            list.push(next.expect("there are enough nodes"));
+        }
+        list
+    };
+    (0..live.len()).map(list_from).collect()
+}
+
+/// The fenced or the live brokers, in a ring over which each rack's nodes are spread evenly, so
+/// that they alternate in the lists of nodes in other racks.
+fn ring(image: &Image, fenced: bool) -> Vec<NodeId> {
+    let mut racks: BTreeMap<Option<&str>, Vec<NodeId>> = BTreeMap::new();
+    for (id, node) in image.brokers().filter(|(_, node)| node.fenced == fenced) {
+        racks.entry(node.rack.as_deref()).or_default().push(*id);
+    }
+    let mut ring = Vec::new();
+    for (nth_rack, nodes) in racks.values().enumerate() {
+        let begins = nth_rack as f64 / racks.len() as f64;
+        let at = |nth: usize| (nth as f64 + begins) / nodes.len() as f64;
+        ring.extend(nodes.iter().enumerate().map(|(nth, id)| (at(nth), *id)));
+    }
+    ring.sort_by(|(one, _), (other, _)| one.total_cmp(other));
+    ring.into_iter().map(|(_, id)| id).collect()
+}
