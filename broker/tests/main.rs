@@ -6,6 +6,7 @@
 )]
 
 mod access;
+mod balancing;
 mod behaviours;
 mod broken_batches;
 mod check_config;

@@ -1,5 +1,5 @@
-//! `millrace cluster nodes|health|config|drain|balance|remove`, and the execution of reassignment
-//! plans with a progress bar.
+//! `millrace cluster nodes|health|config|drain|balance|balancer|remove`, and the execution of
+//! reassignment plans with a progress bar.
 
 use crate::balance::balance;
 use crate::cluster_config;
@@ -11,17 +11,33 @@ use crate::output::{done, json, list, note, table};
 use crate::plan::{self, NoPlan, Step};
 use crate::progress;
 use crate::remove;
+use crate::shard_balance::{self, ShardStep};
 use crate::wait::wait_for_nodes;
 use anyhow::{Result, anyhow, bail};
 use clap::{Args, Subcommand};
 use client::{Assigned, Client, Node};
 use serde_json::{Value, json};
+use std::collections::{BTreeMap, BTreeSet};
 use std::thread::sleep;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// Partitions submitted at a time. Later batches are not started if the command is interrupted.
+/// The number grows while batches end quickly, as those of small partitions do.
 const STEPS_AT_ONCE: usize = 64;
+const STEPS_AT_ONCE_MAX: usize = 4096;
+const QUICK_BATCH: Duration = Duration::from_secs(3);
 pub const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The pauses between the polls of one wait: short at first, then [`POLL_INTERVAL`].
+#[derive(Default)]
+pub struct Polls(u32);
+
+impl Polls {
+    pub fn pause(&mut self) {
+        self.0 = self.0.saturating_add(1);
+        sleep(POLL_INTERVAL.min(Duration::from_millis(25) * self.0));
+    }
+}
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
@@ -76,11 +92,26 @@ pub enum Command {
         #[command(flatten)]
         connect: Connect,
     },
-    /// Balance replicas and leaders across all nodes, for example after adding a node
+    /// Balance replicas and leaders across all nodes and their shards
+    ///
+    /// Run it after adding a node or changing the number of shards. Every topic is spread over the
+    /// nodes, then over the shards of each node. A move between shards copies no data.
     #[command(after_help = examples!("millrace cluster balance --dry-run"))]
     Balance {
         #[command(flatten)]
         options: PlanOptions,
+        #[command(flatten)]
+        connect: Connect,
+    },
+    /// Show the load of all nodes and shards, and the balancer's plan; changes nothing
+    ///
+    /// The balancer evens out leaders, traffic and stored bytes. It executes its plans only with
+    /// millrace.balancer.mode=auto.
+    #[command(after_help = examples!(
+        "millrace cluster balancer",
+        "millrace cluster config set millrace.balancer.mode=auto",
+    ))]
+    Balancer {
         #[command(flatten)]
         connect: Connect,
     },
@@ -118,16 +149,30 @@ pub fn run(command: Command) -> Result<()> {
             done(connect.output, &format!("{nodes} nodes are alive"), &json!({ "alive": nodes }))
         }
         Command::Balance { options, connect } => {
-            let mut client = connect.client()?;
-            ensure_no_reassignments(&mut client)?;
-            let steps = balance(&client.live_nodes()?, &client.assignments()?);
-            if execute(&mut client, &steps, options, connect.output)? {
-                let sentence = format!("{} partitions were moved", steps.len());
-                done(connect.output, &sentence, &json!({ "moved": steps.len() }))?;
-            }
-            Ok(())
+            balance_cluster(&mut connect.client()?, options, connect.output)
         }
+        Command::Balancer { connect } => crate::balancer::run(&connect),
     }
+}
+
+fn balance_cluster(client: &mut Client, options: PlanOptions, output: Output) -> Result<()> {
+    ensure_no_reassignments(client)?;
+    let steps = balance(&client.live_nodes()?, &client.assignments()?);
+    if options.dry_run {
+        // The shards of the partitions that change nodes are chosen when they move.
+        let moved: BTreeSet<_> = steps.iter().map(|step| (&step.topic, step.partition)).collect();
+        let mut shard_steps = shard_balance::plan(client)?;
+        shard_steps.retain(|it| !moved.contains(&(&it.step.topic, it.step.partition)));
+        return show(&steps, &shard_steps, output);
+    }
+    execute(client, &steps, options, output)?;
+    let between_shards = shard_balance::spread(client)?;
+    let moved = steps.len() + between_shards;
+    let sentence = match between_shards {
+        0 => format!("{moved} partitions were moved"),
+        _ => format!("{moved} partitions were moved, {between_shards} of them between shards"),
+    };
+    done(output, &sentence, &json!({ "moved": moved, "moved_between_shards": between_shards }))
 }
 
 /// Returns whether the node is now empty; a dry run changes nothing.
@@ -168,14 +213,17 @@ pub fn execute(
     output: Output,
 ) -> Result<bool> {
     if options.dry_run {
-        show(steps, output)?;
+        show(steps, &[], output)?;
         return Ok(false);
     }
     let bar = progress::bar(steps.len() as u64, "{pos}/{len} partitions, {msg}");
-    for (round, steps) in steps.chunks(STEPS_AT_ONCE).enumerate() {
+    let (mut rest, mut at_once) = (steps, STEPS_AT_ONCE);
+    while !rest.is_empty() {
+        let steps;
+        (steps, rest) = rest.split_at(at_once.min(rest.len()));
+        let (before, began, mut polls) = (bar.position(), Instant::now(), Polls::default());
         let wanted: Vec<Assigned> = steps.iter().map(Step::wanted).collect();
         client.reassign(&wanted)?;
-        let before = (round * STEPS_AT_ONCE) as u64;
         let mut noted = false;
         while let Some((left, next)) = pending_reassignments(client, &wanted)? {
             if !noted && let Some(step) = without_majority(steps, &client.live_nodes()?) {
@@ -190,9 +238,13 @@ pub fn execute(
             }
             bar.set_position(before + (wanted.len() - left) as u64);
             bar.set_message(next);
-            sleep(POLL_INTERVAL);
+            polls.pause();
         }
         bar.set_position(before + wanted.len() as u64);
+        at_once = match began.elapsed() < QUICK_BATCH {
+            true => STEPS_AT_ONCE_MAX.min(4 * at_once),
+            false => STEPS_AT_ONCE.max(at_once / 2),
+        };
     }
     bar.finish_and_clear();
     Ok(true)
@@ -209,22 +261,18 @@ fn pending_reassignments(
     client: &mut Client,
     wanted: &[Assigned],
 ) -> Result<Option<(usize, String)>> {
-    let moving = client.reassignments()?;
-    let there = client.assignments()?;
-    let arrived = |wanted: &Assigned| {
-        let is = |topic: &str, partition| topic == wanted.topic && partition == wanted.partition;
-        let moves = moving.iter().any(|other| is(&other.topic, other.partition));
-        let now = there.iter().find(|now| is(&now.topic, now.partition));
+    let (moving, there) = (client.reassignments()?, client.assignments()?);
+    let moving: BTreeSet<_> = moving.iter().map(|it| (&it.topic, it.partition)).collect();
+    let there: BTreeMap<_, _> = there.iter().map(|it| ((&it.topic, it.partition), it)).collect();
+    let mut left = wanted.iter().filter(|wanted| {
+        let key = (&wanted.topic, wanted.partition);
         // A topic that has been deleted in the meantime counts as done.
-        now.is_none_or(|now| now.replicas == wanted.replicas && !moves)
-    };
-    let mut left = wanted.iter().filter(|wanted| !arrived(wanted));
+        there.get(&key).is_some_and(|now| now.replicas != wanted.replicas || moving.contains(&key))
+    });
     let Some(first) = left.next() else { return Ok(None) };
-    if let Some(now) =
-        there.iter().find(|now| (&now.topic, now.partition) == (&first.topic, first.partition))
-        && !moving
-            .iter()
-            .any(|other| (&other.topic, other.partition) == (&now.topic, now.partition))
+    let key = (&first.topic, first.partition);
+    if let Some(now) = there.get(&key)
+        && !moving.contains(&key)
         && !same_nodes(&now.replicas, &first.replicas)
     {
         bail!("the reassignment of {}-{} was cancelled", first.topic, first.partition);
@@ -241,7 +289,7 @@ fn same_nodes(one: &[i32], other: &[i32]) -> bool {
     sorted(one) == sorted(other)
 }
 
-fn show(steps: &[Step], output: Output) -> Result<()> {
+fn show(steps: &[Step], shard_steps: &[ShardStep], output: Output) -> Result<()> {
     if output == Output::Json {
         let step = |step: &Step| {
             json!({
@@ -251,7 +299,13 @@ fn show(steps: &[Step], output: Output) -> Result<()> {
                 "target": step.to,
             })
         };
-        return json(&Value::Array(steps.iter().map(step).collect()));
+        let shard_step = |it: &ShardStep| {
+            let mut value = step(&it.step);
+            (value["shard"], value["target_shard"]) = (it.shard.into(), it.target_shard.into());
+            value
+        };
+        let all = steps.iter().map(step).chain(shard_steps.iter().map(shard_step));
+        return json(&Value::Array(all.collect()));
     }
     let row = |step: &Step| {
         let copied = step.to.iter().filter(|node| !step.from.contains(node));
@@ -259,5 +313,12 @@ fn show(steps: &[Step], output: Output) -> Result<()> {
         let to = if copied.is_empty() { "-".to_owned() } else { list(&copied) };
         vec![step.topic.clone(), step.partition.to_string(), list(&step.from), list(&step.to), to]
     };
-    table(&["topic", "partition", "replicas", "target", "copied to"], steps.iter().map(row))
+    let shard_row = |it: &ShardStep| {
+        [row(&it.step), vec![it.shard.to_string(), it.target_shard.to_string()]].concat()
+    };
+    let mut columns = vec!["topic", "partition", "replicas", "target", "copied to"];
+    if !shard_steps.is_empty() {
+        columns.extend(["shard", "target shard"]);
+    }
+    table(&columns, steps.iter().map(row).chain(shard_steps.iter().map(shard_row)))
 }

@@ -10,6 +10,7 @@
 
 mod acl;
 mod balance;
+mod balancer;
 mod bundle;
 mod cluster;
 mod cluster_config;
@@ -38,6 +39,7 @@ mod role;
 mod schema;
 mod secrets;
 mod security_flags;
+mod shard_balance;
 mod top;
 mod topic;
 mod txn;

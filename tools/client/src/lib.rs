@@ -10,6 +10,7 @@
 mod access;
 mod advertised;
 mod assignor;
+mod balancing;
 mod client;
 mod configs;
 mod connection;
@@ -42,6 +43,7 @@ mod transport;
 mod writing;
 
 pub use access::{Access, EntityQuotas, ScramUsers};
+pub use balancing::Balancing;
 pub use client::Client;
 pub use configs::{ConfigEntry, ConfigResource, Configs};
 pub use connection::Connection;

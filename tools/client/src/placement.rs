@@ -105,17 +105,19 @@ impl Client {
     /// Reassigns partitions to these replicas. Returns once the reassignments have started.
     pub fn reassign(&mut self, wanted: &[Assigned]) -> Result<(), ClientError> {
         let wanted = wanted.iter().map(|w| (w.topic.as_str(), w.partition, Some(&w.replicas)));
-        self.alter(wanted)
+        self.alter(wanted, &[])
     }
 
     /// Cancels the ongoing reassignments of these partitions.
     pub fn cancel_reassignment(&mut self, of: &[(String, i32)]) -> Result<(), ClientError> {
-        self.alter(of.iter().map(|(topic, partition)| (topic.as_str(), *partition, None)))
+        self.alter(of.iter().map(|(topic, partition)| (topic.as_str(), *partition, None)), &[])
     }
 
-    fn alter<'a>(
+    /// `shards` is empty, or has the target shard of each partition in the order of the request.
+    pub(crate) fn alter<'a>(
         &mut self,
         wanted: impl Iterator<Item = (&'a str, i32, Option<&'a Vec<i32>>)>,
+        shards: &[i16],
     ) -> Result<(), ClientError> {
         let mut topics: BTreeMap<&str, Vec<ReassignablePartition>> = BTreeMap::new();
         for (topic, index, replicas) in wanted {
@@ -126,9 +128,12 @@ impl Client {
         let topics = topics.into_iter().map(|(topic, partitions)| {
             ReassignableTopic::default().with_name(name(topic)).with_partitions(partitions)
         });
-        let request = AlterPartitionReassignmentsRequest::default()
+        let mut request = AlterPartitionReassignmentsRequest::default()
             .with_timeout_ms(TIMEOUT_MS)
             .with_topics(topics.collect());
+        if !shards.is_empty() {
+            protocol::balancing::set_shards(&mut request, shards);
+        }
         let response = self.any()?.call(&request)?;
         let text = |message: &Option<StrBytes>| message.as_ref().map(ToString::to_string);
         let what = || "change replicas".to_owned();
