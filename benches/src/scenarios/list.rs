@@ -13,7 +13,7 @@ use crate::systems::{Durability, Place, System};
 pub const SHARED: &[u8] = &[1, 2, 3, 4, 5, 6, 9, 12, 13, 17, 18, 21, 32];
 /// Scenarios that start their own nodes. Scenarios 14 and 20 need a cluster.
 pub const OWN: &[u8] =
-    &[10, 14, 15, 20, 30, 31, 35, 36, 38, 40, 41, 42, 50, 51, 52, 53, 55, 56, 57];
+    &[10, 14, 15, 20, 30, 31, 35, 36, 38, 40, 41, 42, 50, 51, 52, 53, 55, 56, 57, 60, 61, 62];
 const CLUSTER_NODES_MIN: u16 = 3;
 
 pub fn title(number: u8) -> &'static str {
@@ -52,6 +52,9 @@ pub fn title(number: u8) -> &'static str {
         51 => "large requests: 20 clients list offsets, configs and more of 30 000 partitions",
         52 => "recompression: 0.9 MB batches for a topic with zstd at level 19",
         53 => "full fetches: 1 MiB at a time from a backlog in 5 000 partitions",
+        60 => "moves between shards: a topic is spread after a restart with two shards",
+        61 => "reassignment: every one-record partition moves to the next of three nodes",
+        62 => "balancer: time and CPU until it has evened out two shards",
         _ => "unknown",
     }
 }
@@ -105,6 +108,7 @@ pub fn run_own(
         55 if system == System::Millrace => super::memory::bursts::run(place, settings),
         56 if system == System::Millrace => super::memory::slow_consumers::run(place, settings),
         57 if system == System::Millrace => super::memory::partition_limit::run(place, settings),
+        60..=62 if system == System::Millrace => super::moves::run(number, place, settings),
         _ => Ok(vec![]),
     }
 }

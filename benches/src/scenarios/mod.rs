@@ -19,6 +19,7 @@ mod many_partitions;
 mod many_producers;
 mod many_topics;
 mod memory;
+mod moves;
 mod own_node;
 mod paced;
 mod ping;

@@ -8,6 +8,7 @@ mod calls;
 mod connection;
 mod fetch;
 mod header;
+mod moves;
 mod produce;
 mod transactions;
 
