@@ -67,6 +67,8 @@ pub struct Cluster {
     pub(crate) isr: RefCell<IsrMonitor>,
     /// How long ago other nodes announced their groups; on the metadata shard.
     pub(crate) leader_silence: RefCell<LeaderSilence>,
+    /// The relay of announcements in a large cluster; on the metadata shard.
+    pub(crate) relay: crate::leader_relay::LeaderRelay,
     /// The groups that this node's shards lead, until the next announcement; on the metadata shard.
     pub(crate) led_here: RefCell<BTreeMap<RaftGroupId, LeaderAnnouncement>>,
     /// For how many rounds the preferred leader of a group that this shard leads has been in sync.
@@ -105,6 +107,7 @@ impl Cluster {
             caught_up: RefCell::default(),
             isr: RefCell::default(),
             leader_silence: RefCell::default(),
+            relay: Default::default(),
             led_here: RefCell::default(),
             rounds_in_sync: RefCell::default(),
             rounds_fenced: RefCell::default(),

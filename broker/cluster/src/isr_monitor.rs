@@ -181,11 +181,20 @@ impl IsrTracker<'_> {
         // A leader that predates format version 2 keeps a restarted replica in its ISR, so only
         // its snapshot offer shows that the replica lags.
         let awaits_offers = has_just_started && image.format_version() < FormatVersion::V2;
-        let hosted = image.groups.iter().filter(|(group, view)| {
-            let is_replica = view.voters.len() > 1 && view.voters.contains(&image.node);
-            **group != METADATA_GROUP && view.shard == self.shard.id && is_replica
-        });
-        hosted.filter(|(group, _)| awaits_offers || cluster.is_catching_up(**group)).count() as u64
+        let is_replicated_here = |group: &RaftGroupId| {
+            image.groups.get(group).is_some_and(|view| {
+                let is_replica = view.voters.len() > 1 && view.voters.contains(&image.node);
+                *group != METADATA_GROUP && view.shard == self.shard.id && is_replica
+            })
+        };
+        // Every shard does this ten times a second, so it must not visit the cluster's groups.
+        let count = match awaits_offers {
+            true => image.groups.keys().filter(|group| is_replicated_here(group)).count(),
+            false => {
+                cluster.offers.borrow().keys().filter(|group| is_replicated_here(group)).count()
+            }
+        };
+        count as u64
     }
 
     fn reaches(self, disconnected: &BTreeSet<PeerId>, group: RaftGroupId, to: ReplicaId) -> bool {

@@ -24,6 +24,11 @@ impl LeaderSilence {
         }
     }
 
+    /// Notes that the node which relays announcements hears from all leaders but those of `silent`.
+    pub fn note_announced_except(&mut self, silent: &BTreeSet<RaftGroupId>) {
+        self.0.retain(|group, _| silent.contains(group));
+    }
+
     /// Counts one round, and returns the groups whose leader is silent.
     pub fn end_round(&mut self, image: &Image) -> BTreeSet<RaftGroupId> {
         let remote = image.groups.iter().filter(|(group, view)| {

@@ -10,7 +10,8 @@
 //!
 //! The metadata shard announces for all shards of its node, since it is already connected to the
 //! other metadata shards. If every shard connected, a few dozen large machines would exceed a
-//! metadata shard's connection limit.
+//! metadata shard's connection limit. In large clusters the metadata leader relays announcements
+//! (`leader_relay.rs`).
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -26,6 +27,7 @@ use runtime::task::{self, Class};
 use runtime::time::{Instant, sleep};
 
 use crate::cluster_state::{Cluster, GroupPace};
+use crate::leader_relay::relays;
 use crate::messages::{LEADERS, TRANSFER_LEADERSHIP, TransferLeadership, decode_call, encode};
 use crate::shard::ClusterShard;
 
@@ -57,20 +59,25 @@ impl GroupLeaders<'_> {
     /// Announces to all other nodes, asynchronously, that this node leads a group.
     pub(crate) fn broadcast_leader(self, led: LeaderAnnouncement) {
         if self.shard.cluster().is_some() {
-            self.shard
-                .send_to(METADATA_SHARD, move |there| there.leaders().announce_leaders(&[led]));
+            self.shard.send_to(METADATA_SHARD, move |there| {
+                there.leaders().announce_leaders(&[led], false)
+            });
         }
     }
 
     /// Sends leadership announcements to all other nodes; on the metadata shard.
-    fn announce_leaders(self, led: &[LeaderAnnouncement]) {
+    fn announce_leaders(self, led: &[LeaderAnnouncement], is_repeated: bool) {
         assert_eq!(self.shard.id, METADATA_SHARD, "only the metadata shard acts for its node");
         let Some(cluster) = self.shard.cluster().filter(|_| !led.is_empty()) else {
             return;
         };
         let image = self.shard.image();
         let announced = encode(&led);
-        for node in image.nodes.keys().filter(|node| **node != image.node) {
+        let receivers: Vec<NodeId> = match relays(self.shard, is_repeated) {
+            true => self.shard.leases().metadata_leader().into_iter().collect(),
+            false => image.nodes.keys().copied().collect(),
+        };
+        for node in receivers.into_iter().filter(|node| *node != image.node) {
             let peer = PeerId { node: node.0, shard: METADATA_SHARD };
             let _ = cluster.peers.send(peer, LEADERS, vec![announced.clone()]);
         }
@@ -141,7 +148,7 @@ impl GroupLeaders<'_> {
                 let gathered = self.shard.cluster().map(|cluster| cluster.led_here.take());
                 let gathered: Vec<LeaderAnnouncement> =
                     gathered.into_iter().flatten().map(|it| it.1).collect();
-                self.announce_leaders(&gathered);
+                self.announce_leaders(&gathered, true);
                 self.note_silent_leaders();
             }
         }
@@ -159,7 +166,7 @@ impl GroupLeaders<'_> {
 
     /// Announces changed ISRs at once, to all nodes; on the metadata shard.
     pub(crate) async fn announce_isr_changes(self, led: Vec<LeaderAnnouncement>) {
-        self.announce_leaders(&led);
+        self.announce_leaders(&led, false);
         self.gather_leaders(led).await;
     }
 
@@ -167,6 +174,7 @@ impl GroupLeaders<'_> {
     fn note_silent_leaders(self) {
         let Some(cluster) = self.shard.cluster() else { return };
         let writer = self.shard.metadata_writer();
+        cluster.relay.forget_callers();
         let silent = cluster.leader_silence.borrow_mut().end_round(&writer.latest());
         if !silent.iter().eq(&writer.latest().silent_leaders) {
             writer.annotate(|image| {

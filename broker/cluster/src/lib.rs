@@ -50,6 +50,7 @@ mod golden_tests;
 mod isr;
 mod isr_monitor;
 mod leader_log_start;
+mod leader_relay;
 mod leader_silence;
 mod leaders;
 mod left_over_groups;

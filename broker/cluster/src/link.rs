@@ -29,14 +29,15 @@ use crate::corrupt_source::find_resume_point;
 use crate::entry_admission::admit_entries;
 use crate::formation::cluster_bytes;
 use crate::founding::MetadataLog;
+use crate::leader_relay::{handle_leader_changes, run_relay_loop};
 use crate::left_over_groups::run_group_retirement_loop;
 use crate::liveness::run_heartbeat_loop;
 use crate::messages::{
     ABORTED_TRANSACTIONS, BEGIN_CHANGE, CHANGE_VOTERS, CHECKPOINTED_ENDS, CLEANED_OFFSET,
     COMMIT_CHANGE, COMPLETE_COPIES, DESCRIBE_GROUP, DESCRIBE_PARTITION, DISK_REPORT, FIND_LEADER,
-    FORMAT_SUPPORT, HEARTBEAT, Heartbeat, JOIN, LEADERS, LOG_START, METADATA_SNAPSHOT,
-    OFFLINE_REPLICAS, QUORUM, RAFT, READ_BATCHES, REASSIGNMENT_PROGRESS, RESUME_POINT,
-    SEAL_PARTITIONS, TRANSFER_LEADERSHIP, decode, encode,
+    FORMAT_SUPPORT, HEARTBEAT, Heartbeat, JOIN, LEADER_CHANGES, LEADERS, LOG_START,
+    METADATA_SNAPSHOT, OFFLINE_REPLICAS, QUORUM, RAFT, READ_BATCHES, REASSIGNMENT_PROGRESS,
+    RESUME_POINT, SEAL_PARTITIONS, TRANSFER_LEADERSHIP, decode, encode,
 };
 use crate::shard::ClusterShard;
 use crate::transaction_peers;
@@ -117,6 +118,7 @@ impl Handler for Receiver {
                 announced.retain(|led| led.leader == Some(NodeId(from.node)));
                 if let Some(cluster) = shard.cluster() {
                     cluster.leader_silence.borrow_mut().note_announced(&announced);
+                    cluster.relay.needs_all_leaders.set(true);
                 }
                 shard.spawn(Class::Latency, |shard| async move {
                     shard.controller().note_leaders(announced).await
@@ -158,6 +160,7 @@ impl Handler for Receiver {
                 FIND_LEADER => {
                     Ok(vec![encode(&(shard.formation().cluster_view(), MetadataLog::of(&shard)))])
                 }
+                LEADER_CHANGES => handle_leader_changes(&shard, NodeId(from.node), body).await,
                 FORMAT_SUPPORT => Ok(vec![encode(&FormatSupport::of(&shard))]),
                 QUORUM => Ok(vec![encode(&shard.quorum().confirmed_quorum().await)]),
                 CHANGE_VOTERS => shard.voters().handle_voter_change(body).await,
@@ -336,6 +339,7 @@ impl PeerLink<'_> {
             });
             self.shard
                 .spawn(Class::Control, |shard| async move { run_heartbeat_loop(&shard).await });
+            task::spawn(Class::Control, run_relay_loop(self.shard.clone())).detach();
             let announce = offline_announcer::run_announcer_loop(self.shard.clone());
             task::spawn(Class::Latency, announce).detach();
             self.shard.spawn(Class::Latency, |shard| async move {

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 pub const RAFT: u16 = 1;
 /// [`Heartbeat`], to the leader of the metadata group.
 pub const HEARTBEAT: u16 = 2;
-/// A list of [`metadata::LeaderAnnouncement`], to all nodes.
+/// A list of [`metadata::LeaderAnnouncement`], to all nodes or to the one that relays them.
 pub const LEADERS: u16 = 3;
 
 /// Asks for the metadata leader. Responds with [`ClusterView`], extended by `founding::MetadataLog`.
@@ -68,6 +68,9 @@ pub const CHECKPOINTED_ENDS: u16 = 51;
 pub const ABORTED_TRANSACTIONS: u16 = 150;
 /// How far a replica has compacted a partition: its id; responds with the offset (i64).
 pub const CLEANED_OFFSET: u16 = 151;
+
+/// Waits briefly for changes of group leaders, in large clusters (`leader_relay.rs`).
+pub const LEADER_CHANGES: u16 = 270;
 
 /// This node does not lead the metadata group, or cannot handle the call now.
 pub const NOT_CONTROLLER: u16 = 1;

@@ -2,7 +2,8 @@
 //!
 //! Lives on: the metadata shard. Each announcement holds the complete set, so a later one corrects
 //! any that was lost. It is a call rather than a one-way message because older versions tolerate
-//! only unknown calls.
+//! only unknown calls. In a large cluster, the relay of leaders (`leader_relay.rs`) takes the place
+//! of repeating an empty set.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -17,8 +18,9 @@ use rpc::{CallError, CallFailure, PeerId};
 use runtime::shards::ShardId;
 use runtime::sync::Notify;
 use runtime::task::{self, Class};
-use runtime::time::timeout;
+use runtime::time::{Instant, timeout};
 
+use crate::leader_relay::{is_large, relays};
 use crate::messages::{OFFLINE_REPLICAS, decode_call, encode};
 use crate::shard::ClusterShard;
 
@@ -42,15 +44,20 @@ pub(crate) struct OfflineReports {
 /// Runs for the life of the metadata shard.
 pub(crate) async fn run_announcer_loop(shard: Rc<ClusterShard>) {
     let Some(cluster) = shard.cluster().cloned() else { return };
-    let mut pause = INTERVAL;
+    let (mut pause, started) = (INTERVAL, Instant::now());
     loop {
-        let _ = timeout(pause, shard.offline_reports.changed.notified()).await;
+        let is_repeated = timeout(pause, shard.offline_reports.changed.notified()).await.is_err();
         if !cluster.member.is_registered() {
             continue;
         }
         let image = shard.metadata_writer().latest();
         let offline = image.offline.of(image.node).iter();
         let offline: Announcement = offline.map(|(id, group)| (*id, group.0)).collect();
+        // A new cluster needs a moment to finalize the format version that allows the relay.
+        let is_starting = is_large(&shard, &image) && started.elapsed() < IDLE_INTERVAL;
+        if offline.is_empty() && is_repeated && (is_starting || relays(&shard, true)) {
+            continue;
+        }
         let body = encode(&offline);
         let others = image.live_nodes().filter(|(node, _)| node.0 != image.node.0);
         let calls = others.map(|(node, _)| {

@@ -1,6 +1,6 @@
 //! State shared by all shards of a node.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use authentication::{NodeAuthentication, SettingError};
@@ -16,6 +16,9 @@ use crate::log_levels::LogLevels;
 use crate::memory::{HostMemory, MemoryBudget};
 use crate::metrics::NodeMetrics;
 use crate::space_plan::SpacePlan;
+
+/// See [`NodeContext::relay_nodes_min`].
+const RELAY_NODES_MIN: usize = 9;
 
 /// The node's shared state. Read-only, except for a few flags and values that are set once.
 #[derive(Debug)]
@@ -45,6 +48,9 @@ pub struct NodeContext {
     /// The node is recovering from a lost majority (`broker/src/node/lost_majority.rs`). Valid once shard 0
     /// has opened the data directory.
     pub is_recovering_alone: AtomicBool,
+    /// The cluster size from which the metadata leader relays leader announcements. It must be the
+    /// same on all nodes, so only the simulator changes it.
+    pub relay_nodes_min: AtomicUsize,
     /// The error that terminated the node.
     pub failure: OnceLock<String>,
     /// Connection limits, counted over all shards.
@@ -90,6 +96,7 @@ impl NodeContext {
             bound: OnceLock::new(),
             registry_address: OnceLock::new(),
             is_recovering_alone: AtomicBool::new(false),
+            relay_nodes_min: AtomicUsize::new(RELAY_NODES_MIN),
             failure: OnceLock::new(),
             descriptors: OnceLock::new(),
             space: OnceLock::new(),

@@ -12,6 +12,7 @@ use runtime::shards::ShardId;
 use runtime::time::Instant;
 use serde::{Deserialize, Serialize};
 
+use crate::delta::changed_entries;
 use crate::ids::{NodeId, RaftGroupId};
 use crate::image::{Image, hosting_shard};
 
@@ -84,6 +85,21 @@ impl Image {
     pub fn suspicion_wait_left(&self, now: Instant) -> Option<Duration> {
         let ends = self.suspected_leaders.values().map(|since| *since + SUSPICION_WAIT_MAX);
         ends.max().map(|end| end.saturating_duration_since(now)).filter(|left| !left.is_zero())
+    }
+
+    /// The known leaders that are not silent, as announcements. With `before`, only those that this
+    /// would not have returned for that image.
+    pub fn leaders_since(&self, before: Option<&Image>) -> Vec<LeaderAnnouncement> {
+        let announcement = |group: &RaftGroupId| {
+            let view = self.groups.get(group).filter(|_| !self.silent_leaders.contains(group))?;
+            let (leader, isr) = (Some(view.leader?), view.isr.as_deref().map(<[NodeId]>::to_vec));
+            Some(LeaderAnnouncement { group: group.0, leader, term: view.term, isr })
+        };
+        let Some(before) = before else {
+            return self.groups.keys().filter_map(announcement).collect();
+        };
+        let changed = changed_entries(&before.groups, &self.groups).map(|(group, ..)| group);
+        changed.chain(&before.silent_leaders).filter_map(announcement).collect()
     }
 
     /// Whether an announcement may change the image. A cheap filter: most are repetitions.
@@ -186,6 +202,17 @@ mod tests {
         );
         assert_eq!(image.groups[&RaftGroupId(1)].leader, Some(NodeId(1)));
         assert!(image.note_leader(announced(1, 2, 3)));
+    }
+
+    #[test]
+    fn the_leaders_since_an_image_are_those_that_changed_or_are_no_longer_silent() {
+        let (mut before, mut after) = (image(), image());
+        assert_eq!(before.leaders_since(None), [announced(1, 2, 1), announced(2, 2, 1)]);
+        after.note_leader(announced(2, 1, 2));
+        assert_eq!(after.leaders_since(Some(&before)), [announced(2, 1, 2)]);
+        before.silent_leaders.insert(RaftGroupId(1));
+        assert_eq!(before.leaders_since(None), [announced(2, 2, 1)]);
+        assert_eq!(after.leaders_since(Some(&before)), [announced(2, 1, 2), announced(1, 2, 1)]);
     }
 
     #[test]

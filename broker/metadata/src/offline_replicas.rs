@@ -42,6 +42,11 @@ impl OfflineReplicas {
         self.by_node.insert(node, Arc::new(NodeReplicas { partitions, count_by_group }));
     }
 
+    /// The nodes that have offline replicas.
+    pub fn nodes(&self) -> impl Iterator<Item = NodeId> + '_ {
+        self.by_node.keys().copied()
+    }
+
     /// The offline replicas of `node`.
     pub fn of(&self, node: NodeId) -> &OfflineSet {
         static NONE: OfflineSet = OfflineSet::new();

@@ -80,6 +80,7 @@ mutants! {
     OtherReplicasNotRead = "other-replicas-not-read",
     ProducersForgotten = "producers-forgotten",
     RemovalKeepsEpoch = "removal-keeps-epoch",
+    RelayOmitsChanges = "relay-omits-changes",
     RemovedLogStaysCheckpointed = "removed-log-stays-checkpointed",
     ReplacedTailComesBack = "replaced-tail-comes-back",
     ReplaySkipsBatches = "replay-skips-batches",

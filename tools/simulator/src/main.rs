@@ -32,6 +32,8 @@ mod producer;
 #[cfg(simulation)]
 mod requests;
 #[cfg(simulation)]
+mod scale;
+#[cfg(simulation)]
 mod scenario;
 #[cfg(simulation)]
 mod seeds;

@@ -84,6 +84,8 @@ pub const ALL: &[MutantSpec] = &[
     .with(&[Feature::ModernGroups]),
     in_cluster(Mutant::CleanerDropsUnchangedBatches, "a rewritten segment lacks its first batches")
         .with(&[Feature::Compaction]),
+    in_cluster(Mutant::RelayOmitsChanges, "the metadata leader does not pass on new leaders")
+        .with(&[Feature::RelayedLeaders]),
     in_cluster(Mutant::StraysStay, "stray directories of deleted topics are kept"),
     in_cluster(Mutant::ReplicasDiffer, "a replica has another leader epoch in its segments"),
     in_cluster(Mutant::CommittedWithoutMajority, "a leader commits entries that only it has"),

@@ -2,7 +2,7 @@
 
 use crate::cluster::{Feature, Features};
 use crate::scenario::{self, Verdict};
-use crate::{cluster, kept, log, mutants};
+use crate::{cluster, kept, log, mutants, scale};
 use clap::Parser;
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -45,6 +45,11 @@ struct Args {
     /// caught
     #[arg(long)]
     mutants: bool,
+    /// Count the groups, connections, messages and memory of one large cluster, and of a failover
+    #[arg(long, conflicts_with_all = ["cluster", "kept", "mutants", "seeds", "meta"])]
+    scale: bool,
+    #[command(flatten)]
+    size: scale::Size,
 }
 
 #[derive(Default)]
@@ -74,6 +79,9 @@ pub fn main() -> ExitCode {
     }
     if let Some(filter) = &args.log {
         log::print(filter);
+    }
+    if args.scale {
+        return scale::run(args.seed.unwrap_or(args.first), args.size);
     }
     if args.kept {
         return run_regression_seeds();

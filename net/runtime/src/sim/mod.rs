@@ -66,6 +66,6 @@ pub(crate) mod time;
 pub use bit_flip::BitFlip;
 pub use disk::Disk;
 pub use disk_faults::{DiskFaults, DiskOperation, FaultRule};
-pub use network::NetworkFaults;
+pub use network::{NetworkFaults, Traffic};
 pub use node::{Crash, NodeHandle};
 pub use world::{World, WorldOptions, current_time_and_node};

@@ -192,6 +192,12 @@ impl TcpStream {
     }
 
     pub async fn write_all(&self, bufs: &mut Vec<Bytes>) -> io::Result<()> {
+        if self.connection.borrow().joins_nodes() {
+            let kernel = Kernel::current();
+            let traffic = &mut kernel.network.borrow_mut().traffic;
+            traffic.writes += 1;
+            traffic.bytes += bufs.iter().map(|buf| buf.len() as u64).sum::<u64>();
+        }
         while let Some(first) = bufs.first_mut() {
             let len = poll_fn(|cx| {
                 let mut c = self.connection.borrow_mut();

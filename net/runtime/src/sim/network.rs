@@ -47,8 +47,20 @@ impl Default for NetworkFaults {
     }
 }
 
+/// The use of the network between nodes, without the driver.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Traffic {
+    /// The connections that are open at both ends.
+    pub connections: usize,
+    /// Calls of `write_all` so far.
+    pub writes: u64,
+    /// The bytes of those calls.
+    pub bytes: u64,
+}
+
 #[derive(Default)]
 pub(super) struct Network {
+    pub traffic: Traffic,
     pub faults: NetworkFaults,
     /// The blocked directions, as (from, to).
     pub cuts: BTreeSet<(usize, usize)>,
@@ -132,6 +144,12 @@ impl End {
 }
 
 impl Connection {
+    /// Whether both ends belong to different nodes, and neither to the driver.
+    pub fn joins_nodes(&self) -> bool {
+        let [one, other] = [0, 1].map(|side| self.ends[side].location.node);
+        one != other && one > 0 && other > 0
+    }
+
     /// Room for more bytes from `side`.
     pub fn room(&self, side: usize) -> usize {
         let pipe = &self.pipes[side];

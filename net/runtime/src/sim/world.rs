@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::disk_faults::DiskFaults;
 use super::kernel::{Event, Kernel, Location};
-use super::network::NetworkFaults;
+use super::network::{NetworkFaults, Traffic};
 use super::node::{self, Crash, NodeHandle};
 use crate::task::Class;
 use crate::time::Instant;
@@ -122,6 +122,16 @@ impl World {
     /// Polls and events so far.
     pub fn steps(&self) -> u64 {
         self.kernel.steps()
+    }
+
+    /// The traffic between nodes so far, and their open connections.
+    pub fn traffic(&self) -> Traffic {
+        let network = self.kernel.network.borrow();
+        let open = network.connections.iter().filter_map(std::rc::Weak::upgrade).filter(|it| {
+            let connection = it.borrow();
+            connection.joins_nodes() && connection.ends.iter().all(|end| !end.closed)
+        });
+        Traffic { connections: open.count(), ..network.traffic }
     }
 
     /// A number in `0..bound` out of the world's seed, for scenarios.

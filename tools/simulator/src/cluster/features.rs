@@ -47,6 +47,8 @@ pub enum Feature {
     Access,
     /// Partitions move between shards, and the balancer runs
     Balancing,
+    /// The metadata leader relays leader announcements, as in a large cluster
+    RelayedLeaders,
     /// Check: partitions with a healthy majority accept writes during faults
     Progress,
     /// Check: members of the ISR have the acknowledged records
@@ -71,6 +73,7 @@ impl Feature {
             Feature::Registry => 25,
             Feature::SmallBudget => 20,
             Feature::Balancing => 20,
+            Feature::RelayedLeaders => 25,
             Feature::SmallVolume => 5,
         }
     }

@@ -383,6 +383,9 @@ impl Cluster {
         let (config, _) = NodeConfig::from_properties(&text).expect("the plan's configuration");
         self.check_last_exit(index);
         let context = NodeContext::new(config, shards, |_| ());
+        if self.has(Feature::RelayedLeaders) {
+            context.relay_nodes_min.store(0, std::sync::atomic::Ordering::Relaxed);
+        }
         self.incarnations.borrow_mut()[index] = Some(context.clone());
         self.starts.borrow_mut()[index] += 1;
         self.nodes[index].start(shards, move |shard| shard_main(shard, context.clone()));
