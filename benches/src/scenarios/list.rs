@@ -12,8 +12,9 @@ use crate::systems::{Durability, Place, System};
 /// Scenarios that share the running nodes of a block.
 pub const SHARED: &[u8] = &[1, 2, 3, 4, 5, 6, 9, 12, 13, 17, 18, 21, 32];
 /// Scenarios that start their own nodes. Scenarios 14 and 20 need a cluster.
-pub const OWN: &[u8] =
-    &[10, 14, 15, 20, 30, 31, 35, 36, 38, 40, 41, 42, 50, 51, 52, 53, 55, 56, 57, 60, 61, 62];
+pub const OWN: &[u8] = &[
+    10, 14, 15, 20, 30, 31, 35, 36, 38, 40, 41, 42, 50, 51, 52, 53, 55, 56, 57, 60, 61, 62, 65, 66,
+];
 const CLUSTER_NODES_MIN: u16 = 3;
 
 pub fn title(number: u8) -> &'static str {
@@ -55,6 +56,8 @@ pub fn title(number: u8) -> &'static str {
         60 => "moves between shards: a topic is spread after a restart with two shards",
         61 => "reassignment: every one-record partition moves to the next of three nodes",
         62 => "balancer: time and CPU until it has evened out two shards",
+        65 => "checkpoints and a clean stop with many partitions, one of them written",
+        66 => "compaction of keys that were written twice",
         _ => "unknown",
     }
 }
@@ -98,6 +101,8 @@ pub fn run_own(
         35 if system == System::Millrace => super::scrape::run(place, settings),
         36 if system == System::Millrace => super::registry::run(place, settings),
         38 if system == System::Millrace => super::console_search::run(place, settings),
+        65 if system == System::Millrace => super::checkpoints::run(place, settings),
+        66 => super::compaction::run(system, place, settings),
         40 => super::encryption::ingest(system, durabilities, place, settings),
         41 => super::encryption::handshakes(system, durabilities, place, settings),
         42 if system == System::Millrace => super::acls::run(durabilities, place, settings),

@@ -2,7 +2,9 @@
 
 mod acls;
 mod catch_up;
+mod checkpoints;
 mod cold_start;
+mod compaction;
 mod console_search;
 mod curve;
 mod encryption;

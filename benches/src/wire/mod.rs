@@ -10,6 +10,7 @@ mod fetch;
 mod header;
 mod moves;
 mod produce;
+mod setup;
 mod transactions;
 
 pub use admin::{Admin, text};

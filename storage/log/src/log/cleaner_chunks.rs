@@ -60,7 +60,7 @@ impl Chunk {
                 batches.iter().map(|it| work(&mut state, it)).collect();
             results.map(|results| (state, results))
         };
-        if self.fits_a_slice() { run() } else { task::compute(run).await }
+        if self.fits_a_slice() { run() } else { task::compress(run).await }
     }
 
     fn fits_a_slice(&self) -> bool {

@@ -1,0 +1,100 @@
+//! Scenario 65: the cost of a checkpoint and of a clean stop when all partitions hold records and
+//! only one is written.
+
+use std::path::Path;
+use std::time::{Duration, Instant, SystemTime};
+
+use anyhow::{Context, Result, ensure};
+use bytes::Bytes;
+use record::BatchBuilder;
+
+use super::Settings;
+use crate::host::Snapshot;
+use crate::sample::Sample;
+use crate::systems::{Cluster, Durability, Place, System};
+use crate::wire::{Admin, PartitionBatch};
+
+const COUNTS: [i32; 2] = [2_000, 20_000];
+const TOPIC: &str = "idle";
+const PARTITIONS_PER_REQUEST: i32 = 1_000;
+/// Checkpoints per measurement; CPU time is counted in ticks of 10 ms.
+const CHECKPOINTS: u32 = 25;
+const CHECKPOINT_LIMIT: Duration = Duration::from_secs(600);
+
+pub fn run(place: &Place, settings: &Settings) -> Result<Vec<Sample>> {
+    let place = &Place { nodes: 1, ..place.clone() };
+    let counts = match (settings.partitions.is_empty(), settings.quick) {
+        (false, _) => &settings.partitions[..],
+        (true, true) => &COUNTS[..1],
+        (true, false) => &COUNTS,
+    };
+    let run_count = |count: &i32| {
+        let dir = tempfile::Builder::new().prefix("checkpoints-").tempdir_in(&place.dir)?;
+        let mut cluster = Cluster::format(System::Millrace, dir.path(), place)?;
+        let member = &cluster.members()[0];
+        let properties = std::fs::read_to_string(member.config_file())?;
+        member.configure(&format!("{properties}\nmillrace.checkpoint.interval.ms=100\n"))?;
+        cluster.start()?;
+        measure(&mut cluster, *count, place).with_context(|| cluster.log_tail())
+    };
+    counts.iter().map(run_count).collect()
+}
+
+fn measure(cluster: &mut Cluster, count: i32, place: &Place) -> Result<Sample> {
+    let mut admin = cluster.ready()?;
+    admin.create_topic(TOPIC, count, 1, &[])?;
+    admin.wait_for_leaders(TOPIC, count)?;
+    let mut builder = BatchBuilder::new();
+    builder.push(crate::clock::wall_ms(), None, Some(&[7; 100]), &[])?;
+    let batch = Bytes::copy_from_slice(builder.finish()?);
+    for first in (0..count).step_by(PARTITIONS_PER_REQUEST as usize) {
+        let partitions = first..count.min(first + PARTITIONS_PER_REQUEST);
+        let batches =
+            partitions.map(|partition| PartitionBatch { partition, batch: batch.clone() });
+        admin.produce_batches(TOPIC, &batches.collect::<Vec<_>>())?;
+    }
+    let file = cluster.members()[0].data().join(".millrace/wal-0/checkpoint");
+    // The first two may have begun before the last partition was written.
+    (0..3).try_for_each(|_| write_and_await_checkpoint(&mut admin, &file, false).map(drop))?;
+
+    let pids = cluster.pids();
+    let start = Snapshot::take(&pids, &place.dir);
+    (0..CHECKPOINTS)
+        .try_for_each(|_| write_and_await_checkpoint(&mut admin, &file, false).map(drop))?;
+    let usage = start.until(&Snapshot::take(&pids, &place.dir));
+    let mut longest = Duration::ZERO;
+    for _ in 0..CHECKPOINTS {
+        longest = longest.max(write_and_await_checkpoint(&mut admin, &file, true)?);
+    }
+    admin.produce_until_acknowledged(TOPIC, 0, CHECKPOINT_LIMIT)?;
+    drop(admin);
+    let stopping = Instant::now();
+    cluster.stop()?;
+    let stop = stopping.elapsed();
+
+    let point = format!("{count} partitions");
+    let mut sample = Sample::new(65, &point, System::Millrace, Durability::Synced);
+    let each = |total: f64| total / f64::from(CHECKPOINTS);
+    sample.set("CPU per checkpoint", each(usage.broker_cpu_s * 1e3));
+    sample.set("written per checkpoint", each(usage.broker_write_bytes as f64 / 1024.0));
+    sample.set("shard held, longest", longest.as_secs_f64() * 1e3);
+    sample.set("clean stop", stop.as_secs_f64() * 1e3);
+    sample.set("resident", usage.rss_bytes as f64 / f64::from(1 << 20));
+    sample.usage = usage;
+    Ok(sample)
+}
+
+/// Writes one record and waits for the next checkpoint. Returns the slowest probe meanwhile.
+fn write_and_await_checkpoint(admin: &mut Admin, file: &Path, probes: bool) -> Result<Duration> {
+    let modified = || -> Option<SystemTime> { std::fs::metadata(file).ok()?.modified().ok() };
+    let (before, began, mut longest) = (modified(), Instant::now(), Duration::ZERO);
+    admin.produce_until_acknowledged(TOPIC, 0, CHECKPOINT_LIMIT)?;
+    while modified() == before {
+        ensure!(began.elapsed() < CHECKPOINT_LIMIT, "{} is not replaced", file.display());
+        match probes {
+            true => longest = longest.max(admin.probe()?),
+            false => std::thread::sleep(Duration::from_millis(2)),
+        }
+    }
+    Ok(longest)
+}

@@ -1,0 +1,71 @@
+//! Blocking requests with which scenarios prepare and inspect large amounts of data.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+use protocol::messages::incremental_alter_configs_request::{
+    AlterConfigsResource, AlterableConfig,
+};
+use protocol::messages::{ApiVersionsRequest, IncrementalAlterConfigsRequest};
+
+use super::{
+    Admin, FetchPosition, PartitionBatch, encode_fetch, encode_produce, parse_fetch, parse_produce,
+    text,
+};
+
+const TOPIC_RESOURCE: i8 = 2;
+const BROKER_RESOURCE: i8 = 4;
+const FETCH_BYTES: i32 = 8 << 20;
+/// The pause between two probes, by which the result may be too low.
+const PROBE_PAUSE: Duration = Duration::from_micros(500);
+
+impl Admin {
+    /// Sets a config of a topic, or without one, of all brokers.
+    pub fn set_config(&mut self, topic: Option<&str>, key: &str, value: &str) -> Result<()> {
+        let config = AlterableConfig::default().with_name(text(key)).with_value(Some(text(value)));
+        let resource = AlterConfigsResource::default()
+            .with_resource_type(if topic.is_some() { TOPIC_RESOURCE } else { BROKER_RESOURCE })
+            .with_resource_name(text(topic.unwrap_or_default()))
+            .with_configs(vec![config]);
+        let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
+        for result in self.call(1, &request)?.responses {
+            ensure!(result.error_code == 0, "setting {key}: error {}", result.error_code);
+        }
+        Ok(())
+    }
+
+    /// Produces batches to partitions that this node leads.
+    pub fn produce_batches(&mut self, topic: &str, batches: &[PartitionBatch]) -> Result<()> {
+        self.send(&encode_produce(1, topic, batches).concat())?;
+        let mut error = 0;
+        parse_produce(&self.receive()?, |code| error = if code == 0 { error } else { code })?;
+        ensure!(error == 0, "producing to {topic}: error {error}");
+        Ok(())
+    }
+
+    /// The number of records in the batches of partition 0 that begin before `end`.
+    pub fn count_records_before(&mut self, topic: &str, end: i64) -> Result<i64> {
+        let (mut offset, mut count) = (0, 0);
+        while offset < end {
+            let position = FetchPosition { partition: 0, offset };
+            self.send(&encode_fetch(1, topic, &[position], FETCH_BYTES)?.concat())?;
+            let (asked, mut results) = (offset, Vec::new());
+            parse_fetch(&self.receive()?, |result| results.push(result))?;
+            let batches = results.iter().flat_map(|result| record::batches(&result.records));
+            for header in batches.map_while(Result::ok).map(|batch| batch.header) {
+                count += if header.base_offset < end { i64::from(header.records_count) } else { 0 };
+                offset = header.next_offset();
+            }
+            ensure!(offset > asked, "a fetch of {topic} at offset {asked} returned no batch");
+        }
+        Ok(count)
+    }
+
+    /// Pauses briefly, and returns the round trip of a request that needs no work.
+    pub fn probe(&mut self) -> Result<Duration> {
+        std::thread::sleep(PROBE_PAUSE);
+        let sent = Instant::now();
+        self.call(0, &ApiVersionsRequest::default())?;
+        Ok(sent.elapsed())
+    }
+}
