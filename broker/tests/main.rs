@@ -30,6 +30,7 @@ mod group_protocols;
 mod hanging_transactions;
 mod health;
 mod hosts;
+mod import;
 mod installation;
 mod large_requests;
 mod limits;

@@ -58,6 +58,12 @@ pub enum Command {
         "millrace cluster config set log.retention.ms=86400000",
     ))]
     Cluster(cluster::Command),
+    /// Load the topics and group offsets of a stopped Kafka cluster from its data directories
+    #[command(after_help = examples!(
+        "millrace import /mnt/kafka-1 /mnt/kafka-2 /mnt/kafka-3 --dry-run",
+        "millrace import /var/lib/kafka --kafka-config server.properties -b millrace-1:9092",
+    ))]
+    Import(crate::import::Args),
     /// Allow and deny operations
     #[command(subcommand)]
     #[command(after_help = examples!(
@@ -109,6 +115,7 @@ pub fn run(command: Command) -> i32 {
         Command::Schema(command) => schema::run(command),
         Command::Txn(command) => txn::run(command),
         Command::Cluster(command) => cluster::run(command),
+        Command::Import(args) => crate::import::run(args),
         Command::Acl(command) => acl::run(command),
         Command::User(command) => user::run(command),
         Command::Role(command) => role::run(command),

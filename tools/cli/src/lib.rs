@@ -22,6 +22,7 @@ mod escape;
 mod examples;
 mod group;
 mod health;
+mod import;
 mod interrupt;
 mod metrics;
 mod nodes;
@@ -48,6 +49,7 @@ mod wait;
 
 pub use balance::balance as plan_balance;
 pub use command::{Command, run};
+pub use import::{LoadArgs, load};
 pub use output::{note, print_line};
 pub use plan::{NoPlan, Step, drain as plan_drain};
 pub use wait::wait_for_nodes;

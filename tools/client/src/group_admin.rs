@@ -24,7 +24,7 @@ use protocol::{ErrorCode, StrBytes};
 use std::collections::BTreeMap;
 
 /// From version 10, OffsetCommit names topics by id only.
-const OFFSET_COMMIT_BY_NAME_MAX: i16 = 9;
+pub(crate) const OFFSET_COMMIT_BY_NAME_MAX: i16 = 9;
 /// The generation of a commit that does not come from a member.
 const NO_GENERATION: i32 = -1;
 const CLASSIC: &str = "classic";

@@ -68,7 +68,7 @@ fn write_value(mut buffer: BytesMut, transaction: &Transaction) -> Bytes {
 }
 
 /// The transactional id of a key, or `None` for an unknown key type.
-pub(crate) fn read_key(key: &[u8]) -> Result<Option<&str>, RecordError> {
+pub fn read_key(key: &[u8]) -> Result<Option<&str>, RecordError> {
     let mut fields = FieldReader::new("a transaction log key", key);
     match fields.i16()? {
         KEY_TYPE => fields.string().map(Some),
@@ -76,7 +76,8 @@ pub(crate) fn read_key(key: &[u8]) -> Result<Option<&str>, RecordError> {
     }
 }
 
-pub(crate) fn read_value(value: &[u8]) -> Result<Transaction, RecordError> {
+/// The transaction in a record's value.
+pub fn read_value(value: &[u8]) -> Result<Transaction, RecordError> {
     let mut fields = FieldReader::new(WHAT, value);
     let is_flexible = fields.version(FLEXIBLE_VERSION)? == FLEXIBLE_VERSION;
     let producer = Producer { id: fields.i64()?, epoch: fields.i16()? };

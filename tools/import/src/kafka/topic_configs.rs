@@ -1,0 +1,61 @@
+//! Decides which configs an imported topic gets.
+
+use std::collections::BTreeMap;
+
+use config::{BrokerValues, TopicOverrides};
+
+/// The keys that decide which records a topic keeps and accepts. Where the source's brokers changed
+/// their defaults, topics get them as their own, because the target's brokers may not have them.
+const INHERITED: [&str; 9] = [
+    "cleanup.policy",
+    "compression.type",
+    "delete.retention.ms",
+    "max.compaction.lag.ms",
+    "max.message.bytes",
+    "message.timestamp.type",
+    "min.compaction.lag.ms",
+    "retention.bytes",
+    "retention.ms",
+];
+
+/// The values of [`INHERITED`] that these broker configs change.
+pub(super) fn inherited(broker_configs: &BTreeMap<String, String>) -> BTreeMap<String, String> {
+    let effective = |configs: &BTreeMap<String, String>| {
+        let mut broker = BrokerValues::default();
+        broker.set_dynamic(configs, &BTreeMap::new());
+        let entries = TopicOverrides::default().describe(&broker).into_iter();
+        let entries = entries.filter(|entry| INHERITED.contains(&entry.name.as_str()));
+        entries.filter_map(|entry| Some((entry.name, entry.value?))).collect::<BTreeMap<_, _>>()
+    };
+    let (defaults, mut changed) = (effective(&BTreeMap::new()), effective(broker_configs));
+    changed.retain(|key, value| defaults.get(key) != Some(&*value));
+    changed
+}
+
+/// The configs to create a topic with. Those that cannot be kept are added to `warnings`.
+pub(super) fn topic_configs(
+    topic: &str,
+    inherited: &BTreeMap<String, String>,
+    own: BTreeMap<String, String>,
+    warnings: &mut Vec<String>,
+) -> BTreeMap<String, String> {
+    let mut configs = inherited.clone();
+    for (key, value) in own {
+        let is_tiering = key.starts_with("remote.") || key.starts_with("local.retention.");
+        if key == "remote.storage.enable" && value.trim().eq_ignore_ascii_case("true") {
+            warnings.push(format!(
+                "not imported: the records of topic {topic} that are only in remote storage, and its tiering configs"
+            ));
+        }
+        // Throttles name the brokers of the source.
+        if is_tiering || key.ends_with(".replication.throttled.replicas") {
+            continue;
+        }
+        match TopicOverrides::from_request([(key.as_str(), Some(value.as_str()))]) {
+            Ok(_) => drop(configs.insert(key, value)),
+            Err(_) => warnings
+                .push(format!("not imported: the unsupported config {key} of topic {topic}")),
+        }
+    }
+    configs
+}

@@ -1,0 +1,77 @@
+//! What an import reads from.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use client::CopiedOffset;
+
+use crate::error::ImportError;
+
+/// Topics and group offsets that do not change while they are read.
+pub trait Source: Sync {
+    /// Everything that is to be imported.
+    fn inventory(&self) -> &Inventory;
+
+    /// Reads a partition from the batch that holds `offset`, or from the first batch after it.
+    /// `topic` is an index into [`Inventory::topics`].
+    fn open(
+        &self,
+        topic: usize,
+        partition: usize,
+        offset: i64,
+    ) -> Result<Box<dyn BatchReader + '_>, ImportError>;
+
+    /// Called after the copy and before the promotion. Returns the warnings that reading added.
+    fn finish(&self) -> Result<Vec<String>, ImportError>;
+}
+
+/// The batches of one partition in offset order, with any gaps.
+pub trait BatchReader {
+    /// Exactly one batch, or `None` at [`SourcePartition::end`].
+    fn next_batch(&mut self) -> Result<Option<Bytes>, ImportError>;
+}
+
+/// The contents of a [`Source`].
+#[derive(Clone, Debug, Default)]
+pub struct Inventory {
+    pub topics: Vec<SourceTopic>,
+    /// The committed offsets of each group, sorted by topic.
+    pub group_offsets: BTreeMap<String, Vec<CopiedOffset>>,
+    /// The dynamic configs of each group.
+    pub group_configs: BTreeMap<String, BTreeMap<String, String>>,
+    /// The first producer id that the source never handed out, or 0.
+    pub next_producer_id: i64,
+    /// What is not imported, and anything else that the operator should know.
+    pub warnings: Vec<String>,
+}
+
+/// A topic of a [`Source`].
+#[derive(Clone, Debug)]
+pub struct SourceTopic {
+    pub name: String,
+    /// Identifies the topic and its contents in at most 512 bytes. An import resumes only into a
+    /// topic that was created for the same identity.
+    pub identity: String,
+    pub replication: i16,
+    pub configs: BTreeMap<String, String>,
+    pub partitions: Vec<SourcePartition>,
+}
+
+/// A partition of a [`SourceTopic`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct SourcePartition {
+    pub log_start: i64,
+    /// The offset after the last batch; at least `log_start`.
+    pub end: i64,
+    /// The approximate size, for progress.
+    pub bytes: u64,
+    /// The timestamp of the first batch, if it is known.
+    pub first_timestamp_ms: Option<i64>,
+}
+
+impl SourceTopic {
+    /// The approximate size of all partitions.
+    pub fn bytes(&self) -> u64 {
+        self.partitions.iter().map(|partition| partition.bytes).sum()
+    }
+}
