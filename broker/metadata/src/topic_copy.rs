@@ -79,7 +79,8 @@ impl Topic {
 
     /// The records that recreate [`Topic::copy`] in a snapshot.
     pub(crate) fn copy_records(&self) -> impl Iterator<Item = MetadataRecord> {
-        let records = self.copy.iter().flat_map(|copy| {
+        let copy = self.copy.iter().filter(|_| !runtime::Mutant::ReadOnlyNotInSnapshot.is_on());
+        let records = copy.flat_map(|copy| {
             let (topic, source) = (self.id, copy.source.clone());
             let promotion = (!copy.is_read_only).then_some(CopyRecord::Promote { topic });
             [CopyRecord::Begin { topic, writer: copy.writer, source }].into_iter().chain(promotion)

@@ -176,6 +176,10 @@ pub const ALL: &[MutantSpec] = &[
         "a batch opens a transaction without asking its coordinator",
     )
     .with(&[Feature::Transactions]),
+    in_cluster(Mutant::CopiedTransactionsStayOpen, "promotion aborts no transaction of the source")
+        .with(&[Feature::TopicCopy]),
+    in_cluster(Mutant::ReadOnlyNotInSnapshot, "a metadata snapshot forgets that a topic is a copy")
+        .with(&[Feature::TopicCopy]),
     in_cluster(Mutant::AbortsNotIndexed, "a flush writes no transaction index")
         .with(&[Feature::Transactions]),
     in_cluster(Mutant::CopyForgetsAborts, "copied and repaired segments have no transaction index")

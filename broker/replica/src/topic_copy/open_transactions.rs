@@ -27,7 +27,7 @@ pub(crate) async fn abort_copied_transactions(shard: &Rc<ReplicaShard>) {
     for partition in found.iter().filter(|it| shard.still_has(it)) {
         markers.extend(abort_markers(partition).into_iter().map(|marker| (partition.id, marker)));
     }
-    if markers.is_empty() {
+    if markers.is_empty() || runtime::Mutant::CopiedTransactionsStayOpen.is_on() {
         return;
     }
     let results = shard.transactions().write_markers(markers, COMMIT_TIMEOUT).await;

@@ -19,6 +19,8 @@ pub enum Feature {
     ShareGroup,
     /// Schema registries that race for ids, and a topic that validates them
     Registry,
+    /// A log is copied into a read-only topic at its offsets, which is then promoted
+    TopicCopy,
     /// Every crash keeps the page cache, and some come right after an acknowledgement
     ProcessCrashes,
     /// More idempotent producers than `millrace.producer.ids.max`
@@ -66,6 +68,7 @@ impl Feature {
             Feature::Progress | Feature::Isr | Feature::Watermarks | Feature::Complete => 100,
             Feature::Scrubber | Feature::Transactions => 50,
             Feature::Retention | Feature::Compaction | Feature::Memory => 30,
+            Feature::TopicCopy => 25,
             Feature::ShareGroup | Feature::ModernGroups | Feature::Access => 25,
             Feature::BitRot | Feature::LaggingReplica => 25,
             Feature::FailingPartition | Feature::WalTail => 20,

@@ -42,6 +42,7 @@ mod rot;
 mod run;
 mod share;
 mod stored;
+mod topic_copy;
 mod topic_kind;
 mod transactional;
 mod transactions;

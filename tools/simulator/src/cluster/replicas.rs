@@ -19,7 +19,8 @@ pub fn are_the_same(cluster: &Rc<Cluster>) {
         for path in node.with_disk(|disk| disk.files(".log")) {
             let Some((topic, partition)) = partition_of(&path) else { continue };
             let is_internal = topic.starts_with("__") || topic == registry_log::TOPIC;
-            if is_internal || TopicKind::of(topic) == TopicKind::Compacted {
+            let may_be_compacted = topic == super::topic_copy::TOPIC;
+            if is_internal || may_be_compacted || TopicKind::of(topic) == TopicKind::Compacted {
                 continue;
             }
             let content = node.with_disk(|disk| disk.read(&path)).unwrap_or_default();

@@ -33,6 +33,9 @@ pub fn start_clients(cluster: &Rc<Cluster>) -> Vec<Task<()>> {
     if cluster.has(Feature::Retention) {
         tasks.push(spawn(Class::Latency, retention::change_limit(cluster.clone())));
     }
+    if cluster.has(Feature::TopicCopy) {
+        tasks.push(spawn(Class::Latency, super::topic_copy::run(cluster.clone())));
+    }
     if cluster.has(Feature::ShareGroup) {
         tasks.push(spawn(Class::Latency, share::run(cluster.clone())));
     }

@@ -1,0 +1,6 @@
+//! Copies a generated log into a read-only topic at its offsets, as `millrace import` does.
+
+mod source_log;
+mod workload;
+
+pub use workload::{TOPIC, run};
