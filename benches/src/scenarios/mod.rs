@@ -12,6 +12,7 @@ mod failover;
 mod fan_out;
 mod full_fetch;
 mod groups;
+mod import;
 mod ingest;
 mod large_batches;
 mod large_requests;

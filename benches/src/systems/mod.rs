@@ -7,6 +7,7 @@ mod tls_listener;
 
 pub use cluster::{Cluster, Departure, Place};
 pub use kafka::{KafkaThreads, java as kafka_tool};
+pub use millrace::binary as millrace_binary;
 pub use tls_listener::{add_tls_listeners, tls_address};
 
 use std::process::Command;
