@@ -22,7 +22,7 @@ pub enum ForeignData {
     /// The directory holds Kafka's partitions.
     #[error(
         "{path} holds partitions of Apache Kafka, such as {example}; choose an empty directory and \
-         copy the topics over with a tool such as MirrorMaker"
+         load the topics into the running cluster with `millrace import`"
     )]
     Kafka {
         /// The directory.
