@@ -48,6 +48,19 @@ impl KafkaCode for CommitError {
     }
 }
 
+impl KafkaCode for cluster_link::LinkError {
+    fn code(&self) -> ErrorCode {
+        match self {
+            Self::FormatVersion => ErrorCode::UnsupportedVersion,
+            Self::UnknownLink(_) => ErrorCode::ResourceNotFound,
+            Self::Invalid(_) => ErrorCode::InvalidRequest,
+            Self::Source(_) => ErrorCode::InvalidConfig,
+            // Not retriable, so that a client decides how long to wait.
+            Self::NotDrained(_) => ErrorCode::InvalidTxnState,
+        }
+    }
+}
+
 impl KafkaCode for TopicError {
     fn code(&self) -> ErrorCode {
         match self {

@@ -5,6 +5,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use cluster::ClusterShard;
+use cluster_link::LinkShard;
 use context::{ApiMetrics, NodeContext, Router, ShardMetrics, Sharded};
 use coordinator_runtime::GroupShard;
 use metadata::{Image, ImageDelta};
@@ -47,6 +48,8 @@ pub struct ApiShard {
     pub groups: Rc<GroupShard>,
     /// The share partitions, share sessions and share coordinators.
     pub share: Rc<ShareShard>,
+    /// The links to other clusters.
+    pub links: Rc<LinkShard>,
     /// Used on shard 0 only.
     pub(crate) telemetry: RefCell<ClientTelemetry>,
     /// The listeners, while they accept connections.
@@ -82,6 +85,7 @@ impl ApiShard {
             cluster: groups.cluster.clone(),
             groups: groups.clone(),
             share: ShareShard::new(groups),
+            links: LinkShard::new(groups, crate::handlers::topics::create_topics::decide),
             telemetry: RefCell::new(ClientTelemetry::new(&replicas.node)),
             server: RefCell::new(None),
             sessions: RefCell::new(FetchSessions::new(sessions_max).within(&replicas.node.memory)),

@@ -69,6 +69,8 @@ pub struct Image {
     pub(crate) partition_limits: OrdMap<NodeId, u32>,
     /// What the balancer owns or must leave alone.
     pub balancer: crate::BalancerState,
+    /// Links to other clusters, and their mirror topics.
+    pub links: crate::Links,
     format_version: FormatVersion,
     security: Arc<SecurityImage>,
     pub(crate) topics: Topics,
@@ -154,6 +156,7 @@ impl Image {
             reassignments: Reassignments::default(),
             partition_limits: OrdMap::new(),
             balancer: Default::default(),
+            links: Default::default(),
             format_version: FormatVersion::V1,
             security: Arc::default(),
             topics: Topics::new(defaults.clone()),
@@ -319,6 +322,7 @@ impl Image {
             MetadataRecord::Capacity(CapacityRecord::Partitions { node, partitions_max }) => {
                 self.partition_limits.insert(*node, *partitions_max);
             }
+            MetadataRecord::Link(link) => link.apply_to(self).map_err(contradiction)?,
             MetadataRecord::Fence { node } => self.fence(*node, true),
             MetadataRecord::Unfence { node } => self.fence(*node, false),
             MetadataRecord::RemoveNode { node } => self.remove_node(*node, false),
@@ -380,6 +384,7 @@ impl Image {
                 self.topics.remove(*topic);
                 self.reassignments.forget_topic(*topic);
                 self.balancer.forget_topic(*topic);
+                self.links.forget_topic(*topic);
             }
             MetadataRecord::AlterConfig { resource, changes } => {
                 self.alter_config(resource, changes)?;

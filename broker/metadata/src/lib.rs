@@ -16,6 +16,7 @@ mod group_leaders;
 mod group_partitions;
 mod ids;
 mod image;
+mod links;
 mod nodes;
 mod offline_replicas;
 mod placement;
@@ -39,6 +40,7 @@ pub use ids::{
     LeaderEpoch, METADATA_GROUP, METADATA_SHARD, NodeId, Offset, PartitionId, RaftGroupId, TopicId,
 };
 pub use image::{INTERNAL_TOPICS, Image, ImageError, PartitionPlacement, Topic, hosting_shard};
+pub use links::{Link, LinkRecord, LinkSettings, Links, Mirror, MirrorState};
 pub use nodes::{NodeLink, RegisteredNode, RemovedNode};
 pub use offline_replicas::{OfflineReplicas, OfflineSet};
 pub use placement::{

@@ -166,6 +166,8 @@ pub enum MetadataRecord {
     Capacity(crate::CapacityRecord),
     /// Changes what the balancer owns or must leave alone.
     Balancer(crate::BalancerRecord),
+    /// Changes a link to another cluster, or one of its mirrors.
+    Link(crate::LinkRecord),
 }
 
 impl MetadataRecord {
@@ -178,6 +180,7 @@ impl MetadataRecord {
             MetadataRecord::Copy(_) => FormatVersion::V5,
             MetadataRecord::Capacity(_) => FormatVersion::V5,
             MetadataRecord::Balancer(_) => FormatVersion::V5,
+            MetadataRecord::Link(_) => FormatVersion::V5,
             _ => FormatVersion::V1,
         }
     }

@@ -52,6 +52,7 @@ impl Image {
     pub(crate) fn records_after_topics(&self) -> Vec<MetadataRecord> {
         let mut out = self.reassignments.to_records();
         out.extend(self.balancer.to_records());
+        out.extend(self.links.to_records().map(MetadataRecord::Link));
         for (resource, values) in self.configs.iter() {
             let changes = values
                 .iter()

@@ -43,5 +43,6 @@ async fn sample(shard: Rc<MonitorShard>) -> ShardSample {
     }
     let mut groups = group_positions::read(&shard).await;
     share_positions::read(&shard, &mut groups).await;
-    ShardSample { traffic, partitions, groups: lag::measure(&shard, groups).await }
+    let links = shard.router().service::<cluster_link::LinkShard>().stats().await;
+    ShardSample { traffic, partitions, links, groups: lag::measure(&shard, groups).await }
 }

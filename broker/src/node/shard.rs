@@ -70,6 +70,7 @@ impl Shard {
         shard.replicas.subscribe(&shard.groups);
         shard.replicas.subscribe(&shard.transactions);
         shard.replicas.subscribe(&shard.api.share.coordinators);
+        shard.replicas.subscribe(&shard.api.links);
         shard.replicas.subscribe(&shard.api);
         shard.replicas.subscribe(&shard);
         shard

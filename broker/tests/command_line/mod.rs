@@ -2,5 +2,6 @@
 
 mod administration;
 mod diagnostics;
+mod links;
 mod records;
 mod shell;

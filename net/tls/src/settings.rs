@@ -7,9 +7,10 @@ use std::fmt::Display;
 use std::io::Read;
 use std::path::Path;
 
-use rustls::pki_types::CertificateDer;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
 use crate::signing_key::Keys;
+use crate::store::encode_pem;
 use crate::{Context, Store, StoreError};
 
 const STORE_BYTES_MAX: u64 = 16 << 20;
@@ -35,6 +36,9 @@ const SYSTEM_BUNDLES: [&str; 4] = [
     "/etc/ssl/ca-bundle.pem",
     "/etc/ssl/cert.pem",
 ];
+
+/// The decrypted keys and the certificates of the key stores.
+type KeyMaterial = (Vec<PrivateKeyDer<'static>>, Vec<CertificateDer<'static>>);
 
 /// A configured value with the key that set it, which may have a listener prefix.
 #[derive(Clone, PartialEq, Eq)]
@@ -105,6 +109,30 @@ impl Settings {
         Context::new(self.clone(), self.keys()?, self.trusted()?)
     }
 
+    /// The settings of a client with its stores as unencrypted PEM text, by key. Blocks.
+    pub fn inlined(&self) -> Result<BTreeMap<String, String>, SettingError> {
+        let pem = |all: &[CertificateDer<'_>]| {
+            all.iter().map(|it| encode_pem("CERTIFICATE", it)).collect()
+        };
+        let (keys, certificates) = self.key_material()?;
+        let key_pem = |key: &PrivateKeyDer<'_>| match key {
+            PrivateKeyDer::Pkcs1(_) => encode_pem("RSA PRIVATE KEY", key.secret_der()),
+            PrivateKeyDer::Sec1(_) => encode_pem("EC PRIVATE KEY", key.secret_der()),
+            _ => encode_pem("PRIVATE KEY", key.secret_der()),
+        };
+        let stores: [(&str, String); 3] = [
+            (KEY_TEXTS[0], keys.iter().map(key_pem).collect()),
+            (KEY_TEXTS[1], pem(&certificates)),
+            (TRUST_TEXTS[0], pem(&self.trusted()?)),
+        ];
+        let options =
+            ["ssl.enabled.protocols", "ssl.cipher.suites", "ssl.endpoint.identification.algorithm"];
+        let options =
+            options.into_iter().filter_map(|key| Some((key, self.value(key)?.to_owned())));
+        let all = stores.into_iter().filter(|(_, text)| !text.is_empty()).chain(options);
+        Ok(all.map(|(key, value)| (key.to_owned(), value)).collect())
+    }
+
     /// The setting, unless it is empty.
     pub(crate) fn get(&self, name: &str) -> Option<&Setting> {
         self.0.get(name).filter(|setting| !setting.value.is_empty())
@@ -146,8 +174,18 @@ impl Settings {
     }
 
     fn keys(&self) -> Result<Keys, SettingError> {
+        let first =
+            KEY_FILES.iter().chain(&KEY_TEXTS).find_map(|name| Some((name, self.get(name)?)));
+        let Some((name, first)) = first else { return Ok(Keys::default()) };
+        let (keys, certificates) = self.key_material()?;
+        Keys::new(&keys, &certificates).map_err(|error| match KEY_FILES.contains(name) {
+            true => first.file_error(error),
+            false => first.error(error),
+        })
+    }
+
+    fn key_material(&self) -> Result<KeyMaterial, SettingError> {
         let stores = self.stores(&KEY_FILES, &KEY_TEXTS, "ssl.keystore.password")?;
-        let Some((first, _)) = stores.first() else { return Ok(Keys::default()) };
         let password = self.value("ssl.key.password").or(self.value("ssl.keystore.password"));
         let (mut keys, mut certificates) = (Vec::new(), Vec::new());
         for (label, store) in &stores {
@@ -157,7 +195,7 @@ impl Settings {
             );
             certificates.extend(store.certificates.iter().cloned());
         }
-        Keys::new(&keys, &certificates).map_err(|error| SettingError::new(first, error))
+        Ok((keys, certificates))
     }
 
     fn trusted(&self) -> Result<Vec<CertificateDer<'static>>, SettingError> {

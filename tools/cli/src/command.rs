@@ -64,6 +64,13 @@ pub enum Command {
         "millrace import /var/lib/kafka --kafka-config server.properties -b millrace-1:9092",
     ))]
     Import(crate::import::Args),
+    /// Mirror topics of another cluster, and promote them
+    #[command(subcommand)]
+    #[command(after_help = examples!(
+        "millrace link create dc1 --source kafka-1:9092 --topics orders,payments",
+        "millrace link promote dc1",
+    ))]
+    Link(crate::link::Command),
     /// Allow and deny operations
     #[command(subcommand)]
     #[command(after_help = examples!(
@@ -116,6 +123,7 @@ pub fn run(command: Command) -> i32 {
         Command::Txn(command) => txn::run(command),
         Command::Cluster(command) => cluster::run(command),
         Command::Import(args) => crate::import::run(args),
+        Command::Link(command) => crate::link::run(command),
         Command::Acl(command) => acl::run(command),
         Command::User(command) => user::run(command),
         Command::Role(command) => role::run(command),

@@ -24,6 +24,7 @@ mod group;
 mod health;
 mod import;
 mod interrupt;
+mod link;
 mod metrics;
 mod nodes;
 mod output;

@@ -46,6 +46,37 @@ impl Security {
             transport: None,
         })
     }
+
+    /// The same settings in a form that names no file, for a link to use on other hosts: stores
+    /// become PEM text, and a login becomes plain keys.
+    pub fn self_contained(properties: &Properties) -> Result<Properties, SettingError> {
+        let Security { tls, credentials, .. } = Security::from_properties(properties)?;
+        let mut all = Properties::new();
+        if tls.is_some() {
+            all = Settings::collect(|key| setting(properties, key)).inlined()?;
+        }
+        let mut set = |key: &str, value: &str| all.insert(key.to_owned(), value.to_owned());
+        let login = if credentials.is_some() { "SASL_" } else { "" };
+        set(
+            "security.protocol",
+            &format!("{login}{}", if tls.is_some() { "SSL" } else { "PLAINTEXT" }),
+        );
+        if let Some(credentials) = &credentials {
+            set("sasl.mechanism", credentials.mechanism().name());
+            if let Credentials::Scram { is_token: true, .. } = credentials {
+                set("sasl.tokenauth", "true");
+            }
+            match credentials {
+                Credentials::Plain { user, password }
+                | Credentials::Scram { user, password, .. } => {
+                    set("sasl.username", user);
+                    set("sasl.password", password)
+                }
+                Credentials::Bearer { token } => set("sasl.oauthbearer.token", token),
+            };
+        }
+        Ok(all)
+    }
 }
 
 fn setting(properties: &Properties, key: &str) -> Option<Setting> {

@@ -154,6 +154,12 @@ pub const ALL: &[MutantSpec] = &[
         .with(&[Feature::ShareGroup, Feature::Transactions]),
     in_cluster(Mutant::SecurityNotInSnapshot, "metadata snapshots omit ACLs, users and quotas")
         .with(&[Feature::Access]),
+    in_cluster(Mutant::LinkPromotesUndrained, "a link is promoted before it has copied everything")
+        .with(&[Feature::Link]),
+    in_cluster(Mutant::LinkPromotesWithOldOffsets, "a promotion does not sync the group offsets")
+        .with(&[Feature::Link]),
+    in_cluster(Mutant::LinkResumesPastItsEnd, "a mirror skips an offset after an interruption")
+        .with(&[Feature::Link]),
     in_cluster(Mutant::ScrubberIdle, "corruption that no consumer reads is never found")
         .with(&[Feature::BitRot]),
     in_cluster(Mutant::IsrJoinedEarly, "a replica joins the ISR before it has caught up")

@@ -19,6 +19,7 @@ pub mod fetch;
 pub mod groups;
 pub mod init_producer_id;
 mod leader_hints;
+pub mod links;
 pub mod list_offsets;
 pub mod metadata;
 pub mod offset_for_leader_epoch;

@@ -124,6 +124,7 @@ fn describe(image: &Image, record: &MetadataRecord) -> Option<String> {
     let name = |id: &TopicId| image.topic_by_id(*id).map_or("", |topic| &topic.name);
     Some(match record {
         MetadataRecord::Security(record) => record.to_string(),
+        MetadataRecord::Link(record) => record.to_string(),
         MetadataRecord::CreateTopic { name, partitions, .. } => {
             format!("created topic {name} with {} partition(s)", partitions.len())
         }

@@ -31,6 +31,7 @@ pub struct ShardSample {
     pub traffic: Vec<(TopicId, Traffic)>,
     pub partitions: Vec<PartitionSample>,
     pub groups: Vec<GroupStats>,
+    pub links: Vec<super::LinkStats>,
 }
 
 /// The parts of all shards.
@@ -46,6 +47,7 @@ pub struct Collection {
 impl Collection {
     pub(super) fn assemble(self) -> Snapshot {
         let (mut topics, mut groups) = (BTreeMap::<TopicId, TopicStats>::new(), Vec::new());
+        let mut links = Vec::new();
         for shard in self.shards {
             for (id, traffic) in shard.traffic {
                 let topic = topics.entry(id).or_default();
@@ -60,13 +62,14 @@ impl Collection {
                 if is_leader { &mut topic.partitions } else { &mut topic.followed }.push(stats);
             }
             groups.extend(shard.groups);
+            shard.links.into_iter().for_each(|link| link.add_to(&mut links));
         }
         let image = &self.image;
         let complete = |(id, stats)| Some(with_totals(image, image.topic_by_id(id)?, stats));
         let mut topics: Vec<TopicStats> = topics.into_iter().filter_map(complete).collect();
         topics.sort_unstable_by(|a, b| a.name.cmp(&b.name));
         groups.sort_unstable_by(|a, b| a.name.cmp(&b.name));
-        Snapshot { taken_at_ms: self.taken_at_ms, took: self.took, topics, groups }
+        Snapshot { taken_at_ms: self.taken_at_ms, took: self.took, topics, groups, links }
     }
 }
 

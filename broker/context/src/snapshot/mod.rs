@@ -6,10 +6,12 @@
 
 mod collection;
 mod exchange;
+mod links;
 mod stats;
 
 pub use collection::{Collection, PartitionSample, ShardSample, Traffic};
 pub use exchange::SnapshotExchange;
+pub use links::LinkStats;
 pub use stats::{
     FollowerLag, GroupStats, Lag, PartitionLag, PartitionStats, ShardStats, Snapshot, TopicStats,
 };

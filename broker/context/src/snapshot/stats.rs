@@ -16,6 +16,8 @@ pub struct Snapshot {
     pub topics: Vec<TopicStats>,
     /// The groups that this node coordinates, by name.
     pub groups: Vec<GroupStats>,
+    /// The links to other clusters.
+    pub links: Vec<super::LinkStats>,
 }
 
 /// One topic on this node.

@@ -1,5 +1,6 @@
 //! Renders the pages `/metrics` and `/metrics/kafka`, on the side thread.
 
+mod by_link;
 mod by_name;
 mod by_shard;
 mod exposition;

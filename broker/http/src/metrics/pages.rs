@@ -39,6 +39,7 @@ impl MetricsPages {
         by_shard::write_shards(&mut page, &node.metrics.shard_stats());
         let snapshot = self.snapshot().await;
         by_name::write(&mut page, &snapshot, &Selection::of(&snapshot, self.limits(), "group"));
+        super::by_link::write(&mut page, &snapshot.links);
         by_shard::write_apis(&mut page, &node.metrics.api_stats());
         by_shard::write_followers(&mut page, &node.metrics);
         self.write_identity(&mut page);

@@ -15,9 +15,11 @@
 
 mod check;
 mod requests;
+mod responses;
 mod schema;
 mod walker;
 
 pub use check::{
     ELEMENTS_MAX, GROUPS_MAX, GuardError, RESERVED_BASE_MAX, RESERVED_PER_BYTE_MAX, check,
 };
+pub use responses::{check_response, response_versions};

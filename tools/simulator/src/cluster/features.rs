@@ -51,6 +51,8 @@ pub enum Feature {
     Balancing,
     /// The metadata leader relays leader announcements, as in a large cluster
     RelayedLeaders,
+    /// A link mirrors topics of the cluster into the cluster, and is promoted
+    Link,
     /// Check: partitions with a healthy majority accept writes during faults
     Progress,
     /// Check: members of the ISR have the acknowledged records
@@ -77,6 +79,7 @@ impl Feature {
             Feature::SmallBudget => 20,
             Feature::Balancing => 20,
             Feature::RelayedLeaders => 25,
+            Feature::Link => 25,
             Feature::SmallVolume => 5,
         }
     }

@@ -24,6 +24,7 @@ mod isr;
 mod lagging;
 mod lasting;
 mod ledger;
+mod link;
 mod liveness;
 mod lost_marker;
 mod member;

@@ -20,7 +20,8 @@ pub fn are_the_same(cluster: &Rc<Cluster>) {
             let Some((topic, partition)) = partition_of(&path) else { continue };
             let is_internal = topic.starts_with("__") || topic == registry_log::TOPIC;
             let may_be_compacted = topic == super::topic_copy::TOPIC;
-            if is_internal || may_be_compacted || TopicKind::of(topic) == TopicKind::Compacted {
+            let source = topic.strip_prefix(super::link::PREFIX).unwrap_or(topic);
+            if is_internal || may_be_compacted || TopicKind::of(source) == TopicKind::Compacted {
                 continue;
             }
             let content = node.with_disk(|disk| disk.read(&path)).unwrap_or_default();

@@ -243,6 +243,7 @@ async fn live(cluster: Rc<Cluster>) -> Result<(), String> {
     }
     transactions::wait_until_ended(&cluster).await?;
     liveness::read_everything(&cluster).await?;
+    super::link::finish(&cluster).await?;
     liveness::check_last_batches(&cluster).await?;
     liveness::wait_for_reassignments(&cluster).await?;
     run_idle_scenarios(&cluster).await?;

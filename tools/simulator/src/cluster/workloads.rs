@@ -45,6 +45,7 @@ pub fn start_clients(cluster: &Rc<Cluster>) -> Vec<Task<()>> {
     if cluster.has(Feature::ProducerBound) {
         tasks.push(spawn(Class::Latency, short_lived_producers(cluster.clone())));
     }
+    tasks.extend(super::link::start(cluster));
     tasks.extend(transactions::start_clients(cluster));
     tasks
 }

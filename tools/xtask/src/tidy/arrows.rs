@@ -40,8 +40,28 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
         ],
     ),
     (
+        "cluster_link",
+        &[
+            "coordinator_runtime",
+            "coordinator",
+            "cluster",
+            "replica",
+            "context",
+            "metadata",
+            "config",
+            "record",
+            "rpc",
+            "transport",
+            "tls",
+            "sasl",
+            "protocol",
+            "runtime",
+        ],
+    ),
+    (
         "monitoring",
         &[
+            "cluster_link",
             "share_coordinator",
             "coordinator_runtime",
             "coordinator",
@@ -161,6 +181,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     (
         "api",
         &[
+            "cluster_link",
             "share",
             "share_coordinator",
             "telemetry",
@@ -288,6 +309,7 @@ const SHARD_CRATES: &[&str] = &[
     "replica",
     "cluster",
     "coordinator_runtime",
+    "cluster_link",
     "api",
     "monitoring",
     "millrace",

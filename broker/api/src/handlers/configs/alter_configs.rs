@@ -128,6 +128,11 @@ pub async fn change(
     request: IncrementalAlterConfigsRequest,
 ) -> IncrementalAlterConfigsResponse {
     let validate_only = request.validate_only;
+    if let [link] = &request.resources[..]
+        && link.resource_type == protocol::link::RESOURCE_TYPE
+    {
+        return crate::handlers::links::alter(&ctx, link, validate_only).await;
+    }
     if let [role] = &request.resources[..]
         && role.resource_type == Roles::RESOURCE_TYPE
     {

@@ -30,6 +30,11 @@ pub async fn handle(
     ctx: RequestContext,
     mut request: DescribeConfigsRequest,
 ) -> DescribeConfigsResponse {
+    if let [link] = &request.resources[..]
+        && link.resource_type == protocol::link::RESOURCE_TYPE
+    {
+        return crate::handlers::links::describe(&ctx, link).await;
+    }
     if let [role] = &request.resources[..]
         && role.resource_type == Roles::RESOURCE_TYPE
     {

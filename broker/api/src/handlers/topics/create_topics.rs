@@ -77,7 +77,7 @@ fn hide_configs(topic: &mut CreatableTopicResult, version: i16) {
 }
 
 /// Validates a request and returns its metadata records and results.
-pub(super) fn decide(
+pub(crate) fn decide(
     image: &Image,
     config: &NodeConfig,
     request: CreateTopicsRequest,

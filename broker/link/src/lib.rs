@@ -1,0 +1,28 @@
+//! Links: mirrors topics of another Kafka-protocol cluster at the same offsets.
+//!
+//! - `source`: a Kafka client on a shard, with TLS and SASL;
+//! - `copy`: the leader of each mirror partition fetches from the source and appends;
+//! - `sync`: one node creates topics and syncs partition counts, configs and group offsets;
+//! - `admin.rs`, `promotion.rs`, `status.rs`: the operations of `millrace link`.
+//!
+//! A link stores no position. Each partition continues at the end of its own log, after comparing
+//! its last batch with the source's, so a restart or failover on either side needs no recovery.
+#![forbid(unsafe_code)]
+
+mod admin;
+mod copy;
+mod error;
+mod patterns;
+mod progress;
+mod promotion;
+mod settings;
+mod shard;
+mod source;
+mod status;
+mod sync;
+
+pub use admin::{Definition, define, delete};
+pub use error::LinkError;
+pub use promotion::{Promotion, prepare_promotion};
+pub use shard::{CreateTopics, LinkShard};
+pub use status::{LinkStatus, PartitionStatus, TopicStatus, status};

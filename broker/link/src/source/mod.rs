@@ -1,0 +1,17 @@
+//! A Kafka client for the source cluster that runs on a shard.
+
+mod cluster;
+mod connection;
+mod groups;
+mod login;
+mod pool;
+mod topics;
+
+pub(crate) use cluster::Source;
+pub(crate) use connection::Connection;
+pub(crate) use groups::{GroupOffset, SourceGroup, read_groups};
+pub(crate) use pool::Pool;
+pub(crate) use topics::{
+    Bound, Leader, SourceConfig, SourceTopic, SourceTopics, describe_configs, list_offsets,
+    topic_name,
+};

@@ -1,0 +1,122 @@
+//! Decides which configs a mirror topic takes from its source. Pure.
+
+use std::collections::BTreeMap;
+
+use config::{BrokerValues, TopicOverrides};
+use metadata::ConfigChange;
+
+use crate::source::SourceConfig;
+
+/// Keys that describe a cluster's hardware and services, which each side sets for itself.
+const LOCAL_PREFIXES: [&str; 8] = [
+    "min.insync.replicas",
+    "unclean.leader.",
+    "leader.replication.",
+    "follower.replication.",
+    "remote.",
+    "local.retention.",
+    "millrace.",
+    "confluent.",
+];
+/// Keys that decide which records a topic keeps or accepts. They are copied even if the source
+/// inherits them from its broker, or this cluster's defaults would delete what the source retains.
+const EFFECTIVE_KEYS: [&str; 8] = [
+    "cleanup.policy",
+    "retention.ms",
+    "retention.bytes",
+    "delete.retention.ms",
+    "min.compaction.lag.ms",
+    "max.compaction.lag.ms",
+    "max.message.bytes",
+    "message.timestamp.type",
+];
+
+fn is_synced(key: &str) -> bool {
+    config::topic_key(key).is_some() && !LOCAL_PREFIXES.iter().any(|it| key.starts_with(it))
+}
+
+/// Turns the configs of source topics into overrides.
+pub(super) struct ConfigRules {
+    /// What a topic of this cluster inherits.
+    inherited: BTreeMap<String, String>,
+}
+
+impl ConfigRules {
+    pub(super) fn new(defaults: &BrokerValues) -> ConfigRules {
+        let entries = TopicOverrides::default().describe(defaults).into_iter();
+        ConfigRules { inherited: entries.filter_map(|it| Some((it.name, it.value?))).collect() }
+    }
+
+    /// The synced overrides of a mirror. Values that this cluster rejects go to `notices`.
+    pub(super) fn overrides(
+        &self,
+        topic: &str,
+        source: &[SourceConfig],
+        notices: &mut Vec<String>,
+    ) -> BTreeMap<String, String> {
+        let mut overrides = BTreeMap::new();
+        for SourceConfig { key, value, is_override } in
+            source.iter().filter(|it| is_synced(&it.key))
+        {
+            let differs =
+                EFFECTIVE_KEYS.contains(&&**key) && self.inherited.get(key) != Some(value);
+            if *is_override || differs {
+                match TopicOverrides::from_request([(&**key, Some(&**value))]) {
+                    Ok(_) => drop(overrides.insert(key.clone(), value.clone())),
+                    Err(_) => notices
+                        .push(format!("topic {topic}: {key} has a value that is invalid here")),
+                }
+            }
+        }
+        overrides
+    }
+}
+
+/// The changes that give a topic the `wanted` overrides, and leave its local ones.
+pub(super) fn changes(
+    now: &TopicOverrides,
+    wanted: &BTreeMap<String, String>,
+) -> Vec<ConfigChange> {
+    let removed = now.iter().filter(|(key, _)| is_synced(key) && !wanted.contains_key(*key));
+    let removed = removed.map(|(key, _)| ConfigChange { key: key.to_owned(), value: None });
+    let set = wanted.iter().filter(|(key, value)| now.get(key) != Some(value));
+    let set = set.map(|(key, value)| ConfigChange { key: key.clone(), value: Some(value.clone()) });
+    removed.chain(set).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn map(pairs: &[(&str, &str)]) -> BTreeMap<String, String> {
+        pairs.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect()
+    }
+
+    #[test]
+    fn overrides_and_inherited_retention_are_copied_but_local_keys_are_not() {
+        let source = [
+            ("retention.ms", "-1", false),
+            ("cleanup.policy", "delete", false),
+            ("segment.ms", "5", false),
+            ("compression.type", "zstd", true),
+            ("min.insync.replicas", "3", true),
+            ("vendor.key", "1", true),
+            ("segment.bytes", "14", true),
+        ];
+        let source = source.map(|(key, value, is_override)| SourceConfig {
+            key: key.into(),
+            value: value.into(),
+            is_override,
+        });
+        let inherited = map(&[("retention.ms", "604800000"), ("cleanup.policy", "delete")]);
+        let mut notices = Vec::new();
+        let wanted = ConfigRules { inherited }.overrides("t", &source, &mut notices);
+        assert_eq!(wanted, map(&[("compression.type", "zstd"), ("retention.ms", "-1")]));
+        assert_eq!(notices, ["topic t: segment.bytes has a value that is invalid here"]);
+
+        let now = map(&[("retention.ms", "-1"), ("segment.ms", "9"), ("min.insync.replicas", "2")]);
+        let changes = changes(&TopicOverrides::from_stored(now), &wanted);
+        let changes: Vec<_> = changes.iter().map(|it| (&*it.key, it.value.as_deref())).collect();
+        assert_eq!(changes, [("segment.ms", None), ("compression.type", Some("zstd"))]);
+    }
+}

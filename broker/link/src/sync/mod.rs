@@ -1,0 +1,16 @@
+//! Syncs everything but records: new topics, partition counts, configs and group offsets.
+//!
+//! One node does this for all links, on its metadata shard. It keeps nothing that its successor
+//! needs.
+
+mod configs;
+mod group_offsets;
+mod new_topics;
+mod offset_writer;
+mod syncer;
+mod topic_changes;
+
+pub(crate) use new_topics::{NewTopics, discover, wanted_names};
+pub(crate) use offset_writer::{CommitCall, OffsetWriter};
+pub(crate) use syncer::{Syncer, call_syncer, syncing_node};
+pub(crate) use topic_changes::fail_mirrors;

@@ -1,0 +1,175 @@
+//! Finds the source topics that a link selects and does not mirror yet, and creates their mirrors.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use cluster::Change;
+use context::{NodeContext, excerpt};
+use metadata::{
+    CopyRecord, CopyWriter, INTERNAL_TOPICS, Image, Link, LinkRecord, MetadataRecord, Mirror,
+    MirrorState, TopicId,
+};
+use protocol::StrBytes;
+use protocol::messages::CreateTopicsRequest;
+use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use runtime::task::yield_if_slice_used;
+
+use super::configs::ConfigRules;
+use crate::error::SourceError;
+use crate::settings::Settings;
+use crate::shard::{CreateTopics, LinkShard};
+use crate::source::{Pool, SourceTopics, describe_configs, topic_name};
+
+/// One metadata change creates about this many partitions; the next round continues.
+const PARTITIONS_PER_CHANGE: usize = 1_000;
+
+/// Mirror topics that are ready to be created.
+pub(crate) struct NewTopics {
+    create: CreateTopics,
+    node: Arc<NodeContext>,
+    /// Each with the source's name and id, by the mirror's name.
+    topics: BTreeMap<String, (CreatableTopic, String, TopicId)>,
+    /// Selected topics that cannot be mirrored, by their name in the source, with the reason.
+    pub skipped: Vec<(String, String)>,
+    /// Further topics wait for the next change.
+    pub has_more: bool,
+}
+
+/// The topics to ask the source about; `None` for all.
+pub(crate) fn wanted_names<'a>(
+    image: &'a Image,
+    link: &'a Link,
+    settings: &'a Settings,
+) -> Option<Vec<&'a str>> {
+    if settings.topics.has_wildcards() && !link.is_promoted {
+        return None;
+    }
+    let mirrors = image.links.mirrors_of(&link.name).map(|(_, mirror)| mirror);
+    let active = mirrors.filter(|mirror| mirror.state == MirrorState::Mirroring);
+    let named = settings.topics.names().filter(|_| !link.is_promoted);
+    let named = named.filter(|name| !link.promoted_topics.contains(*name));
+    let names: BTreeSet<&str> = active.map(|it| it.source_name.as_str()).chain(named).collect();
+    Some(names.into_iter().collect())
+}
+
+/// Reads what is needed to create the missing mirrors of `link`.
+pub(crate) async fn discover(
+    shard: &LinkShard,
+    pool: &Pool,
+    link: &Link,
+    source: &SourceTopics,
+) -> Result<NewTopics, SourceError> {
+    let (image, settings) = (shard.replicas.image(), &pool.source.settings);
+    let (create, node) = (shard.create_topics, shard.replicas.node.clone());
+    let mut new =
+        NewTopics { create, node, topics: BTreeMap::new(), skipped: Vec::new(), has_more: false };
+    let (mut found, mut partitions) = (Vec::new(), 0);
+    let matched = source.names().filter(|name| !settings.topics.has_name(name));
+    for name in settings.topics.names().chain(matched).filter(|_| !link.is_promoted) {
+        yield_if_slice_used().await;
+        let local = format!("{}{name}", settings.prefix);
+        let mirror_of = |name: &str| image.links.mirror(image.topic(name)?.id);
+        let is_own = |name: &str| mirror_of(name).is_some_and(|it| it.link == link.name);
+        // A link to this same cluster must not mirror its own mirrors.
+        let is_loop = *link.source_cluster_id == *image.cluster_id && is_own(name);
+        if !settings.selects(name)
+            || link.promoted_topics.contains(name)
+            || is_own(&local)
+            || is_loop
+        {
+            continue;
+        }
+        let shown = excerpt(&local);
+        let checked = source.get(name).and_then(|topic| {
+            if topic.is_internal || INTERNAL_TOPICS.contains(&&*local) {
+                return Err(format!("topic {shown} is internal and cannot be mirrored"));
+            }
+            match image.topic(&local) {
+                Some(_) => Err(format!("topic {shown} already exists in this cluster")),
+                None => Ok(topic),
+            }
+        });
+        match checked {
+            Ok(topic)
+                if partitions == 0 || partitions + topic.leaders.len() <= PARTITIONS_PER_CHANGE =>
+            {
+                partitions += topic.leaders.len();
+                found.push((name, local, topic));
+            }
+            Ok(_) => new.has_more = true,
+            Err(reason) => new.skipped.push((name.to_owned(), reason)),
+        }
+    }
+    if found.is_empty() {
+        return Ok(new);
+    }
+    let names: Vec<&str> = found.iter().map(|(name, ..)| *name).collect();
+    let configs = pool.with_any(async |it| describe_configs(it, &names).await).await?;
+    let rules = ConfigRules::new(image.defaults());
+    let default_replicas = new.node.config.default_replication_factor.max(1) as usize;
+    for ((name, local, topic), configs) in found.into_iter().zip(configs) {
+        yield_if_slice_used().await;
+        let overrides = match configs {
+            // The config sync reports the values that are left out.
+            Ok(configs) => rules.overrides(name, &configs, &mut Vec::new()),
+            Err(error) => {
+                new.skipped.push((name.to_owned(), error.to_string()));
+                continue;
+            }
+        };
+        let configs = overrides.into_iter().map(|(key, value)| {
+            CreatableTopicConfig::default()
+                .with_name(StrBytes::from_string(key))
+                .with_value(Some(StrBytes::from_string(value)))
+        });
+        let replicas = topic.replicas.max(default_replicas).min(image.brokers().count());
+        let request = CreatableTopic::default()
+            .with_name(topic_name(&local))
+            .with_num_partitions(topic.leaders.len() as i32)
+            .with_replication_factor(settings.replication_factor.unwrap_or(replicas as u64) as i16)
+            .with_configs(configs.collect());
+        new.topics.insert(local, (request, name.to_owned(), topic.id));
+    }
+    Ok(new)
+}
+
+impl NewTopics {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.topics.is_empty()
+    }
+
+    /// The records that create the topics as read-only mirrors, and all skipped topics.
+    pub(crate) fn decide(self, image: &Image, link: &Link) -> Change<Vec<(String, String)>> {
+        let NewTopics { create, node, mut topics, mut skipped, .. } = self;
+        topics.retain(|_, (_, name, _)| !link.is_promoted && !link.promoted_topics.contains(name));
+        let requests = topics.values().map(|(request, ..)| request.clone()).collect();
+        let Change { mut records, response } =
+            create(image, &node.config, CreateTopicsRequest::default().with_topics(requests));
+        for result in response {
+            let Some((_, source_name, source_id)) = topics.remove(result.name.as_str()) else {
+                continue;
+            };
+            if result.error_code != 0 {
+                let reason = excerpt(result.error_message.as_deref().unwrap_or_default());
+                let reason = format!("cannot create topic {}: {reason}", excerpt(&result.name));
+                skipped.push((source_name, reason));
+                continue;
+            }
+            let (topic, source) =
+                (TopicId(result.topic_id.into_bytes()), format!("link {}", link.name));
+            records.push(MetadataRecord::Copy(CopyRecord::Begin {
+                topic,
+                writer: CopyWriter::Link,
+                source,
+            }));
+            let mirror = Mirror {
+                link: link.name.clone(),
+                source_name,
+                source_id,
+                state: MirrorState::Mirroring,
+            };
+            records.push(MetadataRecord::Link(LinkRecord::SetMirror { topic, mirror }));
+        }
+        Change { records, response: skipped }
+    }
+}

@@ -1,0 +1,6 @@
+//! `millrace link`.
+
+mod command;
+mod status;
+
+pub use command::{Command, run};

@@ -1,0 +1,145 @@
+//! Reads a source partition and its mirror in full, and compares them.
+
+use crate::cluster::TopicPartition;
+use crate::cluster::client::Client;
+use crate::cluster::partition_view::{EARLIEST, PartitionView};
+use crate::cluster::topic_kind::TopicKind;
+use crate::shared::{RETRY_PAUSE, topic_name};
+use protocol::ErrorCode;
+use protocol::messages::FetchRequest;
+use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use protocol::messages::fetch_response::PartitionData;
+use record::{AbortFilter, Decompressor};
+use runtime::time::sleep;
+use std::collections::BTreeMap;
+
+/// The last version of Fetch that names topics.
+const FETCH_VERSION: i16 = 12;
+
+/// The key, value and timestamp.
+type Record = (Option<Vec<u8>>, Option<Vec<u8>>, i64);
+
+/// What a `read_committed` consumer gets from a partition.
+#[derive(Default)]
+pub struct Contents {
+    pub start: i64,
+    pub end: i64,
+    records: BTreeMap<i64, Record>,
+}
+
+impl Contents {
+    /// Reads up to the high watermark, which waits for open transactions to end.
+    pub async fn read(client: &mut Client, at: &TopicPartition) -> Contents {
+        let (mut contents, mut decompressor) = (Contents::default(), Decompressor::new(1 << 24));
+        loop {
+            let view = PartitionView::from_leader(client, at).await;
+            if let Some(start) = view.offset(client, at, EARLIEST).await {
+                (contents.start, contents.end) = (start, contents.end.max(start));
+                while let Some(data) = fetch(client, &view, at, contents.end).await {
+                    let before = contents.end;
+                    contents.add(&data, &mut decompressor);
+                    if contents.end >= data.high_watermark {
+                        return contents;
+                    }
+                    if contents.end == before {
+                        break;
+                    }
+                }
+            }
+            client.forget_leaders();
+            sleep(RETRY_PAUSE).await;
+        }
+    }
+
+    fn add(&mut self, data: &PartitionData, decompressor: &mut Decompressor) {
+        let aborted = data.aborted_transactions.iter().flatten();
+        let mut filter = AbortFilter::new(aborted.map(|it| (it.producer_id.0, it.first_offset)));
+        for batch in record::batches(data.records.as_deref().unwrap_or_default()).flatten() {
+            if filter.is_visible(&batch) {
+                let all = batch.plain_records(decompressor).expect("a stored batch");
+                for record in all.clone().map(|record| record.expect("a stored record")) {
+                    let (key, value) =
+                        (record.key.map(<[u8]>::to_vec), record.value.map(<[u8]>::to_vec));
+                    self.records
+                        .insert(all.offset_of(&record), (key, value, all.timestamp_of(&record)));
+                }
+            }
+            self.end = self.end.max(batch.header.next_offset());
+        }
+    }
+
+    /// Describes how this mirror differs from its source. An incomplete one may lack the end, and
+    /// the transactions that its promotion aborted.
+    pub fn difference(
+        &self,
+        source: &Contents,
+        kind: TopicKind,
+        completeness: Completeness,
+    ) -> Option<String> {
+        let start = self.start.max(source.start);
+        if completeness == Completeness::Drained && self.end != source.end {
+            return Some(format!("ends at {}, and its source at {}", self.end, source.end));
+        }
+        if self.start > source.start && kind != TopicKind::Retained {
+            return Some(format!("starts at {}, and its source at {}", self.start, source.start));
+        }
+        let (ours, theirs) = (self.newest_of_keys(kind), source.newest_of_keys(kind));
+        let is_superseded = |newest: &BTreeMap<&[u8], i64>, offset: i64, record: &Record| {
+            record.0.as_deref().and_then(|key| newest.get(key)).is_some_and(|at| *at > offset)
+        };
+        for (offset, record) in self.records.range(start..) {
+            match source.records.get(offset) {
+                Some(original) if original == record => {}
+                None if is_superseded(&theirs, *offset, record) => {}
+                _ => {
+                    return Some(format!("has a record at {offset} that its source does not have"));
+                }
+            }
+        }
+        let end = match completeness {
+            Completeness::Drained => source.end,
+            Completeness::Prefix => self.end,
+            Completeness::Subset => start,
+        };
+        let mut wanted = source.records.range(start..end.max(start));
+        let missing = wanted.find(|(offset, record)| {
+            !self.records.contains_key(offset) && !is_superseded(&ours, **offset, record)
+        });
+        missing.map(|(offset, _)| format!("lacks offset {offset}"))
+    }
+
+    fn newest_of_keys(&self, kind: TopicKind) -> BTreeMap<&[u8], i64> {
+        let records = self.records.iter().filter(|_| kind == TopicKind::Compacted);
+        records.filter_map(|(offset, record)| Some((record.0.as_deref()?, *offset))).collect()
+    }
+}
+
+/// How much of its source a promoted mirror must have.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Completeness {
+    Drained,
+    /// Everything up to its own end.
+    Prefix,
+    Subset,
+}
+
+async fn fetch(
+    client: &mut Client,
+    view: &PartitionView,
+    at: &TopicPartition,
+    offset: i64,
+) -> Option<PartitionData> {
+    let partition = FetchPartition::default()
+        .with_partition(at.1)
+        .with_current_leader_epoch(view.leader_epoch)
+        .with_fetch_offset(offset)
+        .with_partition_max_bytes(1 << 20);
+    let topic =
+        FetchTopic::default().with_topic(topic_name(&at.0)).with_partitions(vec![partition]);
+    let request = FetchRequest::default().with_isolation_level(1).with_topics(vec![topic]);
+    let node = view.leader?;
+    let response = client.connection(node).await.ok()?.call_up_to(&request, FETCH_VERSION).await;
+    let mut response = response.inspect_err(|_| client.disconnect(node)).ok()?;
+    let data = response.responses.pop()?.partitions.pop()?;
+    (data.error_code == ErrorCode::None.code()).then_some(data)
+}

@@ -1,0 +1,209 @@
+//! Creates the link while faults last, and promotes it: by force at a random time in a third of the
+//! runs, and otherwise once the source's clients have stopped.
+
+use super::admin::{failed_topics, insist, perform};
+use super::contents::{Completeness, Contents};
+use crate::cluster::client::Client;
+use crate::cluster::coordinated::{Coordinated, REQUEST_TIMEOUT};
+use crate::cluster::features::Feature;
+use crate::cluster::plan::CLIENT_PORT;
+use crate::cluster::topic_kind::TopicKind;
+use crate::cluster::{Cluster, TopicPartition, churn, reassign};
+use crate::requests;
+use crate::shared::{RETRY_PAUSE, topic_name};
+use protocol::link::FORCE;
+use protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use protocol::messages::{BrokerId, OffsetCommitResponse, ProduceRequest};
+use protocol::{ErrorCode, StrBytes};
+use record::BatchBuilder;
+use runtime::task::{Class, Task, spawn};
+use runtime::time::{sleep, timeout};
+use std::rc::Rc;
+use std::time::Duration;
+
+/// Precedes the source's name in the name of a mirror topic.
+pub const PREFIX: &str = "mirror.";
+const GROUP: &str = "linked";
+/// The source of the records that are written just before the promotion. The history has none of
+/// them.
+const LATE: &str = "late";
+const FINISH_TIMEOUT: Duration = Duration::from_secs(60);
+/// The last version of Produce that names topics.
+const PRODUCE_VERSION: i16 = 12;
+
+/// A second copy of every record would not fit on a small volume.
+fn is_on(cluster: &Cluster) -> bool {
+    cluster.has(Feature::Link) && !cluster.has(Feature::SmallVolume)
+}
+
+fn is_forced(cluster: &Cluster) -> bool {
+    cluster.plan.choice("link forced", 3) == 0
+}
+
+fn sources(cluster: &Cluster) -> Vec<TopicPartition> {
+    let mut all = cluster.partitions.borrow().clone();
+    all.retain(|(topic, _)| match TopicKind::of(topic) {
+        TopicKind::Plain => topic == "t0",
+        TopicKind::Compacted | TopicKind::Retained => true,
+        TopicKind::Memory | TopicKind::Bulk => false,
+    });
+    all
+}
+
+fn mirror_of((topic, index): &TopicPartition) -> TopicPartition {
+    (format!("{PREFIX}{topic}"), *index)
+}
+
+/// The task ends when the run is quiet.
+pub fn start(cluster: &Rc<Cluster>) -> Option<Task<()>> {
+    is_on(cluster).then(|| spawn(Class::Latency, run(cluster.clone())))
+}
+
+async fn run(cluster: Rc<Cluster>) {
+    let (mut client, sources) = (Client::new(&cluster), sources(&cluster));
+    // A late start finds records that are already deleted or compacted.
+    sleep(Duration::from_millis(cluster.below(2) * cluster.below(8_000))).await;
+    let addresses: Vec<_> =
+        cluster.nodes.iter().map(|node| format!("{}:{CLIENT_PORT}", node.ip())).collect();
+    let mut topics: Vec<&str> = sources.iter().map(|(topic, _)| topic.as_str()).collect();
+    topics.push("late*");
+    let (addresses, topics) = (addresses.join(","), topics.join(","));
+    let settings = [
+        ("bootstrap.servers", &*addresses),
+        ("topics", &*topics),
+        ("groups", GROUP),
+        ("topic.prefix", PREFIX),
+        ("replication.factor", "3"),
+        ("sync.interval.ms", "1500"),
+    ];
+    insist(&mut client, "create", &settings).await;
+    for round in 0.. {
+        sleep(Duration::from_millis(cluster.below(4_000))).await;
+        if is_forced(&cluster)
+            && (cluster.quiet.get() || round >= cluster.plan.choice("link lost", 8))
+        {
+            insist(&mut client, "promote", &[(FORCE, "true")]).await;
+            return cluster.mark("a link was promoted by force");
+        }
+        if cluster.quiet.get() {
+            return;
+        }
+        if let Some(at) = cluster.pick(&sources).filter(|_| cluster.below(3) == 0) {
+            let (first, nodes) =
+                (cluster.below(cluster.nodes.len() as u64), cluster.nodes.len() as u64);
+            let list = (first..first + 3).map(|node| BrokerId(1 + (node % nodes) as i32));
+            reassign::send_request(&mut client, &mirror_of(at), Some(list.collect())).await;
+        }
+    }
+}
+
+/// After healing: promotes the link unless it was forced, and compares the mirrors.
+pub async fn finish(cluster: &Rc<Cluster>) -> Result<(), String> {
+    if !is_on(cluster) {
+        return Ok(());
+    }
+    let finished = timeout(FINISH_TIMEOUT, promote_and_compare(cluster)).await;
+    finished.map_err(|_| format!("the link did not finish: {}", cluster.last_missing.take()))?
+}
+
+async fn promote_and_compare(cluster: &Rc<Cluster>) -> Result<(), String> {
+    let (mut client, mut sources) = (Client::new(cluster), sources(cluster));
+    if !is_forced(cluster) {
+        sources.push(drain(cluster, &mut client).await?);
+    }
+    for at in &sources {
+        *cluster.last_missing.borrow_mut() =
+            format!("{at:?} or its mirror cannot be read to its end");
+        let mirror = Contents::read(&mut client, &mirror_of(at)).await;
+        let (source, kind) = (Contents::read(&mut client, at).await, TopicKind::of(&at.0));
+        let completeness = match is_forced(cluster) {
+            false => Completeness::Drained,
+            true if cluster.has(Feature::Transactions) || kind == TopicKind::Compacted => {
+                Completeness::Subset
+            }
+            true => Completeness::Prefix,
+        };
+        if let Some(difference) = mirror.difference(&source, kind, completeness) {
+            return Err(format!("the mirror of {at:?} {difference}"));
+        }
+        cluster.mark("a mirror was compared with its source");
+    }
+    let promoted = mirror_of(&sources[0]);
+    *cluster.last_missing.borrow_mut() = format!("{promoted:?} accepts no records");
+    write(&mut client, &promoted).await;
+    Ok(())
+}
+
+/// Writes and commits a last time, and promotes at once. Returns the partition that it wrote to.
+async fn drain(cluster: &Rc<Cluster>, client: &mut Client) -> Result<TopicPartition, String> {
+    let late = (LATE.to_owned(), 0);
+    client
+        .create_topic(LATE, crate::cluster::plan::Topic { partitions: 1, replication: 3 })
+        .await?;
+    let (mut group, mut end) = (Coordinated::new(cluster, GROUP), 0);
+    for _ in 0..1 + cluster.below(3) {
+        sleep(Duration::from_millis(cluster.below(1_500))).await;
+        end = write(client, &late).await + 1;
+        let request = requests::commit(GROUP, -1, &StrBytes::default(), &late, end);
+        let code = |response: &OffsetCommitResponse| response.topics[0].partitions[0].error_code;
+        while let Ok(None) = group.send_request(&request, REQUEST_TIMEOUT, code).await {}
+    }
+    while let Err(error) = perform(client, "promote", &[]).await {
+        *cluster.last_missing.borrow_mut() = error;
+        for (topic, reason) in failed_topics(client).await {
+            let source = (topic.strip_prefix(PREFIX).unwrap_or_default().to_owned(), 0);
+            if !may_fail(cluster, &source, &reason) {
+                return Err(format!("{topic} failed without cause: {reason}"));
+            }
+            cluster.mark("a mirror stopped because records were gone, and was copied again");
+            churn::delete(cluster, client, &topic).await.map_err(|e| format!("{topic}: {e:?}"))?;
+            cluster.expected.borrow_mut().remove(&topic);
+        }
+        sleep(RETRY_PAUSE).await;
+    }
+    cluster.mark("a link was drained and promoted");
+    loop {
+        match group.committed(&[mirror_of(&late)]).await {
+            Ok(None) => {}
+            Ok(Some(offsets)) if offsets == [end] => return Ok(late),
+            other => {
+                return Err(format!(
+                    "the source's group is at {end}, and the mirror's at {other:?}"
+                ));
+            }
+        }
+    }
+}
+
+/// Whether the source may have removed what the mirror needed.
+fn may_fail(cluster: &Cluster, source: &TopicPartition, reason: &str) -> bool {
+    let loses_markers =
+        TopicKind::of(&source.0) == TopicKind::Compacted && cluster.has(Feature::Transactions);
+    (reason.contains("before they were copied") && cluster.may_be_trimmed(source))
+        || (reason.contains("end of the transaction") && loses_markers)
+}
+
+/// Appends one record, possibly more than once, and returns its last offset.
+async fn write(client: &mut Client, at: &TopicPartition) -> i64 {
+    let mut batch = BatchBuilder::new();
+    batch.push(runtime::time::wall_clock_ms(), Some(b"k"), Some(b"v"), &[]).expect("it is small");
+    let records = batch.finish().expect("nothing is compressed").to_vec();
+    let data = PartitionProduceData::default().with_index(at.1).with_records(Some(records.into()));
+    let topic =
+        TopicProduceData::default().with_name(topic_name(&at.0)).with_partition_data(vec![data]);
+    let request =
+        ProduceRequest::default().with_acks(-1).with_timeout_ms(2_000).with_topic_data(vec![topic]);
+    loop {
+        let leader = client.leader(at).await;
+        if let Ok(connection) = client.connection(leader).await
+            && let Ok(response) = connection.call_up_to(&request, PRODUCE_VERSION).await
+            && let result = &response.responses[0].partition_responses[0]
+            && result.error_code == ErrorCode::None.code()
+        {
+            return result.base_offset;
+        }
+        client.disconnect(leader);
+        client.forget_leaders();
+        sleep(RETRY_PAUSE).await;
+    }
+}
