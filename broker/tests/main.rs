@@ -21,6 +21,7 @@ mod console;
 mod consumer_groups;
 mod coordinators;
 mod corruption;
+mod drives;
 mod durability;
 mod failing_disk;
 mod formation;

@@ -17,19 +17,25 @@ use crate::shard::ClusterShard;
 pub async fn reconcile(shard: Rc<ClusterShard>) {
     let config = &shard.node.config;
     let named: Vec<NodeId> = config.quorum.voters.iter().map(|it| NodeId(it.node_id)).collect();
-    let marker = voter_marker_path(&config.data_dir);
     let is_named = named.contains(&shard.node.node_id());
-    let is_marked = fs::exists(&marker).await.unwrap_or(true);
+    let mut markers = Vec::new();
+    for drive in shard.node.drives.online() {
+        let marker = voter_marker_path(&drive.path);
+        markers.push((fs::exists(&marker).await.unwrap_or(true), marker));
+    }
+    let is_marked = markers.iter().any(|(exists, _)| *exists);
     if config.quorum.auto_join || (is_named && !is_marked) {
         shard.voters().join_voters().await;
     }
-    let updated = match (is_named, is_marked) {
-        (true, false) => fs::write_atomic(&marker, b"").await,
-        (false, true) => fs::remove_file(&marker).await,
-        _ => Ok(()),
-    };
-    if let Err(error) = updated {
-        tracing::debug!(%error, "failed to update the voter marker; the next start retries");
+    for (exists, marker) in markers {
+        let updated = match (is_named, exists) {
+            (true, false) => fs::write_atomic(&marker, b"").await,
+            (false, true) => fs::remove_file(&marker).await,
+            _ => Ok(()),
+        };
+        if let Err(error) = updated {
+            tracing::debug!(%error, "failed to update the voter marker; the next start retries");
+        }
     }
     if let MetadataLog::Voters(actual) = MetadataLog::of(&shard)
         && !named.is_empty()

@@ -141,7 +141,7 @@ impl ClusterFormation<'_> {
             ));
             runtime::shards::fail_stop("the data directory belongs to another cluster");
         }
-        let written = set_cluster_id(&node.config.data_dir, identity, &image.cluster_id).await;
+        let written = set_cluster_id(&node.drives, identity, &image.cluster_id).await;
         if let Err(error) = written {
             node.fail(error.to_string());
             runtime::shards::fail_stop("the cluster id cannot be written");

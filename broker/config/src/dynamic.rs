@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use crate::alter::{AlterOp, Alteration, apply};
 use crate::broker_keys::{broker_key, reasons};
 use crate::broker_values::{BrokerValues, key_without_prefix};
+use crate::drives_config::{CORDONED, DrivesConfig};
 use crate::error::InvalidConfig;
 use crate::key::{Key, Meaning};
 use crate::security_protocol::is_listener_security_key;
@@ -51,6 +52,9 @@ impl BrokerValues {
             DynamicScope::Node => values.set_dynamic(&self.dynamic_default, &altered),
         };
         let is_altered = |name: &&str| alterations.iter().any(|altered| altered.name == *name);
+        if is_altered(&CORDONED) {
+            DrivesConfig::of(&values).check_cordoned()?;
+        }
         let mut violations = rules::check_broker(&values).into_iter();
         match violations.find(|violation| violation.keys.iter().any(is_altered)) {
             Some(violation) => Err(violation.into()),

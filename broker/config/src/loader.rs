@@ -102,9 +102,6 @@ impl Loader<'_> {
         ConfigError::all(std::mem::take(&mut findings.errors))?;
         let violations = rules::check_file(&findings.values).into_iter();
         ConfigError::all(violations.map(|rule| InvalidConfig::from(rule).into()).collect())?;
-        if findings.values.list("log.dirs").len() > 1 {
-            findings.ignore("log.dirs beyond its first directory", reasons::ONE_DIRECTORY);
-        }
         findings.values.pin_min_insync_replicas();
         Ok(findings)
     }

@@ -12,6 +12,7 @@ use crate::access::AccessConfig;
 use crate::broker_keys::broker_key;
 use crate::broker_values::BrokerValues;
 use crate::connection_overrides::{ConnectionOverrides, IP_OVERRIDES};
+use crate::drives_config::DrivesConfig;
 use crate::error::ConfigError;
 use crate::listeners::{self, Listener};
 use crate::loader::Loader;
@@ -113,7 +114,9 @@ pub struct NodeConfig {
     pub replica_lag_bytes_max: usize,
     /// Whether leadership returns to preferred leaders automatically.
     pub prefer_leaders: bool,
+    /// The first directory that holds this node, or else the first.
     pub data_dir: PathBuf,
+    pub drives: DrivesConfig,
     /// 0: one per core that the process may use.
     pub shards: usize,
     /// Unset: only if the shards fill the allowed CPU set.
@@ -208,6 +211,7 @@ impl NodeConfig {
             prefer_leaders: values.boolean("auto.leader.rebalance.enable"),
             listeners,
             data_dir: data_dir(&values)?,
+            drives: DrivesConfig::of(&values),
             // The metadata group, which is all that a dedicated controller hosts, uses one shard.
             shards: v.size("millrace.shards").max(usize::from(!is_broker)),
             pin_shards: values

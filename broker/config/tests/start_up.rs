@@ -124,8 +124,7 @@ fn a_setting_without_effect_produces_a_warning() {
     // A supported setting under an unsupported listener prefix.
     let one_listener = warnings_for("listener.name.plaintext.max.connections=5");
     assert!(one_listener.starts_with("listener.name.plaintext.max.connections has no effect"));
-    let directories = warnings_for("log.dirs=/a,/b");
-    assert!(directories.starts_with("log.dirs beyond its first directory has no effect"));
+    assert_eq!(warnings_for("log.dirs=/a,/b"), "");
     for (line, warning) in [
         ("log.cleaner.backoff.ms=0", "is below the smallest supported value; using 10"),
         ("offsets.topic.segment.bytes=1024", "using 1048576"),

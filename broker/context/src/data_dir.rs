@@ -18,8 +18,10 @@ use metadata::TopicId;
 use runtime::fs;
 use storage::log::topic_id_from_text;
 
+use crate::drives::Drives;
+
 /// Name of Kafka's identity file.
-const META_PROPERTIES: &str = "meta.properties";
+pub const META_PROPERTIES: &str = "meta.properties";
 /// Directory of the files that only Millrace reads. Kafka ignores names that are not partitions.
 pub const PRIVATE: &str = ".millrace";
 /// Marks the node as a cluster member. The configuration may not show that: `--standalone` is only
@@ -63,6 +65,26 @@ pub enum DataDirError {
     StreamMissing {
         /// The stream's directory.
         path: PathBuf,
+    },
+    /// Every current copy of a WAL stream is on a drive that is missing.
+    #[error(
+        "every current copy of WAL {stream} is on a missing drive; restore {dirs} and list it in \
+         log.dirs{LOST_WAL_REMEDY}"
+    )]
+    DrivesMissing {
+        /// The stream's number.
+        stream: u16,
+        /// Where the missing drives were.
+        dirs: String,
+    },
+    /// The node has started from a drive that it had continued without.
+    #[error(
+        "{dir} missed writes while it was offline, and the drives that have them are missing; \
+         restore those and empty {dir}{LOST_WAL_REMEDY}"
+    )]
+    StaleDrive {
+        /// The drive.
+        dir: String,
     },
     /// An identity file that does not parse.
     #[error("{path} is corrupt ({reason}); restore it from a backup or use an empty directory")]
@@ -262,15 +284,30 @@ pub async fn mark_clustered(dir: &Path) -> Result<(), DataDirError> {
 /// # Errors
 /// [`DataDirError::Io`].
 pub async fn set_cluster_id(
-    dir: &Path,
+    drives: &Drives,
     identity: &Identity,
     cluster_id: &str,
 ) -> Result<(), DataDirError> {
-    let identity = Identity { cluster_id: cluster_id.to_owned(), ..identity.clone() };
-    write_identity(dir, &identity).await
+    let mut identity = Identity { cluster_id: cluster_id.to_owned(), ..identity.clone() };
+    if !drives.is_several() {
+        return write_identity(&drives.home(), &identity).await;
+    }
+    for drive in drives.online() {
+        identity.directory = drive.id;
+        // A drive that was unmounted must not leave its identity in the mount point.
+        let is_there = is_used(&drive.path).await.unwrap_or(false);
+        if !is_there || write_identity(&drive.path, &identity).await.is_err() {
+            drive.suspect();
+        }
+    }
+    Ok(())
 }
 
-async fn write_identity(dir: &Path, identity: &Identity) -> Result<(), DataDirError> {
+/// Stores the identity of a directory.
+///
+/// # Errors
+/// [`DataDirError::Io`].
+pub async fn write_identity(dir: &Path, identity: &Identity) -> Result<(), DataDirError> {
     let Identity { cluster_id, node_id, directory } = identity;
     let cluster = match cluster_id.is_empty() {
         true => String::new(),

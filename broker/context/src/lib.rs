@@ -7,6 +7,7 @@ mod api_metrics;
 mod buckets;
 pub mod data_dir;
 mod descriptors;
+pub mod drives;
 pub mod in_process;
 mod log_fields;
 mod log_levels;

@@ -285,7 +285,15 @@ shard_metrics! {
         transactional_ids,
         /// Consumer groups known.
         consumer_groups,
-        /// Bytes free on the data directory's file system.
+        /// Directories of log.dirs that have failed.
+        log_dirs_offline,
+        /// Directories of log.dirs whose partitions reject produce for lack of space.
+        log_dirs_full,
+        /// Replicas that are to move to another directory of this node.
+        log_dir_moves,
+        /// Copies that the WALs lack to reach millrace.wal.copies, or one on each directory.
+        wal_copies_missing,
+        /// Bytes free on the data directory's file system; the least, if there are several.
         disk_available_bytes,
         /// 1 while produce is rejected because the disk is nearly full.
         disk_full ;

@@ -12,6 +12,7 @@ use server::ConnectionLimits;
 use crate::addresses::Addresses;
 use crate::data_dir::Identity;
 use crate::descriptors::Descriptors;
+use crate::drives::Drives;
 use crate::log_levels::LogLevels;
 use crate::memory::{HostMemory, MemoryBudget};
 use crate::metrics::NodeMetrics;
@@ -27,6 +28,8 @@ pub struct NodeContext {
     pub config: NodeConfig,
     /// The memory budget and its shares.
     pub memory: MemoryBudget,
+    /// The directories of `log.dirs`. Valid once shard 0 has opened them.
+    pub drives: Drives,
     /// Counters of all shards.
     pub metrics: NodeMetrics,
     /// The log levels. Set before the shards start, by a process that has a log.
@@ -83,6 +86,7 @@ impl NodeContext {
         );
         Arc::new(NodeContext {
             connections,
+            drives: Drives::new(config.data_dir.clone(), config.drives.cordoned.clone()),
             quota_buckets: QuotaBuckets::default(),
             memory,
             config,

@@ -59,6 +59,8 @@ pub struct Image {
     pub silent_leaders: OrdSet<RaftGroupId>,
     /// Replicas whose files have failed, as their nodes announce them.
     pub offline: super::OfflineReplicas,
+    /// How often each drive of the cluster has failed, by directory id.
+    pub drive_failures: OrdMap<TopicId, u32>,
     /// Dynamic configs of brokers and consumer groups.
     pub configs: StoredConfigs,
     /// First producer id not yet handed to a node.
@@ -145,6 +147,7 @@ impl Image {
             node,
             shards,
             nodes: OrdMap::new(),
+            drive_failures: OrdMap::new(),
             removed: OrdMap::new(),
             controller: None,
             groups: OrdMap::new(),
@@ -323,6 +326,7 @@ impl Image {
                 self.partition_limits.insert(*node, *partitions_max);
             }
             MetadataRecord::Link(link) => link.apply_to(self).map_err(contradiction)?,
+            MetadataRecord::Drive(record) => self.apply_drive(record),
             MetadataRecord::Fence { node } => self.fence(*node, true),
             MetadataRecord::Unfence { node } => self.fence(*node, false),
             MetadataRecord::RemoveNode { node } => self.remove_node(*node, false),

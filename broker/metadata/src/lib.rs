@@ -8,6 +8,7 @@
 mod balancer_state;
 mod capacity;
 mod delta;
+mod drives;
 mod extensions;
 mod format_version;
 #[cfg(test)]
@@ -32,6 +33,7 @@ pub mod visits;
 pub use balancer_state::{BalancerRecord, BalancerState};
 pub use capacity::{CapacityRecord, PartitionLimitError, PartitionRoom};
 pub use delta::{ImageDelta, TopicChange};
+pub use drives::DriveRecord;
 pub use extensions::{Extensions, FormatError};
 pub use format_version::FormatVersion;
 pub use group_leaders::{LeaderAnnouncement, RaftGroupView};

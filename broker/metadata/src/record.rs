@@ -11,6 +11,7 @@
 use security::SecurityRecord;
 use serde::{Deserialize, Serialize};
 
+use crate::drives::DriveRecord;
 use crate::extensions::Extensions;
 use crate::format_version::FormatVersion;
 use crate::ids::{NodeId, RaftGroupId, TopicId, group_id};
@@ -168,6 +169,8 @@ pub enum MetadataRecord {
     Balancer(crate::BalancerRecord),
     /// Changes a link to another cluster, or one of its mirrors.
     Link(crate::LinkRecord),
+    /// Records a fact about a node's drive.
+    Drive(DriveRecord),
 }
 
 impl MetadataRecord {
@@ -175,6 +178,7 @@ impl MetadataRecord {
     pub fn format_version(&self) -> FormatVersion {
         match self {
             MetadataRecord::FinalizeFormat { version } => *version,
+            MetadataRecord::Drive(_) => FormatVersion::V5,
             MetadataRecord::RegisterController(_) => FormatVersion::V2,
             MetadataRecord::Security(_) => FormatVersion::V3,
             MetadataRecord::Copy(_) => FormatVersion::V5,

@@ -42,6 +42,7 @@ impl Image {
         out.extend(self.partition_limits.iter().map(|(&node, &partitions_max)| {
             MetadataRecord::Capacity(CapacityRecord::Partitions { node, partitions_max })
         }));
+        out.extend(self.drive_records());
         for (group, view) in &self.groups {
             let voters = view.voters.to_vec();
             out.push(MetadataRecord::CreateRaftGroup { group: *group, voters });

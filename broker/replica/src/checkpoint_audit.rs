@@ -31,7 +31,7 @@ pub(crate) async fn audit_checkpoint(shard: &Rc<ReplicaShard>, image: Option<&Im
             continue;
         }
         let name = partition.name();
-        let expected = (!partition.state.borrow().is_untouched()).then(|| {
+        let expected = partition.is_checkpointed().then(|| {
             let state = partition.flush_log().state_if_synced();
             log_checkpoint(partition, state.unwrap_or_else(|| panic!("{name} needs a sync")))
         });

@@ -130,7 +130,7 @@ impl<'a> CheckpointUpdate<'a> {
         let mut partitions = Vec::new();
         for id in &self.ids {
             let partition = self.shard.partition(*id);
-            partitions.extend(partition.filter(|it| !it.state.borrow().is_untouched()));
+            partitions.extend(partition.filter(|it| it.is_checkpointed()));
             yield_if_slice_used().await;
         }
         partitions

@@ -397,7 +397,9 @@ pub(crate) fn within_segments(state: LogState) -> LogState {
 
 pub(crate) fn log_checkpoint(partition: &Rc<Partition>, state: LogState) -> LogCheckpoint {
     let state = within_segments(state);
-    let mut extra = PartitionExtra::of(&partition.state.borrow(), state.end_offset).encode();
+    let mut extra = PartitionExtra::of(&partition.state.borrow(), state.end_offset);
+    extra.drives = crate::drives::ReplicaDrives::of(partition);
+    let mut extra = extra.encode();
     if let Some(spill) = &*partition.spill.borrow() {
         let segments = within_segments(partition.log.synced_state());
         let start = partition.state.borrow().log_start_offset().min(state.end_offset);

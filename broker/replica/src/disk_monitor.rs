@@ -68,7 +68,7 @@ pub(crate) struct DiskMonitor {
 }
 
 /// Whether `available` is below `threshold`; a state that holds is left only clearly above it.
-fn is_below(was_below: bool, available: u64, threshold: u64) -> bool {
+pub(crate) fn is_below(was_below: bool, available: u64, threshold: u64) -> bool {
     let margin = if was_below { threshold / HYSTERESIS_SHARE } else { 0 };
     available < threshold.saturating_add(margin)
 }
@@ -103,6 +103,9 @@ async fn run_monitor_loop(shard: Rc<ReplicaShard>) {
 async fn available_bytes(shard: &Rc<ReplicaShard>) -> Option<u64> {
     let shards = shard.node.metrics.shards.iter();
     let unflushed: u64 = shards.map(|metrics| metrics.undestaged_bytes.get()).sum();
+    if shard.node.drives.is_several() {
+        return crate::drives::space::measure(shard, unflushed).await;
+    }
     match fs::disk_space(&shard.node.config.data_dir).await {
         Ok(space) => {
             shard.metrics.disk_available_bytes.set(space.available);
@@ -213,6 +216,7 @@ impl DiskSpace<'_> {
     /// Whether produce to `partition` is rejected.
     pub(crate) fn lacks_space_for_produce(self, partition: &Partition) -> bool {
         self.shard.disk_monitor.disk_full.get()
+            || (partition.drive.borrow().is_full() && !partition.is_offline())
             || self.shard.wal.lacks_space()
             || (self.shard.cluster().is_some()
                 && self.shard.events().majority_lacks_space(partition.state.borrow().group))

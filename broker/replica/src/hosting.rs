@@ -199,6 +199,7 @@ impl GroupHost<'_> {
         self.remove_deleted_groups().await;
         self.shard.flusher().spawn_flush_task();
         crate::offline::start(self.shard);
+        crate::drives::start_drive_tasks(self.shard);
     }
 
     /// Marks groups as removed that were deleted while this node was offline: they are in its WAL,

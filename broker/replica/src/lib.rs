@@ -27,6 +27,7 @@ mod conditional_append;
 mod copy_buffer;
 mod copy_error;
 mod disk_monitor;
+mod drives;
 pub mod entry;
 mod events;
 #[cfg(any(test, feature = "fixture"))]
@@ -82,6 +83,7 @@ pub use compaction::Compactor;
 pub use copy_buffer::{CopyBuffer, GAP_MAX, without_records};
 pub use copy_error::CopyError;
 pub use disk_monitor::{DiskReport, DiskSpace, start_disk_monitor};
+pub use drives::clean_returned_drive;
 pub use entry::{Item, ItemKind};
 pub use events::{ClusterEvents, ImageSubscriber, OtherReplicas};
 pub use hosting::{GroupHost, replica_of};

@@ -5,6 +5,7 @@
 use metadata::{Extensions, FormatError};
 use serde::{Deserialize, Serialize};
 
+use crate::drives::{DRIVES_TAG, ReplicaDrives};
 use crate::offline::OfflineCheckpoint;
 use crate::partition::{PartitionState, ProducerStates};
 
@@ -20,6 +21,9 @@ pub(crate) struct PartitionExtra {
     /// [`PartitionState::shard_moves`]; omitted while it is 0.
     #[serde(skip)]
     pub shard_moves: u64,
+    /// A tagged field.
+    #[serde(skip)]
+    pub drives: Option<ReplicaDrives>,
 }
 
 impl PartitionExtra {
@@ -32,11 +36,15 @@ impl PartitionExtra {
             epochs: epochs.collect(),
             producers: state.producers.snapshot(end),
             shard_moves: state.shard_moves,
+            drives: None,
         }
     }
 
     pub fn encode(&self) -> Vec<u8> {
         let mut extensions = Extensions::default();
+        if let Some(drives) = &self.drives {
+            extensions = extensions.with(DRIVES_TAG, drives);
+        }
         if self.shard_moves > 0 {
             extensions = extensions.with(SHARD_MOVES_TAG, &self.shard_moves);
         }
@@ -46,6 +54,7 @@ impl PartitionExtra {
     pub fn decode(blob: &[u8]) -> Result<PartitionExtra, FormatError> {
         let (mut extra, mut extensions) = Extensions::decode_after::<PartitionExtra>(blob)?;
         extra.shard_moves = extensions.take(SHARD_MOVES_TAG)?.unwrap_or(0);
+        extra.drives = extensions.take(DRIVES_TAG)?;
         extensions.finish()?;
         Ok(extra)
     }

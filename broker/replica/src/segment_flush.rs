@@ -27,6 +27,7 @@ use crate::cache_eviction::CachedWrites;
 use crate::checkpointing::CheckpointFailure;
 use crate::copy_buffer::CopyBuffer;
 use crate::copy_error::CopyError;
+use crate::drives::space::isolates_full_drive;
 use crate::offline::backfill_spills;
 use crate::pace::{Pace, is_throttled, pause_after_write};
 use crate::partition::cached_bytes;
@@ -231,9 +232,9 @@ impl Flusher<'_> {
                 Ok(())
             }
             Err(error) => {
-                if error.is_disk_full() {
+                if error.is_disk_full() && !isolates_full_drive(self.shard, partition) {
                     self.shard.disk().found_disk_full();
-                } else if error.is_file_failure() {
+                } else if error.is_file_failure() || error.is_disk_full() {
                     self.shard.offline().take_offline(partition, &error);
                 }
                 Err(error.into())
@@ -334,7 +335,7 @@ impl Flusher<'_> {
     }
 
     fn stop_if_fatal(self, error: &CheckpointFailure) {
-        if error.is_fatal() {
+        if error.is_fatal() && !crate::drives::failure::blame_drive(self.shard, error) {
             self.shard.node.fail(format!("{error}; acknowledged records are safe in the WAL"));
             runtime::shards::fail_stop("segments cannot be synced");
         }

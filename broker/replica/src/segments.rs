@@ -12,6 +12,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use config::TopicConfig;
 use context::NodeContext;
+use context::drives::DriveLease;
 use metadata::{PartitionId, PartitionPlacement, Topic};
 use record::BatchHeader;
 use runtime::Mutant;
@@ -137,14 +138,22 @@ impl LogOpener<'_> {
             state.lead(placement.leader_epoch);
             state.leads = true;
         }
-        let dir =
-            self.shard.node.config.data_dir.join(format!("{}-{}", topic.name, placement.id.index));
+        let drives = &self.shard.node.drives;
+        let drive = match &recovered {
+            Some(_) => DriveLease::new(drives.find(extra.drives.map(|it| it.segments))),
+            None => drives.place(placement.id, None),
+        };
+        let dir = drive.path.join(format!("{}-{}", topic.name, placement.id.index));
         let config = self.log_config(&topic.config, placement.replicas.len() > 1);
         let segments = offline.as_ref().map_or(log_state, OfflineCheckpoint::segments);
         let log = Log::open(&self.shard.log_store, dir, topic.id.0, config, segments);
         let partition = self.new_partition(state, log, self.shard.image().index);
+        partition.drive.replace(drive);
         if let Some(offline) = &offline {
-            self.shard.offline().resume_offline(&partition, offline, log_state);
+            let spill_drive = drives.find(extra.drives.and_then(|it| it.spill));
+            self.shard.offline().resume_offline(&partition, offline, log_state, spill_drive);
+        } else if !partition.drive().is_online() {
+            self.shard.offline().open_offline(&partition);
         }
         partition
     }
@@ -162,7 +171,10 @@ impl LogOpener<'_> {
         if !Mutant::CheckpointMissesLogChanges.is_on() {
             log.track_changes(&mark);
         }
+        let drives = &self.shard.node.drives;
+        let drive = drives.holding(&log.dir()).unwrap_or_else(|| drives.find(None));
         Rc::new(Partition {
+            drive: RefCell::new(DriveLease::new(drive)),
             id,
             traffic: self.shard.traffic.of(id.topic),
             state,
@@ -184,17 +196,20 @@ impl LogOpener<'_> {
 
     /// Enables syncing many logs together. Must be called before anything is written.
     pub async fn open_file_system(self) {
-        let opened = self.shard.log_store.open_file_system(&self.shard.node.config.data_dir).await;
-        if let Err(error) = opened {
-            tracing::warn!(%error, "failed to open the file system; syncing segments one by one");
+        if self.shard.node.drives.is_several() {
+            self.shard.log_store.use_several_drives();
+        }
+        for drive in self.shard.node.drives.online() {
+            if let Err(error) = self.shard.log_store.open_file_system(&drive.path).await {
+                tracing::warn!(%error, "failed to open the file system; syncing segments one by one");
+            }
         }
     }
 
-    /// Finishes the deletions that a previous run began; once per node.
+    /// Finishes the deletions that a previous run began; once per node, before startup has settled.
     pub async fn resume_deletions(self) {
-        let resumed = self.shard.log_store.resume_deletions(&self.shard.node.config.data_dir).await;
-        if let Err(error) = resumed {
-            tracing::warn!(%error, "failed to remove directories of deleted topics");
+        for drive in self.shard.node.drives.online() {
+            crate::drives::remove_future_dirs(self.shard, &drive.path).await;
         }
     }
 

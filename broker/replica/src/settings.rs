@@ -52,6 +52,7 @@ pub(crate) fn follow_settings(shard: &Rc<ReplicaShard>, delta: &ImageDelta<'_>) 
         }
     };
     if shard.id == METADATA_SHARD {
+        shard.node.drives.set_cordoned(settings.drives.cordoned.clone());
         for warning in image.defaults().dynamic_warnings(before.defaults()) {
             tracing::warn!("dynamic broker config {warning}");
         }

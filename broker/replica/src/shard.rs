@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use config::NodeConfig;
+use context::drives::{Drive, DriveLease};
 use context::{LogRateLimiter, NodeContext, Router, ShardMetrics, Sharded};
 use metadata::{Image, ImageDelta, PartitionId, RaftGroupId, TopicId, visits};
 use raft_group::{RaftOptions, RaftShard};
@@ -62,6 +63,8 @@ pub struct Partition {
     pub log: Rc<Log>,
     /// Its recent traffic.
     pub load: crate::PartitionLoad,
+    /// The drive that holds `log`.
+    pub(crate) drive: RefCell<DriveLease>,
     /// Distinguishes it from earlier partitions with the same id that were removed or replaced.
     pub(crate) incarnation: u64,
     /// Takes the place of `log` for new batches while the replica is offline.
@@ -123,6 +126,8 @@ pub struct ReplicaShard {
     pub(crate) hosting: HostingState,
     pub(crate) leadership: LeadershipState,
     pub(crate) moves: crate::shard_moves::ShardMoveState,
+    /// Replicas that may have a directory on another drive than their own, with that drive.
+    pub(crate) leftover_dirs: RefCell<Vec<(PartitionId, Arc<Drive>)>>,
     pub(crate) offline: OfflineState,
     pub(crate) opener: OpenerState,
     pub(crate) produce_timeouts: ProduceTimeouts,
@@ -182,6 +187,7 @@ impl ReplicaShard {
             hosting: HostingState::default(),
             leadership: LeadershipState::default(),
             moves: Default::default(),
+            leftover_dirs: RefCell::default(),
             offline: OfflineState::default(),
             opener: OpenerState::default(),
             produce_timeouts: ProduceTimeouts::default(),

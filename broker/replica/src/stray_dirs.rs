@@ -22,7 +22,7 @@
 //! After a recovery from a lost majority, a topic or a reassignment may be unknown although it was
 //! never deleted or cancelled. Such directories are kept under another name, and logged.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
@@ -44,9 +44,10 @@ const RETRY_AFTER: Duration = Duration::from_secs(1);
 /// Directories of partitions that were reassigned to other nodes.
 #[derive(Default)]
 pub struct ReassignedDirs {
-    dirs: BTreeMap<PartitionId, PathBuf>,
+    /// A partition may have one on each drive.
+    dirs: BTreeSet<(PartitionId, PathBuf)>,
     /// Directories of replicas that were being added when the node stopped.
-    adding: BTreeMap<PartitionId, PathBuf>,
+    adding: BTreeSet<(PartitionId, PathBuf)>,
     doomed: bool,
 }
 
@@ -61,7 +62,18 @@ impl StrayDirs<'_> {
     /// Partitions that were reassigned away are blocked from opening and returned for
     /// `StrayDirs::delete_reassigned_dirs`.
     pub async fn rename_strays(self, image: &Image) -> ReassignedDirs {
-        let dir = &self.shard.node.config.data_dir;
+        let mut all = ReassignedDirs::default();
+        for drive in self.shard.node.drives.online() {
+            let found = self.rename_strays_in(image, &drive.path).await;
+            all.dirs.extend(found.dirs);
+            all.adding.extend(found.adding);
+            all.doomed |= found.doomed;
+        }
+        all
+    }
+
+    /// As [`StrayDirs::rename_strays`], for one drive on which no directory is being created.
+    pub(crate) async fn rename_strays_in(self, image: &Image, dir: &Path) -> ReassignedDirs {
         let looked = self.scan_for_strays(image, dir).await;
         looked.unwrap_or_else(|error| {
             tracing::warn!(%error, "failed to clean up stray partition directories");
@@ -74,7 +86,7 @@ impl StrayDirs<'_> {
         // The records of a recovery in progress are not in the image yet.
         let recovers = self.shard.node.is_recovering_alone.load(Ordering::Relaxed);
         let doomed = !recovers && !image.may_have_lost_topics();
-        let (mut stray_dirs, mut dirs, mut adding) = (Vec::new(), BTreeMap::new(), BTreeMap::new());
+        let (mut stray_dirs, mut dirs, mut adding) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
         for entry in listed.into_iter().filter(|entry| entry.is_dir) {
             let Some((topic, index)) = partition_of(&entry.name) else { continue };
             let path = dir.join(&entry.name);
@@ -82,7 +94,7 @@ impl StrayDirs<'_> {
                 && !self.is_left_over(id, &path).await
             {
                 if image.is_adding_replica(id, image.node) {
-                    adding.insert(id, path);
+                    adding.insert((id, path));
                 }
                 continue;
             }
@@ -93,14 +105,14 @@ impl StrayDirs<'_> {
                     let id = PartitionId { topic: TopicId(id), index };
                     match image.topic_by_id(id.topic) {
                         None => stray_dirs.push(path),
-                        Some(_) if self.reassigned_away(image, id) => drop(dirs.insert(id, path)),
+                        Some(_) if self.reassigned_away(image, id) => drop(dirs.insert((id, path))),
                         Some(_) => {}
                     }
                 }
             }
         }
         if let Some(cluster) = self.shard.cluster() {
-            cluster.removing.borrow_mut().extend(dirs.keys().copied());
+            cluster.removing.borrow_mut().extend(dirs.iter().map(|(id, _)| *id));
         }
         rename(&stray_dirs, if doomed { RenameReason::Deletion } else { RenameReason::Stray })
             .await?;
@@ -145,7 +157,7 @@ impl StrayDirs<'_> {
                 move |there: Rc<ReplicaShard>| async move { there.reassigned().is_gone(id, index) };
             if !comes && self.shard.all_shards(is_gone).await {
                 cluster.removing.borrow_mut().insert(id);
-                moved.dirs.insert(id, dir);
+                moved.dirs.insert((id, dir));
             }
         }
     }
@@ -204,7 +216,9 @@ impl StrayDirs<'_> {
                 return;
             }
         }
-        cluster.removing.borrow_mut().retain(|id| !moved.dirs.contains_key(id));
+        for (id, _) in &moved.dirs {
+            cluster.removing.borrow_mut().remove(id);
+        }
     }
 }
 
@@ -219,7 +233,7 @@ fn is_of_this_node(image: &Image, topic: &Topic, id: PartitionId) -> bool {
 const KAFKA_METADATA: &str = "__cluster_metadata";
 
 /// Topic and partition of a directory that is not being deleted.
-fn partition_of(name: &str) -> Option<(&str, i32)> {
+pub(crate) fn partition_of(name: &str) -> Option<(&str, i32)> {
     let (topic, index) = name.rsplit_once('-')?;
     let index: u32 = index.parse().ok()?;
     Some((topic, i32::try_from(index).ok()?))

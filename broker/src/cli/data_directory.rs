@@ -1,10 +1,11 @@
 //! Selects the configured directory that holds this node's data.
 //!
-//! A node uses one directory of `log.dirs`. Starting in an empty one while its data lies elsewhere
+//! A node that adds directories has its data in one of them. Starting in an empty one instead
 //! would silently begin a second cluster, so the choice follows the data and not the order of the
 //! list, and a start next to the node's own data is rejected.
 #![allow(clippy::disallowed_methods, reason = "runs in the main thread, before the shards start")]
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -17,13 +18,10 @@ use config::NodeConfig;
 /// One sentence if no listed directory holds a node and a neighbouring one holds this node.
 pub(super) fn select(config: &mut NodeConfig) -> Result<(), String> {
     let listed = |name| config.values.list(name).into_iter().filter(|dir| !dir.is_empty());
-    let mut dirs = vec![config.data_dir.clone()];
-    if config.values.set_value("log.dirs").is_some() {
-        dirs.extend(listed("log.dirs").map(PathBuf::from));
-    } else {
-        dirs.extend(listed("log.dir").map(PathBuf::from));
-    }
-    if let Some(used) = dirs.iter().find(|dir| holds_node(dir)) {
+    let dirs = config.drives.dirs.clone();
+    // A drive that has failed comes last: the node may be able to start without it.
+    let intact = dirs.iter().find(|dir| is_of_node(dir, config.node_id));
+    if let Some(used) = intact.or_else(|| dirs.iter().find(|dir| holds_node(dir))) {
         config.data_dir = used.clone();
         return Ok(());
     }
@@ -33,7 +31,8 @@ pub(super) fn select(config: &mut NodeConfig) -> Result<(), String> {
     }
     for dir in &dirs {
         nearby.extend(dir.parent().map(Path::to_owned));
-        nearby.extend(fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path()));
+        let below = fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
+        nearby.extend(below.collect::<BTreeSet<_>>());
     }
     match nearby.iter().find(|dir| is_of_node(dir, config.node_id)) {
         None => Ok(()),
@@ -45,22 +44,6 @@ pub(super) fn select(config: &mut NodeConfig) -> Result<(), String> {
             found = found.display(),
         )),
     }
-}
-
-/// A warning for each listed directory that holds a node and is not in use.
-pub(super) fn unused_data_warnings(config: &NodeConfig) -> Vec<String> {
-    let used = &config.data_dir;
-    let listed = config.values.list("log.dirs").into_iter().map(PathBuf::from);
-    let unused = listed.filter(|dir| dir != used && holds_node(dir));
-    let warning = |dir: PathBuf| {
-        format!(
-            "{} also holds a node's data, which is not served; this node uses {}, and uses the \
-             other one if log.dirs names it first",
-            dir.display(),
-            used.display()
-        )
-    };
-    unused.map(warning).collect()
 }
 
 /// An unreadable directory counts, so that startup fails on it instead of skipping it.

@@ -135,8 +135,8 @@ fn run_loaded(loaded: Result<(NodeConfig, Vec<String>), String>) -> i32 {
     }
 }
 
-fn run(config: NodeConfig) -> Result<(), String> {
-    let _lock = lock(&config.data_dir)?;
+fn run(mut config: NodeConfig) -> Result<(), String> {
+    let _locks = lock_all(&mut config)?;
     super::audit_log::install(&config.access.audit)?;
     let Prepared { context, addresses, options } = startup::prepare(config, announce)?;
     logs::attach(&context);
@@ -184,6 +184,26 @@ fn announce(context: &NodeContext) {
 
 pub(super) fn unusable_directory(dir: &Path, error: &std::io::Error) -> String {
     format!("cannot use {}: {error}; check that it is a writable directory", dir.display())
+}
+
+/// Locks every directory that exists. A node with several drives tolerates those that cannot be
+/// written, and then points `config.data_dir` at one that can.
+fn lock_all(config: &mut NodeConfig) -> Result<Vec<fs::File>, String> {
+    let has_catalog = |dir: &PathBuf| context::drives::Catalog::path(dir).exists();
+    let is_several = config.drives.dirs.iter().any(has_catalog);
+    let mut locks = if is_several { Vec::new() } else { vec![lock(&config.data_dir)?] };
+    let mut writable = Vec::new();
+    for dir in config.drives.dirs.iter().filter(|dir| is_several || **dir != config.data_dir) {
+        let mut options = fs::File::options();
+        if options.create(true).truncate(false).write(true).open(dir.join(LOCK_FILE)).is_ok() {
+            locks.push(lock(dir)?);
+            writable.extend(has_catalog(dir).then(|| dir.clone()));
+        }
+    }
+    if let Some(first) = writable.first().filter(|_| !writable.contains(&config.data_dir)) {
+        config.data_dir = first.clone();
+    }
+    Ok(locks)
 }
 
 /// Locks the data directory. The lock is released when the process exits.

@@ -15,7 +15,7 @@ use context::{Addresses, Descriptors, NodeContext};
 use runtime::shards;
 
 use super::args::{ConfigSources, StartOptions};
-use super::{check, config_file, data_directory, environment, logs, memory_plan};
+use super::{check, config_file, environment, logs, memory_plan};
 
 const STANDALONE: &str = "millrace.quorum.standalone=true";
 
@@ -49,7 +49,6 @@ pub(super) fn configure(options: &StartOptions) -> Result<(NodeConfig, Vec<Strin
     let (config, of_keys) = load(&text, &settings.overrides, options.strict)?;
     let mut warnings = settings.warnings;
     warnings.extend(of_keys.iter().map(Warning::to_string));
-    warnings.extend(data_directory::unused_data_warnings(&config));
     Ok((config, warnings))
 }
 

@@ -23,7 +23,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use cluster::{StartError, configured_voters, predecessor, upgrade};
-use context::{DataDirError, Formation, Message, NodeContext, Router, Sharded, data_dir};
+use context::{DataDirError, Message, NodeContext, Router, Sharded};
 use coordinator_runtime::run_topic_replication_loop;
 use futures_util::future::{Either, join_all, select};
 use metadata::{METADATA_SHARD, PartitionId, RaftGroupId, hosting_shard};
@@ -33,14 +33,16 @@ use replica::{
     newest_logs, recovery, start_disk_monitor,
 };
 use runtime::Mutant;
+use runtime::fs::MountedMirror;
 use runtime::shards::{Context, Mailbox, ShardId};
 use runtime::task::{self, Class};
 use runtime::time::Instant;
 use storage::checkpoint::LogCheckpoint;
 use storage::wal::{Wal, WalError, WalReader};
 
+use super::drives::{self, DriveSet, Streams, WalCopies};
 use super::foreign_data::ForeignData;
-use super::{data_dir_checks, lost_majority, serving, start_log, stream_count, takeover};
+use super::{lost_majority, serving, start_log, stream_count};
 use crate::node::shard::Shard;
 
 /// Recovered Raft groups and partition logs, to be distributed to the shards that host them.
@@ -53,7 +55,7 @@ pub struct Recovered {
 /// Messages between shards during startup.
 pub enum BootMessage {
     /// From shard 0: the data directory is open and contains these streams.
-    Opened(Arc<Vec<u16>>),
+    Opened(Arc<Streams>),
     /// To shard 0: the contents of the sender's streams.
     Recovered(Recovered),
     /// From shard 0: the groups that the receiver hosts, and the segments of all partitions.
@@ -63,6 +65,8 @@ pub enum BootMessage {
 /// The state that a shard recovered from its own stream.
 struct Start {
     reader: WalReader,
+    /// Set on a node with several drives, for as long as the shard runs.
+    mirror: Option<MountedMirror>,
     carried: BTreeMap<String, LogCheckpoint>,
     metadata: Option<replica::StoredMetadata>,
 }
@@ -135,13 +139,16 @@ async fn run_shard(
     node: Arc<NodeContext>,
 ) -> Result<(), BootError> {
     let (boot, began) = (Boot { id, count, mailbox, node }, Instant::now());
-    let streams = boot.open().await?;
+    let (streams, drives) = boot.open().await?;
     let (start, found) = boot.recover(&streams).await?;
     let (raft_groups, logs, took) = (found.groups.len(), found.logs.len(), began.elapsed());
     tracing::info!(shard = id.0, raft_groups, logs, ?took, "recovered the checkpoint and the WAL");
     let hosted = boot.exchange(found).await?;
     let wal_options = boot.node.space().fit_wal(recovery::wal_options(&boot.node.config));
     let wal = Wal::start(start.reader, wal_options).await?;
+    if let Some(mirror) = &start.mirror {
+        WalCopies::start(&boot.node, id.0, mirror).await;
+    }
     wal.protect_last_write();
     let shard = Shard::new(Router::new(id, count, boot.mailbox.clone()), boot.node.clone(), wal);
     shard.replicas.logs().open_file_system().await;
@@ -154,7 +161,7 @@ async fn run_shard(
     shard.start_tasks();
     if id == METADATA_SHARD {
         let mut stop = Box::pin(serving::stop_requested());
-        let boot = pin!(coordinate_boot(&shard, &streams, hosted.stale_copies));
+        let boot = pin!(coordinate_boot(&shard, &streams.numbers, drives, hosted.stale_copies));
         // A shard that failed to start responds to no call, and a majority may never form, so
         // startup must be interruptible.
         match select(boot, select(pin!(shard.router.finished()), stop.as_mut())).await {
@@ -206,50 +213,35 @@ impl Boot {
         self.mailbox.send(to, Message::Boot(Box::new(message)));
     }
 
-    async fn open(&self) -> Result<Arc<Vec<u16>>, BootError> {
+    async fn open(&self) -> Result<(Arc<Streams>, Option<DriveSet>), BootError> {
         if self.id != METADATA_SHARD {
             return match self.receive().await? {
-                (_, BootMessage::Opened(streams)) => Ok(streams),
+                (_, BootMessage::Opened(streams)) => Ok((streams, None)),
                 _ => Err(BootError::Aborted),
             };
         }
-        let config = &self.node.config;
-        let formation = data_dir_checks::before_opening(config).await?;
-        let is_clustered = formation == Formation::Agreed;
-        if is_clustered && !data_dir::is_used(&config.data_dir).await? {
-            data_dir::mark_clustered(&config.data_dir).await?;
-        }
-        let identity = data_dir::open(&config.data_dir, config.node_id, formation).await?;
-        if is_clustered {
-            data_dir::mark_clustered(&config.data_dir).await?;
-        }
-        let _ = self.node.identity.set(identity);
-        let alone = lost_majority::is_requested(&config.data_dir).await?;
-        self.node.is_recovering_alone.store(alone, Ordering::Relaxed);
-        let volume = runtime::fs::disk_space(&config.data_dir).await;
-        self.node.plan_space(volume.map_or(0, |volume| volume.total));
-        takeover::begin(&config.data_dir).await.map_err(StreamError::from)?;
-        let streams = Arc::new(data_dir::streams(&config.data_dir).await?);
+        let (streams, drives) = drives::open(&self.node).await?;
+        let streams = Arc::new(streams);
         for to in self.others() {
             self.send(to, BootMessage::Opened(streams.clone()));
         }
-        Ok(streams)
+        Ok((streams, drives))
     }
 
     /// Reads this shard's stream and the leftover streams assigned to it.
     ///
     /// The result is durable, because a group that changes shards supersedes an older copy in its
     /// new stream before it is completely written there.
-    async fn recover(&self, streams: &[u16]) -> Result<(Start, Recovered), BootError> {
+    async fn recover(&self, streams: &Streams) -> Result<(Start, Recovered), BootError> {
         let config = &self.node.config;
-        let own = recovery::read_stream(&config.data_dir, self.id.0, config).await?;
+        let (own, mirror) = streams.read(&self.node, self.id.0).await?;
         let RecoveredStream { mut groups, mut logs, metadata, mut reader } = own;
         reader.make_durable().await?;
         let wal_file_bytes = self.node.space().fit_wal(recovery::wal_options(config)).file_bytes;
         reader.shrink_files(wal_file_bytes).await?;
-        for stream in left_over_streams(streams, self.count) {
+        for stream in left_over_streams(&streams.numbers, self.count) {
             if usize::from(stream) % self.count == self.id.index() {
-                let mut other = recovery::read_stream(&config.data_dir, stream, config).await?;
+                let (mut other, _mounted) = streams.read(&self.node, stream).await?;
                 other.reader.make_durable().await?;
                 other.reader.shrink_files(wal_file_bytes).await?;
                 groups.extend(other.groups);
@@ -258,7 +250,7 @@ impl Boot {
                 }
             }
         }
-        let start = Start { reader, carried: logs.clone(), metadata };
+        let start = Start { reader, mirror, carried: logs.clone(), metadata };
         Ok((start, Recovered { groups, logs }))
     }
 
@@ -313,8 +305,16 @@ fn left_over_streams(streams: &[u16], count: usize) -> impl Iterator<Item = u16>
 async fn coordinate_boot(
     shard: &Rc<Shard>,
     streams: &[u16],
+    mut drives: Option<DriveSet>,
     stale_copies: Vec<(u16, RaftGroupId)>,
 ) -> Result<(), BootError> {
+    if let Some(drives) = &mut drives {
+        // A shard that responds has created its stream, and no group has moved there yet.
+        shard.all_shards(|_| async { true }).await;
+        drives
+            .require_streams(shard.shards().map(|it| it.0).chain(streams.to_vec()).collect())
+            .await?;
+    }
     super::security::start_refreshing(shard);
     if shard.node.config.quorum.is_clustered() {
         let _claim = serving::claim_peer_port(&shard.node).await.map_err(BootError::Listen)?;
@@ -339,6 +339,7 @@ async fn coordinate_boot(
     shard.cluster.startup().register_node(&bound).await?;
     // The image is current: a registered node has applied everything before its registration.
     let image = shard.cluster.metadata_writer().latest();
+    drives.iter().try_for_each(|drives| drives::check_history(drives, &image))?;
     let mut moved_away = match is_new || Mutant::StraysStay.is_on() {
         true => ReassignedDirs::default(),
         false => shard.replicas.strays().rename_strays(&image).await,
@@ -372,7 +373,10 @@ async fn coordinate_boot(
     shard.cluster.controller().note_leaders(join_all(known).await.concat()).await;
     // Deletions come first, because the next step may need the disk space.
     shard.replicas.logs().resume_deletions().await;
-    finish_resharding(shard, streams, stale_copies).await?;
+    finish_resharding(shard, streams, drives.as_mut(), stale_copies).await?;
+    if let Some(drives) = drives {
+        drives::start_monitor(shard, drives);
+    }
     if shard.node.is_recovering_alone.load(Ordering::Relaxed) {
         lost_majority::complete(shard).await?;
     }
@@ -411,6 +415,7 @@ async fn coordinate_boot(
 async fn finish_resharding(
     shard: &Rc<Shard>,
     streams: &[u16],
+    drives: Option<&mut DriveSet>,
     stale_copies: Vec<(u16, RaftGroupId)>,
 ) -> Result<(), BootError> {
     let gone: Vec<u16> = left_over_streams(streams, shard.count).collect();
@@ -434,12 +439,11 @@ async fn finish_resharding(
         }
         wait_all_shards_durable(shard).await?;
         checkpoint_all_shards(shard).await?;
-        stream_count::forget(&shard.node.config.data_dir).await?;
-        for stream in gone {
-            data_dir::remove_stream(&shard.node.config.data_dir, stream).await?;
-        }
     }
-    stream_count::store(&shard.node.config.data_dir, shard.count).await?;
+    match drives {
+        Some(drives) => drives.require_streams(shard.shards().map(|it| it.0).collect()).await?,
+        None => stream_count::settle(&shard.node.config.data_dir, &gone, shard.count).await?,
+    }
     let dropped = shard.shards().map(|to| {
         shard.on(to, |there| async move { there.replicas.checkpointer().drop_carried() })
     });

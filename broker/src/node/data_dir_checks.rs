@@ -4,6 +4,7 @@ use config::NodeConfig;
 use context::{Formation, data_dir};
 
 use super::boot::BootError;
+use super::drives::Survey;
 use super::{foreign_data, stream_count};
 
 /// Rejects a directory that has lost a WAL stream or holds foreign data. Returns how to open it.
@@ -18,6 +19,10 @@ pub(super) async fn before_opening(config: &NodeConfig) -> Result<Formation, Boo
 /// # Errors
 /// The [`BootError`] that the start would fail with.
 pub async fn check_data_dir(config: &NodeConfig) -> Result<(), BootError> {
+    if let Some(mut survey) = Survey::take(config).await? {
+        survey.newest_copies().await?;
+        return Ok(());
+    }
     let formation = before_opening(config).await?;
     data_dir::read_identity(&config.data_dir, config.node_id, formation).await?;
     Ok(())

@@ -72,7 +72,7 @@ pub async fn check(dir: &Path, ours: &str) -> Result<(), ForeignData> {
     }
 }
 
-fn is_partition(name: &str) -> bool {
+pub(super) fn is_partition(name: &str) -> bool {
     let index = name.rsplit_once('-').map(|(_, index)| index);
     name != KAFKA_METADATA && index.is_some_and(|index| index.parse::<u32>().is_ok())
 }

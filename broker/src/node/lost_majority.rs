@@ -137,8 +137,8 @@ pub async fn survey(config: &NodeConfig) -> Result<RecoveryReport, BootError> {
     let image = Arc::new(Image::empty(&identity.cluster_id, node, 1, defaults));
     let writer = MetadataWriter::new(image, 0);
     let (mut found, mut logs) = (Vec::new(), Vec::new());
-    for stream in data_dir::streams(dir).await? {
-        let stream = recovery::read_stream(dir, stream, config).await?;
+    for (stream, dir) in super::drives::locate_streams(config).await? {
+        let stream = recovery::read_stream(&dir, stream, config).await?;
         if let Some(stored) = stream.metadata
             && stored.index > writer.applied_index()
         {

@@ -7,6 +7,7 @@ mod boot;
 mod connection_limits;
 mod credentials;
 mod data_dir_checks;
+mod drives;
 mod foreign_data;
 mod lost_majority;
 mod memory_monitor;

@@ -123,9 +123,11 @@ async fn write_shutdown_files(shard: &Rc<Shard>) {
         shard.on(to, move |there| async move { final_offsets(&there, is_closed).await })
     }))
     .await;
-    if let Err(error) = takeover::write(&shard.node.config.data_dir, left.concat(), is_closed).await
-    {
-        tracing::warn!(%error, "failed to write Kafka's clean shutdown files");
+    // Kafka ignores the offsets of partitions that are in another directory.
+    for drive in shard.node.drives.online() {
+        if let Err(error) = takeover::write(&drive.path, left.concat(), is_closed).await {
+            tracing::warn!(%error, "failed to write Kafka's clean shutdown files");
+        }
     }
 }
 

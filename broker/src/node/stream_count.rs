@@ -42,8 +42,19 @@ pub async fn store(dir: &Path, count: usize) -> Result<(), DataDirError> {
     }
 }
 
+/// Removes the streams that are `gone`, and records that the first `count` are durable.
+pub async fn settle(dir: &Path, gone: &[u16], count: usize) -> Result<(), DataDirError> {
+    if !gone.is_empty() {
+        forget(dir).await?;
+    }
+    for stream in gone {
+        context::data_dir::remove_stream(dir, *stream).await?;
+    }
+    store(dir, count).await
+}
+
 /// Durably removes the count file. Call this before removing streams.
-pub async fn forget(dir: &Path) -> Result<(), DataDirError> {
+async fn forget(dir: &Path) -> Result<(), DataDirError> {
     let path = dir.join(COUNT_FILE);
     let removed = match fs::remove_file(&path).await {
         Err(error) if error.kind() != ErrorKind::NotFound => Err(error),

@@ -26,7 +26,7 @@ pub mod wire;
 mod error_code;
 mod generated;
 mod header;
-mod log_dirs;
+pub mod log_dirs;
 mod message;
 mod offset_requests;
 mod raft_voter_request;

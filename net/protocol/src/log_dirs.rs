@@ -1,6 +1,6 @@
 //! DescribeLogDirs response version 5, which `kafka-protocol` 0.18 lacks. It adds a flag for
-//! cordoned directories, which receive no new partitions (KIP-1066). Millrace never cordons its
-//! directory, and ignores the flag when decoding.
+//! cordoned directories, which receive no new partitions (KIP-1066). The message type has no field for
+//! it, so it travels as a tagged field that is never encoded as one.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::describe_log_dirs_response::{
@@ -13,6 +13,21 @@ use crate::wire::{Reader, WireError, WriteWire};
 
 /// First version with the cordoned flag.
 pub(crate) const CORDONED_FROM: i16 = 5;
+
+/// No tag on the wire is negative.
+const CORDONED_TAG: i32 = -1;
+
+/// Marks a directory of a DescribeLogDirs response as cordoned, if `version` has that flag.
+pub fn set_cordoned(dir: &mut DescribeLogDirsResult, version: i16) {
+    if version >= CORDONED_FROM {
+        dir.unknown_tagged_fields.insert(CORDONED_TAG, Bytes::new());
+    }
+}
+
+/// Whether a directory of a DescribeLogDirs response is cordoned.
+pub fn is_cordoned(dir: &DescribeLogDirsResult) -> bool {
+    dir.unknown_tagged_fields.contains_key(&CORDONED_TAG)
+}
 
 pub(crate) fn decode(body: &Bytes) -> Result<DescribeLogDirsResponse, WireError> {
     let string = |s: &[u8]| str_bytes(body.slice_ref(s));
@@ -41,7 +56,9 @@ pub(crate) fn decode(body: &Bytes) -> Result<DescribeLogDirsResponse, WireError>
         }
         dir.total_bytes = r.i64()?;
         dir.usable_bytes = r.i64()?;
-        let _cordoned = r.bool()?;
+        if r.bool()? {
+            set_cordoned(&mut dir, CORDONED_FROM);
+        }
         r.skip_tagged_fields()?;
         out.results.push(dir);
     }
@@ -71,7 +88,7 @@ pub(crate) fn encode(response: &DescribeLogDirsResponse, out: &mut BytesMut) {
         }
         out.put_i64(dir.total_bytes);
         out.put_i64(dir.usable_bytes);
-        out.put_u8(0); // not cordoned
+        out.put_u8(is_cordoned(dir).into());
         out.put_no_tags(true);
     }
     out.put_no_tags(true);

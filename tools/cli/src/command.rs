@@ -4,8 +4,8 @@ pub use crate::connect::{Connect, Output};
 use crate::examples::examples;
 use crate::output::{note, printable};
 use crate::{
-    acl, bundle, cluster, consume, group, perf, produce, profile, quota, role, schema, top, topic,
-    txn, user,
+    acl, bundle, cluster, consume, drive, group, perf, produce, profile, quota, role, schema, top,
+    topic, txn, user,
 };
 use clap::Subcommand;
 use std::io::ErrorKind;
@@ -71,6 +71,10 @@ pub enum Command {
         "millrace link promote dc1",
     ))]
     Link(crate::link::Command),
+    /// List, empty and cordon the log directories of nodes, and move replicas between them
+    #[command(subcommand)]
+    #[command(after_help = examples!("millrace drive list", "millrace drive empty 1 /mnt/b"))]
+    Drive(drive::Command),
     /// Allow and deny operations
     #[command(subcommand)]
     #[command(after_help = examples!(
@@ -124,6 +128,7 @@ pub fn run(command: Command) -> i32 {
         Command::Cluster(command) => cluster::run(command),
         Command::Import(args) => crate::import::run(args),
         Command::Link(command) => crate::link::run(command),
+        Command::Drive(command) => drive::run(command),
         Command::Acl(command) => acl::run(command),
         Command::User(command) => user::run(command),
         Command::Role(command) => role::run(command),

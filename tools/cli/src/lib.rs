@@ -17,6 +17,7 @@ mod cluster_config;
 mod command;
 mod connect;
 mod consume;
+mod drive;
 mod encoding;
 mod escape;
 mod examples;

@@ -37,6 +37,14 @@ const fn in_cluster(id: Mutant, defect: &'static str) -> MutantSpec {
 
 pub const ALL: &[MutantSpec] = &[
     mutant(Mutant::WalWriteNotSynced, "the WAL is written without a sync"),
+    in_cluster(Mutant::WalCopyNotWritten, "the second copy of a WAL misses its frames")
+        .with(&[Feature::Drives, Feature::Progress]),
+    in_cluster(Mutant::StaleWalCopyStaysCurrent, "a dropped copy of a WAL is not superseded")
+        .with(&[Feature::Drives, Feature::Progress]),
+    in_cluster(Mutant::ReplacementNotRefilled, "a replica on a new drive claims its old segments")
+        .with(&[Feature::Drives, Feature::Complete]),
+    in_cluster(Mutant::MovedWithoutCheckpoint, "a moved replica's old files are deleted too early")
+        .with(&[Feature::Drives, Feature::Complete]),
     mutant(Mutant::WalWriteNotAwaited, "entries are committed before their write ended"),
     mutant(Mutant::WalErrorIgnored, "a WAL write that failed counts as written"),
     mutant(Mutant::CorruptionTakenForTheEnd, "a corrupt frame ends the replay"),

@@ -1,11 +1,14 @@
 //! AlterReplicaLogDirs (key 34, KIP-113), which a reassignment plan with `log_dirs` causes.
 //!
-//! A node has one directory, so no replica ever moves: the request succeeds for that directory, as
-//! on a Kafka broker with one. Source: Kafka's `ReplicaManager.alterReplicaLogDirs`.
+//! The request only records the target; the owning shard moves the replica in the background. As in
+//! Kafka, a replica that this node does not have yet is later created there.
+//! Source: Kafka's `ReplicaManager.alterReplicaLogDirs`.
 
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use context::drives::Drives;
+use metadata::Image;
 use protocol::ErrorCode;
 use protocol::messages::alter_replica_log_dirs_response::{
     AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult,
@@ -20,22 +23,11 @@ pub async fn handle(
     ctx: RequestContext,
     request: AlterReplicaLogDirsRequest,
 ) -> AlterReplicaLogDirsResponse {
-    let image = ctx.cluster(Operation::Alter).map(|cluster| cluster.image());
-    let check = |path: &str, topic: &str, index: i32| {
-        let image = match &image {
-            Ok(image) => image,
-            Err(denied) => return denied.code(),
-        };
-        if Path::new(path) != ctx.config().data_dir {
-            return ErrorCode::LogDirNotFound;
-        }
-        match image.topic(topic).and_then(|topic| image.placement(topic, index)) {
-            None => ErrorCode::UnknownTopicOrPartition,
-            Some(it) if image.reported_replicas(it.id, &it.replicas).contains(&image.node) => {
-                ErrorCode::None
-            }
-            Some(_) => ErrorCode::ReplicaNotAvailable,
-        }
+    let cluster = ctx.cluster(Operation::Alter);
+    let node = cluster.as_ref().map(|cluster| (cluster.image(), &cluster.shard().node.drives));
+    let check = |path: &str, topic: &str, index: i32| match &node {
+        Ok((image, drives)) => request_move(image, drives, path, topic, index),
+        Err(denied) => denied.code(),
     };
     let mut results: BTreeMap<&TopicName, BTreeMap<i32, ErrorCode>> = BTreeMap::new();
     for dir in &request.dirs {
@@ -58,4 +50,29 @@ pub async fn handle(
             .with_partitions(partitions.collect())
     });
     AlterReplicaLogDirsResponse::default().with_results(topics.collect())
+}
+
+fn request_move(image: &Image, drives: &Drives, path: &str, topic: &str, index: i32) -> ErrorCode {
+    let Some(to) = drives.holding(Path::new(path)).filter(|it| it.path == Path::new(path)) else {
+        return ErrorCode::LogDirNotFound;
+    };
+    if to.is_cordoned() {
+        return ErrorCode::InvalidReplicaAssignment;
+    }
+    let Some(placement) = image.topic(topic).and_then(|topic| image.placement(topic, index)) else {
+        return ErrorCode::UnknownTopicOrPartition;
+    };
+    if drives.is_several() {
+        // An offline replica can only be copied from another node.
+        let is_stuck =
+            placement.replicas.len() == 1 && image.offline.contains(image.node, placement.id);
+        if is_stuck || !to.is_online() {
+            return ErrorCode::KafkaStorageError;
+        }
+        drives.request_move(placement.id, to.id);
+    }
+    match image.reported_replicas(placement.id, &placement.replicas).contains(&image.node) {
+        true => ErrorCode::None,
+        false => ErrorCode::ReplicaNotAvailable,
+    }
 }

@@ -1,15 +1,17 @@
-//! DescribeLogDirs (key 35, KIP-113, KIP-827): the data directory, its free space and the sizes of
-//! its partitions.
+//! DescribeLogDirs (key 35, KIP-113, KIP-827, KIP-1066): each directory of `log.dirs`, its free
+//! space and the sizes of its partitions.
 //!
-//! A node has one directory. A partition's size is that of its batches, including recently
-//! committed ones that are still only in the WAL. Source: Kafka's `ReplicaManager.describeLogDirs`.
+//! A partition's size is that of its batches, including recently committed ones that are still only
+//! in the WAL. A replica that is being moved is also listed, as a future replica, in its target.
+//! Source: Kafka's `ReplicaManager.describeLogDirs`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use context::Sharded;
 use futures_util::future::join_all;
-use metadata::PartitionId;
+use metadata::{PartitionId, TopicId};
+use protocol::log_dirs::set_cordoned;
 use protocol::messages::describe_log_dirs_response::{
     DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
 };
@@ -36,53 +38,88 @@ pub async fn handle(
         }
     };
     let shard = cluster.shard();
-    let dir = &shard.node.config.data_dir;
     let requested: Option<BTreeSet<(&str, i32)>> = request.topics.as_ref().map(|topics| {
         let pairs = topics
             .iter()
             .flat_map(|topic| topic.partitions.iter().map(|index| (&**topic.topic, *index)));
         pairs.collect()
     });
-    let (total, usable) = match runtime::fs::disk_space(dir).await {
-        Ok(space) => (saturated(space.total), saturated(space.available)),
-        Err(_) => (-1, -1),
-    };
-    let result = DescribeLogDirsResult::default()
-        .with_error_code(ErrorCode::None.code())
-        .with_log_dir(StrBytes::from_string(dir.display().to_string()))
-        .with_topics(topics(shard, requested).await)
-        .with_total_bytes(total)
-        .with_usable_bytes(usable);
-    DescribeLogDirsResponse::default().with_results(vec![result])
+    let mut topics = topics(shard, requested).await;
+    let mut results = Vec::new();
+    for drive in shard.node.drives.listed() {
+        let path = StrBytes::from_string(drive.path.display().to_string());
+        let mut result = DescribeLogDirsResult::default().with_log_dir(path);
+        (result.total_bytes, result.usable_bytes) = (-1, -1);
+        if !drive.is_online() {
+            results.push(result.with_error_code(ErrorCode::KafkaStorageError.code()));
+            continue;
+        }
+        if let Ok(space) = runtime::fs::disk_space(&drive.path).await {
+            result.total_bytes = saturated(space.total);
+            result.usable_bytes = saturated(space.available);
+        }
+        if drive.is_cordoned() {
+            set_cordoned(&mut result, ctx.version());
+        }
+        results.push(result.with_topics(topics.remove(&drive.id).unwrap_or_default()));
+    }
+    DescribeLogDirsResponse::default().with_results(results)
 }
 
+/// A replica of this node.
+struct Replica {
+    id: PartitionId,
+    drive: TopicId,
+    bytes: u64,
+    records: i64,
+}
+
+/// The topics of each drive.
 async fn topics(
     shard: &Rc<ApiShard>,
     requested: Option<BTreeSet<(&str, i32)>>,
-) -> Vec<DescribeLogDirsTopic> {
-    let image = shard.image();
-    let sizes = shard.shards().map(|to| shard.on(to, |there| async move { sizes(&there) }));
-    let mut by_topic: BTreeMap<&str, Vec<DescribeLogDirsPartition>> = BTreeMap::new();
-    for (id, bytes) in join_all(sizes).await.into_iter().flatten() {
+) -> BTreeMap<TopicId, Vec<DescribeLogDirsTopic>> {
+    // Read first, so that a move that ends meanwhile is listed in its target once.
+    let (image, moves) = (shard.image(), shard.node.drives.moves());
+    let replicas = shard.shards().map(|to| shard.on(to, |there| async move { replicas(&there) }));
+    let mut partitions: BTreeMap<(TopicId, &str), Vec<DescribeLogDirsPartition>> = BTreeMap::new();
+    for Replica { id, drive, bytes, records } in join_all(replicas).await.into_iter().flatten() {
+        runtime::task::yield_if_slice_used().await;
         let Some(topic) = image.topic_by_id(id.topic) else { continue };
-        if requested.as_ref().is_none_or(|requested| requested.contains(&(&*topic.name, id.index)))
-        {
-            let partition = DescribeLogDirsPartition::default()
-                .with_partition_index(id.index)
-                .with_partition_size(saturated(bytes));
-            by_topic.entry(&topic.name).or_default().push(partition);
+        if requested.as_ref().is_some_and(|it| !it.contains(&(&*topic.name, id.index))) {
+            continue;
+        }
+        let sized = |bytes| {
+            let partition = DescribeLogDirsPartition::default().with_partition_index(id.index);
+            partition.with_partition_size(saturated(bytes))
+        };
+        partitions.entry((drive, &topic.name)).or_default().push(sized(bytes));
+        if let Some(moving) = moves.get(&id).filter(|moving| moving.to != drive) {
+            // Files are copied, not records, so the lag is an estimate.
+            let copied = moving.copied_bytes.unwrap_or(0).min(bytes);
+            let lag = records as f64 * (bytes - copied) as f64 / bytes.max(1) as f64;
+            let future = sized(copied).with_is_future_key(true).with_offset_lag(lag.ceil() as i64);
+            partitions.entry((moving.to, &topic.name)).or_default().push(future);
         }
     }
-    let topic = |(name, mut partitions): (&str, Vec<DescribeLogDirsPartition>)| {
+    let mut topics: BTreeMap<TopicId, Vec<DescribeLogDirsTopic>> = BTreeMap::new();
+    for ((drive, name), mut partitions) in partitions {
         partitions.sort_by_key(|partition| partition.partition_index);
         let name = TopicName(StrBytes::from_string(name.to_owned()));
-        DescribeLogDirsTopic::default().with_name(name).with_partitions(partitions)
-    };
-    by_topic.into_iter().map(topic).collect()
+        let topic = DescribeLogDirsTopic::default().with_name(name).with_partitions(partitions);
+        topics.entry(drive).or_default().push(topic);
+    }
+    topics
 }
 
-fn sizes(shard: &Rc<ApiShard>) -> Vec<(PartitionId, u64)> {
-    shard.replicas.owned().iter().map(|partition| (partition.id, partition.size_bytes())).collect()
+fn replicas(shard: &Rc<ApiShard>) -> Vec<Replica> {
+    let describe = |partition: Rc<replica::Partition>| {
+        let state = partition.state.borrow();
+        let (drive, records) =
+            (partition.drive().id, state.high_watermark() - state.log_start_offset());
+        Replica { id: partition.id, drive, bytes: partition.size_bytes(), records }
+    };
+    shard.replicas.owned().into_iter().map(describe).collect()
 }
 
 fn saturated(bytes: u64) -> i64 {

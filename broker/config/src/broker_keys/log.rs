@@ -2,7 +2,7 @@
 //! Names, types, defaults and validators are those of Kafka 4.3.1 (class `KafkaConfig`).
 
 use super::reasons::{
-    CLEANER, FLUSH, JITTER, ONE_DIRECTORY, ONE_LEVEL, PACED, PREALLOCATE, THREADS,
+    CLEANER, FAILOVER_AT_ONCE, FLUSH, JITTER, ONE_LEVEL, PACED, PREALLOCATE, THREADS,
 };
 use crate::key::{Key, boolean, double, int, list, long, string};
 use crate::validator::Validator::{AtLeast, Between, BetweenDouble, EachOneOf, GzipLevel, OneOf};
@@ -44,9 +44,9 @@ pub(super) const KEYS: &[Key] = &[
     list("log.dir").default("/tmp/kafka-logs").high()
         .applied("Directory for data, used when log.dirs is unset."),
     list("log.dirs").high()
-        .applied("Data directories. A node uses only the first and does not touch the others."),
+        .applied("Data directories, one for each drive, in any order. WALs and partitions are spread over them."),
     list("cordoned.log.dirs").default("").dynamic()
-        .no_effect(ONE_DIRECTORY),
+        .applied("Directories of log.dirs that get no new partitions while another one can take them; * for all."),
     int("log.segment.bytes").default("1073741824").valid(AtLeast(1_048_576)).high().dynamic()
         .applied("Size at which the active segment is rolled."),
     long("log.roll.ms").high().dynamic()
@@ -96,7 +96,7 @@ pub(super) const KEYS: &[Key] = &[
     long("log.message.timestamp.after.max.ms").default("3600000").valid(AtLeast(0)).dynamic()
         .applied("Records whose timestamp is further in the future than this on arrival are rejected."),
     long("log.dir.failure.timeout.ms").default("30000").valid(AtLeast(1)).low()
-        .no_effect(ONE_DIRECTORY),
+        .no_effect(FAILOVER_AT_ONCE),
     long("log.initial.task.delay.ms").default("30000").valid(AtLeast(0)).low().internal()
         .no_effect(PACED),
 ];

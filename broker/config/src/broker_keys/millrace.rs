@@ -32,6 +32,10 @@ pub(super) const KEYS: &[Key] = &[
         .applied("Durability of topics that do not set their own: disk acknowledges what is synced; memory acknowledges what is in the page cache, as Kafka does, and syncs milliseconds later."),
     string("millrace.wal.backend").default("commit_thread").valid(OneOf(&["commit_thread", "io_uring"]))
         .applied("How the WAL is written. commit_thread uses a blocking thread per shard (or the shard itself while it is idle and the disk is fast); io_uring uses the shard's ring, whose synced writes wait for a kernel worker on the core that handles the disk's interrupts."),
+    int("millrace.wal.copies").default("2").valid(Between(1, 8))
+        .applied("On how many directories of log.dirs each shard writes its WAL. With 1, the node stops when a drive that holds a WAL fails."),
+    boolean("millrace.log.dirs.discard.lost").default("false").dynamic()
+        .applied("Whether a partition whose only records were on a replaced or removed drive continues at its end offset without them, instead of staying offline."),
     long("millrace.wal.file.bytes").default("134217728").valid(Between(1 << 20, 1 << 34))
         .applied("Maximum size of a WAL file; if unset, 1/64 of the data volume per shard where that is smaller, but at least 2 MiB. The first file is 4 MiB, and each new one is twice the size of the previous. Files are zeroed once, then written in place and recycled. A batch must fit into a file of this size and is limited to 32 MiB, regardless of message.max.bytes."),
     long("millrace.memory.bytes").valid(AtLeast(MEMORY_BYTES_MIN)).high()

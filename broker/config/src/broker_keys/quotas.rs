@@ -2,7 +2,7 @@
 //! Kafka properties file either. Listed so that every Kafka key is known (classes `DynamicConfig`,
 //! `QuotaConfig`).
 
-use super::reasons::{ONE_DIRECTORY, QUOTAS};
+use super::reasons::QUOTAS;
 use crate::key::{Key, double, int, long};
 use crate::validator::Validator::AtLeast;
 
@@ -13,7 +13,7 @@ pub(super) const KEYS: &[Key] = &[
     long("follower.replication.throttled.rate").default("9223372036854775807").valid(AtLeast(0)).dynamic().internal()
         .applied("Maximum bytes per second that this node receives to reassign the replicas listed in follower.replication.throttled.replicas."),
     long("replica.alter.log.dirs.io.max.bytes.per.second").default("9223372036854775807").valid(AtLeast(0)).dynamic().internal()
-        .no_effect(ONE_DIRECTORY),
+        .applied("Maximum bytes per second that this node copies between its directories."),
     long("producer_byte_rate").default("9223372036854775807").internal()
         .no_effect(QUOTAS),
     long("consumer_byte_rate").default("9223372036854775807").internal()

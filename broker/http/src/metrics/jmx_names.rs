@@ -107,6 +107,11 @@ pub(super) fn write_health(
         health.under_min_in_sync,
     );
     gauge("offlinereplicacount", "Offline replicas", sum(node, |it| &it.replicas_offline));
+    page.single(
+        "kafka_log_logmanager_offlinelogdirectorycount",
+        "Offline log directories",
+        Some(sum(node, |it| &it.log_dirs_offline)),
+    );
     let (shrinks, expands) = (sum(node, |it| &it.isr_shrinks), sum(node, |it| &it.isr_expands));
     page.single_counter(
         "kafka_server_replicamanager_isrshrinks",

@@ -4,7 +4,7 @@
 //! Lives on: every shard. Only the check of idle partitions runs while all replicas are online.
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -38,8 +38,10 @@ pub(crate) fn start(shard: &Rc<ReplicaShard>) {
     if shard.id == METADATA_SHARD {
         let shard = shard.clone();
         let clean_up = async move {
-            if let Err(error) = remove_stale_spills(&shard).await {
-                tracing::warn!(%error, "failed to remove unused spill logs");
+            for drive in shard.node.drives.online() {
+                if let Err(error) = remove_stale_spills(&shard, &drive.path).await {
+                    tracing::warn!(%error, "failed to remove unused spill logs");
+                }
             }
         };
         task::spawn(Class::Background, clean_up).detach();
@@ -155,8 +157,8 @@ async fn run_check_loop(shard: Rc<ReplicaShard>) {
 }
 
 /// Removes spill logs that a crash left behind and that no checkpoint refers to.
-async fn remove_stale_spills(shard: &Rc<ReplicaShard>) -> Result<(), LogError> {
-    let dir = private_dir(&shard.node.config.data_dir);
+async fn remove_stale_spills(shard: &Rc<ReplicaShard>, drive: &Path) -> Result<(), LogError> {
+    let dir = private_dir(drive);
     let entries = fs::read_dir(&dir).await.unwrap_or_default();
     let spills = entries.iter().filter(|entry| entry.name.starts_with(SPILL_PREFIX));
     let mut stale: Vec<PathBuf> = spills.map(|entry| dir.join(&entry.name)).collect();

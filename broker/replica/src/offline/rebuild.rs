@@ -15,6 +15,7 @@ use storage::log::{Log, LogError, Probe, ReadRequest};
 
 use crate::copy_buffer::CopyBuffer;
 use crate::copy_error::CopyError;
+use crate::drives::refill::{LOST, Readiness, prepare_rebuild};
 use crate::pace::Pace;
 use crate::shard::{Partition, ReplicaShard};
 
@@ -56,7 +57,7 @@ impl Attempts {
         probe.is_ok() && (!is_missing || was_missing)
     }
 
-    fn failed(&mut self, partition: &Partition, error: &CopyError) {
+    fn failed(&mut self, partition: &Partition, error: &dyn std::fmt::Display) {
         self.back_off();
         let error = error.to_string();
         if error != self.error {
@@ -84,6 +85,14 @@ pub(super) async fn run_rebuild_loop(shard: Rc<ReplicaShard>) {
             let attempts = attempts.entry(partition.id).or_insert_with(Attempts::new);
             if attempts.due > Instant::now() {
                 continue;
+            }
+            match prepare_rebuild(&shard, &partition) {
+                Readiness::Ready => {}
+                Readiness::Waiting => continue,
+                Readiness::Lost => {
+                    attempts.failed(&partition, &LOST);
+                    continue;
+                }
             }
             match !partition.log.is_offline() || attempts.accepts(&partition.log.probe().await) {
                 true => ready.push(partition),

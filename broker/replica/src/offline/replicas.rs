@@ -4,7 +4,9 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::rc::Rc;
+use std::sync::Arc;
 
+use context::drives::Drive;
 use metadata::PartitionId;
 use runtime::Mutant;
 use runtime::sync::Notify;
@@ -13,6 +15,7 @@ use storage::log::{Log, LogError, LogState, PARTITION_METADATA};
 
 use super::spill::{OfflineCheckpoint, Spill};
 use crate::checkpointing::CheckpointFailure;
+use crate::drives::space::isolates_full_drive;
 use crate::pace::Pace;
 use crate::shard::{Partition, ReplicaShard};
 
@@ -64,7 +67,7 @@ pub struct OfflineTransitions<'a> {
 }
 
 impl OfflineTransitions<'_> {
-    pub(super) fn offline_partitions(self) -> Vec<Rc<Partition>> {
+    pub(crate) fn offline_partitions(self) -> Vec<Rc<Partition>> {
         self.shard.offline.ids.borrow().iter().filter_map(|id| self.shard.partition(*id)).collect()
     }
 
@@ -78,7 +81,9 @@ impl OfflineTransitions<'_> {
     ) -> Result<(), LogError> {
         match error {
             _ if !self.shard.still_has(partition) => {}
-            _ if error.is_disk_full() => return Err(error),
+            _ if error.is_disk_full() && !isolates_full_drive(self.shard, partition) => {
+                return Err(error);
+            }
             _ if partition.is_offline() => {
                 if !error.is_failed_sync() {
                     partition.flush_log().recheck_files();
@@ -121,6 +126,7 @@ impl OfflineTransitions<'_> {
         partition: &Partition,
         checkpoint: &OfflineCheckpoint,
         spilled: LogState,
+        drive: Arc<Drive>,
     ) {
         tracing::error!(
             dir = %partition.log.dir().display(),
@@ -128,8 +134,18 @@ impl OfflineTransitions<'_> {
         );
         partition.log.delete_before(checkpoint.log_start_offset);
         let config = partition.log.config();
-        let spill = Spill::open(self.shard, partition.id, &config, checkpoint.spill_id, spilled);
+        let spill =
+            Spill::open(self.shard, partition.id, &config, checkpoint.spill_id, spilled, drive);
         self.attach_spill(partition, spill);
+    }
+
+    /// Starts a replica offline whose drive is not in use.
+    pub(crate) fn open_offline(self, partition: &Partition) {
+        tracing::warn!(dir = %partition.log.dir().display(), "replica is offline with its drive");
+        self.attach_spill(
+            partition,
+            Spill::create(self.shard, partition, partition.log.end_offset()),
+        );
     }
 
     fn attach_spill(self, partition: &Partition, spill: Spill) {
@@ -157,7 +173,7 @@ impl OfflineTransitions<'_> {
 
     /// Replaces the spill log by an empty one at `offset`. Batches below it must be deleted or
     /// stored on another replica. The caller holds the maintenance lock.
-    pub(super) fn restart_spill(self, partition: &Partition, offset: i64) {
+    pub(crate) fn restart_spill(self, partition: &Partition, offset: i64) {
         let mut spill = partition.spill.borrow_mut();
         if let Some(spill) = spill.as_mut() {
             self.retire(std::mem::replace(spill, Spill::create(self.shard, partition, offset)));

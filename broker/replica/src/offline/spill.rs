@@ -4,7 +4,9 @@
 //! checkpoint never refers to files that a later spill log has reused.
 
 use std::rc::Rc;
+use std::sync::Arc;
 
+use context::drives::Drive;
 use context::private_dir;
 use metadata::{Extensions, FormatError, PartitionId};
 use serde::{Deserialize, Serialize};
@@ -26,13 +28,15 @@ pub(crate) struct Spill {
     /// Makes the directory name unique.
     pub id: u64,
     pub log: Rc<Log>,
+    pub drive: Arc<Drive>,
 }
 
 impl Spill {
     /// An empty spill log that starts at `offset`. Touches no file.
     pub(super) fn create(shard: &Rc<ReplicaShard>, partition: &Partition, offset: i64) -> Spill {
         let state = LogState::new(offset, shard.clock_ms());
-        Spill::open(shard, partition.id, &partition.log.config(), runtime::random::u64(), state)
+        let (drive, id) = (shard.node.drives.for_spill(&partition.drive()), runtime::random::u64());
+        Spill::open(shard, partition.id, &partition.log.config(), id, state, drive)
     }
 
     /// The spill log with this id, at `state`. `topic` is the config of the partition's own log.
@@ -42,9 +46,10 @@ impl Spill {
         topic: &LogConfig,
         id: u64,
         state: LogState,
+        drive: Arc<Drive>,
     ) -> Spill {
         let name = format!("{SPILL_PREFIX}{}-{}-{id:016x}", partition.topic, partition.index);
-        let dir = private_dir(&shard.node.config.data_dir).join(name);
+        let dir = private_dir(&drive.path).join(name);
         let config = LogConfig {
             segment_bytes: topic.segment_bytes.min(SEGMENT_BYTES_MAX),
             segment_ms: i64::MAX,
@@ -52,7 +57,11 @@ impl Spill {
             file_delete_delay_ms: 0,
             ..LogConfig::default()
         };
-        Spill { id, log: Log::open(&shard.log_store, dir, partition.topic.0, config.into(), state) }
+        Spill {
+            id,
+            drive,
+            log: Log::open(&shard.log_store, dir, partition.topic.0, config.into(), state),
+        }
     }
 }
 

@@ -2,10 +2,12 @@
 
 use std::io;
 use std::path::Path;
+use std::rc::Rc;
 
 use bytes::Bytes;
 
 use super::aligned_buf::{ALIGNMENT, AlignedBuf};
+use super::mirror::{Access, MirroredFile, mirror_of_file};
 use crate::world;
 
 /// How the durable writes of a [`DirectFile`] are performed.
@@ -23,7 +25,12 @@ pub enum WriteBackend {
 }
 
 /// A file that bypasses the page cache; a write that has returned survives a power cut.
-pub struct DirectFile(world::direct_file::DirectFile);
+pub struct DirectFile(Opened);
+
+enum Opened {
+    Plain(world::direct_file::DirectFile),
+    Mirrored(Rc<MirroredFile>),
+}
 
 impl DirectFile {
     /// Opens `path`, creating it if missing, and extends it with written zeros to at least `size`
@@ -40,8 +47,12 @@ impl DirectFile {
         if !size.is_multiple_of(ALIGNMENT as u64) {
             return Err(unaligned("size"));
         }
+        if let Some((mirror, name)) = mirror_of_file(path.as_ref()) {
+            let open = MirroredFile::open(&mirror, name, Access::Direct(backend, size));
+            return Ok(DirectFile(Opened::Mirrored(Box::pin(open).await?)));
+        }
         let file = world::direct_file::DirectFile::open(path.as_ref(), size, backend).await?;
-        Ok(DirectFile(file))
+        Ok(DirectFile(Opened::Plain(file)))
     }
 
     /// Extends the file with written zeros to `size` bytes, a multiple of [`ALIGNMENT`]; durable on
@@ -51,7 +62,13 @@ impl DirectFile {
         if !size.is_multiple_of(ALIGNMENT as u64) {
             return Err(unaligned("size"));
         }
-        if size > self.len() { self.0.grow(size).await } else { Ok(()) }
+        if size <= self.len() {
+            return Ok(());
+        }
+        match &mut self.0 {
+            Opened::Plain(file) => file.grow(size).await,
+            Opened::Mirrored(file) => Box::pin(file.grow(size)).await,
+        }
     }
 
     /// Writes all of `bufs` one after another from `pos`; on stable storage when it returns.
@@ -61,9 +78,10 @@ impl DirectFile {
     /// the write leaves any subset of its sectors. After an error the state on disk is unknown:
     /// stop, and never retry. If the future is dropped, the write still completes.
     pub async fn write_durable(&self, pos: u64, bufs: Vec<Bytes>) -> io::Result<()> {
-        match self.check(pos, &bufs)? {
-            0 => Ok(()),
-            _ => self.0.write_durable(pos, bufs).await,
+        match (self.check(pos, &bufs)?, &self.0) {
+            (0, _) => Ok(()),
+            (_, Opened::Plain(file)) => file.write_durable(pos, bufs).await,
+            (_, Opened::Mirrored(file)) => Box::pin(file.write_durable(pos, &bufs, false)).await,
         }
     }
 
@@ -71,9 +89,10 @@ impl DirectFile {
     /// may block on the write. With [`WriteBackend::CommitThread`], if no other task is ready and
     /// recent writes were fast, the write is made inline, which saves two thread switches.
     pub async fn write_durable_alone(&self, pos: u64, bufs: Vec<Bytes>) -> io::Result<()> {
-        match self.check(pos, &bufs)? {
-            0 => Ok(()),
-            _ => self.0.write_durable_alone(pos, bufs).await,
+        match (self.check(pos, &bufs)?, &self.0) {
+            (0, _) => Ok(()),
+            (_, Opened::Plain(file)) => file.write_durable_alone(pos, bufs).await,
+            (_, Opened::Mirrored(file)) => Box::pin(file.write_durable(pos, &bufs, true)).await,
         }
     }
 
@@ -90,10 +109,10 @@ impl DirectFile {
             }
         }
         let len: u64 = bufs.iter().map(|b| b.len() as u64).sum();
-        if pos.saturating_add(len) > self.0.len() {
+        if pos.saturating_add(len) > self.len() {
             return Err(io::Error::new(
                 io::ErrorKind::InvalidInput,
-                format!("a write of {len} bytes at {pos} ends past {} bytes", self.0.len()),
+                format!("a write of {len} bytes at {pos} ends past {} bytes", self.len()),
             ));
         }
         Ok(len)
@@ -104,18 +123,27 @@ impl DirectFile {
         if !pos.is_multiple_of(ALIGNMENT as u64) || !len.is_multiple_of(ALIGNMENT) {
             return Err(unaligned("position or length"));
         }
-        self.0.read_at(pos, len).await
+        match &self.0 {
+            Opened::Plain(file) => file.read_at(pos, len).await,
+            Opened::Mirrored(file) => Box::pin(file.read_direct(pos, len)).await,
+        }
     }
 
     /// The length in bytes; no write changes it.
     #[allow(clippy::len_without_is_empty, reason = "a log file is never empty")]
     pub fn len(&self) -> u64 {
-        self.0.len()
+        match &self.0 {
+            Opened::Plain(file) => file.len(),
+            Opened::Mirrored(file) => file.direct_len(),
+        }
     }
 
     /// Whether writes bypass the page cache; false on file systems without direct I/O.
     pub fn is_direct(&self) -> bool {
-        self.0.is_direct()
+        match &self.0 {
+            Opened::Plain(file) => file.is_direct(),
+            Opened::Mirrored(file) => file.is_direct(),
+        }
     }
 }
 

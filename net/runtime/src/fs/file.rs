@@ -2,9 +2,11 @@
 
 use std::io;
 use std::path::Path;
+use std::rc::Rc;
 
 use bytes::Bytes;
 
+use super::mirror::{Access, MirroredFile, mirror_of_file};
 use crate::world;
 
 /// How to open a [`File`].
@@ -37,58 +39,90 @@ impl OpenOptions {
 /// A file read and written through the page cache. Operations may overlap; each takes `&self`.
 ///
 /// Dropping it closes the descriptor once the operations in progress have ended.
-pub struct File(world::file::File);
+pub struct File(Opened);
+
+/// The futures of a mirrored file are boxed, so that they do not enlarge those of plain files.
+enum Opened {
+    Plain(world::file::File),
+    Mirrored(Rc<MirroredFile>),
+}
 
 impl File {
     /// Opens `path`.
     pub async fn open(path: impl AsRef<Path>, options: &OpenOptions) -> io::Result<File> {
-        Ok(File(world::file::File::open(path.as_ref(), options).await?))
+        Ok(File(match mirror_of_file(path.as_ref()) {
+            Some((mirror, name)) => {
+                let open = MirroredFile::open(&mirror, name, Access::Buffered(*options));
+                Opened::Mirrored(Box::pin(open).await?)
+            }
+            None => Opened::Plain(world::file::File::open(path.as_ref(), options).await?),
+        }))
     }
 
     /// Up to `len` bytes from `pos`; fewer only at the end of the file. One copy, from the page
     /// cache into the result.
     pub async fn read_at(&self, pos: u64, len: usize) -> io::Result<Bytes> {
-        self.0.read_at(pos, len).await
+        match &self.0 {
+            Opened::Plain(file) => file.read_at(pos, len).await,
+            Opened::Mirrored(file) => Box::pin(file.read_at(pos, len)).await,
+        }
     }
 
     /// Writes all of `bytes` at `pos`, extending the file as needed. In the page cache when it
     /// returns, not on stable storage.
     pub async fn write_all_at(&self, pos: u64, bytes: Bytes) -> io::Result<()> {
-        self.0.write_at(pos, vec![bytes]).await
+        self.write_vectored_at(pos, vec![bytes]).await
     }
 
     /// Writes all of `bufs` one after another from `pos`, as one operation where possible.
     pub async fn write_vectored_at(&self, pos: u64, bufs: Vec<Bytes>) -> io::Result<()> {
-        self.0.write_at(pos, bufs).await
+        match &self.0 {
+            Opened::Plain(file) => file.write_at(pos, bufs).await,
+            Opened::Mirrored(file) => Box::pin(file.write_at(pos, &bufs)).await,
+        }
     }
 
     /// Writes all of `bufs` from `pos` into the page cache, on the calling thread. On return the
     /// bytes survive a crash of this process. It takes microseconds, but stalls the shard if the
     /// file system blocks, so it is only for small files that are overwritten in place.
     pub fn write_cached(&self, pos: u64, bufs: Vec<Bytes>) -> io::Result<()> {
-        self.0.write_cached(pos, bufs)
+        match &self.0 {
+            Opened::Plain(file) => file.write_cached(pos, bufs),
+            Opened::Mirrored(file) => file.write_cached(pos, &bufs),
+        }
     }
 
     /// Makes the content and length of the file durable (`fdatasync`). After an error the state on
     /// disk is unknown, and a successful retry proves nothing: stop.
     pub async fn sync_data(&self) -> io::Result<()> {
-        self.0.sync_data().await
+        match &self.0 {
+            Opened::Plain(file) => file.sync_data().await,
+            Opened::Mirrored(file) => Box::pin(file.sync_data()).await,
+        }
     }
 
     /// Truncates or extends (with zeros) to `len` bytes.
     pub async fn set_len(&self, len: u64) -> io::Result<()> {
-        self.0.set_len(len).await
+        match &self.0 {
+            Opened::Plain(file) => file.set_len(len).await,
+            Opened::Mirrored(file) => Box::pin(file.set_len(len)).await,
+        }
     }
 
     /// The length in bytes.
     pub async fn len(&self) -> io::Result<u64> {
-        self.0.len().await
+        match &self.0 {
+            Opened::Plain(file) => file.len().await,
+            Opened::Mirrored(file) => Box::pin(file.len()).await,
+        }
     }
 
     /// Advises the kernel to drop the cached pages within `len` bytes from `pos`. Only a hint.
     pub fn drop_cached(&self, pos: u64, len: u64) {
-        if len > 0 {
-            self.0.drop_cached(pos, len);
+        if len > 0
+            && let Opened::Plain(file) = &self.0
+        {
+            file.drop_cached(pos, len);
         }
     }
 
@@ -99,6 +133,9 @@ impl File {
 
     /// Closes the file and returns any error from closing it.
     pub async fn close(self) -> io::Result<()> {
-        self.0.close().await
+        match self.0 {
+            Opened::Plain(file) => file.close().await,
+            Opened::Mirrored(_) => Ok(()),
+        }
     }
 }

@@ -10,6 +10,7 @@ mod aligned_buf;
 mod direct_file;
 mod file;
 mod file_system;
+mod mirror;
 mod names;
 mod slab;
 mod slab_remainders;
@@ -18,9 +19,11 @@ pub use aligned_buf::{ALIGNMENT, AlignedBuf};
 pub use direct_file::{DirectFile, WriteBackend};
 pub use file::{File, OpenOptions};
 pub use file_system::FileSystem;
+pub use mirror::{Mirror, MountedMirror, copy_generation, mark_as_copy, mirror_at, remove_copy};
 pub use names::{
-    DirEntry, DiskSpace, create_dir_all, disk_space, exists, read, read_dir, remove_dir_all,
-    remove_file, rename, rename_if, sync_dir, temp_path, write_atomic, write_temp_file,
+    DirEntry, DiskSpace, create_dir_all, disk_space, exists, is_mount_point, read, read_dir,
+    remove_dir_all, remove_file, rename, rename_if, sync_dir, temp_path, write_atomic,
+    write_temp_file,
 };
 pub use slab::{SLAB_BYTES, release_all_free_slabs, release_free_slabs};
 pub use slab_remainders::SlabRemainders;

@@ -2,9 +2,11 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
+use std::rc::Rc;
 
 use bytes::Bytes;
 
+use super::mirror::{mirror_at, mirror_of_file};
 use super::{File, OpenOptions};
 use crate::world;
 
@@ -32,12 +34,18 @@ pub struct DiskSpace {
 
 /// Creates a directory and its missing parents.
 pub async fn create_dir_all(path: impl AsRef<Path>) -> io::Result<()> {
-    world::names::create_dir_all(path.as_ref()).await
+    match mirror_at(path.as_ref()) {
+        Some(_) => Ok(()),
+        None => world::names::create_dir_all(path.as_ref()).await,
+    }
 }
 
 /// Unlinks a file.
 pub async fn remove_file(path: impl AsRef<Path>) -> io::Result<()> {
-    world::names::remove_file(path.as_ref()).await
+    match mirror_of_file(path.as_ref()) {
+        Some((mirror, name)) => Box::pin(mirror.remove_file(name)).await,
+        None => world::names::remove_file(path.as_ref()).await,
+    }
 }
 
 /// Removes a directory and its contents.
@@ -47,7 +55,13 @@ pub async fn remove_dir_all(path: impl AsRef<Path>) -> io::Result<()> {
 
 /// Renames within a file system, atomically replacing a file at `to`.
 pub async fn rename(from: impl AsRef<Path>, to: impl AsRef<Path>) -> io::Result<()> {
-    world::names::rename(from.as_ref(), to.as_ref()).await
+    match (mirror_of_file(from.as_ref()), mirror_of_file(to.as_ref())) {
+        (None, None) => world::names::rename(from.as_ref(), to.as_ref()).await,
+        (Some((mirror, from)), Some((other, to))) if Rc::ptr_eq(&mirror, &other) => {
+            Box::pin(mirror.rename(from, to)).await
+        }
+        _ => Err(io::ErrorKind::CrossesDevices.into()),
+    }
 }
 
 /// Renames a directory if `predicate` accepts the content of its file `name` (`None` if that file
@@ -66,19 +80,34 @@ pub async fn rename_if(
 
 /// Makes the creations, renames and removals in a directory durable.
 pub async fn sync_dir(path: impl AsRef<Path>) -> io::Result<()> {
-    world::names::sync_dir(path.as_ref()).await
+    match mirror_at(path.as_ref()) {
+        Some(mirror) => Box::pin(mirror.sync_dir()).await,
+        None => world::names::sync_dir(path.as_ref()).await,
+    }
 }
 
 /// The entries of a directory, sorted; a name that is not UTF-8 is an error.
 pub async fn read_dir(path: impl AsRef<Path>) -> io::Result<Vec<DirEntry>> {
-    let mut entries = world::names::read_dir(path.as_ref()).await?;
+    let mut entries = match mirror_at(path.as_ref()) {
+        Some(mirror) => Box::pin(mirror.read_dir()).await?,
+        None => world::names::read_dir(path.as_ref()).await?,
+    };
     entries.sort_unstable();
     Ok(entries)
 }
 
 /// Whether the path exists.
 pub async fn exists(path: impl AsRef<Path>) -> io::Result<bool> {
-    world::names::exists(path.as_ref()).await
+    match mirror_of_file(path.as_ref()) {
+        Some((mirror, name)) => Box::pin(mirror.exists(name)).await,
+        None if mirror_at(path.as_ref()).is_some() => Ok(true),
+        None => world::names::exists(path.as_ref()).await,
+    }
+}
+
+/// Whether the directory is on another file system than its parent.
+pub async fn is_mount_point(path: impl AsRef<Path>) -> io::Result<bool> {
+    world::names::is_mount_point(path.as_ref()).await
 }
 
 /// The whole content of a file.
@@ -128,5 +157,8 @@ async fn create_temp_file(path: &Path, content: &[u8]) -> io::Result<(File, Path
 
 /// The size and free space of the file system that holds `path`.
 pub async fn disk_space(path: impl AsRef<Path>) -> io::Result<DiskSpace> {
-    world::names::disk_space(path.as_ref()).await
+    match mirror_at(path.as_ref()) {
+        Some(mirror) => Box::pin(mirror.disk_space()).await,
+        None => world::names::disk_space(path.as_ref()).await,
+    }
 }

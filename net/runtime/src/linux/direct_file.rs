@@ -1,12 +1,15 @@
 //! Direct files: opened and pre-zeroed through `file_io.rs`, written by the chosen back end.
 
+use std::cell::RefCell;
 use std::io;
 use std::os::fd::OwnedFd;
 use std::path::Path;
+use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::commit_thread::CommitThread;
 use super::file::{c_path, file_len};
 use super::ring::is_transient;
 use super::shard::Shard;
@@ -14,6 +17,11 @@ use crate::fs::{ALIGNMENT, AlignedBuf, WriteBackend};
 
 /// Bytes zeroed at a time.
 const ZERO_CHUNK: usize = 1 << 20;
+
+thread_local! {
+    /// The commit threads for the further copies of a mirrored WAL, started when first used.
+    static MIRROR_THREADS: RefCell<Vec<Rc<CommitThread>>> = const { RefCell::new(Vec::new()) };
+}
 
 pub struct DirectFile {
     fd: Arc<OwnedFd>,
@@ -71,6 +79,25 @@ impl DirectFile {
             }
         }
         self.write_durable(pos, bufs).await
+    }
+
+    /// As [`DirectFile::write_durable`], concurrently with it and with the other lanes.
+    pub async fn write_durable_beside(
+        &self,
+        lane: usize,
+        pos: u64,
+        bufs: Vec<Bytes>,
+    ) -> io::Result<()> {
+        if self.backend == WriteBackend::IoUring {
+            return self.write_durable(pos, bufs).await;
+        }
+        let thread = MIRROR_THREADS.with_borrow_mut(|threads| {
+            while threads.len() <= lane {
+                threads.push(Rc::new(CommitThread::start()?));
+            }
+            io::Result::Ok(threads[lane].clone())
+        })?;
+        thread.write(Arc::clone(&self.fd), pos, bufs).await
     }
 
     pub async fn read_at(&self, pos: u64, len: usize) -> io::Result<AlignedBuf> {

@@ -75,6 +75,15 @@ pub async fn exists(path: &Path) -> io::Result<bool> {
     with_path(path, |path| path.try_exists()).await
 }
 
+pub async fn is_mount_point(path: &Path) -> io::Result<bool> {
+    with_path(path, |path| Ok(path.metadata()?.dev() != path.join("..").metadata()?.dev())).await
+}
+
+/// Identifies the machine whose paths the caller sees.
+pub fn machine() -> usize {
+    0
+}
+
 pub async fn read_dir(path: &Path) -> io::Result<Vec<DirEntry>> {
     opening(path, |path| {
         let mut entries = Vec::new();

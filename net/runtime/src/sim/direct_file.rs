@@ -50,6 +50,15 @@ impl DirectFile {
         self.write_durable(pos, bufs).await
     }
 
+    pub async fn write_durable_beside(
+        &self,
+        _: usize,
+        pos: u64,
+        bufs: Vec<Bytes>,
+    ) -> io::Result<()> {
+        self.write_durable(pos, bufs).await
+    }
+
     pub async fn read_at(&self, pos: u64, len: usize) -> io::Result<AlignedBuf> {
         self.handle.operate(DiskOperation::Read, pos).await?;
         let mut into = AlignedBuf::with_capacity(len);

@@ -447,7 +447,7 @@ fn cut(inode: &Rc<Inode>, rng: &mut Rng, faults: &DiskFaults) {
     }
 }
 
-fn size(inode: &Rc<Inode>) -> u64 {
+pub(super) fn size(inode: &Rc<Inode>) -> u64 {
     match &**inode {
         Inode::File(data) => data.borrow().len() as u64,
         Inode::Directory(directory) => directory.borrow().names.values().map(size).sum(),

@@ -2,7 +2,7 @@
 
 use std::io;
 use std::ops::Range;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// How a node's disk behaves. The default is a healthy disk that forgets unsynced data when the
@@ -35,6 +35,8 @@ pub struct DiskFaults {
     pub ordered_metadata: bool,
     /// Bytes of file content the disk holds.
     pub capacity: u64,
+    /// Directories that are file systems of their own, each with its capacity.
+    pub volumes: Vec<(PathBuf, u64)>,
     /// Rules that apply every time, whatever their `times`, until they are removed from here.
     pub permanent: Vec<FaultRule>,
 }
@@ -56,6 +58,7 @@ impl Default for DiskFaults {
             keep_unsynced_name: 0.5,
             ordered_metadata: false,
             capacity: super::disk::UNLIMITED,
+            volumes: Vec::new(),
             permanent: Vec::new(),
         }
     }

@@ -107,7 +107,7 @@ impl Handle {
 
     /// Fails unless the disk has room for `growth` more bytes.
     pub fn room_for(&self, growth: u64) -> io::Result<()> {
-        self.disk.borrow().room_for(growth)
+        self.disk.borrow().room_at(&self.path, growth)
     }
 
     /// On a disk with ordered metadata a finished sync covers the names, too.
@@ -119,7 +119,7 @@ impl Handle {
     pub fn store(&self, pos: u64, bufs: &[Bytes]) -> io::Result<()> {
         let total: u64 = bufs.iter().map(|b| b.len() as u64).sum();
         let growth = (pos + total).saturating_sub(self.data().borrow().len() as u64);
-        self.disk.borrow().room_for(if total == 0 { 0 } else { growth })?;
+        self.room_for(if total == 0 { 0 } else { growth })?;
         let mut pos = pos;
         for buf in bufs {
             self.data().borrow_mut().write(pos, buf);
@@ -173,7 +173,7 @@ impl File {
     pub async fn set_len(&self, len: u64) -> io::Result<()> {
         self.handle.operate(DiskOperation::Name, len).await?;
         let grown = len.saturating_sub(self.handle.data().borrow().len() as u64);
-        self.handle.disk.borrow().room_for(grown)?;
+        self.handle.room_for(grown)?;
         self.handle.data().borrow_mut().set_len(len as usize);
         Ok(())
     }

@@ -24,7 +24,10 @@ impl FileSystem {
     /// Syncs the files one by one, then the directories. Each step takes time, and may crash the
     /// machine or fail. A failed file does not stop the others, but its error is returned.
     pub async fn sync(&self) -> io::Result<()> {
-        let unsynced = self.disk.borrow().unsynced();
+        let mut unsynced = self.disk.borrow().unsynced();
+        if let Some((volume, _)) = self.disk.borrow().volume_of(&self.dir) {
+            unsynced.files.retain(|file| file.path.starts_with(volume));
+        }
         let mut failed = None;
         for file in unsynced.files {
             let synced = operate(&self.disk, DiskOperation::Sync, &file.path, 10).await;

@@ -49,6 +49,7 @@ mod network;
 mod node;
 mod rng;
 mod unsynced;
+mod volumes;
 mod world;
 
 pub(crate) mod direct_file;

@@ -77,9 +77,15 @@ pub async fn read_dir(path: &Path) -> io::Result<Vec<DirEntry>> {
     Ok(entries.collect())
 }
 
-pub async fn disk_space(_: &Path) -> io::Result<DiskSpace> {
-    let disk = disk();
-    let disk = disk.borrow();
-    let total = disk.faults().capacity;
-    Ok(DiskSpace { total, available: total.saturating_sub(disk.used()) })
+pub async fn disk_space(path: &Path) -> io::Result<DiskSpace> {
+    Ok(disk().borrow().space_at(path))
+}
+
+pub async fn is_mount_point(path: &Path) -> io::Result<bool> {
+    disk().borrow().find(path).map(|_| false)
+}
+
+/// Identifies the machine whose paths the caller sees.
+pub fn machine() -> usize {
+    super::kernel::Kernel::current().location().node
 }

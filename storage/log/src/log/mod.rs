@@ -34,6 +34,7 @@ mod producers;
 mod read;
 mod reaper;
 mod release;
+mod relocation;
 mod removal;
 mod repair;
 mod replacement;
@@ -50,6 +51,7 @@ mod timestamps;
 mod txn_index;
 mod txn_index_check;
 mod uncleanable;
+mod volumes;
 
 pub use append::Appended;
 pub use compaction::{Compacted, CompactionBounds, Dirty};
@@ -66,6 +68,7 @@ pub use partition_metadata::{
 };
 pub use producer_snapshot::{PRODUCERS_MAX, ProducerEntries, ProducerEntry};
 pub use read::{READ_BYTES_MAX, ReadBatches, ReadRequest};
+pub use relocation::{FUTURE_DIR_SUFFIX, Relocation};
 pub use removal::{RenameReason, rename_dirs};
 pub use repair::{Repair, RepairChunk};
 pub use resume::ResumePoint;

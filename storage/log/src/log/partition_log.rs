@@ -9,14 +9,13 @@
 //! the first write or the first read of a closed segment (`prepare`). An idle log holds no
 //! descriptor, no timer and, after [`Log::hibernate`], a few hundred bytes.
 
-use std::cell::{Cell, OnceCell, RefCell};
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use runtime::fs::FileSystem;
 use runtime::sync::{Permit, Semaphore};
 
 use super::active_segment::PendingIndexes;
@@ -31,6 +30,7 @@ use super::reaper::Reaper;
 use super::state::LogState;
 use super::sync_together::SYNCFS_LOGS_MIN;
 use super::time_index::TimestampOffset;
+use super::volumes::Volume;
 use crate::checkpoint::{ChangeMark, Tracked};
 
 /// State shared by the logs of one shard.
@@ -39,11 +39,9 @@ pub struct LogStore {
     pub(super) reaper: Rc<Reaper>,
     next_log: Cell<u64>,
     pub(super) syncfs_logs_min: usize,
-    /// The data directory and its file system. Unset until opened; `None` if the file system cannot
-    /// be synced as a whole.
-    pub(super) file_system: OnceCell<Option<(PathBuf, FileSystem)>>,
-    /// The error of a failed file system sync.
-    pub(super) failed: RefCell<Option<LogError>>,
+    /// The open data directories whose file system can be synced as a whole.
+    pub(super) volumes: RefCell<Vec<Rc<Volume>>>,
+    pub(super) has_several_drives: Cell<bool>,
 }
 
 /// Limits of a [`LogStore`].
@@ -77,8 +75,8 @@ impl LogStore {
             reaper: Reaper::start(),
             next_log: Cell::new(0),
             syncfs_logs_min: options.syncfs_logs_min,
-            file_system: OnceCell::new(),
-            failed: RefCell::new(None),
+            volumes: RefCell::default(),
+            has_several_drives: Cell::new(false),
         })
     }
 
@@ -254,6 +252,11 @@ impl Log {
     /// The log's directory.
     pub fn dir(&self) -> Rc<PathBuf> {
         Rc::clone(&self.dir.borrow())
+    }
+
+    /// Changes the directory. The log must be offline, or its files must have been copied there.
+    pub fn set_dir(&self, dir: PathBuf) {
+        self.dir.replace(Rc::new(dir));
     }
 
     /// The id of its topic.

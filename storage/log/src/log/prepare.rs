@@ -129,7 +129,7 @@ impl<'a> DirRecovery<'a> {
     async fn create_dir(self) -> Result<(), LogError> {
         let dir = self.log.dir();
         self.log.inner.borrow_mut().began_dir = true;
-        fs::create_dir_all(&**dir).await.map_err(LogError::io("create", &dir))?;
+        self.log.store.create_log_dir(&dir).await?;
         let (path, text) = self.owner_file();
         fs::write_atomic(&path, text.as_bytes()).await.map_err(LogError::io("write", &path))?;
         self.sync_parent_dir().await

@@ -187,16 +187,19 @@ async fn rename(dir: &Path, reason: RenameReason) -> Result<PathBuf, LogError> {
     Ok(renamed)
 }
 
-/// A unique new name. A long topic name is shortened to fit the file name limit, as in Kafka.
 fn renamed_path(dir: &Path, reason: RenameReason) -> PathBuf {
+    match reason {
+        RenameReason::Deletion => unique_path(dir, DELETED_DIR_SUFFIX),
+        RenameReason::Stray => unique_path(dir, STRAY_DIR_SUFFIX),
+    }
+}
+
+/// A unique new name. A long topic name is shortened to fit the file name limit, as in Kafka.
+pub(super) fn unique_path(dir: &Path, suffix: &str) -> PathBuf {
     let name = dir.file_name().unwrap_or_default().to_string_lossy();
     let (topic, partition) = name.split_at(name.rfind('-').unwrap_or(name.len()));
     let unique: String =
         runtime::random::uuid_bytes().iter().map(|byte| format!("{byte:02x}")).collect();
-    let suffix = match reason {
-        RenameReason::Deletion => DELETED_DIR_SUFFIX,
-        RenameReason::Stray => STRAY_DIR_SUFFIX,
-    };
     let end = format!("{partition}.{unique}{suffix}");
     let topic = topic.get(..FILE_NAME_BYTES_MAX - end.len()).unwrap_or(topic);
     dir.with_file_name(format!("{topic}{end}"))

@@ -17,14 +17,14 @@
 //!   exists before the first segment is written, so a directory with records but no owner is
 //!   corrupt.
 //! - A failed sync means that some unknown write since the last sync is lost. The store then fails
-//!   permanently: none of its logs is checkpointed again, and the node exits.
+//!   permanently: none of its logs is checkpointed again, and the node exits. With several drives
+//!   only that drive fails (`volumes.rs`).
 
-use std::path::Path;
 use std::rc::Rc;
 
 use futures_util::future::join_all;
 use runtime::Mutant;
-use runtime::fs::{self, FileSystem};
+use runtime::fs;
 
 use super::error::LogError;
 use super::partition_log::{Log, LogStore};
@@ -32,6 +32,7 @@ use super::prepare::DirRecovery;
 use super::state::LogState;
 use super::sync::Syncer;
 use super::sync::Unsynced;
+use super::volumes::{Volume, VolumeLogs};
 
 /// The number of dirty logs from which `syncfs` is used. Syncing fewer logs individually takes
 /// under a second, and does not wait for other programs' writes to the same file system.
@@ -48,14 +49,6 @@ pub enum Leave {
 }
 
 impl LogStore {
-    /// Opens the file system of `data_dir`, so that [`LogStore::sync_all`] and
-    /// [`LogStore::make_dirs`] can use `syncfs`. Call it before anything is written.
-    pub async fn open_file_system(&self, data_dir: &Path) -> Result<(), LogError> {
-        let opened = FileSystem::open(data_dir).await.map_err(LogError::io("open", data_dir))?;
-        let _ = self.file_system.set(opened.map(|disk| (data_dir.to_owned(), disk)));
-        Ok(())
-    }
-
     /// Makes logs durable, as [`Log::sync`] or [`Log::close`] of each; returns their states for the
     /// checkpoint, `None` for a log that was deleted.
     pub async fn sync_all(
@@ -73,28 +66,43 @@ impl LogStore {
         logs: &[Rc<Log>],
         leave: Leave,
     ) -> Result<Vec<Result<LogState, LogError>>, LogError> {
-        self.check()?;
         let closes = leave == Leave::Closed;
         let needs_work = |log: &&Rc<Log>| {
             Syncer::of(log).needs_sync() || (closes && Syncer::of(log).needs_shutdown_files())
         };
-        if self.should_use_syncfs(logs.iter().filter(needs_work).count()) {
-            return self.sync_together(logs, closes).await;
+        let mut results = Vec::with_capacity(logs.len());
+        for VolumeLogs { volume, logs, positions } in self.by_volume(logs) {
+            let is_many = logs.iter().filter(needs_work).count() >= self.syncfs_logs_min;
+            let synced = match &volume {
+                Some(volume) if volume.check().is_err() => volume.check().map(|()| Vec::new()),
+                Some(volume) if is_many => Self::sync_together(volume, &logs, closes).await,
+                _ if closes => Ok(run_concurrently(&logs, Log::close).await),
+                _ => Ok(run_concurrently(&logs, Log::sync).await),
+            };
+            let synced = match synced {
+                Err(error) if self.has_several_drives.get() => {
+                    let result = |log: &Rc<Log>| match Syncer::of(log).needs_sync() {
+                        true => Err(error.clone()),
+                        false => log.check().map(|()| log.synced_state()),
+                    };
+                    logs.iter().map(result).collect()
+                }
+                synced => synced?,
+            };
+            results.extend(positions.into_iter().zip(synced));
         }
-        Ok(match leave {
-            Leave::Open => run_concurrently(logs, Log::sync).await,
-            Leave::Closed => run_concurrently(logs, Log::close).await,
-        })
+        results.sort_by_key(|(position, _)| *position);
+        Ok(results.into_iter().map(|(_, result)| result).collect())
     }
 
     async fn sync_together(
-        &self,
+        volume: &Volume,
         logs: &[Rc<Log>],
         closes: bool,
     ) -> Result<Vec<Result<LogState, LogError>>, LogError> {
         let mut written = run_concurrently(logs, |log| Syncer::of(log).write_out(closes)).await;
         if !Mutant::WrittenOutNotSynced.is_on() {
-            self.sync_file_system().await?;
+            volume.sync().await?;
         }
         let mut has_renamed = false;
         for together in written.chunks_mut(CONCURRENT_LOGS_MAX) {
@@ -109,7 +117,7 @@ impl LogStore {
             runtime::task::yield_if_needed().await;
         }
         if has_renamed {
-            self.sync_file_system().await?;
+            volume.sync().await?;
         }
         let mut states = Vec::with_capacity(logs.len());
         for (log, unsynced) in logs.iter().zip(written) {
@@ -128,44 +136,33 @@ impl LogStore {
     pub async fn make_dirs(&self, logs: &[Rc<Log>]) -> Result<(), LogError> {
         let new: Vec<Rc<Log>> =
             logs.iter().filter(|log| Syncer::of(log).is_new()).cloned().collect();
-        if !self.should_use_syncfs(new.len()) {
-            return Ok(());
+        for VolumeLogs { volume, logs, .. } in self.by_volume(&new) {
+            if let Some(volume) = volume.filter(|_| logs.len() >= self.syncfs_logs_min)
+                && let Err(error) = Self::make_dirs_on(&volume, logs).await
+                // With several drives, the next sync reports the error for that drive's logs.
+                && !self.has_several_drives.get()
+            {
+                return Err(error);
+            }
         }
-        self.check()?;
+        Ok(())
+    }
+
+    async fn make_dirs_on(volume: &Volume, new: Vec<Rc<Log>>) -> Result<(), LogError> {
+        volume.check()?;
         let begun = run_concurrently(&new, |log| Syncer::of(log).begin_dir()).await;
         let made = begun.into_iter().zip(new).filter(|(begun, _)| matches!(begun, Ok(true)));
         let made: Vec<Rc<Log>> = made.map(|(_, log)| log).collect();
         if made.is_empty() {
             return Ok(());
         }
-        self.sync_file_system().await?;
+        volume.sync().await?;
         let finished = run_concurrently(&made, |log| Syncer::of(log).finish_dir()).await;
-        self.sync_file_system().await?;
+        volume.sync().await?;
         for (log, finished) in made.iter().zip(finished) {
             log.inner.borrow_mut().made_dir = finished.is_ok();
         }
         Ok(())
-    }
-
-    fn should_use_syncfs(&self, logs: usize) -> bool {
-        logs >= self.syncfs_logs_min && self.file_system.get().is_some_and(Option::is_some)
-    }
-
-    async fn sync_file_system(&self) -> Result<(), LogError> {
-        let Some(Some((data_dir, disk))) = self.file_system.get() else { return Ok(()) };
-        disk.sync().await.map_err(|error| {
-            let message = error.to_string();
-            let failed = LogError::Failed { file: data_dir.clone(), message };
-            self.failed.borrow_mut().get_or_insert(failed).clone()
-        })
-    }
-
-    /// Fails if an earlier file system sync failed.
-    fn check(&self) -> Result<(), LogError> {
-        match &*self.failed.borrow() {
-            Some(error) => Err(error.clone()),
-            None => Ok(()),
-        }
     }
 }
 
@@ -190,7 +187,7 @@ impl Syncer<'_> {
             return Ok(false);
         }
         self.log.inner.borrow_mut().began_dir = true;
-        fs::create_dir_all(&**dir).await.map_err(LogError::io("create", &dir))?;
+        self.log.store.create_log_dir(&dir).await?;
         let (path, text) = DirRecovery::of(self.log).owner_file();
         let written = fs::write_temp_file(&path, text.as_bytes()).await;
         written.map_err(LogError::io("write", &path))?;

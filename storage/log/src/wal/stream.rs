@@ -58,6 +58,7 @@ impl Wal {
         let dir = reader.dir.clone();
         fs::create_dir_all(&dir).await.map_err(WalError::io("create", &dir))?;
         if reader.identity.is_none()
+            && fs::mirror_at(&dir).is_none()
             && let Some(parent) = dir.parent()
         {
             fs::sync_dir(parent).await.map_err(WalError::io("sync", parent))?;

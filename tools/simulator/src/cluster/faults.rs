@@ -5,7 +5,7 @@ use super::progress::{self, Trouble};
 use super::run::SHARDS_MAX;
 use super::run::VoterCrash;
 use super::stored::{self, Stored};
-use super::{Cluster, lasting};
+use super::{Cluster, drives, lasting};
 use crate::corruption;
 use runtime::sim::{
     BitFlip, Crash, DiskFaults, DiskOperation, FaultRule, NetworkFaults, NodeHandle,
@@ -55,6 +55,7 @@ pub async fn inject_faults(cluster: &Rc<Cluster>) {
     for _ in 0..cluster.plan.rounds {
         sleep(Duration::from_millis(cluster.below(3_000))).await;
         let (mut after, mut trouble) = (Vec::new(), Trouble::default());
+        let outage = drives::begin_outage(cluster, &mut trouble);
         for _ in 0..1 + cluster.below(2) {
             let kinds = &cluster.plan.kinds;
             let kind = kinds[cluster.below(kinds.len() as u64) as usize];
@@ -71,6 +72,7 @@ pub async fn inject_faults(cluster: &Rc<Cluster>) {
         for after in after {
             end(cluster, after).await;
         }
+        drives::end_outage(cluster, outage).await;
         clear_faults(cluster);
         restart_stopped(cluster).await;
     }
@@ -197,7 +199,12 @@ async fn begin(cluster: &Rc<Cluster>, kind: Fault, index: usize) -> Option<After
             cluster.mark("a disk was slow");
             node.with_disk(|disk| disk.faults_mut().stall = 0.03);
         }
+        // With a second copy of its WAL the node continues.
+        Fault::SyncError if drives::has_several(cluster) => {
+            return fail_sync(index, node).and(Some(After::Full(index)));
+        }
         Fault::SyncError => return fail_sync(index, node),
+        Fault::WalFlip if drives::has_several(cluster) => node.kill(),
         Fault::FullDisk => {
             cluster.mark("a disk was full");
             let left = [RESERVE_BYTES / 2, 64 << 10][cluster.below(2) as usize];

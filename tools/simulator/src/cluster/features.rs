@@ -53,6 +53,8 @@ pub enum Feature {
     RelayedLeaders,
     /// A link mirrors topics of the cluster into the cluster, and is promoted
     Link,
+    /// Two or three drives on each node, with moves, outages and a replacement
+    Drives,
     /// Check: partitions with a healthy majority accept writes during faults
     Progress,
     /// Check: members of the ISR have the acknowledged records
@@ -75,6 +77,7 @@ impl Feature {
             Feature::BitRot | Feature::LaggingReplica => 25,
             Feature::FailingPartition | Feature::WalTail => 20,
             Feature::ProcessCrashes | Feature::ProducerBound | Feature::FullDisks => 15,
+            Feature::Drives => 25,
             Feature::Registry => 25,
             Feature::SmallBudget => 20,
             Feature::Balancing => 20,

@@ -349,9 +349,15 @@ impl Plan {
     }
 
     pub fn disk(&self) -> DiskFaults {
+        let drives =
+            Some(super::drives::dirs(self)).filter(|all| all.len() > 1).unwrap_or_default();
         let small = self.has(Feature::SmallVolume).then_some(SMALL_VOLUME_BYTES);
         DiskFaults {
             capacity: small.unwrap_or(DiskFaults::default().capacity),
+            volumes: drives
+                .iter()
+                .map(|dir| (dir.into(), DiskFaults::default().capacity))
+                .collect(),
             ordered_metadata: !self.strict_names,
             sync: self.sync.clone(),
             ..DiskFaults::default()
@@ -369,7 +375,7 @@ impl Plan {
             .zip(ips)
             .map(|(id, ip)| format!("{id}@{}", SocketAddr::new(*ip, PEER_PORT)))
             .collect();
-        let ip = ips[index];
+        let (ip, dirs) = (ips[index], super::drives::dirs(self).join(","));
         let (roles, peers) = match index < self.voters {
             true => ("broker,controller", format!(",CONTROLLER://{ip}:{PEER_PORT}")),
             false => ("broker", format!("\nmillrace.peer.listener={ip}:{PEER_PORT}")),
@@ -383,7 +389,7 @@ impl Plan {
             false => String::new(),
         };
         format!(
-            "{rack}process.roles={roles}\nnode.id={}\nlog.dirs=/data\ncontroller.quorum.voters={}\n\
+            "{rack}process.roles={roles}\nnode.id={}\nlog.dirs={dirs}\ncontroller.quorum.voters={}\n\
              listeners=PLAINTEXT://{ip}:{CLIENT_PORT}{peers}\n\
              advertised.listeners=PLAINTEXT://{ip}:{CLIENT_PORT}\n\
              controller.listener.names=CONTROLLER\nbroker.session.timeout.ms=3000\n\

@@ -263,6 +263,7 @@ async fn live(cluster: Rc<Cluster>) -> Result<(), String> {
 /// Scenarios that need a cluster without other clients.
 async fn run_idle_scenarios(cluster: &Rc<Cluster>) -> Result<(), String> {
     let next_value = cluster.next_value.get();
+    super::drives::replace_a_drive(cluster).await?;
     wal_tail::run(cluster).await?;
     full_disks::fill_from_outside(cluster).await?;
     full_disks::fill_by_producing(cluster).await?;

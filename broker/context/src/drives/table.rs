@@ -1,0 +1,237 @@
+//! All drives of a node, and the moves that were requested between them.
+//!
+//! All shards share the table. Its lock is taken to open a partition and by background tasks, never
+//! by a produce or fetch request, and is not held across I/O.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use metadata::{PartitionId, TopicId};
+
+use super::drive::{Drive, DriveLease, DriveState};
+
+/// A replica that is to be on another drive.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RequestedMove {
+    /// The directory id of the target.
+    pub to: TopicId,
+    /// Bytes copied so far; `None` until the copy starts.
+    pub copied_bytes: Option<u64>,
+}
+
+/// The drives of a node.
+#[derive(Debug)]
+pub struct Drives {
+    table: Mutex<Table>,
+    is_several: AtomicBool,
+    version: AtomicU64,
+}
+
+#[derive(Debug, Default)]
+struct Table {
+    /// One for each entry of `log.dirs`, in that order.
+    listed: Vec<Arc<Drive>>,
+    retired: Vec<Arc<Drive>>,
+    /// The drive of the replicas whose checkpoint names none.
+    original: Option<TopicId>,
+    cordoned: Vec<String>,
+    moves: BTreeMap<PartitionId, RequestedMove>,
+}
+
+impl Table {
+    fn online(&self) -> impl Iterator<Item = &Arc<Drive>> {
+        self.listed.iter().filter(|drive| drive.is_online())
+    }
+
+    fn apply_cordons(&self) {
+        for drive in &self.listed {
+            let names = |entry: &String| entry == "*" || Path::new(entry) == drive.path;
+            drive.cordoned.store(self.cordoned.iter().any(names), Ordering::Relaxed);
+        }
+    }
+
+    /// The best drive for a new replica among those that `fits`. Ties go to the first listed.
+    fn emptiest(&self, fits: impl Fn(&Drive) -> bool) -> Option<Arc<Drive>> {
+        let rank = |drive: &&Arc<Drive>| (drive.is_full(), drive.is_cordoned(), drive.replicas());
+        self.online().filter(|drive| fits(drive)).min_by_key(rank).cloned()
+    }
+}
+
+impl Drives {
+    /// The table of a node with one directory.
+    pub fn new(dir: PathBuf, cordoned: Vec<String>) -> Drives {
+        let listed = vec![Drive::new(TopicId::ZERO, dir, DriveState::Online, false)];
+        let table = Table { listed, cordoned, ..Table::default() };
+        table.apply_cordons();
+        Drives { table: Mutex::new(table), is_several: false.into(), version: 0.into() }
+    }
+
+    fn table(&self) -> MutexGuard<'_, Table> {
+        self.table.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Replaces the table, before any partition is opened.
+    pub fn use_several(
+        &self,
+        listed: Vec<Arc<Drive>>,
+        retired: Vec<Arc<Drive>>,
+        original: TopicId,
+    ) {
+        let mut table = self.table();
+        (table.listed, table.retired, table.original) = (listed, retired, Some(original));
+        table.apply_cordons();
+        self.is_several.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether the node has, or once had, more than one drive.
+    pub fn is_several(&self) -> bool {
+        self.is_several.load(Ordering::Relaxed)
+    }
+
+    /// Increases whenever a drive changes its state or its cordon.
+    pub fn version(&self) -> u64 {
+        self.version.load(Ordering::Acquire)
+    }
+
+    /// The drives at the paths of `log.dirs`, in that order.
+    pub fn listed(&self) -> Vec<Arc<Drive>> {
+        self.table().listed.clone()
+    }
+
+    /// The drives that work.
+    pub fn online(&self) -> Vec<Arc<Drive>> {
+        self.table().online().cloned().collect()
+    }
+
+    /// A directory that works, for files of the node that any drive can hold.
+    pub fn home(&self) -> PathBuf {
+        let table = self.table();
+        table.online().next().unwrap_or(&table.listed[0]).path.clone()
+    }
+
+    /// The listed drive that holds `path`.
+    pub fn holding(&self, path: &Path) -> Option<Arc<Drive>> {
+        self.table().listed.iter().find(|drive| path.starts_with(&drive.path)).cloned()
+    }
+
+    /// The drive with this id, or the node's original one. An unknown id counts as retired.
+    pub fn find(&self, id: Option<TopicId>) -> Arc<Drive> {
+        let mut table = self.table();
+        let id = id.or(table.original).unwrap_or(TopicId::ZERO);
+        if let Some(drive) = table.listed.iter().chain(&table.retired).find(|it| it.id == id) {
+            return drive.clone();
+        }
+        let path = PathBuf::from(format!("/unknown-directory-{id}"));
+        let unknown = Drive::new(id, path, DriveState::Retired, false);
+        table.retired.push(unknown.clone());
+        unknown
+    }
+
+    /// Places a replica: where it was requested, else at the `preferred` path, else on the drive
+    /// with the fewest. Full and cordoned drives come last.
+    pub fn place(&self, id: PartitionId, preferred: Option<&Path>) -> DriveLease {
+        let table = self.table();
+        let requested =
+            table.moves.get(&id).and_then(|it| table.emptiest(|drive| drive.id == it.to));
+        let is_preferred = |drive: &Drive| Some(&*drive.path) == preferred && !drive.is_cordoned();
+        let drive = requested.or_else(|| table.emptiest(is_preferred));
+        let drive = drive.or_else(|| table.emptiest(|_| true));
+        DriveLease::new(drive.unwrap_or_else(|| table.listed[0].clone()))
+    }
+
+    /// The drive for the spill log of a replica on `own`: another one, if any works.
+    pub fn for_spill(&self, own: &Drive) -> Arc<Drive> {
+        let table = self.table();
+        let drive = table.emptiest(|drive| drive.id != own.id).or_else(|| table.emptiest(|_| true));
+        drive.unwrap_or_else(|| table.listed[0].clone())
+    }
+
+    /// Changes the state of a drive.
+    pub fn set_state(&self, drive: &Drive, state: DriveState) {
+        drive.set_state(state);
+        self.version.fetch_add(1, Ordering::Release);
+    }
+
+    /// Puts `drive` at a position of `log.dirs`, and retires the drive that was there.
+    pub fn replace(&self, position: usize, drive: Arc<Drive>) {
+        let mut table = self.table();
+        let old = std::mem::replace(&mut table.listed[position], drive);
+        table.apply_cordons();
+        table.retired.push(old.clone());
+        self.set_state(&old, DriveState::Retired);
+    }
+
+    /// Applies `cordoned.log.dirs`.
+    pub fn set_cordoned(&self, cordoned: Vec<String>) {
+        let mut table = self.table();
+        if table.cordoned != cordoned {
+            table.cordoned = cordoned;
+            table.apply_cordons();
+            self.version.fetch_add(1, Ordering::Release);
+        }
+    }
+
+    /// Requests a move, in place of any earlier request for that partition.
+    pub fn request_move(&self, id: PartitionId, to: TopicId) {
+        let mut table = self.table();
+        if table.moves.get(&id).is_none_or(|known| known.to != to) {
+            table.moves.insert(id, RequestedMove { to, copied_bytes: None });
+        }
+    }
+
+    /// The move that is requested for a partition.
+    pub fn move_of(&self, id: PartitionId) -> Option<RequestedMove> {
+        self.table().moves.get(&id).copied()
+    }
+
+    /// All requested moves.
+    pub fn moves(&self) -> BTreeMap<PartitionId, RequestedMove> {
+        self.table().moves.clone()
+    }
+
+    /// The number of moves that are copying.
+    pub fn moves_in_progress(&self) -> usize {
+        self.table().moves.values().filter(|it| it.copied_bytes.is_some()).count()
+    }
+
+    /// Records the progress of a move. Returns false if it is no longer requested.
+    pub fn note_copied(&self, id: PartitionId, to: TopicId, bytes: Option<u64>) -> bool {
+        let mut table = self.table();
+        let requested = table.moves.get_mut(&id).filter(|it| it.to == to);
+        requested.map(|it| it.copied_bytes = bytes).is_some()
+    }
+
+    /// Forgets a request, unless another target was requested meanwhile.
+    pub fn end_move(&self, id: PartitionId, to: TopicId) {
+        let mut table = self.table();
+        if table.moves.get(&id).is_some_and(|it| it.to == to) {
+            table.moves.remove(&id);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn replicas_go_to_the_emptiest_drive_that_works_has_space_and_is_not_cordoned() {
+        let drive = |n: u8| {
+            Drive::new(TopicId([n; 16]), format!("/d{n}").into(), DriveState::Online, false)
+        };
+        let (drives, all) = (Drives::new("/d1".into(), Vec::new()), [1, 2, 3].map(drive));
+        drives.use_several(all.to_vec(), Vec::new(), all[0].id);
+        let id = PartitionId { topic: TopicId([9; 16]), index: 0 };
+        let leases: Vec<_> = (0..4).map(|_| drives.place(id, None)).collect();
+        assert_eq!(leases.iter().map(|it| it.id.0[0]).collect::<Vec<_>>(), [1, 2, 3, 1]);
+        drives.set_cordoned(vec!["/d2/".to_owned()]);
+        all[2].set_full(true);
+        assert_eq!(drives.place(id, None).id, all[0].id);
+        drives.set_state(&all[0], DriveState::Failed);
+        assert_eq!(drives.place(id, None).id, all[1].id);
+        drop(leases);
+        assert_eq!(all[0].replicas(), 0);
+    }
+}

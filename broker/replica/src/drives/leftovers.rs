@@ -1,0 +1,143 @@
+//! Deletes the directories that replicas have left on other drives than their own: after a move, a
+//! crash during one, or a refill while the old drive was away.
+
+use std::path::Path;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use context::Sharded;
+use context::drives::Drive;
+use metadata::PartitionId;
+use runtime::Mutant;
+use runtime::fs;
+use runtime::task::yield_if_slice_used;
+use storage::log::{FUTURE_DIR_SUFFIX, LogError, RenameReason, rename_dirs};
+
+use crate::shard::{Partition, ReplicaShard};
+use crate::stray_dirs::partition_of;
+
+/// Removes the unfinished copies on a drive that no shard uses yet.
+pub(crate) async fn remove_future_dirs(shard: &Rc<ReplicaShard>, drive: &Path) {
+    let listed = fs::read_dir(drive).await.unwrap_or_default().into_iter();
+    let futures = listed.filter(|entry| entry.is_dir && entry.name.ends_with(FUTURE_DIR_SUFFIX));
+    let futures: Vec<_> = futures.map(|entry| drive.join(entry.name)).collect();
+    let removed = async {
+        rename_dirs(&futures, RenameReason::Deletion).await?;
+        shard.log_store.resume_deletions(drive).await
+    };
+    if let Err(error) = removed.await {
+        tracing::warn!(%error, "failed to remove directories of deleted topics or unfinished moves");
+    }
+}
+
+/// Removes what was deleted or reassigned while a drive was away; on shard 0, before the drive is
+/// online again.
+pub async fn clean_returned_drive(shard: &Rc<ReplicaShard>, drive: &Path) {
+    let reassigned = shard.strays().rename_strays_in(&shard.image(), drive).await;
+    shard.strays().delete_reassigned_dirs(reassigned);
+    remove_future_dirs(shard, drive).await;
+}
+
+/// Notes the directories on `drive` that are named like a replica of this shard on another drive.
+pub(super) async fn find_leftovers(shard: &Rc<ReplicaShard>, drive: &Arc<Drive>) {
+    let listed = fs::read_dir(&drive.path).await.unwrap_or_default();
+    let image = shard.image();
+    for entry in listed.iter().filter(|entry| entry.is_dir) {
+        let id = partition_of(&entry.name)
+            .and_then(|(topic, index)| Some(PartitionId { topic: image.topic(topic)?.id, index }));
+        let partition = id.and_then(|id| shard.partition(id));
+        if let Some(partition) = partition.filter(|it| it.drive().id != drive.id) {
+            shard.leftover_dirs.borrow_mut().push((partition.id, drive.clone()));
+        }
+        yield_if_slice_used().await;
+    }
+}
+
+/// Deletes the noted directories whose replica is online elsewhere, or whose topic is gone.
+pub(super) async fn delete_leftovers(shard: &Rc<ReplicaShard>) {
+    let mut noted = shard.leftover_dirs.take();
+    noted.retain(|(_, drive)| drive.is_online());
+    let is_offline = |id: PartitionId| shard.partition(id).is_some_and(|it| it.is_offline());
+    let (waiting, due): (Vec<_>, Vec<_>) = noted.into_iter().partition(|(id, _)| is_offline(*id));
+    shard.leftover_dirs.borrow_mut().extend(waiting);
+    if due.is_empty() {
+        return;
+    }
+    let drive_of = |id: PartitionId| shard.partition(id).map(|partition| partition.drive().id);
+    let checkpointed: Vec<_> = due.iter().map(|(id, _)| drive_of(*id)).collect();
+    if !Mutant::MovedWithoutCheckpoint.is_on()
+        && shard.checkpointer().checkpoint_now().await.is_err()
+    {
+        return shard.leftover_dirs.borrow_mut().extend(due);
+    }
+    for ((id, drive), checkpointed) in due.into_iter().zip(checkpointed) {
+        // A replica changes its drive only under this lock, or while it is offline.
+        let _lock = shard.maintenance.acquire(1).await;
+        let deleted = match shard.partition(id) {
+            Some(it) if it.is_offline() || Some(it.drive().id) != checkpointed => {
+                shard.leftover_dirs.borrow_mut().push((id, drive));
+                continue;
+            }
+            Some(partition) => delete_duplicate(shard, &partition, &drive).await,
+            None => delete_orphan(shard, id, &drive).await,
+        };
+        if let Err(error) = deleted {
+            tracing::warn!(%error, "failed to remove a moved replica; will retry at the next start");
+        }
+    }
+}
+
+async fn delete_duplicate(
+    shard: &Rc<ReplicaShard>,
+    partition: &Partition,
+    drive: &Drive,
+) -> Result<(), LogError> {
+    let (own, dir) = (partition.log.dir(), drive.path.join(partition.name()));
+    if *own == dir {
+        return Ok(());
+    }
+    if partition.log.bytes() > 0 && !fs::exists(&**own).await.unwrap_or(false) {
+        tracing::error!(
+            dir = %dir.display(), expected = %own.display(),
+            "a partition directory is on the wrong drive; stop the node and move it back"
+        );
+        return Ok(());
+    }
+    // Its records may have been discarded, and then exist nowhere else.
+    let is_last_copy = drive.was_retired && partition.state.borrow().log_start_offset() > 0;
+    let reason = if is_last_copy { RenameReason::Stray } else { RenameReason::Deletion };
+    let renamed = shard.log_store.rename_topic_dirs(&[(dir, partition.id.topic.0)], reason).await?;
+    for kept in renamed.iter().filter(|_| is_last_copy) {
+        tracing::warn!(dir = %kept.display(), "kept records of a retired drive; delete if unwanted");
+    }
+    Ok(())
+}
+
+/// The replica has left this shard since its directory was noted.
+async fn delete_orphan(
+    shard: &Rc<ReplicaShard>,
+    id: PartitionId,
+    drive: &Arc<Drive>,
+) -> Result<(), LogError> {
+    let image = shard.image();
+    let placement = image.placement_by_id(id);
+    if let Some(placement) = placement.filter(|it| it.replicas.contains(&image.node)) {
+        let drive = drive.clone();
+        let pass_on =
+            move |there: &Rc<ReplicaShard>| there.leftover_dirs.borrow_mut().push((id, drive));
+        shard.send_to(placement.shard, pass_on);
+        return Ok(());
+    }
+    if image.is_adding_replica(id, image.node) {
+        return Ok(());
+    }
+    // The name of a deleted topic is unknown, so its directory is found by its owner.
+    let listed = fs::read_dir(&drive.path).await.unwrap_or_default().into_iter();
+    let named =
+        listed.filter(|it| partition_of(&it.name).is_some_and(|(_, index)| index == id.index));
+    let dirs: Vec<_> = named.map(|entry| (drive.path.join(entry.name), id.topic.0)).collect();
+    if shard.image().is_adding_replica(id, image.node) {
+        return Ok(());
+    }
+    shard.log_store.rename_topic_dirs(&dirs, RenameReason::Deletion).await.map(drop)
+}

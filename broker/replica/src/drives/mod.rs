@@ -1,0 +1,32 @@
+//! The replicas of a shard on a node with several drives.
+//!
+//! Lives on: every shard. A replica's drive is independent of its shard and of the drives that hold
+//! that shard's WAL. The checkpoint names it by directory id, and decides between two directories
+//! of one partition. Shard 0 finds failed drives (`broker/src/node/drives`).
+//!
+//! Invariants:
+//! - A replica whose drive is not online is offline, or is about to be taken offline.
+//! - A replica gives up its segments only if another replica is in sync, if they hold no records,
+//!   or if the operator has set `millrace.log.dirs.discard.lost`.
+//! - A directory is deleted only after a checkpoint that names another one.
+//!
+//! | file | job |
+//! |---|---|
+//! | `assignment.rs` | the drive of a replica, and its field in a checkpoint |
+//! | `failure.rs` | takes the replicas of a failed drive offline |
+//! | `refill.rs` | decides whether and where an offline replica is rebuilt |
+//! | `mover.rs` | moves replicas between drives |
+//! | `leftovers.rs` | deletes the directories that replicas have left behind |
+//! | `space.rs` | the free space of each drive |
+
+mod assignment;
+pub(crate) mod failure;
+mod leftovers;
+mod mover;
+pub(crate) mod refill;
+pub(crate) mod space;
+
+pub(crate) use assignment::{DRIVES_TAG, ReplicaDrives};
+pub(crate) use failure::start_drive_tasks;
+pub use leftovers::clean_returned_drive;
+pub(crate) use leftovers::remove_future_dirs;

@@ -1,0 +1,153 @@
+//! Moves this shard's replicas to the drives that AlterReplicaLogDirs has requested, one at a time.
+//!
+//! The replica serves throughout. Flushes wait only for the last pass of the copy. An offline
+//! replica is not moved here but refilled (`refill.rs`).
+
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use context::drives::{Drive, DriveLease};
+use runtime::time::{Instant, sleep};
+use storage::log::{LogError, Relocation};
+
+use super::failure::POLL_INTERVAL;
+use super::leftovers::{delete_leftovers, find_leftovers};
+use crate::shard::{Partition, ReplicaShard};
+
+/// The most bytes that the last pass copies.
+const LAST_PASS_BYTES_MAX: u64 = 4 << 20;
+/// Moves that end within this time share one checkpoint.
+const BATCH_TIME: Duration = Duration::from_secs(1);
+
+pub(super) async fn run_move_loop(shard: Rc<ReplicaShard>) {
+    // After a change of the shard count, an old checkpoint may still name a replica's drive.
+    shard.strays().wait_checkpoints_pruned().await;
+    let (drives, mut searched) = (&shard.node.drives, None);
+    loop {
+        let version = drives.version();
+        if searched.replace(version) != Some(version) {
+            for drive in drives.online() {
+                find_leftovers(&shard, &drive).await;
+            }
+        }
+        let mut batch_began = Instant::now();
+        for (id, requested) in drives.moves() {
+            if let Some(partition) = shard.partition(id) {
+                move_replica(&shard, &partition, drives.find(Some(requested.to))).await;
+            }
+            if batch_began.elapsed() >= BATCH_TIME {
+                delete_leftovers(&shard).await;
+                batch_began = Instant::now();
+            }
+        }
+        delete_leftovers(&shard).await;
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+async fn move_replica(shard: &Rc<ReplicaShard>, partition: &Rc<Partition>, to: Arc<Drive>) {
+    let (drives, from) = (&shard.node.drives, partition.drive());
+    let is_old_dir = |(id, drive): &(_, Arc<Drive>)| *id == partition.id && drive.id == to.id;
+    if from.id == to.id {
+        return drives.end_move(partition.id, to.id);
+    }
+    // The last checkpoint may still name a directory that has not been deleted.
+    if partition.is_offline()
+        || partition.resetting.get()
+        || shard.leftover_dirs.borrow().iter().any(is_old_dir)
+        || !drives.note_copied(partition.id, to.id, Some(0))
+    {
+        return;
+    }
+    let (name, dir) = (partition.name(), to.path.display());
+    let failure = match to.is_online() && !to.is_full() {
+        false => "the directory is full or has failed".to_owned(),
+        true => match copy_and_switch(shard, partition, &to).await {
+            Ok(true) => {
+                tracing::info!(partition = name, %dir, "moved a replica to another directory");
+                return shard.leftover_dirs.borrow_mut().push((partition.id, from));
+            }
+            Err(error) if shard.still_has(partition) && !partition.is_offline() => {
+                error.to_string()
+            }
+            Ok(false) | Err(_) => {
+                drives.note_copied(partition.id, to.id, None);
+                return;
+            }
+        },
+    };
+    tracing::error!(partition = name, %dir, failure, "cancelled the move of a replica");
+    drives.end_move(partition.id, to.id);
+}
+
+/// Returns false if the move was interrupted.
+async fn copy_and_switch(
+    shard: &Rc<ReplicaShard>,
+    partition: &Rc<Partition>,
+    to: &Arc<Drive>,
+) -> Result<bool, LogError> {
+    let mut copy = Relocation::begin(partition.log.clone(), &to.path).await?;
+    let moved = copy_until_switched(shard, partition, to, &mut copy).await;
+    if !matches!(moved, Ok(true)) {
+        copy.abort().await;
+    }
+    moved
+}
+
+async fn copy_until_switched(
+    shard: &Rc<ReplicaShard>,
+    partition: &Rc<Partition>,
+    to: &Arc<Drive>,
+    copy: &mut Relocation,
+) -> Result<bool, LogError> {
+    let failures = shard.offline.failures();
+    let continues = |copy: &Relocation| {
+        shard.still_has(partition)
+            && shard.offline.failures() == failures
+            && to.is_online()
+            && !to.is_full()
+            && shard.node.drives.note_copied(partition.id, to.id, Some(copy.copied_bytes()))
+    };
+    loop {
+        let is_short = copy.begin_pass().await? <= LAST_PASS_BYTES_MAX;
+        let (mut began, mut owed) = (Instant::now(), Duration::ZERO);
+        while let Some(bytes) = copy.step().await? {
+            owed += throttle_time(shard, bytes);
+            // In slices, so that a cancellation or a higher limit takes effect soon.
+            while let Some(left) = owed.checked_sub(began.elapsed()).filter(|it| !it.is_zero()) {
+                sleep(left.min(POLL_INTERVAL)).await;
+                owed = owed.min(throttle_time(shard, bytes));
+                if !continues(copy) {
+                    return Ok(false);
+                }
+            }
+            (began, owed) = (Instant::now(), Duration::ZERO);
+            if !continues(copy) {
+                return Ok(false);
+            }
+        }
+        if is_short {
+            let lock = shard.maintenance.acquire(1).await;
+            if !continues(copy) {
+                return Ok(false);
+            }
+            if copy.finish(LAST_PASS_BYTES_MAX).await? {
+                partition.assign_drive(DriveLease::new(to.clone()));
+                return Ok(true);
+            }
+            drop(lock);
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+}
+
+/// The time that copying `bytes` must take. The shards that are copying share the limit.
+fn throttle_time(shard: &Rc<ReplicaShard>, bytes: u64) -> Duration {
+    let limit = shard.settings().drives.move_bytes_per_second;
+    if limit >= i64::MAX as u64 {
+        return Duration::ZERO;
+    }
+    let copying = shard.node.drives.moves_in_progress().max(1);
+    Duration::from_secs_f64(bytes as f64 * copying as f64 / limit as f64)
+}

@@ -1,0 +1,100 @@
+//! Decides whether an offline replica can be rebuilt, and on which drive.
+//!
+//! A replica on a failed drive waits: the drive may only be unmounted. Once the drive is retired,
+//! or a move is requested, the replica starts empty on another drive and the rebuild copies it from
+//! the other replicas.
+
+use std::rc::Rc;
+
+use context::drives::DriveLease;
+use runtime::Mutant;
+
+use crate::shard::{Partition, ReplicaShard};
+
+/// Whether a rebuild may begin.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Readiness {
+    Ready,
+    /// A drive or another replica has to come back first.
+    Waiting,
+    /// No drive that the cluster still uses has its records.
+    Lost,
+}
+
+/// The log message for [`Readiness::Lost`].
+pub(crate) const LOST: &str = "its records were on a drive that was replaced or removed, and no \
+    other replica has them; restore that drive, delete the topic, or set \
+    millrace.log.dirs.discard.lost=true to continue without them";
+
+/// Assigns the replica to another drive if that is due. The caller then writes a checkpoint before
+/// it reopens the log.
+pub(crate) fn prepare_rebuild(shard: &Rc<ReplicaShard>, partition: &Partition) -> Readiness {
+    let drives = &shard.node.drives;
+    let Some(spill) = partition.spill.borrow().clone().filter(|_| drives.is_several()) else {
+        return Readiness::Ready;
+    };
+    let returned = drives.find(Some(partition.drive().id));
+    if partition.drive().is_retired() && returned.is_online() {
+        partition.log.take_offline();
+        partition.assign_drive(DriveLease::new(returned));
+    }
+    if !spill.drive.is_online() {
+        return if spill.drive.is_retired() { Readiness::Lost } else { Readiness::Waiting };
+    }
+    let drive = partition.drive();
+    let (log_start, spill_start) =
+        (partition.state.borrow().log_start_offset(), spill.log.log_start_offset());
+    let synced_end = partition.log.synced_state().end_offset;
+    let (has_source, is_last) = other_replicas(shard, partition);
+    let discards = is_last && shard.settings().drives.discards_lost;
+    let target = drives.move_of(partition.id).map(|it| drives.find(Some(it.to)));
+    let is_moving = target.is_some_and(|target| target.is_online() && target.id != drive.id);
+    let can_restart = has_source || spill_start <= log_start;
+    if (drive.is_retired() && (can_restart || discards)) || (is_moving && can_restart) {
+        if !can_restart {
+            tracing::error!(
+                partition = partition.name(), offsets = ?(log_start..spill_start),
+                "discarding the records that were on a lost drive"
+            );
+            partition.state.borrow_mut().advance_log_start(spill_start);
+            partition.log.delete_before(spill_start);
+        }
+        restart_elsewhere(shard, partition);
+        return Readiness::Ready;
+    }
+    // A spill log that was restarted on another drive may have left a gap.
+    let has_gap =
+        !shard.has_other_replicas(partition.id) && synced_end.max(log_start) < spill_start;
+    if drive.is_retired() || (has_gap && drive.is_online() && !discards) {
+        return if is_last { Readiness::Lost } else { Readiness::Waiting };
+    }
+    // On a full drive the copy would only use up the reserve, unless it replaces expired segments.
+    let lacks_space = drive.is_full() && has_source && synced_end >= log_start;
+    if drive.is_online() && !lacks_space { Readiness::Ready } else { Readiness::Waiting }
+}
+
+/// Whether another replica is in sync, and whether all others are known to be offline.
+fn other_replicas(shard: &Rc<ReplicaShard>, partition: &Partition) -> (bool, bool) {
+    let image = shard.image();
+    let Some(placement) = image.placement_by_id(partition.id) else { return (false, false) };
+    let mut others = placement.replicas.iter().filter(|node| **node != image.node);
+    (
+        placement.in_sync.iter().any(|node| *node != image.node && image.is_live(*node)),
+        others.all(|node| image.offline.contains(*node, partition.id)),
+    )
+}
+
+/// Makes the segments begin empty: on the requested drive, else on the replacement, else anywhere.
+fn restart_elsewhere(shard: &Rc<ReplicaShard>, partition: &Partition) {
+    let old = partition.drive();
+    let drive = shard.node.drives.place(partition.id, Some(&old.path));
+    tracing::info!(partition = partition.name(), dir = %drive.path.display(), "refilling a replica");
+    match Mutant::ReplacementNotRefilled.is_on() {
+        true => partition.log.take_offline(),
+        false => partition.log.discard_until(0),
+    }
+    if old.is_online() {
+        shard.leftover_dirs.borrow_mut().push((partition.id, old));
+    }
+    partition.assign_drive(drive);
+}

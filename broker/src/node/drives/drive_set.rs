@@ -1,0 +1,140 @@
+//! Prepares directories for use, and keeps the catalog on all drives; on shard 0.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use context::drives::{Catalog, CatalogEntry, Drive, DriveState};
+use context::{DataDirError, Formation, Identity, NodeContext, data_dir, private_dir, stream_dir};
+use metadata::TopicId;
+use runtime::fs;
+
+use super::inspection::{lacks_space, probe_write};
+use crate::node::{stream_count, takeover};
+
+/// The drives of a node that has several.
+pub(in crate::node) struct DriveSet {
+    pub(super) node: Arc<NodeContext>,
+    pub(super) catalog: Catalog,
+}
+
+pub(super) fn log_failure(dir: &Path, cause: &str) {
+    tracing::error!(
+        dir = %dir.display(), cause,
+        "log directory is offline, and so are its replicas; restore it, or put an empty directory \
+         in its place to have it refilled"
+    );
+}
+
+impl DriveSet {
+    /// Makes `dir` ready for use and enters it in the catalog, which the caller then stores. A
+    /// directory without a `known` id becomes a new drive.
+    ///
+    /// Copies of streams are removed unless they are current. A stale one must not outlast the old
+    /// catalog of its drive, which is all that shows it to be stale when other drives are missing.
+    pub(super) async fn admit(
+        &mut self,
+        dir: &Path,
+        known: Option<TopicId>,
+        is_current: impl Fn(u16) -> bool,
+    ) -> Result<Arc<Drive>, String> {
+        let id = known.unwrap_or_else(TopicId::random);
+        let prepared = self.prepare(dir, id, known.is_none(), is_current).await;
+        prepared.map_err(|error| format!("cannot prepare it: {error}"))?;
+        let is_mount_point = fs::is_mount_point(dir).await.unwrap_or(false);
+        let was_retired = self.catalog.entry(id).is_some_and(|entry| entry.is_retired);
+        let (path, failures) = (dir.display().to_string(), self.catalog.failures(id));
+        let entry = CatalogEntry { id, path, failures, is_retired: false, is_mount_point };
+        match known {
+            Some(_) => self.catalog.update(id, |it| *it = entry),
+            None => {
+                tracing::info!(dir = entry.path, %id, "added a log directory");
+                self.catalog.drives.push(entry);
+            }
+        }
+        Ok(Drive::new(id, dir.to_owned(), DriveState::Online, was_retired))
+    }
+
+    async fn prepare(
+        &self,
+        dir: &Path,
+        directory: TopicId,
+        is_new: bool,
+        is_current: impl Fn(u16) -> bool,
+    ) -> Result<(), Box<dyn std::error::Error>> {
+        let node = &self.node;
+        let identity = node.identity.get().expect("the identity is known before the drives");
+        let cluster_id = node.cluster_id.get().unwrap_or(&identity.cluster_id).clone();
+        let identity = Identity { cluster_id, node_id: identity.node_id, directory };
+        let stored = data_dir::read_identity(dir, identity.node_id, Formation::Agreed).await?;
+        let stored = stored.map(|(stored, _)| stored);
+        if is_new && stored.as_ref().is_some_and(|it| self.catalog.entry(it.directory).is_some()) {
+            return Err("another entry of log.dirs names the same directory".into());
+        }
+        fs::create_dir_all(private_dir(dir)).await?;
+        probe_write(dir).await?;
+        for stream in data_dir::streams(dir).await?.into_iter().filter(|it| !is_current(*it)) {
+            fs::remove_copy(&stream_dir(dir, stream)).await?;
+        }
+        if node.config.quorum.is_clustered() {
+            data_dir::mark_clustered(dir).await?;
+        }
+        if is_new {
+            // The path of a new directory is not durable yet.
+            for above in dir.ancestors().filter(|above| !above.as_os_str().is_empty()) {
+                let _ = fs::sync_dir(above).await;
+            }
+        }
+        if stored.as_ref() != Some(&identity) {
+            data_dir::write_identity(dir, &identity).await?;
+        }
+        Ok(takeover::begin(dir).await?)
+    }
+
+    /// Makes a release without catalogs miss a WAL here, instead of taking the drive for a new node.
+    pub(super) async fn bar_earlier_releases(dir: &Path) {
+        if let Err(error) = stream_count::store(dir, usize::from(u16::MAX)).await {
+            tracing::debug!(%error, "failed to write the stream count");
+        }
+    }
+
+    /// Writes the catalog to the online drives and to one that is `joining`.
+    ///
+    /// # Errors
+    /// If no drive has taken it, or the joining one has not.
+    pub(super) async fn store(&mut self, joining: Option<&Arc<Drive>>) -> Result<(), DataDirError> {
+        self.catalog.sequence += 1;
+        let (bytes, mut is_stored, mut failure) = (self.catalog.encode(), false, None);
+        for drive in self.node.drives.online().iter().chain(joining) {
+            let path = Catalog::path(&drive.path);
+            match fs::write_atomic(&path, &bytes).await {
+                Ok(()) => is_stored = true,
+                Err(source) => {
+                    if !lacks_space(&source) {
+                        drive.suspect();
+                        is_stored &= joining.is_none_or(|it| !Arc::ptr_eq(it, drive));
+                    }
+                    failure = Some(DataDirError::Io { action: "write", path, source });
+                }
+            }
+        }
+        failure.filter(|_| !is_stored).map_or(Ok(()), Err)
+    }
+
+    /// Records that exactly these streams must exist from now on.
+    pub async fn require_streams(&mut self, mut streams: Vec<u16>) -> Result<(), DataDirError> {
+        streams.sort_unstable();
+        streams.dedup();
+        if self.catalog.streams == streams {
+            return Ok(());
+        }
+        let before = std::mem::replace(&mut self.catalog.streams, streams);
+        self.store(None).await?;
+        for drive in self.node.drives.online() {
+            for stream in before.iter().filter(|it| !self.catalog.streams.contains(it)) {
+                // The next start removes what is left.
+                let _ = fs::remove_copy(&stream_dir(&drive.path, *stream)).await;
+            }
+        }
+        Ok(())
+    }
+}

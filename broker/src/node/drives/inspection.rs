@@ -1,0 +1,104 @@
+//! What a directory of `log.dirs` holds, and whether it can be written.
+
+use std::io::{self, ErrorKind};
+use std::path::Path;
+
+use context::drives::Catalog;
+use context::{Formation, Identity, data_dir, private_dir};
+use metadata::TopicId;
+use runtime::fs::{self, File, OpenOptions};
+
+use crate::node::foreign_data::is_partition;
+
+/// The content of a directory.
+pub(super) enum Content {
+    Missing,
+    /// No identity and no partitions.
+    Empty,
+    Identified {
+        identity: Identity,
+        catalog: Option<Catalog>,
+        /// It has partitions or WALs.
+        has_data: bool,
+    },
+    /// With the reason.
+    Unusable(String),
+}
+
+/// What a directory is to this node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Candidate {
+    /// One of its drives.
+    Known(TopicId),
+    /// It can become a new drive.
+    Blank,
+    /// With the reason.
+    Unusable(String),
+}
+
+pub(super) async fn inspect(dir: &Path, node_id: i32) -> Content {
+    let entries = match fs::read_dir(dir).await {
+        Ok(entries) => entries,
+        Err(error) if error.kind() == ErrorKind::NotFound => return Content::Missing,
+        Err(error) => return Content::Unusable(format!("cannot list it: {error}")),
+    };
+    let has_partitions = entries.iter().any(|entry| entry.is_dir && is_partition(&entry.name));
+    let identity = match data_dir::read_identity(dir, node_id, Formation::Agreed).await {
+        Ok(Some((identity, _))) => identity,
+        Ok(None) if !has_partitions => return Content::Empty,
+        Ok(None) => return Content::Unusable("it has partitions but no meta.properties".into()),
+        Err(error) => return Content::Unusable(error.to_string()),
+    };
+    let catalog = match fs::read(Catalog::path(dir)).await {
+        // The catalog of another drive replaces a corrupt one.
+        Ok(bytes) => Catalog::decode(&bytes).ok(),
+        Err(error) if error.kind() == ErrorKind::NotFound => None,
+        Err(error) => return Content::Unusable(format!("cannot read its catalog: {error}")),
+    };
+    let has_streams = data_dir::streams(dir).await.is_ok_and(|streams| !streams.is_empty());
+    Content::Identified { identity, catalog, has_data: has_partitions || has_streams }
+}
+
+impl Content {
+    /// Compares the directory at `dir` with the node's `current` catalog.
+    pub async fn classify(&self, dir: &Path, current: &Catalog) -> Candidate {
+        let mut previous = current.drives.iter().filter(|it| !it.is_retired && dir == &it.path);
+        match (self, previous.next()) {
+            (Content::Unusable(reason), _) => Candidate::Unusable(reason.clone()),
+            (Content::Missing, Some(_)) => Candidate::Unusable("it does not exist".to_owned()),
+            (Content::Empty, Some(previous))
+                if previous.is_mount_point && !fs::is_mount_point(dir).await.unwrap_or(false) =>
+            {
+                Candidate::Unusable("no drive is mounted there".to_owned())
+            }
+            (Content::Missing | Content::Empty, _) => Candidate::Blank,
+            (Content::Identified { identity, catalog, has_data }, _) => {
+                let is_older = catalog.as_ref().is_none_or(|own| current.covers(own));
+                match current.entry(identity.directory) {
+                    Some(entry) if is_older => Candidate::Known(entry.id),
+                    None if !has_data => Candidate::Blank,
+                    _ => Candidate::Unusable(format!(
+                        "{} also holds a node's data, written without the other directories; \
+                         empty it, or list it first to use that data instead",
+                        dir.display()
+                    )),
+                }
+            }
+        }
+    }
+}
+
+/// Writes and syncs a small file. A full drive has not failed.
+pub(super) async fn probe_write(dir: &Path) -> io::Result<()> {
+    let write = async {
+        let path = private_dir(dir).join("probe");
+        let file = File::open(path, &OpenOptions::READ_WRITE_CREATE).await?;
+        file.write_all_at(0, b"probe\n".as_slice().into()).await?;
+        file.sync_data().await
+    };
+    write.await.or_else(|error| if lacks_space(&error) { Ok(()) } else { Err(error) })
+}
+
+pub(super) fn lacks_space(error: &io::Error) -> bool {
+    matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded)
+}

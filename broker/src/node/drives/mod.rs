@@ -1,0 +1,31 @@
+//! A node with several drives: finding them, mirroring WALs on them, and following their failures.
+//!
+//! Each shard's WAL and checkpoint are mirrored on two drives (`runtime::fs::Mirror`). A failed drive
+//! therefore takes no vote and no acknowledged entry with it, and Raft never notices. The rejected
+//! alternative, one copy and a replica that rejoins without its state, would also lose the newest
+//! records of unreplicated partitions on the healthy drives, and a single node's metadata.
+//!
+//! | file | job |
+//! |---|---|
+//! | `inspection.rs` | what a directory holds, and whether it can be written |
+//! | `survey.rs` | the newest catalog and the newest copy of each WAL; writes nothing |
+//! | `opening.rs` | opens the directories at startup |
+//! | `drive_set.rs` | admits and fails drives, and stores the catalog |
+//! | `streams.rs` | keeps the copies of a shard's WAL |
+//! | `monitor.rs` | finds failed, returned and replaced drives |
+//! | `history.rs` | has the cluster remember failures, to reject a start from a stale drive |
+
+mod drive_set;
+mod history;
+mod inspection;
+mod monitor;
+mod opening;
+mod streams;
+mod survey;
+
+pub(super) use drive_set::DriveSet;
+pub(super) use history::check_history;
+pub(super) use monitor::start_monitor;
+pub(super) use opening::open;
+pub(super) use streams::{Streams, WalCopies};
+pub(super) use survey::{Survey, locate_streams};

@@ -1,0 +1,152 @@
+//! Nodes with several directories in `log.dirs`.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use client::{Client, LogDir, LogDirs};
+use protocol::messages::MetadataRequest;
+
+use crate::node::place::{Place, connect, create, places, read, voters, wait_in_sync, write};
+use crate::node::process::binary;
+use crate::node::requests::alter_broker;
+use crate::node::{Node, eventually};
+
+fn drive(place: &Place, name: char) -> PathBuf {
+    place.home.join(name.to_string())
+}
+
+/// The start command with the directories that `names` lists, one letter each.
+fn command(place: &Place, quorum: &str, names: &str) -> Command {
+    let dirs: Vec<_> = names.chars().map(|name| drive(place, name).display().to_string()).collect();
+    place.command(quorum, &["--set", &format!("log.dirs={}", dirs.join(","))])
+}
+
+fn describe(place: &Place, name: char) -> LogDir {
+    let mut client = Client::connect(&place.address()).unwrap();
+    let dirs = LogDirs::of(&mut client).describe(place.id).unwrap();
+    dirs.into_iter().find(|dir| Path::new(&dir.path) == drive(place, name)).unwrap()
+}
+
+fn partitions_on(place: &Place, name: char) -> BTreeSet<i32> {
+    let replicas = describe(place, name).replicas.into_iter();
+    replicas.filter(|it| it.topic == "t" && !it.is_future).map(|it| it.partition).collect()
+}
+
+/// Waits until exactly these partitions have an offline replica on the node, and it leads none.
+fn wait_offline(place: &Place, expected: &BTreeSet<i32>) {
+    eventually("the expected offline replicas", || {
+        let response = connect(place).call(&MetadataRequest::default().with_topics(None)).ok()?;
+        let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
+        let offline = partitions.filter(|it| it.offline_replicas.iter().any(|id| id.0 == place.id));
+        let offline = offline.map(|it| (it.partition_index, it.leader_id.0 == place.id));
+        let expected = expected.iter().map(|index| (*index, false));
+        (offline.collect::<BTreeSet<_>>() == expected.collect()).then_some(())
+    });
+}
+
+fn segment_bytes(dir: &Path, index: i32) -> u64 {
+    let segment = dir.join(format!("t-{index}/00000000000000000000.log"));
+    fs::metadata(segment).map_or(0, |it| it.len())
+}
+
+#[test]
+fn a_single_directory_gains_drives_and_is_emptied_and_removed() {
+    let dir = tempfile::tempdir().unwrap();
+    let place = &places(dir.path(), &[1])[0];
+    let node = Node::run(command(place, "", "a"));
+    create(place, "t", 4, 1);
+    write(place, "t", 0..40);
+    node.kill();
+
+    let node = Node::run(command(place, "", "cba"));
+    assert_eq!(partitions_on(place, 'a').len(), 4);
+    let mut empty = Command::new(binary());
+    empty.args(["drive", "empty", "1"]).arg(drive(place, 'a'));
+    let output = empty.args(["--bootstrap", &place.address()]).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    assert!(describe(place, 'a').is_cordoned);
+    let moved = ['b', 'c'].map(|name| partitions_on(place, name));
+    assert_eq!(moved[0].len() + moved[1].len(), 4);
+    write(place, "t", 40..80);
+    eventually("no WAL and no partition on the emptied drive", || {
+        let left = [".millrace/wal-0", ".millrace/wal-1", "t-0", "t-1", "t-2", "t-3"];
+        left.iter().all(|name| !drive(place, 'a').join(name).exists()).then_some(())
+    });
+    node.kill();
+
+    let _node = Node::run(command(place, "", "bc"));
+    assert_eq!(['b', 'c'].map(|name| partitions_on(place, name)), moved);
+    assert_eq!(read(place, "t"), (0..80).collect());
+}
+
+#[test]
+fn a_single_node_keeps_the_partitions_of_a_lost_drive_offline_and_serves_the_rest() {
+    let dir = tempfile::tempdir().unwrap();
+    let place = &places(dir.path(), &[1])[0];
+    let (first, away) = (drive(place, 'a'), drive(place, 'x'));
+    let node = Node::run(command(place, "", "ab"));
+    create(place, "t", 2, 1);
+    write(place, "t", 0..20);
+    let lost = partitions_on(place, 'a');
+    assert_eq!(lost.len(), 1);
+
+    fs::rename(&first, &away).unwrap();
+    wait_offline(place, &lost);
+    eventually("an offline directory", || (!describe(place, 'a').is_online).then_some(()));
+    create(place, "u", 2, 1);
+    write(place, "u", 0..20);
+    node.kill();
+    // The drive comes back with a stale WAL, and stale metadata.
+    fs::rename(&away, &first).unwrap();
+    let node = Node::run(command(place, "", "ab"));
+    wait_offline(place, &BTreeSet::new());
+    assert_eq!([read(place, "t"), read(place, "u")], [(0..20).collect(), (0..20).collect()]);
+    assert!(node.stop().success());
+
+    fs::remove_dir_all(&first).unwrap();
+    let (node, log) = Node::run_listening(command(place, "", "ab"));
+    wait_offline(place, &lost);
+    assert_eq!(read(place, "u"), (0..20).collect());
+    fs::create_dir(&first).unwrap();
+    log.wait_for("no other replica has them");
+    wait_offline(place, &lost);
+    alter_broker(&node, "1", "millrace.log.dirs.discard.lost", "true");
+    wait_offline(place, &BTreeSet::new());
+    assert!(read(place, "t").len() < 20);
+}
+
+#[test]
+fn a_cluster_refills_a_replaced_drive_and_rejects_a_start_from_a_stale_one() {
+    let dir = tempfile::tempdir().unwrap();
+    let places = places(dir.path(), &[1, 2, 3]);
+    let (quorum, place) = (voters(&places), &places[0]);
+    let starting: Vec<_> =
+        places.iter().map(|it| Node::spawn(command(it, &quorum, "ab"))).collect();
+    let mut nodes: Vec<Node> = starting.into_iter().map(|node| node.ready()).collect();
+    create(place, "t", 6, 3);
+    write(place, "t", 0..60);
+    let (first, away, lost) = (drive(place, 'a'), drive(place, 'x'), partitions_on(place, 'a'));
+    assert_eq!(lost.len(), 3);
+
+    fs::rename(&first, &away).unwrap();
+    wait_offline(place, &lost);
+    write(place, "t", 60..120);
+    fs::create_dir(&first).unwrap();
+    wait_offline(place, &BTreeSet::new());
+    wait_in_sync(place, "t", 3);
+    assert_eq!(partitions_on(place, 'a'), lost);
+    eventually("the same bytes as on another node", || {
+        let elsewhere = |index| ['a', 'b'].map(|it| segment_bytes(&drive(&places[1], it), index));
+        let is_same =
+            |index: &i32| elsewhere(*index).iter().sum::<u64>() == segment_bytes(&first, *index);
+        lost.iter().all(is_same).then_some(())
+    });
+    assert_eq!(read(place, "t"), (0..120).collect());
+
+    nodes.remove(0).kill();
+    let output = crate::node::process::rejected(command(place, &quorum, "x"));
+    let message = String::from_utf8_lossy(&output.stderr);
+    assert!(message.contains("missed writes while it was offline"), "{message}");
+}

@@ -1,0 +1,251 @@
+//! `millrace drive list|move|empty|cordon|uncordon`.
+
+use crate::command::{Connect, Output};
+use crate::examples::examples;
+use crate::output::{done, json, note, size_or_dash, table};
+use anyhow::{Context, Result, bail, ensure};
+use clap::{Args, Subcommand};
+use client::{Client, ConfigResource, Configs, LogDir, LogDirReplica, LogDirs};
+use serde_json::json;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
+
+#[derive(Debug, Subcommand)]
+pub enum Command {
+    /// List the log directories with their state, replicas and free space
+    #[command(after_help = examples!("millrace drive list", "millrace drive list --node 1 -o json"))]
+    List {
+        /// Only this node; default: all live nodes
+        #[arg(long, value_name = "ID")]
+        node: Option<i32>,
+        #[command(flatten)]
+        connect: Connect,
+    },
+    /// Move a node's replicas of a topic to one of its directories, and wait for them
+    #[command(after_help = examples!("millrace drive move 1 /mnt/b --topic orders --partition 0"))]
+    Move {
+        #[command(flatten)]
+        drive: Drive,
+        /// The topic
+        #[arg(long, value_name = "NAME")]
+        topic: String,
+        /// Only this partition; may be repeated
+        #[arg(long, value_name = "INDEX")]
+        partition: Vec<i32>,
+    },
+    /// Cordon a directory and move all its replicas to the node's others, so that it can be removed
+    #[command(after_help = examples!("millrace drive empty 1 /mnt/b"))]
+    Empty(Drive),
+    /// Place no new replicas in a directory
+    #[command(after_help = examples!("millrace drive cordon 1 /mnt/b"))]
+    Cordon(Drive),
+    /// Place new replicas in a directory again
+    #[command(after_help = examples!("millrace drive uncordon 1 /mnt/b"))]
+    Uncordon(Drive),
+}
+
+#[derive(Debug, Args)]
+pub struct Drive {
+    /// The node's id
+    node: i32,
+    /// The directory, as in the node's log.dirs
+    dir: String,
+    #[command(flatten)]
+    connect: Connect,
+}
+
+pub fn run(command: Command) -> Result<()> {
+    match command {
+        Command::List { node, connect } => list(&connect, node),
+        Command::Move { drive, topic, partition } => move_topic(&drive, &topic, &partition),
+        Command::Empty(drive) => empty(&drive),
+        Command::Cordon(drive) => {
+            drive.set_cordoned(&mut drive.connect.client()?, true)?;
+            drive.report("cordoned", 0)
+        }
+        Command::Uncordon(drive) => {
+            drive.set_cordoned(&mut drive.connect.client()?, false)?;
+            drive.report("uncordoned", 0)
+        }
+    }
+}
+
+impl Drive {
+    fn is(&self, dir: &LogDir) -> bool {
+        Path::new(&dir.path) == Path::new(&self.dir)
+    }
+
+    /// This directory, and the node's other ones.
+    fn describe(&self, client: &mut Client) -> Result<(LogDir, Vec<LogDir>)> {
+        let mut dirs = describe_node(client, self.node)?;
+        let at = dirs.iter().position(|dir| self.is(dir)).with_context(|| {
+            let paths: Vec<&str> = dirs.iter().map(|dir| dir.path.as_str()).collect();
+            format!("node {} has no directory {}; it has {}", self.node, self.dir, paths.join(", "))
+        })?;
+        Ok((dirs.remove(at), dirs))
+    }
+
+    fn set_cordoned(&self, client: &mut Client, is_cordoned: bool) -> Result<()> {
+        let (own, others) = self.describe(client)?;
+        let others = others.into_iter().filter(|dir| dir.is_cordoned).map(|dir| dir.path);
+        let cordoned: Vec<String> = others.chain(is_cordoned.then_some(own.path)).collect();
+        let change = [("cordoned.log.dirs".to_owned(), Some(cordoned.join(",")))];
+        Ok(Configs::of(client).alter(&ConfigResource::Broker(self.node), &change, false)?)
+    }
+
+    fn report(&self, verb: &str, moved: usize) -> Result<()> {
+        let Drive { node, dir, connect } = self;
+        let sentence = match verb {
+            "moved" => format!("moved {moved} replicas to {dir} on node {node}"),
+            "emptied" => format!("emptied {dir} on node {node}; it can be removed from log.dirs"),
+            _ => format!("{verb} {dir} on node {node}"),
+        };
+        let value = json!({"action": verb, "node": node, "directory": dir, "replicasMoved": moved});
+        done(connect.output, &sentence, &value)
+    }
+}
+
+fn describe_node(client: &mut Client, node: i32) -> Result<Vec<LogDir>> {
+    let is_live = client.live_nodes()?.iter().any(|it| it.id == node);
+    ensure!(is_live, "no live node has the id {node}; `millrace cluster nodes` lists them");
+    Ok(LogDirs::of(client).describe(node)?)
+}
+
+fn current(dir: &LogDir) -> impl Iterator<Item = &LogDirReplica> {
+    dir.replicas.iter().filter(|replica| !replica.is_future)
+}
+
+fn key(replica: &LogDirReplica) -> (String, i32) {
+    (replica.topic.clone(), replica.partition)
+}
+
+fn list(connect: &Connect, node: Option<i32>) -> Result<()> {
+    let mut client = connect.client()?;
+    let mut nodes = match node {
+        Some(node) => vec![node],
+        None => client.live_nodes()?.iter().map(|node| node.id).collect(),
+    };
+    nodes.sort_unstable();
+    let mut dirs = Vec::new();
+    for node in nodes {
+        dirs.extend(describe_node(&mut client, node)?.into_iter().map(|dir| (node, dir)));
+    }
+    let state = |dir: &LogDir| match (dir.is_online, dir.is_cordoned) {
+        (false, _) => "offline",
+        (true, true) => "cordoned",
+        (true, false) => "online",
+    };
+    let bytes = |dir: &LogDir| current(dir).map(|replica| replica.bytes).sum::<u64>();
+    let incoming = |dir: &LogDir| dir.replicas.len() - current(dir).count();
+    if connect.output == Output::Json {
+        let entry = |(node, dir): &(i32, LogDir)| {
+            json!({
+                "node": node, "directory": dir.path, "state": state(dir),
+                "replicas": current(dir).count(), "incoming": incoming(dir), "bytes": bytes(dir),
+                "usableBytes": dir.usable_bytes, "totalBytes": dir.total_bytes,
+            })
+        };
+        return json(&dirs.iter().map(entry).collect());
+    }
+    let row = |(node, dir): &(i32, LogDir)| {
+        let mut cells = vec![node.to_string(), dir.path.clone(), state(dir).to_owned()];
+        cells.extend([current(dir).count(), incoming(dir)].map(|count| count.to_string()));
+        let used = dir.is_online.then(|| bytes(dir));
+        cells.extend([used, dir.usable_bytes, dir.total_bytes].map(size_or_dash));
+        cells
+    };
+    let columns = ["node", "directory", "state", "replicas", "incoming", "size", "free", "total"];
+    table(&columns, dirs.iter().map(row))
+}
+
+fn move_topic(drive: &Drive, topic: &str, partitions: &[i32]) -> Result<()> {
+    let mut client = drive.connect.client()?;
+    let (target, _) = drive.describe(&mut client)?;
+    ensure!(target.is_online, "{} is offline", target.path);
+    ensure!(
+        !target.is_cordoned,
+        "{} is cordoned; `millrace drive uncordon` ends that",
+        target.path
+    );
+    let assigned = client.assignments()?.into_iter();
+    let here = assigned.filter(|it| it.topic == topic && it.replicas.contains(&drive.node));
+    let here: BTreeSet<i32> = here.map(|it| it.partition).collect();
+    ensure!(!here.is_empty(), "node {} has no replica of {topic}", drive.node);
+    if let Some(absent) = partitions.iter().find(|index| !here.contains(index)) {
+        bail!("node {} has no replica of {topic}-{absent}", drive.node);
+    }
+    let chosen =
+        here.into_iter().filter(|index| partitions.is_empty() || partitions.contains(index));
+    let chosen: Vec<_> = chosen.map(|index| (topic.to_owned(), index)).collect();
+    let there: BTreeSet<_> = current(&target).map(key).collect();
+    LogDirs::of(&mut client).start_moves(drive.node, &chosen, &target.path)?;
+    wait_for_moves(&mut client, drive.node, &chosen)?;
+    let arrived: BTreeSet<_> = current(&drive.describe(&mut client)?.0).map(key).collect();
+    if let Some((_, index)) = chosen.iter().find(|it| !arrived.contains(it)) {
+        bail!("the move of {topic}-{index} was cancelled; the log of node {} says why", drive.node);
+    }
+    drive.report("moved", chosen.iter().filter(|it| !there.contains(it)).count())
+}
+
+fn empty(drive: &Drive) -> Result<()> {
+    let mut client = drive.connect.client()?;
+    let (own, others) = drive.describe(&mut client)?;
+    ensure!(own.is_online, "{} is offline; replace it, or remove it from log.dirs", own.path);
+    plan(&own, &others)?;
+    drive.set_cordoned(&mut client, true)?;
+    // Described again: replicas may have been placed there until now.
+    let (own, others) = drive.describe(&mut client)?;
+    for (to, partitions) in plan(&own, &others)? {
+        LogDirs::of(&mut client).start_moves(drive.node, &partitions, &to)?;
+    }
+    let leaving: Vec<_> = own.replicas.iter().map(key).collect();
+    wait_for_moves(&mut client, drive.node, &leaving)?;
+    let left = drive.describe(&mut client)?.0.replicas.len();
+    ensure!(left == 0, "{left} replicas did not move; the log of node {} says why", drive.node);
+    drive.report("emptied", leaving.len())
+}
+
+/// The partitions for each target. The largest go first, each to the directory with most space.
+fn plan(own: &LogDir, others: &[LogDir]) -> Result<BTreeMap<String, Vec<(String, i32)>>> {
+    let usable = others.iter().filter(|dir| dir.is_online && !dir.is_cordoned);
+    let mut targets: Vec<_> =
+        usable.map(|dir| (dir, dir.usable_bytes.unwrap_or(u64::MAX), dir.replicas.len())).collect();
+    ensure!(!targets.is_empty(), "the node has no other directory that is online and not cordoned");
+    let mut replicas: Vec<_> = own.replicas.iter().collect();
+    replicas.sort_by_key(|replica| std::cmp::Reverse(replica.bytes));
+    let mut plan = BTreeMap::<_, Vec<_>>::new();
+    for replica in replicas {
+        // Empty replicas would all go to one directory.
+        let space = |free: u64| if replica.bytes == 0 { 0 } else { free };
+        let best = targets.iter_mut().max_by_key(|(_, free, count)| (space(*free), !*count));
+        let (dir, free, count) = best.context("no directory is left")?;
+        let no_space =
+            || format!("no directory has space for {}-{}", replica.topic, replica.partition);
+        *free = free.checked_sub(replica.bytes).with_context(no_space)?;
+        *count += 1;
+        plan.entry(dir.path.clone()).or_default().push(key(replica));
+    }
+    Ok(plan)
+}
+
+/// Waits until none of these partitions is being moved on the node.
+fn wait_for_moves(client: &mut Client, node: i32, partitions: &[(String, i32)]) -> Result<()> {
+    let (partitions, mut noted) = (BTreeSet::from_iter(partitions), Instant::now());
+    loop {
+        let dirs = describe_node(client, node)?;
+        let replicas = dirs.iter().flat_map(|dir| &dir.replicas);
+        let left = replicas.filter(|it| it.is_future && partitions.contains(&key(it))).count();
+        if left == 0 {
+            return Ok(());
+        }
+        if noted.elapsed() >= PROGRESS_INTERVAL {
+            noted = Instant::now();
+            note(&format!("{left} replicas left; the moves continue if this is interrupted"));
+        }
+        std::thread::sleep(POLL_INTERVAL);
+    }
+}

@@ -1,0 +1,197 @@
+//! Nodes with several drives: moves between them, outages during the rounds of faults, and a
+//! scenario in which a drive is destroyed and replaced.
+//!
+//! One drive of the weak node is out at a time, and the next outage waits until that node has all
+//! its drives and WAL copies again.
+
+use super::client::Client;
+use super::features::Feature;
+use super::liveness::{self, view};
+use super::plan::Plan;
+use super::progress::{self, Trouble};
+use super::{Cluster, faults, isr};
+use crate::shared::{text, topic_name};
+use protocol::messages::AlterReplicaLogDirsRequest;
+use protocol::messages::alter_replica_log_dirs_request::{
+    AlterReplicaLogDir, AlterReplicaLogDirTopic,
+};
+use runtime::sim::{DiskOperation, FaultRule};
+use runtime::time::{sleep, timeout};
+use std::io::ErrorKind;
+use std::path::Path;
+use std::rc::Rc;
+use std::time::Duration;
+
+/// Where an unmounted drive waits.
+const AWAY: &str = "/away";
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(30);
+const MOVES_MAX: u64 = 30;
+
+/// The `log.dirs` of every node. Small volumes have no room for two copies of a WAL.
+pub fn dirs(plan: &Plan) -> &'static [&'static str] {
+    match plan.has(Feature::Drives) && !plan.has(Feature::SmallVolume) {
+        true => &["/data/a", "/data/b", "/data/c"][..2 + plan.choice("drives", 2) as usize],
+        false => &["/data"],
+    }
+}
+
+pub fn has_several(cluster: &Cluster) -> bool {
+    dirs(&cluster.plan).len() > 1
+}
+
+/// Whether the node serves with all its drives, and each WAL has two complete copies.
+fn is_redundant(cluster: &Cluster, index: usize) -> bool {
+    let Some(node) = cluster.incarnations.borrow()[index].clone() else { return false };
+    let has_copies = |shard| {
+        let markers = cluster.nodes[index].with_disk(|it| it.files(&format!("/wal-{shard}/copy-")));
+        markers.len() == 2 && markers[0].file_name() == markers[1].file_name()
+    };
+    cluster.nodes[index].is_running()
+        && node.is_ready()
+        && node.drives.online().len() == dirs(&cluster.plan).len()
+        && (0..node.metrics.shards.len()).all(has_copies)
+}
+
+/// Requests moves on any node until the run is quiet.
+pub async fn request_moves(cluster: Rc<Cluster>) {
+    let mut client = Client::new(&cluster);
+    for _ in 0..MOVES_MAX {
+        sleep(Duration::from_millis(cluster.below(2_000))).await;
+        if cluster.quiet.get() {
+            return;
+        }
+        request_move(&mut client, cluster.below(cluster.nodes.len() as u64) as usize).await;
+    }
+}
+
+async fn request_move(client: &mut Client, node: usize) {
+    let cluster = client.cluster.clone();
+    let (topic, index) = cluster.any_partition();
+    let topic = AlterReplicaLogDirTopic::default().with_name(topic_name(&topic));
+    let dir = AlterReplicaLogDir::default()
+        .with_path(text(cluster.pick(dirs(&cluster.plan)).expect("a node has a drive")))
+        .with_topics(vec![topic.with_partitions(vec![index])]);
+    let request = AlterReplicaLogDirsRequest::default().with_dirs(vec![dir]);
+    if let Ok(response) = client.send_request(node, &request).await
+        && response.results[0].partitions[0].error_code == 0
+    {
+        cluster.mark("a move between drives was requested");
+    }
+}
+
+/// A drive that is unmounted or returns errors.
+pub struct Outage {
+    dir: &'static str,
+    is_unmounted: bool,
+}
+
+/// In half of the rounds, takes a drive of the weak node out.
+pub fn begin_outage(cluster: &Cluster, trouble: &mut Trouble) -> Option<Outage> {
+    let index = cluster.plan.weak_node();
+    if !has_several(cluster) || cluster.below(2) == 0 || !is_redundant(cluster, index) {
+        return None;
+    }
+    let outage =
+        Outage { dir: cluster.pick(dirs(&cluster.plan))?, is_unmounted: cluster.below(2) == 0 };
+    cluster.nodes[index].with_disk(|disk| {
+        if outage.is_unmounted {
+            return disk.move_dir(outage.dir, AWAY).expect("the drive is mounted");
+        }
+        use DiskOperation::{Name, Read, Sync, Write};
+        let (path, error) = (outage.dir.to_owned(), ErrorKind::Other);
+        let rule = |operation| FaultRule { path: path.clone(), operation, error, times: 1 };
+        disk.faults_mut().permanent.extend([Write, Sync, Name, Read].map(rule));
+    });
+    cluster.mark(if outage.is_unmounted { "a drive was unmounted" } else { "a drive gave errors" });
+    // Reads of an unreplicated partition fail until the node has noticed.
+    cluster.set_corrupted(true);
+    trouble.nodes.insert(index);
+    Some(outage)
+}
+
+/// Brings the drive back, in some runs while its node is down.
+pub async fn end_outage(cluster: &Cluster, outage: Option<Outage>) {
+    let Some(Outage { dir, is_unmounted }) = outage else { return };
+    let (index, node) = (cluster.plan.weak_node(), &cluster.nodes[cluster.plan.weak_node()]);
+    if cluster.below(2) == 0 || !cluster.is_ready(index) {
+        node.crash(faults::any_crash(cluster));
+        node.ended().await;
+        cluster.mark("a drive came back while its node was down");
+        // With another fault in that round, the drive may have had the only copy of a WAL.
+        cluster.take_exit_error(index);
+    } else if !node.is_running() {
+        cluster.take_exit_error(index);
+    }
+    node.with_disk(|disk| match is_unmounted {
+        true => disk.move_dir(AWAY, dir).expect("the node has not recreated the drive"),
+        false => disk.faults_mut().permanent.retain(|rule| rule.path != dir),
+    });
+    cluster.set_corrupted(false);
+}
+
+/// Destroys a drive of a node that runs or is down. The node must serve without it, and refill a
+/// replacement.
+pub async fn replace_a_drive(cluster: &Rc<Cluster>) -> Result<(), String> {
+    if !has_several(cluster) {
+        return Ok(());
+    }
+    let (index, node) = (cluster.plan.weak_node(), &cluster.nodes[cluster.plan.weak_node()]);
+    wait_until_redundant(cluster, index).await?;
+    isr::wait_until_full(cluster).await?;
+    crash_during_a_move(cluster, index).await?;
+    let known = view(Client::new(cluster).metadata().await);
+    if known.values().flatten().any(|partition| partition.replicas == [index as i32 + 1]) {
+        return Ok(());
+    }
+    progress::check(cluster, &Trouble::default()).await;
+    let dir = Path::new(cluster.pick(dirs(&cluster.plan)).expect("a node has a drive"));
+    let is_down = cluster.below(2) == 0;
+    if is_down {
+        node.crash(faults::any_crash(cluster));
+        node.ended().await;
+    }
+    node.with_disk(|disk| disk.delete(dir)).expect("the drive is mounted");
+    if is_down {
+        cluster.start(index);
+    }
+    liveness::wait_for_leaders(cluster).await?;
+    progress::check(cluster, &Trouble::default()).await;
+    if !node.is_running() {
+        return Err(format!("node {index} stopped with {}", dir.display()));
+    }
+    node.with_disk(|disk| disk.make_dir(dir)).expect("the drive is gone");
+    if cluster.below(2) == 0 {
+        sleep(Duration::from_millis(1_500 + cluster.below(2_000))).await;
+        faults::end_for_a_while(cluster, index).await;
+    }
+    wait_until_redundant(cluster, index).await?;
+    isr::wait_until_full(cluster).await?;
+    cluster.mark("a replacement drive was refilled");
+    Ok(())
+}
+
+async fn crash_during_a_move(cluster: &Rc<Cluster>, index: usize) -> Result<(), String> {
+    let (mut client, node) = (Client::new(cluster), &cluster.nodes[index]);
+    for _ in 0..3 {
+        request_move(&mut client, index).await;
+    }
+    node.crash_at_disk_operation(1 + cluster.below(200), faults::any_crash(cluster));
+    if timeout(Duration::from_secs(1), node.ended()).await.is_err() {
+        node.crash(faults::any_crash(cluster));
+    }
+    cluster.mark("a node crashed soon after moves were requested");
+    faults::heal(cluster).await;
+    liveness::wait_for_leaders(cluster).await?;
+    wait_until_redundant(cluster, index).await?;
+    isr::wait_until_full(cluster).await
+}
+
+async fn wait_until_redundant(cluster: &Cluster, index: usize) -> Result<(), String> {
+    let redundant = async {
+        while !is_redundant(cluster, index) {
+            sleep(Duration::from_millis(250)).await;
+        }
+    };
+    let late = |_| format!("node {index} lacks a drive or a WAL copy after {RECOVERY_TIMEOUT:?}");
+    timeout(RECOVERY_TIMEOUT, redundant).await.map_err(late)
+}
