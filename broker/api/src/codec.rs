@@ -14,6 +14,8 @@ use crate::request_context::RequestContext;
 
 /// The largest body that a shard decodes or encodes itself, in about a millisecond.
 const INLINE_BYTES_MAX: usize = 128 << 10;
+/// A larger request is charged this multiple of its size, the most that the guard lets it take.
+const DECODED_RATIO_MAX: usize = 8;
 
 /// Finds the `throttle_time_ms` of a response, if it has one.
 type ThrottleField<T> = fn(&mut T) -> Option<&mut i32>;
@@ -75,15 +77,24 @@ pub async fn decode<R: ApiRequest + Send + 'static>(
     permit: &mut MemoryPermit,
 ) -> Result<R, Reply> {
     let (received, version) = (body.len(), ctx.version());
+    let mut bytes_max = usize::MAX;
+    if received > INLINE_BYTES_MAX {
+        bytes_max = ctx.node().memory.decoded_request_bytes_max();
+        permit.grow(received.min(bytes_max) * (DECODED_RATIO_MAX - 1));
+    }
     let decode = move || -> Result<(usize, R), String> {
         let body = guard::check(R::API as i16, version, body).map_err(|e| e.to_string())?;
+        if body.len() > bytes_max {
+            let bytes = body.len();
+            return Err(format!("it has {bytes} bytes; millrace.memory.bytes allows {bytes_max}"));
+        }
         Ok((body.len(), R::decode_body(body, version).map_err(|e| e.to_string())?))
     };
     let decoded = if received > INLINE_BYTES_MAX { compute(decode).await } else { decode() };
     let (kept, request) = decoded.map_err(|e| close(ctx, ErrorCode::InvalidRequest, e))?;
     if kept < received {
         ctx.header.detach();
-        permit.shrink(kept);
+        permit.shrink(if kept > INLINE_BYTES_MAX { kept * DECODED_RATIO_MAX } else { kept });
     }
     Ok(request)
 }

@@ -32,7 +32,7 @@ pub struct Api {
 
 macro_rules! call {
     (raw, $handler:path, $ctx:ident, $body:ident, $permit:ident) => {
-        $handler($ctx, $body)
+        $handler($ctx, $body, $permit)
     };
     (raw_boxed, $handler:path, $ctx:ident, $body:ident, $permit:ident) => {
         Box::pin($handler($ctx, $body, $permit))

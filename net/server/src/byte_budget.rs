@@ -235,6 +235,16 @@ pub struct MemoryPermit {
 }
 
 impl MemoryPermit {
+    /// Charges `bytes` that the request takes beyond its frame. Other requests then wait for them,
+    /// so this is only for a request that completes without their help.
+    pub fn grow(&mut self, bytes: usize) {
+        let (account, budget) = (&self.account, &self.account.budget);
+        account.charge(bytes);
+        account.in_requests.set(account.in_requests.get() + bytes);
+        budget.in_requests.set(budget.in_requests.get() + bytes);
+        self.bytes += bytes;
+    }
+
     /// Releases all but `bytes`, for a request that continues without its body.
     pub fn shrink(&mut self, bytes: usize) {
         let MemoryPermit { account, bytes: held } = self;

@@ -20,7 +20,7 @@ use protocol::{ErrorCode, Uuid};
 use record::BatchHeader;
 use replica::{AppendError, AppendPart, Appended, Origin, Rejected, VerifyError};
 use security::QuotaKind;
-use server::Reply;
+use server::{MemoryPermit, Reply};
 
 use super::leader_hints::LeaderHints;
 use crate::error_codes::KafkaCode;
@@ -31,6 +31,8 @@ use crate::request_context::{
 
 /// From this version on topics are named by their ids.
 const IDS_FROM: i16 = 13;
+/// Approximate memory of one partition of a request that waits for room or for its commit.
+const PARTITION_BYTES: usize = 1 << 10;
 /// The client id that may write internal topics.
 const ADMIN_CLIENT_ID: &str = "__admin_client";
 
@@ -45,7 +47,7 @@ enum Outcome {
 }
 
 /// Handles a Produce request.
-pub async fn handle(ctx: RequestContext, body: Bytes) -> Reply {
+pub async fn handle(ctx: RequestContext, body: Bytes, mut permit: MemoryPermit) -> Reply {
     let partitions_max = ctx.config().limits.request_partitions_max;
     let request_bytes = body.len();
     let request = match ProduceRequestView::parse(body, ctx.version(), partitions_max) {
@@ -58,6 +60,7 @@ pub async fn handle(ctx: RequestContext, body: Bytes) -> Reply {
     }
     let transaction = transaction_of(&ctx, &request);
     let (mut outcomes, parts) = plan(&ctx, &request, transaction.as_ref().err().copied());
+    permit.grow(outcomes.len() * PARTITION_BYTES);
     let wait = request.acks != 0;
     let timeout = wait.then(|| Duration::from_millis(request.timeout_ms.max(0) as u64));
     let origin = Origin::Client { api_version: ctx.version(), all: request.acks == -1 };

@@ -41,9 +41,11 @@ impl MemoryBudget {
         config.lower_defaults(&self.key_limits());
     }
 
-    fn key_limits(&self) -> [(&'static str, usize); 8] {
+    fn key_limits(&self) -> [(&'static str, usize); 9] {
         let share = |share| self.shard_bytes(share);
         let producers = share(MemoryShare::ClientState) / PRODUCER_STATE_BYTES;
+        let named_partitions =
+            (self.per_shard_bytes() / PARTITION_BYTES).max(self.partitions_max());
         let connections = self.bytes(MemoryShare::Connections) / CONNECTION_BYTES;
         [
             // Unflushed batches take up to this much, and flushed ones half as much again.
@@ -52,6 +54,7 @@ impl MemoryBudget {
             ("millrace.request.memory.bytes", (share(MemoryShare::Requests) / 2).max(MIB)),
             // One request per shard may exceed the share.
             ("socket.request.max.bytes", (self.per_shard_bytes() / 4).max(8 * MIB)),
+            ("millrace.request.partitions.max", named_partitions.max(20_000)),
             ("millrace.connection.unsent.bytes", (share(MemoryShare::Responses) / 16).max(MIB)),
             ("millrace.replica.lag.max.bytes", (share(MemoryShare::Wal) / 2).max(2 * MIB)),
             ("millrace.producer.ids.max", producers.max(10_000)),
@@ -94,6 +97,11 @@ impl MemoryBudget {
             peer_log_bytes_max: options.peer_log_bytes_max.min(self.retained_log_bytes_max()),
             ..options
         }
+    }
+
+    /// The largest request that is decoded into structures, which take up to eight times its size.
+    pub fn decoded_request_bytes_max(&self) -> usize {
+        (self.per_shard_bytes() / 32).max(2 * MIB)
     }
 
     /// The bytes of flushed Raft entries that a shard keeps for replicas outside the ISR.
