@@ -20,6 +20,7 @@ resources:
     cpu: 2
     memory: 2Gi
   limits:
+    # A node's memory budget is 70% of this, and allows one partition replica per 25 KiB.
     memory: 4Gi
 
 storage:
