@@ -419,10 +419,10 @@ where
             }
             let bytes = self.responses.borrow_mut().take_batch(&mut batch);
             let early = shard.options.detaches_early;
-            if let Err(error) =
-                write_batch(transport, deadlines, &self.responses, &mut batch, early).await
-            {
-                return error.into();
+            match write_batch(transport, deadlines, &self.responses, &mut batch, early).await {
+                Ok(Some(blocked)) => self.connection.info.record_blocked_write(blocked),
+                Ok(None) => {}
+                Err(error) => return error.into(),
             }
             self.count_sent(bytes);
             shard.counters.bytes_out.add(bytes);

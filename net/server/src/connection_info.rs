@@ -8,11 +8,17 @@ use std::{
     cell::{Cell, RefCell},
     net::SocketAddr,
     rc::Rc,
+    time::Duration,
 };
 
 use runtime::{sync::Notify, time::Instant};
 
-use crate::identity::Identity;
+use crate::{identity::Identity, response_room::ReadPace};
+
+/// A client that keeps one write waiting for this long is a slow reader.
+const SLOW_WRITE_MIN: Duration = Duration::from_millis(250);
+/// It stays one for this long, because the next writes only refill the socket's buffer.
+const SLOW_READER_TIME: Duration = Duration::from_secs(30);
 
 /// Identifies a connection; never reused within a shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -32,6 +38,8 @@ pub struct ConnectionInfo {
     identity: RefCell<Option<Rc<Identity>>>,
     /// The service's own form of `identity`.
     converted: RefCell<Option<Rc<dyn Any>>>,
+    /// When the last slow write ended.
+    slow_write: Cell<Option<Instant>>,
     gone: Cell<bool>,
     gone_notify: Notify,
 }
@@ -46,6 +54,7 @@ impl ConnectionInfo {
             client_software: Default::default(),
             identity: RefCell::default(),
             converted: RefCell::default(),
+            slow_write: Cell::new(None),
             gone: Cell::new(false),
             gone_notify: Notify::new(),
         })
@@ -78,6 +87,21 @@ impl ConnectionInfo {
     pub async fn gone(&self) {
         while !self.gone.get() {
             self.gone_notify.notified().await;
+        }
+    }
+
+    /// How fast the client has lately read its responses.
+    pub fn read_pace(&self) -> ReadPace {
+        match self.slow_write.get() {
+            Some(at) if at.elapsed() < SLOW_READER_TIME => ReadPace::Slow,
+            _ => ReadPace::Prompt,
+        }
+    }
+
+    /// Records that a write, which has waited since `blocked`, is complete.
+    pub(crate) fn record_blocked_write(&self, blocked: Instant) {
+        if blocked.elapsed() >= SLOW_WRITE_MIN {
+            self.slow_write.set(Some(Instant::now()));
         }
     }
 

@@ -45,6 +45,6 @@ pub use counters::{Count, Counters};
 pub use frame::{FrameError, FrameSplitter};
 pub use identity::Identity;
 pub use options::{Listener, Options};
-pub use response_room::ResponseRoom;
+pub use response_room::{ReadPace, ResponseRoom};
 pub use server::{BindError, RunningServer, Server};
 pub use service::{Pipelining, Reply, Request, Service};

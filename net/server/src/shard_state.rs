@@ -19,7 +19,7 @@ use crate::{
     frame::FrameSplitter,
     options::Options,
     read_buffer::ReadPool,
-    response_room::ResponseRoom,
+    response_room::{ReadPace, ResponseRoom},
 };
 
 /// Maximum log lines about bad input per second; the rest is only counted.
@@ -129,7 +129,8 @@ impl ShardState {
         let pressure = Pressure {
             requests: self.budget.is_exhausted(),
             responses: self.is_over_unsent_limit(),
-            blocks_requests: self.is_over_unsent_limit() && self.response_room.is_awaited(),
+            blocks_requests: self.is_over_unsent_limit()
+                && self.response_room.is_awaited(ReadPace::Prompt),
         };
         for deadlines in self.connections.borrow().values() {
             if let Some(reason) = deadlines.overdue(now, &self.timeouts, pressure) {

@@ -3,34 +3,38 @@
 use std::{cell::RefCell, future::poll_fn, io, pin::pin, task::Poll};
 
 use bytes::Bytes;
-use runtime::task::yield_if_needed;
+use runtime::{task::yield_if_needed, time::Instant};
 use transport::Stream;
 
 use crate::{deadlines::ConnectionDeadlines, responses::ResponseQueue};
 
 /// Writes all of `batch`. If the client stalls, its responses are copied: otherwise each small
-/// slice could pin a whole cache slab for as long as a slow consumer takes.
+/// slice could pin a whole cache slab for as long as a slow consumer takes. Returns since when the
+/// write has waited, if it had to.
 pub async fn write_batch(
     stream: &Stream,
     deadlines: &ConnectionDeadlines,
     queued: &RefCell<ResponseQueue>,
     batch: &mut Vec<Bytes>,
     detaches_early: bool,
-) -> io::Result<()> {
-    let mut is_detached = false;
+) -> io::Result<Option<Instant>> {
+    let (mut is_detached, mut blocked) = (false, None);
     deadlines.stalled.set(false);
     loop {
         let written = {
             let mut writing = pin!(stream.write_all(batch));
-            poll_fn(|cx| match writing.as_mut().poll(cx) {
-                Poll::Pending if deadlines.stalled.take() => Poll::Ready(None),
-                Poll::Pending if detaches_early && !is_detached => Poll::Ready(None),
-                polled => polled.map(Some),
+            poll_fn(|cx| {
+                if let Poll::Ready(written) = writing.as_mut().poll(cx) {
+                    return Poll::Ready(Some(written));
+                }
+                blocked.get_or_insert_with(Instant::now);
+                let detaches = deadlines.stalled.take() || (detaches_early && !is_detached);
+                if detaches { Poll::Ready(None) } else { Poll::Pending }
             })
             .await
         };
         if let Some(written) = written {
-            return written;
+            return written.map(|()| blocked);
         }
         if !std::mem::replace(&mut is_detached, true) {
             batch.iter_mut().for_each(|part| *part = Bytes::copy_from_slice(part));

@@ -16,8 +16,9 @@ use metadata::{Offset, PartitionId};
 use replica::{ReadBudget, ReadError, ReadLimits, ReadPart, ReadResult, ReplicaShard, WatchId};
 use runtime::shards::ShardId;
 use runtime::time::Instant;
+use server::ReadPace;
 
-use super::response_budget::{response_budget, wait_for_room};
+use super::response_budget::{ResponseBudget, response_budget, wait_for_room};
 use super::shard_reads::{is_deferred, read_all, read_deferred};
 use crate::shard::ApiShard;
 
@@ -25,34 +26,34 @@ use crate::shard::ApiShard;
 pub type Plan = BTreeMap<ShardId, Rc<[ReadPart]>>;
 
 /// The result of a fetch.
-pub struct Fetched {
+pub struct Fetched<'a> {
     /// In no particular order; each result carries its slot.
     pub results: Vec<ReadResult>,
     /// Maximum record bytes in the response: the requested limit, or less if the shard's budget is
     /// short.
     pub bytes_max: usize,
+    /// The memory of the records. `None` if the connection ended first; there are no results then.
+    pub budget: Option<ResponseBudget<'a>>,
 }
 
 /// Reads the planned partitions, repeating until the fetch can complete.
 ///
 /// `gone` resolves when the client disconnects, which ends the fetch early.
-pub async fn fetch(
-    shard: &Rc<ApiShard>,
+pub async fn fetch<'a>(
+    shard: &'a Rc<ApiShard>,
     plan: &Plan,
     limits: ReadLimits,
+    pace: ReadPace,
     gone: impl Future<Output = ()>,
-) -> Fetched {
+) -> Fetched<'a> {
     let mut gone = std::pin::pin!(gone);
     let parts = plan.values().flat_map(|parts| parts.iter());
     let partition_limits_sum = parts.map(|part| part.bytes_max.unwrap_or(0)).sum();
     loop {
-        if !wait_for_room(shard, gone.as_mut()).await {
-            // If the node is stopping, the client still gets this response, and retries elsewhere.
-            let parts = plan.values().flat_map(|parts| parts.iter());
-            let results = parts.map(|part| (part.slot, Err(ReadError::NotLeader))).collect();
-            return Fetched { results, bytes_max: 0 };
+        if !wait_for_room(shard, pace, gone.as_mut()).await {
+            return Fetched { results: Vec::new(), bytes_max: 0, budget: None };
         }
-        let budget = response_budget(shard, limits.bytes_max, partition_limits_sum, plan.len());
+        let mut budget = response_budget(shard, limits.bytes_max, partition_limits_sum, plan.len());
         let (bytes_max, shard_bytes_max) = (budget.bytes_max(), budget.shard_bytes_max());
         let is_ordered = plan.len() > 1 && partition_limits_sum > bytes_max;
         let room = ReadBudget::new(shard_bytes_max);
@@ -65,19 +66,20 @@ pub async fn fetch(
             Box::pin(read_deferred(&shard.replicas, plan, limits, shard_bytes_max, &mut results))
                 .await;
         }
-        drop(budget);
         let wait = limits.deadline.saturating_duration_since(Instant::now());
         if wait.is_zero() || is_due(&results, limits.bytes_min) {
+            budget.settle(results.iter().flat_map(|(_, read)| read).map(|read| read.bytes).sum());
             let results = results.into_iter().map(reject_if_ahead).collect();
-            return Fetched { results, bytes_max };
+            return Fetched { results, bytes_max, budget: Some(budget) };
         }
+        budget.release();
         results.iter_mut().for_each(drop_records);
         let client_is_gone = {
             let changed = std::pin::pin!(wait_for_update(&shard.replicas, plan, &results, wait));
             matches!(select(changed, gone.as_mut()).await, Either::Right(_))
         };
         if client_is_gone {
-            return Fetched { results, bytes_max };
+            return Fetched { results, bytes_max, budget: Some(budget) };
         }
     }
 }
@@ -210,11 +212,12 @@ mod tests {
         on_a_shard(|bench| async move {
             let (shard, plan) = (&api(&bench.shard), plan(&[0]));
             for _ in 0..3 {
-                fetch(shard, &plan, limits(Duration::from_millis(1)), pending()).await;
+                fetch(shard, &plan, limits(Duration::from_millis(1)), ReadPace::Prompt, pending())
+                    .await;
                 assert_eq!(remembered(shard, 0).await, (0, 0));
             }
             let leaves = async { assert_eq!(remembered(shard, 0).await, (1, 1)) };
-            fetch(shard, &plan, limits(Duration::MAX), leaves).await;
+            fetch(shard, &plan, limits(Duration::MAX), ReadPace::Prompt, leaves).await;
             assert_eq!(remembered(shard, 0).await, (0, 0));
         });
     }
@@ -227,9 +230,9 @@ mod tests {
                 assert_eq!(remembered(&shard, 0).await, (1, 1));
                 assert_eq!(remembered(&shard, 1).await, (1, 1));
             };
-            fetch(&shard, &plan, limits(Duration::MAX), leaves).await;
+            fetch(&shard, &plan, limits(Duration::MAX), ReadPace::Prompt, leaves).await;
             assert_eq!(remembered(&shard, 1).await, (0, 0));
-            fetch(&shard, &plan, limits(Duration::MAX), ready(())).await;
+            fetch(&shard, &plan, limits(Duration::MAX), ReadPace::Prompt, ready(())).await;
             assert_eq!(remembered(&shard, 1).await, (0, 0));
             assert_eq!(remembered(&shard, 0).await, (0, 0));
         });

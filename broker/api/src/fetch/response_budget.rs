@@ -6,7 +6,8 @@
 //! count like unsent responses; otherwise concurrent fetches would all see the same free budget.
 //!
 //! Minimal responses may fill the rest of the shard's share of the node's budget. Beyond the share
-//! fetches wait, in order. Bound: the share plus one response.
+//! fetches wait, in order; those of slow readers wait from three quarters of it on. Bound: the share
+//! plus one response.
 
 use std::cell::Cell;
 use std::pin::pin;
@@ -15,7 +16,7 @@ use std::rc::Rc;
 use context::MemoryShare;
 use futures_util::future::{Either, select};
 use protocol::ApiKey;
-use server::{ResponseRoom, RunningServer};
+use server::{ReadPace, ResponseRoom, RunningServer};
 
 use crate::shard::ApiShard;
 
@@ -42,7 +43,7 @@ const LISTINGS: [ApiKey; 9] = [
     ApiKey::ListTransactions,
 ];
 
-/// The budget reserved for one response while its records are read. Released on drop, just before
+/// The budget reserved for one response while it is read and built. Released on drop, just before
 /// the response starts to count as unsent.
 pub struct ResponseBudget<'a> {
     bytes_max: usize,
@@ -65,21 +66,30 @@ impl ResponseBudget<'_> {
         self.shard_bytes_max
     }
 
-    fn reserve_at_least(&mut self, bytes: usize) {
-        let more = bytes.saturating_sub(self.reserved);
-        self.reserved += more;
-        self.reserved_total.set(self.reserved_total.get() + more);
+    /// Changes the reservation to the bytes that were read.
+    pub fn settle(&mut self, bytes: usize) {
+        let others = self.reserved_total.get() - std::mem::replace(&mut self.reserved, bytes);
+        self.reserved_total.set(others + bytes);
     }
-}
 
-impl Drop for ResponseBudget<'_> {
-    fn drop(&mut self) {
-        let (reserved, total) = (self.reserved, self.reserved_total.get());
+    /// Gives up the reservation.
+    pub fn release(&mut self) {
+        let (reserved, total) = (std::mem::take(&mut self.reserved), self.reserved_total.get());
         assert!(reserved <= total, "released {reserved} response bytes of {total} reserved");
         self.reserved_total.set(total - reserved);
         if let Some(room) = &self.room {
             room.notify_freed();
         }
+    }
+
+    fn reserve_at_least(&mut self, bytes: usize) {
+        self.settle(self.reserved.max(bytes));
+    }
+}
+
+impl Drop for ResponseBudget<'_> {
+    fn drop(&mut self) {
+        self.release();
     }
 }
 
@@ -97,15 +107,22 @@ fn room_of(shard: &ApiShard) -> Option<Rc<ResponseRoom>> {
 
 /// Waits until the shard has memory for another fetch response; false if `gone` resolves first. The
 /// caller must call [`response_budget`] before it yields.
-pub async fn wait_for_room(shard: &ApiShard, gone: impl Future<Output = ()>) -> bool {
-    let has_room =
-        || unsent_bytes(shard) + shard.response_bytes_reserved.get() <= share_bytes(shard);
-    let Some(room) = room_of(shard).filter(|room| room.is_awaited() || !has_room()) else {
+pub async fn wait_for_room(
+    shard: &ApiShard,
+    pace: ReadPace,
+    gone: impl Future<Output = ()>,
+) -> bool {
+    let bytes_max = match pace {
+        ReadPace::Prompt => share_bytes(shard),
+        ReadPace::Slow => share_bytes(shard) / 4 * 3,
+    };
+    let has_room = || unsent_bytes(shard) + shard.response_bytes_reserved.get() <= bytes_max;
+    let Some(room) = room_of(shard).filter(|room| room.is_awaited(pace) || !has_room()) else {
         return true;
     };
     shard.metrics.response_memory_waits.add(1);
     // Boxed to keep the future of every fetch small.
-    let wait = Box::pin(room.wait_in_order(has_room));
+    let wait = Box::pin(room.wait_in_order(pace, has_room));
     matches!(select(wait, pin!(gone)).await, Either::Left(_))
 }
 
@@ -121,7 +138,7 @@ pub fn listing_delay(
     }
     shard.metrics.response_memory_waits.add(1);
     let (room, shard) = (room_of(shard)?, shard.clone());
-    Some(Box::pin(async move { room.wait(|| has_room(&shard)).await }))
+    Some(Box::pin(async move { room.wait(ReadPace::Prompt, || has_room(&shard)).await }))
 }
 
 /// Reserves up to `requested` bytes for a response that `shards` shards read together. Never

@@ -22,6 +22,7 @@ use server::{MemoryPermit, Reply};
 
 use super::leader_hints::LeaderHints;
 use crate::error_codes::KafkaCode;
+use crate::fetch::response_budget::ResponseBudget;
 use crate::fetch::{
     CachedPartition, FetchContext, Fetched, PartitionKey, Partitions, Reader, SentState,
 };
@@ -77,7 +78,10 @@ pub async fn handle(mut ctx: RequestContext, body: Bytes, mut permit: MemoryPerm
     drop(request);
     ctx.header.detach();
     permit.shrink(context.partitions().len() * PARTITION_BYTES);
-    read(&ctx, plan.parts, limits, context.partitions(), &mut results).await;
+    let Some(_budget) = read(&ctx, plan.parts, limits, context.partitions(), &mut results).await
+    else {
+        return over_quota(&ctx, context);
+    };
     let view = ctx.metadata();
     if view.index() != authorized_at {
         withhold_revoked(&view, by_id, &mut results);
@@ -206,16 +210,17 @@ async fn prepare(
 /// From this version on clients know KAFKA_STORAGE_ERROR.
 const STORAGE_ERROR_FROM: i16 = 6;
 
-/// Executes the plan, waiting as the request specifies.
-async fn read(
-    ctx: &RequestContext,
+/// Executes the plan, waiting as the request specifies. `None` if the connection ended while the
+/// fetch waited for memory.
+async fn read<'a>(
+    ctx: &'a RequestContext,
     parts: ByShard<ReadPart>,
     limits: ReadLimits,
     partitions: &Partitions,
     results: &mut [PartitionResponse],
-) {
+) -> Option<ResponseBudget<'a>> {
     let shards = parts.shards();
-    let Fetched { results: read, bytes_max } = ctx.read(parts, limits).await;
+    let Fetched { results: read, bytes_max, budget } = ctx.read(parts, limits).await;
     for (slot, result) in read {
         results[slot as usize].result = result.map_err(|error| match error.code() {
             // Older clients do not know this error and would treat it as fatal.
@@ -228,6 +233,7 @@ async fn read(
     if shards > 1 {
         trim(results, partitions, bytes_max);
     }
+    budget
 }
 
 /// Enforces the limits across shards. Shards read concurrently, each up to the whole limit and each

@@ -93,9 +93,16 @@ impl RequestContext {
     }
 
     /// Reads partitions, waiting as `limits` specifies or until the client disconnects.
-    pub async fn read(&self, parts: ByShard<ReadPart>, limits: ReadLimits) -> Fetched {
+    pub async fn read(&self, parts: ByShard<ReadPart>, limits: ReadLimits) -> Fetched<'_> {
         let plan: Plan = parts.0.into_iter().map(|(to, parts)| (to, parts.into())).collect();
-        fetch::fetch(&self.shard, &plan, limits, self.connection.gone()).await
+        fetch::fetch(
+            &self.shard,
+            &plan,
+            limits,
+            self.connection.read_pace(),
+            self.connection.gone(),
+        )
+        .await
     }
 
     /// Moves a fetch session to this shard, if another shard has it.

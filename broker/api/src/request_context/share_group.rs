@@ -97,9 +97,9 @@ impl ShareGroup<'_> {
         limits: FetchLimits,
         deadline: Instant,
     ) -> Vec<(PartitionId, Result<Acquired, ShareGroupError>)> {
-        let shard = &self.ctx.shard;
+        let (shard, connection) = (&self.ctx.shard, &self.ctx.connection);
         let budgeted = async || {
-            wait_for_room(shard, self.ctx.connection.gone()).await.then(|| {
+            wait_for_room(shard, connection.read_pace(), connection.gone()).await.then(|| {
                 let budget = response_budget(shard, limits.bytes_max, limits.bytes_max, 1);
                 (FetchLimits { bytes_max: budget.bytes_max(), ..limits }, budget)
             })
