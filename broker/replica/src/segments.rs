@@ -56,6 +56,8 @@ pub(crate) struct OpenerState {
     recovered_logs: RefCell<Arc<BTreeMap<PartitionId, RecoveredLog>>>,
     /// The number of partitions opened so far.
     incarnations: Cell<u64>,
+    /// Partitions are opened topic by topic, and those with equal configs share one.
+    last_log_config: RefCell<Option<Rc<LogConfig>>>,
 }
 
 /// Opens partitions and their logs.
@@ -216,7 +218,7 @@ impl LogOpener<'_> {
     /// The log config for a topic.
     pub(crate) fn log_config(self, topic: &TopicConfig, has_replicas: bool) -> Rc<LogConfig> {
         let expiration = self.shard.settings().producer_id_expiration.as_millis();
-        Rc::new(LogConfig {
+        let config = LogConfig {
             segment_bytes: u32::try_from(topic.segment_bytes).unwrap_or(u32::MAX),
             segment_ms: match topic.cleanup_policy.compact {
                 // Otherwise overdue records would stay in the active segment.
@@ -235,7 +237,10 @@ impl LogOpener<'_> {
             file_delete_delay_ms: u64::try_from(topic.file_delete_delay_ms).unwrap_or(0),
             producer_id_expiration_ms: i64::try_from(expiration).unwrap_or(i64::MAX),
             has_replicas,
-        })
+        };
+        let mut last = self.shard.opener.last_log_config.borrow_mut();
+        last.take_if(|last| **last != config);
+        last.get_or_insert_with(|| Rc::new(config)).clone()
     }
 }
 

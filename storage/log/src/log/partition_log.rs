@@ -152,7 +152,8 @@ pub(super) struct Inner {
     pub made_dir: bool,
     /// This process has listed the directory and resumed the deletions of an earlier process.
     pub tidied: bool,
-    pub hints: [Option<Hint>; HINTS],
+    /// Empty until the first read of a segment, then [`HINTS`] long.
+    pub hints: Box<[Option<Hint>]>,
     pub next_hint: usize,
     pub failed: Option<LogError>,
     /// Changes when a segment is replaced, which invalidates reads in progress.
@@ -227,7 +228,7 @@ impl Log {
                 began_dir: false,
                 made_dir: false,
                 tidied: false,
-                hints: [None; HINTS],
+                hints: Box::default(),
                 next_hint: 0,
                 failed: None,
                 generation: 0,
@@ -352,7 +353,7 @@ impl Log {
         self.store.files.close_log(self.id);
         let mut inner = self.inner.borrow_mut();
         inner.pending = PendingIndexes::default();
-        inner.hints = [None; HINTS];
+        inner.hints = Box::default();
         if inner.dirty.is_empty() && !inner.epochs_dirty {
             inner.closed = None;
             inner.epochs = None;
@@ -377,7 +378,7 @@ impl Log {
         self.store.files.close_log(self.id);
         let mut inner = self.inner.borrow_mut();
         inner.pending = PendingIndexes::default();
-        inner.hints = [None; HINTS];
+        inner.hints = Box::default();
         inner.closed = None;
         inner.generation += 2;
     }
@@ -466,6 +467,9 @@ impl Inner {
         if let Some(old) = self.hints.iter_mut().flatten().find(|old| old.offset == hint.offset) {
             *old = hint;
             return;
+        }
+        if self.hints.is_empty() {
+            self.hints = Box::new([None; HINTS]);
         }
         self.hints[self.next_hint] = Some(hint);
         self.next_hint = (self.next_hint + 1) % HINTS;
