@@ -40,8 +40,9 @@ const EXCLUSIVE: &[(&str, &[Extreme])] = &[
     ("millrace.disk.reserve.bytes", &[Maximum]),
 ];
 
-/// Settings that would starve the other tests on this host.
+/// Settings that would starve the other tests on this host, or leave no room for a topic.
 const SKIPPED: &[(&str, &[Extreme])] = &[
+    ("millrace.node.partitions.max", &[Minimum, Zero]),
     ("millrace.shards", &[Maximum]),
     ("millrace.shards.spin.us", &[Maximum]),
     ("millrace.shards.realtime.priority", &[Maximum]),
@@ -309,8 +310,9 @@ fn a_node_serves_with_every_dynamic_broker_and_group_key_at_each_extreme() {
         subject.run(|node| {
             let connection = &mut node.connect();
             create(connection, "t", 1, &PERMISSIVE);
-            let broker =
-                config::broker_keys().filter(|key| key.dynamic).map(|key| (BROKER, "1", key));
+            let broker = config::broker_keys()
+                .filter(|key| key.dynamic && !is_listed(SKIPPED, key, extreme))
+                .map(|key| (BROKER, "1", key));
             for (kind, of, key) in broker.chain(config::group_keys().map(|key| (GROUP, "g", key))) {
                 // One request each for the keys without effect, a search for the others.
                 let mut attempts = if key.meaning == Meaning::Applied { usize::MAX } else { 1 };
