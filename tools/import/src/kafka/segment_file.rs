@@ -128,9 +128,12 @@ impl SegmentFile {
     /// Messages in the formats before Kafka 0.11 must not pass for a torn tail.
     fn reject_old_format(&self) -> Result<(), ImportError> {
         let offset = self.buffer.first_chunk().map(|bytes| i64::from_be_bytes(*bytes));
+        // A header that was torn before its magic byte continues with zeros.
+        let mut message = self.buffer.iter().take(layout::BATCH_OVERHEAD).skip(layout::MAGIC);
+        let is_first_message = self.position == 0 && message.any(|byte| *byte != 0);
         match BatchHeader::parse(&self.buffer) {
             Err(BatchError::Magic { magic: magic @ (0 | 1) })
-                if self.position == 0 && offset.is_some_and(|it| self.offsets.contains(&it)) =>
+                if is_first_message && offset.is_some_and(|it| self.offsets.contains(&it)) =>
             {
                 let problem = format!(
                     "message format v{magic} is not supported; copy this topic with MirrorMaker"
