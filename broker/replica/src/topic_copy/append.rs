@@ -17,7 +17,7 @@ use metadata::{Offset, PartitionId};
 use raft_group::{Durability, ProposeError, WindowFull};
 use record::BatchRejection;
 use record::copied::{self, CopiedError};
-use runtime::task::yield_if_needed;
+use runtime::task::yield_if_slice_used;
 use runtime::time::timeout;
 
 use super::plan::{ADVANCE_MAX, CopyPlan, view};
@@ -212,7 +212,7 @@ impl CopyAppender<'_> {
                 None => false,
             };
             match has_room {
-                true => yield_if_needed().await,
+                true => yield_if_slice_used().await,
                 false => self.shard.raft.window_closed().await,
             }
         }
@@ -269,6 +269,7 @@ impl CopyAppender<'_> {
             self.shard.producers().producer_added();
         }
         partition.traffic.count_in(data_records(&header), batch.len());
+        partition.load.count_in(batch.len());
         Ok(Some(window.ticket().index.0))
     }
 

@@ -6,7 +6,7 @@
 
 use bytes::Bytes;
 use record::{BatchHeader, BatchView, copied};
-use runtime::task::yield_if_needed;
+use runtime::task::yield_if_slice_used;
 
 use super::append::{CopyAppend, CopyAppendError};
 use crate::copy_buffer::{GAP_MAX, without_records};
@@ -33,7 +33,7 @@ impl CopyPlan {
             let header = copied::check(&rest, source_end)?;
             source_end = header.next_offset();
             plan.add(&header, rest.split_to(header.size))?;
-            yield_if_needed().await;
+            yield_if_slice_used().await;
         }
         plan.fill_to(source_end.max(append.end).max(append.log_start))?;
         Ok(plan)
