@@ -46,6 +46,10 @@ impl Bin {
 pub(crate) struct Shift(Vec<(usize, Load)>);
 
 impl Shift {
+    pub fn clear(&mut self) {
+        self.0.clear();
+    }
+
     fn add(&mut self, bin: usize, load: Load) {
         match self.0.iter_mut().find(|(other, _)| *other == bin) {
             Some((_, sum)) => sum.iter_mut().zip(load).for_each(|(sum, more)| *sum += more),
@@ -75,7 +79,7 @@ impl Loads {
         let mut loads = Loads { bins: vec![empty; end], shards };
         let mut shift = Shift::default();
         for partition in &model.partitions {
-            shift.0.clear();
+            shift.clear();
             loads.contribute(model, partition, 1.0, &mut shift);
             loads.apply(&shift);
         }
@@ -151,9 +155,8 @@ impl Loads {
         found.map_or(0.0, |(_, load)| load[goal as usize])
     }
 
-    /// Sets `shift` to the effect of placing `from` like `to`.
+    /// Adds to `shift` the effect of placing `from` like `to`.
     pub(crate) fn shift(&self, model: &Model, from: &Partition, to: &Partition, shift: &mut Shift) {
-        shift.0.clear();
         self.contribute(model, from, -1.0, shift);
         self.contribute(model, to, 1.0, shift);
     }

@@ -98,4 +98,6 @@ pub struct Move {
     pub slot: usize,
     /// The goal for which the move was chosen.
     pub goal: Goal,
+    /// The move is useful only together with the next, with which it trades places.
+    pub begins_swap: bool,
 }

@@ -1,9 +1,10 @@
 //! A greedy search: take the most overloaded node or shard, and make the best move of one of its
-//! partitions. Moves that copy no data are preferred.
+//! partitions. If every move harms one goal as much as it helps another, swap two partitions. Moves
+//! that copy no data are preferred.
 //!
 //! Invariants:
-//! - Every move lowers [`Loads::cost`]. Under a steady load no placement can recur, so repeated
-//!   planning ends and does not oscillate.
+//! - Every move or swap lowers [`Loads::cost`]. Under a steady load no placement can recur, so
+//!   repeated planning ends and does not oscillate.
 //! - A partition moves at most once in a plan, keeps its replication factor, and never ends in
 //!   fewer racks.
 //! - A copy leaves a tenth of the target's disk free, and the target within its limit on replicas.
@@ -15,6 +16,8 @@ use crate::model::{Goal, Limits, Model, Move, Partition};
 
 /// The partitions of a bin that are tried, from its smallest to its largest.
 const CANDIDATES_MAX: usize = 24;
+/// The partitions that are tried for a swap: this many on the same nodes, and as many anywhere.
+const PARTNERS_MAX: usize = 48;
 /// The search ends after this many overloaded bins had no useful move.
 const EXHAUSTED_MAX: usize = 128;
 /// The part of a disk that copies leave free, as a divisor.
@@ -76,55 +79,92 @@ impl Planner {
         let Some((bin, goal)) = sources.find(|source| !self.exhausted.contains(source)) else {
             return false;
         };
-        if !self.best_move(bin, goal).is_some_and(|best| self.try_move(best)) {
+        let candidates = self.candidates(bin, goal);
+        let has_moved = self.best_move(&candidates, goal).is_some_and(|best| self.try_moves(&best))
+            || self.best_swap(&candidates, goal).is_some_and(|best| self.try_moves(&best));
+        if !has_moved {
             self.exhausted.insert((bin, goal));
         }
         true
     }
 
-    /// Adds a move, such as one of an earlier plan, if it is allowed and useful under this load.
-    pub fn try_move(&mut self, wanted: Move) -> bool {
-        let from = self.model.partitions[wanted.partition];
-        let to = Partition { is_movable: false, ..self.placed(&from, wanted.list, wanted.slot) };
+    /// Adds one move or the two of a swap, such as those of an earlier plan, if that is allowed and
+    /// useful under this load.
+    pub fn try_moves(&mut self, wanted: &[Move]) -> bool {
         let mut shift = Shift::default();
-        self.loads.shift(&self.model, &from, &to, &mut shift);
-        let is_allowed = from.is_movable && self.cost_of(&from, wanted.list).is_some();
-        if !is_allowed
-            || self.moves.len() >= self.limits.moves_max
-            || self.loads.merit(&shift).is_none()
-        {
+        let fits = self.moves.len() + wanted.len() <= self.limits.moves_max;
+        if !fits || self.score(wanted, &mut shift).is_none() {
             return false;
         }
-        // The space of removed replicas is not counted: it is freed long after the copies end.
-        for node in self.added_nodes(&from, wanted.list).collect::<Vec<_>>() {
-            self.model.nodes[node].replicas_free -= 1;
-            if let Some(disk) = &mut self.model.nodes[node].disk {
-                disk.available_bytes -= from.size_bytes;
-            }
-        }
         self.loads.apply(&shift);
-        self.model.partitions[wanted.partition] = to;
-        self.moves.push(wanted);
+        for step in wanted {
+            let from = self.model.partitions[step.partition];
+            // The space of removed replicas is not counted: it is freed long after the copies end.
+            for node in self.added_nodes(&from, step.list).collect::<Vec<_>>() {
+                self.model.nodes[node].replicas_free -= 1;
+                if let Some(disk) = &mut self.model.nodes[node].disk {
+                    disk.available_bytes -= from.size_bytes;
+                }
+            }
+            self.model.partitions[step.partition] =
+                Partition { is_movable: false, ..self.placed(step) };
+        }
+        self.moves.extend(wanted);
         true
     }
 
-    fn best_move(&self, bin: usize, goal: Goal) -> Option<Move> {
-        let (mut best, mut shift) = (None::<(f64, Move)>, Shift::default());
-        for partition in self.candidates(bin, goal) {
-            let from = &self.model.partitions[partition];
-            for (list, target) in self.model.lists.iter().enumerate() {
-                let Some(cost) = self.cost_of(from, list) else { continue };
-                for slot in 0..target.positions.len() {
-                    self.loads.shift(&self.model, from, &self.placed(from, list, slot), &mut shift);
-                    if let Some(score) = self.loads.merit(&shift).map(|merit| merit / cost)
-                        && best.is_none_or(|(best, _)| score > best)
-                    {
-                        best = Some((score, Move { partition, list, slot, goal }));
-                    }
-                }
-            }
+    /// The merit of these moves for their effort; `None` if they are useless or not allowed. Sets
+    /// `shift` to their effect.
+    fn score(&self, moves: &[Move], shift: &mut Shift) -> Option<f64> {
+        let mut cost = 0.0;
+        shift.clear();
+        for step in moves {
+            let from = Some(&self.model.partitions[step.partition]).filter(|it| it.is_movable)?;
+            cost += self.cost_of(from, step.list)?;
+            self.loads.shift(&self.model, from, &self.placed(step), shift);
         }
-        best.map(|(_, best)| best)
+        Some(self.loads.merit(shift)? / cost)
+    }
+
+    fn best_of<const N: usize>(&self, all: impl Iterator<Item = [Move; N]>) -> Option<[Move; N]> {
+        let mut shift = Shift::default();
+        let scored = all.filter_map(|moves| Some((self.score(&moves, &mut shift)?, moves)));
+        scored.min_by(|(one, _), (other, _)| other.total_cmp(one)).map(|(_, moves)| moves)
+    }
+
+    fn best_move(&self, candidates: &[usize], goal: Goal) -> Option<[Move; 1]> {
+        let lists = self.model.lists.iter().enumerate();
+        let slots =
+            lists.flat_map(|(list, it)| (0..it.positions.len()).map(move |slot| (list, slot)));
+        self.best_of(candidates.iter().flat_map(|&partition| {
+            slots
+                .clone()
+                .map(move |(list, slot)| [Move { partition, list, slot, goal, begins_swap: false }])
+        }))
+    }
+
+    fn best_swap(&self, candidates: &[usize], goal: Goal) -> Option<[Move; 2]> {
+        let (partitions, lists) = (&self.model.partitions, &self.model.lists);
+        let first = &partitions[*candidates.first()?];
+        let is_near: Vec<bool> =
+            (0..lists.len()).map(|list| self.added_nodes(first, list).next().is_none()).collect();
+        let movable = (0..partitions.len()).filter(|index| partitions[*index].is_movable);
+        let (near, far): (Vec<usize>, Vec<usize>) =
+            movable.partition(|index| is_near[partitions[*index].list]);
+        let partners: Vec<usize> =
+            sample(&near, PARTNERS_MAX).chain(sample(&far, PARTNERS_MAX)).copied().collect();
+        let to_place_of = |partition, other: usize, begins_swap| {
+            let Partition { list, position, .. } = partitions[other];
+            let slot = (position % lists[list].positions.len() as u64) as usize;
+            Move { partition, list, slot, goal, begins_swap }
+        };
+        let pairs = candidates.iter().flat_map(|one| partners.iter().map(|other| (*one, *other)));
+        let pairs = pairs.filter(|(one, other)| one != other);
+        self.best_of(
+            pairs.map(|(one, other)| {
+                [to_place_of(one, other, true), to_place_of(other, one, false)]
+            }),
+        )
     }
 
     /// Movable partitions that load a bin: the largest, and a sample of all sizes. In the sample of
@@ -136,8 +176,8 @@ impl Planner {
         let mut shares: Vec<(f64, usize)> = shares.filter(|(share, _)| *share > 0.0).collect();
         shares.sort_by(|(one, _), (other, _)| other.total_cmp(one));
         let (largest, others) = shares.split_at(shares.len().min(CANDIDATES_MAX / 3));
-        let stride = others.len().div_ceil(CANDIDATES_MAX - largest.len()).max(1);
-        largest.iter().chain(others.iter().rev().step_by(stride)).map(|(_, index)| *index).collect()
+        let sampled = sample(others, CANDIDATES_MAX - largest.len());
+        largest.iter().chain(sampled).map(|(_, index)| *index).collect()
     }
 
     /// The effort of giving a partition this list; `None` if that is not allowed.
@@ -171,7 +211,14 @@ impl Planner {
         self.model.lists[list].nodes.iter().copied().filter(|node| !present.contains(node))
     }
 
-    fn placed(&self, partition: &Partition, list: usize, slot: usize) -> Partition {
-        Partition { list, position: self.model.lists[list].positions[slot], ..*partition }
+    /// The partition after a move.
+    fn placed(&self, step: &Move) -> Partition {
+        let position = self.model.lists[step.list].positions[step.slot];
+        Partition { list: step.list, position, ..self.model.partitions[step.partition] }
     }
+}
+
+/// At most `count` items at even distances, starting with the last.
+fn sample<T>(items: &[T], count: usize) -> impl Iterator<Item = &T> {
+    items.iter().rev().step_by(items.len().div_ceil(count).max(1))
 }

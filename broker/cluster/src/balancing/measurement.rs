@@ -75,9 +75,14 @@ impl PeerCall for MeasureLoad {
     }
 }
 
+/// The sums over the node's working drives.
 async fn disk_space(shard: &ClusterShard) -> Option<(u64, u64)> {
-    let space = runtime::fs::disk_space(&shard.node.config.data_dir).await.ok()?;
-    Some((space.total, space.available))
+    let (mut capacity, mut available) = (0, 0);
+    for drive in shard.node.drives.online() {
+        let space = runtime::fs::disk_space(&drive.path).await.ok()?;
+        (capacity, available) = (capacity + space.total, available + space.available);
+    }
+    (capacity > 0).then_some((capacity, available))
 }
 
 /// What one partition costs. Rates are bytes per second.

@@ -21,6 +21,7 @@ pub(super) struct PlannedMove {
     pub replicas: Vec<NodeId>,
     pub slot: usize,
     pub goal: Goal,
+    begins_swap: bool,
 }
 
 /// A planner with the meaning of its indexes.
@@ -95,19 +96,22 @@ impl Survey {
 
     /// Plans those moves of an earlier plan that are still allowed and useful.
     pub fn confirm(&mut self, earlier: &[PlannedMove]) {
-        for planned in earlier.iter().filter(|it| self.image.group_of(it.id) == Some(it.from)) {
-            if let Ok(partition) = self.partitions.binary_search(&planned.id)
-                && let Ok(list) = self.lists.binary_search(&planned.replicas)
-                && planned.slot < self.planner.model().lists[list].positions.len()
-            {
-                self.planner.try_move(Move {
-                    partition,
-                    list,
-                    slot: planned.slot,
-                    goal: planned.goal,
-                });
+        for together in earlier.chunk_by(|one, _| one.begins_swap) {
+            let moves: Option<Vec<Move>> = together.iter().map(|it| self.index(it)).collect();
+            if let Some(moves) = moves {
+                self.planner.try_moves(&moves);
             }
         }
+    }
+
+    /// The move in terms of this model; `None` if its partition or its target has changed.
+    fn index(&self, planned: &PlannedMove) -> Option<Move> {
+        let PlannedMove { id, from, slot, goal, begins_swap, .. } = *planned;
+        let partition = self.partitions.binary_search(&id).ok()?;
+        let list = self.lists.binary_search(&planned.replicas).ok()?;
+        let is_valid =
+            self.image.group_of(id) == Some(from) && slot < self.image.slots_of(&planned.replicas);
+        is_valid.then_some(Move { partition, list, slot, goal, begins_swap })
     }
 
     /// The plan so far.
@@ -115,7 +119,8 @@ impl Survey {
         let planned = |step: &Move| {
             let id = self.partitions[step.partition];
             let (from, replicas) = (self.image.group_of(id)?, self.lists[step.list].clone());
-            Some(PlannedMove { id, from, replicas, slot: step.slot, goal: step.goal })
+            let Move { slot, goal, begins_swap, .. } = *step;
+            Some(PlannedMove { id, from, replicas, slot, goal, begins_swap })
         };
         self.planner.moves().iter().filter_map(planned).collect()
     }
