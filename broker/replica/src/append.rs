@@ -20,17 +20,17 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use config::{Durability, TopicConfig};
-use futures_util::future::join_all;
 use metadata::{Offset, PartitionId};
 use raft_group::{ProposeError, WindowFull};
 use record::{BatchHeader, BatchRejection, Stored, Validated};
 use runtime::Mutant;
-use runtime::sync::Semaphore;
+use runtime::sync::{Permit, Semaphore};
 use runtime::task::yield_if_needed;
-use runtime::time::{Instant, timeout};
+use runtime::time::Instant;
 
 use crate::acknowledgement::Proposal;
 use crate::append_error::{AppendError, Rejected, will_be_retried};
+use crate::append_queue::WaitingParts;
 use crate::append_rules::{is_rejected_by_the_log, validate};
 use crate::conditional_append::check_condition;
 use crate::entry::{self, ItemKind};
@@ -102,7 +102,7 @@ enum Attempt {
 }
 
 /// The state shared by the parts of one append request.
-struct Request<'a> {
+pub(crate) struct Request<'a> {
     origin: Origin,
     source_of: &'a dyn Fn(&AppendPart) -> BatchSource,
     now_ms: i64,
@@ -158,21 +158,12 @@ impl Appender<'_> {
             responses.push((part.slot, response));
         }
         if !waiting.is_empty() {
-            // Polled in order, so each part joins its partition's queue before any other task runs.
-            let one_at_a_time = is_late.then(|| Semaphore::new(1));
-            let pace = one_at_a_time.as_ref();
             let (queued, limit) = (Instant::now(), time_limit.unwrap_or(ROOM_WAIT_DEFAULT));
-            let late = waiting.iter().map(|at| async {
-                let part = &parts[*at];
-                let append = self.append_with_lock(part, &request, pace);
-                timeout(limit.max(ROOM_WAIT_MIN), append).await.unwrap_or_else(|_| {
-                    // It is not in the log, so later batches of its producer must not overtake it.
-                    self.shard.retries().record_rejected(part);
-                    Err(AppendError::TimedOut.into())
-                })
-            });
-            for (at, response) in waiting.iter().zip(join_all(late).await) {
-                responses[*at].1 = response;
+            let queue =
+                WaitingParts::new(self, &parts, &request, limit.max(ROOM_WAIT_MIN), is_late);
+            // Boxed to keep the future of every produce small.
+            for (at, response) in Box::pin(queue.append(&waiting)).await {
+                responses[at].1 = response;
             }
             time_limit = time_limit.map(|time_limit| time_limit.saturating_sub(queued.elapsed()));
         }
@@ -200,8 +191,21 @@ impl Appender<'_> {
         self.shard.disk().report_if_wal_is_full();
         let partition = self.shard.partition(part.partition);
         if let Some(partition) = &partition
-            && (self.waits_for_flush() || partition.append_lock.try_acquire(1).is_none())
+            && partition.append_lock.try_acquire(1).is_none()
         {
+            return None;
+        }
+        self.append_first_in_queue(partition, part, request)
+    }
+
+    /// Appends a part that no earlier batch is waiting before, if it need not wait itself.
+    pub(crate) fn append_first_in_queue(
+        self,
+        partition: Option<Rc<Partition>>,
+        part: &AppendPart,
+        request: &Request<'_>,
+    ) -> Option<Result<Appended, Rejected>> {
+        if partition.is_some() && self.waits_for_flush() {
             return None;
         }
         match self.try_append(partition, part, request, Validation::Bounded) {
@@ -211,19 +215,14 @@ impl Appender<'_> {
         }
     }
 
-    /// Appends a part once it holds the partition's append lock and there is room.
-    async fn append_with_lock(
+    /// Appends a part once there is room. `lock` is its partition's append lock.
+    pub(crate) async fn append_with_lock(
         self,
         part: &AppendPart,
         request: &Request<'_>,
+        mut lock: Option<Permit>,
         one_at_a_time: Option<&Semaphore>,
     ) -> Result<Appended, Rejected> {
-        let lock =
-            self.shard.partition(part.partition).map(|partition| partition.append_lock.clone());
-        let mut lock = match &lock {
-            Some(lock) => Some(lock.acquire(1).await),
-            None => None,
-        };
         let mut large = None;
         loop {
             while self.waits_for_flush() {
@@ -271,7 +270,7 @@ impl Appender<'_> {
     }
 
     /// Whether the window is temporarily too full for this batch.
-    fn lacks_room(self, partition: &Partition, part: &AppendPart) -> bool {
+    pub(crate) fn lacks_room(self, partition: &Partition, part: &AppendPart) -> bool {
         let (group, durability) = {
             let state = partition.state.borrow();
             (state.group, raft_durability(&state.config))

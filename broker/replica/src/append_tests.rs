@@ -226,3 +226,28 @@ fn a_memory_durability_batch_waits_for_earlier_disk_durability_batches() {
         bench.run_until(|| partition.state.borrow().high_watermark() == 2).await;
     });
 }
+
+#[test]
+fn a_request_that_outlasts_its_time_slice_is_not_overtaken() {
+    const PARTS: i64 = 5_000;
+    on_a_shard(|bench| async move {
+        let indexes: Vec<i32> = (0..PARTS as i32).map(|number| number % 2).collect();
+        let (mut long, done) = bench.append(&indexes, 10).await;
+        let (mut short, short_done) = bench.append(&[1], 10).await;
+        let long = match done {
+            Some(offsets) => offsets,
+            None => bench
+                .run_with(&mut long)
+                .await
+                .into_iter()
+                .map(|it| it.1.unwrap().base_offset.0)
+                .collect(),
+        };
+        assert!(long.into_iter().eq((0..PARTS).map(|number| number / 2)));
+        let short = match short_done {
+            Some(offsets) => offsets,
+            None => bench.offsets(&mut short).await,
+        };
+        assert_eq!(short, [PARTS / 2]);
+    });
+}

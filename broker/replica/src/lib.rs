@@ -9,6 +9,7 @@ mod aborted;
 mod acknowledgement;
 mod append;
 mod append_error;
+mod append_queue;
 mod append_rules;
 #[cfg(test)]
 mod append_tests;

@@ -33,6 +33,8 @@ use crate::request_context::{
 const IDS_FROM: i16 = 13;
 /// Approximate memory of one partition of a request that waits for room or for its commit.
 const PARTITION_BYTES: usize = 1 << 10;
+/// A request with more partitions may yield before it writes its response.
+const SLICED_PARTITIONS_MIN: usize = 1_000;
 /// The client id that may write internal topics.
 const ADMIN_CLIENT_ID: &str = "__admin_client";
 
@@ -73,6 +75,9 @@ pub async fn handle(ctx: RequestContext, body: Bytes, mut permit: MemoryPermit) 
     };
     for (slot, result) in results {
         outcomes[slot as usize] = Outcome::Done(result);
+    }
+    if outcomes.len() > SLICED_PARTITIONS_MIN {
+        runtime::task::yield_if_slice_used().await;
     }
     let metrics = ctx.metrics();
     metrics.produce_requests.add(1);

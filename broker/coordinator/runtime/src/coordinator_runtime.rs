@@ -237,6 +237,10 @@ impl<S: Coordinator> CoordinatorRuntime<S> {
             for coordinator_shard in self.all() {
                 if coordinator_shard.next_deadline().is_some_and(|at| at <= now) {
                     coordinator_shard.tick(&self, now);
+                    // Not deferred with the long work, because session timeouts wait for this loop.
+                    if task::is_slice_used() {
+                        task::yield_now().await;
+                    }
                 }
             }
             S::publish_metrics(&self);

@@ -189,7 +189,9 @@ impl<S: Coordinator> CoordinatorShard<S> {
                 read_local(shard, partition, offset, READ_BYTES).await?
             }
         };
-        chunks.iter().try_for_each(|chunk| replay.batches(&shard.replicas, chunk))?;
+        for chunk in &chunks {
+            replay.batches(&shard.replicas, chunk).await?;
+        }
         Ok(())
     }
 

@@ -20,7 +20,11 @@ impl<S: Coordinator> Replay<S> {
     ///
     /// # Errors
     /// A batch is corrupt or malformed. The batches before it have been replayed.
-    pub(crate) fn batches(&mut self, shard: &ReplicaShard, bytes: &[u8]) -> Result<(), BatchError> {
+    pub(crate) async fn batches(
+        &mut self,
+        shard: &ReplicaShard,
+        bytes: &[u8],
+    ) -> Result<(), BatchError> {
         for batch in record::batches(bytes) {
             let batch = batch?;
             batch.verify_crc()?;
@@ -33,6 +37,7 @@ impl<S: Coordinator> Replay<S> {
                 }
             }
             self.offset = self.offset.max(batch.header.next_offset());
+            runtime::task::yield_if_slice_used().await;
         }
         Ok(())
     }
