@@ -4,8 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use regex_automata::dfa::{Automaton, StartKind, dense};
-use regex_automata::{Anchored, Input, nfa::thompson, util::syntax};
+use bounded_regex::{Dfa, syntax};
 
 /// The client attributes that the config `match` can select on.
 const SELECTORS: [&str; 6] = [
@@ -75,7 +74,7 @@ impl Subscription {
 #[derive(Debug)]
 struct Rule {
     /// Patterns by index in [`SELECTORS`]; all must match.
-    patterns: Vec<(usize, dense::DFA<Vec<u32>>)>,
+    patterns: Vec<(usize, Dfa)>,
     metrics: Vec<String>,
     interval_ms: i32,
 }
@@ -125,22 +124,14 @@ impl Rule {
     }
 
     fn matches(&self, client: &Client) -> bool {
-        self.patterns.iter().all(|(index, pattern)| {
-            let input = Input::new(client.attributes()[*index]).anchored(Anchored::Yes);
-            matches!(pattern.try_search_fwd(&input), Ok(Some(_)))
-        })
+        self.patterns.iter().all(|(index, pattern)| pattern.is_match(client.attributes()[*index]))
     }
 }
 
 /// As in Java, classes such as `\w` are ASCII, and the pattern must match the whole attribute.
-fn compile_pattern(pattern: &str) -> Option<dense::DFA<Vec<u32>>> {
-    let limit = Some(PATTERN_BYTES_MAX);
-    let config = dense::Config::new().start_kind(StartKind::Anchored);
-    let mut builder = dense::Builder::new();
-    builder.configure(config.dfa_size_limit(limit).determinize_size_limit(limit));
-    builder.syntax(syntax::Config::new().unicode(false).utf8(false));
-    builder.thompson(thompson::Config::new().utf8(false).nfa_size_limit(limit));
-    builder.build(&format!("(?:{pattern})$")).ok()
+fn compile_pattern(pattern: &str) -> Option<Dfa> {
+    let mut parser = syntax::ParserBuilder::new().unicode(false).utf8(false).build();
+    Dfa::whole(parser.parse(pattern).ok()?, PATTERN_BYTES_MAX).ok()
 }
 
 #[cfg(test)]

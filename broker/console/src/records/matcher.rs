@@ -3,10 +3,8 @@
 //! Literal text and regular expressions both compile to a DFA over bytes, because records need not
 //! be UTF-8.
 
+use bounded_regex::{Dfa, syntax};
 use client::ScannedRecord;
-use regex_automata::Input;
-use regex_automata::dfa::{Automaton, StartKind, dense};
-use regex_automata::nfa::thompson::{self, WhichCaptures};
 use serde::Deserialize;
 
 use crate::error::{ApiError, Result};
@@ -39,7 +37,7 @@ pub struct Filter {
 }
 
 pub struct Matcher {
-    dfa: dense::DFA<Vec<u32>>,
+    dfa: Dfa,
     parts: Vec<Part>,
 }
 
@@ -50,26 +48,14 @@ impl Matcher {
                 "the search text exceeds {PATTERN_BYTES_MAX} bytes"
             )));
         }
-        let pattern = if filter.regex { filter.text } else { regex_syntax::escape(&filter.text) };
+        let pattern = if filter.regex { filter.text } else { syntax::escape(&filter.text) };
         // Unicode classes are large, and a DFA cannot check a Unicode word boundary.
         let is_unicode = !pattern.is_ascii() || pattern.to_lowercase().contains("\\p");
-        let mut parser = regex_syntax::ParserBuilder::new();
+        let mut parser = syntax::ParserBuilder::new();
         parser.unicode(is_unicode).utf8(false).case_insensitive(!filter.case_sensitive);
         let hir = parser.build().parse(&pattern).map_err(ApiError::invalid)?;
-        let limit = Some(COMPILED_BYTES_MAX);
-        let config = thompson::Config::new().utf8(false).which_captures(WhichCaptures::None);
-        let nfa =
-            thompson::Compiler::new().configure(config.nfa_size_limit(limit)).build_from_hir(&hir);
-        let too_complex =
-            |reason: String| ApiError::Invalid(format!("the pattern is too complex: {reason}"));
-        let nfa = nfa.map_err(|error| too_complex(error.to_string()))?;
-        let config = dense::Config::new().start_kind(StartKind::Unanchored);
-        let config = config.dfa_size_limit(limit).determinize_size_limit(limit);
-        let dfa = dense::Builder::new().configure(config).build_from_nfa(&nfa);
-        Ok(Matcher {
-            dfa: dfa.map_err(|error| too_complex(error.to_string()))?,
-            parts: filter.parts,
-        })
+        let dfa = Dfa::anywhere(&hir, COMPILED_BYTES_MAX).map_err(ApiError::invalid)?;
+        Ok(Matcher { dfa, parts: filter.parts })
     }
 
     /// `decode` returns the JSON of a key or value that has a schema; that is searched too.
@@ -80,20 +66,15 @@ impl Matcher {
     ) -> bool {
         let wants = |part| self.parts.is_empty() || self.parts.contains(&part);
         let in_field = |bytes: &[u8]| {
-            self.finds(bytes) || decode(bytes).is_some_and(|it| self.finds(it.as_bytes()))
+            self.dfa.is_match(bytes)
+                || decode(bytes).is_some_and(|it| self.dfa.is_match(it.as_bytes()))
         };
         let in_header = |(name, value): (&[u8], Option<&[u8]>)| {
-            self.finds(name) || value.is_some_and(|it| self.finds(it))
+            self.dfa.is_match(name) || value.is_some_and(|it| self.dfa.is_match(it))
         };
         wants(Part::Key) && record.key.is_some_and(in_field)
             || wants(Part::Value) && record.value.is_some_and(in_field)
             || wants(Part::Headers) && record.headers().any(in_header)
-    }
-
-    fn finds(&self, bytes: &[u8]) -> bool {
-        self.dfa
-            .try_search_fwd(&Input::new(bytes).earliest(true))
-            .is_ok_and(|found| found.is_some())
     }
 }
 
@@ -116,7 +97,7 @@ mod tests {
             (r"^id", true, false, b"x id", false),
         ] {
             assert_eq!(
-                matcher(text, regex, case_sensitive).unwrap().finds(bytes),
+                matcher(text, regex, case_sensitive).unwrap().dfa.is_match(bytes),
                 is_found,
                 "{text}"
             );

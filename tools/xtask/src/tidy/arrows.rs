@@ -22,7 +22,8 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("coordinator", &["coordinator_core"]),
     ("coordinator_transaction", &["coordinator_core"]),
     ("share_coordinator", &["coordinator_core"]),
-    ("telemetry", &["record"]),
+    ("bounded_regex", &[]),
+    ("telemetry", &["record", "bounded_regex"]),
     (
         "share",
         &[
@@ -185,6 +186,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "share",
             "share_coordinator",
             "telemetry",
+            "bounded_regex",
             "security",
             "coordinator_core",
             "coordinator_transaction",
@@ -210,6 +212,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     (
         "web_console",
         &[
+            "bounded_regex",
             "http_server",
             "registry",
             "cli",
@@ -290,6 +293,7 @@ const SHARD_CRATES: &[&str] = &[
     "share",
     "share_coordinator",
     "telemetry",
+    "bounded_regex",
     "runtime",
     "protocol",
     "server",

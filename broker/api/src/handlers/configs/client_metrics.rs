@@ -5,9 +5,9 @@
 
 use std::collections::BTreeMap;
 
+use bounded_regex::syntax::ast::parse::Parser;
 use config::{AlterOp, Alteration};
 use protocol::ErrorCode;
-use regex_syntax::ast::parse::Parser;
 use telemetry::selector_pattern;
 
 use super::api_error::ApiError;

@@ -3,14 +3,11 @@
 
 use std::collections::BTreeSet;
 
+use bounded_regex::{Dfa, syntax};
 use coordinator_transaction::{ListFilter, TransactionState as State};
 use protocol::messages::list_transactions_response::TransactionState;
 use protocol::messages::{ListTransactionsRequest, ListTransactionsResponse, ProducerId};
 use protocol::{ErrorCode, StrBytes};
-use regex_automata::dfa::{Automaton, StartKind, dense};
-use regex_automata::nfa::thompson;
-use regex_automata::{Anchored, Input};
-use regex_syntax::hir::{Hir, Look};
 use runtime::task::{collect_sliced, compute, yield_if_slice_used};
 
 use crate::error_codes::KafkaCode;
@@ -56,7 +53,7 @@ pub async fn handle(
     let mut states = Vec::new();
     for listing in listings {
         yield_if_slice_used().await;
-        if pattern.as_ref().is_none_or(|dfa| is_match(dfa, &listing.transactional_id)) {
+        if pattern.as_ref().is_none_or(|dfa| dfa.is_match(listing.transactional_id.as_bytes())) {
             let state = TransactionState::default()
                 .with_transactional_id(wire(&listing.transactional_id).into())
                 .with_producer_id(ProducerId(listing.producer_id));
@@ -69,20 +66,9 @@ pub async fn handle(
 }
 
 /// Compiles a pattern that must match a whole id; `None` if it is invalid or too large.
-fn compile(pattern: &str) -> Option<dense::DFA<Vec<u32>>> {
+fn compile(pattern: &str) -> Option<Dfa> {
     let pattern = Some(pattern).filter(|it| it.len() <= PATTERN_BYTES_MAX)?;
-    let whole = Hir::concat(vec![regex_syntax::parse(pattern).ok()?, Hir::look(Look::End)]);
-    let limit = Some(AUTOMATON_BYTES_MAX);
-    let config = thompson::Config::new().nfa_size_limit(limit);
-    let config = config.which_captures(thompson::WhichCaptures::None);
-    let nfa = thompson::Compiler::new().configure(config).build_from_hir(&whole).ok()?;
-    let config = dense::Config::new().start_kind(StartKind::Anchored);
-    let config = config.dfa_size_limit(limit).determinize_size_limit(limit);
-    dense::Builder::new().configure(config).build_from_nfa(&nfa).ok()
-}
-
-fn is_match(dfa: &dense::DFA<Vec<u32>>, id: &str) -> bool {
-    matches!(dfa.try_search_fwd(&Input::new(id).anchored(Anchored::Yes)), Ok(Some(_)))
+    Dfa::whole(syntax::parse(pattern).ok()?, AUTOMATON_BYTES_MAX).ok()
 }
 
 #[cfg(test)]
@@ -92,7 +78,7 @@ mod tests {
     #[test]
     fn a_pattern_matches_whole_ids_and_is_bounded() {
         let dfa = compile("a|ab|app-.").expect("a valid pattern");
-        let matched = ["a", "ab", "app-é", "abc", "xa", "app-12"].map(|id| is_match(&dfa, id));
+        let matched = ["a", "ab", "app-é", "abc", "xa", "app-12"].map(|id| dfa.is_match(id));
         assert_eq!(matched, [true, true, true, false, false, false]);
         for pattern in ["[", "a)(b", "(a{1000}){1000}", &"a".repeat(2_000)] {
             assert!(compile(pattern).is_none(), "{pattern}");
