@@ -8,7 +8,8 @@
 //!   committed log, so nothing is copied twice and an interrupted copy resumes where it stopped.
 //!   Batches go straight to the segments and bypass the tail cache. If retention has deleted the
 //!   next batches, the log is reset to the leader's log start offset. Gaps left by compaction
-//!   become batches without records.
+//!   become batches without records. Of a tiered partition, only the local tail and the list of
+//!   remote segments are copied (`remote_copy.rs`).
 //!
 //! A partition reassignment copies the same way (`reassignment/copying.rs`).
 //!
@@ -45,11 +46,13 @@ use storage::log::BATCH_OFFSETS_MAX;
 use crate::catch_up::urgency::is_catch_up_urgent;
 use crate::corrupt_source::{may_skip_corruption, skip_corruption};
 use crate::messages::{
-    CORRUPT, DESCRIBE_GROUP, METADATA_SNAPSHOT, READ_BATCHES, UNAVAILABLE, decode_call, encode,
+    CORRUPT, DESCRIBE_GROUP, METADATA_SNAPSHOT, READ_BATCHES, UNAVAILABLE, decode_call,
+    decode_extended, encode,
 };
 use crate::offline_peers::skip_unavailable;
 use crate::reassignment::Side;
 use crate::reassignment::throttle::{charge_throttle, chunk_bytes_max, may_copy};
+use crate::remote_copy::{RemoteMark, copy_remote_log};
 use crate::replica_reads::{CHUNK_BYTES, ReadBatches};
 use crate::shard::ClusterShard;
 
@@ -93,6 +96,9 @@ pub(crate) struct PartitionCopy {
     pub(crate) end: i64,
     /// Idempotent producers at `end`.
     producers: Vec<u8>,
+    /// Sent after the response that holds this value, and only for tiered partitions.
+    #[serde(skip)]
+    pub(crate) remote: RemoteMark,
 }
 
 impl PartitionCopy {
@@ -106,6 +112,7 @@ impl PartitionCopy {
             log_start: state.log_start_offset().max(partition.log.next_start_offset().min(end)),
             end,
             producers: state.producers.snapshot(end),
+            remote: RemoteMark::of(partition),
         }
     }
 }
@@ -207,9 +214,12 @@ impl ReplicaCopier<'_> {
             .ok_or_else(here)?;
         let applied =
             self.shard.replicas.flusher().applied(group).unwrap_or_default().max(status.log_start);
-        let partitions =
+        let partitions: Vec<_> =
             self.shard.replicas.owned_in(group).iter().map(|it| PartitionCopy::of(it)).collect();
-        Ok(vec![encode(&GroupState { applied: applied.0, metadata: image.index, partitions })])
+        let marks: Vec<_> = partitions.iter().map(|copy| copy.remote).collect();
+        let state = GroupState { applied: applied.0, metadata: image.index, partitions };
+        let has_remote = marks.iter().any(|mark| mark.is_set());
+        Ok(vec![if has_remote { encode(&(state, marks)) } else { encode(&state) }])
     }
 
     /// Durably copies a group from node `from`, at least up to the offered index. Returns the index
@@ -232,7 +242,10 @@ impl ReplicaCopier<'_> {
             return Err(CopyError::TooEarly);
         }
         let state = self.call_peer(peer, DESCRIBE_GROUP, encode(&group.0)).await?;
-        let state: GroupState = decode_call(&state)?;
+        let (mut state, marks) = decode_extended::<GroupState, Vec<RemoteMark>>(&state)?;
+        for (copy, mark) in state.partitions.iter_mut().zip(marks.unwrap_or_default()) {
+            copy.remote = mark;
+        }
         if state.applied < index.0 {
             return Err(CopyError::Invalid(format!(
                 "the source has only applied entries up to {}",
@@ -306,12 +319,16 @@ impl ReplicaCopier<'_> {
         let Some(mut partition) = self.shard.replicas.partition(id) else {
             return Ok(()); // The partition was deleted in the meantime.
         };
+        let remote_epochs = copy_remote_log(self.shard, peer, &partition, copy.remote).await?;
         if partition.state.borrow().high_watermark() < copy.log_start {
             let begin = self.begin_of_copy(peer, copy).await?;
             if partition.state.borrow().high_watermark() < begin {
                 partition =
                     self.shard.replicas.reassigned().reset_partition(&partition, begin).await?;
             }
+        }
+        if remote_epochs.latest().is_some() && !partition.state.borrow().leads {
+            partition.state.borrow_mut().merge_epochs(&remote_epochs);
         }
         let mut copied = CopyBuffer::after(&partition.state.borrow());
         let fetched = self.fetch_copy(peer, &partition, copy, &mut copied, can_wait, pause).await;

@@ -68,6 +68,7 @@ mod quorum;
 mod reassignment;
 mod recent_metadata;
 mod registration;
+mod remote_copy;
 mod repair;
 mod replica_events;
 mod replica_reads;

@@ -162,7 +162,10 @@ impl ReplicaReader<'_> {
     ) -> Result<usize, CopyError> {
         let before = copied.end;
         let mut failed: Option<CopyError> = None;
-        let mut others = self.other_replicas(PartitionId { topic: ask.topic, index: ask.index });
+        let id = PartitionId { topic: ask.topic, index: ask.index };
+        let is_tiered =
+            self.shard.replicas.partition(id).is_some_and(|it| it.state.borrow().is_tiered());
+        let mut others = self.other_replicas(id);
         others.retain(|other| *other != peer);
         let mut is_confirmed = true;
         for source in std::iter::once(peer).chain(others) {
@@ -170,6 +173,10 @@ impl ReplicaReader<'_> {
             {
                 Ok(bytes) => match copied.take(&bytes, ask.end) {
                     _ if copied.end > before => return Ok(bytes.len()),
+                    // The records may be in the object store, and a gap would hide them for good.
+                    Ok(()) if bytes.is_empty() && is_tiered => {
+                        CopyError::Invalid(format!("received no batch at offset {}", ask.offset))
+                    }
                     Ok(()) => {
                         // Compaction has removed everything up to the end.
                         copied.fill_gap(ask.end);

@@ -37,6 +37,7 @@ mod schema_validation;
 mod security_protocol;
 mod share_config;
 mod throttled_replicas;
+mod tiering;
 mod topic_config;
 mod topic_keys;
 mod topic_overrides;
@@ -73,6 +74,7 @@ pub use share_config::{
     DeadLetterConfig, ShareGroupConfig, ShareNodeConfig, ShareOffsetReset, TelemetryConfig,
 };
 pub use throttled_replicas::ThrottledReplicas;
+pub use tiering::{RemoteConfig, TIERING_KEY, TopicTiering};
 pub use topic_config::{CleanupPolicy, CompressionType, Durability, TimestampType, TopicConfig};
 pub use topic_keys::{topic_key, topic_keys};
 pub use topic_overrides::TopicOverrides;

@@ -177,6 +177,7 @@ pub struct NodeConfig {
     pub offsets_retention_check_interval: Duration,
     /// An offset commit that is not durable by then fails; it may still become durable later.
     pub offsets_commit_timeout: Duration,
+    pub remote: crate::RemoteConfig,
     pub transactions: TransactionConfig,
     pub limits: Limits,
     pub access: AccessConfig,
@@ -265,6 +266,7 @@ impl NodeConfig {
             num_partitions: v.int("num.partitions"),
             default_replication_factor: v.int("default.replication.factor") as i16,
             verifies_transactions: values.boolean("transaction.partition.verification.enable"),
+            remote: crate::RemoteConfig::read(&values),
             producer_id_expiration: v.millis("producer.id.expiration.ms"),
             group_min_session_timeout_ms: v.int("group.min.session.timeout.ms"),
             group_max_session_timeout_ms: v.int("group.max.session.timeout.ms"),

@@ -10,6 +10,8 @@ use crate::broker_keys::{broker_key, broker_keys};
 use crate::broker_values::BrokerValues;
 use crate::connection_overrides::IP_OVERRIDES;
 use crate::error::InvalidConfig;
+use crate::topic_config::TopicConfig;
+use crate::topic_overrides::TopicOverrides;
 
 use Relation::{AtLeast, AtMost, LessThan};
 
@@ -86,6 +88,33 @@ impl Checker<'_> {
     fn check_log(&mut self) {
         let units = ["log.retention.ms", "log.retention.minutes", "log.retention.hours"];
         self.require(self.first_set(&units), |time| time != 0, "at least 1, or -1 for no limit");
+        if self.values.boolean("remote.log.storage.system.enable") {
+            let defaults = TopicConfig::resolve(&TopicOverrides::default(), self.values);
+            let local = defaults.tiering;
+            for (key, total_key, local, total) in [
+                (
+                    "log.local.retention.ms",
+                    self.first_set(&units),
+                    local.local_retention_ms,
+                    defaults.retention_ms,
+                ),
+                (
+                    "log.local.retention.bytes",
+                    "log.retention.bytes",
+                    local.local_retention_bytes,
+                    defaults.retention_bytes,
+                ),
+            ] {
+                if total >= 0 && !(0..=total).contains(&local) {
+                    let message = format!(
+                        "{} must not exceed {}",
+                        self.setting(key),
+                        self.setting(total_key)
+                    );
+                    self.report(vec![key, total_key], message);
+                }
+            }
+        }
         self.require("log.roll.ms", |ms| ms >= 1, "at least 1");
         self.require("log.roll.jitter.ms", |ms| ms >= 0, "at least 0");
         self.require("log.cleaner.threads", |threads| threads >= 1, "at least 1");

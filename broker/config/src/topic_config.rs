@@ -76,6 +76,7 @@ pub struct TopicConfig {
     pub value_schema: Option<SubjectNameStrategy>,
     /// The topic is a copy that has not been promoted. This is topic state rather than a key.
     pub read_only: bool,
+    pub tiering: crate::TopicTiering,
     /// The effective text of every key, for `DescribeConfigs`, in table order.
     texts: Vec<(&'static str, Option<String>)>,
 }
@@ -129,6 +130,7 @@ impl TopicConfig {
             timestamp_after_max_ms: view.integer("message.timestamp.after.max.ms"),
             leader_throttled: view.replicas("leader.replication.throttled.replicas"),
             follower_throttled: view.replicas("follower.replication.throttled.replicas"),
+            tiering: crate::TopicTiering::read(|name| view.value(name)),
             key_schema: view.schema("key"),
             value_schema: view.schema("value"),
             read_only: false,
@@ -136,7 +138,8 @@ impl TopicConfig {
         }
     }
 
-    pub(crate) fn text_of(&self, name: &str) -> Option<String> {
+    /// The effective value of a key.
+    pub fn text_of(&self, name: &str) -> Option<String> {
         self.texts.iter().find(|(key, _)| *key == name).and_then(|(_, text)| text.clone())
     }
 }

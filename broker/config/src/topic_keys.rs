@@ -9,7 +9,7 @@ use crate::validator::Validator::{
     AtLeast, Between, BetweenDouble, EachOneOf, GzipLevel, OneOf, ThrottledReplicas,
 };
 
-const TIERED: &str = "Tiered storage is not part of this release.";
+const UPLOAD_LAG: &str = "A segment is uploaded as soon as it is closed.";
 const BY_MAJORITY: &str =
     "Leaders are elected by a majority, and only a replica with all committed records can win.";
 const FLUSH: &str = "Syncing is controlled by millrace.durability.";
@@ -73,15 +73,15 @@ const KEYS: &[Key] = &[
     list("follower.replication.throttled.replicas").default("").valid(ThrottledReplicas)
         .applied("Replicas (partition:node) whose inbound reassignment traffic is throttled."),
     boolean("remote.storage.enable").default("false")
-        .no_effect(TIERED),
+        .applied("Whether closed segments are uploaded to the object store, so that they can be deleted locally."),
     long("local.retention.ms").default("-2").valid(AtLeast(-2))
-        .no_effect(TIERED),
+        .applied("Age at which uploaded records are deleted locally; -1 for never, -2 for retention.ms."),
     long("local.retention.bytes").default("-2").valid(AtLeast(-2))
-        .no_effect(TIERED),
+        .applied("Local size per partition above which uploaded records are deleted locally; -1 for no limit, -2 for retention.bytes."),
     boolean("remote.log.copy.disable").default("false")
-        .no_effect(TIERED),
+        .applied("Stops uploads; the remote segments stay readable until they expire."),
     boolean("remote.log.delete.on.disable").default("false")
-        .no_effect(TIERED),
+        .applied("Allows turning remote.storage.enable off, which deletes the remote segments."),
     int("internal.segment.bytes").internal()
         .applied("Segment size below the smallest segment.bytes, for tests."),
     boolean("errors.deadletterqueue.group.enable").default("false").since_kafka_4_4()
@@ -89,9 +89,9 @@ const KEYS: &[Key] = &[
     int("max.decompressed.message.bytes").default("2147483639").valid(Between(1, 2_147_483_639)).since_kafka_4_4()
         .no_effect(DECOMPRESSED),
     long("remote.copy.lag.bytes").default("-1").valid(AtLeast(-1)).since_kafka_4_4()
-        .no_effect(TIERED),
+        .no_effect(UPLOAD_LAG),
     long("remote.copy.lag.ms").default("0").valid(AtLeast(-1)).since_kafka_4_4()
-        .no_effect(TIERED),
+        .no_effect(UPLOAD_LAG),
     string("millrace.durability").default("disk").valid(OneOf(&["disk", "memory"]))
         .applied("disk acknowledges what is synced; memory acknowledges what is in the page cache and syncs milliseconds later."),
     // Described only where they are set, so that other topics look as they do in Kafka.

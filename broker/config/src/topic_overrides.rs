@@ -15,7 +15,6 @@ use crate::warning::Warning;
 
 const LAG_MIN: &str = "min.compaction.lag.ms";
 const LAG_MAX: &str = "max.compaction.lag.ms";
-const TIERED: &str = "remote.storage.enable";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TopicOverrides(BTreeMap<String, String>);
@@ -57,6 +56,7 @@ impl TopicOverrides {
 
     /// Checks the rules across keys with the values that the topic inherits from `broker`.
     pub fn check_inherited(&self, broker: &BrokerValues) -> Result<(), InvalidConfig> {
+        self.check_tiering(broker)?;
         match (self.integer(LAG_MIN), self.integer(LAG_MAX)) {
             (None, None) => Ok(()),
             (min, max) => check_lags(
@@ -82,13 +82,6 @@ impl TopicOverrides {
         known.into_iter().try_for_each(|(key, text)| Value::parse(key, text).map(drop))?;
         if is_new(LAG_MIN) || is_new(LAG_MAX) {
             check_lags(self.integer(LAG_MIN), self.integer(LAG_MAX))?;
-        }
-        if is_new(TIERED) && self.value(TIERED) == Some(Value::Boolean(true)) {
-            return Err(InvalidConfig::Rule(
-                "Tiered Storage functionality is disabled in the broker. \
-                 Topic cannot be configured with remote log storage."
-                    .to_owned(),
-            ));
         }
         Ok(())
     }

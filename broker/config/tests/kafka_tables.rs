@@ -141,11 +141,6 @@ fn topic_values_are_validated_with_kafkas_messages() {
             Err(error) => error.to_string(),
         };
         let kafka = verdict.split_once("Exception: ").map_or(verdict, |(_, message)| message);
-        if input.contains("remote.storage.enable=true") {
-            // Kafka's controller rejects this after the validation that the file records.
-            assert!(ours.starts_with("Tiered Storage functionality is disabled"), "{ours}");
-            continue;
-        }
         assert_eq!(ours, kafka, "{input}");
     }
 }
@@ -221,7 +216,7 @@ fn a_broker_is_described_as_kafka_describes_it() {
 #[test]
 fn keys_of_unsupported_features_are_marked_as_having_no_effect() {
     for key in broker_keys() {
-        if key.name.starts_with("remote.") {
+        if key.name.starts_with("remote.log.metadata.") {
             assert!(matches!(key.meaning, Meaning::NoEffect(_)), "{}", key.name);
         }
     }

@@ -214,6 +214,22 @@ shard_metrics! {
         balancer_moves_cancelled,
         /// Bytes copied to this node for reassignments of the balancer.
         balancer_copied_bytes,
+        /// Segments whose upload to the object store was committed.
+        remote_uploaded_segments,
+        /// Bytes of segments whose upload to the object store was committed.
+        remote_uploaded_bytes,
+        /// Bytes read from the object store.
+        remote_read_bytes,
+        /// Expired segments and orphans deleted from the object store.
+        remote_deleted_segments,
+        /// Requests to the object store.
+        remote_requests,
+        /// Requests to the object store that failed or timed out.
+        remote_request_errors,
+        /// Requests to the object store without a response after five seconds.
+        remote_slow_requests,
+        /// Reads of remote segments that found an object corrupt or missing.
+        remote_corrupt_objects,
         /// Checkpoints written.
         checkpoints,
         /// Segments removed by retention.
@@ -271,6 +287,16 @@ shard_metrics! {
         balancer_traffic_imbalance_percent,
         /// Percent by which the node or shard with the most stored bytes exceeds its fair share.
         balancer_disk_imbalance_percent,
+        /// Remote segments of the partitions led here.
+        remote_segments,
+        /// Bytes in the remote segments of the partitions led here.
+        remote_bytes,
+        /// Bytes in closed segments of partitions led here that are not uploaded yet.
+        remote_upload_lag_bytes,
+        /// Bytes held by the cache of remote segments.
+        remote_cache_bytes,
+        /// 1 while the last request to the object store has failed.
+        remote_store_failing,
         /// Fetch sessions open.
         fetch_sessions,
         /// Idempotent producer states held, one per producer and partition.

@@ -54,6 +54,8 @@ pub struct NodeContext {
     /// The cluster size from which the metadata leader relays leader announcements. It must be the
     /// same on all nodes, so only the simulator changes it.
     pub relay_nodes_min: AtomicUsize,
+    /// The object store of tiered storage, if it is on. Set before the shards start.
+    pub remote_store: OnceLock<Arc<dyn remote_log::ObjectStore>>,
     /// The error that terminated the node.
     pub failure: OnceLock<String>,
     /// Connection limits, counted over all shards.
@@ -101,6 +103,7 @@ impl NodeContext {
             registry_address: OnceLock::new(),
             is_recovering_alone: AtomicBool::new(false),
             relay_nodes_min: AtomicUsize::new(RELAY_NODES_MIN),
+            remote_store: OnceLock::new(),
             failure: OnceLock::new(),
             descriptors: OnceLock::new(),
             space: OnceLock::new(),

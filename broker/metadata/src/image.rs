@@ -73,6 +73,8 @@ pub struct Image {
     pub balancer: crate::BalancerState,
     /// Links to other clusters, and their mirror topics.
     pub links: crate::Links,
+    /// The cluster's directory in the object store, once it has had a tiered topic.
+    pub remote_directory: Option<Arc<str>>,
     format_version: FormatVersion,
     security: Arc<SecurityImage>,
     pub(crate) topics: Topics,
@@ -160,6 +162,7 @@ impl Image {
             partition_limits: OrdMap::new(),
             balancer: Default::default(),
             links: Default::default(),
+            remote_directory: None,
             format_version: FormatVersion::V1,
             security: Arc::default(),
             topics: Topics::new(defaults.clone()),
@@ -321,6 +324,7 @@ impl Image {
             MetadataRecord::RegisterBroker(broker) => self.register(broker, true),
             MetadataRecord::RegisterController(node) => self.register(node, false),
             MetadataRecord::Security(record) => Arc::make_mut(&mut self.security).apply(record),
+            MetadataRecord::Remote(remote) => remote.apply_to(self),
             MetadataRecord::Copy(copy) => copy.apply_to(&mut self.topics).map_err(contradiction)?,
             MetadataRecord::Capacity(CapacityRecord::Partitions { node, partitions_max }) => {
                 self.partition_limits.insert(*node, *partitions_max);

@@ -23,6 +23,7 @@ mod offline_replicas;
 mod placement;
 mod reassignment;
 mod record;
+mod remote;
 mod snapshot;
 mod snapshot_encoder;
 mod stored_configs;
@@ -53,6 +54,7 @@ pub use record::{
     BrokerRecord, ConfigChange, ConfigResource, MetadataRecord, PartitionRecord, decode_records,
     encode_records,
 };
+pub use remote::RemoteRecord;
 pub use snapshot_encoder::SnapshotEncoder;
 pub use stored_configs::StoredConfigs;
 pub use topic_copy::{CopyRecord, CopyWriter, TopicCopy};

@@ -171,6 +171,8 @@ pub enum MetadataRecord {
     Link(crate::LinkRecord),
     /// Records a fact about a node's drive.
     Drive(DriveRecord),
+    /// Tiered storage.
+    Remote(crate::RemoteRecord),
 }
 
 impl MetadataRecord {
@@ -180,6 +182,7 @@ impl MetadataRecord {
             MetadataRecord::FinalizeFormat { version } => *version,
             MetadataRecord::Drive(_) => FormatVersion::V5,
             MetadataRecord::RegisterController(_) => FormatVersion::V2,
+            MetadataRecord::Remote(_) => FormatVersion::V5,
             MetadataRecord::Security(_) => FormatVersion::V3,
             MetadataRecord::Copy(_) => FormatVersion::V5,
             MetadataRecord::Capacity(_) => FormatVersion::V5,

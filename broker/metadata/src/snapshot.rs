@@ -64,6 +64,10 @@ impl Image {
         if !runtime::Mutant::SecurityNotInSnapshot.is_on() {
             out.extend(self.security().to_records().into_iter().map(MetadataRecord::Security));
         }
+        let directory = self.remote_directory.iter().map(|name| name.to_string());
+        out.extend(
+            directory.map(|name| MetadataRecord::Remote(crate::RemoteRecord::Directory(name))),
+        );
         out.push(MetadataRecord::ProducerIds { next: self.next_producer_id });
         out
     }

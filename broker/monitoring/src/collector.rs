@@ -35,7 +35,7 @@ async fn sample(shard: Rc<MonitorShard>) -> ShardSample {
         let stats = PartitionStats {
             index: partition.id.index,
             size_bytes: partition.size_bytes(),
-            start_offset: state.log_start_offset(),
+            start_offset: state.earliest_offset(),
             end_offset: state.high_watermark(),
         };
         let topic = partition.id.topic;

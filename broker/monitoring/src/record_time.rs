@@ -82,7 +82,13 @@ impl<'a> Lookup<'a> {
     ) -> Next {
         let (start, end) = {
             let state = partition.state.borrow();
-            (offset.max(state.log_start_offset()), state.high_watermark())
+            let start = offset.max(state.earliest_offset());
+            // A scrape does not read the object store; the segment's newest record stands in.
+            let remote = state.remote_segments().filter(|_| start < state.log_start_offset());
+            if let Some(segment) = remote.and_then(|remote| remote.find(start)) {
+                return Next::Record { timestamp: segment.max_timestamp };
+            }
+            (start, state.high_watermark())
         };
         if let Some(timestamp) = self.times.get((partition.id, start)) {
             return Next::Record { timestamp };

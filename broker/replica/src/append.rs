@@ -314,7 +314,7 @@ impl Appender<'_> {
             _ => false,
         };
         let partition = self.shard.partition(part.partition).filter(|_| by_the_log);
-        let log_start_offset = partition.map_or(-1, |p| p.state.borrow().log_start_offset());
+        let log_start_offset = partition.map_or(-1, |p| p.state.borrow().earliest_offset());
         Rejected { error, log_start_offset: Offset(log_start_offset) }
     }
 
@@ -436,7 +436,7 @@ impl Appender<'_> {
         };
         drop(window);
         let replica_acks = replica_acks.map(|replica_acks| (state.group, replica_acks, index));
-        let log_start_offset = state.log_start_offset();
+        let log_start_offset = state.earliest_offset();
         let (base_offset, last_offset, log_append_time_ms) = match outcome {
             AppendOutcome::Appended { base_offset, last_offset } => {
                 self.shard.metrics.produce_batches.add(1);

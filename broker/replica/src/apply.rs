@@ -103,6 +103,11 @@ fn apply_item(
             }
             news
         }
+        ItemKind::Remote => {
+            drop(state);
+            shard.tiering().apply(partition, &item.body);
+            false
+        }
         ItemKind::LogStart => {
             let to = item.body.as_ref().try_into().map(i64::from_le_bytes);
             let to = to.unwrap_or_else(|_| panic!("log start of {:?} is malformed", partition.id));

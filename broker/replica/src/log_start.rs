@@ -72,7 +72,7 @@ impl LogStartProposer<'_> {
         if !is_the_same || state.leadership_generation() != leadership_generation {
             return Err(LookupError::NotLeader.into());
         }
-        match state.log_start_offset() {
+        match state.earliest_offset() {
             start if start >= to => Ok(Offset(to)),
             low_watermark => Err(DeleteRecordsError {
                 cause: LookupError::TimedOut,
@@ -117,7 +117,7 @@ impl LogStartProposer<'_> {
             while self.shard.still_has(partition) {
                 let (to, replicated) = {
                     let state = partition.state.borrow();
-                    let to = expired.min(state.high_watermark()).max(state.log_start_offset());
+                    let to = expired.min(state.high_watermark()).max(state.earliest_offset());
                     (to, state.replicated_log_start())
                 };
                 if to <= replicated || self.propose_log_start(partition, to) != Ok(false) {
@@ -135,6 +135,21 @@ impl LogStartProposer<'_> {
         partition: &Partition,
         to: i64,
     ) -> Result<bool, LookupError> {
+        let is_proposed = self.propose_item(partition, ItemKind::LogStart, &to.to_le_bytes())?;
+        if is_proposed {
+            let mut state = partition.state.borrow_mut();
+            state.proposed_log_start = state.proposed_log_start.max(to);
+        }
+        Ok(is_proposed)
+    }
+
+    /// Appends an item other than a batch to the open window. Returns false if there is no room now.
+    pub(crate) fn propose_item(
+        self,
+        partition: &Partition,
+        kind: ItemKind,
+        body: &[u8],
+    ) -> Result<bool, LookupError> {
         let state = partition.state.borrow();
         if !state.accepts_batches() {
             return Err(LookupError::NotLeader);
@@ -147,10 +162,9 @@ impl LogStartProposer<'_> {
         {
             return Ok(false);
         }
-        let body = to.to_le_bytes();
-        let header = entry::item_header(ItemKind::LogStart, false, partition.id, body.len());
+        let header = entry::item_header(kind, false, partition.id, body.len());
         match self.shard.raft.open_window(state.group, Durability::Disk) {
-            Ok(mut window) => Ok(window.append_all(&[&header, &body]).is_ok()),
+            Ok(mut window) => Ok(window.append_all(&[&header, body]).is_ok()),
             Err(ProposeError::Backlog { .. }) => Ok(false),
             Err(_) => Err(LookupError::NotLeader),
         }
@@ -170,7 +184,7 @@ fn deletion_target(partition: &Partition, before: i64) -> Result<i64, LookupErro
     if to < 0 || to > state.high_watermark() {
         return Err(LookupError::OutOfRange);
     }
-    Ok(to.max(state.log_start_offset()))
+    Ok(to.max(state.earliest_offset()))
 }
 
 fn may_delete(config: &TopicConfig) -> bool {

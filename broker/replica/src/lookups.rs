@@ -114,12 +114,15 @@ impl OffsetLookup<'_> {
         if partition.is_offline() {
             return Err(LookupError::Storage);
         }
-        // The search may have found batches that were committed while it ran.
-        let limit = limit(&partition.state.borrow());
-        let found = found.map_err(|error| {
+        let mut found = found.map_err(|error| {
             self.shard.reader().handle_read_error(&partition, &error);
             LookupError::Storage
         })?;
+        if partition.state.borrow().remote_end().is_some() {
+            found = self.shard.tiering().find_timestamp(&partition, timestamp, found).await?;
+        }
+        // The search may have found batches that were committed while it ran.
+        let limit = limit(&partition.state.borrow());
         Ok(found.filter(|f| f.offset.0 < limit).unwrap_or(FoundOffset::NONE))
     }
 
@@ -190,13 +193,18 @@ fn check_epoch(
 /// Queries that need no search.
 fn special(state: &PartitionState, timestamp: i64, limit: i64) -> Option<FoundOffset> {
     let at = |offset, leader_epoch| FoundOffset::new(offset, -1, leader_epoch);
+    let stored = |offset| at(offset, state.epochs.epoch_of(offset).unwrap_or(-1));
     match timestamp {
         timestamp::LATEST => Some(at(limit, state.leader_epoch)),
-        timestamp::EARLIEST | timestamp::EARLIEST_LOCAL => {
-            let start = state.log_start_offset();
-            Some(at(start, state.epochs.epoch_of(start).unwrap_or(-1)))
+        timestamp::EARLIEST => Some(stored(state.earliest_offset())),
+        timestamp::EARLIEST_LOCAL => Some(stored(state.log_start_offset())),
+        timestamp::LATEST_TIERED => {
+            Some(state.remote_end().map_or(FoundOffset::NONE, |end| stored(end - 1)))
         }
-        timestamp::LATEST_TIERED | timestamp::EARLIEST_PENDING_UPLOAD => Some(FoundOffset::NONE),
+        timestamp::EARLIEST_PENDING_UPLOAD if state.config.tiering.is_enabled => {
+            Some(stored(state.remote_end().unwrap_or(state.log_start_offset())))
+        }
+        timestamp::EARLIEST_PENDING_UPLOAD => Some(FoundOffset::NONE),
         _ => None,
     }
 }

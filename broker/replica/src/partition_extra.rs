@@ -3,6 +3,7 @@
 //! The blob is postcard. Fields that later format versions add follow as [`Extensions`].
 
 use metadata::{Extensions, FormatError};
+use remote_log::RemoteLog;
 use serde::{Deserialize, Serialize};
 
 use crate::drives::{DRIVES_TAG, ReplicaDrives};
@@ -10,6 +11,7 @@ use crate::offline::OfflineCheckpoint;
 use crate::partition::{PartitionState, ProducerStates};
 
 const SHARD_MOVES_TAG: u16 = 6;
+const REMOTE_TAG: u16 = 1;
 
 /// The state of a partition as of the end of its segments.
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -24,6 +26,9 @@ pub(crate) struct PartitionExtra {
     /// A tagged field.
     #[serde(skip)]
     pub drives: Option<ReplicaDrives>,
+    /// The uploaded segments, in the field [`REMOTE_TAG`].
+    #[serde(skip)]
+    pub remote: Option<Box<RemoteLog>>,
 }
 
 impl PartitionExtra {
@@ -37,6 +42,7 @@ impl PartitionExtra {
             producers: state.producers.snapshot(end),
             shard_moves: state.shard_moves,
             drives: None,
+            remote: state.remote.clone(),
         }
     }
 
@@ -48,6 +54,9 @@ impl PartitionExtra {
         if self.shard_moves > 0 {
             extensions = extensions.with(SHARD_MOVES_TAG, &self.shard_moves);
         }
+        if let Some(remote) = &self.remote {
+            extensions = extensions.with(REMOTE_TAG, remote);
+        }
         extensions.encode_after(self)
     }
 
@@ -55,6 +64,7 @@ impl PartitionExtra {
         let (mut extra, mut extensions) = Extensions::decode_after::<PartitionExtra>(blob)?;
         extra.shard_moves = extensions.take(SHARD_MOVES_TAG)?.unwrap_or(0);
         extra.drives = extensions.take(DRIVES_TAG)?;
+        extra.remote = extensions.take(REMOTE_TAG)?;
         extensions.finish()?;
         Ok(extra)
     }
@@ -97,6 +107,14 @@ mod tests {
         let extra = PartitionExtra { shard_moves: 3, ..PartitionExtra::decode(GOLDEN).unwrap() };
         assert_eq!(extra.encode(), [GOLDEN, &[6, 1, 3]].concat());
         assert_eq!(PartitionExtra::shard_moves_of(&extra.encode()), 3);
+    }
+
+    #[test]
+    fn a_remote_log_is_field_1() {
+        let blob = [GOLDEN, &[1, 4, 3, 8, 0, 0]].concat();
+        let extra = PartitionExtra::decode(&blob).unwrap();
+        assert_eq!(extra.remote.as_ref().map(|it| (it.version(), it.start())), Some((3, 4)));
+        assert_eq!(extra.encode(), blob);
     }
 
     #[test]

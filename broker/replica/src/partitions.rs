@@ -136,7 +136,12 @@ impl ImageInstaller<'_> {
             || has_replicas != partition.log.config().has_replicas
         {
             partition.log.set_config(self.shard.logs().log_config(&topic.config, has_replicas));
+            if topic.config.tiering.is_enabled && !state.config.tiering.is_enabled {
+                // A later leader with older metadata would take the uploads for leftovers.
+                partition.created_at.set(image.index);
+            }
             state.config = topic.config.clone();
+            self.shard.tiering().track(&state);
         }
         state.observe_epoch(placement.leader_epoch);
         if leads {

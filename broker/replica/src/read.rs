@@ -2,7 +2,7 @@
 //!
 //! Runs on the shard that owns the partitions. Tail reads are slices of WAL frames and are never
 //! copied. Older offsets come from segments, in one buffer per partition, or from another replica
-//! if the local segments are unreadable.
+//! if the local segments are unreadable. Offsets before the local log come from remote segments.
 //!
 //! A follower serves reads up to the high watermark that it knows (KIP-392). A consumer redirected
 //! by the leader may briefly be ahead of the follower, and waits for it. If it is still ahead at
@@ -94,6 +94,8 @@ pub struct Read {
     pub has_more: bool,
     /// The next records are in files, which the budget did not allow to be read.
     pub is_deferred: bool,
+    /// The records are on their way from the object store, which wakes the partition's fetches.
+    pub is_loading: bool,
 }
 
 /// Why a partition could not be read.
@@ -162,7 +164,12 @@ impl PartitionReader<'_> {
             if !results.is_empty() {
                 yield_if_slice_used().await;
             }
-            let result = self.read_part(part, budget, limits).await;
+            let result = match self.read_part(part, budget, limits).await {
+                Err(failed @ (ReadError::OutOfRange | ReadError::Corrupt)) => {
+                    self.shard.tiering().read(part, budget, limits, failed)
+                }
+                result => result,
+            };
             if let Ok(read) = &result {
                 budget.spend(part.bytes_max.unwrap_or(0), read);
             }
@@ -312,7 +319,7 @@ impl PartitionReader<'_> {
         Ok(records)
     }
 
-    async fn read_segments(
+    pub(crate) async fn read_segments(
         self,
         partition: &Rc<Partition>,
         request: ReadRequest,
@@ -370,13 +377,13 @@ fn end_offset(batches: &[Bytes]) -> Option<i64> {
     Some(last.next_offset())
 }
 
-fn empty_read(state: &PartitionState) -> Read {
+pub(crate) fn empty_read(state: &PartitionState) -> Read {
     let off = i64::from(Mutant::HighWatermarkTooHigh.is_on())
         - i64::from(Mutant::HighWatermarkTooLow.is_on());
     Read {
         high_watermark: Offset((state.high_watermark() + off).max(0)),
         last_stable_offset: Offset(state.last_stable_offset()),
-        log_start_offset: Offset(state.log_start_offset()),
+        log_start_offset: Offset(state.earliest_offset()),
         records: Vec::new(),
         aborted: Vec::new(),
         bytes: 0,
@@ -385,6 +392,7 @@ fn empty_read(state: &PartitionState) -> Read {
         is_ahead: false,
         has_more: false,
         is_deferred: false,
+        is_loading: false,
     }
 }
 
@@ -402,7 +410,7 @@ fn check_epochs(state: &PartitionState, part: &ReadPart) -> Result<(), ReadError
 
 /// KIP-595's truncation check, as in Kafka's `Partition.readRecords`: an unknown epoch is out of
 /// range; only a known epoch that ends before the fetch offset diverges.
-fn diverging(
+pub(crate) fn diverging(
     state: &PartitionState,
     part: &ReadPart,
 ) -> Result<Option<(LeaderEpoch, Offset)>, ReadError> {

@@ -54,7 +54,7 @@ impl ReadBudget {
         if read.bytes > 0 {
             self.bytes_left = self.bytes_left.saturating_sub(read.bytes);
             self.is_empty = false;
-        } else if read.has_more && !read.is_deferred && !self.is_empty {
+        } else if read.has_more && !read.is_deferred && !read.is_loading && !self.is_empty {
             let is_full = self.bytes_left <= bytes_max;
             self.misses_left = if is_full { 0 } else { self.misses_left.saturating_sub(1) };
         }

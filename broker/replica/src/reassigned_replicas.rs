@@ -221,7 +221,10 @@ impl ReassignedReplicas<'_> {
             (state.group, state.config.clone(), state.leader_epoch, state.is_adding)
         };
         let (log_start_offset, end) = (start, start);
-        let stored = StoredLog { leader_epoch, log_start_offset, end, ..StoredLog::default() };
+        let mut stored = StoredLog { leader_epoch, log_start_offset, end, ..StoredLog::default() };
+        if partition.state.borrow().remote_end().is_some() {
+            stored.epochs = partition.state.borrow().epochs.clone();
+        }
         let log_state = LogState::new(start, self.shard.clock_ms());
         let dir = partition.log.dir().to_path_buf();
         let log_config = partition.log.config();
@@ -230,6 +233,7 @@ impl ReassignedReplicas<'_> {
         let mut state = PartitionState::new(partition.id, group, config, stored);
         state.is_adding = is_adding;
         state.shard_moves = partition.state.borrow().shard_moves;
+        state.remote = partition.state.borrow().remote.clone();
         // Images update a partition only when they change it.
         state.sealed = partition.state.borrow().sealed;
         state.observe_epoch(partition.state.borrow().known_epoch());

@@ -97,7 +97,9 @@ impl Retention<'_> {
         let mut followed = Vec::new();
         for partition in self.shard.owned() {
             let expired = self.retention_start(&partition).await;
-            if self.is_sole_replica(partition.id) || Mutant::RetentionPerReplica.is_on() {
+            if !partition.state.borrow().is_tiered()
+                && (self.is_sole_replica(partition.id) || Mutant::RetentionPerReplica.is_on())
+            {
                 expired.into_iter().for_each(|start| partition.log.request_log_start(start));
             } else if partition.state.borrow().leads {
                 self.shard.log_start().replicate_log_start(&partition, expired.unwrap_or(0)).await;
@@ -113,7 +115,9 @@ impl Retention<'_> {
 
     /// The log start offset that retention calls for, if a segment has expired.
     async fn retention_start(self, partition: &Partition) -> Option<i64> {
-        if partition.resetting.get() || partition.is_offline() {
+        // Remote segments are older, and expire first (`remote/retention.rs`).
+        let has_remote = partition.state.borrow().remote_end().is_some();
+        if partition.resetting.get() || partition.is_offline() || has_remote {
             return None;
         }
         let start = partition.log.retention_start(self.shard.clock_ms()).await;

@@ -134,6 +134,7 @@ impl LogOpener<'_> {
         };
         let mut state =
             PartitionState::new(placement.id, placement.group, topic.config.clone(), stored);
+        state.remote = extra.remote;
         state.observe_epoch(placement.leader_epoch);
         state.shard_moves = extra.shard_moves;
         if leads {
@@ -175,6 +176,7 @@ impl LogOpener<'_> {
         }
         let drives = &self.shard.node.drives;
         let drive = drives.holding(&log.dir()).unwrap_or_else(|| drives.find(None));
+        self.shard.tiering().track(&state.borrow());
         Rc::new(Partition {
             drive: RefCell::new(DriveLease::new(drive)),
             id,
@@ -303,7 +305,7 @@ impl Partition {
     }
 }
 
-fn found(hit: TimestampHit) -> FoundOffset {
+pub(crate) fn found(hit: TimestampHit) -> FoundOffset {
     let TimestampHit { timestamp, offset, leader_epoch } = hit;
     FoundOffset::new(offset, timestamp, leader_epoch)
 }

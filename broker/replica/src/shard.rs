@@ -36,6 +36,7 @@ use crate::produce_timeouts::ProduceTimeouts;
 use crate::producer_bound::ProducerBound;
 use crate::recovery::within_wal_files;
 use crate::rejected::{RejectedBatches, Unplaced};
+use crate::remote::TieringState;
 use crate::replica_acks::ReplicaAckWaiters;
 use crate::retention::RetentionQueue;
 use crate::schema_ids::SchemaIdCache;
@@ -74,7 +75,7 @@ pub struct Partition {
     /// Set while the directory still has the files of the partition that this one replaces; they
     /// must not be accessed (`ReassignedReplicas::reset_partition`).
     pub resetting: Cell<bool>,
-    /// The metadata index from which images contain this partition.
+    /// The metadata index that replicas need to apply this partition's entries.
     pub(crate) created_at: Cell<u64>,
     /// Held by a request that waits for room, so that later batches cannot overtake it.
     pub(crate) append_lock: Semaphore,
@@ -140,6 +141,7 @@ pub struct ReplicaShard {
     pub(crate) retention: RetentionQueue,
     pub(crate) schema_ids: SchemaIdCache,
     pub(crate) segment_flush: SegmentFlush,
+    pub(crate) tiering: TieringState,
     pub(crate) verifications: VerificationQueues,
     pub(crate) watches: Watches,
 }
@@ -198,6 +200,7 @@ impl ReplicaShard {
             retention: RetentionQueue::default(),
             schema_ids: SchemaIdCache::default(),
             segment_flush: SegmentFlush::default(),
+            tiering: TieringState::new(&node),
             verifications: VerificationQueues::default(),
             watches: Watches::default(),
             node,

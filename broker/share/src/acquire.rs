@@ -143,7 +143,7 @@ async fn acquire(
         let (log_start_offset, high_watermark) = {
             let partition = hosted.shard.led(id)?;
             let state = partition.state.borrow();
-            (state.log_start_offset(), state.high_watermark())
+            (state.earliest_offset(), state.high_watermark())
         };
         let offset = hosted.update(|machine, _| {
             machine.follow_log_start(log_start_offset);

@@ -49,6 +49,7 @@ pub(crate) async fn build(
     let mut copies = Copies::new();
     if copies_record {
         match acquire::read(hosted, letters[0].offset, READ_BYTES_MAX, false).await {
+            Ok(read) if read.is_loading => return Err(Failure::Retriable),
             Ok(read) => copies = copy(hosted, &read, letters, bytes_max),
             // This record is gone, but the next may not be.
             Err(ReadError::OutOfRange | ReadError::Corrupt) => letters.truncate(1),

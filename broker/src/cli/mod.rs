@@ -16,6 +16,7 @@ mod log_queue;
 mod logs;
 mod manual;
 mod memory_plan;
+mod object_store;
 mod recover;
 mod run_cluster;
 mod run_node;

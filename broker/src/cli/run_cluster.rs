@@ -223,6 +223,7 @@ fn properties(
         data = escape(&home.join("data")),
     );
     text.push_str(&web::dev_properties(node == 1, &args.set));
+    text.push_str(&super::object_store::dev_properties(home.parent().unwrap_or(home), &args.set));
     // A key that appears twice in the file would get a warning.
     if !args.set.iter().any(|pair| pair.starts_with("millrace.log.level=")) {
         text.push_str("millrace.log.level=warn\n");

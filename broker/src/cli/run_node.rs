@@ -73,6 +73,7 @@ pub fn dev(args: DevArgs) -> i32 {
     );
     text.push_str(&format!("log.dirs={}\n", escape(&dir)));
     text.push_str(&web::dev_properties(args.port != 0, &args.set));
+    text.push_str(&super::object_store::dev_properties(&dir, &args.set));
     text.extend(security.map(|security| security.node_properties()));
     if let Some(shards) = args.shards {
         text.push_str(&format!("millrace.shards={shards}\n"));
@@ -147,6 +148,7 @@ fn run(mut config: NodeConfig) -> Result<(), String> {
     if let Some(metrics) = &addresses.metrics {
         http_server::serve_node(metrics.address, context.clone())?;
     }
+    super::object_store::start(&context)?;
     web::start(&context)?;
     let shared = context.clone();
     shards::run(options, move |shard| {

@@ -77,6 +77,7 @@ pub(super) struct Prepared {
 pub(super) fn prepare(config: NodeConfig, on_ready: fn(&NodeContext)) -> Result<Prepared, String> {
     let host = HostMemory::detect();
     let options = shard_options(&config, host);
+    super::object_store::check(&config)?;
     let addresses = Addresses::resolve_blocking(&config).map_err(|e| e.to_string())?;
     let context = NodeContext::new(config, options.count, on_ready);
     let _ = context.addresses.set(addresses.clone());

@@ -11,6 +11,7 @@ use context::{NodeContext, Router, ShardMetrics, Sharded};
 use coordinator_runtime::{GroupShard, TransactionShard, start_transactions};
 use metadata::Image;
 use monitoring::MonitorShard;
+use remote_catalog::CatalogWriter;
 use replica::ReplicaShard;
 use runtime::shards::ShardId;
 use runtime::task::Class;
@@ -33,6 +34,7 @@ pub struct Shard {
     pub transactions: Rc<TransactionShard>,
     pub api: Rc<ApiShard>,
     pub monitor: Rc<MonitorShard>,
+    pub catalog: Rc<CatalogWriter>,
     /// The listeners, between binding them and accepting connections.
     pub bound_server: RefCell<Option<Server>>,
 }
@@ -54,6 +56,7 @@ impl Shard {
             replicas,
             cluster,
             monitor: MonitorShard::new(&groups),
+            catalog: CatalogWriter::new(&groups),
             groups,
             transactions,
             api,
@@ -72,6 +75,7 @@ impl Shard {
         shard.replicas.subscribe(&shard.api.share.coordinators);
         shard.replicas.subscribe(&shard.api.links);
         shard.replicas.subscribe(&shard.api);
+        shard.replicas.subscribe(&shard.catalog);
         shard.replicas.subscribe(&shard);
         shard
     }
@@ -80,6 +84,7 @@ impl Shard {
     pub fn start_tasks(self: &Rc<Self>) {
         self.spawn(Class::Latency, |shard| async move { shard.router.receive().await });
         self.replicas.group_host().start(PeerTransport::new(&self.cluster));
+        self.catalog.start();
         resolve_connection_overrides(self);
     }
 

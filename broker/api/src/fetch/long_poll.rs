@@ -22,6 +22,10 @@ use super::response_budget::{ResponseBudget, response_budget, wait_for_room};
 use super::shard_reads::{is_deferred, read_all, read_deferred};
 use crate::shard::ApiShard;
 
+/// The bounds of the pause between two reads while records are loaded from the object store.
+const LOAD_POLL_MIN: Duration = Duration::from_millis(2);
+const LOAD_POLL_MAX: Duration = Duration::from_millis(200);
+
 /// The parts of a fetch by owning shard.
 pub type Plan = BTreeMap<ShardId, Rc<[ReadPart]>>;
 
@@ -49,6 +53,7 @@ pub async fn fetch<'a>(
     let mut gone = std::pin::pin!(gone);
     let parts = plan.values().flat_map(|parts| parts.iter());
     let partition_limits_sum = parts.map(|part| part.bytes_max.unwrap_or(0)).sum();
+    let mut loading_since = None;
     loop {
         if !wait_for_room(shard, pace, gone.as_mut()).await {
             return Fetched { results: Vec::new(), bytes_max: 0, budget: None };
@@ -66,8 +71,16 @@ pub async fn fetch<'a>(
             Box::pin(read_deferred(&shard.replicas, plan, limits, shard_bytes_max, &mut results))
                 .await;
         }
-        let wait = limits.deadline.saturating_duration_since(Instant::now());
-        if wait.is_zero() || is_due(&results, limits.bytes_min) {
+        let mut wait = limits.deadline.saturating_duration_since(Instant::now());
+        let mut bytes_min = limits.bytes_min;
+        if results.iter().any(|(_, result)| result.as_ref().is_ok_and(|read| read.is_loading)) {
+            let began = *loading_since.get_or_insert_with(Instant::now);
+            let wait_max = shard.replicas.settings().remote.fetch_wait_max;
+            // A load that ends before the watch begins wakes nobody, so the fetch also polls.
+            let poll = began.elapsed().clamp(LOAD_POLL_MIN, LOAD_POLL_MAX);
+            (wait, bytes_min) = (wait.max(wait_max.saturating_sub(began.elapsed())).min(poll), 1);
+        }
+        if wait.is_zero() || is_due(&results, bytes_min) {
             budget.settle(results.iter().flat_map(|(_, read)| read).map(|read| read.bytes).sum());
             let results = results.into_iter().map(reject_if_ahead).collect();
             return Fetched { results, bytes_max, budget: Some(budget) };

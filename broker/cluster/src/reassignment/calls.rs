@@ -91,7 +91,7 @@ impl ReassignmentCalls<'_> {
                 // keeps.
                 let all_durable = self.shard.raft.all_durable().await;
                 all_durable.map_err(|error| CallFailure::new(UNAVAILABLE, error.to_string()))?;
-                encode(&copy)
+                if copy.remote.is_set() { encode(&(&copy, copy.remote)) } else { encode(&copy) }
             }
             other => return Err(CallFailure::unknown_method(other)),
         };

@@ -25,7 +25,7 @@ use super::CopyProgress;
 use super::calls::{ReassignmentRef, SealedAt};
 use super::throttle::may_be_throttled;
 use crate::catch_up::PartitionCopy;
-use crate::messages::{DESCRIBE_PARTITION, decode_call, encode};
+use crate::messages::{DESCRIBE_PARTITION, decode_extended, encode};
 use crate::shard::ClusterShard;
 
 /// The time between two rounds.
@@ -214,8 +214,9 @@ impl ReassignmentCopier<'_> {
         let shard = self.shard.link().host_on(leader, group).ok_or(CopyError::UnknownNode)?;
         let peer = PeerId { node: leader.0, shard };
         let asked = encode(&(id.topic, id.index));
-        let copy: PartitionCopy =
-            decode_call(&self.shard.copier().call_peer(peer, DESCRIBE_PARTITION, asked).await?)?;
+        let described = self.shard.copier().call_peer(peer, DESCRIBE_PARTITION, asked).await?;
+        let (mut copy, remote): (PartitionCopy, _) = decode_extended(&described)?;
+        copy.remote = remote.unwrap_or_default();
         let lag = copy.end - partition.state.borrow().high_watermark();
         Ok(Some(Source { id, reassignment: reassignment.id, peer, copy, lag }))
     }

@@ -6,7 +6,8 @@ pub const THREADS: &str = "a Millrace node runs one thread per core (millrace.sh
 pub const REQUEST_BUDGET: &str = "requests in flight are bounded per shard by \
                                   millrace.request.memory.bytes";
 pub const PURGATORY: &str = "delayed requests wait at their partitions and leave nothing to purge";
-pub const TIERED: &str = "tiered storage is not part of this release";
+pub const TIERED: &str =
+    "tiered storage is built in and has no plug-ins, thread pools or upload delay";
 pub const NOTHING_SECURED: &str = "no listener uses TLS or SASL";
 pub const JAVA_TLS: &str = "TLS comes from rustls, not from a Java security provider";
 pub const SASL_CLIENT: &str = "a node verifies tickets and tokens, but never requests them";

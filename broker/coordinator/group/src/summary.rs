@@ -4,7 +4,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use crate::group::Group;
-use crate::{GroupCoordinator, GroupState, GroupType, Notice};
+use crate::{CommittedOffset, GroupCoordinator, GroupState, GroupType, Notice};
 
 /// The state of one group.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,9 +42,19 @@ impl GroupReader<'_> {
 
     /// The partitions and offsets that a group has committed for this incarnation of a topic.
     pub fn committed_offsets(&self, group_id: &str, topic: &str, id: [u8; 16]) -> Vec<(i32, i64)> {
+        self.commits(group_id, topic, id).map(|(index, it)| (index, it.offset)).collect()
+    }
+
+    /// The same, with everything that was committed.
+    pub fn commits(
+        &self,
+        group_id: &str,
+        topic: &str,
+        id: [u8; 16],
+    ) -> impl Iterator<Item = (i32, &CommittedOffset)> {
         let offsets = self.0.groups.get(group_id).and_then(|group| group.offsets.topic(topic));
-        let current = offsets.into_iter().flatten().filter(|(_, it)| it.is_of_topic(&id));
-        current.map(|(index, committed)| (*index, committed.offset)).collect()
+        let current = offsets.into_iter().flatten().filter(move |(_, it)| it.is_of_topic(&id));
+        current.map(|(index, committed)| (*index, committed))
     }
 }
 

@@ -7,6 +7,7 @@ mod partition_state;
 mod producer;
 mod producer_budget;
 mod producer_state;
+mod remote_offsets;
 mod tail_cache;
 mod transactions;
 mod waiters;

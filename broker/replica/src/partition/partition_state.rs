@@ -97,6 +97,10 @@ pub struct PartitionState {
     pub is_adding: bool,
     /// How often the replica has moved between shards of this node.
     pub shard_moves: u64,
+    /// The uploaded segments; `None` unless the partition has ever had one.
+    pub remote: Option<Box<remote_log::RemoteLog>>,
+    /// The highest log start offset that this node has proposed since it became leader.
+    pub(crate) proposed_log_start: i64,
     /// The leader epoch in the metadata image, even if another node leads.
     known_epoch: i32,
     /// How often leadership was lost, and the high watermark at the last loss.
@@ -136,6 +140,8 @@ impl PartitionState {
             sealed: false,
             is_adding: false,
             shard_moves: 0,
+            remote: None,
+            proposed_log_start: 0,
             known_epoch: 0,
             lost: (0, 0),
             log_start_offset,
@@ -151,7 +157,7 @@ impl PartitionState {
         self.log_end_offset == 0 && self.log_start_offset == 0
     }
 
-    /// First offset a reader may ask for.
+    /// First offset of the local log. Clients see [`PartitionState::earliest_offset`].
     pub fn log_start_offset(&self) -> i64 {
         self.log_start_offset
     }
@@ -302,6 +308,10 @@ impl PartitionState {
 
     /// Applies a log start offset from the Raft log and completes the requests that wait for it.
     pub fn commit_log_start(&mut self, to: i64) {
+        if let Some(remote) = &mut self.remote {
+            remote.advance_start(to);
+            self.epochs.truncate_from_start(self.earliest_offset());
+        }
         self.advance_log_start(to);
         self.replicated_log_start = self.replicated_log_start.max(to);
         self.waiters.log_start_moved(to);
@@ -314,7 +324,7 @@ impl PartitionState {
         let moved = to > self.log_start_offset;
         if moved {
             self.log_start_offset = to;
-            self.epochs.truncate_from_start(to);
+            self.epochs.truncate_from_start(self.earliest_offset());
         }
         moved
     }
@@ -324,6 +334,7 @@ impl PartitionState {
     /// producer's first uncommitted batch.
     pub fn become_follower(&mut self) -> Vec<MissingBatch> {
         self.leads = false;
+        self.proposed_log_start = 0;
         self.lost = (self.lost.0 + 1, self.high_watermark);
         if !Mutant::LostLeadKeepsItsTail.is_on() {
             self.log_end_offset = self.high_watermark;
@@ -361,7 +372,7 @@ impl PartitionState {
         for start in starts {
             self.epochs.assign(start.epoch, start.start_offset);
         }
-        self.epochs.truncate_from_start(self.log_start_offset);
+        self.epochs.truncate_from_start(self.earliest_offset());
     }
 
     /// Whether this replica currently accepts batches.

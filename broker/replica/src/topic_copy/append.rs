@@ -111,7 +111,7 @@ impl CopyAppender<'_> {
         let partition = self.led(id)?;
         let state = partition.state.borrow();
         Ok(CopyPosition {
-            log_start: state.log_start_offset(),
+            log_start: state.earliest_offset(),
             high_watermark: state.high_watermark(),
             log_end: state.log_end_offset(),
         })
@@ -153,8 +153,7 @@ impl CopyAppender<'_> {
         self.shard.acknowledger().check_acknowledged(&[part], &mut responses);
         let [(_, response)] = responses;
         response.map_err(|rejected| rejected.error)?;
-        let started =
-            self.shard.partition(partition).map(|it| it.state.borrow().log_start_offset());
+        let started = self.shard.partition(partition).map(|it| it.state.borrow().earliest_offset());
         match started.is_some_and(|started| started >= log_start) {
             true => Ok(()),
             false => Err(AppendError::TimedOut.into()),
@@ -275,7 +274,7 @@ impl CopyAppender<'_> {
 
     /// Proposes the log start offset if it is new. Returns false if there is no room.
     fn put_log_start(self, partition: &Partition, to: i64) -> Result<bool, AppendError> {
-        if to <= partition.state.borrow().log_start_offset() {
+        if to <= partition.state.borrow().earliest_offset() {
             return Ok(true);
         }
         self.shard.log_start().propose_log_start(partition, to).map_err(|_| AppendError::NotLeader)
@@ -293,7 +292,7 @@ impl CopyAppender<'_> {
         if state.high_watermark() < end {
             state.waiters.wait_commit(end - 1, ProduceTicket::take(&join));
         }
-        if state.log_start_offset() < log_start {
+        if state.earliest_offset() < log_start {
             state.waiters.wait_log_start(log_start, ProduceTicket::take(&join));
         }
         if let Some((acks, index)) = replica_acks {

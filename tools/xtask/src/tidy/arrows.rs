@@ -94,7 +94,22 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("rpc", &["sasl", "transport", "runtime"]),
     ("authentication", &["config", "server", "rpc", "sasl", "tls"]),
     ("storage", &["record", "runtime"]),
-    ("remote_store", &[]),
+    ("remote_log", &["record"]),
+    ("remote_store", &["remote_log", "record"]),
+    (
+        "remote_catalog",
+        &[
+            "coordinator_runtime",
+            "coordinator",
+            "cluster",
+            "replica",
+            "metadata",
+            "config",
+            "remote_log",
+            "record",
+            "runtime",
+        ],
+    ),
     ("raft_group", &["storage", "runtime"]),
     ("client", &["security", "protocol", "record", "sasl", "tls"]),
     (
@@ -118,6 +133,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     (
         "context",
         &[
+            "remote_log",
             "security",
             "authentication",
             "telemetry",
@@ -132,6 +148,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     (
         "replica",
         &[
+            "remote_log",
             "registry_log",
             "context",
             "metadata",
@@ -147,6 +164,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
         "cluster",
         &[
             "balancer",
+            "remote_log",
             "registry_log",
             "replica",
             "context",
@@ -229,6 +247,8 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     (
         "millrace",
         &[
+            "remote_catalog",
+            "remote_store",
             "registry",
             "security",
             "http_server",
@@ -253,6 +273,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     (
         "simulator",
         &[
+            "remote_log",
             "registry_log",
             "security",
             "runtime",
@@ -289,6 +310,8 @@ const RING_OWNER: &str = "runtime";
 
 /// Crates with code that runs on a shard.
 const SHARD_CRATES: &[&str] = &[
+    "remote_log",
+    "remote_catalog",
     "registry_log",
     "share",
     "share_coordinator",
@@ -318,8 +341,8 @@ const SHARD_CRATES: &[&str] = &[
     "monitoring",
     "millrace",
 ];
-/// The one crate that may use another executor: it runs on a side thread.
-const SIDE_THREAD: &str = "http_server";
+/// The crates that may use another executor: they run on side threads.
+const SIDE_THREADS: [&str; 2] = ["http_server", "remote_store"];
 const OTHER_EXECUTORS: [&str; 3] = ["tokio", "async-std", "smol"];
 
 fn members(metadata: &Metadata) -> Vec<&Package> {
@@ -382,14 +405,14 @@ pub fn no_tokio_in_a_shard(tree: &Tree) -> Result<Findings> {
     Ok(findings)
 }
 
-/// All packages linked with `from` under the workspace's features, except the side thread's crate.
+/// All packages linked with `from` under the workspace's features, except the side threads' crates.
 fn reachable(metadata: &Metadata, from: &PackageId) -> Result<BTreeSet<PackageId>> {
     let nodes = &metadata.resolve.as_ref().context("cargo metadata without a resolution")?.nodes;
     let nodes: BTreeMap<&PackageId, _> = nodes.iter().map(|node| (&node.id, node)).collect();
     let mut seen = BTreeSet::new();
     let mut open = vec![from];
     while let Some(id) = open.pop() {
-        if metadata[id].name.as_str() == SIDE_THREAD || !seen.insert(id.clone()) {
+        if SIDE_THREADS.contains(&metadata[id].name.as_str()) || !seen.insert(id.clone()) {
             continue;
         }
         let node = nodes.get(id).context("a package that is not resolved")?;

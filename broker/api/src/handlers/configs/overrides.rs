@@ -14,6 +14,7 @@ pub(in crate::handlers) fn check_topic(
     after: &TopicOverrides,
 ) -> Result<(), InvalidConfig> {
     check_format(image, after.as_map(), config::topic_key)?;
+    after.check_tiering_change(before)?;
     let checked = after.check_inherited(image.defaults());
     if checked == before.check_inherited(image.defaults()) { Ok(()) } else { checked }
 }
@@ -25,7 +26,12 @@ pub(super) fn check_format(
     overrides: &BTreeMap<String, String>,
     find: fn(&str) -> Option<&'static Key>,
 ) -> Result<(), InvalidConfig> {
+    let is_true = |text: &str| text.trim().eq_ignore_ascii_case("true");
     let needed = |name: &str| match find(name) {
+        // Earlier releases store the key as long as it is false.
+        Some(key) if key.name == config::TIERING_KEY && is_true(&overrides[name]) => {
+            FormatVersion::V5
+        }
         Some(key) if key.name.starts_with(config::SCHEMA_KEY_PREFIX) => FormatVersion::V4,
         Some(key) if key.name == "millrace.node.partitions.max" => FormatVersion::V5,
         Some(key) if key.since_kafka_4_4 => FormatVersion::V2,

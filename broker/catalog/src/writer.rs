@@ -1,0 +1,211 @@
+//! Writes the catalog objects that a shard is responsible for, whenever their content changes.
+//!
+//! Lives on: every shard. The metadata leader writes the topics, the leader of a Raft group its
+//! offsets, and a group coordinator its committed offsets. A late write of a deposed leader can
+//! replace newer content with older, so unchanged objects are written again from time to time.
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use cluster::{Change, ClusterShard};
+use coordinator_runtime::GroupShard;
+use futures_util::future::join_all;
+use metadata::{ImageDelta, METADATA_SHARD, MetadataRecord, RemoteRecord};
+use remote_log::{Layout, encode_object};
+use replica::{Bucket, ImageSubscriber};
+use runtime::sync::Semaphore;
+use runtime::task::{self, Class};
+use runtime::time::{Instant, sleep, timeout, wall_clock_ms};
+
+use crate::{contents, deleted_topics};
+
+/// An unchanged object is written again after this long.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(600);
+/// The pause between two rounds is at least this many times as long as building the objects took.
+const PAUSE_FACTOR: u32 = 20;
+/// Objects that a shard writes at a time.
+const WRITES_MAX: usize = 8;
+/// How long a shutdown waits for the store.
+const STOP_TIMEOUT: Duration = Duration::from_secs(2);
+/// The pause between two attempts to name the directory, and between checks for deleted topics.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The catalog tasks of one shard.
+pub struct CatalogWriter {
+    groups: Rc<GroupShard>,
+    cluster: Rc<ClusterShard>,
+    /// The size and checksum of each object that this shard wrote last, and when it did.
+    written: RefCell<BTreeMap<String, ((usize, u32), Instant)>>,
+    one_round: Semaphore,
+    topic_was_deleted: Cell<bool>,
+}
+
+/// An object whose content has changed.
+struct Update {
+    key: String,
+    digest: (usize, u32),
+    bytes: Bytes,
+}
+
+impl CatalogWriter {
+    /// The writer of the shard of `groups`. The caller subscribes it to images.
+    pub fn new(groups: &Rc<GroupShard>) -> Rc<CatalogWriter> {
+        Rc::new(CatalogWriter {
+            groups: groups.clone(),
+            cluster: groups.cluster.clone(),
+            written: RefCell::default(),
+            one_round: Semaphore::new(1),
+            topic_was_deleted: Cell::new(false),
+        })
+    }
+
+    /// Starts the background tasks, if the node has an object store.
+    pub fn start(self: &Rc<Self>) {
+        if self.cluster.replicas.node.remote_store.get().is_some() {
+            task::spawn(Class::Background, self.clone().run_write_loop()).detach();
+        }
+    }
+
+    /// Writes what has changed since the last round; part of a graceful shutdown.
+    pub async fn flush(&self) {
+        let replicas = &self.cluster.replicas;
+        let has_store = replicas.node.remote_store.get().is_some();
+        if let Some(bucket) = replicas.tiering().bucket().filter(|_| has_store) {
+            let _ = timeout(STOP_TIMEOUT, self.write_round(&bucket)).await;
+        }
+    }
+
+    async fn run_write_loop(self: Rc<Self>) {
+        let bucket = self.wait_for_directory().await;
+        let replicas = &self.cluster.replicas;
+        if replicas.id == METADATA_SHARD {
+            task::spawn(Class::Background, self.clone().run_deletion_loop(bucket.clone())).detach();
+        }
+        let config = &replicas.node.config.remote;
+        let interval = config.catalog_interval.min(config.task_interval).max(POLL_INTERVAL / 5);
+        loop {
+            let took = match replicas.checkpointer().is_settled() {
+                true => self.write_round(&bucket).await,
+                false => Duration::ZERO,
+            };
+            sleep(interval.max(took * PAUSE_FACTOR)).await;
+        }
+    }
+
+    /// The first shard that has a tiered partition names the cluster's directory.
+    async fn wait_for_directory(&self) -> Bucket {
+        let replicas = &self.cluster.replicas;
+        loop {
+            if let Some(bucket) = replicas.tiering().bucket() {
+                return bucket;
+            }
+            if !replicas.tiering().is_in_use() {
+                replicas.next_image().await;
+                continue;
+            }
+            let random = runtime::random::u64();
+            let name = self.cluster.controller().change_metadata(move |image| {
+                let directory =
+                    RemoteRecord::Directory(Layout::new_directory(&image.cluster_id, random));
+                let is_unnamed = image.remote_directory.is_none();
+                let records =
+                    Vec::from_iter(is_unnamed.then_some(MetadataRecord::Remote(directory)));
+                Change { records, response: () }
+            });
+            if !replicas.checkpointer().is_settled()
+                || name.await.is_err()
+                || replicas.tiering().bucket().is_none()
+            {
+                sleep(POLL_INTERVAL).await;
+            }
+        }
+    }
+
+    fn leads_metadata(&self) -> bool {
+        self.cluster.replicas.id == METADATA_SHARD && self.cluster.controller().leads_metadata()
+    }
+
+    /// Returns how long it took to build the objects.
+    async fn write_round(&self, bucket: &Bucket) -> Duration {
+        let _lock = self.one_round.acquire(1).await;
+        let (began, layout) = (Instant::now(), bucket.layout());
+        let (mut keys, mut updates) = (BTreeSet::new(), Vec::new());
+        // `encode` stamps the object with a time; the digest is that of the time zero.
+        let mut offer = |key: String, encode: &mut dyn FnMut(i64) -> Bytes| {
+            let unstamped = encode(0);
+            let digest = (unstamped.len(), record::crc32c(&unstamped));
+            let known = self.written.borrow().get(&key).copied();
+            if known.is_none_or(|(known, at)| known != digest || at.elapsed() >= REFRESH_INTERVAL) {
+                updates.push(Update { key: key.clone(), digest, bytes: encode(wall_clock_ms()) });
+            }
+            keys.insert(key);
+        };
+        if self.leads_metadata() {
+            let mut topics = contents::topics(&self.cluster.metadata_writer().latest()).await;
+            offer(layout.topic_catalog(), &mut |now_ms| {
+                topics.written_ms = now_ms;
+                encode_object(&topics)
+            });
+        }
+        for (group, mut offsets) in contents::offsets(&self.cluster.replicas).await {
+            offer(format!("{}/{}", layout.offset_catalogs(), group.0), &mut |now_ms| {
+                offsets.written_ms = now_ms;
+                encode_object(&offsets)
+            });
+            task::yield_if_needed().await;
+        }
+        for coordinator in self.groups.partitions() {
+            let Some(mut groups) = contents::groups(&self.groups, coordinator).await else {
+                continue;
+            };
+            offer(format!("{}/{coordinator}", layout.group_catalogs()), &mut |now_ms| {
+                groups.written_ms = now_ms;
+                encode_object(&groups)
+            });
+        }
+        // Another node writes the rest now.
+        self.written.borrow_mut().retain(|key, _| keys.contains(key));
+        let took = began.elapsed();
+        for updates in updates.chunks(WRITES_MAX) {
+            if join_all(updates.iter().map(|it| self.write(bucket, it))).await.contains(&false) {
+                break;
+            }
+        }
+        took
+    }
+
+    async fn write(&self, bucket: &Bucket, update: &Update) -> bool {
+        // A failed write may have replaced the object.
+        self.written.borrow_mut().remove(&update.key);
+        let is_written = bucket.put(&update.key, vec![update.bytes.clone()]).await.is_ok();
+        if is_written {
+            self.written.borrow_mut().insert(update.key.clone(), (update.digest, Instant::now()));
+        }
+        is_written
+    }
+
+    /// Also runs periodically: a leader may have been uploading when its topic was deleted.
+    async fn run_deletion_loop(self: Rc<Self>, bucket: Bucket) {
+        const RETRY_AFTER: Duration = Duration::from_secs(5);
+        let interval = self.cluster.replicas.node.config.remote.task_interval;
+        let mut due = Instant::now();
+        loop {
+            sleep(POLL_INTERVAL).await;
+            if self.leads_metadata() && (self.topic_was_deleted.take() || due <= Instant::now()) {
+                let is_done = deleted_topics::collect(&self.cluster, &bucket).await;
+                due = Instant::now() + if is_done { interval } else { interval.min(RETRY_AFTER) };
+            }
+        }
+    }
+}
+
+impl ImageSubscriber for CatalogWriter {
+    fn image_installed(self: Rc<Self>, delta: &ImageDelta<'_>) {
+        if delta.deleted_topics().next().is_some() {
+            self.topic_was_deleted.set(true);
+        }
+    }
+}

@@ -1,0 +1,109 @@
+//! Gives a replica that copies a partition the list of its remote segments, so that only the local
+//! tail has to be copied.
+//!
+//! Lives on: the shards that own the partition. The source's description of the partition carries
+//! a [`RemoteMark`], and the list is fetched only if the mark is newer than this replica's.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use metadata::PartitionId;
+use remote_log::{RemoteUpdate, SegmentName};
+use replica::{CopyError, Partition};
+use rpc::PeerId;
+use runtime::Mutant;
+use serde::{Deserialize, Serialize};
+use storage::log::LeaderEpochs;
+
+use crate::peer_calls::PeerCall;
+use crate::shard::ClusterShard;
+
+const CALL_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// How far a replica's remote log has advanced; zero for a partition that was never tiered.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct RemoteMark {
+    version: u64,
+    start: i64,
+}
+
+impl RemoteMark {
+    pub fn of(partition: &Partition) -> RemoteMark {
+        let state = partition.state.borrow();
+        let mark =
+            |it: &remote_log::RemoteLog| RemoteMark { version: it.version(), start: it.start() };
+        state.remote.as_deref().map(mark).unwrap_or_default()
+    }
+
+    /// Whether the partition was ever tiered.
+    pub fn is_set(self) -> bool {
+        self.version > 0
+    }
+
+    fn includes(self, other: RemoteMark) -> bool {
+        self.version >= other.version && self.start >= other.start
+    }
+}
+
+/// Asks for the remote segments after the caller's last one.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct RemoteSegments {
+    id: PartitionId,
+    last: Option<SegmentName>,
+}
+
+impl PeerCall for RemoteSegments {
+    const METHOD: u16 = 210;
+    /// With the leader epochs that begin before the local log, as `(epoch, start offset)`.
+    type Response = Option<(RemoteUpdate, Vec<(i32, i64)>)>;
+
+    async fn serve(self, shard: Rc<ClusterShard>) -> Self::Response {
+        let partition = shard.replicas.partition(self.id)?;
+        let state = partition.state.borrow();
+        let epochs = state.epochs.entries().iter().map(|it| (it.epoch, it.start_offset));
+        let epochs = epochs.take_while(|(_, start)| *start < state.log_start_offset());
+        Some((state.remote.as_ref()?.update_after(self.last), epochs.collect()))
+    }
+}
+
+/// Brings the partition's remote log up to the source's `mark`. This must precede a reset to the
+/// source's local start, whose checkpoint would otherwise record the uploaded records as deleted.
+/// Returns the leader epochs of the records that the copy leaves out.
+pub(crate) async fn copy_remote_log(
+    shard: &Rc<ClusterShard>,
+    source: PeerId,
+    partition: &Rc<Partition>,
+    mark: RemoteMark,
+) -> Result<LeaderEpochs, CopyError> {
+    let mut epochs = LeaderEpochs::default();
+    if RemoteMark::of(partition).includes(mark) || Mutant::CopyForgetsRemoteSegments.is_on() {
+        return Ok(epochs);
+    }
+    let last =
+        partition.state.borrow().remote.as_ref().and_then(|it| it.segments().back().copied());
+    let call = RemoteSegments { id: partition.id, last: last.map(|segment| segment.name) };
+    if let Some(Some((update, starts))) = shard.calls().call(source, call, CALL_TIMEOUT).await {
+        shard.replicas.tiering().adopt(partition, update);
+        starts.into_iter().for_each(|(epoch, start)| _ = epochs.assign(epoch, start));
+    }
+    // A source that has restarted since its description may know less than it did.
+    match RemoteMark::of(partition).includes(mark) && shard.replicas.still_has(partition) {
+        true => Ok(epochs),
+        false => Err(CopyError::Invalid("the source did not send its remote segments".to_owned())),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use metadata::TopicId;
+
+    use super::*;
+    use crate::messages::encode;
+
+    #[test]
+    fn the_mark_and_the_call_have_the_bytes_of_version_5() {
+        assert_eq!(encode(&RemoteMark { version: 3, start: 4 }), [3, 8][..]);
+        let id = PartitionId { topic: TopicId([b'T'; 16]), index: 1 };
+        assert_eq!(encode(&RemoteSegments { id, last: None }), b"TTTTTTTTTTTTTTTT\x02\0"[..]);
+    }
+}

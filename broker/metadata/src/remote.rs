@@ -1,0 +1,19 @@
+//! The metadata of tiered storage. The remote segments themselves are listed by their partitions.
+
+use serde::{Deserialize, Serialize};
+
+use crate::image::Image;
+
+/// A change of the cluster's tiered storage.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RemoteRecord {
+    /// Names the cluster's directory in the object store. The first name stays for good.
+    Directory(String),
+}
+
+impl RemoteRecord {
+    pub(crate) fn apply_to(&self, image: &mut Image) {
+        let RemoteRecord::Directory(name) = self;
+        image.remote_directory.get_or_insert_with(|| name.as_str().into());
+    }
+}

@@ -1,0 +1,87 @@
+//! Proposes changes of a partition's remote log on its leader, and applies them on every replica.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use remote_log::{RemoteChange, RemoteUpdate};
+use runtime::time::sleep;
+
+use super::tiering::Tiering;
+use crate::entry::ItemKind;
+use crate::shard::Partition;
+
+/// How often a leader checks whether its proposal is decided.
+const POLL_INTERVAL: Duration = Duration::from_millis(if cfg!(simulation) { 50 } else { 2 });
+
+impl Tiering<'_> {
+    /// Applies the body of a committed item.
+    pub(crate) fn apply(self, partition: &Rc<Partition>, body: &[u8]) {
+        let change = postcard::from_bytes(body)
+            .unwrap_or_else(|e| panic!("remote change of {:?}: {e}", partition.id));
+        let released = partition.state.borrow_mut().remote.get_or_insert_default().apply(change);
+        if let Some(offset) = released {
+            self.release_local(partition, offset);
+        }
+        self.track(&partition.state.borrow());
+    }
+
+    /// Gives up the local records before `offset`; the retention task deletes their segments.
+    pub(super) fn release_local(self, partition: &Partition, offset: i64) {
+        let mut state = partition.state.borrow_mut();
+        if state.advance_log_start(offset) {
+            partition.log.delete_before(state.log_start_offset());
+            self.shard.retention.log_start_moved(partition.id);
+        }
+    }
+
+    /// Adopts the remote log of a replica that is ahead. Returns false if the update no longer fits.
+    pub fn adopt(self, partition: &Rc<Partition>, update: RemoteUpdate) -> bool {
+        let fits = partition.state.borrow_mut().remote.get_or_insert_default().adopt(update);
+        self.track(&partition.state.borrow());
+        fits
+    }
+
+    /// Appends a change to the Raft log. Returns false if that is not possible now.
+    pub(super) fn propose(self, partition: &Rc<Partition>, change: RemoteChange) -> bool {
+        let body = postcard::to_allocvec(&change).expect("a change has serializable types");
+        self.shard.still_has(partition)
+            && self.shard.log_start().propose_item(partition, ItemKind::Remote, &body) == Ok(true)
+    }
+
+    /// Proposes the change that `make` builds from the next version and the log start offset, and
+    /// returns whether it was committed. The result is false if the leader epoch has ended, even
+    /// though the next leader may commit the change.
+    ///
+    /// There is no timeout: until the proposal is decided, its objects must not be collected.
+    pub(super) async fn commit(
+        self,
+        partition: &Rc<Partition>,
+        leader_epoch: i32,
+        make: impl Fn(u64, i64) -> RemoteChange,
+    ) -> bool {
+        let mut proposed = None;
+        while self.leads_in(partition, leader_epoch) {
+            let (version, log_start) = {
+                let state = partition.state.borrow();
+                // A deletion that is ahead of this change in the Raft log is not applied yet.
+                (state.remote_version(), state.earliest_offset().max(state.proposed_log_start))
+            };
+            match proposed {
+                Some(proposed) if version >= proposed => return true,
+                Some(_) => {}
+                None if self.propose(partition, make(version + 1, log_start)) => {
+                    proposed = Some(version + 1);
+                }
+                None => {}
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+        false
+    }
+
+    /// Whether this shard still leads the partition in that epoch.
+    pub(super) fn leads_in(self, partition: &Rc<Partition>, leader_epoch: i32) -> bool {
+        let state = partition.state.borrow();
+        state.leads && state.leader_epoch == leader_epoch && self.shard.still_has(partition)
+    }
+}

@@ -1,0 +1,39 @@
+//! Tiered storage (KIP-405): leaders upload closed segments, and every replica reads them back.
+//!
+//! Lives on: the shard that owns the partition. `PartitionState::log_start_offset` remains the
+//! start of the *local* log, so recovery, catch-up and repair see an uploaded prefix as they see a
+//! deleted one. Clients see `PartitionState::earliest_offset`.
+//!
+//! Invariants:
+//! - Only committed entries change the list of remote segments and move the local start, so
+//!   `earliest <= local start <= end of the remote segments` holds on every replica.
+//! - A segment is proposed only after all its objects are in the bucket.
+//! - Only records below the last stable offset are uploaded.
+//! - No lock that a request or a checkpoint needs is held while the store is awaited.
+//!
+//! | file | job |
+//! |---|---|
+//! | `changes.rs` | proposes and applies changes of it |
+//! | `scheduler.rs` | checks the tiered partitions and runs their jobs |
+//! | `retention.rs` | local and overall retention |
+//! | `upload.rs` | uploads one segment |
+//! | `collect.rs` | deletes expired segments and orphans from the bucket |
+//! | `bucket.rs` | requests to the store, with their metrics and log lines |
+//! | `cache.rs`, `loader.rs` | the cache of indexes and blocks, and read-ahead |
+//! | `read.rs`, `lookup.rs` | Fetch and ListOffsets |
+
+mod bucket;
+mod cache;
+mod changes;
+mod collect;
+mod loader;
+mod lookup;
+mod read;
+mod retention;
+mod scheduler;
+mod tiering;
+mod upload;
+
+pub use bucket::Bucket;
+pub use tiering::Tiering;
+pub(crate) use tiering::TieringState;

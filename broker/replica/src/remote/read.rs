@@ -1,0 +1,148 @@
+//! Serves a fetch from remote segments.
+//!
+//! A read never waits for the store. It returns what is cached and starts loading the rest, so a
+//! slow store cannot delay the other partitions of a fetch. A store that fails is treated like a
+//! slow one: the consumer gets no records and no error.
+
+use bytes::Bytes;
+use metadata::PartitionId;
+use remote_log::{Aborted, RemoteLog};
+use storage::log::{AbortedTransaction, ReadBatches, ReadRequest};
+
+use super::cache::{Miss, Need};
+use super::tiering::Tiering;
+use crate::read::{Read, ReadError, ReadLimits, ReadPart, diverging, empty_read};
+use crate::read_budget::ReadBudget;
+use crate::stored_read::StoredRead;
+
+/// A smaller fraction of a block is copied, so that a response does not keep the block in memory.
+const SHARED_FRACTION_MIN: usize = 8;
+
+impl Tiering<'_> {
+    /// Reads a partition whose local read `failed` because its records are deleted or corrupt.
+    /// Returns that error unless the offset is in a remote segment.
+    pub(crate) fn read(
+        self,
+        part: &ReadPart,
+        budget: ReadBudget,
+        limits: &ReadLimits,
+        failed: ReadError,
+    ) -> Result<Read, ReadError> {
+        let partition = self.shard.partition(part.partition).ok_or(failed)?;
+        let (state, offset) = (partition.state.borrow(), part.offset.0);
+        let remote = state.remote_segments().filter(|it| offset >= it.start()).ok_or(failed)?;
+        diverging(&state, part)?;
+        let (Some(_), Some(remote_end)) = (remote.find(offset), remote.end()) else {
+            // A follower that is short of space learns the local start before the upload.
+            let is_retained = offset < state.log_start_offset();
+            return Err(if is_retained { ReadError::NotAvailable } else { failed });
+        };
+        let bytes_max = part.bytes_max.ok_or(ReadError::NegativeLimit)?.min(budget.bytes_left());
+        let mut read = Read { has_more: true, ..empty_read(&state) };
+        if !budget.reads_files() {
+            return Ok(Read { is_deferred: true, ..read });
+        }
+        let offset_end = remote_end.min(read.high_watermark.0);
+        let mut cold = ColdRead {
+            tiering: self,
+            id: part.partition,
+            remote,
+            // Uploaded records that are still local are not loaded ahead.
+            ahead_end: state.log_start_offset(),
+            aborted: limits.read_committed.then(Vec::new),
+        };
+        let min_one_batch = budget.is_empty();
+        let mut request = ReadRequest { offset, bytes_max, min_one_batch, offset_end };
+        while request.offset < offset_end && (request.bytes_max > 0 || request.min_one_batch) {
+            let records = match cold.read_records(request) {
+                Ok(records) => records,
+                Err(_) if read.bytes > 0 => break,
+                Err(Miss::Corrupt) => return Err(ReadError::Corrupt),
+                Err(Miss::Missing) => return Err(ReadError::Storage),
+                Err(Miss::Pending | Miss::Failed) => return Ok(Read { is_loading: true, ..read }),
+            };
+            let last = records.last().and_then(|bytes| record::batches(bytes).last()?.ok());
+            let Some(offset) = last.map(|batch| batch.header.next_offset()) else { break };
+            read.bytes += records.iter().map(Bytes::len).sum::<usize>();
+            read.records.extend(records);
+            let bytes_max = bytes_max.saturating_sub(read.bytes);
+            request = ReadRequest { offset, bytes_max, min_one_batch: false, offset_end };
+        }
+        let mut aborted = cold.aborted.unwrap_or_default();
+        aborted.retain(|it| it.first_offset < request.offset && it.last_offset >= offset);
+        aborted.sort_unstable_by_key(|it| it.last_offset);
+        aborted.dedup();
+        read.aborted = aborted.into_iter().map(to_local).collect();
+        if read.bytes > bytes_max {
+            self.shard.node.memory.note_batch(read.bytes);
+        }
+        partition.load.count_out(read.bytes);
+        Ok(read)
+    }
+}
+
+fn to_local(aborted: Aborted) -> AbortedTransaction {
+    let Aborted { producer_id, first_offset, last_offset, last_stable_offset } = aborted;
+    AbortedTransaction { producer_id, first_offset, last_offset, last_stable_offset }
+}
+
+struct ColdRead<'a> {
+    tiering: Tiering<'a>,
+    id: PartitionId,
+    remote: &'a RemoteLog,
+    ahead_end: i64,
+    /// With `read_committed`, the aborted transactions that overlap what was read.
+    aborted: Option<Vec<Aborted>>,
+}
+
+impl ColdRead<'_> {
+    /// The next batches that have records.
+    fn read_records(&mut self, request: ReadRequest) -> Result<Vec<Bytes>, Miss> {
+        let mut stored = StoredRead::new(request);
+        while let Some(next) = stored.next_request() {
+            stored.accept(&self.read_block(next)?);
+        }
+        Ok(stored.finish())
+    }
+
+    /// The batches of one block that `request` selects.
+    fn read_block(&mut self, request: ReadRequest) -> Result<ReadBatches, Miss> {
+        let (tiering, id) = (self.tiering, self.id);
+        let segment = self.remote.find(request.offset).ok_or(Miss::Missing)?;
+        let index = tiering.index(id, segment, Need::Awaited)?;
+        let nth = index.block_of(request.offset);
+        let (found, end) =
+            (tiering.block(id, &index, nth, Need::Awaited, 1), index.blocks[nth].end_offset);
+        tiering.read_ahead(id, self.remote, end..self.ahead_end, found.depth);
+        let read = select(&found.value?, request);
+        if read.next_offset >= end {
+            tiering.mark_consumed(id, &index, nth);
+        }
+        if let Some(aborted) = &mut self.aborted {
+            aborted.extend(index.aborted_in(request.offset..read.next_offset));
+        }
+        Ok(read)
+    }
+}
+
+fn select(block: &Bytes, request: ReadRequest) -> ReadBatches {
+    let (mut range, mut next_offset) = (0..0, request.offset);
+    for header in record::batches(block).map_while(Result::ok).map(|batch| batch.header) {
+        if range.is_empty() && header.last_offset() < request.offset {
+            range = range.end + header.size..range.end + header.size;
+            continue;
+        }
+        let fits = range.len() + header.size <= request.bytes_max;
+        if !(fits || range.is_empty() && request.min_one_batch)
+            || header.base_offset >= request.offset_end
+        {
+            break;
+        }
+        (range.end, next_offset) = (range.end + header.size, header.next_offset());
+    }
+    let bytes = match range.len() < block.len() / SHARED_FRACTION_MIN {
+        true => Bytes::copy_from_slice(&block[range]),
+        false => block.slice(range),
+    };
+    ReadBatches { bytes, next_offset }
+}

@@ -1,0 +1,112 @@
+//! Retention of tiered partitions, decided by the leader from the list of remote segments.
+//!
+//! The overall limits apply to the remote segments first. Once none is left, `crate::retention`
+//! applies them to the local ones. The local limits release only what is uploaded.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use config::TopicConfig;
+use remote_log::{RemoteChange, RemoteSegment};
+use storage::log::{ActiveState, Backlog};
+
+use super::tiering::Tiering;
+use crate::shard::Partition;
+
+/// A time and a size; below zero, no limit.
+#[derive(Clone, Copy)]
+struct Limits {
+    ms: i64,
+    bytes: i64,
+}
+
+impl Limits {
+    /// The end of the last of the oldest `segments` that are beyond the limits, in a log of
+    /// `bytes`. As in Kafka, a segment stays if the log would be below the size limit without it.
+    fn expired_until<'a>(
+        self,
+        segments: impl Iterator<Item = &'a RemoteSegment>,
+        mut bytes: u64,
+        now_ms: i64,
+    ) -> Option<i64> {
+        let is_expired = |segment: &&RemoteSegment| {
+            bytes = bytes.saturating_sub(segment.bytes.into());
+            u64::try_from(self.bytes).is_ok_and(|limit| bytes >= limit)
+                || (self.ms >= 0 && now_ms.saturating_sub(segment.largest_ms) > self.ms)
+        };
+        segments.take_while(is_expired).last().map(|last| last.name.end_offset)
+    }
+}
+
+impl Tiering<'_> {
+    /// Proposes the log start offset and the local start that the topic's limits call for.
+    pub(super) fn apply_retention(self, partition: &Rc<Partition>, backlog: &Backlog) {
+        let (now_ms, state) = (self.shard.clock_ms(), partition.state.borrow());
+        let (Some(remote), config) = (state.remote_segments(), &state.config) else { return };
+        let total = Limits { ms: config.retention_ms, bytes: config.retention_bytes };
+        let expired = total
+            .expired_until(remote.segments().iter(), remote.bytes() + backlog.later_bytes, now_ms)
+            .filter(|to| config.cleanup_policy.delete && *to > state.proposed_log_start);
+        let tiering = config.tiering;
+        let local = Limits { ms: tiering.local_retention_ms, bytes: tiering.local_retention_bytes };
+        let in_both = remote.segments_from(state.log_start_offset());
+        let bytes = in_both.clone().map(|it| u64::from(it.bytes)).sum::<u64>();
+        let released = local.expired_until(in_both, bytes + backlog.later_bytes, now_ms);
+        // Without a store, this node could not read the records back.
+        let may_release = tiering.is_enabled && self.shard.node.remote_store.get().is_some();
+        drop(state);
+        if let Some(to) = expired {
+            let _ = self.shard.log_start().propose_log_start(partition, to);
+        }
+        if let Some(to) = released.filter(|_| may_release) {
+            self.propose(partition, RemoteChange::LocalStart(to));
+        }
+    }
+}
+
+/// Whether to close an active segment so that it can be uploaded. An append would roll it by size
+/// or age, so this concerns partitions that have been `idle` for a while. Records with old
+/// timestamps must not cause a segment per check.
+pub(super) fn is_roll_due(
+    config: &TopicConfig,
+    active: &ActiveState,
+    idle: Duration,
+    check_interval: Duration,
+    now_ms: i64,
+) -> bool {
+    let has_passed = |limit_ms: i64, timestamp: i64| {
+        let since = if timestamp >= 0 { timestamp } else { active.created_ms };
+        u64::try_from(limit_ms)
+            .is_ok_and(|ms| idle >= check_interval.min(Duration::from_millis(ms)))
+            && now_ms.saturating_sub(since) > limit_ms
+    };
+    let tiering = config.tiering;
+    active.log_bytes > 0
+        && !idle.is_zero()
+        && (tiering.local_retention_bytes == 0
+            || has_passed(tiering.local_retention_ms, active.max_timestamp.timestamp)
+            || has_passed(config.segment_ms, active.first_timestamp))
+}
+
+#[cfg(test)]
+mod tests {
+    use remote_log::SegmentName;
+
+    use super::*;
+
+    #[test]
+    fn the_oldest_segments_expire_by_size_or_by_time() {
+        let segment = |(nth, largest_ms): (i64, i64)| RemoteSegment {
+            name: SegmentName { base_offset: nth, end_offset: nth + 1, leader_epoch: 0, id: 0 },
+            bytes: 100,
+            index_bytes: 0,
+            max_timestamp: largest_ms,
+            largest_ms,
+        };
+        let segments = [(0, 10), (1, 50), (2, 20)].map(segment);
+        let until = |ms, bytes| Limits { ms, bytes }.expired_until(segments.iter(), 350, 100);
+        assert_eq!([until(-1, -1), until(90, -1), until(-1, 251)], [None; 3]);
+        assert_eq!([until(-1, 250), until(-1, 150), until(-1, 0)], [1, 2, 3].map(Some));
+        assert_eq!([until(60, -1), until(60, 150)], [1, 3].map(Some), "a young segment blocks");
+    }
+}

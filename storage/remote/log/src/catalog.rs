@@ -1,0 +1,94 @@
+//! What a cluster keeps in the bucket besides records, so that it can be restored from there.
+//!
+//! Brokers only write these objects. Each is replaced as a whole when its content changes.
+
+use serde::{Deserialize, Serialize};
+
+use crate::layout::TopicId;
+
+/// Config keys with their values.
+pub type Settings = Vec<(String, String)>;
+
+/// The topics and configs of a cluster.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TopicCatalog {
+    /// The cluster's id.
+    pub cluster_id: String,
+    /// All topics except the internal ones.
+    pub topics: Vec<CatalogTopic>,
+    /// The values of topic keys that a topic without overrides inherits from the brokers.
+    pub topic_defaults: Settings,
+    /// The overrides of each group that has any.
+    pub group_configs: Vec<(String, Settings)>,
+    /// When it was written.
+    pub written_ms: i64,
+}
+
+/// A topic, tiered or not.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CatalogTopic {
+    /// Its id.
+    pub id: TopicId,
+    /// Its name.
+    pub name: String,
+    /// The number of its partitions.
+    pub partitions: i32,
+    /// The number of replicas of its first partition.
+    pub replication_factor: i16,
+    /// Its overrides.
+    pub configs: Settings,
+}
+
+/// The offsets of the partitions of one Raft group.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OffsetCatalog {
+    /// The partitions that have ever held records.
+    pub partitions: Vec<PartitionOffsets>,
+    /// When it was written.
+    pub written_ms: i64,
+}
+
+/// The range of a partition. Both offsets only grow, so the largest that any catalog has is the
+/// newest.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PartitionOffsets {
+    /// The topic.
+    pub topic: TopicId,
+    /// The partition's index.
+    pub index: i32,
+    /// The log start offset that clients see.
+    pub start_offset: i64,
+    /// The high watermark.
+    pub end_offset: i64,
+}
+
+/// The groups of one partition of `__consumer_offsets`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GroupCatalog {
+    /// The groups that have committed offsets.
+    pub groups: Vec<CatalogGroup>,
+    /// When it was written.
+    pub written_ms: i64,
+}
+
+/// A group with its committed offsets.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CatalogGroup {
+    /// The group's id.
+    pub id: String,
+    /// By topic and partition.
+    pub offsets: Vec<CatalogOffset>,
+}
+
+/// A committed offset.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CatalogOffset {
+    /// The topic.
+    pub topic: TopicId,
+    /// The partition's index.
+    pub index: i32,
+    /// The next offset to consume.
+    pub offset: i64,
+    /// The text that the client committed with it.
+    pub metadata: String,
+}

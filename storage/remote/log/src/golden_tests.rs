@@ -1,0 +1,78 @@
+//! The bytes of format version 5. A change here breaks buckets and data directories.
+
+use crate::*;
+
+const NAME: SegmentName = SegmentName { base_offset: 1, end_offset: 2, leader_epoch: 3, id: 4 };
+const SEGMENT: RemoteSegment =
+    RemoteSegment { name: NAME, bytes: 5, index_bytes: 6, max_timestamp: -1, largest_ms: 7 };
+const TOPIC: TopicId = [b'T'; 16];
+
+/// The body of an object, after checking its header.
+fn body(object: &impl serde::Serialize) -> Vec<u8> {
+    let bytes = encode_object(object);
+    assert_eq!(bytes[..8], *b"MRTS\x01\0\0\0");
+    assert_eq!(bytes[8..12], record::crc32c(&bytes[12..]).to_le_bytes());
+    bytes[12..].to_vec()
+}
+
+#[test]
+fn replicated_state_has_the_bytes_of_version_5() {
+    let add = RemoteChange::Add { version: 1, log_start: 1, segment: SEGMENT };
+    assert_eq!(body(&add), [0, 1, 2, 2, 4, 6, 4, 5, 6, 1, 14]);
+    assert_eq!(body(&RemoteChange::Clear { version: 9 }), [1, 9]);
+    assert_eq!(body(&RemoteChange::LocalStart(9)), [2, 18]);
+    let mut log = RemoteLog::default();
+    log.apply(add);
+    assert_eq!(body(&log), [1, 2, 5, 1, 2, 4, 6, 4, 5, 6, 1, 14]);
+    assert_eq!(body(&log.update_after(Some(NAME))), [1, 2, 1, 2, 4, 6, 4, 0]);
+}
+
+#[test]
+fn objects_have_the_bytes_of_version_5() {
+    let block = Block { end_offset: 2, max_timestamp: 3, part: 4, position: 5, bytes: 6, crc: 7 };
+    let aborted =
+        Aborted { producer_id: 1, first_offset: 2, last_offset: 3, last_stable_offset: 4 };
+    let (blocks, aborted, epochs) = (vec![block], vec![aborted], vec![(1, 2)]);
+    let index = SegmentIndex { name: NAME, blocks, aborted, epochs };
+    assert_eq!(body(&index), [2, 4, 6, 4, 1, 4, 6, 4, 5, 6, 7, 1, 2, 4, 6, 8, 1, 2, 4]);
+
+    let settings = || vec![("k".to_owned(), "v".to_owned())];
+    let (name, configs) = ("t".to_owned(), settings());
+    let topics = TopicCatalog {
+        cluster_id: "c".to_owned(),
+        topics: vec![CatalogTopic {
+            id: TOPIC,
+            name,
+            partitions: 1,
+            replication_factor: 3,
+            configs,
+        }],
+        topic_defaults: Vec::new(),
+        group_configs: vec![("g".to_owned(), settings())],
+        written_ms: 1,
+    };
+    let golden =
+        b"\x01c\x01TTTTTTTTTTTTTTTT\x01t\x02\x06\x01\x01k\x01v\0\x01\x01g\x01\x01k\x01v\x02";
+    assert_eq!(body(&topics), golden);
+
+    let offsets = PartitionOffsets { topic: TOPIC, index: 1, start_offset: 2, end_offset: 3 };
+    let offsets = OffsetCatalog { partitions: vec![offsets], written_ms: 1 };
+    assert_eq!(body(&offsets), b"\x01TTTTTTTTTTTTTTTT\x02\x04\x06\x02");
+
+    let offset = CatalogOffset { topic: TOPIC, index: 1, offset: 2, metadata: "m".to_owned() };
+    let groups = vec![CatalogGroup { id: "g".to_owned(), offsets: vec![offset] }];
+    let golden = b"\x01\x01g\x01TTTTTTTTTTTTTTTT\x02\x04\x01m\x02";
+    assert_eq!(body(&GroupCatalog { groups, written_ms: 1 }), golden);
+}
+
+#[test]
+fn keys_have_the_form_of_version_5() {
+    let directory = Layout::new_directory("a/../b", 255);
+    assert_eq!(directory, "cluster-a____b-00000000000000ff");
+    let partition = Layout("c").partition(TOPIC, 7);
+    assert_eq!(partition, "c/segments/54545454545454545454545454545454/7");
+    let name = "00000000000000000001-00000000000000000002-3-0000000000000004";
+    assert_eq!(NAME.part_key("p", 12), format!("p/{name}/00012.log"));
+    assert_eq!((SegmentName::parse(name), SegmentName::parse("1-2-3-4")), (Some(NAME), None));
+    assert_eq!(Layout::parse_topic(&"54".repeat(16)), Some(TOPIC));
+}

@@ -1,0 +1,84 @@
+//! The keys of one cluster's objects.
+//!
+//! A cluster reads, writes and deletes only below its own directory. No key contains a name that
+//! a client chose.
+
+use std::fmt::Write;
+
+use crate::segment::SegmentName;
+
+/// The 16 bytes of a topic id.
+pub type TopicId = [u8; 16];
+
+/// Characters of the cluster id that go into the name of its directory.
+const CLUSTER_ID_CHARS_MAX: usize = 64;
+
+/// The directory of a cluster in the bucket.
+#[derive(Clone, Copy, Debug)]
+pub struct Layout<'a>(pub &'a str);
+
+impl Layout<'_> {
+    /// A name for the directory of a new cluster. The cluster id alone would not do: container
+    /// images and copied files give many clusters the same one.
+    pub fn new_directory(cluster_id: &str, random: u64) -> String {
+        let safe = |c: char| if c.is_ascii_alphanumeric() || c == '-' { c } else { '_' };
+        let id: String = cluster_id.chars().take(CLUSTER_ID_CHARS_MAX).map(safe).collect();
+        format!("cluster-{id}-{random:016x}")
+    }
+
+    /// The key of the [`TopicCatalog`](crate::TopicCatalog).
+    pub fn topic_catalog(self) -> String {
+        format!("{}/catalog/topics", self.0)
+    }
+
+    /// The directory with one [`GroupCatalog`](crate::GroupCatalog) per partition of
+    /// `__consumer_offsets`.
+    pub fn group_catalogs(self) -> String {
+        format!("{}/catalog/groups", self.0)
+    }
+
+    /// The directory with one [`OffsetCatalog`](crate::OffsetCatalog) per Raft group.
+    pub fn offset_catalogs(self) -> String {
+        format!("{}/catalog/offsets", self.0)
+    }
+
+    /// The directory with one directory per topic.
+    pub fn topics(self) -> String {
+        format!("{}/segments", self.0)
+    }
+
+    /// The directory of a topic.
+    pub fn topic(self, topic: TopicId) -> String {
+        format!("{}/segments/{:032x}", self.0, u128::from_be_bytes(topic))
+    }
+
+    /// The topic of an entry of [`Layout::topics`].
+    pub fn parse_topic(name: &str) -> Option<TopicId> {
+        let id = u128::from_str_radix(name, 16).ok()?;
+        (format!("{id:032x}") == name).then(|| id.to_be_bytes())
+    }
+
+    /// The directory of a partition, with one directory per segment.
+    pub fn partition(self, topic: TopicId, index: i32) -> String {
+        let mut dir = self.topic(topic);
+        let _ = write!(dir, "/{index}");
+        dir
+    }
+}
+
+impl SegmentName {
+    /// The segment's directory, given that of its partition.
+    pub fn dir(&self, partition: &str) -> String {
+        format!("{partition}/{self}")
+    }
+
+    /// The key of its index.
+    pub fn index_key(&self, partition: &str) -> String {
+        format!("{partition}/{self}/index")
+    }
+
+    /// The key of one of its parts.
+    pub fn part_key(&self, partition: &str, part: u32) -> String {
+        format!("{partition}/{self}/{part:05}.log")
+    }
+}

@@ -1,0 +1,26 @@
+//! The remote part of partition logs (KIP-405): its replicated state, the objects in the bucket,
+//! and the interface to the object store. No I/O.
+//!
+//! `storage/FORMAT.md` specifies the objects.
+#![forbid(unsafe_code)]
+
+mod catalog;
+mod envelope;
+#[cfg(test)]
+mod golden_tests;
+mod index;
+mod layout;
+mod segment;
+mod state;
+mod store;
+
+pub use catalog::{
+    CatalogGroup, CatalogOffset, CatalogTopic, GroupCatalog, OffsetCatalog, PartitionOffsets,
+    Settings, TopicCatalog,
+};
+pub use envelope::{CorruptObject, decode_object, encode_object};
+pub use index::{Aborted, Block, SegmentIndex};
+pub use layout::{Layout, TopicId};
+pub use segment::{RemoteSegment, SegmentName};
+pub use state::{RemoteChange, RemoteLog, RemoteUpdate};
+pub use store::{ObjectStore, Response, StoreError};
