@@ -214,6 +214,22 @@ pub const ALL: &[MutantSpec] = &[
     .with(&[Feature::Transactions]),
     in_cluster(Mutant::UnstableOffsetsFetched, "OffsetFetch ignores require_stable")
         .with(&[Feature::Transactions]),
+    in_cluster(
+        Mutant::DeleteBeforeUploadCommits,
+        "local records are deleted even if their upload failed",
+    )
+    .with(&[Feature::Tiered]),
+    in_cluster(
+        Mutant::CopyForgetsRemoteSegments,
+        "a copy of a partition omits its remote segments",
+    )
+    .with(&[Feature::Tiered, Feature::LaggingReplica, Feature::Watermarks]),
+    in_cluster(Mutant::AbortsNotUploaded, "remote segments list no aborted transactions")
+        .with(&[Feature::Tiered, Feature::Transactions]),
+    in_cluster(Mutant::RemoteChecksumIgnored, "blocks from the object store are not verified")
+        .with(&[Feature::Tiered]),
+    in_cluster(Mutant::RemoteOrphansStay, "the objects of interrupted uploads are not deleted")
+        .with(&[Feature::Tiered]),
 ];
 
 /// The result of hunting a mutant.

@@ -113,7 +113,8 @@ impl Client {
     }
 
     pub async fn create_topic(&mut self, name: &str, topic: Topic) -> Result<(), String> {
-        let configs = TopicKind::of(name).configs(&self.cluster.plan, topic);
+        let mut configs = TopicKind::of(name).configs(&self.cluster.plan, topic);
+        configs.extend(super::tiered::configs(&self.cluster.plan, name));
         let config = |(name, value): (&str, String)| {
             CreatableTopicConfig::default().with_name(text(name)).with_value(Some(text(&value)))
         };
@@ -131,6 +132,12 @@ impl Client {
                 Err(Some(ErrorCode::TopicAlreadyExists)) => return Ok(()),
                 // Not all nodes are registered yet.
                 Err(Some(ErrorCode::InvalidReplicationFactor)) => sleep(RETRY_PAUSE).await,
+                // The format version is not finalized yet.
+                Err(Some(ErrorCode::InvalidConfig))
+                    if super::tiered::is_tiered(&self.cluster.plan, name) =>
+                {
+                    sleep(RETRY_PAUSE).await
+                }
                 Err(error) => return Err(format!("topic {name} was not created: {error:?}")),
             }
         }

@@ -5,8 +5,9 @@
 
 use super::client::Client;
 use super::features::Feature;
-use super::partition_view::{EARLIEST, PartitionView};
+use super::partition_view::PartitionView;
 use super::stored::{self, Stored};
+use super::tiered::{self, EARLIEST_LOCAL};
 use super::topic_kind::TopicKind;
 use super::{Cluster, TopicPartition, faults, isr, retention};
 use crate::shared::RETRY_PAUSE;
@@ -72,7 +73,7 @@ async fn describe(cluster: &Rc<Cluster>) -> Vec<Partition> {
     for at in all {
         partitions.push(loop {
             let view = PartitionView::from_leader(&mut client, &at).await;
-            if let Some(log_start) = view.offset(&mut client, &at, EARLIEST).await {
+            if let Some(log_start) = view.offset(&mut client, &at, EARLIEST_LOCAL).await {
                 break Partition { at, replicas: view.replicas, log_start };
             }
             client.forget_leaders();
@@ -120,6 +121,9 @@ fn defect(cluster: &Cluster, partition: &Partition, node: usize, extent: Extent)
     let may_have_expired = extent == Extent::All
         && kind == TopicKind::Retained
         && retention::allows(&cluster.plan, written, first_stored);
+    // So does local retention, which the check of the bucket covers.
+    let may_have_expired =
+        may_have_expired || extent == Extent::All && tiered::is_tiered(&cluster.plan, &at.0);
     let start = partition.log_start.max(if may_have_expired { first_stored } else { 0 });
     let records = written.batches.iter().flat_map(|batch| (batch.base_offset..).zip(&batch.values));
     let mut expected = records.filter(|(offset, _)| (start..end).contains(offset));

@@ -183,6 +183,9 @@ impl Reader {
             Some(ErrorCode::CorruptMessage) if cluster.may_be_corrupt() => {
                 cluster.mark("a fetch of corrupt records was rejected");
             }
+            Some(ErrorCode::CorruptMessage) if super::tiered::may_corrupt(&cluster, at) => {
+                cluster.mark("a corrupt response of the object store was detected");
+            }
             Some(ErrorCode::FencedLeaderEpoch | ErrorCode::UnknownLeaderEpoch) => {
                 cluster.mark("a fetch with a different leader epoch was rejected");
             }

@@ -55,6 +55,8 @@ pub enum Feature {
     Link,
     /// Two or three drives on each node, with moves, outages and a replacement
     Drives,
+    /// Topics are tiered to an object store that delays, fails and loses responses
+    Tiered,
     /// Check: partitions with a healthy majority accept writes during faults
     Progress,
     /// Check: members of the ISR have the acknowledged records
@@ -83,6 +85,7 @@ impl Feature {
             Feature::Balancing => 20,
             Feature::RelayedLeaders => 25,
             Feature::Link => 25,
+            Feature::Tiered => 25,
             Feature::SmallVolume => 5,
         }
     }

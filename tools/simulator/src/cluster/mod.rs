@@ -45,6 +45,7 @@ mod run;
 mod share;
 mod stored;
 mod topic_copy;
+mod tiered;
 mod topic_kind;
 mod transactional;
 mod transactions;

@@ -241,6 +241,10 @@ impl Plan {
                 self.rounds = self.rounds.max(2);
             }
         }
+        if self.has(Feature::Tiered) {
+            // Only flushed segments are uploaded.
+            self.checkpoint_ms = self.checkpoint_ms.min(2_000);
+        }
         if self.has(Feature::BitRot) {
             // Only flushed segments can be corrupted.
             self.checkpoint_ms = self.checkpoint_ms.min(2_000);
@@ -451,7 +455,13 @@ impl Plan {
             properties.push(("millrace.replica.lag.max.bytes", lag_bytes));
             properties.push(("replica.lag.time.max.ms", REPLICA_LAG_MAX.as_millis() as u64));
         }
+        let tiered = self.has(Feature::Tiered).then(|| super::tiered::PROPERTIES.to_owned());
         let access = self.has(Feature::Access).then(|| super::access::PROPERTIES.to_owned());
-        properties.iter().map(|(key, value)| format!("{key}={value}\n")).chain(access).collect()
+        properties
+            .iter()
+            .map(|(key, value)| format!("{key}={value}\n"))
+            .chain(access)
+            .chain(tiered)
+            .collect()
     }
 }

@@ -44,7 +44,10 @@ pub async fn one_replica_rots(cluster: &Rc<Cluster>) -> Result<(), String> {
     sleep(Duration::from_millis(below(8_000))).await;
     liveness::read_everything(cluster).await?;
     // Records before the log start offset are never read, so their corruption goes undetected.
-    if !was_corrupted || cluster.may_be_trimmed(&at) {
+    if !was_corrupted
+        || cluster.may_be_trimmed(&at)
+        || super::tiered::is_tiered(&cluster.plan, &at.0)
+    {
         return Ok(());
     }
     let repaired = async {

@@ -71,6 +71,7 @@ pub struct Cluster {
     pub(super) ledger: RefCell<Ledger>,
     pub(super) commits: RefCell<Commits>,
     pub(super) lasting: Lasting,
+    pub(super) store: super::tiered::Store,
     /// Notified when a batch is acknowledged, with the node that acknowledged it.
     pub(super) acknowledgement: Notify,
     pub(super) acknowledged_by: Cell<usize>,
@@ -166,6 +167,7 @@ fn form(seed: u64, features: Features) -> (Rc<Cluster>, Rc<RefCell<u64>>) {
         ledger: RefCell::default(),
         commits: RefCell::default(),
         lasting: Lasting::default(),
+        store: Default::default(),
         acknowledgement: Notify::new(),
         acknowledged_by: Cell::default(),
         violations,
@@ -254,6 +256,7 @@ async fn live(cluster: Rc<Cluster>) -> Result<(), String> {
     liveness::rolling_restart(&cluster).await?;
     liveness::nodes_agree(&cluster).await?;
     access::check(&cluster, &access).await?;
+    super::tiered::check(&cluster).await?;
     drop(watermark_monitors);
     complete::check(&cluster).await?;
     replicas::are_the_same(&cluster);
@@ -387,6 +390,9 @@ impl Cluster {
         let context = NodeContext::new(config, shards, |_| ());
         if self.has(Feature::RelayedLeaders) {
             context.relay_nodes_min.store(0, std::sync::atomic::Ordering::Relaxed);
+        }
+        if self.has(Feature::Tiered) {
+            let _ = context.remote_store.set(Arc::new(self.store.clone()));
         }
         self.incarnations.borrow_mut()[index] = Some(context.clone());
         self.starts.borrow_mut()[index] += 1;

@@ -15,13 +15,20 @@ pub enum TopicKind {
     Retained,
     Compacted,
     Memory,
+    /// Keeps every record, most of them only in the object store.
+    Tiered,
     /// Takes large batches that fill caches and disks. Its records are not in the history.
     Bulk,
 }
 
 impl TopicKind {
-    const ADDED: [TopicKind; 4] =
-        [TopicKind::Retained, TopicKind::Compacted, TopicKind::Memory, TopicKind::Bulk];
+    const ADDED: [TopicKind; 5] = [
+        TopicKind::Retained,
+        TopicKind::Compacted,
+        TopicKind::Memory,
+        TopicKind::Bulk,
+        TopicKind::Tiered,
+    ];
 
     pub fn of(topic: &str) -> TopicKind {
         TopicKind::ADDED.into_iter().find(|kind| kind.name() == topic).unwrap_or(TopicKind::Plain)
@@ -33,6 +40,7 @@ impl TopicKind {
             TopicKind::Retained => "retained",
             TopicKind::Compacted => "compacted",
             TopicKind::Memory => "memory",
+            TopicKind::Tiered => "tiered",
             TopicKind::Bulk => "bulk",
         }
     }
@@ -49,6 +57,7 @@ impl TopicKind {
             TopicKind::Plain => None,
             TopicKind::Retained => plan.has(Feature::Retention).then_some(replicated),
             TopicKind::Compacted => plan.has(Feature::Compaction).then_some(replicated),
+            TopicKind::Tiered => plan.has(Feature::Tiered).then_some(replicated),
             TopicKind::Memory => {
                 // A sole replica serves records before they are durable, so it must keep its power.
                 let is_alone = plan.has(Feature::ProcessCrashes) && plan.choice("alone", 3) == 0;
@@ -71,7 +80,9 @@ impl TopicKind {
     pub fn configs(self, plan: &Plan, topic: Topic) -> Vec<(&'static str, String)> {
         let segment_bytes = match self {
             TopicKind::Plain | TopicKind::Memory => plan.segment_bytes,
-            TopicKind::Retained | TopicKind::Compacted => plan.small_segment_bytes(),
+            TopicKind::Retained | TopicKind::Compacted | TopicKind::Tiered => {
+                plan.small_segment_bytes()
+            }
             TopicKind::Bulk => 1 << 20,
         };
         let mut configs = vec![("internal.segment.bytes", segment_bytes.to_string())];
@@ -79,7 +90,7 @@ impl TopicKind {
             configs.push(("min.insync.replicas", topic.replication.to_string()));
         }
         match self {
-            TopicKind::Plain | TopicKind::Bulk => {}
+            TopicKind::Plain | TopicKind::Bulk | TopicKind::Tiered => {}
             TopicKind::Retained => configs.push(Limit::of(plan).config()),
             TopicKind::Compacted => {
                 configs.push(("cleanup.policy", "compact".to_owned()));

@@ -45,6 +45,9 @@ pub fn start_clients(cluster: &Rc<Cluster>) -> Vec<Task<()>> {
     if cluster.has(Feature::Registry) {
         tasks.push(spawn(Class::Latency, super::registry::run(cluster.clone())));
     }
+    if cluster.has(Feature::Tiered) {
+        tasks.push(spawn(Class::Latency, super::tiered::disturb(cluster.clone())));
+    }
     if cluster.has(Feature::ProducerBound) {
         tasks.push(spawn(Class::Latency, short_lived_producers(cluster.clone())));
     }
@@ -57,7 +60,7 @@ pub fn start_clients(cluster: &Rc<Cluster>) -> Vec<Task<()>> {
 pub fn monitor_watermarks(cluster: &Rc<Cluster>) -> Vec<Task<()>> {
     let mut partitions = partitions_of(cluster, TopicKind::Plain);
     partitions.truncate(MONITORED_MAX);
-    for kind in [TopicKind::Retained, TopicKind::Compacted, TopicKind::Memory] {
+    for kind in [TopicKind::Retained, TopicKind::Compacted, TopicKind::Memory, TopicKind::Tiered] {
         partitions.extend(partitions_of(cluster, kind));
     }
     partitions.retain(|_| cluster.has(Feature::Watermarks));

@@ -132,11 +132,15 @@ pub async fn run(cluster: Rc<Cluster>) {
     }
 }
 
-/// The partitions of the first topic, and those that retention and compaction thin out.
+/// The partitions of the first topic, and those that retention, compaction or tiering thin out.
 async fn subscribed(cluster: &Rc<Cluster>) -> Vec<(TopicPartition, Uuid)> {
     let mut partitions = cluster.partitions.borrow().clone();
     partitions.retain(|(topic, _)| {
-        topic == "t0" || matches!(TopicKind::of(topic), TopicKind::Retained | TopicKind::Compacted)
+        topic == "t0"
+            || matches!(
+                TopicKind::of(topic),
+                TopicKind::Retained | TopicKind::Compacted | TopicKind::Tiered
+            )
     });
     loop {
         let topics = Client::new(cluster).metadata().await.topics;
@@ -156,7 +160,9 @@ async fn subscribed(cluster: &Rc<Cluster>) -> Vec<(TopicPartition, Uuid)> {
 fn acknowledged_records(cluster: &Cluster, group: &Group) -> BTreeSet<RecordId> {
     let (ledger, mut records) = (cluster.ledger.borrow(), BTreeSet::new());
     for (at, _) in &group.partitions {
-        if TopicKind::of(&at.0) == TopicKind::Plain && !cluster.may_be_trimmed(at) {
+        if matches!(TopicKind::of(&at.0), TopicKind::Plain | TopicKind::Tiered)
+            && !cluster.may_be_trimmed(at)
+        {
             let batches = ledger.get(at).into_iter().flat_map(|written| &written.batches);
             let offsets = batches.flat_map(|batch| batch.base_offset..batch.next_offset());
             records.extend(offsets.map(|offset| (at.clone(), offset)));

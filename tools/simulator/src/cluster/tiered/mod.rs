@@ -1,0 +1,10 @@
+//! Tiered storage: topics whose segments move to an object store that misbehaves.
+//!
+//! The run's producers, consumers, transactions and share groups use these topics like any other,
+//! so the history checks cover cold reads.
+
+mod store;
+mod workload;
+
+pub use store::Store;
+pub use workload::{EARLIEST_LOCAL, PROPERTIES, check, configs, disturb, is_tiered, may_corrupt};
