@@ -59,5 +59,6 @@ mod security;
 mod share_groups;
 mod small_volume;
 mod surroundings;
+mod tiered;
 mod transaction_coordinator;
 mod upgrade;

@@ -17,3 +17,17 @@ impl RemoteRecord {
         image.remote_directory.get_or_insert_with(|| name.as_str().into());
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{MetadataRecord, decode_records, encode_records};
+
+    #[test]
+    fn the_record_keeps_its_bytes() {
+        let records = [MetadataRecord::Remote(RemoteRecord::Directory("d".into()))];
+        let bytes = [5, 1, 27, 0, 1, b'd'];
+        assert_eq!(encode_records(&records), bytes);
+        assert_eq!(decode_records(&bytes).unwrap(), records);
+    }
+}

@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use clap::{ArgGroup, CommandFactory, Parser, Subcommand, ValueEnum};
 
 use super::{
-    audit_log, check, check_config, examples, logs, manual, recover, run_cluster, run_node,
+    audit_log, check, check_config, examples, logs, manual, recover, restore, run_cluster, run_node,
 };
 
 /// Millrace: an event-streaming broker that speaks the Apache Kafka protocol.
@@ -30,6 +30,9 @@ enum Command {
     /// Continue a cluster from one surviving, stopped node after a majority is permanently lost.
     #[command(after_help = examples::RECOVER, group = source().required(true))]
     Recover(RecoverArgs),
+    /// Load the topics and group offsets of a lost cluster from its object store into a new cluster.
+    #[command(after_help = examples::RESTORE)]
+    Restore(Box<restore::RestoreArgs>),
     /// Check this host, or with --config or --env a configuration, without starting a broker.
     #[command(after_help = examples::CHECK, group = source().conflicts_with("data"))]
     Check(CheckArgs),
@@ -151,6 +154,7 @@ pub fn run() -> ExitCode {
         Command::Dev(args) => run_node::dev(args),
         Command::Start(args) => run_node::start(args),
         Command::Recover(args) => recover::run(args),
+        Command::Restore(args) => restore::run(&args),
         Command::Check(args) => {
             let findings = match &args.options.sources {
                 ConfigSources { config: None, env: false, .. } => check::inspect(&args.data),

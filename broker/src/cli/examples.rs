@@ -20,6 +20,10 @@ pub(super) const RECOVER: &str = "Examples:
   millrace recover --config /etc/millrace/server.properties
   millrace recover --config /etc/millrace/server.properties --yes-lose-data";
 
+pub(super) const RESTORE: &str = "Examples:
+  millrace restore --server-config /etc/millrace/server.properties --dry-run
+  millrace restore file:///mnt/cold --topic events -b millrace-1:9092";
+
 pub(super) const CHECK: &str = "Examples:
   millrace check --data /var/lib/millrace
   millrace check --config /etc/millrace/server.properties --strict

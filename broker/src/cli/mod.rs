@@ -18,6 +18,7 @@ mod manual;
 mod memory_plan;
 mod object_store;
 mod recover;
+mod restore;
 mod run_cluster;
 mod run_node;
 mod service_manager;

@@ -3,4 +3,4 @@
 mod cluster;
 pub mod consumer;
 mod single_node;
-mod transactions;
+pub mod transactions;

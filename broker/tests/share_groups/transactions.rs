@@ -12,14 +12,14 @@ use crate::node::requests::{known, name, text};
 use crate::node::{Node, eventually};
 
 /// A transactional producer with the protocol in which Produce adds its partition.
-struct Producer {
+pub struct Producer {
     connection: Connection,
     id: TransactionalId,
     fields: ProducerFields,
 }
 
 impl Producer {
-    fn new(node: &Node, id: &str) -> Producer {
+    pub fn new(node: &Node, id: &str) -> Producer {
         let mut connection = node.connect();
         let find = FindCoordinatorRequest::default().with_key_type(1).with_key(text(id));
         let id = TransactionalId(text(id));
@@ -36,7 +36,7 @@ impl Producer {
     }
 
     /// Appends two records to `t-0`, and returns the offset of the first.
-    fn send(&mut self) -> i64 {
+    pub fn send(&mut self) -> i64 {
         let mut batch = BatchBuilder::new().transactional(true).producer(self.fields);
         for _ in 0..2 {
             batch.push(1_000, None, Some(b"v"), &[]).unwrap();
@@ -57,7 +57,7 @@ impl Producer {
         })
     }
 
-    fn end(mut self, is_committed: bool) {
+    pub fn end(mut self, is_committed: bool) {
         let request = EndTxnRequest::default()
             .with_transactional_id(self.id)
             .with_producer_id(ProducerId(self.fields.producer_id))

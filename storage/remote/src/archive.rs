@@ -20,6 +20,8 @@ const CLUSTER_PREFIX: &str = "cluster-";
 /// Small objects that are requested at a time.
 const READS_MAX: usize = 16;
 
+type ReportedOffsets = BTreeMap<(TopicId, i32), Range<i64>>;
+
 /// Why a bucket cannot be read.
 #[derive(Debug, thiserror::Error)]
 pub enum ArchiveError {
@@ -64,6 +66,15 @@ pub struct ArchivedPartition {
     pub missing: Vec<Range<i64>>,
     /// The approximate size of the uploaded records.
     pub bytes: u64,
+    /// The largest timestamp in the first block.
+    pub first_timestamp_ms: Option<i64>,
+}
+
+/// A complete upload.
+struct Upload {
+    name: SegmentName,
+    bytes: u64,
+    first_timestamp_ms: Option<i64>,
 }
 
 impl Archive {
@@ -79,6 +90,11 @@ impl Archive {
         let key = Layout(directory).topic_catalog();
         let catalog = decode(&key, store.wait(store.get(&key, None)), decode_object)?;
         Ok(Archive { store, directory: directory.to_owned(), catalog })
+    }
+
+    /// The cluster's directory in the bucket.
+    pub fn directory(&self) -> &str {
+        &self.directory
     }
 
     /// Reads a partition from the batch that holds `offset`.
@@ -97,17 +113,19 @@ impl Archive {
         Ok(catalogs.into_iter().flat_map(|catalog| catalog.groups).collect())
     }
 
-    /// The last reported range of each partition that has ever held records.
-    pub fn offsets(&self) -> Result<BTreeMap<(TopicId, i32), Range<i64>>, ArchiveError> {
+    /// The last reported range of each partition that has ever held records, and the time of the
+    /// latest report.
+    pub fn offsets(&self) -> Result<(ReportedOffsets, i64), ArchiveError> {
         let dir = Layout(&self.directory).offset_catalogs();
-        let mut ranges = BTreeMap::new();
+        let (mut ranges, mut written_ms) = (BTreeMap::new(), 0);
         for catalog in self.read_all(&dir, decode_object::<OffsetCatalog>)? {
+            written_ms = catalog.written_ms.max(written_ms);
             for it in catalog.partitions {
                 let range = ranges.entry((it.topic, it.index)).or_insert(0..0);
                 *range = it.start_offset.max(range.start)..it.end_offset.max(range.end);
             }
         }
-        Ok(ranges)
+        Ok((ranges, written_ms))
     }
 
     /// The partitions of a topic, given the result of [`Archive::offsets`].
@@ -115,7 +133,7 @@ impl Archive {
         &self,
         topic: TopicId,
         count: i32,
-        offsets: &BTreeMap<(TopicId, i32), Range<i64>>,
+        offsets: &ReportedOffsets,
     ) -> Result<Vec<ArchivedPartition>, ArchiveError> {
         let layout = Layout(&self.directory);
         let present = list(&self.store, &layout.topic(topic))?;
@@ -127,22 +145,23 @@ impl Archive {
             let reported = offsets.get(&(topic, index)).cloned().unwrap_or_default();
             let names = names.iter().filter_map(|name| SegmentName::parse(name));
             let names = names.filter(|name| name.end_offset > reported.start).collect();
-            let (names, sizes): (Vec<_>, Vec<u64>) =
-                self.complete(&dir, names)?.into_iter().unzip();
+            let uploads = self.complete(&dir, names)?;
+            let names = uploads.iter().map(|it| it.name).collect();
             Ok(ArchivedPartition {
-                bytes: sizes.iter().sum(),
+                bytes: uploads.iter().map(|it| it.bytes).sum(),
+                first_timestamp_ms: uploads.first().and_then(|it| it.first_timestamp_ms),
                 ..ArchivedPartition::plan(dir, names, reported)
             })
         };
         (0..count).map(partition).collect()
     }
 
-    /// The uploads that have an index, each with its size, sorted by name.
+    /// The uploads that have an index, sorted by name.
     fn complete(
         &self,
         dir: &str,
         mut names: Vec<SegmentName>,
-    ) -> Result<Vec<(SegmentName, u64)>, ArchiveError> {
+    ) -> Result<Vec<Upload>, ArchiveError> {
         names.sort_unstable();
         let mut complete = Vec::with_capacity(names.len());
         for names in names.chunks(READS_MAX) {
@@ -153,7 +172,11 @@ impl Archive {
                     let index = decode(&name.index_key(dir), response, |it| {
                         SegmentIndex::decode(it, *name)
                     })?;
-                    complete.push((*name, index.blocks.iter().map(|it| u64::from(it.bytes)).sum()));
+                    complete.push(Upload {
+                        name: *name,
+                        bytes: index.blocks.iter().map(|it| u64::from(it.bytes)).sum(),
+                        first_timestamp_ms: index.blocks.first().map(|it| it.max_timestamp),
+                    });
                 }
             }
         }
@@ -215,7 +238,14 @@ impl ArchivedPartition {
             missing.push(offset..reported.end);
         }
         let start_offset = segments.first().map_or(offset, |(_, offsets)| offsets.start);
-        ArchivedPartition { dir, segments, start_offset, end_offset: offset, missing, bytes: 0 }
+        ArchivedPartition {
+            dir,
+            segments,
+            start_offset,
+            end_offset: offset,
+            missing,
+            ..Default::default()
+        }
     }
 }
 

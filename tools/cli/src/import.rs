@@ -62,6 +62,14 @@ pub struct LoadArgs {
     connect: Connect,
 }
 
+impl LoadArgs {
+    /// The id of the cluster that is to be loaded.
+    pub fn cluster_id(&self) -> Result<Option<String>> {
+        let target = self.connect.target()?;
+        Ok(Client::connect_with(&target.bootstrap, &target.security)?.cluster_id()?)
+    }
+}
+
 pub fn run(args: Args) -> Result<()> {
     let options = KafkaOptions {
         dirs: args.dirs,

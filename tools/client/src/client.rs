@@ -79,6 +79,11 @@ impl Client {
         &self.security
     }
 
+    /// The id of the cluster, if it has one.
+    pub fn cluster_id(&mut self) -> Result<Option<String>, ClientError> {
+        Ok(advertised::cluster_id(self.any()?)?.map(|id| id.to_string()))
+    }
+
     /// A connection to any node: the same node until its connection breaks, then the first other
     /// node that responds.
     pub(crate) fn any(&mut self) -> Result<&mut Connection, ClientError> {

@@ -247,7 +247,9 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     (
         "millrace",
         &[
+            "importer",
             "remote_catalog",
+            "remote_log",
             "remote_store",
             "registry",
             "security",
@@ -291,6 +293,8 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     (
         "benches",
         &[
+            "remote_log",
+            "remote_store",
             "runtime",
             "protocol",
             "server",

@@ -1,0 +1,108 @@
+//! The options of `millrace restore`, and the choice of the store and of the cluster in it.
+
+use std::error::Error;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use remote_store::{Archive, ArchiveError, SideStore, StoreOptions};
+
+use super::source::{BucketSource, Selection, age};
+use crate::cli::{config_file, object_store};
+
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
+const THREADS: usize = 2;
+
+#[derive(clap::Args)]
+pub(in crate::cli) struct RestoreArgs {
+    /// The lost cluster's millrace.remote.url.
+    #[arg(required_unless_present = "server_config")]
+    url: Option<String>,
+    /// A server.properties whose millrace.remote.* keys give the store and its credentials;
+    /// without it, credentials come from the cloud's environment variables.
+    #[arg(long, value_name = "FILE")]
+    server_config: Option<PathBuf>,
+    /// The URL of the store's server, if it is not the cloud's own.
+    #[arg(long, value_name = "URL")]
+    endpoint: Option<String>,
+    /// The id or directory of the cluster to restore, if several have used the store.
+    #[arg(long, value_name = "ID")]
+    cluster: Option<String>,
+    #[command(flatten)]
+    selection: Selection,
+    #[command(flatten)]
+    load: cli::LoadArgs,
+}
+
+/// Restores a cluster; returns the exit code.
+pub(in crate::cli) fn run(args: &RestoreArgs) -> i32 {
+    match restore(args) {
+        Ok(()) => 0,
+        Err(error) => {
+            cli::note(&format!("millrace: {error}"));
+            1
+        }
+    }
+}
+
+fn restore(args: &RestoreArgs) -> Result<(), Box<dyn Error>> {
+    let store = Arc::new(SideStore::start(store_options(args)?, THREADS)?);
+    let source = BucketSource::open(choose_cluster(&store, args)?, &args.selection)?;
+    cli::load(&source, &args.load).map_err(|error| format!("{error:#}").into())
+}
+
+fn store_options(args: &RestoreArgs) -> Result<StoreOptions, String> {
+    let mut options = StoreOptions::default();
+    if let Some(file) = &args.server_config {
+        let url = Vec::from_iter(args.url.as_ref().map(|url| format!("millrace.remote.url={url}")));
+        let (config, _) = config_file::load(&config_file::read(file)?, &url, false)?;
+        let no_url = || format!("{} does not set millrace.remote.url", file.display());
+        options = object_store::options(&config).ok_or_else(no_url)?;
+    }
+    Ok(StoreOptions {
+        url: args.url.clone().unwrap_or(options.url),
+        endpoint: args.endpoint.clone().or(options.endpoint),
+        timeout: options.timeout.max(REQUEST_TIMEOUT),
+        ..options
+    })
+}
+
+fn choose_cluster(store: &Arc<SideStore>, args: &RestoreArgs) -> Result<Archive, Box<dyn Error>> {
+    let (mut archives, mut unreadable) = (Vec::new(), None);
+    let is_wanted = |name: &str| args.cluster.as_deref() == Some(name);
+    for directory in Archive::clusters(store)? {
+        match Archive::open(store.clone(), &directory) {
+            Ok(archive) if is_wanted(&directory) => return Ok(archive),
+            Ok(archive) => archives.push(archive),
+            Err(error) if is_wanted(&directory) => return Err(error.into()),
+            Err(ArchiveError::Store { source: remote_log::StoreError::NotFound, .. }) => {}
+            Err(error) => unreadable = Some(error),
+        }
+    }
+    let all: String = archives.iter().map(describe).collect();
+    match (&args.cluster, unreadable) {
+        (Some(_), _) => archives.retain(|archive| is_wanted(&archive.catalog.cluster_id)),
+        // It may be the one that is meant.
+        (None, Some(error)) => return Err(error.into()),
+        (None, None) if archives.len() > 1 => {
+            // The new cluster may use the same store.
+            let target = args.load.cluster_id().map_err(|error| format!("{error:#}"))?;
+            archives.retain(|archive| Some(&archive.catalog.cluster_id) != target.as_ref());
+        }
+        (None, None) => {}
+    }
+    match archives.pop() {
+        Some(archive) if archives.is_empty() => Ok(archive),
+        _ if all.is_empty() => Err("no cluster has written to this URL; check its prefix".into()),
+        _ => Err(format!("choose one of these directories with --cluster:{all}").into()),
+    }
+}
+
+fn describe(archive: &Archive) -> String {
+    let (directory, catalog) = (archive.directory().escape_debug(), &archive.catalog);
+    format!(
+        "\n  {directory}: {} topic(s), written {}",
+        catalog.topics.len(),
+        age(catalog.written_ms)
+    )
+}

@@ -1,0 +1,9 @@
+//! `millrace restore`: loads what a lost cluster has left in its object store into a new cluster.
+//!
+//! The records are copied, not adopted. The bucket is only read, and the new cluster does not
+//! depend on the old one's objects afterwards.
+
+mod command;
+mod source;
+
+pub(super) use command::{RestoreArgs, run};

@@ -1,0 +1,76 @@
+//! `millrace restore` into a cluster that shares the lost one's bucket.
+
+use std::path::Path;
+
+use client::{ConfigResource, Configs};
+
+use super::tiers::*;
+use crate::node::records::create;
+use crate::node::requests::{batch, delete_records, produce};
+use crate::node::{Node, eventually};
+use crate::share_groups::transactions::Producer;
+
+#[test]
+fn a_cluster_is_restored_from_its_bucket_and_the_missing_records_are_stated() {
+    let dir = tempfile::tempdir().unwrap();
+    let url = format!("file://{}/bucket", dir.path().display());
+    lose_and_restore(dir.path(), &[format!("millrace.remote.url={url}")]);
+}
+
+/// `store` is the settings of the object store.
+pub(super) fn lose_and_restore(dir: &Path, store: &[String]) {
+    let settings: Vec<_> = store.iter().map(String::as_str).chain(PROMPT).collect();
+    let lost = Node::start(&dir.join("lost"), 2, &settings);
+    create(&lost, "t", 1, &COLD);
+    create(&lost, "plain", 2, &[("max.message.bytes", "5000")]);
+    let connection = &mut lost.connect();
+    assert_eq!(produce(connection, "plain", [1], &batch(10, None)), [0]);
+    write(connection, 0..30);
+    let mut aborted = Producer::new(&lost, "a");
+    aborted.send();
+    aborted.end(false);
+    wait_until_cold(connection, 33);
+    delete_records(connection, "t", [0], 3, 30_000);
+    let expected = Vec::from_iter(3..30);
+    assert_eq!(read(&lost.address), expected);
+    // An open transaction holds back the uploads.
+    assert_eq!(Producer::new(&lost, "open").send(), 33);
+    for (group, offset) in [("behind", "12"), ("ahead", "35")] {
+        let (is_ok, output) =
+            millrace(&lost, &["group", "seek", group, "--topic", "t", "--to", offset]);
+        assert!(is_ok, "{output}");
+    }
+    assert!(lost.stop().success());
+
+    let new = Node::start(&dir.join("new"), 1, &settings);
+    let file = dir.join("store.properties");
+    std::fs::write(&file, format!("node.id=1\n{}", store.join("\n"))).unwrap();
+    let restore = || millrace(&new, &["restore", "--server-config", file.to_str().unwrap()]);
+    let (is_ok, output) = restore();
+    assert!(is_ok, "{output}");
+    for line in
+        ["t-0: offsets 33 to 34 were not uploaded", "plain is not tiered", "group ahead had"]
+    {
+        assert!(output.contains(line), "{output}");
+    }
+    let mut client = new.client();
+    for (group, offset) in [("behind", 12), ("ahead", 33)] {
+        assert_eq!(client.describe_group(group).unwrap().offsets[0].committed, Some(offset));
+    }
+    assert_eq!(client.describe_topic("plain").unwrap().partitions.len(), 2);
+    let configs =
+        Configs::of(&mut client).describe(&ConfigResource::Topic("plain".into())).unwrap();
+    assert!(
+        configs
+            .iter()
+            .any(|it| it.name == "max.message.bytes" && it.value.as_deref() == Some("5000"))
+    );
+    write(&mut new.connect(), 33..35);
+    wait_until_cold(&mut new.connect(), 35);
+    assert_eq!(read(&new.address), [&expected[..], &[33, 34]].concat());
+
+    // The new cluster deletes its own objects and none of the lost one's.
+    client.delete_topic("t").unwrap();
+    eventually("a second restore", || restore().0.then_some(()));
+    assert_eq!(read(&new.address), expected);
+}
