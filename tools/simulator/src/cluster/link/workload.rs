@@ -44,7 +44,7 @@ fn sources(cluster: &Cluster) -> Vec<TopicPartition> {
     let mut all = cluster.partitions.borrow().clone();
     all.retain(|(topic, _)| match TopicKind::of(topic) {
         TopicKind::Plain => topic == "t0",
-        TopicKind::Compacted | TopicKind::Retained => true,
+        TopicKind::Compacted | TopicKind::Retained | TopicKind::Tiered => true,
         TopicKind::Memory | TopicKind::Bulk => false,
     });
     all
