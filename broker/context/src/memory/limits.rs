@@ -129,7 +129,7 @@ mod tests {
     fn fitted(settings: &str, shards: usize) -> (MemoryBudget, NodeConfig) {
         let text = format!("node.id=1\nlog.dirs=/x\n{settings}");
         let mut config = NodeConfig::from_properties(&text).unwrap().0;
-        let host = HostMemory { ram_bytes: 16 << 30, cgroup_bytes: None };
+        let host = HostMemory { ram_bytes: 32 << 30, cgroup_bytes: None };
         let budget = MemoryBudget::new(&config, shards, host);
         budget.fit_config(&mut config);
         (budget, config)
