@@ -92,7 +92,7 @@ struct Args {
     /// Rates of scenarios 1 and 3; all by default
     #[arg(long, value_delimiter = ',')]
     rate: Vec<u32>,
-    /// Partition counts for scenarios 10, 14, 18 and 32, topic counts for 30, 31 and 35; all by
+    /// Partition counts for scenarios 10, 14, 18, 32 and 60 to 62, topic counts for 30, 31 and 35; all by
     /// default
     #[arg(long, value_delimiter = ',')]
     partitions: Vec<i32>,

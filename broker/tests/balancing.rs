@@ -5,6 +5,10 @@ use std::process::Command;
 
 use client::{Assigned, Balancing, Client};
 use protocol::ErrorCode;
+use protocol::messages::AlterPartitionReassignmentsRequest;
+use protocol::messages::alter_partition_reassignments_request::{
+    ReassignablePartition, ReassignableTopic,
+};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -13,7 +17,7 @@ use crate::node::load::Load;
 use crate::node::numbers::{read_numbers, write_number};
 use crate::node::process::binary;
 use crate::node::records::{assert_all_there, assert_once_each, create, read_all, write};
-use crate::node::requests::{BROKER, alter, alter_broker};
+use crate::node::requests::{BROKER, alter, alter_broker, name};
 use crate::node::{Node, eventually};
 
 /// The output of `millrace cluster WORDS`, which must succeed.
@@ -165,4 +169,59 @@ fn a_cluster_spreads_its_shards_and_its_balancer_outlives_the_controller_and_spa
     assert_eq!(cluster.client().assignments().expect("metadata")[0], held);
     let seen: BTreeSet<u32> = read_numbers(&cluster.bootstrap(), "t").into_keys().collect();
     assert_eq!(seen, (0..24).collect());
+}
+
+#[test]
+fn a_large_request_keeps_the_order_of_its_partitions_and_their_shards() {
+    let data = TempDir::new().expect("a directory");
+    let node = Node::start(data.path(), 2, &[]);
+    create(&node, "t", 1, &[]);
+    let topic = |count: i32| {
+        let partition = |index| {
+            let partition = ReassignablePartition::default().with_partition_index(index);
+            partition.with_replicas(Some(vec![1.into()]))
+        };
+        let partitions = (0..count).rev().map(partition).collect();
+        ReassignableTopic::default().with_name(name("t")).with_partitions(partitions)
+    };
+    let counts = [1_000, 1_048, 0, 2];
+    let mut request =
+        AlterPartitionReassignmentsRequest::default().with_topics(counts.map(topic).into());
+    // Only the last entry, for partition 0, names a shard that does not exist.
+    protocol::balancing::set_shards(&mut request, &[&[0; 2_049][..], &[2]].concat());
+    let response = node.connect().call(&request).expect("a response");
+    let topics = || response.responses.iter().map(|topic| &topic.partitions);
+    assert_eq!(Vec::from_iter(topics().map(|it| it.len() as i32)), counts);
+    let codes: Vec<i16> = topics().filter_map(|it| Some(it.last()?.error_code)).collect();
+    assert_eq!(codes, [0, 0, ErrorCode::InvalidReplicaAssignment.code()]);
+}
+
+#[test]
+fn the_balancer_refills_a_drained_node_only_after_its_restart() {
+    let mut cluster = Cluster::start_with(|_| {
+        let settings = ["mode=auto", "interval.ms=100", "operator.hold.ms=0"];
+        settings.map(|setting| format!("millrace.balancer.{setting}\n")).concat()
+    });
+    cluster.create_with("t", 6, 1);
+    (0..12).for_each(|number| _ = write_number(&cluster.bootstrap(), "t", number));
+    set(&cluster, 0, "mode", "auto");
+    run(&cluster.bootstrap(), "drain 3");
+    let on_node_3 = |cluster: &Cluster| {
+        let assigned = cluster.client().assignments().expect("metadata");
+        assigned.iter().filter(|it| it.replicas == [3]).count()
+    };
+    let plans = || (0..3).map(|node| cluster.metric(node, "balancer_plans_total")).sum::<u64>();
+    let before = plans();
+    eventually("the balancer has planned again", || (plans() > before + 2).then_some(()));
+    assert_eq!(run_json(&cluster.bootstrap(), "balancer")["nodes"][2]["is_drained"], true);
+    assert_eq!(on_node_3(&cluster), 0);
+
+    cluster.stop(2);
+    cluster.restart(2);
+    eventually("node 3 has its share again", || {
+        let is_idle = cluster.client().reassignments().ok()?.is_empty();
+        (is_idle && on_node_3(&cluster) == 2).then_some(())
+    });
+    assert!(cluster.metric(2, "balancer_copied_bytes_total") > 0);
+    assert_eq!(read_numbers(&cluster.bootstrap(), "t").len(), 12);
 }

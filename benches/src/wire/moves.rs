@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
+use protocol::ErrorCode;
 use protocol::balancing::{self, Query};
 use protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
@@ -58,7 +59,13 @@ impl Admin {
             &mut request,
             &Vec::from_iter(moves.iter().map(|(.., shard)| *shard)),
         );
-        let response = self.call(0, &request)?;
+        let (mut response, began) = (self.call(0, &request)?, Instant::now());
+        while response.error_code == ErrorCode::NotController.code()
+            && began.elapsed() < MOVES_LIMIT
+        {
+            std::thread::sleep(POLL_INTERVAL);
+            response = self.call(0, &request)?;
+        }
         let codes =
             response.responses.iter().flat_map(|topic| &topic.partitions).map(|it| it.error_code);
         let failed = codes.chain([response.error_code]).find(|code| *code != 0);

@@ -12,19 +12,38 @@ type Configs = BTreeMap<String, String>;
 
 /// The most keys that one line lists.
 const KEYS_MAX: usize = 20;
+/// The most lines about reassignments for one image. Thousands would overrun the log's queue.
+const REASSIGNMENT_LINES_MAX: usize = 100;
+
+/// Counts the reassignments that one image starts, completes or cancels.
+#[derive(Default)]
+struct ReassignmentLines(usize);
+
+impl ReassignmentLines {
+    /// Counts one, and returns whether it gets a line of its own.
+    fn admit(&mut self) -> bool {
+        self.0 += 1;
+        self.0 <= REASSIGNMENT_LINES_MAX
+    }
+}
 
 pub(crate) fn log_changes(delta: &ImageDelta<'_>) {
+    let mut lines = ReassignmentLines::default();
     for change in &delta.topics {
         let topic_id = change.id;
         match (change.before, change.after) {
             (None, Some(topic)) => log_creation(delta.image, topic),
-            (Some(old), Some(new)) => log_topic_change(delta, old, new),
+            (Some(old), Some(new)) => log_topic_change(delta, old, new, &mut lines),
             (Some(topic), None) => info!(topic = &*topic.name, %topic_id, "topic deleted"),
             (None, None) => {}
         }
     }
     delta.configs.iter().for_each(|resource| log_config_change(delta, resource));
-    delta.reassignments.iter().for_each(|id| log_reassignment(delta, *id));
+    delta.reassignments.iter().for_each(|id| log_reassignment(delta, *id, &mut lines));
+    if let more @ 1.. = lines.0.saturating_sub(REASSIGNMENT_LINES_MAX) {
+        let in_progress = delta.image.reassignments.len();
+        info!(more, in_progress, "more reassignments started, completed or were cancelled");
+    }
 }
 
 fn log_creation(image: &Image, topic: &Topic) {
@@ -38,7 +57,12 @@ fn log_creation(image: &Image, topic: &Topic) {
     );
 }
 
-fn log_topic_change(delta: &ImageDelta<'_>, old: &Topic, new: &Topic) {
+fn log_topic_change(
+    delta: &ImageDelta<'_>,
+    old: &Topic,
+    new: &Topic,
+    lines: &mut ReassignmentLines,
+) {
     let (topic, before, partitions) = (&*new.name, old.partitions.len(), new.partitions.len());
     if partitions != before {
         info!(topic, partitions, before, "partitions added");
@@ -51,7 +75,7 @@ fn log_topic_change(delta: &ImageDelta<'_>, old: &Topic, new: &Topic) {
     }
     // A quick reassignment may begin and end between two images, so its record is compared.
     for (partition, (from, to)) in old.partitions.iter().zip(&*new.partitions).enumerate() {
-        if from.group != to.group {
+        if from.group != to.group && lines.admit() {
             let before = ids(delta.before.voters(from.group));
             let replicas = ids(delta.image.voters(to.group));
             info!(topic, partition, ?replicas, ?before, "reassignment completed");
@@ -59,20 +83,20 @@ fn log_topic_change(delta: &ImageDelta<'_>, old: &Topic, new: &Topic) {
     }
 }
 
-fn log_reassignment(delta: &ImageDelta<'_>, id: PartitionId) {
+fn log_reassignment(delta: &ImageDelta<'_>, id: PartitionId, lines: &mut ReassignmentLines) {
     let (before, image) = (delta.before, delta.image);
     let (Some(topic), Some(group)) = (image.topic_by_id(id.topic), image.group_of(id)) else {
         return;
     };
     let (topic, partition, replicas) = (&*topic.name, id.index, ids(image.voters(group)));
     match (before.reassignment_of(id), image.reassignment_of(id)) {
-        (old, Some(new)) if old.is_none_or(|old| old.id != new.id) => {
+        (old, Some(new)) if old.is_none_or(|old| old.id != new.id) && lines.admit() => {
             let to = ids(image.voters(new.to));
             let shard = image.slot_of(new.to);
             let by_balancer = image.balancer.owns(new);
             info!(topic, partition, ?replicas, ?to, shard, by_balancer, "reassignment started");
         }
-        (Some(_), None) if before.group_of(id) == Some(group) => {
+        (Some(_), None) if before.group_of(id) == Some(group) && lines.admit() => {
             info!(topic, partition, ?replicas, "reassignment cancelled");
         }
         _ => {}

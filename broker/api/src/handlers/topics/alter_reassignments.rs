@@ -1,8 +1,8 @@
 //! AlterPartitionReassignments (key 45): changes the replicas of partitions (KIP-455; KIP-860 for
 //! the replication factor).
 //!
-//! Responds once the reassignments are in the metadata log; `cluster/reassignment` executes them. A target
-//! equal to the partition's current replicas cancels an ongoing reassignment. Source: Kafka's
+//! Responds once the reassignments are in the metadata log; `cluster/reassignment` executes them. A
+//! target equal to the partition's current replicas cancels an ongoing reassignment. Source: Kafka's
 //! `ReplicationControlManager.alterPartitionReassignments`.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,6 +23,7 @@ use protocol::{ErrorCode, StrBytes};
 use super::ApiError;
 use super::assignment::check_replicas;
 use super::balancing::needs_version_5;
+use super::reassignment_pieces::{Piece, join, pieces};
 use crate::error_codes::KafkaCode;
 use crate::request_context::{Denied, Operation, RequestContext};
 
@@ -36,17 +37,25 @@ pub async fn handle(
         Err(denied) => return deny(&request, denied),
     };
     let now_ms = runtime::time::wall_clock_ms();
-    let alter = move |image: &Image| {
-        let mut change = decide(image, &request);
-        change.records.extend(operator_holds(image, &change.records, now_ms));
-        change
-    };
-    cluster.change_metadata(alter).await.unwrap_or_else(|error| {
-        let message = StrBytes::from_string(error.to_string());
-        AlterPartitionReassignmentsResponse::default()
-            .with_error_code(error.code().code())
-            .with_error_message(Some(message))
-    })
+    let mut response: Option<AlterPartitionReassignmentsResponse> = None;
+    for Piece { request, continues_topic } in pieces(request) {
+        let alter = move |image: &Image| {
+            let mut change = decide(image, &request);
+            change.records.extend(operator_holds(image, &change.records, now_ms));
+            change
+        };
+        match (cluster.change_metadata(alter).await, &mut response) {
+            (Ok(first), None) => response = Some(first),
+            (Ok(next), Some(response)) => join(response, next, continues_topic),
+            // Repeating the request keeps the reassignments of the earlier pieces.
+            (Err(error), _) => {
+                return AlterPartitionReassignmentsResponse::default()
+                    .with_error_code(error.code().code())
+                    .with_error_message(Some(StrBytes::from_string(error.to_string())));
+            }
+        }
+    }
+    response.unwrap_or_default()
 }
 
 fn deny(

@@ -17,6 +17,7 @@ mod limits;
 pub mod list_reassignments;
 mod name;
 pub(crate) mod partition_limit;
+mod reassignment_pieces;
 #[cfg(test)]
 mod reassignment_tests;
 #[cfg(test)]
