@@ -14,8 +14,8 @@ pub type Load = [f64; 3];
 /// Smaller differences are never worth a move: half a leader, 16 KiB/s and 8 MiB.
 const TOLERANCE_MIN: Load = [0.5, 16_384.0, 8_388_608.0];
 
-/// The part of the load that a move shifts which it must also gain. A large partition thus stays
-/// where it is if moving it would only carry the imbalance to another place.
+/// The part of the load and of the cost that a move shifts which it must also gain. A partition
+/// thus stays where it is if moving it would mostly carry the imbalance to another place.
 const INERTIA: f64 = 0.1;
 
 /// How much evenness within the tolerance counts in the choice between moves.
@@ -170,7 +170,8 @@ impl Loads {
                 let (before, after) = (bin.cost(goal, 0.0), bin.cost(goal, *by));
                 gain += before - after;
                 if before + after > 0.0 {
-                    inertia += INERTIA * bin.weight * (by / bin.tolerance[goal]).powi(2);
+                    let load = bin.weight * (by / bin.tolerance[goal]).powi(2);
+                    inertia += INERTIA * (load + (before - after).abs());
                 }
                 let [before, after] = [0.0, *by].map(|by| bin.deviation(goal, by).powi(2));
                 evenness += bin.weight * (before - after);

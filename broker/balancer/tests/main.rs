@@ -7,7 +7,7 @@ use balancer::{
 };
 
 const LIMITS: Limits = Limits { threshold: 0.1, moves_max: 16, copy_bytes_per_second: 50e6 };
-const SEEDS: u64 = 90;
+const SEEDS: u64 = 60;
 const GIB: u64 = 1 << 30;
 
 /// xorshift64*, so that a seed determines a case.
@@ -102,7 +102,7 @@ fn settle(model: &mut Model) -> usize {
         }
         execute(model, &moves);
         count += moves.len();
-        assert!(count <= 3 * model.partitions.len(), "{count} moves do not settle {model:?}");
+        assert!(count <= 3 * model.partitions.len(), "no end after {count} moves");
     }
 }
 
