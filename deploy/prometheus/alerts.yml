@@ -62,7 +62,7 @@ groups:
   - name: millrace-storage
     rules:
       - alert: MillraceDiskFull
-        expr: millrace_disk_full > 0
+        expr: millrace_disk_full > 0 or millrace_log_dirs_full > 0
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -75,6 +75,13 @@ groups:
         annotations:
           summary: "The disk of {{ $labels.instance }} will be full within four hours."
           runbook: docs/runbooks.md#millracediskfillingup
+      - alert: MillraceLogDirOffline
+        expr: millrace_log_dirs_offline > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} drive(s) of {{ $labels.instance }} have failed."
+          runbook: docs/runbooks.md#millracelogdiroffline
       - alert: MillraceReplicasOffline
         expr: millrace_replicas_offline > 0
         for: 1m

@@ -103,6 +103,16 @@ tests:
       - expr: sum without (alertstate, severity) (ALERTS{alertstate="firing"})
         eval_time: 40m
         exp_samples: [{labels: '{alertname="MillraceDiskFillingUp",instance="a",job="m"}', value: 1}]
+  - name: MillraceLogDirOffline
+    interval: 1m
+    input_series:
+      - {series: 'millrace_log_dirs_offline{job="m",instance="a"}', values: 1x60}
+      - {series: 'millrace_log_dirs_offline{job="m",instance="b"}', values: 0x60}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 0m, exp_samples: []}
+      - expr: sum without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{alertname="MillraceLogDirOffline",instance="a",job="m"}', value: 1}]
   - name: MillraceReplicasOffline
     interval: 1m
     input_series:
