@@ -58,7 +58,7 @@ fn a_single_directory_gains_drives_and_is_emptied_and_removed() {
     let node = Node::run(command(place, "", "a"));
     create(place, "t", 4, 1);
     write(place, "t", 0..40);
-    node.kill();
+    assert!(node.stop().success());
 
     let node = Node::run(command(place, "", "cba"));
     assert_eq!(partitions_on(place, 'a').len(), 4);

@@ -14,7 +14,7 @@ pub const SHARED: &[u8] = &[1, 2, 3, 4, 5, 6, 9, 12, 13, 17, 18, 21, 32];
 /// Scenarios that start their own nodes. Scenarios 14 and 20 need a cluster.
 pub const OWN: &[u8] = &[
     10, 14, 15, 20, 30, 31, 35, 36, 38, 40, 41, 42, 50, 51, 52, 53, 55, 56, 57, 60, 61, 62, 65, 66,
-    77,
+    77, 78, 79,
 ];
 const CLUSTER_NODES_MIN: u16 = 3;
 
@@ -60,6 +60,8 @@ pub fn title(number: u8) -> &'static str {
         65 => "checkpoints and a clean stop with many partitions, one of them written",
         66 => "compaction of keys that were written twice",
         77 => "import: the directories of a stopped Kafka broker, at 100 MB and 1 GB",
+        78 => "drives: a directory of one-record partitions is emptied",
+        79 => "drives: single synced writes with one WAL copy and with two",
         _ => "unknown",
     }
 }
@@ -116,6 +118,7 @@ pub fn run_own(
         55 if system == System::Millrace => super::memory::bursts::run(place, settings),
         56 if system == System::Millrace => super::memory::slow_consumers::run(place, settings),
         57 if system == System::Millrace => super::memory::partition_limit::run(place, settings),
+        78 | 79 if system == System::Millrace => super::drives::run(number, place, settings),
         60..=62 if system == System::Millrace => super::moves::run(number, place, settings),
         _ => Ok(vec![]),
     }

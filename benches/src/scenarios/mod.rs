@@ -7,6 +7,7 @@ mod cold_start;
 mod compaction;
 mod console_search;
 mod curve;
+mod drives;
 mod encryption;
 mod failover;
 mod fan_out;

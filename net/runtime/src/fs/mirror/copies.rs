@@ -134,11 +134,10 @@ impl Mirror {
                 break;
             }
             let drops = self.drops.get();
-            self.generation.set(self.generation.get() + 1);
+            let step = u64::from(!Mutant::StaleWalCopyStaysCurrent.is_on());
+            self.generation.set(self.generation.get() + step);
             for member in self.complete() {
-                if !Mutant::StaleWalCopyStaysCurrent.is_on()
-                    && let Err(error) = marker::advance(&member.dir, self.generation.get()).await
-                {
+                if let Err(error) = marker::advance(&member.dir, self.generation.get()).await {
                     self.drop_failed(&member, &error);
                 }
             }
