@@ -41,7 +41,7 @@ pub const ALL: &[MutantSpec] = &[
         .with(&[Feature::Drives, Feature::Progress]),
     in_cluster(Mutant::StaleWalCopyStaysCurrent, "a dropped copy of a WAL is not superseded")
         .with(&[Feature::Drives, Feature::Progress]),
-    in_cluster(Mutant::ReplacementNotRefilled, "a replica on a new drive claims its old segments")
+    in_cluster(Mutant::ReplacementNotRefilled, "a replica on a new drive gets only its spill log")
         .with(&[Feature::Drives, Feature::Complete]),
     in_cluster(Mutant::MovedWithoutCheckpoint, "a moved replica's old files are deleted too early")
         .with(&[Feature::Drives, Feature::Complete]),

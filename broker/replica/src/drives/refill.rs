@@ -49,17 +49,25 @@ pub(crate) fn prepare_rebuild(shard: &Rc<ReplicaShard>, partition: &Partition) -
     let discards = is_last && shard.settings().drives.discards_lost;
     let target = drives.move_of(partition.id).map(|it| drives.find(Some(it.to)));
     let is_moving = target.is_some_and(|target| target.is_online() && target.id != drive.id);
-    let can_restart = has_source || spill_start <= log_start;
+    // Records that are in the object store are not lost with the segments.
+    let remote_end = partition.state.borrow().remote_end();
+    let lost = remote_end.unwrap_or(0).max(log_start).min(spill_start)..spill_start;
+    let can_restart = has_source || lost.is_empty();
     if (drive.is_retired() && (can_restart || discards)) || (is_moving && can_restart) {
         if !can_restart {
             tracing::error!(
-                partition = partition.name(), offsets = ?(log_start..spill_start),
+                partition = partition.name(), offsets = ?lost,
                 "discarding the records that were on a lost drive"
             );
-            partition.state.borrow_mut().advance_log_start(spill_start);
-            partition.log.delete_before(spill_start);
         }
-        restart_elsewhere(shard, partition);
+        let start = match remote_end {
+            _ if Mutant::ReplacementNotRefilled.is_on() => spill_start,
+            _ if has_source => 0,
+            // The local log must continue the remote one, so the rebuild fills the gap.
+            Some(_) if !shard.has_other_replicas(partition.id) => lost.start,
+            _ => spill_start,
+        };
+        restart_elsewhere(shard, partition, start);
         return Readiness::Ready;
     }
     // A spill log that was restarted on another drive may have left a gap.
@@ -84,15 +92,14 @@ fn other_replicas(shard: &Rc<ReplicaShard>, partition: &Partition) -> (bool, boo
     )
 }
 
-/// Makes the segments begin empty: on the requested drive, else on the replacement, else anywhere.
-fn restart_elsewhere(shard: &Rc<ReplicaShard>, partition: &Partition) {
+/// Restarts the segments at `start`: on the requested drive, else on the replacement, else anywhere.
+fn restart_elsewhere(shard: &Rc<ReplicaShard>, partition: &Partition, start: i64) {
     let old = partition.drive();
     let drive = shard.node.drives.place(partition.id, Some(&old.path));
     tracing::info!(partition = partition.name(), dir = %drive.path.display(), "refilling a replica");
-    match Mutant::ReplacementNotRefilled.is_on() {
-        true => partition.log.take_offline(),
-        false => partition.log.discard_until(0),
-    }
+    partition.state.borrow_mut().advance_log_start(start);
+    partition.log.delete_before(start);
+    partition.log.discard_until(start);
     if old.is_online() {
         shard.leftover_dirs.borrow_mut().push((partition.id, old));
     }
