@@ -73,6 +73,19 @@ fn a_topic_with_memory_durability_survives_an_orderly_stop() {
 }
 
 #[test]
+fn a_stop_with_too_many_logs_to_close_does_not_claim_a_clean_shutdown_to_kafka() {
+    let data = tempfile::tempdir().unwrap();
+    let node = Node::start(data.path(), 1, &["millrace.stop.close.partitions.max=0"]);
+    create(&node, "wide", 3, &[]);
+    write(&node, "wide", 0, 300, 100);
+    assert!(node.stop().success());
+    assert!(data.path().join("log-start-offset-checkpoint").exists());
+    assert!(!data.path().join(".kafka_cleanshutdown").exists());
+    let node = Node::start(data.path(), 1, &[]);
+    assert_once_each(&read_all(&node, "wide"), 300);
+}
+
+#[test]
 fn a_nearly_full_disk_rejects_produce_with_a_retriable_error_and_serves_reads() {
     let data = tempfile::tempdir().unwrap();
     let node = Node::start(data.path(), 1, &[]);

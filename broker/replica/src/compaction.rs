@@ -249,3 +249,49 @@ fn unflushed_since_ms(partition: &Partition) -> Option<i64> {
     let oldest = state.tail.iter_unflushed().next()?;
     BatchHeader::parse_prefix(&oldest.bytes).ok().map(|header| header.max_timestamp)
 }
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use bytes::Bytes;
+    use record::BatchBuilder;
+
+    use super::*;
+    use crate::fixture::{TOPIC, on_a_shard};
+    use crate::{AppendPart, Origin};
+
+    #[test]
+    fn a_pass_that_fills_the_buffer_is_continued_below_the_dirty_ratio() {
+        on_a_shard(|bench| async move {
+            let (shard, id) = (&bench.shard, PartitionId { topic: TOPIC, index: 0 });
+            let partition = shard.partition(id).unwrap();
+            for nth in 0..8u8 {
+                let mut batch = BatchBuilder::new();
+                for key in 0..10 {
+                    batch.push(1_000, Some(&[nth % 4, key]), Some(b"v"), &[]).unwrap();
+                }
+                let records = Bytes::copy_from_slice(batch.finish().unwrap());
+                let part = AppendPart { slot: 0, partition: id, records, missing: None };
+                let origin = Origin::Client { api_version: 9, all: true };
+                let _ = shard.appender().append(vec![part], origin, None).await;
+                let end = 10 * i64::from(nth + 1);
+                bench.run_until(|| partition.state.borrow().high_watermark() == end).await;
+                shard.flusher().flush_throttled().await.unwrap();
+                partition.log.roll_active(1_000).await.unwrap();
+            }
+            bench.run_with(shard.checkpointer().checkpoint_now()).await.unwrap();
+            let mut config = (*partition.state.borrow().config).clone();
+            (config.cleanup_policy.compact, config.min_cleanable_dirty_ratio) = (true, 0.99);
+            partition.state.borrow_mut().config = Arc::new(config);
+            // Room for nine keys.
+            let settings = NodeConfig { cleaner_buffer_bytes: 240, ..(*shard.settings()).clone() };
+            shard.settings.replace(Rc::new(settings));
+            let (mut unfinished, mut passes) = (BTreeSet::new(), 0);
+            while shard.compactor().run_round(&mut unfinished).await {
+                passes += 1;
+            }
+            assert_eq!((passes, partition.log.cleaned_offset()), (9, 80));
+        });
+    }
+}

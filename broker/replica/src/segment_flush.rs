@@ -9,7 +9,7 @@
 //! the budget.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -142,7 +142,7 @@ impl SegmentFlush {
 /// remaining ones dirty again.
 struct FlushInProgress<'a> {
     segment_flush: &'a SegmentFlush,
-    left: Vec<Rc<Partition>>,
+    left: VecDeque<Rc<Partition>>,
 }
 
 impl<'a> FlushInProgress<'a> {
@@ -150,21 +150,19 @@ impl<'a> FlushInProgress<'a> {
     fn take(segment_flush: &'a SegmentFlush) -> FlushInProgress<'a> {
         let mut left = segment_flush.dirty.take();
         left.retain(|partition| partition.queued.replace(false));
-        FlushInProgress { segment_flush, left }
+        FlushInProgress { segment_flush, left: left.into() }
     }
 
-    /// Takes the results for the first remaining partitions, and removes those that succeeded.
+    /// Takes the results for the first remaining partitions, and marks those that failed as dirty.
     fn done(&mut self, moved: Vec<Result<(), LogError>>) -> Result<(), LogError> {
-        let (mut moved, mut failed) = (moved.into_iter(), None);
-        self.left.retain(|_| match moved.next() {
-            Some(Ok(())) => false,
-            Some(Err(error)) => {
-                failed = Some(error);
-                true
+        let mut result = Ok(());
+        for (partition, moved) in self.left.drain(..moved.len()).zip(moved) {
+            if moved.is_err() {
+                self.segment_flush.mark_dirty(&partition);
+                result = moved;
             }
-            None => true,
-        });
-        failed.map_or(Ok(()), Err)
+        }
+        result
     }
 }
 
@@ -377,9 +375,11 @@ impl Flusher<'_> {
             self.shard.log_store.make_dirs(&logs).await?;
             let mut work = FlushInProgress::take(&self.shard.segment_flush);
             while !work.left.is_empty() {
-                let together = &work.left[..concurrent_flush_count(&work.left)];
+                let left = work.left.make_contiguous();
+                let together = &left[..concurrent_flush_count(left)];
                 let moved = together.iter().map(|p| self.flush_partition(p, pace));
-                work.done(join_all(moved).await)?;
+                let moved = join_all(moved).await;
+                work.done(moved)?;
             }
         }
         if pinned > 0 {
