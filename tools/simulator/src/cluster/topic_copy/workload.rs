@@ -12,8 +12,13 @@ use protocol::ErrorCode;
 use protocol::copy::{self, CopyHeader};
 use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use protocol::messages::incremental_alter_configs_request::{
+    AlterConfigsResource, AlterableConfig,
+};
 use protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use protocol::messages::{BrokerId, CreateTopicsRequest, FetchRequest, ProduceRequest};
+use protocol::messages::{
+    BrokerId, CreateTopicsRequest, FetchRequest, IncrementalAlterConfigsRequest, ProduceRequest,
+};
 use record::{AbortFilter, BatchBuilder, ProducerFields};
 use runtime::task::{Class, spawn};
 use runtime::time::{sleep, wall_clock_ms};
@@ -22,7 +27,6 @@ use super::source_log::{PLAIN_PRODUCER, SourceLog};
 use crate::cluster::client::Client;
 use crate::cluster::partition_view::PartitionView;
 use crate::cluster::plan::Client as Kind;
-use crate::cluster::share::configure;
 use crate::cluster::{Cluster, TopicPartition, reassign};
 use crate::shared::{RETRY_PAUSE, text, topic_name};
 
@@ -64,7 +68,7 @@ impl Copier {
 
     async fn copy_and_check(&mut self, is_compacted: bool) -> Result<(), String> {
         self.copy(true).await?;
-        configure(&mut self.client, copy::RESOURCE_TYPE, TOPIC, (copy::PROMOTE_KEY, "0")).await?;
+        self.promote().await?;
         let written = loop {
             match self.produce(-1, own_batch()).await {
                 Some((ErrorCode::None, offset)) => break offset,
@@ -122,6 +126,17 @@ impl Copier {
             sleep(RETRY_PAUSE).await;
         }
         self.client.cluster.expected.borrow_mut().insert(TOPIC.to_owned(), true);
+    }
+
+    async fn promote(&mut self) -> Result<(), String> {
+        let config = AlterableConfig::default().with_name(text(copy::PROMOTE_KEY));
+        let resource = AlterConfigsResource::default()
+            .with_resource_type(copy::RESOURCE_TYPE)
+            .with_resource_name(text(TOPIC))
+            .with_configs(vec![config.with_value(Some(text("0")))]);
+        let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
+        let promoted = self.client.until(&request, |it| it.responses[0].error_code).await;
+        promoted.map(drop).map_err(|error| format!("the promotion failed with {error:?}"))
     }
 
     /// Appends until the end of the source is committed. Only the main copier knows that the topic
