@@ -175,7 +175,9 @@ impl ShardMoves<'_> {
         let release = move |there: Rc<ReplicaShard>| async move {
             there.moves().release(&asked, index).await
         };
+        pause_in_simulation().await;
         let mut released = self.shard.on(from, release).await;
+        pause_in_simulation().await;
         self.wait_metadata(released.index).await;
         let (mut left, mut deleted) = (Vec::new(), Vec::new());
         for (topic, placement) in arrivals {
@@ -208,6 +210,7 @@ impl ShardMoves<'_> {
         self.shard.leadership().apply_held();
         self.shard.reassigned().delete_removed_replicas(left);
         self.shard.installer().delete_logs(&deleted).await;
+        pause_in_simulation().await;
         if !Mutant::HandOverNotCheckpointed.is_on() {
             drop(self.checkpoint().await);
         }
@@ -294,5 +297,12 @@ impl ShardMoves<'_> {
     fn advance(self) {
         self.shard.metrics.partitions.set(self.shard.partitions.borrow().len() as u64);
         self.shard.moves.advanced.notify_waiters();
+    }
+}
+
+/// A hand-over takes milliseconds, which simulated batches, images and crashes would rarely hit.
+async fn pause_in_simulation() {
+    if cfg!(simulation) && runtime::random::u64().is_multiple_of(3) {
+        sleep(Duration::from_millis(runtime::random::u64() % 1_000)).await;
     }
 }
