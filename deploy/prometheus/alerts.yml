@@ -184,3 +184,21 @@ groups:
         annotations:
           summary: "A transaction on {{ $labels.instance }} has been open for more than 20 minutes."
           runbook: docs/runbooks.md#millracehangingtransaction
+  - name: millrace-links
+    rules:
+      - alert: MillraceLinkLag
+        expr: |
+          max by (job, link) (millrace_link_lag_seconds) > 300
+            or max by (job, link) (millrace_link_sync_age_seconds) > 300
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Link {{ $labels.link }} lags by {{ $value | humanizeDuration }}."
+          runbook: docs/runbooks.md#millracelinklag
+      - alert: MillraceLinkFailed
+        expr: max by (job, link) (millrace_link_topics_failed) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} topic(s) of link {{ $labels.link }} stopped because the source diverged."
+          runbook: docs/runbooks.md#millracelinkfailed

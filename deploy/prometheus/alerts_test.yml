@@ -268,3 +268,27 @@ tests:
       - expr: sum without (alertstate, severity) (ALERTS{alertstate="firing"})
         eval_time: 20m
         exp_samples: [{labels: '{alertname="MillraceHangingTransaction",instance="a",job="m"}', value: 1}]
+  - name: MillraceLinkLag
+    interval: 1m
+    input_series:
+      - {series: 'millrace_link_lag_seconds{job="m",instance="a",link="cut"}', values: 0+60x60}
+      - {series: 'millrace_link_lag_seconds{job="m",instance="a",link="unsynced"}', values: 0x60}
+      - {series: 'millrace_link_sync_age_seconds{job="m",instance="a",link="unsynced"}', values: 0+60x60}
+      - {series: 'millrace_link_lag_seconds{job="m",instance="a",link="current"}', values: 1x60}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 8m, exp_samples: []}
+      - expr: sum without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="MillraceLinkLag",job="m",link="cut"}', value: 1}
+          - {labels: '{alertname="MillraceLinkLag",job="m",link="unsynced"}', value: 1}
+  - name: MillraceLinkFailed
+    interval: 1m
+    input_series:
+      - {series: 'millrace_link_topics_failed{job="m",instance="a",link="dc1"}', values: 0x2 1x58}
+      - {series: 'millrace_link_topics_failed{job="m",instance="b",link="dc1"}', values: 0x60}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 0m, exp_samples: []}
+      - expr: sum without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples: [{labels: '{alertname="MillraceLinkFailed",job="m",link="dc1"}', value: 1}]

@@ -14,7 +14,7 @@ pub const SHARED: &[u8] = &[1, 2, 3, 4, 5, 6, 9, 12, 13, 17, 18, 21, 32];
 /// Scenarios that start their own nodes. Scenarios 14 and 20 need a cluster.
 pub const OWN: &[u8] = &[
     10, 14, 15, 20, 30, 31, 35, 36, 38, 40, 41, 42, 50, 51, 52, 53, 55, 56, 57, 60, 61, 62, 65, 66,
-    77, 78, 79,
+    75, 77, 78, 79,
 ];
 const CLUSTER_NODES_MIN: u16 = 3;
 
@@ -59,6 +59,7 @@ pub fn title(number: u8) -> &'static str {
         62 => "balancer: time and CPU until it has evened out two shards",
         65 => "checkpoints and a clean stop with many partitions, one of them written",
         66 => "compaction of keys that were written twice",
+        75 => "link: copies a backlog in 16 partitions, and then MirrorMaker 2 does",
         77 => "import: the directories of a stopped Kafka broker, at 100 MB and 1 GB",
         78 => "drives: a directory of one-record partitions is emptied",
         79 => "drives: single synced writes with one WAL copy and with two",
@@ -109,6 +110,7 @@ pub fn run_own(
         66 => super::compaction::run(system, place, settings),
         40 => super::encryption::ingest(system, durabilities, place, settings),
         41 => super::encryption::handshakes(system, durabilities, place, settings),
+        75 if system == System::Millrace => super::link::run(place, settings),
         77 if system == System::Millrace => super::import::run(place, settings),
         42 if system == System::Millrace => super::acls::run(durabilities, place, settings),
         50 if system == System::Millrace => super::large_requests::run_metadata(place, settings),

@@ -17,6 +17,7 @@ mod import;
 mod ingest;
 mod large_batches;
 mod large_requests;
+mod link;
 mod list;
 mod many_groups;
 mod many_partitions;

@@ -53,7 +53,8 @@ fn libs() -> PathBuf {
 
 pub fn fetch() -> Result<PathBuf> {
     let libs = libs();
-    let complete = libs.join(".complete");
+    // The number changes with the list in `pom.xml`, so that an older cache is completed.
+    let complete = libs.join(".complete-2");
     if complete.exists() || std::env::var_os("KAFKA_LIBS").is_some() {
         return Ok(libs);
     }

@@ -2,7 +2,7 @@
 //!
 //! IncrementalAlterConfigs performs the operation that [`OPERATION`] names; its other keys are the
 //! arguments. DescribeConfigs reports one link, or all for an empty name. Such a request has exactly
-//! one resource. `net/PROTOCOL.md` describes the values.
+//! one resource.
 
 /// The config resource type, far from Kafka's own.
 pub const RESOURCE_TYPE: i8 = 76;

@@ -1,0 +1,135 @@
+//! Scenario 75: a link and MirrorMaker 2 copy the same backlog between the same two nodes.
+//!
+//! The link's time includes its creation. MirrorMaker's begins with its first record, so it leaves
+//! out the start of the JVM, and MirrorMaker runs on the load generator's CPUs, beside the brokers'.
+
+use std::net::SocketAddr;
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use protocol::messages::{BrokerId, ListOffsetsRequest, TopicName};
+use testkit::Process;
+
+use super::Settings;
+use crate::host::{cpu_seconds, resident_bytes};
+use crate::sample::Sample;
+use crate::systems::{Cluster, Durability, Place, System, kafka_tool, millrace_binary};
+use crate::wire::{Admin, text};
+
+const MEGABYTES: [u32; 2] = [50, 500];
+const RECORD_BYTES: i64 = 1000;
+const PARTITIONS: i32 = 16;
+const TOPIC: &str = "backlog";
+const COPY_LIMIT: Duration = Duration::from_secs(600);
+const POLL: Duration = Duration::from_millis(5);
+const MIRROR_MAKER: &str = "org.apache.kafka.connect.mirror.MirrorMaker";
+/// Large batches and fetches: MirrorMaker's defaults are several times slower.
+const MIRROR_MAKER_SETTINGS: &str = "clusters=source,target\nsource->target.enabled=true\n\
+    topics=backlog\ntasks.max=1\nemit.heartbeats.enabled=false\nemit.checkpoints.enabled=false\n\
+    sync.topic.acls.enabled=false\nplugin.discovery=service_load\nreplication.factor=1\n\
+    config.storage.replication.factor=1\noffset.storage.replication.factor=1\n\
+    status.storage.replication.factor=1\noffset-syncs.topic.replication.factor=1\n\
+    offset.storage.partitions=1\nstatus.storage.partitions=1\n\
+    source.consumer.max.poll.records=10000\nsource.consumer.receive.buffer.bytes=-1\n\
+    target.producer.batch.size=524288\ntarget.producer.linger.ms=10\n\
+    target.producer.send.buffer.bytes=-1\ntarget.producer.buffer.memory=134217728\n";
+
+pub fn run(place: &Place, settings: &Settings) -> Result<Vec<Sample>> {
+    let sizes = match (settings.rates.is_empty(), settings.quick) {
+        (false, _) => &settings.rates[..],
+        (true, true) => &MEGABYTES[..1],
+        (true, false) => &MEGABYTES,
+    };
+    sizes.iter().map(|megabytes| run_size(*megabytes, place)).collect()
+}
+
+fn run_size(megabytes: u32, place: &Place) -> Result<Sample> {
+    let dir = tempfile::Builder::new().prefix("link-").tempdir_in(&place.dir)?;
+    let start = |name: &str, port: u16| {
+        let address = SocketAddr::new(place.address.ip(), port);
+        let place = Place { nodes: 1, address, ..place.clone() };
+        let mut cluster = Cluster::format(System::Millrace, &dir.path().join(name), &place)?;
+        cluster.start()?;
+        cluster.ready().map(|_| cluster)
+    };
+    let source = start("source", place.address.port())?;
+    let target = start("target", place.address.port() + 2)?;
+    let records = i64::from(megabytes) * 1_000_000 / RECORD_BYTES;
+    let fill =
+        format!("perf produce {TOPIC} -r max -n {records} -s {RECORD_BYTES} -p {PARTITIONS}");
+    millrace(&fill, &source)?;
+
+    let (brokers, gigabytes) =
+        ([source.pids(), target.pids()].concat(), f64::from(megabytes) / 1e3);
+    let mut admin = Admin::connect(target.address())?;
+    let (began, cpu) = (Instant::now(), cpu_seconds(&brokers));
+    millrace(
+        &format!("link create bench --source {} --topics {TOPIC}", source.address()),
+        &target,
+    )?;
+    wait_for(&mut admin, TOPIC, records).with_context(|| target.log_tail())?;
+    let link_rate = f64::from(megabytes) / began.elapsed().as_secs_f64();
+    let mut sample =
+        Sample::new(75, &format!("{megabytes} MB"), System::Millrace, Durability::Synced);
+    sample.set("MB/s in", link_rate);
+    sample.set("CPU per GB", (cpu_seconds(&brokers) - cpu) / gigabytes);
+    sample.set("resident", resident_bytes(&target.pids()) as f64 / f64::from(1 << 20));
+
+    let mirror_maker = start_mirror_maker(dir.path(), &source, &target)?;
+    let (all, copy) = ([brokers, vec![mirror_maker.id()]].concat(), format!("source.{TOPIC}"));
+    let first = wait_for(&mut admin, &copy, 1).context("MirrorMaker copied nothing")?;
+    let (began, cpu) = (Instant::now(), cpu_seconds(&all));
+    wait_for(&mut admin, &copy, records)?;
+    let timed_gigabytes = ((records - first) * RECORD_BYTES) as f64 / 1e9;
+    let rate = timed_gigabytes * 1e3 / began.elapsed().as_secs_f64();
+    sample.set("MB/s, MirrorMaker", rate);
+    sample.set("CPU per GB, MirrorMaker", (cpu_seconds(&all) - cpu) / timed_gigabytes);
+    sample.set("link over MirrorMaker", link_rate / rate);
+    Ok(sample)
+}
+
+fn millrace(line: &str, cluster: &Cluster) -> Result<()> {
+    let mut command = Command::new(millrace_binary()?);
+    let output =
+        command.args(line.split(' ')).args(["-b", &cluster.address().to_string()]).output()?;
+    ensure!(
+        output.status.success(),
+        "millrace {line}: {}",
+        String::from_utf8_lossy(&output.stderr)
+    );
+    Ok(())
+}
+
+fn start_mirror_maker(dir: &Path, source: &Cluster, target: &Cluster) -> Result<Process> {
+    let (file, source, target) = (dir.join("mm2.properties"), source.address(), target.address());
+    let addresses =
+        format!("source.bootstrap.servers={source}\ntarget.bootstrap.servers={target}\n");
+    std::fs::write(&file, addresses + MIRROR_MAKER_SETTINGS)?;
+    let mut command = kafka_tool(MIRROR_MAKER, "-Xms1g -Xmx1g -XX:+UseParallelGC")?;
+    Process::spawn(command.arg(file).args(["--clusters", "target"]).stdout(Stdio::null()))
+}
+
+/// Waits until a topic has at least `records`, and returns how many it has.
+fn wait_for(admin: &mut Admin, topic: &str, records: i64) -> Result<i64> {
+    let latest =
+        |index| ListOffsetsPartition::default().with_partition_index(index).with_timestamp(-1);
+    let partitions = (0..PARTITIONS).map(latest).collect();
+    let topics = vec![
+        ListOffsetsTopic::default().with_name(TopicName(text(topic))).with_partitions(partitions),
+    ];
+    let request = ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(topics);
+    let began = Instant::now();
+    loop {
+        let response = admin.call(5, &request)?;
+        let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
+        let copied: i64 = partitions.map(|partition| partition.offset.max(0)).sum();
+        if copied >= records {
+            return Ok(copied);
+        }
+        ensure!(began.elapsed() < COPY_LIMIT, "{topic} has {copied} of {records} records");
+        std::thread::sleep(POLL);
+    }
+}
