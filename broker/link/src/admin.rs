@@ -145,10 +145,10 @@ impl Definition {
             }
         }
         let Change { records: created, response: skipped } = topics.decide(image, &link);
-        if let Some((_, reason)) =
-            skipped.into_iter().find(|(name, _)| settings.topics.has_name(name))
+        let mut skipped = skipped.into_iter();
+        if let Some(topic) = skipped.find(|it| it.is_failure || settings.topics.has_name(&it.name))
         {
-            return Err(LinkError::Invalid(reason));
+            return Err(LinkError::Invalid(topic.reason));
         }
         let mirrors = image.links.mirrors_of(&link.name);
         let resumed = mirrors.filter(|(_, it)| matches!(it.state, MirrorState::Failed(_))).map(

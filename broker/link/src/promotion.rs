@@ -162,6 +162,9 @@ async fn drain(
     if synced.has_more {
         return Err(not_drained("mirror topics are still being created or changed"));
     }
+    if let Some(reason) = synced.uncreated.as_ref().filter(|_| names.is_empty()) {
+        return Err(not_drained(reason));
+    }
     let image = shard.replicas.image();
     let mut sources = BTreeMap::new();
     for (id, mirror) in unpromoted(&image, &syncer.name, names)? {

@@ -29,10 +29,18 @@ pub(crate) struct NewTopics {
     node: Arc<NodeContext>,
     /// Each with the source's name and id, by the mirror's name.
     topics: BTreeMap<String, (CreatableTopic, String, TopicId)>,
-    /// Selected topics that cannot be mirrored, by their name in the source, with the reason.
-    pub skipped: Vec<(String, String)>,
+    pub skipped: Vec<Skipped>,
     /// Further topics wait for the next change.
     pub has_more: bool,
+}
+
+/// A selected topic that has no mirror.
+pub(crate) struct Skipped {
+    /// Its name in the source.
+    pub name: String,
+    pub reason: String,
+    /// It should have one. Otherwise it is missing in the source, or its name is taken here.
+    pub is_failure: bool,
 }
 
 /// The topics to ask the source about; `None` for all.
@@ -97,7 +105,9 @@ pub(crate) async fn discover(
                 found.push((name, local, topic));
             }
             Ok(_) => new.has_more = true,
-            Err(reason) => new.skipped.push((name.to_owned(), reason)),
+            Err(reason) => {
+                new.skipped.push(Skipped { name: name.to_owned(), reason, is_failure: false })
+            }
         }
     }
     if found.is_empty() {
@@ -113,7 +123,8 @@ pub(crate) async fn discover(
             // The config sync reports the values that are left out.
             Ok(configs) => rules.overrides(name, &configs, &mut Vec::new()),
             Err(error) => {
-                new.skipped.push((name.to_owned(), error.to_string()));
+                let (name, reason) = (name.to_owned(), error.to_string());
+                new.skipped.push(Skipped { name, reason, is_failure: true });
                 continue;
             }
         };
@@ -139,7 +150,7 @@ impl NewTopics {
     }
 
     /// The records that create the topics as read-only mirrors, and all skipped topics.
-    pub(crate) fn decide(self, image: &Image, link: &Link) -> Change<Vec<(String, String)>> {
+    pub(crate) fn decide(self, image: &Image, link: &Link) -> Change<Vec<Skipped>> {
         let NewTopics { create, node, mut topics, mut skipped, .. } = self;
         topics.retain(|_, (_, name, _)| !link.is_promoted && !link.promoted_topics.contains(name));
         let requests = topics.values().map(|(request, ..)| request.clone()).collect();
@@ -152,7 +163,7 @@ impl NewTopics {
             if result.error_code != 0 {
                 let reason = excerpt(result.error_message.as_deref().unwrap_or_default());
                 let reason = format!("cannot create topic {}: {reason}", excerpt(&result.name));
-                skipped.push((source_name, reason));
+                skipped.push(Skipped { name: source_name, reason, is_failure: true });
                 continue;
             }
             let (topic, source) =

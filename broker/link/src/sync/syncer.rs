@@ -70,6 +70,8 @@ pub(crate) struct SyncedTopics {
     pub absent: BTreeMap<TopicId, String>,
     /// Selected topics still wait to be created.
     pub has_more: bool,
+    /// Why a selected topic could not be created.
+    pub uncreated: Option<String>,
     pub notices: Vec<String>,
 }
 
@@ -113,7 +115,7 @@ impl Syncer {
         let _lock = self.lock.acquire(1).await;
         let began = Instant::now();
         let (mut notices, has_more) = match self.sync_topics(shard, false).await {
-            Ok(SyncedTopics { present, absent, has_more, notices }) => {
+            Ok(SyncedTopics { present, absent, has_more, notices, .. }) => {
                 let mirrors = present.into_iter().map(|(id, (name, _))| (name, id)).collect();
                 let groups = self.sync_groups(shard, &mirrors, false).await;
                 if groups.is_read {
@@ -209,7 +211,8 @@ impl Syncer {
             synced.has_more |= committed.is_err();
             committed.unwrap_or_default()
         };
-        synced.notices.extend(skipped.into_iter().map(|(_, reason)| reason));
+        synced.uncreated = skipped.iter().find(|it| it.is_failure).map(|it| it.reason.clone());
+        synced.notices.extend(skipped.into_iter().map(|it| it.reason));
         Ok(())
     }
 

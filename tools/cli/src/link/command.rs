@@ -185,7 +185,9 @@ impl Promote {
     fn run(self) -> Result<()> {
         let mut client = self.connect.client()?;
         let mut links = Links::of(&mut client);
-        let before = links.status(Some(&self.name))?.into_iter().flat_map(|link| link.topics);
+        let status = links.status(Some(&self.name))?;
+        status.iter().flat_map(|link| &link.notices).for_each(|it| note(&format!("problem: {it}")));
+        let before = status.into_iter().flat_map(|link| link.topics);
         let mut before: Vec<_> = before.filter(|topic| topic.state != "promoted").collect();
         before.retain(|topic| self.topics.is_empty() || self.topics.contains(&topic.name));
         let (began, mut noted) = (Instant::now(), None::<Instant>);
