@@ -34,8 +34,10 @@ fn a_link_mirrors_a_secured_source_until_it_is_promoted() {
             "millrace topic create orders --partitions 1 --config retention.ms=-1 {there} => orders"
         ),
         &format!("seq 0 4 | millrace produce orders {there} 2>/dev/null == "),
-        &format!("millrace topic trim orders --before 2 {there} => orders"),
-        &format!("millrace consume orders --group g --count 1 {there} 2>/dev/null == 2"),
+        &format!("millrace topic trim orders --before 2 {there} => 0 0 2"),
+        &format!(
+            "millrace consume orders --group g --count 1 --format %s {there} 2>/dev/null == 2"
+        ),
         &format!("{create} {wrong} --topics orders !> cannot log in"),
         &format!("{create} {right} --topics typo !> topic typo does not exist in the source"),
         "millrace link status == no links",
@@ -52,7 +54,7 @@ fn a_link_mirrors_a_secured_source_until_it_is_promoted() {
     shell.transcript(&[
         &format!("seq 5 6 | millrace produce orders {there} 2>/dev/null == "),
         &format!("millrace topic alter orders --partitions 2 --config retention.ms=86400000 {there} => orders"),
-        &format!("millrace topic trim orders --partition 0 --before 3 {there} => orders"),
+        &format!("millrace topic trim orders --partition 0 --before 3 {there} => 0 2 3"),
         &format!("millrace topic create news --partitions 1 {there} => news"),
     ]);
     wait_for(&shell, "millrace link status dc1", "news mirroring 1 0 orders mirroring 2 0");
@@ -74,8 +76,9 @@ fn a_link_mirrors_a_secured_source_until_it_is_promoted() {
 fn a_diverged_source_stops_its_mirrors_and_only_force_promotes_them() {
     let dir = tempfile::tempdir().expect("a directory");
     let (data, backup) = (dir.path().join("data"), dir.path().join("backup"));
+    let host = own_host();
     let start = |data: &Path, port: u16| {
-        let address = format!("PLAINTEXT://{}:{port}", own_host());
+        let address = format!("PLAINTEXT://{host}:{port}");
         let listeners = [format!("listeners={address}"), format!("advertised.listeners={address}")];
         Node::start(data, 1, &[&listeners[0], &listeners[1], "millrace.wal.file.bytes=4194304"])
     };

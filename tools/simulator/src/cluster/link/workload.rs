@@ -107,10 +107,12 @@ pub async fn finish(cluster: &Rc<Cluster>) -> Result<(), String> {
 }
 
 async fn promote_and_compare(cluster: &Rc<Cluster>) -> Result<(), String> {
-    let (mut client, mut sources) = (Client::new(cluster), sources(cluster));
+    let mut sources = sources(cluster);
     if !is_forced(cluster) {
-        sources.push(drain(cluster, &mut client).await?);
+        sources.push(drain(cluster, &mut Client::new(cluster)).await?);
     }
+    // A new client, because a mirror that was copied again starts with lower leader epochs.
+    let mut client = Client::new(cluster);
     for at in &sources {
         *cluster.last_missing.borrow_mut() =
             format!("{at:?} or its mirror cannot be read to its end");
