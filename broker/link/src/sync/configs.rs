@@ -31,7 +31,7 @@ const EFFECTIVE_KEYS: [&str; 8] = [
     "message.timestamp.type",
 ];
 
-fn is_synced(key: &str) -> bool {
+pub(super) fn is_synced(key: &str) -> bool {
     config::topic_key(key).is_some() && !LOCAL_PREFIXES.iter().any(|it| key.starts_with(it))
 }
 

@@ -67,8 +67,11 @@ pub(super) fn update(image: &Image, wanted: Vec<(TopicId, Wanted)>) -> Change<Ve
                 }
             }
         }
-        let Some(overrides) = overrides else { continue };
+        let Some(mut overrides) = overrides else { continue };
         let changes = configs::changes(&topic.overrides, &overrides);
+        // The result must also fit the mirror's own keys: a tiered topic cannot be compacted.
+        let local = topic.overrides.iter().filter(|(key, _)| !configs::is_synced(key));
+        overrides.extend(local.map(|(key, value)| (key.to_owned(), value.to_owned())));
         match TopicOverrides::from_stored(overrides).check_inherited(image.defaults()) {
             _ if changes.is_empty() => {}
             Ok(()) => records
