@@ -27,6 +27,7 @@ const GROUP: &str = "linked";
 /// The source of the records that are written just before the promotion. The history has none of
 /// them.
 const LATE: &str = "late";
+const IMMEDIATE_ATTEMPTS_MAX: u32 = 20;
 const FINISH_TIMEOUT: Duration = Duration::from_secs(60);
 /// The last version of Produce that names topics.
 const PRODUCE_VERSION: i16 = 12;
@@ -143,15 +144,24 @@ async fn drain(cluster: &Rc<Cluster>, client: &mut Client) -> Result<TopicPartit
         .create_topic(LATE, crate::cluster::plan::Topic { partitions: 1, replication: 3 })
         .await?;
     let (mut group, mut end) = (Coordinated::new(cluster, GROUP), 0);
+    // In a hurried run the promotion itself finds the topic, so its mirror begins empty.
+    let is_hurried = cluster.plan.choice("link hurried", 2) == 0;
+    let pause =
+        |ms_max| sleep(Duration::from_millis(if is_hurried { 0 } else { cluster.below(ms_max) }));
     for _ in 0..1 + cluster.below(3) {
-        sleep(Duration::from_millis(cluster.below(1_500))).await;
+        pause(1_500).await;
         end = write(client, &late).await + 1;
         let request = requests::commit(GROUP, -1, &StrBytes::default(), &late, end);
         let code = |response: &OffsetCommitResponse| response.topics[0].partitions[0].error_code;
         while let Ok(None) = group.send_request(&request, REQUEST_TIMEOUT, code).await {}
     }
+    let mut attempts = 0;
     while let Err(error) = perform(client, "promote", &[]).await {
         *cluster.last_missing.borrow_mut() = error;
+        attempts += 1;
+        if is_hurried && attempts < IMMEDIATE_ATTEMPTS_MAX {
+            continue;
+        }
         for (topic, reason) in failed_topics(client).await {
             let source = (topic.strip_prefix(PREFIX).unwrap_or_default().to_owned(), 0);
             if !may_fail(cluster, &source, &reason) {
