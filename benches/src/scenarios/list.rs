@@ -14,7 +14,7 @@ pub const SHARED: &[u8] = &[1, 2, 3, 4, 5, 6, 9, 12, 13, 17, 18, 21, 32];
 /// Scenarios that start their own nodes. Scenarios 14 and 20 need a cluster.
 pub const OWN: &[u8] = &[
     10, 14, 15, 20, 30, 31, 35, 36, 38, 40, 41, 42, 50, 51, 52, 53, 55, 56, 57, 60, 61, 62, 65, 66,
-    75, 77, 78, 79,
+    70, 71, 72, 75, 77, 78, 79,
 ];
 const CLUSTER_NODES_MIN: u16 = 3;
 
@@ -63,6 +63,9 @@ pub fn title(number: u8) -> &'static str {
         77 => "import: the directories of a stopped Kafka broker, at 100 MB and 1 GB",
         78 => "drives: a directory of one-record partitions is emptied",
         79 => "drives: single synced writes with one WAL copy and with two",
+        70 => "uploads: produce latency of a tiered topic against a plain one",
+        71 => "cold reads: one consumer against the object store's own sequential rate",
+        72 => "remote segments: resident memory after a restart",
         _ => "unknown",
     }
 }
@@ -121,6 +124,7 @@ pub fn run_own(
         56 if system == System::Millrace => super::memory::slow_consumers::run(place, settings),
         57 if system == System::Millrace => super::memory::partition_limit::run(place, settings),
         78 | 79 if system == System::Millrace => super::drives::run(number, place, settings),
+        70..=72 if system == System::Millrace => super::tiered::run(number, place, settings),
         60..=62 if system == System::Millrace => super::moves::run(number, place, settings),
         _ => Ok(vec![]),
     }

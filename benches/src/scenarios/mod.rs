@@ -34,6 +34,7 @@ mod scrape;
 mod share_group;
 mod stage;
 mod stalls;
+mod tiered;
 mod transactions;
 mod unbatched;
 mod warm_up;
