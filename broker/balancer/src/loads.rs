@@ -18,6 +18,10 @@ const TOLERANCE_MIN: Load = [0.5, 16_384.0, 8_388_608.0];
 /// thus stays where it is if moving it would mostly carry the imbalance to another place.
 const INERTIA: f64 = 0.1;
 
+/// The error that measured values are assumed to have. Two partitions that differ by less are equal,
+/// and swapping them would only follow the noise.
+const ERROR: Load = [0.0, 0.05, 0.05];
+
 /// How much evenness within the tolerance counts in the choice between moves.
 const EVENNESS_WEIGHT: f64 = 0.01;
 
@@ -41,19 +45,23 @@ impl Bin {
     }
 }
 
-/// The change of each bin that a move affects.
+/// The change of each bin that a move or a swap affects.
 #[derive(Default)]
-pub(crate) struct Shift(Vec<(usize, Load)>);
+pub(crate) struct Shift {
+    bins: Vec<(usize, Load)>,
+    /// In a swap, the part of the first bins that is due to the first move.
+    first_move: Vec<Load>,
+}
 
 impl Shift {
     pub fn clear(&mut self) {
-        self.0.clear();
+        self.bins.clear();
     }
 
     fn add(&mut self, bin: usize, load: Load) {
-        match self.0.iter_mut().find(|(other, _)| *other == bin) {
+        match self.bins.iter_mut().find(|(other, _)| *other == bin) {
             Some((_, sum)) => sum.iter_mut().zip(load).for_each(|(sum, more)| *sum += more),
-            None => self.0.push((bin, load)),
+            None => self.bins.push((bin, load)),
         }
     }
 }
@@ -157,6 +165,8 @@ impl Loads {
 
     /// Adds to `shift` the effect of placing `from` like `to`.
     pub(crate) fn shift(&self, model: &Model, from: &Partition, to: &Partition, shift: &mut Shift) {
+        shift.first_move.clear();
+        shift.first_move.extend(shift.bins.iter().map(|(_, load)| *load));
         self.contribute(model, from, -1.0, shift);
         self.contribute(model, to, 1.0, shift);
     }
@@ -164,10 +174,14 @@ impl Loads {
     /// How desirable a shift is; `None` unless it clearly lowers the cost.
     pub(crate) fn merit(&self, shift: &Shift) -> Option<f64> {
         let (mut gain, mut inertia, mut evenness) = (0.0, 1e-9, 0.0);
-        for (bin, load) in &shift.0 {
+        for (position, (bin, load)) in shift.bins.iter().enumerate() {
             let bin = &self.bins[*bin];
+            let first = shift.first_move.get(position).copied().unwrap_or_default();
             for (goal, by) in load.iter().enumerate().filter(|(_, by)| **by != 0.0) {
-                let (before, after) = (bin.cost(goal, 0.0), bin.cost(goal, *by));
+                let cancelled = first[goal].abs() + (by - first[goal]).abs() - by.abs();
+                let error = ERROR[goal] * cancelled;
+                let before = bin.cost(goal, 0.0);
+                let after = bin.cost(goal, by + error).max(bin.cost(goal, by - error));
                 gain += before - after;
                 if before + after > 0.0 {
                     let load = bin.weight * (by / bin.tolerance[goal]).powi(2);
@@ -181,7 +195,7 @@ impl Loads {
     }
 
     pub(crate) fn apply(&mut self, shift: &Shift) {
-        for (bin, load) in &shift.0 {
+        for (bin, load) in &shift.bins {
             self.bins[*bin].load.iter_mut().zip(load).for_each(|(sum, more)| *sum += more);
         }
     }
