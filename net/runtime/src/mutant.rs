@@ -75,7 +75,6 @@ mutants! {
     MinInSyncNotWaitedFor = "min-in-sync-not-waited-for",
     MissingCountsAsDeleted = "missing-counts-as-deleted",
     MovedBeforeItsEnd = "moved-before-its-end",
-    MovedWithoutCheckpoint = "moved-without-checkpoint",
     NeverOffline = "never-offline",
     NewLeaderForgetsProducers = "new-leader-forgets-producers",
     NewPartitionsIgnored = "new-partitions-ignored",

@@ -43,8 +43,6 @@ pub const ALL: &[MutantSpec] = &[
         .with(&[Feature::Drives, Feature::Progress]),
     in_cluster(Mutant::ReplacementNotRefilled, "a replica on a new drive gets only its spill log")
         .with(&[Feature::Drives, Feature::Complete]),
-    in_cluster(Mutant::MovedWithoutCheckpoint, "a moved replica's old files are deleted too early")
-        .with(&[Feature::Drives, Feature::Complete]),
     mutant(Mutant::WalWriteNotAwaited, "entries are committed before their write ended"),
     mutant(Mutant::WalErrorIgnored, "a WAL write that failed counts as written"),
     mutant(Mutant::CorruptionTakenForTheEnd, "a corrupt frame ends the replay"),

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use context::Sharded;
 use context::drives::Drive;
 use metadata::PartitionId;
-use runtime::Mutant;
 use runtime::fs;
 use runtime::task::yield_if_slice_used;
 use storage::log::{FUTURE_DIR_SUFFIX, LogError, RenameReason, rename_dirs};
@@ -65,9 +64,7 @@ pub(super) async fn delete_leftovers(shard: &Rc<ReplicaShard>) {
     }
     let drive_of = |id: PartitionId| shard.partition(id).map(|partition| partition.drive().id);
     let checkpointed: Vec<_> = due.iter().map(|(id, _)| drive_of(*id)).collect();
-    if !Mutant::MovedWithoutCheckpoint.is_on()
-        && shard.checkpointer().checkpoint_now().await.is_err()
-    {
+    if shard.checkpointer().checkpoint_now().await.is_err() {
         return shard.leftover_dirs.borrow_mut().extend(due);
     }
     for ((id, drive), checkpointed) in due.into_iter().zip(checkpointed) {

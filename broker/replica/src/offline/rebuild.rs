@@ -23,7 +23,7 @@ use crate::shard::{Partition, ReplicaShard};
 const ROUND_INTERVAL: Duration = Duration::from_millis(250);
 /// The delay after a failed attempt doubles from the first value to the second.
 const BACKOFF_MIN: Duration = Duration::from_millis(500);
-const BACKOFF_MAX: Duration = Duration::from_secs(4);
+const BACKOFF_MAX: Duration = Duration::from_secs(2);
 /// A rebuild yields to the other offline replicas of the shard after this long.
 const SLICE_MAX: Duration = Duration::from_secs(2);
 const READ_BYTES: usize = 1 << 20;

@@ -127,6 +127,8 @@ pub async fn end_outage(cluster: &Cluster, outage: Option<Outage>) {
         false => disk.faults_mut().permanent.retain(|rule| rule.path != dir),
     });
     cluster.set_corrupted(false);
+    // A node watches a drive for two seconds before it uses it again.
+    sleep(Duration::from_secs(1)).await;
 }
 
 /// Destroys a drive of a node that runs or is down. The node must serve without it, and refill a
