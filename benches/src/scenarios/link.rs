@@ -26,12 +26,13 @@ const TOPIC: &str = "backlog";
 const COPY_LIMIT: Duration = Duration::from_secs(600);
 const POLL: Duration = Duration::from_millis(5);
 const MIRROR_MAKER: &str = "org.apache.kafka.connect.mirror.MirrorMaker";
-/// Large batches and fetches: MirrorMaker's defaults are several times slower.
+/// Tuned for throughput, with larger batches and polls than the defaults.
 const MIRROR_MAKER_SETTINGS: &str = "clusters=source,target\nsource->target.enabled=true\n\
     topics=backlog\ntasks.max=1\nemit.heartbeats.enabled=false\nemit.checkpoints.enabled=false\n\
     sync.topic.acls.enabled=false\nplugin.discovery=service_load\nreplication.factor=1\n\
     config.storage.replication.factor=1\noffset.storage.replication.factor=1\n\
     status.storage.replication.factor=1\noffset-syncs.topic.replication.factor=1\n\
+    checkpoints.topic.replication.factor=1\nheartbeats.topic.replication.factor=1\n\
     offset.storage.partitions=1\nstatus.storage.partitions=1\n\
     source.consumer.max.poll.records=10000\nsource.consumer.receive.buffer.bytes=-1\n\
     target.producer.batch.size=524288\ntarget.producer.linger.ms=10\n\
