@@ -70,9 +70,11 @@ impl<'a> Trial<'a> {
         let mut cluster = Cluster::format(System::Millrace, dir, place)?;
         let file = cluster.members()[0].config_file();
         let store = store_options(&std::fs::read_to_string(&file)?, dir)?;
+        // At low rates, only a checkpoint moves records from the WAL to segments.
         writeln!(
             OpenOptions::new().append(true).open(file)?,
-            "remote.log.storage.system.enable=true\nmillrace.remote.url={}\nmillrace.metrics.listen={}",
+            "millrace.checkpoint.interval.ms=1000\nremote.log.storage.system.enable=true\n\
+             millrace.remote.url={}\nmillrace.metrics.listen={}",
             store.url,
             metrics_address(&cluster)
         )?;
@@ -81,7 +83,7 @@ impl<'a> Trial<'a> {
         Ok(Trial { cluster, dir, store, place, settings })
     }
 
-    /// The same load on a plain and on a tiered topic, each closing about two segments a second.
+    /// The same load on a plain and on a tiered topic, each closing about four segments a second.
     fn produce_during_uploads(&self, megabytes: i32) -> Result<Sample> {
         let seconds = self.settings.seconds.min(WINDOW_SECONDS_MAX);
         let settings = &Settings { seconds, ..self.settings.clone() };
@@ -96,7 +98,7 @@ impl<'a> Trial<'a> {
             readers: 0,
             every_record: false,
         };
-        let segment_bytes = (megabytes * 500_000).to_string();
+        let segment_bytes = (megabytes * 250_000).to_string();
         let mut measure = |topic, configs: &[_]| {
             create(&mut stage.admin, topic, 4, &segment_bytes, configs)?;
             paced.run(&mut stage, topic, 70, &format!("{megabytes} MB/s"))
@@ -108,7 +110,9 @@ impl<'a> Trial<'a> {
         };
         sample.set("produce p99, quiet", p99(&quiet)?);
         sample.set("produce p99 over quiet", p99(&sample.metrics)? / p99(&quiet)?);
-        sample.set("MB uploaded", self.metric("millrace_remote_uploaded_bytes_total")? / 1e6);
+        let uploaded = self.metric("millrace_remote_uploaded_bytes_total")?;
+        ensure!(uploaded > 0.0, "nothing was uploaded during the measurement");
+        sample.set("MB uploaded", uploaded / 1e6);
         Ok(sample)
     }
 
