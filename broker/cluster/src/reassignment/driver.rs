@@ -35,7 +35,9 @@ const SEALED_MIN: usize = 16;
 const SEALED_MAX: usize = 1024;
 const SEALED_FIRST: usize = 128;
 /// Sealed partitions share their commits and checkpoints, but all wait for the slowest. Their
-/// number doubles after a round that completes them within this time, and halves otherwise.
+/// number doubles after a round that completes them within this time, and halves after a slower
+/// one. It falls below its first value only if some stay incomplete: on a slow disk or a busy host
+/// every round is slow, however few it seals.
 const COMPLETION_TARGET: Duration = Duration::from_secs(1);
 
 /// A shard of a node.
@@ -105,7 +107,8 @@ impl ReassignmentDriver<'_> {
         let time_limit = rounds.seals.time_limit(&sealed, began);
         let complete = self.ask_complete(image, &sealed, time_limit).await;
         if began.elapsed() > COMPLETION_TARGET {
-            rounds.sealed_max = SEALED_MIN.max(rounds.sealed_max / 2);
+            let least = if complete.len() < sealed.len() { SEALED_MIN } else { SEALED_FIRST };
+            rounds.sealed_max = least.max(rounds.sealed_max / 2).min(2 * rounds.sealed_max);
         } else if complete.len() >= rounds.sealed_max {
             rounds.sealed_max = SEALED_MAX.min(rounds.sealed_max * 2);
         }
