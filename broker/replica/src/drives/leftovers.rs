@@ -8,12 +8,14 @@ use std::sync::Arc;
 use context::Sharded;
 use context::drives::Drive;
 use metadata::PartitionId;
-use runtime::fs;
+use runtime::fs::{self, File, OpenOptions};
 use runtime::task::yield_if_slice_used;
 use storage::log::{FUTURE_DIR_SUFFIX, LogError, RenameReason, rename_dirs};
 
 use crate::shard::{Partition, ReplicaShard};
 use crate::stray_dirs::partition_of;
+
+const BATCH_HEADER_BYTES: usize = 61;
 
 /// Removes the unfinished copies on a drive that no shard uses yet.
 pub(crate) async fn remove_future_dirs(shard: &Rc<ReplicaShard>, drive: &Path) {
@@ -100,14 +102,31 @@ async fn delete_duplicate(
         );
         return Ok(());
     }
-    // Its records may have been discarded, and then exist nowhere else.
-    let is_last_copy = drive.was_retired && partition.state.borrow().log_start_offset() > 0;
+    // Its records may exist nowhere else: they were discarded, or it was moved here by hand.
+    let is_last_copy = match shard.has_other_replicas(partition.id) {
+        true => drive.was_retired && partition.state.borrow().log_start_offset() > 0,
+        false => !continues(&own, &dir).await,
+    };
     let reason = if is_last_copy { RenameReason::Stray } else { RenameReason::Deletion };
     let renamed = shard.log_store.rename_topic_dirs(&[(dir, partition.id.topic.0)], reason).await?;
     for kept in renamed.iter().filter(|_| is_last_copy) {
-        tracing::warn!(dir = %kept.display(), "kept records of a retired drive; delete if unwanted");
+        tracing::warn!(dir = %kept.display(), "kept records that the replica lacks; delete if unwanted");
     }
     Ok(())
+}
+
+/// Whether the log in `own` has the last segment of the one in `old`, judging by its first batch.
+async fn continues(own: &Path, old: &Path) -> bool {
+    let first_header = async |path: std::path::PathBuf| {
+        let file = File::open(path, &OpenOptions::READ).await.ok()?;
+        file.read_at(0, BATCH_HEADER_BYTES).await.ok()
+    };
+    let Ok(files) = fs::read_dir(old).await else { return false };
+    let Some(last) = files.iter().rfind(|file| file.name.ends_with(".log") && file.len > 0) else {
+        return true;
+    };
+    let header = first_header(old.join(&last.name)).await;
+    header.is_some() && header == first_header(own.join(&last.name)).await
 }
 
 /// The replica has left this shard since its directory was noted.

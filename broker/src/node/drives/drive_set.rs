@@ -8,7 +8,7 @@ use context::{DataDirError, Formation, Identity, NodeContext, data_dir, private_
 use metadata::TopicId;
 use runtime::fs;
 
-use super::inspection::{lacks_space, probe_write};
+use super::inspection::{is_shortage, probe_write};
 use crate::node::{stream_count, takeover};
 
 /// The drives of a node that has several.
@@ -109,7 +109,7 @@ impl DriveSet {
             match fs::write_atomic(&path, &bytes).await {
                 Ok(()) => is_stored = true,
                 Err(source) => {
-                    if !lacks_space(&source) {
+                    if !is_shortage(&source) {
                         drive.suspect();
                         is_stored &= joining.is_none_or(|it| !Arc::ptr_eq(it, drive));
                     }

@@ -96,9 +96,14 @@ pub(super) async fn probe_write(dir: &Path) -> io::Result<()> {
         file.write_all_at(0, b"probe\n".as_slice().into()).await?;
         file.sync_data().await
     };
-    write.await.or_else(|error| if lacks_space(&error) { Ok(()) } else { Err(error) })
+    write.await.or_else(|error| if is_shortage(&error) { Ok(()) } else { Err(error) })
 }
 
-pub(super) fn lacks_space(error: &io::Error) -> bool {
-    matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded)
+/// Whether the error is a lack of space, descriptors or memory, and so no failure of the drive.
+pub(super) fn is_shortage(error: &io::Error) -> bool {
+    const ENFILE: i32 = 23;
+    const EMFILE: i32 = 24;
+    use ErrorKind::{OutOfMemory, QuotaExceeded, StorageFull};
+    matches!(error.kind(), StorageFull | QuotaExceeded | OutOfMemory)
+        || matches!(error.raw_os_error(), Some(ENFILE | EMFILE))
 }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use context::drives::{Drive, DriveState};
-use context::{Formation, Sharded, data_dir};
+use context::{DataDirError, Formation, Sharded, data_dir};
 use futures_util::future::join_all;
 use metadata::TopicId;
 use runtime::task::{self, Class};
@@ -18,7 +18,7 @@ use runtime::time::sleep;
 
 use super::drive_set::{DriveSet, log_failure};
 use super::history::FailureReporter;
-use super::inspection::{Candidate, Content, inspect, probe_write};
+use super::inspection::{Candidate, Content, inspect, is_shortage, probe_write};
 use super::streams::WalCopies;
 use crate::node::shard::Shard;
 
@@ -77,6 +77,7 @@ impl Monitor {
             Ok(Some((identity, _))) if identity.directory == drive.id => {}
             Ok(Some(_)) => return Err("another drive is in its place".to_owned()),
             Ok(None) => return Err("it was removed or unmounted".to_owned()),
+            Err(DataDirError::Io { source, .. }) if is_shortage(&source) => {}
             Err(error) => return Err(error.to_string()),
         }
         if drive.is_suspected() {

@@ -16,6 +16,7 @@ use runtime::fs::{self, Mirror, MountedMirror};
 use runtime::task::{self, Class};
 use runtime::time::{Instant, sleep};
 
+use super::inspection::is_shortage;
 use super::survey::StreamCopies;
 use crate::node::boot::BootError;
 
@@ -207,7 +208,7 @@ impl WalCopies {
             let dir = stream_dir(&drive.path, self.stream);
             if !self.mirror.copies().contains(&dir)
                 && self.mirror.detach(&dir).await.is_ok()
-                && fs::remove_copy(&dir).await.is_err()
+                && fs::remove_copy(&dir).await.is_err_and(|error| !is_shortage(&error))
             {
                 drive.suspect();
             }

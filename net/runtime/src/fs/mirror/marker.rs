@@ -4,12 +4,14 @@
 
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use crate::fs::OpenOptions;
 use crate::world::file::File;
 use crate::world::names;
 
 const PREFIX: &str = "copy-";
+const RETRY_AFTER: Duration = Duration::from_millis(100);
 
 fn path_of(dir: &Path, generation: u64) -> PathBuf {
     dir.join(format!("{PREFIX}{generation}"))
@@ -40,7 +42,23 @@ pub async fn mark_as_copy(dir: &Path, generation: u64) -> io::Result<()> {
 }
 
 /// Durably changes the generation of a complete copy.
+///
+/// Waits while the process lacks descriptors or memory: an error may cost the last copy.
 pub(super) async fn advance(dir: &Path, generation: u64) -> io::Result<()> {
+    const ENOMEM: i32 = 12;
+    const ENFILE: i32 = 23;
+    const EMFILE: i32 = 24;
+    loop {
+        match rename_marker(dir, generation).await {
+            Err(error) if matches!(error.raw_os_error(), Some(ENOMEM | ENFILE | EMFILE)) => {
+                crate::time::sleep(RETRY_AFTER).await;
+            }
+            renamed => return renamed,
+        }
+    }
+}
+
+async fn rename_marker(dir: &Path, generation: u64) -> io::Result<()> {
     let current = copy_generation(dir).await?.ok_or(ErrorKind::NotFound)?;
     if current != generation {
         names::rename(&path_of(dir, current), &path_of(dir, generation)).await?;
