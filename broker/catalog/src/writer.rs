@@ -41,6 +41,7 @@ pub struct CatalogWriter {
     written: RefCell<BTreeMap<String, ((usize, u32), Instant)>>,
     one_round: Semaphore,
     topic_was_deleted: Cell<bool>,
+    seen_deletions: deleted_topics::SeenDeletions,
 }
 
 /// An object whose content has changed.
@@ -59,6 +60,7 @@ impl CatalogWriter {
             written: RefCell::default(),
             one_round: Semaphore::new(1),
             topic_was_deleted: Cell::new(false),
+            seen_deletions: Default::default(),
         })
     }
 
@@ -195,7 +197,8 @@ impl CatalogWriter {
         loop {
             sleep(POLL_INTERVAL).await;
             if self.leads_metadata() && (self.topic_was_deleted.take() || due <= Instant::now()) {
-                let is_done = deleted_topics::collect(&self.cluster, &bucket).await;
+                let is_done =
+                    deleted_topics::collect(&self.cluster, &bucket, &self.seen_deletions).await;
                 due = Instant::now() + if is_done { interval } else { interval.min(RETRY_AFTER) };
             }
         }
@@ -204,7 +207,8 @@ impl CatalogWriter {
 
 impl ImageSubscriber for CatalogWriter {
     fn image_installed(self: Rc<Self>, delta: &ImageDelta<'_>) {
-        if delta.deleted_topics().next().is_some() {
+        for topic in delta.deleted_topics() {
+            self.seen_deletions.note(topic.id);
             self.topic_was_deleted.set(true);
         }
     }

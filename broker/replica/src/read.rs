@@ -164,6 +164,7 @@ impl PartitionReader<'_> {
             if !results.is_empty() {
                 yield_if_slice_used().await;
             }
+            let part = &self.shard.tiering().skip_hole(part).unwrap_or(*part);
             let result = match self.read_part(part, budget, limits).await {
                 Err(failed @ (ReadError::OutOfRange | ReadError::Corrupt)) => {
                     self.shard.tiering().read(part, budget, limits, failed)

@@ -5,7 +5,7 @@
 //! slow one: the consumer gets no records and no error.
 
 use bytes::Bytes;
-use metadata::PartitionId;
+use metadata::{LeaderEpoch, Offset, PartitionId};
 use remote_log::{Aborted, RemoteLog};
 use storage::log::{AbortedTransaction, ReadBatches, ReadRequest};
 
@@ -19,6 +19,24 @@ use crate::stored_read::StoredRead;
 const SHARED_FRACTION_MIN: usize = 8;
 
 impl Tiering<'_> {
+    /// Records that were lost before their upload leave a hole after a remote segment. The leader
+    /// continues a read from within it at the next record, as in a compacted log.
+    pub(crate) fn skip_hole(self, part: &ReadPart) -> Option<ReadPart> {
+        let partition = self.is_in_use().then(|| self.shard.partition(part.partition))??;
+        let (state, offset) = (partition.state.borrow(), part.offset.0);
+        let local_start = state.log_start_offset();
+        let is_cold = |remote: &&RemoteLog| (remote.start()..local_start).contains(&offset);
+        let remote = state.remote_segments().filter(|it| state.leads && is_cold(it))?;
+        let next = remote.segments_from(offset).next().map(|it| it.name.base_offset);
+        let next = next.map_or(local_start, |next| next.min(local_start));
+        (next > offset).then_some(ReadPart {
+            offset: Offset(next),
+            last_fetched_epoch: LeaderEpoch(-1),
+            preferred: None,
+            ..*part
+        })
+    }
+
     /// Reads a partition whose local read `failed` because its records are deleted or corrupt.
     /// Returns that error unless the offset is in a remote segment.
     pub(crate) fn read(
