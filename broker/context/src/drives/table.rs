@@ -113,7 +113,10 @@ impl Drives {
 
     /// The listed drive that holds `path`.
     pub fn holding(&self, path: &Path) -> Option<Arc<Drive>> {
-        self.table().listed.iter().find(|drive| path.starts_with(&drive.path)).cloned()
+        let table = self.table();
+        // One drive may be mounted inside another.
+        let above = table.listed.iter().filter(|drive| path.starts_with(&drive.path));
+        above.max_by_key(|drive| drive.path.as_os_str().len()).cloned()
     }
 
     /// The drive with this id, or the node's original one. An unknown id counts as retired.

@@ -46,6 +46,13 @@ pub(super) struct VolumeLogs {
     pub positions: Vec<usize>,
 }
 
+/// One drive may be mounted inside another, so a common prefix is not enough. Spill logs are in the
+/// drive's private directory.
+fn is_on_drive(log_dir: &Path, drive: &Path) -> bool {
+    let Some(parent) = log_dir.parent() else { return false };
+    parent == drive || (parent.ends_with(".millrace") && parent.parent() == Some(drive))
+}
+
 impl LogStore {
     /// Opens the file system of `data_dir`, so that [`LogStore::sync_all`] and
     /// [`LogStore::make_dirs`] can use `syncfs`. Call it before anything is written there.
@@ -82,7 +89,7 @@ impl LogStore {
             volumes.iter().cloned().map(Some).chain([None]).map(empty).collect();
         for (position, log) in logs.iter().enumerate() {
             let nth = match self.has_several_drives.get() {
-                true => volumes.iter().position(|volume| log.dir().starts_with(&volume.dir)),
+                true => volumes.iter().position(|volume| is_on_drive(&log.dir(), &volume.dir)),
                 false => Some(0),
             };
             let group = &mut groups[nth.unwrap_or(volumes.len())];

@@ -34,6 +34,7 @@ pub(super) fn check_format(
         }
         Some(key) if key.name.starts_with(config::SCHEMA_KEY_PREFIX) => FormatVersion::V4,
         Some(key) if key.name == "millrace.node.partitions.max" => FormatVersion::V5,
+        Some(key) if key.name == "millrace.log.dirs.discard.lost" => FormatVersion::V5,
         Some(key) if key.since_kafka_4_4 => FormatVersion::V2,
         _ => FormatVersion::V1,
     };
