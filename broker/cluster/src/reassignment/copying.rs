@@ -39,6 +39,10 @@ const LAST_ROUND_MAX: Duration = Duration::from_secs(4);
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// The time between two rounds of a partition that had nothing to copy.
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
+/// With many partitions both intervals grow, so that polling takes a fixed share of the time. At
+/// fixed intervals its total cost would be quadratic.
+const ROUND_INTERVAL_EACH: Duration = Duration::from_micros(25);
+const IDLE_INTERVAL_EACH: Duration = Duration::from_millis(4);
 /// Partitions that share the syncs of their directories and a checkpoint.
 const CHUNK_PARTITIONS: usize = 512;
 /// Partitions with calls in flight. Each may hold one chunk of batches.
@@ -70,7 +74,8 @@ impl ReassignmentCopier<'_> {
     pub(crate) async fn run_reassignment_copy_loop(self) {
         let Some(cluster) = self.shard.cluster().cloned() else { return };
         loop {
-            sleep(ROUND_INTERVAL).await;
+            let reassignments = self.shard.image().reassignments.len() as u32;
+            sleep(ROUND_INTERVAL.max(ROUND_INTERVAL_EACH * reassignments)).await;
             let image = self.shard.image();
             let is_current = |id: &PartitionId, progress: &CopyProgress| {
                 image
@@ -235,9 +240,10 @@ impl ReassignmentCopier<'_> {
     }
 
     fn note_progress(self, source: &Source, near: bool) {
-        let due =
-            Instant::now() + if near && source.lag <= 0 { IDLE_INTERVAL } else { Duration::ZERO };
         if let Some(cluster) = self.shard.cluster() {
+            let polled = cluster.copy_progress.borrow().len() as u32;
+            let idle = IDLE_INTERVAL.max(IDLE_INTERVAL_EACH * polled);
+            let due = Instant::now() + if near && source.lag <= 0 { idle } else { Duration::ZERO };
             let progress = CopyProgress { id: source.reassignment, near, due };
             cluster.copy_progress.borrow_mut().insert(source.id, progress);
         }

@@ -34,11 +34,8 @@ const PROGRESS_TIMEOUT: Duration = Duration::from_secs(2);
 const SEALED_MIN: usize = 16;
 const SEALED_MAX: usize = 1024;
 const SEALED_FIRST: usize = 128;
-/// Sealed partitions share their commits and checkpoints, but all wait for the slowest. Their
-/// number doubles after a round that completes them within this time, and halves after a slower
-/// one. It falls below its first value only if some stay incomplete: on a slow disk or a busy host
-/// every round is slow, however few it seals.
-const COMPLETION_TARGET: Duration = Duration::from_secs(1);
+/// A round that takes at most this long, half of a first seal's timeout, may be twice as large.
+const COMPLETION_TARGET: Duration = Duration::from_millis(2_500);
 
 /// A shard of a node.
 type Host = (NodeId, ShardId);
@@ -53,6 +50,21 @@ struct Rounds {
 impl Rounds {
     fn new() -> Rounds {
         Rounds { seals: Seals::default(), cursor: None, sealed_max: SEALED_FIRST }
+    }
+
+    /// Adapts the number of seals to a round that completed `complete` of `sealed` partitions.
+    ///
+    /// Sealed partitions share their commits and checkpoints, but all wait for the slowest. Much
+    /// of a round's time is the wait for other checkpoints, which fewer seals would not shorten. So
+    /// the number falls only after a round that ran out of time.
+    fn resize(&mut self, sealed: usize, complete: usize, took: Duration) {
+        if took <= COMPLETION_TARGET {
+            self.sealed_max = self.sealed_max.max(2 * complete).min(SEALED_MAX);
+        } else if complete < sealed {
+            self.sealed_max = SEALED_MIN.max(self.sealed_max / 2);
+        } else {
+            self.sealed_max = self.sealed_max.max(SEALED_FIRST.min(2 * complete));
+        }
     }
 
     /// The next reassignments to poll for their copy progress.
@@ -106,12 +118,7 @@ impl ReassignmentDriver<'_> {
         rounds.seals.follow(image, began);
         let time_limit = rounds.seals.time_limit(&sealed, began);
         let complete = self.ask_complete(image, &sealed, time_limit).await;
-        if began.elapsed() > COMPLETION_TARGET {
-            let least = if complete.len() < sealed.len() { SEALED_MIN } else { SEALED_FIRST };
-            rounds.sealed_max = least.max(rounds.sealed_max / 2).min(2 * rounds.sealed_max);
-        } else if complete.len() >= rounds.sealed_max {
-            rounds.sealed_max = SEALED_MAX.min(rounds.sealed_max * 2);
-        }
+        rounds.resize(sealed.len(), complete.len(), began.elapsed());
         let now = Instant::now();
         let mut steps = Vec::new();
         for (id, of) in &sealed {
@@ -303,6 +310,24 @@ mod tests {
     use super::*;
     use metadata::TopicId;
     use metadata::{MetadataRecord, PartitionRecord};
+
+    #[test]
+    fn fewer_partitions_are_sealed_only_after_a_round_that_ran_out_of_time() {
+        let (mut rounds, slow) = (Rounds::new(), 2 * COMPLETION_TARGET);
+        let mut after = |sealed, complete, took| {
+            rounds.resize(sealed, complete, took);
+            rounds.sealed_max
+        };
+        assert_eq!(after(0, 0, Duration::ZERO), 128);
+        assert_eq!(after(128, 0, slow), 64);
+        assert_eq!(after(64, 64, slow), 128);
+        assert_eq!(after(128, 128, slow), 128);
+        assert_eq!(after(128, 128, COMPLETION_TARGET), 256);
+        assert_eq!(after(200, 200, COMPLETION_TARGET), 400, "a round need not be full");
+        assert_eq!(after(400, 400, slow), 400);
+        assert_eq!(after(400, 400, Duration::ZERO), 800);
+        assert_eq!(after(800, 800, Duration::ZERO), SEALED_MAX);
+    }
 
     #[test]
     fn a_partition_is_complete_only_if_every_voter_of_its_new_group_confirms() {
