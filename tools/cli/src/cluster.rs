@@ -6,6 +6,7 @@ use crate::cluster_config;
 use crate::command::{Connect, Output};
 use crate::examples::examples;
 use crate::health;
+use crate::move_notes::{DownNodes, explain_lost_connection};
 use crate::nodes;
 use crate::output::{done, json, list, note, table};
 use crate::plan::{self, NoPlan, Step};
@@ -166,7 +167,7 @@ fn balance_cluster(client: &mut Client, options: PlanOptions, output: Output) ->
         return show(&steps, &shard_steps, output);
     }
     execute(client, &steps, options, output)?;
-    let between_shards = shard_balance::spread(client)?;
+    let between_shards = shard_balance::spread(client).map_err(explain_lost_connection)?;
     let moved = steps.len() + between_shards;
     let sentence = match between_shards {
         0 => format!("{moved} partitions were moved"),
@@ -216,6 +217,11 @@ pub fn execute(
         show(steps, &[], output)?;
         return Ok(false);
     }
+    submit_and_wait(client, steps).map_err(explain_lost_connection)?;
+    Ok(true)
+}
+
+fn submit_and_wait(client: &mut Client, steps: &[Step]) -> Result<()> {
     let bar = progress::bar(steps.len() as u64, "{pos}/{len} partitions, {msg}");
     let (mut rest, mut at_once) = (steps, STEPS_AT_ONCE);
     while !rest.is_empty() {
@@ -224,9 +230,11 @@ pub fn execute(
         let (before, began, mut polls) = (bar.position(), Instant::now(), Polls::default());
         let wanted: Vec<Assigned> = steps.iter().map(Step::wanted).collect();
         client.reassign(&wanted)?;
-        let mut noted = false;
+        let (mut noted, mut down) = (false, DownNodes::default());
         while let Some((left, next)) = pending_reassignments(client, &wanted)? {
-            if !noted && let Some(step) = without_majority(steps, &client.live_nodes()?) {
+            let live = client.live_nodes()?;
+            down.report(steps.iter(), &live);
+            if !noted && let Some(step) = without_majority(steps, &live) {
                 noted = true;
                 note(&format!(
                     "{}-{} cannot be reassigned until a majority of its replicas ({}) is online; start \
@@ -247,7 +255,7 @@ pub fn execute(
         };
     }
     bar.finish_and_clear();
-    Ok(true)
+    Ok(())
 }
 
 /// A step whose partition has lost its majority since the plan was made.

@@ -27,6 +27,7 @@ mod import;
 mod interrupt;
 mod link;
 mod metrics;
+mod move_notes;
 mod nodes;
 mod output;
 mod perf;

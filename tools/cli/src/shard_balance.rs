@@ -2,6 +2,7 @@
 //! nodes. A node makes the plan, because Kafka's metadata knows no shards.
 
 use crate::cluster::Polls;
+use crate::move_notes::DownNodes;
 use crate::output::note;
 use crate::plan::Step;
 use crate::progress;
@@ -73,7 +74,9 @@ pub fn spread(client: &mut Client) -> Result<usize> {
                 steps.iter().map(|it| (it.step.wanted(), it.target_shard)).collect();
             Balancing::new(client).move_to_shards(&wanted)?;
             let (end, mut polls) = (bar.position() + steps.len() as u64, Polls::default());
+            let mut down = DownNodes::default();
             while let left @ 1.. = moving(client)? {
+                down.report(steps.iter().map(|it| &it.step), &client.live_nodes()?);
                 bar.set_position(end.saturating_sub(left));
                 polls.pause();
             }
