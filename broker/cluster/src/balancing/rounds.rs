@@ -19,7 +19,7 @@ use runtime::time::{Instant, timeout};
 
 use super::measurement::{Measurement, measure};
 use super::report::BalancerReport;
-use super::survey::{PlannedMove, Survey, obstacle};
+use super::survey::{PlannedMove, Survey, is_healthy, obstacle};
 use crate::metadata_writer::Change;
 use crate::shard::ClusterShard;
 
@@ -166,7 +166,7 @@ fn begin(image: &Image, moves: &[PlannedMove], now_ms: i64) -> Change<u64> {
     let (mut placer, mut begun, mut partitions) = (Placer::new(image), Vec::new(), Vec::new());
     for PlannedMove { id, from, replicas, slot, .. } in moves.iter().filter(|_| may_move) {
         let gets_replica = |node: &&_| !image.voters(*from).contains(node);
-        if image.group_of(*id) == Some(*from)
+        if image.placement_by_id(*id).is_some_and(|now| now.group == *from && is_healthy(&now))
             && !image.balancer.is_held(*id, now_ms)
             && !replicas.iter().filter(gets_replica).any(|node| image.is_drained(*node))
             && let Some(to) = placer.place_in_slot(*from, replicas, *slot).filter(|to| to != from)
@@ -216,5 +216,40 @@ async fn cancel_unwanted_moves(shard: &Rc<ClusterShard>) {
             moves,
             "the balancer cancelled its moves: it was stopped, or a node is fenced"
         );
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use metadata::{NodeId, PartitionRecord, RaftGroupId, TopicId};
+
+    #[test]
+    fn a_planned_move_does_not_begin_once_a_replica_has_left_the_isr() {
+        let properties = "node.id=1\nlog.dirs=/x\nmillrace.balancer.mode=auto";
+        let (config, _) = config::NodeConfig::from_properties(properties).unwrap();
+        let mut image = Image::empty("c", NodeId(1), 2, Arc::new(config.values));
+        let (topic, from, replicas) =
+            (TopicId([7; 16]), RaftGroupId(1), vec![NodeId(1), NodeId(2)]);
+        let partitions = vec![PartitionRecord { group: from, epoch_base: 0 }];
+        let records = [
+            MetadataRecord::FinalizeFormat { version: FormatVersion::V5 },
+            MetadataRecord::CreateRaftGroup { group: from, voters: replicas.clone() },
+            MetadataRecord::CreateTopic {
+                topic,
+                name: "t".to_owned(),
+                partitions,
+                configs: vec![],
+            },
+        ];
+        records.iter().for_each(|record| image.apply(record).unwrap());
+        let (id, goal) = (PartitionId { topic, index: 0 }, Goal::Leaders);
+        let moves = [PlannedMove { id, from, replicas, slot: 1, goal, begins_swap: false }];
+        image.groups[&from].leader = Some(NodeId(1));
+        assert_eq!(begin(&image, &moves, 0).response, 1);
+        image.groups[&from].isr = Some(Arc::from([NodeId(1)]));
+        assert_eq!(begin(&image, &moves, 0).response, 0);
     }
 }

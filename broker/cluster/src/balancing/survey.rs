@@ -9,7 +9,9 @@ use std::sync::Arc;
 
 use balancer::{Goal, Limits, Loads, Model, Move, Node, Partition, Planner, ReplicaList};
 use config::BalancerConfig;
-use metadata::{Image, METADATA_GROUP, NodeId, PartitionId, RaftGroupId, replica_lists};
+use metadata::{
+    Image, METADATA_GROUP, NodeId, PartitionId, PartitionPlacement, RaftGroupId, replica_lists,
+};
 
 use super::measurement::Measurement;
 
@@ -21,7 +23,7 @@ pub(super) struct PlannedMove {
     pub replicas: Vec<NodeId>,
     pub slot: usize,
     pub goal: Goal,
-    begins_swap: bool,
+    pub begins_swap: bool,
 }
 
 /// A planner with the meaning of its indexes.
@@ -55,15 +57,13 @@ impl Survey {
                     continue;
                 };
                 let usage = measurement.partitions.get(&placement.id).copied().unwrap_or_default();
-                let is_healthy = placement.leader.is_some()
-                    && placement.in_sync.len() == placement.replicas.len();
                 let partition = Partition {
                     list,
                     position: placement.group.0 - 1,
                     bytes_in_per_second: usage.rate_in,
                     bytes_out_per_second: usage.rate_out,
                     size_bytes: usage.size_bytes,
-                    is_movable: is_healthy
+                    is_movable: is_healthy(&placement)
                         && !is_excluded
                         && !image.balancer.is_held(placement.id, now_ms),
                 };
@@ -124,6 +124,11 @@ impl Survey {
         };
         self.planner.moves().iter().filter_map(planned).collect()
     }
+}
+
+/// Whether a partition has a leader, and all its replicas are in sync.
+pub(super) fn is_healthy(placement: &PartitionPlacement) -> bool {
+    placement.leader.is_some() && placement.in_sync.len() == placement.replicas.len()
 }
 
 /// Why nothing may be moved now. The load of a cluster in motion, or without one of its nodes,
