@@ -7,7 +7,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use runtime::time;
+use runtime::time::{self, Instant};
 
 use crate::shard::ReplicaShard;
 
@@ -40,7 +40,40 @@ pub(crate) fn has_spare_time(shard: &Rc<ReplicaShard>, pace: Pace) -> bool {
 }
 
 /// Leaves the disk and the CPU to requests after throttled work that lasted `took`.
+///
+/// The caller holds the maintenance lock, and on a busy disk one sync can last seconds. So the pause
+/// ends early for a task that awaits the lock, such as the checkpoint of a sealed partition.
 pub(crate) async fn pause_after_write(shard: &Rc<ReplicaShard>, took: Duration, pace: Pace) {
     let longer = PAUSE_MAX.min(took * PAUSE_FACTOR).max(took);
-    time::sleep(if has_spare_time(shard, pace) { longer } else { took }).await;
+    let mut left = if has_spare_time(shard, pace) { longer } else { took };
+    let until = Instant::now() + left;
+    loop {
+        time::sleep(left.min(PAUSE_MAX)).await;
+        left = until.saturating_duration_since(Instant::now());
+        if left.is_zero() || shard.maintenance.is_awaited() {
+            return;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::future::join;
+
+    use super::*;
+    use crate::fixture::on_a_shard;
+
+    #[test]
+    fn a_pause_after_a_slow_write_ends_when_a_checkpoint_waits() {
+        on_a_shard(|bench| async move {
+            let (shard, slow) = (&bench.shard, Duration::from_secs(3_600));
+            let lock = shard.maintenance.acquire(1).await;
+            let pause = async {
+                pause_after_write(shard, slow, Pace::Background).await;
+                drop(lock);
+            };
+            let both = join(pause, shard.maintenance.acquire(1));
+            assert!(time::timeout(slow / 60, both).await.is_ok());
+        });
+    }
 }

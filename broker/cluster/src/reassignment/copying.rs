@@ -7,7 +7,7 @@
 //! A partition that lacks much is copied alone, and paced. For one that lacks little, the cost is
 //! in round trips and syncs, so those are copied together and share the syncs.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -346,21 +346,20 @@ impl ReassignmentCopier<'_> {
             let state = partition.state.borrow();
             (state.leads && state.sealed).then_some(state.group)
         };
-        let mut barriers: BTreeMap<RaftGroupId, Option<RaftIndex>> = BTreeMap::new();
-        let mut ends = Vec::with_capacity(asked.len());
-        for (reassignment, is_sealed) in asked.iter().zip(sealed) {
-            let Some(group) = group(reassignment).filter(|_| is_sealed) else {
-                ends.push(None);
-                continue;
-            };
-            let barrier = match barriers.get(&group) {
-                Some(done) => *done,
-                None => self.shard.replicas.leadership().write_metadata_barrier(group).await,
-            };
-            barriers.insert(group, barrier);
-            ends.push(barrier.and_then(|barrier| self.end_under(reassignment, barrier)));
-        }
-        ends
+        let groups: Vec<Option<RaftGroupId>> = asked
+            .iter()
+            .zip(sealed)
+            .map(|(it, is_sealed)| group(it).filter(|_| is_sealed))
+            .collect();
+        // Concurrent barriers share their syncs and round trips.
+        let distinct: BTreeSet<RaftGroupId> = groups.iter().flatten().copied().collect();
+        let write = |group| async move {
+            (group, self.shard.replicas.leadership().write_metadata_barrier(group).await)
+        };
+        let barriers: BTreeMap<RaftGroupId, Option<RaftIndex>> =
+            join_all(distinct.into_iter().map(write)).await.into_iter().collect();
+        let ends = asked.iter().zip(groups);
+        ends.map(|(reassignment, group)| self.end_under(reassignment, barriers[&group?]?)).collect()
     }
 
     fn end_under(self, reassignment: &ReassignmentRef, barrier: RaftIndex) -> Option<SealedAt> {
