@@ -150,8 +150,9 @@ async fn without_deleted(
     shard.controller().change_metadata(check).await.unwrap_or(partitions)
 }
 
+/// A read-only topic joins no transaction, so it has taken the name of a deleted one.
 fn placement_of(image: &Image, (topic, index): &TopicPartition) -> Option<PartitionPlacement> {
-    image.placement(image.topic(topic)?, *index)
+    image.placement(image.topic(topic).filter(|topic| !topic.is_read_only())?, *index)
 }
 
 /// Writes markers to partitions of this shard. The results are in the order of the markers.
@@ -225,9 +226,31 @@ fn marker_error(error: &AppendError) -> MarkerError {
 
 #[cfg(test)]
 mod tests {
-    use metadata::Extensions;
+    use metadata::{
+        CopyRecord, CopyWriter, Extensions, FormatVersion, MetadataRecord, NodeId, PartitionRecord,
+        RaftGroupId,
+    };
 
     use super::*;
+
+    #[test]
+    fn a_read_only_topic_awaits_no_marker() {
+        let (config, _) = config::NodeConfig::from_properties("node.id=1\nlog.dirs=/d").unwrap();
+        let mut image = Image::empty("c", NodeId(1), 1, config.values.into());
+        let (topic, group) = (TopicId([9; 16]), RaftGroupId(1));
+        let partitions = vec![PartitionRecord { group, epoch_base: 0 }];
+        let (writer, source) = (CopyWriter::Link, "s".to_owned());
+        let records = [
+            MetadataRecord::FinalizeFormat { version: FormatVersion::V5 },
+            MetadataRecord::CreateRaftGroup { group, voters: vec![NodeId(1)] },
+            MetadataRecord::CreateTopic { topic, name: "t".into(), partitions, configs: vec![] },
+            MetadataRecord::Copy(CopyRecord::Begin { topic, writer, source }),
+        ];
+        image.apply_all(&records).unwrap();
+        assert!(placement_of(&image, &("t".into(), 0)).is_none());
+        image.apply(&MetadataRecord::Copy(CopyRecord::Promote { topic })).unwrap();
+        assert!(placement_of(&image, &("t".into(), 0)).is_some());
+    }
 
     #[test]
     fn the_call_and_its_response_keep_their_bytes() {
