@@ -121,6 +121,7 @@ impl Copier {
             tracing::warn!(link, topic, partition, error, "mirroring interrupted; will retry");
         }
         cursor.is_verified.set(false);
+        cursor.loading_since.set(None);
         if cursor.assignment.take().is_some() {
             self.next_version();
         }

@@ -20,6 +20,9 @@ use crate::source::Leader;
 /// A source must stay shorter than its mirror for this long to count as truncated, because a
 /// deposed leader also reports an old end.
 const TRUNCATION_CONFIRMED_AFTER: Duration = Duration::from_secs(15);
+/// How long a position waits for a last batch that is only in the object store. A failing store
+/// must not stop the link.
+const COLD_READ_WAIT_MAX: Duration = Duration::from_secs(10);
 
 pub(crate) struct Cursor {
     pub id: PartitionId,
@@ -36,6 +39,8 @@ pub(crate) struct Cursor {
     pub error: RefCell<Option<String>>,
     /// Set until the failure is in the metadata.
     pub(super) divergence: Cell<Option<Divergence>>,
+    /// Since when the position has waited for the object store.
+    pub(super) loading_since: Cell<Option<Instant>>,
     short_since: Cell<Option<Instant>>,
 }
 
@@ -50,6 +55,7 @@ impl Cursor {
             caught_up_at: Cell::new(Instant::now()),
             error: RefCell::new(None),
             divergence: Cell::new(None),
+            loading_since: Cell::new(None),
             short_since: Cell::new(None),
         }
     }
@@ -75,7 +81,8 @@ impl Cursor {
         self.divergence.set(Some(divergence));
     }
 
-    /// Reads the position from the partition's log; `None` while it has uncommitted batches.
+    /// Reads the position from the partition's log; `None` while it has uncommitted batches, or
+    /// while its last batch is being loaded from the object store.
     pub(super) async fn read_position(
         &self,
         replicas: &Rc<ReplicaShard>,
@@ -104,6 +111,19 @@ impl Cursor {
             };
             for (_, read) in replicas.reader().read_parts(&[part], &limits).await {
                 let read = read.map_err(|e| format!("cannot read the mirror's last batch: {e}"))?;
+                let since = self.loading_since.take().unwrap_or_else(Instant::now);
+                if read.is_loading && since.elapsed() < COLD_READ_WAIT_MAX {
+                    self.loading_since.set(Some(since));
+                    return Ok(None);
+                }
+                if read.is_loading {
+                    tracing::warn!(
+                        topic = self.mirror.source_name,
+                        partition = self.id.index,
+                        "the object store did not return the mirror's last batch; continuing \
+                         without comparing it with the source's"
+                    );
+                }
                 last = read.records.first().and_then(|it| BatchHeader::parse_prefix(it).ok());
             }
         }
