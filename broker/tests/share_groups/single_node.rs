@@ -124,8 +124,12 @@ fn offsets_of_an_empty_group_can_be_reset_and_deleted() {
     // The records have the timestamp 1000, so a new group finds none that is younger than a day.
     configure(&mut admin, "share.auto.offset.reset", "by_duration:P1D");
     heartbeat(&mut [node.connect()], 0);
-    Consumer::new(node.connect(), "c").poll(0);
-    assert_eq!(eventually("a start offset", || position(&mut admin)), (20, 0));
+    // A fetch that precedes the initialization of the new group's state chooses no start offset.
+    let polled = || {
+        Consumer::new(node.connect(), "c").poll(0);
+        position(&mut admin)
+    };
+    assert_eq!(eventually("a start offset", polled), (20, 0));
 }
 
 #[test]
