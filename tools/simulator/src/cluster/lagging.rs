@@ -9,6 +9,7 @@ use super::features::Feature;
 use super::partition_view::PartitionView;
 use super::produce::Producer;
 use super::progress::{self, Trouble};
+use super::topic_kind::TopicKind;
 use super::{Cluster, TopicPartition, bulk, faults, isr, lasting, liveness};
 use runtime::time::{sleep, timeout};
 use std::rc::Rc;
@@ -58,7 +59,8 @@ pub async fn run(cluster: &Rc<Cluster>) -> Result<(), String> {
     liveness::wait_for_leaders(cluster).await
 }
 
-/// A partition with three replicas, one of them on `node`, and its other two nodes.
+/// A partition with three replicas, one of them on `node`, and its other two nodes. A tiered one
+/// is preferred.
 async fn partition_on(cluster: &Rc<Cluster>, node: usize) -> Option<(TopicPartition, [usize; 2])> {
     let mut client = Client::new(cluster);
     let mut candidates = Vec::new();
@@ -70,6 +72,10 @@ async fn partition_on(cluster: &Rc<Cluster>, node: usize) -> Option<(TopicPartit
         if let (3, &[one, other]) = (count, &others[..]) {
             candidates.extend([(at.clone(), [one, other]), (at, [other, one])]);
         }
+    }
+    // Its copy must bring the remote segments, whose records the source no longer has.
+    if candidates.iter().any(|(at, _)| TopicKind::of(&at.0) == TopicKind::Tiered) {
+        candidates.retain(|(at, _)| TopicKind::of(&at.0) == TopicKind::Tiered);
     }
     cluster.pick(&candidates).cloned()
 }

@@ -256,6 +256,7 @@ async fn live(cluster: Rc<Cluster>) -> Result<(), String> {
     liveness::rolling_restart(&cluster).await?;
     liveness::nodes_agree(&cluster).await?;
     access::check(&cluster, &access).await?;
+    super::topic_copy::check(&cluster).await?;
     super::tiered::check(&cluster).await?;
     drop(watermark_monitors);
     complete::check(&cluster).await?;

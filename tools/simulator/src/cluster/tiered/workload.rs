@@ -3,6 +3,8 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use protocol::messages::FetchRequest;
+use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use remote_log::{Layout, SegmentName};
 use runtime::time::{sleep, timeout};
 
@@ -14,6 +16,7 @@ use crate::cluster::partition_view::{EARLIEST, PartitionView};
 use crate::cluster::plan::Plan;
 use crate::cluster::topic_kind::TopicKind;
 use crate::cluster::{Cluster, TopicPartition};
+use crate::shared::topic_name;
 
 /// The ListOffsets timestamp of the first local offset.
 pub const EARLIEST_LOCAL: i64 = -4;
@@ -78,7 +81,8 @@ pub async fn disturb(cluster: Rc<Cluster>) {
     cluster.store.state().weather = Weather::Healthy;
 }
 
-/// Waits until the bucket holds exactly the committed segments of the topics that exist.
+/// Waits until the bucket holds exactly the committed segments of the topics that exist, and
+/// every replica serves them.
 pub async fn check(cluster: &Rc<Cluster>) -> Result<(), String> {
     if !cluster.has(Feature::Tiered) {
         return Ok(());
@@ -130,6 +134,35 @@ async fn inspect(cluster: &Rc<Cluster>) -> Result<(), String> {
                 return Err(format!("{at:?} begins at {start}, and by time at {first_by_time}"));
             }
         }
+        let offsets = segments.iter().map(|segment| segment.base_offset.max(start));
+        for offset in offsets.take_while(|offset| *offset < local_start) {
+            for &node in &view.replicas {
+                if log_start_on(&mut client, node, &at, offset).await != Some(start) {
+                    return Err(format!(
+                        "node {node} does not serve offset {offset} of {at:?} from {start} on"
+                    ));
+                }
+            }
+        }
     }
     Ok(())
+}
+
+/// The log start offset that a replica reports, provided that it serves a fetch at `offset`.
+async fn log_start_on(
+    client: &mut Client,
+    node: usize,
+    at: &TopicPartition,
+    offset: i64,
+) -> Option<i64> {
+    let partition = FetchPartition::default()
+        .with_partition(at.1)
+        .with_fetch_offset(offset)
+        .with_partition_max_bytes(1);
+    let topic =
+        FetchTopic::default().with_topic(topic_name(&at.0)).with_partitions(vec![partition]);
+    let request = FetchRequest::default().with_topics(vec![topic]);
+    let response = client.send_request(node, &request).await.ok()?;
+    let read = response.responses.first()?.partitions.first()?;
+    (read.error_code == 0).then_some(read.log_start_offset)
 }
