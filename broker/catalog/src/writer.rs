@@ -97,21 +97,32 @@ impl CatalogWriter {
         }
     }
 
-    /// The first shard that has a tiered partition names the cluster's directory.
+    /// The first shard that has a tiered partition names the cluster's directory. It claims the
+    /// directory first, so a named directory never needs its identity object written.
     async fn wait_for_directory(&self) -> Bucket {
         let replicas = &self.cluster.replicas;
+        let mut candidate: Option<String> = None;
         loop {
             if let Some(bucket) = replicas.tiering().bucket() {
+                if let Some(unused) = candidate.filter(|it| it != bucket.layout().0) {
+                    // Another shard was first. A leftover is harmless.
+                    let _ = bucket.delete_dir(&unused).await;
+                }
                 return bucket;
             }
             if !replicas.tiering().is_in_use() {
                 replicas.next_image().await;
                 continue;
             }
-            let random = runtime::random::u64();
+            let new =
+                || Layout::new_directory(&replicas.image().cluster_id, runtime::random::u64());
+            let directory = candidate.get_or_insert_with(new).clone();
+            if replicas.tiering().candidate_bucket(&directory).claim().await.is_err() {
+                sleep(POLL_INTERVAL).await;
+                continue;
+            }
             let name = self.cluster.controller().change_metadata(move |image| {
-                let directory =
-                    RemoteRecord::Directory(Layout::new_directory(&image.cluster_id, random));
+                let directory = RemoteRecord::Directory(directory.clone());
                 let is_unnamed = image.remote_directory.is_none();
                 let records =
                     Vec::from_iter(is_unnamed.then_some(MetadataRecord::Remote(directory)));

@@ -100,3 +100,28 @@ fn a_failing_store_delays_only_uploads_and_cold_reads_and_corruption_is_detected
     eventually("the remote segments are deleted", || logs(&away).is_empty().then_some(()));
     assert_eq!([EARLIEST, LATEST_TIERED].map(|at| offset(connection, at)), [Some(30), Some(-1)]);
 }
+
+#[test]
+fn a_vanished_store_counts_as_failing_until_its_identity_is_back() {
+    let data = tempfile::tempdir().unwrap();
+    let (bucket, away) = (data.path().join(".remote"), data.path().join(".away"));
+    let node = Node::start(data.path(), 1, &PROMPT);
+    create(&node, "t", 1, &COLD);
+    write(&mut node.connect(), 0..10);
+    wait_until_cold(&mut node.connect(), 10);
+    assert!(node.stop().success());
+    fs::rename(&bucket, &away).unwrap();
+
+    let (node, log) = Node::start_listening(data.path(), 1, &PROMPT);
+    let connection = &mut node.connect();
+    write(connection, 10..30);
+    log.wait_for("unmounted, emptied or not this cluster's");
+    let cold = fetch_at(connection, 0);
+    assert_eq!((cold.error_code, cold.records.unwrap_or_default().len()), (0, 0));
+    assert_eq!(offset(connection, EARLIEST_LOCAL), Some(10));
+    assert!(!bucket.exists());
+
+    fs::rename(&away, &bucket).unwrap();
+    wait_until_cold(connection, 30);
+    assert_eq!(read(&node.address), Vec::from_iter(0..30));
+}

@@ -1,5 +1,8 @@
 //! A shard's requests to the object store. Failures and delays are counted and logged here, so
 //! callers only have to retry.
+//!
+//! A store without the cluster's identity object is unmounted, emptied or another one. It counts
+//! as failing: what is written there would be gone once the real store is back.
 
 use std::cell::Cell;
 use std::ops::Range;
@@ -18,6 +21,8 @@ use crate::shard::ReplicaShard;
 const SLOW_AFTER: Duration = Duration::from_secs(5);
 /// Minimum interval between two log lines of one kind on a shard.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
+/// The object that marks the cluster's directory. Only its existence matters.
+const IDENTITY: &str = "identity";
 const NO_STORE: &str = "this node has no object store; set remote.log.storage.system.enable=true \
                         and millrace.remote.url";
 
@@ -57,13 +62,40 @@ impl Bucket {
         Layout(&self.directory)
     }
 
+    /// Writes the identity object. Only for a directory that the metadata does not name yet.
+    pub async fn claim(&self) -> Result<(), StoreError> {
+        let (key, text) = (self.identity_key(), Bytes::from(format!("{}\n", self.directory)));
+        self.request("write", &key, |store| store.put(&key, vec![text])).await
+    }
+
+    fn identity_key(&self) -> String {
+        format!("{}/{IDENTITY}", self.directory)
+    }
+
+    /// Fails unless the store has the identity object. A success does not count as a recovery,
+    /// because the store may still reject writes.
+    pub(super) async fn verify_identity(&self) -> Result<(), StoreError> {
+        let key = self.identity_key();
+        let error = match self.send("verify", &key, |store| store.get(&key, None)).await {
+            Ok(_) => return Ok(()),
+            Err(StoreError::NotFound) => StoreError::Failed(format!(
+                "the store lacks {key}, so it is unmounted, emptied or not this cluster's; bring \
+                 it back, or create that object to continue without the uploaded records"
+            )),
+            Err(error) => error,
+        };
+        self.observe("verify", &key, Err(error))
+    }
+
     /// Writes an object.
     pub async fn put(&self, key: &str, chunks: Vec<Bytes>) -> Result<(), StoreError> {
+        self.verify_identity().await?;
         self.request("write", key, |store| store.put(key, chunks)).await
     }
 
     /// The names in a directory.
     pub async fn list(&self, dir: &str) -> Result<Vec<String>, StoreError> {
+        self.verify_identity().await?;
         self.request("list", dir, |store| store.list(dir)).await
     }
 
@@ -73,7 +105,11 @@ impl Bucket {
     }
 
     pub(super) async fn get(&self, key: &str, at: Option<Range<u64>>) -> Result<Bytes, StoreError> {
-        let bytes = self.request("read", key, |store| store.get(key, at)).await?;
+        let outcome = self.send("read", key, |store| store.get(key, at)).await;
+        if matches!(outcome, Err(StoreError::NotFound)) {
+            self.verify_identity().await?;
+        }
+        let bytes = self.observe("read", key, outcome)?;
         self.shard.metrics.remote_read_bytes.add(bytes.len() as u64);
         Ok(bytes)
     }
@@ -100,13 +136,23 @@ impl Bucket {
         key: &str,
         start: impl FnOnce(&dyn ObjectStore) -> Response<T>,
     ) -> Result<T, StoreError> {
+        let outcome = self.send(operation, key, start).await;
+        self.observe(operation, key, outcome)
+    }
+
+    async fn send<T>(
+        &self,
+        operation: &'static str,
+        key: &str,
+        start: impl FnOnce(&dyn ObjectStore) -> Response<T>,
+    ) -> Result<T, StoreError> {
         let (health, metrics) = (&self.shard.tiering.health, &self.shard.metrics);
         let Some(store) = self.shard.node.remote_store.get() else {
-            return self.observe(operation, key, Err(StoreError::Failed(NO_STORE.to_owned())));
+            return Err(StoreError::Failed(NO_STORE.to_owned()));
         };
         let mut response = start(&**store);
         metrics.remote_requests.add(1);
-        let outcome = match timeout(SLOW_AFTER, &mut response).await {
+        match timeout(SLOW_AFTER, &mut response).await {
             Ok(outcome) => outcome,
             Err(_) => {
                 metrics.remote_slow_requests.add(1);
@@ -118,8 +164,7 @@ impl Bucket {
                 }
                 response.await
             }
-        };
-        self.observe(operation, key, outcome)
+        }
     }
 
     fn observe<T>(

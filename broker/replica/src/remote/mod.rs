@@ -7,7 +7,8 @@
 //! Invariants:
 //! - Only committed entries change the list of remote segments and move the local start, so
 //!   `earliest <= local start <= end of the remote segments` holds on every replica.
-//! - A segment is proposed only after all its objects are in the bucket.
+//! - A segment is proposed only after all its objects are in the bucket, and the bucket still has
+//!   the cluster's identity object.
 //! - Only records below the last stable offset are uploaded.
 //! - No lock that a request or a checkpoint needs is held while the store is awaited.
 //!

@@ -91,6 +91,11 @@ impl Tiering<'_> {
         Some(Bucket::new(self.shard.clone(), self.shard.image().remote_directory.clone()?))
     }
 
+    /// A directory that the cluster may take; see [`Bucket::claim`].
+    pub fn candidate_bucket(self, directory: &str) -> Bucket {
+        Bucket::new(self.shard.clone(), directory.into())
+    }
+
     /// The bucket, and the partition's directory in it.
     pub(super) fn locate(self, id: PartitionId) -> Option<(Bucket, String)> {
         let bucket = self.bucket()?;

@@ -127,6 +127,7 @@ impl Upload<'_> {
         let index = encode_object(&self.index);
         let index_bytes = u32::try_from(index.len()).unwrap_or(u32::MAX);
         self.bucket.put(&name.index_key(&self.dir), vec![index]).await?;
+        self.bucket.verify_identity().await?;
         let blocks = self.index.blocks.iter();
         let bytes = blocks.clone().fold(0, |sum: u32, block| sum.saturating_add(block.bytes));
         let max_timestamp = blocks.map(|block| block.max_timestamp).fold(-1, i64::max);

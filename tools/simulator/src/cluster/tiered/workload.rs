@@ -100,7 +100,9 @@ pub async fn check(cluster: &Rc<Cluster>) -> Result<(), String> {
 async fn inspect(cluster: &Rc<Cluster>) -> Result<(), String> {
     let mut client = Client::new(cluster);
     let topics = client.metadata().await.topics;
-    let first_key = cluster.store.state().objects.keys().next().cloned();
+    // A directory that was claimed and never named has only that object.
+    let is_used = |key: &&String| !key.ends_with("/identity");
+    let first_key = cluster.store.state().objects.keys().find(is_used).cloned();
     let first_key = first_key.ok_or("the bucket is empty")?;
     let layout = Layout(first_key.split('/').next().unwrap_or_default());
     for dir in cluster.store.state().list(&layout.topics()) {
