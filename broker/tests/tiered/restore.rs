@@ -17,6 +17,39 @@ fn a_cluster_is_restored_from_its_bucket_and_the_missing_records_are_stated() {
     lose_and_restore(dir.path(), &[format!("millrace.remote.url={url}")]);
 }
 
+#[test]
+fn lost_objects_stop_a_restore_unless_data_loss_is_allowed() {
+    let dir = tempfile::tempdir().unwrap();
+    let lost = Node::start(&dir.path().join("lost"), 1, &PROMPT);
+    create(&lost, "t", 1, &COLD);
+    for end in [3, 6, 9, 12] {
+        write(&mut lost.connect(), end - 3..end);
+        wait_until_cold(&mut lost.connect(), end);
+    }
+    assert!(lost.stop().success());
+    let bucket = dir.path().join("lost/.remote");
+    let parts = logs(&bucket);
+    std::fs::remove_file(&parts[1]).unwrap();
+    std::fs::write(parts[2].with_file_name("index"), "corrupt").unwrap();
+    let base = |nth: usize| -> i64 {
+        parts[nth].parent().unwrap().file_name().unwrap().to_str().unwrap()[..20].parse().unwrap()
+    };
+
+    let new = Node::start(&dir.path().join("new"), 1, &PROMPT);
+    let url = format!("file://{}", bucket.display());
+    let (is_ok, output) = millrace(&new, &["restore", &url]);
+    assert!(!is_ok && output.contains("--allow-data-loss"), "{output}");
+    let (is_ok, output) = millrace(&new, &["restore", &url, "--allow-data-loss"]);
+    assert!(is_ok, "{output}");
+    for nth in [1, 2] {
+        let line = format!("skipped offsets {} to {} of t-0", base(nth), base(nth + 1) - 1);
+        assert!(output.contains(&line), "{output}");
+    }
+    assert_eq!(read(&new.address), Vec::from_iter((0..base(1)).chain(base(3)..12)));
+    let (_, output) = millrace(&new, &["topic", "describe", "t"]);
+    assert!(output.contains("(local;"), "{output}");
+}
+
 /// `store` is the settings of the object store.
 pub(super) fn lose_and_restore(dir: &Path, store: &[String]) {
     let settings: Vec<_> = store.iter().map(String::as_str).chain(PROMPT).collect();

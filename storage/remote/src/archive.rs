@@ -6,11 +6,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use remote_log::{
-    CatalogGroup, CorruptObject, GroupCatalog, Layout, ObjectStore, OffsetCatalog, SegmentIndex,
-    SegmentName, StoreError, TopicCatalog, TopicId, decode_object,
+    CatalogGroup, CatalogTopic, CorruptObject, GroupCatalog, Layout, ObjectStore, OffsetCatalog,
+    SegmentIndex, SegmentName, StoreError, TopicCatalog, TopicId, decode_object,
 };
 
 use crate::partition_reader::PartitionReader;
@@ -43,10 +43,19 @@ pub enum ArchiveError {
     },
 }
 
+impl ArchiveError {
+    /// Whether an object is corrupt or missing, so that a retry does not help.
+    pub fn is_data_loss(&self) -> bool {
+        matches!(self, Self::Corrupt { .. } | Self::Store { source: StoreError::NotFound, .. })
+    }
+}
+
 /// The objects of one cluster.
 pub struct Archive {
-    store: Arc<SideStore>,
+    pub(crate) store: Arc<SideStore>,
     directory: String,
+    /// What was skipped and not yet reported; `None` if nothing may be skipped.
+    skipped: Option<Mutex<Vec<String>>>,
     /// The cluster's topics and configs.
     pub catalog: TopicCatalog,
 }
@@ -54,6 +63,8 @@ pub struct Archive {
 /// What the bucket has of one partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ArchivedPartition {
+    /// The topic and index, for messages.
+    pub(crate) name: String,
     /// The partition's directory.
     pub(crate) dir: String,
     /// The uploads to read, each with the offsets to take from it.
@@ -89,7 +100,31 @@ impl Archive {
     pub fn open(store: Arc<SideStore>, directory: &str) -> Result<Archive, ArchiveError> {
         let key = Layout(directory).topic_catalog();
         let catalog = decode(&key, store.wait(store.get(&key, None)), decode_object)?;
-        Ok(Archive { store, directory: directory.to_owned(), catalog })
+        Ok(Archive { store, directory: directory.to_owned(), skipped: None, catalog })
+    }
+
+    /// Skips corrupt and missing objects from now on.
+    pub fn allow_data_loss(&mut self) {
+        self.skipped = Some(Mutex::default());
+    }
+
+    /// One line for each thing that was skipped since the last call.
+    pub fn take_skipped(&self) -> Vec<String> {
+        let lines =
+            self.skipped.as_ref().map(|it| it.lock().unwrap_or_else(PoisonError::into_inner));
+        lines.map(|mut lines| std::mem::take(&mut *lines)).unwrap_or_default()
+    }
+
+    /// Notes that `what` is lost, or returns the error if it may not be skipped.
+    pub(crate) fn skip(&self, what: &str, error: ArchiveError) -> Result<(), ArchiveError> {
+        let Some(lines) = self.skipped.as_ref().filter(|_| error.is_data_loss()) else {
+            return Err(error);
+        };
+        lines
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .push(format!("skipped {what}: {error}"));
+        Ok(())
     }
 
     /// The cluster's directory in the bucket.
@@ -103,7 +138,7 @@ impl Archive {
         partition: &'a ArchivedPartition,
         offset: i64,
     ) -> PartitionReader<'a> {
-        PartitionReader::new(&self.store, partition, offset)
+        PartitionReader::new(self, partition, offset)
     }
 
     /// The groups with their committed offsets.
@@ -131,10 +166,10 @@ impl Archive {
     /// The partitions of a topic, given the result of [`Archive::offsets`].
     pub fn partitions(
         &self,
-        topic: TopicId,
-        count: i32,
+        topic: &CatalogTopic,
         offsets: &ReportedOffsets,
     ) -> Result<Vec<ArchivedPartition>, ArchiveError> {
+        let (topic_name, count, topic) = (&topic.name, topic.partitions, topic.id);
         let layout = Layout(&self.directory);
         let present = list(&self.store, &layout.topic(topic))?;
         let has_dir: BTreeSet<i32> = present.iter().filter_map(|name| name.parse().ok()).collect();
@@ -145,9 +180,11 @@ impl Archive {
             let reported = offsets.get(&(topic, index)).cloned().unwrap_or_default();
             let names = names.iter().filter_map(|name| SegmentName::parse(name));
             let names = names.filter(|name| name.end_offset > reported.start).collect();
-            let uploads = self.complete(&dir, names)?;
+            let name = format!("{topic_name}-{index}");
+            let uploads = self.complete(&name, &dir, names)?;
             let names = uploads.iter().map(|it| it.name).collect();
             Ok(ArchivedPartition {
+                name,
                 bytes: uploads.iter().map(|it| it.bytes).sum(),
                 first_timestamp_ms: uploads.first().and_then(|it| it.first_timestamp_ms),
                 ..ArchivedPartition::plan(dir, names, reported)
@@ -159,6 +196,7 @@ impl Archive {
     /// The uploads that have an index, sorted by name.
     fn complete(
         &self,
+        partition: &str,
         dir: &str,
         mut names: Vec<SegmentName>,
     ) -> Result<Vec<Upload>, ArchiveError> {
@@ -171,7 +209,15 @@ impl Archive {
                 if response != Err(StoreError::NotFound) {
                     let index = decode(&name.index_key(dir), response, |it| {
                         SegmentIndex::decode(it, *name)
-                    })?;
+                    });
+                    let index = match index {
+                        Ok(index) => index,
+                        Err(error) => {
+                            let (first, last) = (name.base_offset, name.end_offset - 1);
+                            self.skip(&format!("offsets {first} to {last} of {partition}"), error)?;
+                            continue;
+                        }
+                    };
                     complete.push(Upload {
                         name: *name,
                         bytes: index.blocks.iter().map(|it| u64::from(it.bytes)).sum(),
@@ -193,7 +239,10 @@ impl Archive {
         for keys in keys.collect::<Vec<_>>().chunks(READS_MAX) {
             let responses: Vec<_> = keys.iter().map(|key| self.store.get(key, None)).collect();
             for (key, response) in keys.iter().zip(responses) {
-                objects.push(decode(key, self.store.wait(response), parse)?);
+                match decode(key, self.store.wait(response), parse) {
+                    Ok(object) => objects.push(object),
+                    Err(error) => self.skip("a catalog of offsets", error)?,
+                }
             }
         }
         Ok(objects)

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use record::BatchHeader;
 use remote_log::{Block, CorruptObject, ObjectStore, Response, SegmentIndex, SegmentName};
 
-use crate::archive::{ArchiveError, ArchivedPartition, decode};
+use crate::archive::{Archive, ArchiveError, ArchivedPartition, decode};
 use crate::side_store::SideStore;
 
 /// Blocks that are requested ahead of the reader.
@@ -15,7 +15,9 @@ const BLOCKS_AHEAD_MAX: usize = 8;
 
 /// The verified batches of an [`ArchivedPartition`].
 pub struct PartitionReader<'a> {
+    archive: &'a Archive,
     store: &'a SideStore,
+    name: &'a str,
     dir: &'a str,
     /// The uploads whose index is not read yet.
     segments: &'a [(SegmentName, Range<i64>)],
@@ -29,10 +31,12 @@ pub struct PartitionReader<'a> {
 }
 
 impl<'a> PartitionReader<'a> {
-    pub(crate) fn new(store: &'a SideStore, partition: &'a ArchivedPartition, offset: i64) -> Self {
+    pub(crate) fn new(archive: &'a Archive, partition: &'a ArchivedPartition, offset: i64) -> Self {
         let skipped = partition.segments.partition_point(|(_, offsets)| offsets.end <= offset);
         PartitionReader {
-            store,
+            archive,
+            store: &archive.store,
+            name: &partition.name,
             dir: &partition.dir,
             segments: &partition.segments[skipped..],
             blocks: VecDeque::new(),
@@ -61,7 +65,15 @@ impl<'a> PartitionReader<'a> {
             self.request_ahead()?;
             let Some((key, block, response)) = self.requested.pop_front() else { return Ok(None) };
             let response = self.store.wait(response);
-            decode(&key, response.clone(), |bytes| block.verify(bytes))?;
+            if let Err(error) = decode(&key, response.clone(), |bytes| block.verify(bytes)) {
+                if block.end_offset > self.offset {
+                    let (first, last) = (self.offset, block.end_offset - 1);
+                    self.archive
+                        .skip(&format!("offsets {first} to {last} of {}", self.name), error)?;
+                    self.offset = block.end_offset;
+                }
+                continue;
+            }
             self.current = (key, response.unwrap_or_default());
         }
     }

@@ -10,7 +10,7 @@ use importer::{
     BatchReader, CopiedOffset, ImportError, Inventory, Source, SourcePartition, SourceTopic,
 };
 use remote_log::{CatalogTopic, TopicCatalog};
-use remote_store::{Archive, ArchivedPartition, PartitionReader};
+use remote_store::{Archive, ArchiveError, ArchivedPartition, PartitionReader};
 
 /// The schema registry creates this topic itself, and a compacted topic has no remote segments.
 const SCHEMAS_TOPIC: &str = "_schemas";
@@ -41,6 +41,9 @@ pub(super) struct Selection {
     /// Turn tiering off in the restored topics, for a cluster without an object store.
     #[arg(long)]
     no_tiering: bool,
+    /// Skip corrupt and missing objects, and report the offsets that are lost with them.
+    #[arg(long)]
+    allow_data_loss: bool,
 }
 
 pub(super) struct BucketSource {
@@ -51,13 +54,19 @@ pub(super) struct BucketSource {
 }
 
 impl BucketSource {
-    pub fn open(archive: Archive, selection: &Selection) -> Result<BucketSource, Box<dyn Error>> {
+    pub fn open(
+        mut archive: Archive,
+        selection: &Selection,
+    ) -> Result<BucketSource, Box<dyn Error>> {
+        if selection.allow_data_loss {
+            archive.allow_data_loss();
+        }
         let catalog = &archive.catalog;
         let is_known = |name: &&String| catalog.topics.iter().any(|topic| topic.name == **name);
         if let Some(name) = selection.topics.iter().find(|name| !is_known(name)) {
             return Err(ImportError::UnknownTopic { name: name.clone() }.into());
         }
-        let (offsets, reported_ms) = archive.offsets()?;
+        let (offsets, reported_ms) = archive.offsets().map_err(explain)?;
         let (mut inventory, mut partitions) = (Inventory::default(), Vec::new());
         let mut positions = BTreeMap::new();
         for topic in catalog.topics.iter().filter(|topic| selection.includes(&topic.name)) {
@@ -67,7 +76,7 @@ impl BucketSource {
                     .push("the schema registry's schemas are not in the store".into());
                 continue;
             }
-            let archived = archive.partitions(topic.id, topic.partitions, &offsets)?;
+            let archived = archive.partitions(topic, &offsets).map_err(explain)?;
             inventory.warnings.extend(losses(topic, &archived));
             positions.insert(topic.id, partitions.len());
             inventory.topics.push(SourceTopic {
@@ -83,6 +92,7 @@ impl BucketSource {
         if !selection.skip_groups {
             source.add_groups(&positions)?;
         }
+        source.inventory.warnings.extend(source.archive.take_skipped());
         source.inventory.warnings.push(format!(
             "the cluster last reported a change {}; what it accepted later and did not upload is \
              missing too, and a transaction whose commit was not uploaded is aborted",
@@ -94,7 +104,7 @@ impl BucketSource {
     /// An offset after the restored records would make its group skip new ones, so it moves back.
     fn add_groups(&mut self, positions: &BTreeMap<[u8; 16], usize>) -> Result<(), Box<dyn Error>> {
         let inventory = &mut self.inventory;
-        for group in self.archive.groups()? {
+        for group in self.archive.groups().map_err(explain)? {
             let (mut offsets, mut moved) = (Vec::new(), 0);
             for committed in group.offsets {
                 let Some(topic) =
@@ -133,6 +143,11 @@ impl Selection {
         (self.topics.is_empty() || self.topics.contains(topic))
             && !self.excluded_topics.contains(topic)
     }
+}
+
+fn explain(error: ArchiveError) -> String {
+    let hint = if error.is_data_loss() { "; pass --allow-data-loss to skip it" } else { "" };
+    format!("{error}{hint}")
 }
 
 fn bounds(partition: &ArchivedPartition) -> SourcePartition {
@@ -198,7 +213,7 @@ impl Source for BucketSource {
     }
 
     fn finish(&self) -> Result<Vec<String>, ImportError> {
-        Ok(Vec::new())
+        Ok(self.archive.take_skipped())
     }
 }
 
@@ -206,6 +221,6 @@ struct Batches<'a>(PartitionReader<'a>);
 
 impl BatchReader for Batches<'_> {
     fn next_batch(&mut self) -> Result<Option<Bytes>, ImportError> {
-        self.0.next_batch().map_err(|error| ImportError::Source(error.to_string().into()))
+        self.0.next_batch().map_err(|error| ImportError::Source(explain(error).into()))
     }
 }

@@ -82,7 +82,14 @@ fn print_description(description: &TopicDescription, sizes: &Sizes, output: Outp
     let topic = &description.topic;
     let configs = description.configs.iter().map(|c| format!("  {} = {}", c.name, c.value));
     let (id, size) = (kafka_id(topic.id.as_bytes()), size_or_dash(sizes.total()));
-    lines([format!("topic {}, id {id}, size {size}", topic.name)].into_iter().chain(configs))?;
+    let is_tiered = description
+        .configs
+        .iter()
+        .any(|it| it.name == config::TIERING_KEY && it.value.eq_ignore_ascii_case("true"));
+    let scope = if is_tiered { " (local; sizes exclude the object store)" } else { "" };
+    lines(
+        [format!("topic {}, id {id}, size {size}{scope}", topic.name)].into_iter().chain(configs),
+    )?;
     let columns = ["partition", "leader", "epoch", "replicas", "in sync", "start", "end", "size"];
     let rows = description.partitions.iter().map(|partition| {
         vec![
