@@ -41,6 +41,12 @@ pub struct Connection {
     renew_at: Option<Instant>,
 }
 
+fn versions_request() -> ApiVersionsRequest {
+    ApiVersionsRequest::default()
+        .with_client_software_name(StrBytes::from_static_str(CLIENT_ID))
+        .with_client_software_version(StrBytes::from_static_str(env!("CARGO_PKG_VERSION")))
+}
+
 impl Connection {
     /// Connects and learns which versions the node serves.
     pub fn open(address: &str) -> Result<Self, ClientError> {
@@ -89,9 +95,7 @@ impl Connection {
 
     /// Tries version 3 first. A node that lacks it responds with an error in version 0.
     fn learn_versions(&mut self) -> Result<(), ClientError> {
-        let request = ApiVersionsRequest::default()
-            .with_client_software_name(StrBytes::from_static_str(CLIENT_ID))
-            .with_client_software_version(StrBytes::from_static_str(env!("CARGO_PKG_VERSION")));
+        let request = versions_request();
         let frame = self.exchange_frame(&request, 3)?;
         let response = match decode::<ApiVersionsResponse>(frame.clone(), 3) {
             Ok(response) if response.error_code == ErrorCode::None.code() => response,
@@ -109,6 +113,15 @@ impl Connection {
             response.api_keys.iter().map(|api| (api.api_key, (api.min_version, api.max_version)));
         self.served = ranges.collect();
         Ok(())
+    }
+
+    /// Whether the node supports a later format version than the one that it knows as finalized.
+    pub fn awaits_format_version(&mut self) -> Result<bool, ClientError> {
+        const FEATURE: &str = "millrace.format.version";
+        let response = self.call(&versions_request())?;
+        let supported = response.supported_features.iter().find(|it| &*it.name == FEATURE);
+        let finalized = response.finalized_features.iter().find(|it| &*it.name == FEATURE);
+        Ok(supported.map(|it| it.max_version) > finalized.map(|it| it.max_version_level))
     }
 
     /// Whether the connection can no longer be used.
