@@ -40,16 +40,25 @@ fn error_of(topic: &MirrorTopic) -> Option<String> {
     topic.error.clone().or_else(first)
 }
 
+/// The source's end is as of the last fetch, so an interrupted partition's lag is unknown.
+fn partition_lag(partition: &MirrorPartition) -> Option<i64> {
+    partition.lag().filter(|_| partition.error.is_none())
+}
+
+fn topic_lag(topic: &MirrorTopic) -> Option<i64> {
+    topic.lag().filter(|_| error_of(topic).is_none())
+}
+
 fn topic_row(topic: &MirrorTopic) -> Vec<String> {
     let count = number_or_dash(Some(topic.partitions.len() as i64).filter(|count| *count > 0));
-    let (lag, error) = (number_or_dash(topic.lag()), error_of(topic).unwrap_or_default());
+    let (lag, error) = (number_or_dash(topic_lag(topic)), error_of(topic).unwrap_or_default());
     vec![topic.name.clone(), topic.state.clone(), count, lag, error]
 }
 
 fn partition_rows(topic: &MirrorTopic) -> impl Iterator<Item = Vec<String>> {
     topic.partitions.iter().enumerate().map(|(index, it)| {
         let mut row = vec![topic.name.clone(), index.to_string(), topic.state.clone()];
-        row.extend([it.end_offset, it.source_end_offset, it.lag()].map(number_or_dash));
+        row.extend([it.end_offset, it.source_end_offset, partition_lag(it)].map(number_or_dash));
         row.push(topic.error.clone().or(it.error.clone()).unwrap_or_default());
         row
     })
@@ -61,7 +70,7 @@ fn link_json(link: &LinkStatus) -> Value {
             "partition": index,
             "end_offset": it.end_offset,
             "source_end_offset": it.source_end_offset,
-            "lag": it.lag(),
+            "lag": partition_lag(it),
             "error": it.error,
         })
     };
@@ -70,7 +79,7 @@ fn link_json(link: &LinkStatus) -> Value {
         json!({
             "topic": it.name,
             "state": it.state,
-            "lag": it.lag(),
+            "lag": topic_lag(it),
             "error": error_of(it),
             "partitions": partitions,
         })
