@@ -88,7 +88,8 @@ async fn convert(
     if !config.auto_finalize_format {
         tracing::warn!(
             "only {} of log.dirs is used while millrace.format.auto.finalize is false, because \
-             earlier releases cannot open several directories",
+             earlier releases cannot open several directories; to use all, remove that setting and \
+             restart, even if the format version is already finalized",
             dir.display()
         );
         return Ok(None);
